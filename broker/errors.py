@@ -30,6 +30,7 @@ A `BrokerError` has the code, the HTTP status and the description that the clien
         ShuttingDown             503
         NotTheJournalWriter             503  another broker is the writer; nothing has changed
         UpdateOutcomeUnknown           503  the writer changed; the update may have been applied
+        JournalTopicDamaged      503  the topics in Kafka have lost messages; nothing has changed
       EngineError                500  the broker's fault: logged with a traceback
         StoreError               500  a failure of disk or memory: logged without a traceback
         EndpointError            502  the remote SPARQL endpoint refused the request
@@ -260,6 +261,12 @@ class UpdateOutcomeUnknown(Overloaded):
     """The update may or may not have been applied. A retry with the same Idempotency-Key is safe."""
 
     code = "outcome_unknown"
+
+
+class JournalTopicDamaged(Overloaded):
+    """The Kafka topics of a shared journal have lost messages. No update is applied until the dataset is republished."""
+
+    code = "journal_damaged"
 
 
 class EngineError(BrokerError):

@@ -132,10 +132,11 @@ def _check_security(config: Config) -> None:
         raise ConfigError("tls.certificate and tls.key must be set together")
     if not security.enabled:
         return
-    if not (security.directory or config.store.data or security.provider):
-        raise ConfigError(
-            "security.enabled needs security.directory, for its clients and keys, or security.provider"
-        )
+    if security.cluster_key and not config.journal.kafka:
+        raise ConfigError("security.cluster_key needs journal.kafka")
+    if not (security.directory or config.store.data or security.provider or security.cluster_key):
+        setting = "security.cluster_key" if config.journal.kafka else "security.directory"
+        raise ConfigError(f"security.enabled needs {setting}, for its clients and keys, or security.provider")
     if security.registration == "pattern" and not security.identity_pattern:
         raise ConfigError('security.registration = "pattern" needs security.identity_pattern')
     if config.store.query_endpoint and security.permissions:

@@ -60,6 +60,7 @@ class SecurityConfig:
     open_to_network: bool = False
     tokens_without_tls: bool = False
     directory: str = ""
+    cluster_key: str = ""
     permissions: str = ""
     issuer: str = ""
     audience: str = "triplewire"

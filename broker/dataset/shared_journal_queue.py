@@ -3,11 +3,12 @@
 The shared journal decides which broker is the writer, and may revoke that role at any time. The former writer
 must then undo the writes that the journal did not commit::
 
-    CLOSED --start_writing--> OPEN --lose_writer_role--> LOST --finish_rollback--> CLOSED
+    NOT_WRITER --take_writer_role--> IS_WRITER --lose_writer_role--> ROLLING_BACK --finish_rollback--> NOT_WRITER
 
-Updates are applied only in the state OPEN. Their responses wait for `sync`, which returns once the journal
-has committed them. In the state LOST, `sync` raises, so no client is told of a success whose delta is then
-undone.
+Updates are applied only in the state IS_WRITER. Their responses wait for `sync`, which returns once the journal has
+committed them. That holds even for an update that fails or changes nothing: a writer learns only from a commit that it
+was replaced, and until then its dataset may be out of date. In the state ROLLING_BACK, `sync` raises, so no client is told
+of a success whose delta is then undone.
 """
 
 from __future__ import annotations
@@ -47,26 +48,25 @@ class SharedJournalQueue:
     """
 
     def __init__(self) -> None:
-        self.wait_for_commit: Callable[[], None] = lambda: None
+        self.wait_for_commit: Callable[[], object] = lambda: None
         self._writer_state = _WriterState.NOT_WRITER
         self._queued_writes: deque[UncommittedWrite] = deque()
         self._writes_in_flight: list[UncommittedWrite] = []
         self._last_record_time_ms = 0
+        self._needs_confirmation = self._is_committing = False
+        self.max_record_bytes = MAX_RECORD_BYTES
 
     @property
-    def is_writer(self) -> bool:
-        """Whether this broker is the one that currently writes to the shared journal, and so applies updates."""
-        return self._writer_state is _WriterState.IS_WRITER
-
-    @property
-    def needs_rollback(self) -> bool:
-        """Whether this broker has lost the writer role, and may have writes to undo."""
-        return self._writer_state is _WriterState.ROLLING_BACK
+    def needs_commit(self) -> bool:
+        """Whether a write, or a check of the writer's role, still lacks the journal's confirmation."""
+        # `take_uncommitted_writes` sets the last of these before it clears the others.
+        return self._needs_confirmation or bool(self._queued_writes) or self._is_committing
 
     def check_is_writer(self) -> None:
-        """Raise `NotTheJournalWriter` unless this broker is the one that currently writes to the shared journal."""
+        """Raise `NotTheJournalWriter` unless this broker is the writer, and let the next `sync` confirm that it is."""
         if self._writer_state is not _WriterState.IS_WRITER:
             raise NotTheJournalWriter("this broker is not the writer at the moment; nothing has changed")
+        self._needs_confirmation = True
 
     def encode_write_as_record(self, delta: QuadDelta, sequence: int, client: str) -> UncommittedWrite:
         """Encode the journal record of a delta that is about to be applied.
@@ -79,9 +79,9 @@ class SharedJournalQueue:
         self.check_is_writer()
         time_ms = max(int(time.time() * 1000), self._last_record_time_ms)
         data = encode_record(JournalRecord.from_delta(delta, sequence, time_ms, client))
-        if len(data) > MAX_RECORD_BYTES:
+        if len(data) > self.max_record_bytes:
             raise RequestTooLarge(
-                f"the change has {len(data)} bytes, but the shared journal's limit is {MAX_RECORD_BYTES}: send it in parts"
+                f"the change has {len(data)} bytes, but the shared journal's limit is {self.max_record_bytes}: send it in parts"
             )
         self._last_record_time_ms = time_ms
         return UncommittedWrite(sequence, delta, client, data)
@@ -96,12 +96,10 @@ class SharedJournalQueue:
         Raises:
             UpdateOutcomeUnknown: This broker lost the writer role, so the writes may never be committed.
         """
-        if self._writer_state is _WriterState.IS_WRITER and (self._queued_writes or self._writes_in_flight):
+        if self._writer_state is _WriterState.IS_WRITER and self.needs_commit:
             self.wait_for_commit()
         if self._writer_state is _WriterState.ROLLING_BACK:
-            raise UpdateOutcomeUnknown(
-                "the writer changed before the commit; this update may or may not have been applied"
-            )
+            raise UpdateOutcomeUnknown("the writer changed before the commit")
 
     def take_writer_role(self, last_record_time_ms: int) -> None:
         """Accept updates from now on. New records get a timestamp no earlier than that of the journal's last record."""
@@ -112,15 +110,16 @@ class SharedJournalQueue:
 
     def take_uncommitted_writes(self) -> list[UncommittedWrite]:
         """Mark the queued writes as in flight, and return all uncommitted writes, oldest first."""
+        self._is_committing = True
+        self._needs_confirmation = False
         while self._queued_writes:
-            # Append first, so that `sync` always finds the write in one of the two.
-            self._writes_in_flight.append(self._queued_writes[0])
-            self._queued_writes.popleft()
+            self._writes_in_flight.append(self._queued_writes.popleft())
         return self._writes_in_flight
 
     def confirm_commit(self) -> None:
         """Forget the writes in flight, because the journal has committed them."""
         self._writes_in_flight = []
+        self._is_committing = False
 
     def lose_writer_role(self) -> None:
         """Stop accepting updates, because another broker may be the writer now."""
@@ -136,4 +135,5 @@ class SharedJournalQueue:
         assert self._writer_state is _WriterState.ROLLING_BACK
         assert not self._queued_writes
         assert not self._writes_in_flight
+        self._needs_confirmation = self._is_committing = False
         self._writer_state = _WriterState.NOT_WRITER

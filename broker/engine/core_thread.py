@@ -27,7 +27,9 @@ from triplewire.broker.errors import (
     BrokerError,
     DeadlineExceeded,
     EngineError,
+    NotTheJournalWriter,
     Overloaded,
+    RequestError,
     StoreError,
     strip_tracebacks,
 )
@@ -35,10 +37,12 @@ from triplewire.broker.model import (
     ClockTick,
     CoreRequest,
     CoreRequestOutcome,
+    GraphStoreWrite,
     JournalReplayRequest,
     OffloadedTaskDone,
     SubscriberId,
     SubscriberLeft,
+    Update,
     UpdateResult,
 )
 from triplewire.broker.runtime.threads import WorkerThreads
@@ -48,6 +52,7 @@ from triplewire.broker.telemetry.tracing import Trace
 
 from .core import Core
 from .result_stream import call_on_loop
+from .rollback import cancel_out_notifications, ends_rollback
 
 log = logging.getLogger("triplewire.broker.scheduler")
 
@@ -95,6 +100,7 @@ class CoreThread:
         self._submitted_job_count = self._started_job_count = 0
         self._low_priority_jobs: deque[CoreJob] = deque()
         self._jobs_awaiting_disk_sync: deque[tuple[CoreJob, CoreRequestOutcome | BrokerError]] = deque()
+        self._jobs_awaiting_rollback: list[tuple[CoreJob, CoreRequestOutcome | BrokerError]] = []
         self.finished_jobs: deque[tuple[CoreJob, CoreRequestOutcome | BrokerError]] = deque()
         self._is_loop_wakeup_pending = False
         self._busy_since: float | None = None
@@ -175,6 +181,9 @@ class CoreThread:
         if not job_count:
             return
         sync_error = self._sync_store_to_disk()
+        is_rolling_back = isinstance(sync_error, Overloaded)
+        if not is_rolling_back:
+            self._finish_jobs_after_rollback()
         for _ in range(job_count):
             job, outcome = self._jobs_awaiting_disk_sync.popleft()
             if job.trace is not None:
@@ -182,8 +191,25 @@ class CoreThread:
             is_write = isinstance(outcome, CoreRequestOutcome) and outcome.update_result is not None
             if is_write and not isinstance(job.request, JournalReplayRequest):
                 job.disk_sync_error = sync_error
-            self.finished_jobs.append((job, outcome))
+            if is_rolling_back:
+                self._withhold_until_rolled_back(job, outcome)
+            else:
+                self.finished_jobs.append((job, outcome))
         self._wake_event_loop()
+
+    def _withhold_until_rolled_back(self, job: CoreJob, outcome: CoreRequestOutcome | BrokerError) -> None:
+        if isinstance(outcome, RequestError) and isinstance(job.request, Update | GraphStoreWrite):
+            # The refusal may rest on data that is out of date, so the next writer decides.
+            outcome = NotTheJournalWriter("this broker is no longer the writer; nothing has changed")
+        self._jobs_awaiting_rollback.append((job, outcome))
+        if ends_rollback(job.request):
+            self._finish_jobs_after_rollback()
+
+    def _finish_jobs_after_rollback(self) -> None:
+        if self._jobs_awaiting_rollback:
+            jobs, outcomes = zip(*self._jobs_awaiting_rollback, strict=True)
+            self._jobs_awaiting_rollback.clear()
+            self.finished_jobs.extend(zip(jobs, cancel_out_notifications(outcomes), strict=True))
 
     def _sync_store_to_disk(self) -> BrokerError | None:
         """Make the store's writes durable. If that fails, return the error for the clients that sent them."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 from collections import deque
+from collections.abc import Awaitable
 
 import httpx
 
@@ -27,9 +28,9 @@ from triplewire.broker.model import (
     Update,
     UpdateResult,
 )
+from triplewire.broker.runtime.shared_state import StateChanges
 from triplewire.broker.telemetry.tracing import CURRENT_TRACE, build_traceparent_headers
 from triplewire.clients.protocol.delivery import is_update_confirmation
-from triplewire.gates.bearer_auth import BearerAuth
 from triplewire.gates.http.response import IDEMPOTENT_REPLAYED_HEADER, JOURNAL_SEQUENCE_HEADER
 from triplewire.gates.sparql.idempotency import build_forwarding_headers
 from triplewire.gates.sparql.update import SPARQL_UPDATE
@@ -97,7 +98,7 @@ class UpdateForwarder:
         self,
         config: FollowConfig,
         paths: PathsConfig,
-        auth: BearerAuth | None,
+        auth: httpx.Auth | None,
         applied_records: AppliedRecordTracker,
     ) -> None:
         self._config = config
@@ -113,6 +114,7 @@ class UpdateForwarder:
         """
         base, paths = url.rstrip("/"), self._url_paths
         self._leader_url = url
+        self._state_url = f"{base}{paths.journal}/state"
         self._restricted_write_url = f"{base}{paths.journal}{restricted_writes.SUBPATH}"
         self._update_url = f"{base}{paths.journal}/update" if shared else f"{base}{paths.update}"
         self._graph_store_url = f"{base}{paths.journal}/graphs" if shared else f"{base}{paths.graph_store}"
@@ -134,12 +136,7 @@ class UpdateForwarder:
             | build_forwarding_headers(request)
             | ({"Priority": "u=6"} if bulk else {})
         )
-        try:
-            response = await self._send_request(request, headers)
-        except (httpx.HTTPError, AttributeError) as error:  # anyio raises AttributeError on an early close
-            raise EndpointError(f"the leader can't be reached: {error!r:.200}") from error
-        except ClientError as error:
-            raise EndpointError(f"there is no token for the leader: {error}") from error
+        response = await _await_response(self._send_request(request, headers))
         trace = CURRENT_TRACE.get()
         if trace is not None:
             trace.end_span("leader", status=response.status_code)
@@ -162,6 +159,19 @@ class UpdateForwarder:
             if local_result is None
             else UpdateResult(local_result.notification_count, created, local_result.delta)
         )
+
+    async def compare_and_set(
+        self, namespace: str, expected: StateChanges, changes: StateChanges
+    ) -> tuple[bool, int]:
+        """Ask the writer of a Kafka journal to change the shared state. Return whether it did, and its next offset."""
+        response = await _await_response(
+            self._http.post(self._state_url, json=[namespace, expected, changes])
+        )
+        try:
+            document = response.json()
+            return bool(document["set"]), int(document["offset"])
+        except (ValueError, KeyError, TypeError):
+            raise _error_from_response(response) from None
 
     async def _wait_until_record_replicated(self, sequence: int) -> UpdateResult | None:
         try:
@@ -208,6 +218,15 @@ class UpdateForwarder:
         await self._http.aclose()
 
 
+async def _await_response(request: Awaitable[httpx.Response]) -> httpx.Response:
+    try:
+        return await request
+    except (httpx.HTTPError, AttributeError) as error:  # anyio raises AttributeError on an early close
+        raise EndpointError(f"the leader can't be reached: {error!r:.200}") from error
+    except ClientError as error:
+        raise EndpointError(f"there is no token for the leader: {error}") from error
+
+
 def _response_confirms_write(request: Update | GraphStoreWrite, response: httpx.Response) -> bool:
     """Return whether the leader has applied the request. A proxy may send a page of its own with status 200."""
     if isinstance(request, GraphStoreWrite) or restricted_writes.is_restricted(request.rights):
@@ -225,6 +244,8 @@ def _error_from_response(response: httpx.Response) -> BrokerError:
         code == GraphNotFound.code
     ):  # the Graph Store hides this error from clients that may not read the graph
         return GraphNotFound(description)
+    if response.status_code == httpx.codes.UNAUTHORIZED:
+        description = f"the leader refuses this broker (follow.identity, security.cluster_key): {description}"
     error_class: type[BrokerError] = Overloaded if response.status_code in {429, 503, 504} else RequestError
     error = error_class(description, code=code)
     error.status = response.status_code

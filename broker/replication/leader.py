@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import AsyncGenerator
+from dataclasses import replace
+from functools import lru_cache
+
 import httpx
 
 from triplewire.broker.config import FollowConfig, PathsConfig
@@ -20,8 +24,22 @@ def create_leader_auth(config: FollowConfig, paths: PathsConfig) -> BearerAuth |
     return BearerAuth(tokens) if tokens is not None else None
 
 
+class ChangingLeaderAuth(httpx.Auth):
+    """Authentication for `follow.identity` at whichever broker a request goes to, for clusters without a cluster key."""
+
+    def __init__(self, config: FollowConfig, paths: PathsConfig) -> None:
+        self._journal_path = paths.journal
+        self._get_auth = lru_cache(lambda url: create_leader_auth(replace(config, url=url), paths))
+
+    def async_auth_flow(self, request: httpx.Request) -> AsyncGenerator[httpx.Request, httpx.Response]:
+        """Add a token of the receiving broker to a request for one of its journal's routes."""
+        auth = self._get_auth(str(request.url.copy_with(query=None)).rpartition(self._journal_path)[0])
+        assert auth is not None
+        return auth.async_auth_flow(request)
+
+
 def create_leader_client(
-    config: FollowConfig, timeout: httpx.Timeout, auth: BearerAuth | None
+    config: FollowConfig, timeout: httpx.Timeout, auth: httpx.Auth | None
 ) -> httpx.AsyncClient:
     """Create an HTTP client for the leader that trusts the certificate authority in `follow.ca`."""
     return httpx.AsyncClient(timeout=timeout, verify=client_context(config.ca), auth=auth)

@@ -1,10 +1,17 @@
 """One of several brokers that share a dataset through a journal in a Kafka topic.
 
-One broker is the writer: it applies updates, and responds once the topic has committed them. The other brokers
-apply the records from the topic, and forward their updates to the writer (shared_writes.py). A writer that loses its
-role undoes the changes that the topic may not have, and continues reading after its last confirmed record::
+One broker is the writer (election.py): it applies updates, and responds once Kafka has committed them (writer.py). The
+other brokers apply the messages from the topic (local_copy.py), and forward their updates (shared_writes.py)::
 
-    reading --elected, and caught up--> writing --not elected, or a commit failed--> reading
+    reading --elected, topics intact, and caught up--> writing
+    writing --not elected, a commit failed, or damage--> rollback --> reading
+    reading --the next message is gone, or the journal was republished--> reload --> reading
+
+One task makes these transitions. A second task checks the topics (integrity.py), and a third takes part in the election,
+so that a request that hangs in one of them never delays a rollback.
+
+Safety does not depend on the election. A new writer fences its predecessor, commits a mark, and reads the topic up to
+that mark, so it has everything that was ever committed.
 """
 
 from __future__ import annotations
@@ -13,396 +20,398 @@ import asyncio
 import contextlib
 import logging
 import time
-from collections import deque
 from typing import Any
 
-import pyoxigraph
+import httpx
 from aiokafka.errors import KafkaError, OffsetOutOfRangeError
 
 from triplewire.broker.config import Config
-from triplewire.broker.dataset.copying import apply_deltas, diff_stores
 from triplewire.broker.engine.scheduler import Scheduler
-from triplewire.broker.errors import BrokerError, StoreError, UpdateOutcomeUnknown
-from triplewire.broker.journal.receipts import decode_receipt_from_record
-from triplewire.broker.journal.record import JournalRecord
-from triplewire.broker.model import JournalReplayRequest, QuadDelta, UpdateResult
+from triplewire.broker.errors import BrokerError, Conflict, JournalTopicDamaged, Overloaded, StoreError
 from triplewire.broker.runtime.backoff import Backoff
-from triplewire.broker.runtime.kafka import describe_error
+from triplewire.broker.runtime.kafka import close_consumer, describe_error
 from triplewire.broker.store.embedded import EmbeddedStore
-from triplewire.clients.kafka.journal import (
-    KafkaJournalTopics,
-    KafkaSnapshotManifest,
-    parse_journal_record_message,
-)
+from triplewire.clients.kafka.journal import KafkaJournalTopics
 
-from .follower import MAX_RETRY_DELAY_S, ReplicationState
-from .forwarder import AppliedRecordTracker, UpdateForwarder
-from .leader import create_leader_auth
-from .shared_writes import ElectedWriterRouter, WriterElection
-from .topic import JournalTopicClient, KafkaSnapshotStore
+from .election import WriterElection, read_writer_progress
+from .follower import MAX_RETRY_DELAY_S
+from .forwarder import UpdateForwarder
+from .integrity import TopicInspector, TopicSurvey, describe_lost_records
+from .local_copy import LocalCopy
+from .shared_writes import ElectedWriterRouter
+from .snapshots import TopicContent
+from .topic import KAFKA_TIMEOUT_S, JournalProducer, JournalRepublished, create_mark
+from .topic_admin import REFUSALS, TopicAdmin, warn_about_weak_replication
+from .writer import JournalWriter, publish_new_generation
 from .writer_role import ElectedWriterRole
 
 log = logging.getLogger("triplewire.broker.replication")
 
-_TOPIC_READ_TIMEOUT_S = 0.2
-_TOPIC_END_CHECK_INTERVAL_S = 1.0
-_KAFKA_TIMEOUT_S = 10.0  # for a commit, and for the steps of a takeover
-_STATE_POLL_INTERVAL_S = 0.1
-_EMPTY_DELTA = QuadDelta(frozenset(), frozenset())
+_READ_TIMEOUT_MS = 200
+_MAX_MESSAGES_PER_READ = 1000
+_CHECK_INTERVAL_S = 1.0
+_POLL_INTERVAL_S = 0.1
+_CATCH_UP_POLL_INTERVAL_S = 0.01
+# A Kafka node can briefly give outdated answers, so damage counts only when it is found this often in a row.
+_CHECKS_TO_CONFIRM_DAMAGE = 3
+_RECOVERY_HINT = "run `triplewire journal republish` at a broker that still has the dataset"
 
 
 class KafkaReplica:
     """This broker's role in a shared Kafka journal, as reader or writer. Create it on the event loop.
 
-    Gates submit writes to `write_router` instead of the scheduler.
+    Gates submit writes to `write_router` instead of the scheduler. It logs in at the writer with `auth`.
+
+    Attributes:
+        writer: The writer of the current term, or None while this broker reads.
+        skips_damage: Whether to start with what is readable of damaged topics, so that it can be republished.
     """
 
-    def __init__(self, config: Config, store: EmbeddedStore, scheduler: Scheduler) -> None:
-        self.replication_state = ReplicationState()
+    def __init__(
+        self, config: Config, store: EmbeddedStore, scheduler: Scheduler, auth: httpx.Auth | None
+    ) -> None:
+        self._config = config.journal
+        self._topics = KafkaJournalTopics(config.journal, KAFKA_TIMEOUT_S)
+        self.copy = LocalCopy(store, scheduler)
+        self.replication_state = self.copy.progress
         self.last_error = ""
+        self.skips_damage = False
+        self.writer: JournalWriter | None = None
         self.writer_role = ElectedWriterRole()
-        journal = config.journal
-        self._journal_config = journal
-        self._dataset, self._idempotency_tracker = store.dataset, store.idempotency_tracker
-        assert store.dataset.shared_journal_queue is not None
-        self._journal_queue = store.dataset.shared_journal_queue
-        self._journal_queue.wait_for_commit = self._commit_queued_writes_blocking
-        self._loop = asyncio.get_running_loop()
-        topics = KafkaJournalTopics(journal)
-        self._topic_client = JournalTopicClient(topics)
-        self._snapshot_store = KafkaSnapshotStore(topics)
-        self._writer_election: WriterElection | None = None
-        self._applied_record_tracker = AppliedRecordTracker()
-        auth = create_leader_auth(config.follow, config.paths)
-        forwarder = UpdateForwarder(config.follow, config.paths, auth, self._applied_record_tracker)
-        self.write_router = ElectedWriterRouter(
-            scheduler, self._journal_queue, forwarder, config.follow.timeout_s, self.wait_until_caught_up
-        )
-        self._commit_lock = asyncio.Lock()
-        self._next_offset = 0  # offset after the last record that is both applied here and committed
-        self._bytes_since_snapshot = 0
-        self._snapshot_task: asyncio.Task[None] | None = None
+        self.election = WriterElection(self._topics, lambda: self.copy.position)
+        forwarder = UpdateForwarder(config.follow, config.paths, auth, self.copy.applied_records)
+        self.write_router = ElectedWriterRouter(self, scheduler, forwarder, config.follow.timeout_s)
+        self._inspector = TopicInspector(self._topics)
+        self._survey: TopicSurvey
+        self._consumer: Any = None
+        self._transition_lock = asyncio.Lock()
+        self._transition_error = ""
+        # The damage that was skipped at the start, that the periodic check has found, and that reading has met.
+        self._skipped_damage = self._checked_damage = self._read_damage = ""
+
+    # --- loading ------------------------------------------------------------------------------------------------
 
     async def load_initial_dataset(self) -> None:
         """Fill the dataset from the newest snapshot and the topic, waiting for Kafka if it is unavailable.
 
         Raises:
-            StoreError: The topics do not hold a complete dataset.
+            StoreError: Kafka refuses this broker, or the topics do not hold a complete dataset.
         """
-        backoff = Backoff(max_s=MAX_RETRY_DELAY_S)
+        backoff, damage_count, url = Backoff(max_s=MAX_RETRY_DELAY_S), 0, self._topics.address.display_url
         while True:
             try:
-                await self._topic_client.open()
-                await self._install_dataset_from_topic()
-                return
-            except (KafkaError, OSError, TimeoutError) as error:
-                self._report_error(f"waiting for Kafka: {describe_error(error)}")
-            await self._topic_client.close()
-            await asyncio.sleep(backoff.next_delay_s())
-
-    async def _install_dataset_from_topic(self) -> None:
-        store, sequence, self._next_offset = await self._rebuild_dataset_from_topic()
-        self._dataset.set_initial_store(store, await asyncio.to_thread(len, store), sequence)
-        self._applied_record_tracker.skip_to_sequence_number(sequence)
-        self.replication_state.applied_sequence_number = self.replication_state.leader_sequence_number = (
-            sequence
-        )
-        log.info("%s: started at record %d", self._topic_client.server_display_url, sequence)
-
-    async def _rebuild_dataset_from_topic(self) -> tuple[pyoxigraph.Store, int, int]:
-        """Rebuild the current dataset, and return its store, its last sequence number and the next offset.
-
-        A snapshot alone matches no known record, because it may contain some of the records after its
-        sequence number.
-        """
-        manifest, store, receipts = await self._snapshot_store.load_newest()
-        sequence, offset = 0, await self._topic_client.first_offset()
-        if manifest is not None:
-            sequence, offset = manifest.sequence, manifest.offset
-            await asyncio.to_thread(self._idempotency_tracker.restore_receipts, receipts)
-            self.replication_state.snapshot_count += 1
-        end = await self._topic_client.end_offset()
-        self._topic_client.seek(offset)
-        while await self._topic_client.position() < end:
-            records = [
-                parse_journal_record_message(message)
-                for message in await self._topic_client.read(_TOPIC_READ_TIMEOUT_S)
-            ]
-            for record in records:
-                self._track_record_time_and_size(record)
-                self._idempotency_tracker.restore_receipts(
-                    [
-                        decode_receipt_from_record(
-                            record.receipt_and_client, record.sequence_number, record.time_ms
-                        )
-                    ]
-                )
-                if record.sequence_number > sequence + 1:
+                content = await self._prepare_and_load_topics()
+                break
+            except REFUSALS as error:
+                raise StoreError(f"{url} can't be used: {error}") from error
+            except JournalTopicDamaged as error:
+                damage_count += 1
+                if damage_count == _CHECKS_TO_CONFIRM_DAMAGE:
                     raise StoreError(
-                        f"the topic {self._topic_client.topic_name} has no record {sequence + 1}"
-                    )
-                sequence = max(sequence, record.sequence_number)
-            await asyncio.to_thread(apply_deltas, store, (record.to_quad_delta() for record in records))
-        return store, sequence, await self._topic_client.position()
+                        f"{error.description}: {_RECOVERY_HINT}, or else start with --repair"
+                    ) from error
+                await asyncio.sleep(_CHECK_INTERVAL_S)
+            except (KafkaError, OSError, JournalRepublished) as error:
+                self._report_error(f"waiting for Kafka: {describe_error(error)}")
+                await asyncio.sleep(backoff.next_delay_s())
+        warn_about_weak_replication([self._survey.journal_topic, self._survey.snapshot_topic])
+        self._skipped_damage = content.damage
+        await self.copy.install(content)
+        self._record_survey(self._survey)
+        log.info("%s: started at record %d", url, content.position.sequence)
 
-    def _track_record_time_and_size(self, record: JournalRecord) -> None:
-        self.replication_state.last_applied_record_time_ms = record.time_ms
-        self._bytes_since_snapshot += len(record.inserted_nquads) + len(record.deleted_nquads)
+    async def _prepare_and_load_topics(self) -> TopicContent:
+        async with TopicAdmin.connect(self._topics) as admin:
+            await admin.prepare_topics(repair=self.skips_damage)
+            progress = await read_writer_progress(admin)
+        content = await self._load_topics(skips_damage=self.skips_damage)
+        loaded = content.position
+        if (loaded.generation, loaded.sequence) < (progress.generation, progress.sequence):
+            if (
+                loaded.next_offset < progress.next_offset <= self._survey.journal_range.stop
+                and not self.skips_damage
+            ):
+                raise KafkaError("the last transaction is not complete yet")
+            with content.handle_damage():
+                raise describe_lost_records(self._survey, progress.sequence)
+        return content
 
-    def join_writer_election(self, url: str) -> None:
-        """Become a candidate for the one broker that writes to the shared journal. Other brokers reach it at `url`."""
-        self._writer_election = self.write_router.election = WriterElection(self._topic_client, url)
+    async def _load_topics(self, *, skips_damage: bool = False) -> TopicContent:
+        survey = self._survey = await self._inspector.survey()
+        content = TopicContent(skips_damage)
+        await content.load(self._topics, survey)
+        self.replication_state.snapshot_count += survey.manifest is not None
+        return content
 
-    async def run(self, scheduler: Scheduler) -> None:
+    async def _reload(self) -> None:
+        content, own = await self._load_topics(), self.copy.position
+        if (content.position.generation, content.position.sequence) < (own.generation, own.sequence):
+            raise describe_lost_records(self._survey, own.sequence)
+        await self.copy.replace(content)
+        await self._close_consumer()
+        self._skipped_damage = self._checked_damage = self._read_damage = ""
+        log.warning("loaded the dataset again, up to record %d", content.position.sequence)
+
+    # --- transitions --------------------------------------------------------------------------------------------
+
+    async def run(self, _: Scheduler) -> None:
         """Read or write the shared journal, as the election decides, until canceled."""
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self.election.run())
+            tasks.create_task(self._check_topics_periodically())
+            tasks.create_task(self._make_transitions())
+
+    async def _make_transitions(self) -> None:
         backoff = Backoff(max_s=MAX_RETRY_DELAY_S)
-        join_task: asyncio.Task[None] | None = None
-        try:
-            while True:
-                if join_task is None and self._writer_election is not None:
-                    join_task = asyncio.create_task(self._join_election_with_retries(self._writer_election))
+        while True:
+            async with self._transition_lock:
                 try:
-                    await self._poll_topic_end_offset()
-                    try:
-                        await self._run_replication_step(scheduler)
-                    except OffsetOutOfRangeError:
-                        await self._resync_from_snapshot(scheduler)
+                    await self._take_step()
+                    self._transition_error = ""
                     backoff.reset()
                     continue
-                except (KafkaError, BrokerError, TimeoutError, OSError) as error:
-                    self._report_error(describe_error(error))
-                except Exception as error:  # a bug must not stop replication silently
-                    self._report_error(repr(error))
-                    log.exception("%s can't be followed", self._topic_client.server_display_url)
-                self.replication_state.connected = False
+                except JournalRepublished:
+                    self.copy.needs_reload = True
+                except JournalTopicDamaged as error:
+                    self._read_damage = error.description
+                except Exception as error:  # noqa: BLE001 - not even a bug may stop replication
+                    self._transition_error = self._report_failure(error)
+                await self._close_consumer()  # it may be ahead of the position
+            if self.writer is None:
                 await asyncio.sleep(backoff.next_delay_s())
-        finally:
-            for task in (join_task, self._snapshot_task):
-                if task is not None:
-                    task.cancel()
 
-    async def _join_election_with_retries(self, election: WriterElection) -> None:
-        backoff = Backoff(max_s=MAX_RETRY_DELAY_S)
-        while True:
-            try:
-                await election.join()
+    async def _take_step(self) -> None:
+        if (writer := self.writer) is not None:
+            if writer.ended.is_set() or not self.election.is_elected or self.damage or self.copy.needs_reload:
+                await self._step_down(writer)
                 return
-            except (KafkaError, OSError) as error:
-                self._report_error(f"cannot join the election: {error!r:.200}")
-                await election.leave()
-            await asyncio.sleep(backoff.next_delay_s())
+            await writer.run_due_work(self._survey)
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(_POLL_INTERVAL_S):
+                    await writer.ended.wait()
+        elif self.copy.needs_reload:
+            await self._reload()
+        elif self._checked_damage or self._skipped_damage:
+            await asyncio.sleep(_POLL_INTERVAL_S)
+        elif self.election.is_elected:
+            await self._take_over()
+        else:
+            await self._read_messages()
 
-    def _report_error(self, message: str) -> None:
-        if message != self.last_error:
-            log.warning("%s: %s", self._topic_client.server_display_url, message)
-        self.last_error = message
+    async def _read_messages(self) -> None:
+        partition, copy = self._topics.journal_records_partition, self.copy
+        if self._consumer is None:
+            self._consumer = await self._topics.open_consumer(max_wait_ms=_READ_TIMEOUT_MS)
+            self._consumer.assign([partition])
+            self._consumer.seek(partition, copy.position.next_offset)
+        try:
+            batches = await self._consumer.getmany(
+                timeout_ms=_READ_TIMEOUT_MS, max_records=_MAX_MESSAGES_PER_READ
+            )
+        except OffsetOutOfRangeError:
+            survey = await self._check_topics(thorough=True)
+            copy.needs_reload = copy.position.next_offset < survey.journal_range.start
+            raise
+        if messages := batches.get(partition):
+            await copy.apply_messages(messages)
+            self._read_damage = ""
+        # Transaction markers also take up offsets.
+        copy.move_to(copy.position._replace(next_offset=await self._consumer.position(partition)))
 
-    async def _poll_topic_end_offset(self) -> None:
-        """Check periodically that Kafka is reachable, and whether the topic has unread records."""
+    async def _take_over(self) -> None:
+        """Fence the previous writer, apply its remaining messages, and start accepting writes."""
+        copy, survey = self.copy, await self._check_topics(thorough=True)
+        known_sequence = self.election.known_sequence
+        producer = JournalProducer(self._topics, survey.journal_topic.max_value_bytes)
+        try:
+            async with asyncio.timeout(2 * KAFKA_TIMEOUT_S):
+                await self.election.confirm_still_elected()
+                await producer.start()
+                (mark_offset,) = await producer.send(self._topics.journal_records_partition, [create_mark()])
+                if mark_offset < copy.position.next_offset:
+                    raise describe_lost_records(survey, copy.position.sequence)  # noqa: TRY301 - the handler only cleans up
+                await producer.commit()
+            await self._read_up_to(mark_offset)
+            if copy.position.sequence < known_sequence:
+                raise describe_lost_records(survey, known_sequence)  # noqa: TRY301
+            await self._close_consumer()
+        except BaseException:
+            await producer.close()
+            raise
+        writer = self.writer = JournalWriter(self._config, self._topics, producer, copy)
+        loop = asyncio.get_running_loop()
+        copy.journal_queue.wait_for_commit = lambda: asyncio.run_coroutine_threadsafe(
+            writer.commit(), loop
+        ).result()
+        copy.journal_queue.take_writer_role(copy.progress.last_applied_record_time_ms)
+        self.writer_role.start_term()
+        log.info("this broker writes from record %d on", copy.position.sequence + 1)
+
+    async def _read_up_to(self, offset: int) -> None:
+        last_progress_at = time.monotonic()
+        while (previous := self.copy.position).next_offset <= offset:
+            await self._read_messages()
+            if self.copy.position != previous:
+                last_progress_at = time.monotonic()
+            elif time.monotonic() - last_progress_at > KAFKA_TIMEOUT_S:
+                raise KafkaError(f"the topic can't be read beyond offset {previous.next_offset}")
+
+    async def _step_down(self, writer: JournalWriter) -> None:
+        self.writer = None
+        self.writer_role.end_term()
+        try:
+            await writer.stop()
+            log.warning(
+                "this broker is no longer the writer; %d updates were undone", await self.copy.roll_back()
+            )
+        finally:
+            await writer.producer.close()
+
+    async def _close_consumer(self) -> None:
+        consumer, self._consumer = self._consumer, None
+        if consumer is not None:
+            await close_consumer(consumer)
+
+    # --- damage -------------------------------------------------------------------------------------------------
+
+    @property
+    def damage(self) -> str:
+        """A description of the damage that stops updates, with its remedy, or an empty string."""
+        damage = self._skipped_damage or self._checked_damage or self._read_damage
+        return f"{damage}: {_RECOVERY_HINT}" if damage else ""
+
+    async def _check_topics_periodically(self) -> None:
+        damage_count = 0
+        while True:
+            await asyncio.sleep(_CHECK_INTERVAL_S)
+            generation = self.copy.position.generation
+            try:
+                await self._check_topics()
+                self._checked_damage, damage_count = "", 0
+            except JournalRepublished:
+                self.copy.needs_reload |= generation == self.copy.position.generation
+            except JournalTopicDamaged as error:
+                damage_count = damage_count + 1 if generation == self.copy.position.generation else 0
+                if damage_count >= _CHECKS_TO_CONFIRM_DAMAGE:
+                    self._checked_damage = self.last_error = error.description
+            except Exception as error:  # noqa: BLE001 - not even a bug may stop the checks
+                self._report_failure(error)
+                self.replication_state.connected = False
+
+    async def _check_topics(self, *, thorough: bool = False) -> TopicSurvey:
+        survey = await self._inspector.check(
+            self.copy.position, self.election.known_sequence, thorough=thorough
+        )
+        self._record_survey(survey)
+        return survey
+
+    def _record_survey(self, survey: TopicSurvey) -> None:
         state = self.replication_state
-        if state.connected and time.monotonic() - state.last_received_at < _TOPIC_END_CHECK_INTERVAL_S:
-            return
-        async with asyncio.timeout(_KAFKA_TIMEOUT_S):
-            end = await self._topic_client.end_offset()
+        # The previous end gives the reader time for messages that have only just arrived.
+        is_behind = self.writer is None and self.copy.position.next_offset < self._survey.journal_range.stop
+        self._survey = survey
+        self.copy.journal_queue.max_record_bytes = survey.journal_topic.max_value_bytes
         state.connection_count += not state.connected
-        state.connected, state.last_received_at, self.last_error = True, time.monotonic(), ""
+        state.connected, state.last_received_at, self.last_error = (
+            True,
+            time.monotonic(),
+            self._transition_error,
+        )
         state.leader_time_ms = int(time.time() * 1000)
-        is_behind = not self._journal_queue.is_writer and await self._topic_client.position() < end
         state.leader_sequence_number = state.applied_sequence_number + is_behind
 
-    async def _run_replication_step(self, scheduler: Scheduler) -> None:
-        journal_queue, election = self._journal_queue, self._writer_election
-        is_elected = election is not None and election.is_elected
-        if journal_queue.needs_rollback or (journal_queue.is_writer and not is_elected):
-            await self._give_up_writer_role(scheduler)
-        elif journal_queue.is_writer:
-            if (
-                self._bytes_since_snapshot >= self._journal_config.snapshot_bytes
-                and self._snapshot_task is None
-            ):
-                self._snapshot_task = asyncio.create_task(self._publish_snapshot())
-            await asyncio.sleep(_STATE_POLL_INTERVAL_S)
-        elif election is not None and is_elected:
-            await self._become_writer(election, scheduler)
-        else:
-            await self._apply_messages(await self._topic_client.read(_TOPIC_READ_TIMEOUT_S), scheduler)
-            # Transaction markers also take up offsets.
-            self._next_offset = await self._topic_client.position()
-
-    async def _apply_messages(self, messages: list[Any], scheduler: Scheduler) -> None:
-        """Apply the records that another broker wrote to the topic."""
-        pending: deque[tuple[JournalRecord, int, asyncio.Future[UpdateResult | None]]] = deque()
-        sequence = self.replication_state.applied_sequence_number
-        try:
-            for message in messages:
-                record = parse_journal_record_message(message)
-                if record.sequence_number > sequence:  # earlier records were in the snapshot
-                    change = JournalReplayRequest(
-                        record.to_quad_delta(),
-                        record.sequence_number,
-                        origin_client_id=record.receipt_and_client,
-                    )
-                    pending.append((record, message.offset, scheduler.enqueue_replicated_delta(change)))
-            while pending:
-                record, offset, future = pending[0]
-                result = await asyncio.shield(future)
-                pending.popleft()
-                self._next_offset = offset + 1
-                self._track_record_time_and_size(record)
-                self.replication_state.applied_sequence_number = record.sequence_number
-                self._applied_record_tracker.mark_applied(record.sequence_number, result)
-        except Exception:  # not on cancellation, when the scheduler no longer completes the futures
-            await asyncio.gather(*(future for _, _, future in pending), return_exceptions=True)
-            for record, offset, future in pending:
-                if future.cancelled() or future.exception() is not None:
-                    break
-                self._next_offset, self.replication_state.applied_sequence_number = (
-                    offset + 1,
-                    record.sequence_number,
-                )
-                self._applied_record_tracker.mark_applied(record.sequence_number, future.result())
-            self._topic_client.seek(self._next_offset)
-            raise
-
-    async def _become_writer(self, election: WriterElection, scheduler: Scheduler) -> None:
-        """Lock the previous writer out of the Kafka topic, apply its remaining records, and start accepting writes."""
-        async with asyncio.timeout(_KAFKA_TIMEOUT_S):
-            await election.confirm_still_elected()
-            await self._topic_client.start_transactional_producer()
-            end = await self._topic_client.end_offset()
-        while await self._topic_client.position() < end:
-            await self._apply_messages(await self._topic_client.read(_TOPIC_READ_TIMEOUT_S), scheduler)
-        self._next_offset = end
-        self._journal_queue.take_writer_role(self.replication_state.last_applied_record_time_ms)
-        self.writer_role.start_term()
-        log.info("this broker writes from record %d on", self._dataset.last_sequence_number + 1)
-
-    async def _give_up_writer_role(self, scheduler: Scheduler) -> None:
-        """Give up the writer's role: undo the changes that the topic may not have, and resume reading."""
-        self.writer_role.end_term()
-        if self._snapshot_task is not None:
-            self._snapshot_task.cancel()
-        async with self._commit_lock:
-            changes = await asyncio.to_thread(self._dataset.give_up_writer_role)
-            await self._topic_client.stop_producer()
-        for change in changes:
-            undone = JournalReplayRequest(
-                change.delta.inverse(),
-                change.sequence_number - 1,
-                allows_sequence_gap=True,
-                origin_client_id=change.client,
-                is_rollback=True,
-            )
-            await scheduler.enqueue_replicated_delta(undone)
-            self._journal_queue.discard_rolled_back_write()
-        # Once this empty change is applied, every waiting client has received its response.
-        await scheduler.enqueue_replicated_delta(
-            JournalReplayRequest(
-                _EMPTY_DELTA, self.replication_state.applied_sequence_number, allows_sequence_gap=True
-            )
-        )
-        self._journal_queue.finish_rollback()
-        self._topic_client.seek(self._next_offset)
-        self._applied_record_tracker.skip_to_sequence_number(self.replication_state.applied_sequence_number)
-        log.warning("this broker is no longer the writer; %d updates were undone", len(changes))
-
-    async def _resync_from_snapshot(self, scheduler: Scheduler) -> None:
-        """Rebuild the current dataset from Kafka, and apply the difference to the local dataset as one change."""
-        self._report_error("the topic no longer retains the next record")
-        try:
-            store, sequence, offset = await self._rebuild_dataset_from_topic()
-            if sequence < self.replication_state.applied_sequence_number:
-                raise StoreError(f"the topic ends with record {sequence}, before this broker's dataset")
-            delta = await asyncio.to_thread(diff_stores, self._dataset.store, store)
-            await scheduler.enqueue_replicated_delta(
-                JournalReplayRequest(delta, sequence, allows_sequence_gap=True)
-            )
-            self._next_offset, self.replication_state.applied_sequence_number = offset, sequence
-            self._applied_record_tracker.skip_to_sequence_number(sequence)
-        finally:
-            self._topic_client.seek(self._next_offset)
-
-    async def _publish_snapshot(self) -> None:
-        """Write a snapshot for brokers that start later, and delete the messages that it makes obsolete.
-
-        Only the writer can publish a snapshot.
-        """
-        try:
-            covered_bytes = self._bytes_since_snapshot
-            sequence, offset = self.replication_state.applied_sequence_number, self._next_offset
-            _, receipts = await asyncio.to_thread(self._idempotency_tracker.export_receipts)
-            manifest = await self._snapshot_store.write(self._dataset, sequence, offset, receipts)
-            until = self._dataset.last_sequence_number
-            while self.replication_state.applied_sequence_number < until:  # noqa: ASYNC110 - the snapshot may hold these records; an event would cost every commit
-                await asyncio.sleep(_STATE_POLL_INTERVAL_S)
-            manifest_offset = await self._commit_queued_writes(manifest)
-            self._bytes_since_snapshot -= covered_bytes
-            self.replication_state.snapshot_count += 1
-            await self._snapshot_store.delete_older(manifest, manifest_offset)
-            retained_offset = await self._topic_client.offset_for_time(
-                int((time.time() - self._journal_config.keep_s) * 1000)
-            )
-            await self._topic_client.delete_records_before_offset(
-                manifest.offset if retained_offset is None else min(manifest.offset, retained_offset)
-            )
-        except (KafkaError, BrokerError, OSError) as error:
-            log.warning("cannot write a snapshot: %r", error)
-        finally:
-            self._snapshot_task = None
-
-    def _commit_queued_writes_blocking(self) -> None:
-        """Commit the queued writes to the topic, and block until that is done. Runs on the sync thread."""
-        asyncio.run_coroutine_threadsafe(self._commit_queued_writes(), self._loop).result()
-
-    async def _commit_queued_writes(self, manifest: KafkaSnapshotManifest | None = None) -> int:
-        """Commit the queued writes and an optional snapshot manifest in one transaction, and return the last offset.
+    async def republish(self, *, force: bool) -> int:
+        """Replace the content of the topics with this broker's copy, and return the number of its last record.
 
         Raises:
-            UpdateOutcomeUnknown: The commit may or may not have succeeded. This broker is no longer the writer.
+            Conflict: Updates would be lost, because another broker is ahead or is writing. `force` skips this check.
+            Overloaded: Kafka is unavailable or refuses.
         """
-        async with self._commit_lock:
-            if not self._journal_queue.is_writer:
-                raise UpdateOutcomeUnknown("another broker writes now")
-            changes = self._journal_queue.take_uncommitted_writes()
-            count = len(changes)
-            records = [change.encoded_record for change in changes]
-            manifest_message = (
-                None if manifest is None else (self._snapshot_store.manifest_partition, manifest.encode())
-            )
-            if not records and manifest_message is None:
-                return 0
+        async with self._transition_lock:
             try:
-                async with asyncio.timeout(_KAFKA_TIMEOUT_S):
-                    offsets = await self._topic_client.write_records_in_transaction(records, manifest_message)
-            except BaseException as error:
-                self._journal_queue.lose_writer_role()
-                self._report_error(f"Kafka did not commit an update: {describe_error(error)}")
-                raise UpdateOutcomeUnknown(
-                    f"Kafka did not confirm the update: {describe_error(error)}; it may or may not have been applied"
-                ) from error
-            if count:
-                self._next_offset = offsets[count - 1] + 1
-                self.replication_state.applied_sequence_number = changes[-1].sequence_number
-                self._bytes_since_snapshot += sum(map(len, records))
-                self._journal_queue.confirm_commit()
-            return offsets[-1]
+                async with TopicAdmin.connect(self._topics) as admin:
+                    if not force:
+                        await self._check_may_republish(admin)
+                    if self.writer is not None:
+                        await self._step_down(self.writer)
+                    await admin.prepare_topics(repair=True)
+                await asyncio.sleep(
+                    _CHECK_INTERVAL_S
+                )  # for all Kafka nodes to learn of new topics and settings
+                survey = await self._inspector.survey()
+                await self._close_consumer()
+                await publish_new_generation(self._topics, self.copy, survey)
+            except (KafkaError, OSError) as error:
+                raise Overloaded(f"cannot republish the dataset: {describe_error(error)}") from error
+            self._skipped_damage = self._checked_damage = self._read_damage = ""
+            warn_about_weak_replication([survey.journal_topic, survey.snapshot_topic])
+            log.warning("republished the dataset up to record %d", self.copy.position.sequence)
+            return self.copy.position.sequence
+
+    async def _check_may_republish(self, admin: TopicAdmin) -> None:
+        try:
+            await self._check_topics(thorough=True)
+        except JournalRepublished:
+            raise Conflict("another broker has already republished the dataset") from None
+        except JournalTopicDamaged:
+            pass
+        else:
+            if self.writer is None and not (self._skipped_damage or self._read_damage):
+                raise Conflict("this broker has found no damage, and is not the writer")
+        progress, own = await read_writer_progress(admin), self.copy.position
+        latest = max(
+            self.election.known_sequence, progress.sequence if progress.generation == own.generation else 0
+        )
+        if own.sequence < latest:
+            raise Conflict(
+                f"this broker has only the records up to {own.sequence} of {latest}: choose another broker, "
+                "or give up the later records with --force"
+            )
+
+    # --- status and shutdown ------------------------------------------------------------------------------------
 
     async def wait_until_caught_up(self, timeout_s: float) -> None:
-        """Wait until all records that are now in the topic have been applied, for at most `timeout_s` seconds."""
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(timeout_s):
-                end = await self._topic_client.end_offset()
-                while self._next_offset < end:  # noqa: ASYNC110 - the lag lasts only as long as one read
-                    await asyncio.sleep(_STATE_POLL_INTERVAL_S)
+        """Wait until all messages that are now in the topic have been applied, for at most `timeout_s` seconds."""
+        if self.writer is None:
+            with contextlib.suppress(OSError, KafkaError):
+                async with asyncio.timeout(timeout_s):
+                    await self.wait_for_offset(await self._inspector.read_end_offset())
+
+    async def wait_for_offset(self, offset: int) -> None:
+        """Wait until the messages before `offset` have been applied."""
+        while self.writer is None and self.copy.position.next_offset < offset:  # noqa: ASYNC110 - an event would cost every message
+            await asyncio.sleep(_CATCH_UP_POLL_INTERVAL_S)
 
     def health(self) -> dict[str, Any]:
         """Return the replication state for `/health`."""
-        return self.replication_state.to_health_report(
-            "" if self._writer_election is None else self._writer_election.writer_url
-        )
+        return self.replication_state.to_health_report(self.election.writer_url)
+
+    def health_problems(self) -> dict[str, str]:
+        """Return a description of each current problem, by its name in the health report."""
+        topics = self._survey.journal_topic, self._survey.snapshot_topic
+        problems = {
+            "updates": self.damage
+            or self._transition_error
+            or self.election.last_error
+            or self.writer_role.last_error,
+            "syncing": "; ".join(filter(None, (topic.describe_retention_problem() for topic in topics))),
+            "snapshots": "" if self.writer is None else self.writer.snapshot_error,
+        }
+        return {name: reason for name, reason in problems.items() if reason}
+
+    def _report_failure(self, error: Exception) -> str:
+        is_bug = not isinstance(error, KafkaError | BrokerError | OSError)
+        self._report_error(describe_error(error), error if is_bug else None)
+        return self.last_error
+
+    def _report_error(self, message: str, bug: Exception | None = None) -> None:
+        if message != self.last_error:
+            log.warning("%s: %s", self._topics.address.display_url, message, exc_info=bug)
+        self.last_error = message
 
     async def close(self) -> None:
         """Leave the election, so that another broker can take over, and close the connections to Kafka."""
-        if self._writer_election is not None:
-            await self._writer_election.leave()
-        await self._topic_client.close()
+        if self.writer is not None:
+            await self.writer.stop()
+            await self.writer.producer.close()
+        await asyncio.gather(self.election.leave(), self._close_consumer(), self._inspector.close())

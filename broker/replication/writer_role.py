@@ -13,6 +13,7 @@ import logging
 from collections.abc import AsyncIterator, Callable
 from typing import TypeAlias
 
+from triplewire.broker.errors import Overloaded
 from triplewire.broker.runtime.backoff import Backoff
 
 log = logging.getLogger("triplewire.broker.replication")
@@ -42,6 +43,12 @@ class ElectedWriterRole(WriterRole):
         super().__init__(is_writer=False)
         self._term_started = asyncio.Event()
         self._term_ended = asyncio.Event()
+        self._errors: dict[Service, str] = {}
+
+    @property
+    def last_error(self) -> str:
+        """The reason why a service is not running although this broker is the writer, or an empty string."""
+        return next(iter(self._errors.values()), "") if self.is_writer else ""
 
     def start_term(self) -> None:
         """Start the services. The local dataset must have all records of earlier writers."""
@@ -72,8 +79,11 @@ class ElectedWriterRole(WriterRole):
             term_ended = self._term_ended
             try:
                 async with service():
+                    self._errors.pop(service, None)
                     await term_ended.wait()
                 backoff.reset()
-            except Exception:
-                log.exception("a service of the writer failed")
+            except Exception as error:
+                if not isinstance(error, Overloaded):  # as when the term ends during the start
+                    log.exception("a service of the writer failed")
+                self._errors[service] = f"a service of the writer failed: {error}"
                 await asyncio.sleep(backoff.next_delay_s())

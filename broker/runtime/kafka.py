@@ -7,7 +7,9 @@ import logging
 from collections.abc import Awaitable
 from typing import Any
 
-from aiokafka.errors import KafkaConnectionError, KafkaError
+from aiokafka.conn import create_conn
+from aiokafka.errors import KafkaConnectionError, KafkaError, SaslAuthenticationFailed
+from aiokafka.protocol.admin import SaslAuthenticateRequest
 
 from triplewire.broker.config.connectors import ServerLogin
 from triplewire.broker.config.topic_address import TopicAddress
@@ -67,6 +69,25 @@ def describe_error(error: BaseException) -> str:
     if isinstance(error, KafkaConnectionError) and "bootstrap" in str(error):  # aiokafka drops the cause
         return "no connection: Kafka is unreachable, refuses the login, or does not match the TLS settings"
     return f"{error!r:.200}"
+
+
+async def raise_connection_failure(address: TopicAddress, options: dict[str, Any]) -> None:
+    """Connect once more after a failed start, and raise the reason that aiokafka has dropped, such as a refused login."""
+    options = {name: value for name, value in options.items() if name != "bootstrap_servers"}
+    for host, port in address.hosts:
+        try:
+            connection = await create_conn(host, port, **options)
+            try:
+                if options.get("sasl_mechanism") == "OAUTHBEARER":
+                    # aiokafka omits the reply after which Kafka says why it refuses a token (RFC 7628, 3.2.3).
+                    response = await connection.send(SaslAuthenticateRequest(b"\x01"))
+                    if response.error_code == SaslAuthenticationFailed.errno:
+                        raise SaslAuthenticationFailed(response.error_message)
+            finally:
+                connection.close()
+        except (KafkaConnectionError, OSError):
+            if (host, port) == address.hosts[-1]:
+                raise
 
 
 async def close_consumer(consumer: Any) -> None:

@@ -5,7 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Protocol
 
-from triplewire.broker.rights import UNRESTRICTED_ACCESS, Access
+from triplewire.broker.rights import UNRESTRICTED_ACCESS, Access, Scope
+
+# The access of another broker of the cluster. It has no client ID, so the quotas of clients do not apply to it.
+PEER_ACCESS = Access("", frozenset({Scope.UPDATE, Scope.ADMIN}))
 
 
 class Authenticator(Protocol):

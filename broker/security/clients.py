@@ -15,8 +15,11 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from threading import Lock
+from typing import Protocol
 
 from triplewire.broker.errors import ConfigError, EngineError, NotFound, Overloaded, Unauthorized
+
+from .authority import RevocationList
 
 DATABASE_FILE_NAME = "clients.db"
 _SCHEMA_VERSION = 1
@@ -32,10 +35,10 @@ PRAGMA user_version = 1;
 """
 _SELECT_CLIENTS = "SELECT client_id, identity, secret_hash, registered_at, revoked_at FROM clients"
 # Beyond this many revoked tokens, revoking a token revokes all tokens of its client, which takes only one entry.
-_MAX_REVOKED_TOKENS = 100_000
+MAX_REVOKED_TOKENS = 100_000
 _REVOCATION_PURGE_INTERVAL_S = 60.0
 # Covers tokens that were issued with a longer lifetime, before the setting was changed.
-_MIN_REVOCATION_RETENTION_S = 30 * 24 * 3600.0
+MIN_REVOCATION_RETENTION_S = 30 * 24 * 3600.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,6 +50,28 @@ class RegisteredClient:
     secret_hash: str = field(repr=False)
     registered_at: float
     revoked_at: float | None = None
+
+
+class ClientRegistry(RevocationList, Protocol):
+    """The interface to clients and revocations. `OAuthClientDatabase` documents the errors of its blocking methods."""
+
+    def find_active_client(self, client_id: str) -> RegisteredClient | None:
+        """Return the client with this ID, or None if it is not registered or was revoked."""
+
+    def list_clients(self, after: str = "", limit: int = 1000) -> list[RegisteredClient]:
+        """Return up to `limit` clients with IDs greater than `after`, in order."""
+
+    def check_can_register(self, identity: str, *, allow_reregistration: bool = False) -> None:
+        """Check that `register_client` would accept `identity`."""
+
+    def register_client(self, identity: str, secret_hash: str, *, allow_reregistration: bool = False) -> None:
+        """Store a new client with the ID `identity`."""
+
+    def revoke_client(self, client_id: str, *, readmit: bool = False) -> None:
+        """Revoke a client's secret and all its tokens."""
+
+    def revoke_token(self, client_id: str, jti: str, expires: float) -> None:
+        """Revoke one token of a client."""
 
 
 class OAuthClientDatabase:
@@ -70,7 +95,7 @@ class OAuthClientDatabase:
             ConfigError: The file cannot be opened, has a newer schema, or is in use by another broker.
         """
         self._max_clients = max_clients
-        self._revocation_retention_s = max(max_token_lifetime_s, _MIN_REVOCATION_RETENTION_S)
+        self._revocation_retention_s = max(max_token_lifetime_s, MIN_REVOCATION_RETENTION_S)
         self._wall_clock = now
         self._lock = Lock()
         self._path = directory / DATABASE_FILE_NAME
@@ -128,7 +153,7 @@ class OAuthClientDatabase:
             Unauthorized: The identity is already registered, or was revoked.
         """
         with self._lock:
-            _check_may_register(
+            check_may_register(
                 _select_client(self._database, identity), allow_reregistration=allow_reregistration
             )
 
@@ -141,7 +166,7 @@ class OAuthClientDatabase:
         """
         with self._transaction() as database:
             existing_client = _select_client(database, identity)
-            _check_may_register(existing_client, allow_reregistration=allow_reregistration)
+            check_may_register(existing_client, allow_reregistration=allow_reregistration)
             if existing_client is None:
                 self._check_client_count_limit(database)
             database.execute(
@@ -151,11 +176,11 @@ class OAuthClientDatabase:
 
     def _check_client_count_limit(self, database: sqlite3.Connection) -> None:
         (count,) = database.execute("SELECT count(*) FROM clients").fetchone()
-        if count >= self._max_clients:
-            raise Overloaded(
-                f"there are {count} clients, as many as may be registered (security.clients)",
-                code="storing_credentials",
-            )
+        check_client_count(count, self._max_clients)
+
+    def export_revocations(self) -> tuple[dict[str, float], dict[str, tuple[float, float]]]:
+        """Return the expiry of each revoked token, and for each client the cutoff of its tokens with its expiry."""
+        return dict(self._revoked_token_expiry_by_id), dict(self._token_revocation_cutoff_by_client)
 
     def list_clients(self, after: str = "", limit: int = 1000) -> list[RegisteredClient]:
         """Return up to `limit` clients with IDs greater than `after`, in order, including revoked clients."""
@@ -197,7 +222,7 @@ class OAuthClientDatabase:
         with self._transaction() as database:
             if now >= self._next_revocation_purge_at:
                 self._purge_expired_revocations(database, now)
-            revoke_individually = len(self._revoked_token_expiry_by_id) < _MAX_REVOKED_TOKENS
+            revoke_individually = len(self._revoked_token_expiry_by_id) < MAX_REVOKED_TOKENS
             if revoke_individually:
                 database.execute("INSERT OR REPLACE INTO revoked_tokens VALUES (?, ?)", (jti, expires))
             else:
@@ -277,6 +302,16 @@ def _select_client(database: sqlite3.Connection, client_id: str) -> RegisteredCl
     return None if row is None else RegisteredClient(*row)
 
 
-def _check_may_register(existing_client: RegisteredClient | None, *, allow_reregistration: bool) -> None:
+def check_client_count(count: int, max_clients: int) -> None:
+    """Raise `Overloaded` if there is no room for another client."""
+    if count >= max_clients:
+        raise Overloaded(
+            f"there are {count} clients, as many as may be registered (security.clients)",
+            code="storing_credentials",
+        )
+
+
+def check_may_register(existing_client: RegisteredClient | None, *, allow_reregistration: bool) -> None:
+    """Raise `Unauthorized` if the client that has an identity prevents its registration."""
     if existing_client is not None and (existing_client.revoked_at is not None or not allow_reregistration):
         raise Unauthorized("the identity may not register", code="not_authorized_identity")

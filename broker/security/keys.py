@@ -19,6 +19,7 @@ import os
 import re
 import threading
 import time
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -48,7 +49,7 @@ _RSA_BITS = 2048  # the minimum of RFC 7518, 3.3
 _PUBLIC_JWK_MEMBERS = {"RSA": ("e", "kty", "n"), "EC": ("crv", "kty", "x", "y")}
 _log = logging.getLogger("triplewire.broker.security")
 
-_MAX_ACTIVE_KEYS = 16  # so that repeated rotation cannot fill the disk or bloat the JWK Set
+MAX_ACTIVE_KEYS = 16  # so that repeated rotation cannot fill the disk or bloat the JWK Set
 _MIN_RELOAD_INTERVAL_S = 1.0  # unknown key IDs cause a reload of the folder at most this often
 _ROTATION_RETRY_DELAY_S = 60.0  # delay after a new key could not be written
 _KEY_FILE_PATTERN = re.compile(r"([0-9]{1,15})-([A-Za-z0-9_-]{43})\.pem")
@@ -119,7 +120,58 @@ def _thumbprint(public: PublicKey) -> str:
     return base64url_encode(hashlib.sha256(text.encode("ascii")).digest()).decode("ascii")
 
 
-class SigningKeyStore:
+class SigningKeys(ABC):
+    """The keys that sign and verify tokens, wherever they are stored. `now` returns seconds since the epoch."""
+
+    def __init__(self, config: SecurityConfig, now: Callable[[], float]) -> None:
+        self._config = config
+        self._wall_clock = now
+        self._keys: tuple[SigningKey, ...] = ()  # oldest first; replaced as a whole
+        self._keys_lock = threading.RLock()
+
+    @property
+    @abstractmethod
+    def current_signing_key(self) -> SigningKey:
+        """The key that signs new tokens."""
+
+    @abstractmethod
+    def rotate(self) -> SigningKey:
+        """Create a new key for signing tokens from now on."""
+
+    def jwks(self) -> dict[str, list[dict[str, str]]]:
+        """Return the public keys in use as a JWK Set (RFC 7517, 5), with the current key first."""
+        return {"keys": [key.jwk() for key in reversed(self.list_active_keys())]}
+
+    def public_jwk_for_registration(self) -> dict[str, str]:
+        """Return the current public key as in SEPA's registration response: kty, kid, and e and n or crv, x and y."""
+        return {
+            name: value
+            for name, value in self.current_signing_key.jwk().items()
+            if name not in {"use", "alg"}
+        }
+
+    def find(self, kid: str) -> SigningKey | None:
+        """Return the key with ID `kid`, or None if it is unknown or all its tokens have expired."""
+        return next((key for key in self.list_active_keys() if key.kid == kid), None)
+
+    def list_active_keys(self) -> tuple[SigningKey, ...]:
+        """Return the keys that may have signed tokens that are still valid."""
+        cutoff = self._wall_clock() - self._config.token_s
+        pairs = itertools.pairwise(self._keys)
+        return (*(key for key, successor in pairs if successor.created_at > cutoff), *self._keys[-1:])
+
+    def _check_key_count(self) -> None:
+        if len(self.list_active_keys()) >= MAX_ACTIVE_KEYS:
+            raise TooManyRequests(f"{MAX_ACTIVE_KEYS} keys are still in use: wait until tokens have expired")
+
+    def _generate_key(self) -> SigningKey:
+        created = math.floor(self._wall_clock() * 1000)
+        if self._keys:  # the new key must sort last, even if the clock went back
+            created = max(created, round(self._keys[-1].created_at * 1000) + 1)
+        return SigningKey.generate(self._config.algorithm, created / 1000)
+
+
+class SigningKeyStore(SigningKeys):
     """The signing keys in `directory`/keys, with automatic rotation. `now` returns seconds since the epoch."""
 
     def __init__(self, directory: Path, config: SecurityConfig, now: Callable[[], float] = time.time) -> None:
@@ -128,11 +180,8 @@ class SigningKeyStore:
         Raises:
             ConfigError: A file is not a valid key, or the folder is not writable.
         """
-        self._config = config
-        self._wall_clock = now
+        super().__init__(config, now)
         self._folder = directory / "keys"
-        self._keys: tuple[SigningKey, ...] = ()  # oldest first; replaced as a whole
-        self._keys_lock = threading.RLock()
         self._last_reload_at = -math.inf
         self._retry_rotation_at = -math.inf
         try:
@@ -157,14 +206,14 @@ class SigningKeyStore:
 
     def find(self, kid: str) -> SigningKey | None:
         """Return the key with ID `kid`, or None if it is unknown or all its tokens have expired."""
-        key = self._find_active_key(kid)
+        key = super().find(kid)
         if key is None and not 0 <= self._wall_clock() - self._last_reload_at < _MIN_RELOAD_INTERVAL_S:
             try:
                 with self._keys_lock:
                     self._reload_keys()
             except (OSError, ConfigError):
                 _log.exception("the signing keys could not be read again")
-            key = self._find_active_key(kid)
+            key = super().find(kid)
         return key
 
     def rotate(self) -> SigningKey:
@@ -177,33 +226,13 @@ class SigningKeyStore:
         with self._lock_folder():
             self._reload_keys()
             self._delete_expired_keys()
-            if len(self._keys) >= _MAX_ACTIVE_KEYS:
-                raise TooManyRequests(
-                    f"{_MAX_ACTIVE_KEYS} keys are still in use: wait until tokens have expired"
-                )
+            self._check_key_count()
             return self._create_key()
 
     def jwks(self) -> dict[str, list[dict[str, str]]]:
         """Return the public keys in use as a JWK Set (RFC 7517, 5), with the current key first."""
         self._delete_expired_keys()
-        return {"keys": [key.jwk() for key in reversed(self._keys)]}
-
-    def public_jwk_for_registration(self) -> dict[str, str]:
-        """Return the current public key as in SEPA's registration response: kty, kid, and e and n or crv, x and y."""
-        return {
-            name: value
-            for name, value in self.current_signing_key.jwk().items()
-            if name not in {"use", "alg"}
-        }
-
-    def _find_active_key(self, kid: str) -> SigningKey | None:
-        return next((key for key in self._active_keys() if key.kid == kid), None)
-
-    def _active_keys(self) -> tuple[SigningKey, ...]:
-        """Return the keys that may have signed tokens that are still valid."""
-        cutoff = self._wall_clock() - self._config.token_s
-        pairs = itertools.pairwise(self._keys)
-        return (*(key for key, successor in pairs if successor.created_at > cutoff), *self._keys[-1:])
+        return super().jwks()
 
     def _rotate_expired_key(self, expired_key: SigningKey) -> None:
         try:
@@ -211,7 +240,7 @@ class SigningKeyStore:
                 self._reload_keys()
                 self._delete_expired_keys()
                 # Another broker may have rotated the key already.
-                if self._keys[-1].kid == expired_key.kid and len(self._keys) < _MAX_ACTIVE_KEYS:
+                if self._keys[-1].kid == expired_key.kid and len(self._keys) < MAX_ACTIVE_KEYS:
                     self._create_key()
         except (OSError, ConfigError):
             self._retry_rotation_at = self._wall_clock() + _ROTATION_RETRY_DELAY_S
@@ -232,20 +261,17 @@ class SigningKeyStore:
             self._keys = tuple(sorted(keys, key=lambda key: key.created_at))
 
     def _create_key(self) -> SigningKey:
-        created = math.floor(self._wall_clock() * 1000)
-        if self._keys:  # the new key must sort last, even if the clock went back
-            created = max(created, round(self._keys[-1].created_at * 1000) + 1)
-        key = SigningKey.generate(self._config.algorithm, created / 1000)
+        key = self._generate_key()
         write_atomically(self._folder / _key_file_name(key), key.private_key_pem(), private=True)
         self._keys = (*self._keys, key)
         _log.info("created a new signing key: %s, %s", key.kid, key.algorithm)
         return key
 
     def _delete_expired_keys(self) -> None:
-        if len(self._active_keys()) == len(self._keys):
+        if len(self.list_active_keys()) == len(self._keys):
             return
         with self._keys_lock:
-            active_keys = self._active_keys()
+            active_keys = self.list_active_keys()
             for key in self._keys:
                 if key not in active_keys:
                     self._delete_key_file(key)

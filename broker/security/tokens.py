@@ -20,8 +20,10 @@ from triplewire.broker.telemetry import metrics
 from .authority import RevocationList
 from .claims import TokenClaims, parse_scopes, require_string_claim, require_time_claim, validate_time_claims
 from .jws import ACCESS_TOKEN_TYPES, Jws, invalid_token_error
-from .keys import SigningKeyStore
+from .keys import SigningKeys
 from .registration import RegistrationPolicy
+
+_MAX_CLUSTER_CLOCK_SKEW_S = 10.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,7 +41,7 @@ class TokenIssuer:
     """Issuer and verifier of this broker's tokens. `issuer` is the broker's URL, and `audience` the `aud` claim."""
 
     def __init__(
-        self, keys: SigningKeyStore, issuer: str, audience: str, now: Callable[[], float] = time.time
+        self, keys: SigningKeys, issuer: str, audience: str, now: Callable[[], float] = time.time
     ) -> None:
         self.issuer = issuer
         self._signing_key_store = keys
@@ -88,12 +90,18 @@ class TokenIssuer:
         jws.verify(key.public_key, key.algorithm)
         return self._validate_claims(jws.claims)
 
-    def _validate_claims(self, claims: dict[str, Any]) -> TokenClaims:
-        if require_string_claim(claims, "iss") != self.issuer:
+    def _check_issuer(self, issuer: str) -> None:
+        if issuer != self.issuer:
             raise invalid_token_error("the token is another issuer's")
+
+    def _validate_times(self, claims: dict[str, Any]) -> float:
+        return validate_time_claims(claims, self._wall_clock())
+
+    def _validate_claims(self, claims: dict[str, Any]) -> TokenClaims:
+        self._check_issuer(require_string_claim(claims, "iss"))
         if require_string_claim(claims, "aud") != self._audience:
             raise invalid_token_error("the token is for another audience")
-        expires = validate_time_claims(claims, self._wall_clock())
+        expires = self._validate_times(claims)
         client = require_string_claim(claims, "client_id")
         if require_string_claim(claims, "sub") != client:  # RFC 9068, 2.2: equal if no user is involved
             raise invalid_token_error("the token's claims sub and client_id differ")
@@ -113,6 +121,19 @@ class TokenIssuer:
             require_time_claim(claims, "iat"),
             expires,
         )
+
+
+class ClusterTokenIssuer(TokenIssuer):
+    """A `TokenIssuer` that also accepts the tokens of the other brokers that have its signing keys."""
+
+    def _check_issuer(self, issuer: str) -> None:
+        """Accept any issuer, because each broker may use its own URL. The signature shows that it is one of them."""
+
+    def _validate_times(self, claims: dict[str, Any]) -> float:
+        """Accept a new token from a broker whose clock is ahead, without extending its lifetime."""
+        now = self._wall_clock()
+        validate_time_claims(claims, now, _MAX_CLUSTER_CLOCK_SKEW_S)
+        return validate_time_claims({"exp": claims["exp"]}, now)
 
 
 @dataclass(frozen=True, slots=True)

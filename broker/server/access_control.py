@@ -11,6 +11,8 @@ from triplewire.broker.security.authority import AllowAllAuthority, Authority
 if TYPE_CHECKING:
     from fastapi import APIRouter
 
+    from triplewire.broker.security.cluster import ClusterSecurity
+
 
 @dataclass(frozen=True, slots=True)
 class AccessControl:
@@ -21,9 +23,11 @@ class AccessControl:
         oauth_routes: The routes of the authorization server.
         unauthenticated_paths: The paths that need no token.
         reload_permissions: Reloads the permissions file, and returns whether that succeeded.
+        cluster_security: What the broker shares with the other brokers on Kafka, if it has a cluster key.
     """
 
     token_authority: Authority = field(default_factory=AllowAllAuthority)
     oauth_routes: tuple[APIRouter, ...] = ()
     unauthenticated_paths: frozenset[str] = frozenset()
     reload_permissions: Callable[[], bool] = lambda: True
+    cluster_security: ClusterSecurity | None = None

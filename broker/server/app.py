@@ -154,10 +154,13 @@ async def _open_ports(broker: Broker, tls: ServerCertificate | None) -> AsyncIte
 
 
 @contextlib.asynccontextmanager
-async def serve_broker(config: Config, open_gates: GateOpener = _open_ports) -> AsyncIterator[RunningServer]:
+async def serve_broker(
+    config: Config, open_gates: GateOpener = _open_ports, *, repair: bool = False
+) -> AsyncIterator[RunningServer]:
     """Run a broker for the duration of the block. Then finish the accepted requests, flush the store, and close it.
 
     `open_gates` makes the broker reachable, by default on its own ports.
+    With `repair`, a broker on Kafka starts with what is readable of damaged topics.
 
     Raises:
         ConfigError: The certificate or a security setting is invalid.
@@ -170,6 +173,8 @@ async def serve_broker(config: Config, open_gates: GateOpener = _open_ports) -> 
         store = open_store(config)
         stack.callback(store.close)
         broker = Broker(config, store, access_control)
+        if broker.cluster is not None:
+            broker.cluster.replica.skips_damage = repair
 
         def reload() -> None:
             if tls is not None:
@@ -181,9 +186,9 @@ async def serve_broker(config: Config, open_gates: GateOpener = _open_ports) -> 
             broker.run_automation(),
             open_gates(broker, tls) as addresses,
         ):
-            if broker.kafka_replica is not None:
+            if broker.cluster is not None:
                 own_url = f"https://{addresses.https}" if addresses.https else f"http://{addresses.http}"
-                broker.kafka_replica.join_writer_election(config.journal.url or own_url)
+                broker.cluster.replica.election.join(config.journal.url or own_url)
             async with (
                 broker.operations_monitor.running(),
                 run_periodic_tasks(
@@ -191,7 +196,7 @@ async def serve_broker(config: Config, open_gates: GateOpener = _open_ports) -> 
                     config.journal.fsync_s,
                     broker.status_reporter.health_monitor.poll_component_failures,
                 ),
-                broker.connectors.running(),
+                broker.run_connectors(),
             ):
                 yield RunningServer(addresses, reload)
             await broker.close()
@@ -263,4 +268,6 @@ def run(config: Config, *, repair: bool = False) -> None:
     if repair and config.store.data:
         for finding in repair_journal(Path(config.store.data)).findings:
             log.warning("repair: %s", finding)
-    programs.run(serve_broker(config), lambda broker: format_startup_banner(config, broker.addresses))
+    programs.run(
+        serve_broker(config, repair=repair), lambda broker: format_startup_banner(config, broker.addresses)
+    )

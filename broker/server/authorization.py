@@ -5,19 +5,21 @@ from __future__ import annotations
 import contextlib
 import tempfile
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 from fastapi import APIRouter
 
 from triplewire.broker.config import Config
-from triplewire.broker.security.clients import OAuthClientDatabase
-from triplewire.broker.security.keys import SigningKeyStore
+from triplewire.broker.security.clients import ClientRegistry, OAuthClientDatabase
+from triplewire.broker.security.cluster import ClusterAuthority, ClusterSecurity
+from triplewire.broker.security.keys import SigningKeys, SigningKeyStore
 from triplewire.broker.security.permissions import Permissions
 from triplewire.broker.security.provider import IdentityProvider
 from triplewire.broker.security.registration import RegistrationPolicy
 from triplewire.broker.security.secrets import FailedAttemptLimiter, SecretHasher
 from triplewire.broker.security.token_authority import TokenAuthority
-from triplewire.broker.security.tokens import TokenGranter, TokenIssuer
+from triplewire.broker.security.tokens import ClusterTokenIssuer, TokenGranter, TokenIssuer
 from triplewire.gates.oauth.routes import create_oauth_routes
 from triplewire.gates.oauth.server import AuthorizationComponents, AuthorizationServer
 
@@ -35,33 +37,49 @@ def open_token_access_control(config: Config) -> Iterator[AccessControl]:
         ConfigError: The security settings are invalid.
     """
     with contextlib.ExitStack() as stack:
-        persistent_directory = config.security.directory or config.store.data
-        # With only an external provider, no clients or tokens are created here, so a temporary directory is enough.
-        directory = persistent_directory or stack.enter_context(
-            tempfile.TemporaryDirectory(prefix="triplewire-")
-        )
-        yield _build_access_control(config, Path(directory), stack, issues_tokens=bool(persistent_directory))
+        yield _build_access_control(config, stack)
 
 
-def _build_access_control(
-    config: Config, directory: Path, stack: contextlib.ExitStack, *, issues_tokens: bool
-) -> AccessControl:
+def _open_local_clients_and_keys(
+    config: Config, stack: contextlib.ExitStack
+) -> tuple[ClientRegistry, SigningKeys]:
     security = config.security
-    permissions = Permissions(Path(security.permissions) if security.permissions else None)
+    # With only an external provider, no clients or tokens are created here, so a temporary directory is enough.
+    directory = Path(
+        security.directory
+        or config.store.data
+        or stack.enter_context(tempfile.TemporaryDirectory(prefix="triplewire-"))
+    )
     clients = OAuthClientDatabase(
         directory, max_token_lifetime_s=security.token_s, max_clients=security.clients
     )
     stack.callback(clients.close)
-    keys = SigningKeyStore(directory, security)
-    tokens = TokenIssuer(
+    return clients, SigningKeyStore(directory, security)
+
+
+def _build_access_control(config: Config, stack: contextlib.ExitStack) -> AccessControl:
+    security = config.security
+    permissions = Permissions(Path(security.permissions) if security.permissions else None)
+    cluster = ClusterSecurity(security, config.journal.topic) if security.cluster_key else None
+    if cluster is None:
+        clients, keys = _open_local_clients_and_keys(config, stack)
+    else:
+        clients, keys = cluster.clients, cluster.signing_keys
+    tokens = (TokenIssuer if cluster is None else ClusterTokenIssuer)(
         keys, security.issuer or f"https://localhost:{config.tls.https_port}", security.audience
     )
     provider = IdentityProvider(security) if security.provider else None
     authority = TokenAuthority(
         tokens, permissions, clients, provider, max_cached_tokens=security.tokens_known
     )
-    if not issues_tokens:
-        return AccessControl(authority, reload_permissions=authority.reload_permissions)
+    access_control = AccessControl(authority, reload_permissions=authority.reload_permissions)
+    if cluster is not None:
+        cluster.entries.on_revocation = authority.notify_permissions_changed
+        access_control = replace(
+            access_control, token_authority=ClusterAuthority(authority, cluster), cluster_security=cluster
+        )
+    if security.provider and not (security.directory or config.store.data):
+        return access_control
     registration = RegistrationPolicy(security, permissions)
     server = AuthorizationServer(
         AuthorizationComponents(
@@ -76,12 +94,15 @@ def _build_access_control(
             issuer=tokens.issuer,
             max_token_lifetime_s=security.token_s,
             body_timeout_s=config.http.body_timeout_s,
+            catch_up=None if cluster is None else cluster.catch_up,
         )
     )
     stack.callback(server.close)
     routes = create_oauth_routes(server, config.paths)
-    return AccessControl(
-        authority, (routes,), _collect_unauthenticated_paths(config, routes), authority.reload_permissions
+    return replace(
+        access_control,
+        oauth_routes=(routes,),
+        unauthenticated_paths=_collect_unauthenticated_paths(config, routes),
     )
 
 

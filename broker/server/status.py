@@ -27,6 +27,8 @@ if TYPE_CHECKING:
     from triplewire.broker.replication.replica import KafkaReplica
     from triplewire.gates.web.metrics import BrokerMetrics
 
+    from .cluster import KafkaCluster
+
 _MAX_STREAMS_IN_BANNER = 8
 _URL_CREDENTIALS_PATTERN = re.compile(r"//[^/?#]*@")
 # A follower that lags further behind its leader is reported as a problem.
@@ -45,6 +47,7 @@ class BrokerParts(Protocol):
     automated_core: AutomatedCore | None
     journal_replication_gate: JournalReplicationGate | None
     follower: Follower | KafkaReplica | None
+    cluster: KafkaCluster | None
 
 
 class BrokerStatus:
@@ -138,6 +141,8 @@ class BrokerStatus:
             problems["leader"] = f"the local data is {lag_s:.0f} s old: {broker.follower.last_error}"
         if (relay_health := broker.streams.relay_health()) is not None:
             problems["trackers"] = relay_health["tracker_trouble"]
+        if broker.cluster is not None:
+            problems |= broker.cluster.health_problems()
         problems |= broker.connectors.describe_failing_connectors()
         if broker.automated_core is not None:
             problems |= broker.automated_core.health_problems()

@@ -54,6 +54,8 @@ if TYPE_CHECKING:
     from triplewire.broker.replication.shared_writes import ElectedWriterRouter
     from triplewire.broker.telemetry.trace_export import Tracer
 
+    from .cluster import KafkaCluster
+
 
 _MAX_QUERIES_IN_WEB_INTERFACE = 100  # subscribed queries shown in the web interface
 _MAX_REMOTE_ENDPOINT_OUTAGE_S = 600.0  # subscriptions survive a shorter outage of a remote endpoint
@@ -128,7 +130,7 @@ class Broker:
         self.journal_replication_gate: JournalReplicationGate | None = None
         self.follower: Follower | KafkaReplica | None = None
         self.update_forwarder: UpdateForwarder | ElectedWriterRouter
-        self.kafka_replica: KafkaReplica | None = None  # set if brokers share a journal in Kafka
+        self.cluster: KafkaCluster | None = None  # set if brokers share a journal in Kafka
         self.writer_role = WriterRole(is_writer=not config.follow.url)
         if config.follow.url and isinstance(store, EmbeddedStore):
             from triplewire.broker.replication.follower import Follower  # noqa: PLC0415 - needed only by followers
@@ -139,9 +141,9 @@ class Broker:
                 config.follow, config.paths, self.follower.auth, self.follower.applied_record_tracker
             )
         if config.journal.kafka and isinstance(store, EmbeddedStore):
-            self.follower = self.kafka_replica = _create_kafka_replica(config, store, self.scheduler)
-            self.update_forwarder = self.kafka_replica.write_router
-            self.writer_role = self.kafka_replica.writer_role
+            self.cluster = _create_kafka_cluster(config, store, self.scheduler, access_control)
+            self.follower = replica = self.cluster.replica
+            self.update_forwarder, self.writer_role = replica.write_router, replica.writer_role
         self.streams = BrokerEventStreams(
             config,
             self.scheduler,
@@ -150,7 +152,8 @@ class Broker:
             self.quotas,
             origin_policy=self.origin_policy,
         )
-        self.connectors = Connectors(config, self.scheduler, self.write_executor)
+        shared_state = None if self.cluster is None else self.cluster.shared_state
+        self.connectors = Connectors(config, self.scheduler, self.write_executor, shared_state)
 
     def _choose_query_analyzer(self) -> Callable[[Query], QueryAnalysis] | None:
         """Return the function that analyzes queries, or None if every query must be evaluated after each update."""
@@ -259,15 +262,8 @@ class Broker:
                 restricted_writes.METHODS,
                 Scope.ADMIN,
             )
-        if self.kafka_replica is not None:
-            # These routes take the writes that other replicas forward, which must not be forwarded again.
-            local_update_gate = update.UpdateGate(self.scheduler)
-            router.add_route(f"{paths.journal}/update", local_update_gate, update.METHODS, Scope.ADMIN)
-            local_graphs_path = f"{paths.journal}/graphs"
-            local_graph_store_gate = graph_store.GraphStoreGate(
-                self.scheduler, self.scheduler, query_gate, local_graphs_path
-            )
-            router.add_route(local_graphs_path, local_graph_store_gate, graph_store.METHODS, Scope.ADMIN)
+        if self.cluster is not None:
+            self.cluster.add_routes(router, query_gate)
         explainer = QueryExplainer(config, self.scheduler, self._choose_query_analyzer())
         router.add_route(
             explain.EXPLAIN_URL_PATH, explain.ExplainGate(explainer.explain), explain.METHODS, Scope.SUBSCRIBE
@@ -316,6 +312,12 @@ class Broker:
         finally:
             core.end_term()
 
+    def run_connectors(self) -> contextlib.AbstractAsyncContextManager[None]:
+        """Run the inputs and outputs while the block runs. Of the brokers on Kafka, only the writer runs them."""
+        if self.cluster is None:
+            return self.connectors.running()
+        return self.writer_role.run_while_writer(self.connectors.running)
+
     @contextlib.asynccontextmanager
     async def follow_leader(self) -> AsyncIterator[None]:
         """Copy the dataset of the broker that this one replicates, then apply its updates while the block runs.
@@ -329,10 +331,15 @@ class Broker:
             yield
             return
         try:
+            if self.cluster is not None:  # a mistake must not show only when this broker takes over
+                await self.connectors.check_settings()
             await self.follower.load_initial_dataset()
             task = asyncio.create_task(self.follower.run(self.scheduler))
             try:
-                yield
+                async with (
+                    contextlib.nullcontext() if self.cluster is None else self.cluster.share_security()
+                ):
+                    yield
             finally:
                 task.cancel()
                 await asyncio.gather(task, return_exceptions=True)
@@ -349,12 +356,14 @@ def _needs_automation(config: Config) -> bool:
     )
 
 
-def _create_kafka_replica(config: Config, store: EmbeddedStore, scheduler: Scheduler) -> KafkaReplica:
+def _create_kafka_cluster(
+    config: Config, store: EmbeddedStore, scheduler: Scheduler, access_control: AccessControl
+) -> KafkaCluster:
     try:
-        from triplewire.broker.replication.replica import KafkaReplica  # noqa: PLC0415 - needs the optional Kafka client
+        from .cluster import KafkaCluster  # noqa: PLC0415 - needs the optional Kafka client
     except ModuleNotFoundError as error:
         raise ConfigError(describe_missing_extra("journal.kafka", "kafka")) from error
-    return KafkaReplica(config, store, scheduler)
+    return KafkaCluster(config, store, scheduler, access_control)
 
 
 def _create_tracer(config: TracingConfig) -> Tracer | None:

@@ -1,6 +1,6 @@
 """Reads the two Kafka topics of a shared dataset, for replicas and for the archive.
 
-The journal topic has one partition, with one record in each message. In the snapshot topic, partition 0 holds
+The journal topic has one partition, with one record in each message that has no key. In the snapshot topic, partition 0 holds
 the snapshots' bytes (see `broker/journal/feed.py`), and partition 1 holds a `KafkaSnapshotManifest` for each
 complete snapshot.
 """
@@ -38,7 +38,8 @@ class KafkaSnapshotManifest:
         sequence: The snapshot contains all records up to this sequence number, and may contain later ones.
         offset: The offset in the journal topic at which to continue after the snapshot.
         known: The numbered idempotency keys, in snapshots of earlier versions. Newer snapshots store the keys
-            in separate messages (see `broker/replication/topic.py`).
+            in separate messages (see `broker/replication/snapshots.py`).
+        generation: 0, or the number that the journal got when it was last republished.
     """
 
     name: str
@@ -47,6 +48,7 @@ class KafkaSnapshotManifest:
     sequence: int
     offset: int
     known: dict[str, int]
+    generation: int = 0
 
     def encode(self) -> bytes:
         """Serialize the manifest to JSON, for the Kafka message that marks its snapshot as complete."""
@@ -56,7 +58,7 @@ class KafkaSnapshotManifest:
 class KafkaJournalTopics:
     """The Kafka partitions that hold a dataset's change log and snapshots, and the options for connecting to them."""
 
-    def __init__(self, config: JournalConfig) -> None:
+    def __init__(self, config: JournalConfig, request_timeout_s: float = 40.0) -> None:
         """Derive the partitions and connection options from the `journal` settings.
 
         Raise `ConfigError` if the settings are invalid or name an unusable file.
@@ -64,19 +66,23 @@ class KafkaJournalTopics:
         self.address = TopicAddress.from_kafka_journal_settings(config.kafka, config.topic)
         check_server_login_settings("journal", self.address, config)
         self.client_options = client_options("journal", config, self.address)
+        self.client_options["request_timeout_ms"] = int(request_timeout_s * 1000)
         self.journal_records_partition = TopicPartition(config.topic, 0)
         self.snapshot_chunks_partition = TopicPartition(f"{config.topic}-snapshots", 0)
         self.snapshot_manifests_partition = TopicPartition(f"{config.topic}-snapshots", 1)
 
-    async def open_consumer(self) -> Any:
-        """Start a consumer that reads only committed messages and never skips any. End it with `close_consumer`.
+    async def open_consumer(self, isolation_level: str = "read_committed", max_wait_ms: int = 20) -> Any:
+        """Start a consumer that never skips messages. End it with `close_consumer`.
+
+        At the end of a partition, a fetch waits `max_wait_ms` for new messages, and holds up all other requests.
 
         Raises:
             KafkaError: Kafka is unreachable.
         """
         consumer = AIOKafkaConsumer(
             **self.client_options,
-            isolation_level="read_committed",
+            isolation_level=isolation_level,
+            fetch_max_wait_ms=max_wait_ms,
             auto_offset_reset="none",
             enable_auto_commit=False,
         )

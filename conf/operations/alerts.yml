@@ -48,7 +48,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} can't write its journal ({{ $labels.part }})"
-          description: "The disk is full or failing. Updates are rejected until it recovers; /health shows the cause."
+          description: "The disk is full, or the disk or Kafka is failing. Updates are rejected until it recovers; /health shows the cause."
 
       - alert: TriplewirePartFailing
         expr: triplewire_problem{part=~"queries|endpoint|files|trackers|outputs|inputs|inference|triggers|retention"} == 1

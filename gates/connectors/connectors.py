@@ -5,16 +5,20 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
+from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeAlias
 
 from triplewire.broker.config import Config
 from triplewire.broker.config.connectors import InputConfig, OutputConfig
 from triplewire.broker.config.topic_address import TopicAddress
 from triplewire.broker.engine.scheduler import Scheduler
-from triplewire.broker.errors import ConfigError, ProfileError
+from triplewire.broker.errors import ConfigError, IdempotencyKeyOutOfOrder, Overloaded, ProfileError
+from triplewire.broker.model import CoreRequest, Update, UpdateResult
 from triplewire.broker.runtime.extras import describe_missing_extra
+from triplewire.broker.runtime.shared_state import SharedState, StateSession
+from triplewire.gates.sparql.idempotency import BROKER_REQUEST_FINGERPRINT
 from triplewire.gates.sparql.update import WriteExecutor
 from triplewire.gates.subscribers.internal_subscription import load_configured_query
 
@@ -30,17 +34,28 @@ log = logging.getLogger("triplewire.gates.connectors")
 
 _RESTART_DELAY_S = 1.0
 
+_StateLocation: TypeAlias = tuple[Path | None, StateSession | None]
+
 
 class Connectors:
     """All MQTT, Kafka and webhook connectors of a broker.
 
-    Outputs subscribe through `scheduler`, and inputs submit updates to `writes`.
+    Outputs subscribe through `scheduler`, and inputs submit updates to `writes`. Brokers on Kafka pass their
+    `shared_state`, and enter `running` once for each term as the writer.
     """
 
-    def __init__(self, config: Config, scheduler: Scheduler, writes: WriteExecutor) -> None:
+    def __init__(
+        self,
+        config: Config,
+        scheduler: Scheduler,
+        writes: WriteExecutor,
+        shared_state: SharedState | None = None,
+    ) -> None:
         self._config = config
         self._scheduler = scheduler
-        self._update_executor = writes
+        self._update_executor = writes if shared_state is None else _WriterInputExecutor(scheduler)
+        self._shared_state = shared_state
+        self._sessions: list[StateSession] = []
         self._output_connectors: dict[str, OutputConnector] = {}
         self._input_connectors: dict[str, InputConnector] = {}
 
@@ -54,12 +69,10 @@ class Connectors:
         """
         tasks: list[asyncio.Task[None]] = []
         try:
-            for name, output in self._config.outputs.items():
-                if output.url:
-                    self._output_connectors[name] = self._create_output(name, output)
-            for name, input_ in self._config.inputs.items():
-                if input_.url:
-                    self._input_connectors[name] = self._create_input(name, input_)
+            self._create_connectors(self._locate_state)
+            await (
+                self._flush_sessions()
+            )  # the names under which the connectors log in must survive a takeover
             tasks += [
                 asyncio.create_task(_run_with_restarts(connector)) for connector in self._all_connectors()
             ]
@@ -68,7 +81,48 @@ class Connectors:
             for task in tasks:
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
-            await asyncio.gather(*(connector.close() for connector in self._all_connectors()))
+            await self._close_connectors()
+
+    async def check_settings(self) -> None:
+        """Raise `ConfigError` if `running` would, without connecting to any server or opening any state."""
+        try:
+            self._create_connectors(lambda *_: (None, None))
+        finally:
+            await self._close_connectors()
+
+    def _create_connectors(
+        self, locate_state: Callable[[str, str, OutputConfig | InputConfig], _StateLocation]
+    ) -> None:
+        for name, output in self._config.outputs.items():
+            if output.url:
+                self._output_connectors[name] = self._create_output(
+                    name, output, *locate_state("outputs", name, output)
+                )
+        for name, input_ in self._config.inputs.items():
+            if input_.url:
+                self._input_connectors[name] = self._create_input(
+                    name, input_, *locate_state("inputs", name, input_)
+                )
+
+    async def _close_connectors(self) -> None:
+        connectors = self._all_connectors()
+        self._output_connectors, self._input_connectors = {}, {}
+        try:
+            await asyncio.gather(*(connector.close() for connector in connectors))
+            with contextlib.suppress(Overloaded):  # the next writer then repeats the last events
+                await self._flush_sessions()
+        finally:
+            self._sessions.clear()
+
+    async def _flush_sessions(self) -> None:
+        await asyncio.gather(*(session.flush() for session in self._sessions))
+
+    def _locate_state(self, section: str, name: str, config: OutputConfig | InputConfig) -> _StateLocation:
+        session = None
+        if self._shared_state is not None:
+            session = self._shared_state.open_session(f"{section}/{name}")
+            self._sessions.append(session)
+        return self._prepare_state_file_path(section, name, config), session
 
     def health(self) -> dict[str, Any]:
         """Return the message counters and current error of each connector by name, with totals for outputs and inputs."""
@@ -98,35 +152,36 @@ class Connectors:
     def _all_connectors(self) -> list[OutputConnector | InputConnector]:
         return [*self._output_connectors.values(), *self._input_connectors.values()]
 
-    def _create_output(self, name: str, config: OutputConfig) -> OutputConnector:
+    def _create_output(
+        self, name: str, config: OutputConfig, state_path: Path | None, session: StateSession | None
+    ) -> OutputConnector:
         from .event_queue import UndeliveredEventQueue  # noqa: PLC0415 - few brokers have outputs
 
         path, source = f"outputs.{name}", f"/outputs/{name}"
         query = load_configured_query(path, config)
-        state_path = self._prepare_state_file_path("outputs", name, config)
         sink: OutputSink
         if config.url.startswith("http"):
             from .webhook import WebhookSink  # noqa: PLC0415 - httpx is slow to import
 
             sink = webhook = WebhookSink(path, source, config)
             _check_template_variables(path, webhook.template_variable_names, query.sparql)
-            queue = UndeliveredEventQueue(state_path, config, webhook.template_variable_names)
+            queue = UndeliveredEventQueue(state_path, config, webhook.template_variable_names, session)
         else:
-            queue = UndeliveredEventQueue(state_path, config)
+            queue = UndeliveredEventQueue(state_path, config, session=session)
             sink = _create_mqtt_or_kafka_sink(
                 path, source, config, f"triplewire-{queue.subscription_id.rpartition('/')[2]}"
             )
         return OutputConnector(name, query, (queue, sink), self._scheduler, self._config.limits)
 
-    def _create_input(self, name: str, config: InputConfig) -> InputConnector:
+    def _create_input(
+        self, name: str, config: InputConfig, state_path: Path | None, session: StateSession | None
+    ) -> InputConnector:
         from .input import InputConnector  # noqa: PLC0415 - few brokers have inputs
         from .template import MessageToUpdateConverter  # noqa: PLC0415 - few brokers have inputs
 
         path = f"inputs.{name}"
         template = MessageToUpdateConverter(path, config)
-        state = InputConnectorStateFile(
-            self._prepare_state_file_path("inputs", name, config), config.in_flight
-        )
+        state = InputConnectorStateFile(state_path, config.in_flight, session)
         return InputConnector(
             name,
             (_create_mqtt_or_kafka_source(path, config, state), state),
@@ -145,6 +200,24 @@ class Connectors:
         section_folder = Path(folder) / section
         section_folder.mkdir(parents=True, exist_ok=True)
         return section_folder / f"{name}.db"
+
+
+class _WriterInputExecutor:
+    """The `WriteExecutor` of inputs on Kafka. It never forwards, since the next writer runs the inputs itself."""
+
+    def __init__(self, scheduler: Scheduler) -> None:
+        self._scheduler = scheduler
+
+    async def submit(self, request: CoreRequest, *, bulk: bool = False) -> UpdateResult | None:
+        assert isinstance(request, Update)
+        try:
+            return await self._scheduler.submit(
+                replace(request, request_digest=BROKER_REQUEST_FINGERPRINT), bulk=bulk
+            )
+        except (
+            IdempotencyKeyOutOfOrder
+        ):  # a later message of the same partition was applied, so this one was too
+            return UpdateResult(was_already_applied=True)
 
 
 def _add_counter_totals_to_health(connectors: dict[str, dict[str, Any]], *counters: str) -> dict[str, Any]:

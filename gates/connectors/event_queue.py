@@ -12,6 +12,7 @@ from pathlib import Path
 
 from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.errors import RequestError, StoreError
+from triplewire.broker.runtime.shared_state import StateSession
 
 from .events import (
     OutputEvent,
@@ -50,13 +51,19 @@ class UndeliveredEventQueue(ConnectorStateFile):
     number when an event is read.
     """
 
-    def __init__(self, path: Path | None, config: OutputConfig, variables: Collection[str] = ()) -> None:
+    def __init__(
+        self,
+        path: Path | None,
+        config: OutputConfig,
+        variables: Collection[str] = (),
+        session: StateSession | None = None,
+    ) -> None:
         """Open or create the queue file. `variables` are the query variables that the webhook's body templates need.
 
         Raises:
             StoreError: If the file cannot be used, or another process has it open.
         """
-        super().__init__(path, _SQLITE_SCHEMA)
+        super().__init__(path, _SQLITE_SCHEMA, session)
         self.config = config
         self._required_query_variables = {
             **dict.fromkeys(variables, "body"),
@@ -64,7 +71,7 @@ class UndeliveredEventQueue(ConnectorStateFile):
         }
         self._dead_letter_file_path = path.with_suffix(".set-aside.jsonl") if path is not None else None
         self._event_id_prefix = uuid.uuid4().hex[:12]
-        with self._translate_sqlite_errors():
+        with self._transaction("FULL"):
             if self._database.execute("SELECT COUNT(*) FROM output").fetchone() == (0,):
                 new_spuid = f"sepa://subscription/{uuid.uuid4()}"
                 self._database.execute("INSERT INTO output VALUES (?, -1, '[]')", (new_spuid,))

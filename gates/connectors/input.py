@@ -240,7 +240,7 @@ class InputConnector:
 def _group_messages_into_batches(
     pending: Iterable[_MessageWithPendingUpdates], size: int
 ) -> Iterator[list[_MessageWithPendingUpdates]]:
-    """Group messages into batches of up to `size` updates.
+    """Group messages into batches of up to `size` updates from one partition.
 
     A redelivered message stays alone, since it may have been applied while its neighbors were not.
     """
@@ -249,6 +249,7 @@ def _group_messages_into_batches(
     for item in pending:
         if batch and (
             count + len(item.updates) > size
+            or item.message.partition != batch[0].message.partition
             or item.idempotency_key.is_from_earlier_delivery
             or batch[0].idempotency_key.is_from_earlier_delivery
         ):

@@ -7,6 +7,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from triplewire.broker.runtime.shared_state import StateSession
+
 from .message import InputMessage
 from .state import ConnectorStateFile
 
@@ -35,17 +37,17 @@ class InputConnectorStateFile(ConnectorStateFile):
     update is submitted, so a redelivered message gets the same key.
     """
 
-    def __init__(self, path: Path | None, in_flight: int = 0) -> None:
+    def __init__(self, path: Path | None, in_flight: int = 0, session: StateSession | None = None) -> None:
         """Open or create the file. Up to `in_flight` messages can be unacknowledged, and thus be redelivered.
 
         Raises:
             StoreError: If the file cannot be used, or another process has it open.
         """
-        self.is_persistent = path is not None
-        super().__init__(path, _SQLITE_SCHEMA)
+        self.is_persistent = path is not None or session is not None
+        super().__init__(path, _SQLITE_SCHEMA, session)
         self._max_retained_idempotency_keys = max(_MIN_RETAINED_IDEMPOTENCY_KEYS, in_flight + 1000)
         self._idempotency_key_prefix = uuid.uuid4().hex
-        with self._translate_sqlite_errors():
+        with self._transaction("FULL"):
             if self._database.execute("SELECT COUNT(*) FROM input").fetchone() == (0,):
                 self._database.execute(
                     "INSERT INTO input VALUES (?)", (f"triplewire-{uuid.uuid4().hex[:16]}",)
@@ -104,6 +106,7 @@ class InputConnectorStateFile(ConnectorStateFile):
         cursor = self._database.execute(
             "INSERT OR REPLACE INTO taken (mark) VALUES (?)", (message.delivery_id,)
         )
-        key = f"{self._idempotency_key_prefix}:{cursor.lastrowid}"
+        # A key stands for all lower numbers with its name, and only one partition is redelivered in order.
+        key = f"{self._idempotency_key_prefix}-{message.partition}:{cursor.lastrowid}"
         self._database.execute("UPDATE taken SET key = ? WHERE place = ?", (key, cursor.lastrowid))
         return IdempotencyKey(key)

@@ -230,4 +230,5 @@ def _convert_record_to_input_message(record: Any) -> InputMessage:
         kafka_record_key=None if record.key is None else record.key.decode("utf-8", "replace"),
         delivery_id=f"{record.topic} {record.partition} {record.offset} {record.timestamp}",
         ack_handle=(record.partition, record.offset),
+        partition=record.partition,
     )

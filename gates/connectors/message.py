@@ -17,6 +17,7 @@ class InputMessage:
         delivery_id: An identifier by which a redelivery is recognized. Empty if the message is never redelivered.
         is_first_delivery: Whether the message is certainly not a redelivery.
         ack_handle: The data that the source needs in order to acknowledge the message.
+        partition: The Kafka partition. Messages of different partitions can be redelivered in another order.
     """
 
     topic: str
@@ -27,6 +28,7 @@ class InputMessage:
     is_first_delivery: bool = False
     ack_handle: Any = None
     is_mqtt_retained: bool = False
+    partition: int = 0
 
 
 class SourceUnavailable(Exception):

@@ -114,6 +114,9 @@ class OutputConnector(InternalSubscription):
                 while events := await self._run_on_queue_file_thread(
                     lambda: self._undelivered_events.peek(self._sink.max_batch_size)
                 ):
+                    await (
+                        self._undelivered_events.wait_until_shared()
+                    )  # so that a repeated event keeps its ID
                     # A shutdown between sending and dropping the events would send them twice.
                     await finish_before_cancel(self._send_events(events), _SHUTDOWN_GRACE_S)
             except ReceiverPermanentlyGoneError as error:
@@ -121,7 +124,7 @@ class OutputConnector(InternalSubscription):
                 self._is_receiver_permanently_gone = True
             except EventDeliveryError as error:
                 wait_s = self._record_delivery_failure(str(error), error.retry_after_s)
-            except StoreError as error:
+            except (StoreError, Overloaded) as error:
                 wait_s = self._record_delivery_failure(error.description, 0.0)
             if wait_s:
                 await asyncio.sleep(wait_s)

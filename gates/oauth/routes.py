@@ -87,6 +87,7 @@ class OAuthAdministration:
     async def revoke(self, request: Request) -> Response:
         """Revoke a client and its tokens, or only the token `jti`. With `readmit=true`, it may register again."""
         administrator = require_token_scope(request.scope, Scope.ADMIN).client_id
+        await self._authorization_server.catch_up()
         client_id = request.path_params["client_id"]
         jti = request.query_params.get("jti")
         if jti is not None:
@@ -102,7 +103,7 @@ class OAuthAdministration:
     async def rotate(self, request: Request) -> Response:
         """Start signing with a new key. The old keys remain valid until the tokens that they signed have expired."""
         administrator = require_token_scope(request.scope, Scope.ADMIN).client_id
-        key = await self._authorization_server.database_thread_pool.run(
+        key = await self._authorization_server.change_thread_pool.run(
             self._server_components.signing_key_store.rotate
         )
         log.info("%r rotated the signing key: %s", administrator, key.kid)
@@ -141,6 +142,7 @@ class OAuthMetadata:
 
     async def keys(self, _: Request) -> Response:
         """Return the public keys that verify tokens, as a JWK Set."""
+        await self._authorization_server.catch_up()
         return build_json_response(
             await self._authorization_server.database_thread_pool.run(
                 self._authorization_server.components.signing_key_store.jwks

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
@@ -12,8 +12,8 @@ from typing import Any, ParamSpec, TypeVar
 
 from triplewire.broker.errors import RequestError, TooManyRequests, Unauthorized
 from triplewire.broker.rights import Scope
-from triplewire.broker.security.clients import OAuthClientDatabase, RegisteredClient
-from triplewire.broker.security.keys import SigningKeyStore
+from triplewire.broker.security.clients import ClientRegistry, RegisteredClient
+from triplewire.broker.security.keys import SigningKeys
 from triplewire.broker.security.registration import RegistrationPolicy
 from triplewire.broker.security.secrets import FailedAttemptLimiter, SecretHasher
 from triplewire.broker.security.tokens import TokenGranter, TokenGrantResult, TokenIssuer
@@ -121,19 +121,21 @@ class AuthorizationComponents:
         issuer: The broker's URL, on which all published URLs are based.
         max_token_lifetime_s: The longest time for which a token is valid.
         body_timeout_s: Maximum time for a request body to arrive.
+        catch_up: If brokers share the clients and keys, a function that waits for the latest changes of the others.
     """
 
-    client_database: OAuthClientDatabase
+    client_database: ClientRegistry
     secret_hasher: SecretHasher
     registration_policy: RegistrationPolicy
     failed_attempt_limiter: FailedAttemptLimiter
     token_granter: TokenGranter
     token_issuer: TokenIssuer
-    signing_key_store: SigningKeyStore
+    signing_key_store: SigningKeys
     on_revocation: Callable[[], None]
     issuer: str
     max_token_lifetime_s: float = 3600.0
     body_timeout_s: float = 60.0
+    catch_up: Callable[[], Awaitable[None]] | None = None
 
 
 class AuthorizationServer:
@@ -146,11 +148,23 @@ class AuthorizationServer:
         )
         # A single thread keeps the calls in order, so that no token is issued to a client that was already revoked.
         self.database_thread_pool = BoundedThreadPool("clients", 1, _MAX_WAITING_DATABASE_CALLS)
+        # In a cluster, a change can wait long for the writer, and must not hold up logins.
+        self.change_thread_pool = (
+            self.database_thread_pool
+            if components.catch_up is None
+            else BoundedThreadPool("changes", 1, _MAX_WAITING_DATABASE_CALLS)
+        )
 
     def close(self) -> None:
         """Shut down the thread pools."""
         self._secret_hashing_pool.close()
         self.database_thread_pool.close()
+        self.change_thread_pool.close()
+
+    async def catch_up(self) -> None:
+        """Wait for the clients and keys that other brokers have just changed, if this broker is part of a cluster."""
+        if self.components.catch_up is not None:
+            await self.components.catch_up()
 
     async def register_client(self, identity: str, address: str, *, local: bool = False) -> tuple[str, str]:
         """Register an OAuth client named `identity`, and return its client_id and a new secret.
@@ -172,6 +186,7 @@ class AuthorizationServer:
         components.failed_attempt_limiter.check_address_not_blocked(address)
         try:
             components.registration_policy.check_identity_may_register(identity, local=local)
+            await self.catch_up()
             if components.registration_policy.is_test_client(identity):
                 return identity, identity
             async with self.database_thread_pool.reserve_thread() as slot:
@@ -184,7 +199,7 @@ class AuthorizationServer:
                 )
             secret = components.secret_hasher.generate_secret()
             secret_hash = await self._secret_hashing_pool.run(components.secret_hasher.hash, secret)
-            await self.database_thread_pool.run(
+            await self.change_thread_pool.run(
                 components.client_database.register_client,
                 identity,
                 secret_hash,
@@ -210,6 +225,7 @@ class AuthorizationServer:
             TooManyRequests: The address has too many failed attempts, or too many clients are logging in.
         """
         components = self.components
+        await self.catch_up()
         client, client_id, secret = await self._choose_known_client_credentials(candidates)
         if components.registration_policy.is_test_client(client_id):
             components.failed_attempt_limiter.check_address_not_blocked(address)
@@ -290,7 +306,7 @@ class AuthorizationServer:
 
     async def revoke_token_by_id(self, client_id: str, jti: str, expires: float) -> None:
         """Revoke the token with the ID `jti`, which would otherwise be valid until `expires`."""
-        await self.database_thread_pool.run(
+        await self.change_thread_pool.run(
             self.components.client_database.revoke_token, client_id, jti, expires
         )
         log.info("token %.100r of client %r is revoked", jti, client_id)
@@ -302,7 +318,7 @@ class AuthorizationServer:
         Raises:
             NotFound: The client does not exist.
         """
-        await self.database_thread_pool.run(
+        await self.change_thread_pool.run(
             self.components.client_database.revoke_client, client_id, readmit=readmit
         )
         self.components.secret_hasher.evict_cached_verification(client_id)

@@ -23,6 +23,9 @@ from triplewire.gates.http.response import IDEMPOTENT_REPLAYED_HEADER
 KEY_HEADER = "Idempotency-Key"
 FORWARDED_KEY_HEADER = "Triplewire-Forwarded-Key"
 MAX_KEY_CHARS = 255
+# For keys that a broker on Kafka makes itself. With a fingerprint, even a request that changes nothing gets a journal
+# record, so its receipt reaches the other brokers, and is rolled back if Kafka does not confirm it.
+BROKER_REQUEST_FINGERPRINT = "0" * 32
 
 _QUOTED_STRING = re.compile(r'"((?:[^"\\]|\\["\\])*)"')  # RFC 8941, 3.3.3
 _BACKSLASH_ESCAPE_PATTERN = re.compile(r"\\(.)")

@@ -76,6 +76,7 @@ CODES = {
     "DeadlineExceeded": ("timeout", 504),
     "ShuttingDown": ("shutting_down", 503),
     "NotTheJournalWriter": ("not_the_writer", 503),
+    "JournalTopicDamaged": ("journal_damaged", 503),
     "UpdateOutcomeUnknown": ("outcome_unknown", 503),
     "EngineError": ("internal_error", 500),
     "StoreError": ("store_error", 500),

@@ -127,7 +127,7 @@ tests:
           - exp_labels: {severity: page, instance: a, part: syncing}
             exp_annotations:
               summary: "a can't write its journal (syncing)"
-              description: "The disk is full or failing. Updates are rejected until it recovers; /health shows the cause."
+              description: "The disk is full, or the disk or Kafka is failing. Updates are rejected until it recovers; /health shows the cause."
       - {alertname: TriplewireJournalFailing, eval_time: 20m}
 
   - name: no descriptors for a while, and a clock that was set

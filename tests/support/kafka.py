@@ -1,4 +1,4 @@
-"""Real single-node Kafka, run from Maven Central jars that are cached outside the checkout."""
+"""Real Kafka, run from Maven Central jars that are cached outside the checkout."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ import signal
 import socket
 import subprocess
 import time
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -66,6 +67,15 @@ ssl.keystore.location={keys}
 ssl.truststore.type=PEM
 ssl.truststore.location={ca}
 """
+_THREE_NODES = """
+node.id={node}
+controller.quorum.bootstrap.servers=
+controller.quorum.voters={voters}
+offsets.topic.replication.factor=3
+transaction.state.log.replication.factor=3
+transaction.state.log.min.isr=2
+"""
+_CLUSTER_ID = "AAAAAAAAAAAAAAAAAAAAAQ"
 _API_VERSIONS = b"\0\0\0\x0a\0\x12\0\0\0\0\0\x01\xff\xff"
 
 
@@ -94,8 +104,13 @@ class RunningKafka:
     process: subprocess.Popen[bytes]
 
     @classmethod
-    def start(cls, folder: Path, authority: LocalAuthority | None = None) -> RunningKafka:
-        """Start Kafka with its data and log in `folder`. With `authority`, it uses TLS and admits only USER."""
+    def start(
+        cls, folder: Path, authority: LocalAuthority | None = None, overrides: str = ""
+    ) -> RunningKafka:
+        """Start Kafka with its data and log in `folder`. With `authority`, it uses TLS and admits only USER.
+
+        `overrides` are further settings, in which {port} and {controller} stand for the usual ports.
+        """
         folder.mkdir(parents=True, exist_ok=True)
         port, controller = free_port(), free_port()
         settings = _SETTINGS.format(port=port, controller=controller, data=folder / "data")
@@ -106,13 +121,43 @@ class RunningKafka:
                 "PLAINTEXT://", "SASL_SSL://"
             )
             settings += _SECURE.format(keys=keys, ca=authority.ca, user=USER, password=PASSWORD)
-        (folder / "server.properties").write_text(settings)
-        name = "AAAAAAAAAAAAAAAAAAAAAQ"
-        command = [*_java_command(), "kafka.tools.StorageTool", "format", "--standalone", "-t", name]
+        (folder / "server.properties").write_text(
+            settings + overrides.format(port=port, controller=controller)
+        )
+        command = [*_java_command(), "kafka.tools.StorageTool", "format", "--standalone", "-t", _CLUSTER_ID]
         if authority is not None:
             command += ["--add-scram", f"SCRAM-SHA-512=[name={USER},password={PASSWORD}]"]
-        run([*command, "-c", str(folder / "server.properties")])
+        run([*command, "-c", str(folder / "server.properties")], folder)
         return cls(folder, f"127.0.0.1:{port}", _start_kafka(folder, port))
+
+    @classmethod
+    def start_three_nodes(cls, folder: Path) -> list[RunningKafka]:
+        """Start a cluster of three nodes, each of which is also a controller."""
+        controllers = {node: free_port() for node in (1, 2, 3)}
+        voters = ",".join(f"{node}@127.0.0.1:{port}" for node, port in controllers.items())
+
+        def start_node(node: int) -> RunningKafka:
+            home, port = folder / str(node), free_port()
+            home.mkdir(parents=True)
+            settings = (_SETTINGS + _THREE_NODES).format(
+                port=port, controller=controllers[node], data=home / "data", node=node, voters=voters
+            )
+            (properties := home / "server.properties").write_text(settings)
+            run(
+                [
+                    *_java_command(),
+                    "kafka.tools.StorageTool",
+                    "format",
+                    "-t",
+                    _CLUSTER_ID,
+                    "-c",
+                    str(properties),
+                ]
+            )
+            return cls(home, f"127.0.0.1:{port}", _start_kafka(home, port))
+
+        with ThreadPoolExecutor(3) as pool:  # no node responds before a majority runs
+            return list(pool.map(start_node, controllers))
 
     def go_on(self) -> None:
         """Restart Kafka with the same data and port."""
@@ -147,7 +192,7 @@ def _java_command() -> list[str]:
         missing(str(error))
     java = "java" if home is None else str(Path(home, "bin", "java"))
     options = ["-Xmx400m", *FAST_JVM_START.split()]
-    return [java, *options, "-cp", f"{require_kafka_jars()}/*"]
+    return [java, *options, "-cp", f"{require_kafka_jars()}/*:."]  # with plugins in the node's folder
 
 
 def _start_kafka(folder: Path, port: int) -> subprocess.Popen[bytes]:

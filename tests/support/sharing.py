@@ -12,10 +12,43 @@ import httpx
 from triplewire.clients.settings import ClientSettings
 from triplewire.clients.subscriber import Subscriber
 
-from .following import PREFIX, following
+from .following import PREFIX, dataset
 from .running import RunningBroker
 
 COUNT = "DELETE {{ :{0} :n ?o }} INSERT {{ :{0} :n ?m }} WHERE {{ :{0} :n ?o BIND(?o + 1 AS ?m) }}"
+
+
+def wait_for_same_dataset(brokers, timeout_s=60.0):
+    """Wait until all brokers have the same dataset, and return that dataset."""
+    deadline = time.monotonic() + timeout_s
+    while True:
+        first, *others = map(dataset, brokers)
+        if all(other == first for other in others):
+            return first
+        assert time.monotonic() < deadline, (first, others)
+        time.sleep(0.1)
+
+
+def wait_for_updates(clients, count, timeout_s=120.0):
+    """Wait until the clients have made `count` more updates."""
+    before, deadline = sum(client.made for client in clients), time.monotonic() + timeout_s
+    while sum(client.made for client in clients) < before + count:
+        assert time.monotonic() < deadline, [client.refused for client in clients]
+        time.sleep(0.01)
+
+
+def wait_until(condition, timeout_s=90.0):
+    """Wait until `condition` returns a true value, and return that value."""
+    deadline = time.monotonic() + timeout_s
+    while not (result := condition()):
+        assert time.monotonic() < deadline
+        time.sleep(0.1)
+    return result
+
+
+def send_update(broker, text, headers=None):
+    """Send an update, and return the response, whatever its status."""
+    return httpx.post(f"{broker.http}/update", data={"update": PREFIX + text}, headers=headers, timeout=90)
 
 
 class SharedDatasetCluster:
@@ -31,6 +64,14 @@ class SharedDatasetCluster:
         ]
         self.brokers = []
         self.is_over = False
+        self.headers = {}  # the Authorization header, if the brokers are secured
+
+    def configure(self, *settings):
+        """Add settings for the brokers that start from now on."""
+        self.settings += [f"--set={setting}" for setting in settings]
+
+    def health(self, broker):
+        return httpx.get(f"{broker.http}/health", headers=self.headers, timeout=30).json()
 
     def start(self, count=1, port=0):
         for _ in range(count):
@@ -44,7 +85,7 @@ class SharedDatasetCluster:
         while time.monotonic() < until:
             for broker in [broker for broker in self.brokers if broker is not but]:
                 try:
-                    url = following(broker)["leader"]
+                    url = self.health(broker)["following"]["leader"]
                 except httpx.HTTPError:  # a busy machine
                     continue
                 for found in self.brokers:
@@ -62,26 +103,29 @@ class SharedDatasetCluster:
         for broker in self.brokers:
             if broker.alive:
                 broker.process.send_signal(signal.SIGCONT)
+                print(broker.http, broker.log[-6000:])  # pytest shows this if the test has failed
                 broker.stop(60)
 
 
 class CountingClient(threading.Thread):
     """Client that increments a counter, retrying each update at any broker until one acknowledges it."""
 
-    def __init__(self, sharing, name, rng, done):
+    def __init__(self, sharing, name, rng, done, pause_s=0.0):
         super().__init__(daemon=True)
         self.sharing, self.called, self.rng, self.done = sharing, name, rng, done
+        self.pause_s = pause_s
         self.made = 0
         self.waits = []  # seconds, from the first attempt to the answer
         self.refused = Counter()
 
     def run(self):
-        with httpx.Client(timeout=30) as http:
+        with httpx.Client(timeout=30, headers=self.sharing.headers) as http:
             while not (self.done.is_set() or self.sharing.is_over):
                 began = time.monotonic()
                 self.update(http)
                 self.made += 1
                 self.waits.append(time.monotonic() - began)
+                self.done.wait(self.pause_s)
 
     def update(self, http):
         headers = {
@@ -107,10 +151,12 @@ class CountingClient(threading.Thread):
 class FailoverSubscription:
     """Accumulated results of a subscription that starts at the first broker and can fail over to the others."""
 
-    def __init__(self, brokers, query):
+    def __init__(self, brokers, query, authorization=None):
         self.rows = Counter()
         settings = ClientSettings(timeout_s=30, ping_interval_s=1, ping_timeout_s=30, backoff_longest_s=1)
-        self.subscriber_id = Subscriber(",".join(broker.http for broker in brokers), settings=settings)
+        self.subscriber_id = Subscriber(
+            ",".join(broker.http for broker in brokers), settings=settings, authorization=authorization
+        )
         self.subscriber_id.subscribe(
             PREFIX + query, on_first_results=self.add, on_added=self.add, on_removed=self.remove
         )

@@ -13,6 +13,7 @@ from triplewire.broker.journal.inspection import SegmentVerificationReport, Snap
 from triplewire.broker.journal.point_in_time import PointInTime
 from triplewire.broker.journal.record import JournalRecord
 from triplewire.clients.commands.help import format_examples
+from triplewire.clients.commands.republish import republish
 
 _directory_argument = click.argument(
     "directory", metavar="DIR", type=click.Path(exists=True, file_okay=False, path_type=Path)
@@ -22,6 +23,9 @@ _directory_argument = click.argument(
 @click.group()
 def journal() -> None:
     """Verify, print, restore and back up the journal in a broker's data directory, also while it runs."""
+
+
+journal.add_command(republish)
 
 
 @journal.command(

@@ -78,7 +78,7 @@ class KafkaJournalSource(ReadableJournalSource):
                 *_run_blocking(read_partition_offset_range(consumer, self._topics.journal_records_partition)),
             )
             first_record = next((record for _, record in records), None)
-            snapshot = None if head is None else head.sequence
+            snapshot = None if head is None or not head.sequence else head.sequence
             if first_record is None:
                 return OldestJournalState(
                     JournalPosition(snapshot or 0, ""), int(time.time() * 1000), snapshot, snapshot or 0
@@ -186,6 +186,8 @@ class KafkaJournalSource(ReadableJournalSource):
             read_message_batches(consumer, self._topics.journal_records_partition, first, end)
         ):
             for message in messages:
+                if message.key is not None:  # a message among the brokers, and not a record
+                    continue
                 record = parse_journal_record_message(message)
                 yield _KafkaRecordPosition(message.offset, record.sequence_number, record.time_ms), record
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 from pyoxigraph import Literal, NamedNode, Quad, Store
 
-from triplewire.broker.dataset import shared_journal_queue as module
 from triplewire.broker.dataset.churn import DeletedQuadTracker
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.shared_journal_queue import SharedJournalQueue
@@ -82,8 +81,8 @@ def test_sync_fails_while_a_former_journal_writer_rolls_back_its_uncommitted_wri
     assert dataset.last_sequence_number == 0
 
 
-def test_record_over_the_size_limit_is_rejected_and_changes_nothing(dataset, monkeypatch):
-    monkeypatch.setattr(module, "MAX_RECORD_BYTES", 100)
+def test_record_over_the_size_limit_is_rejected_and_changes_nothing(dataset):
+    dataset.shared_journal_queue.max_record_bytes = 100
     dataset.shared_journal_queue.take_writer_role(0)
     with pytest.raises(RequestTooLarge, match="in parts"):
         dataset.write_delta(make_insertion("a" * 200))

@@ -1,9 +1,10 @@
-"""Fixtures that run a leader and its followers as separate processes."""
+"""Fixtures that run a leader and its followers, or brokers on Kafka, as separate processes."""
 
 from __future__ import annotations
 
 import pytest
 from support.running import RunningBroker
+from support.sharing import SharedDatasetCluster
 
 
 class LeaderAndFollowers:
@@ -30,6 +31,13 @@ class LeaderAndFollowers:
         for broker in self.brokers:
             if broker.alive:
                 broker.stop()
+
+
+@pytest.fixture
+def sharing(kafka):
+    cluster = SharedDatasetCluster(kafka)
+    yield cluster
+    cluster.stop()
 
 
 @pytest.fixture

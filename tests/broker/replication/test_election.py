@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
+from triplewire.broker.config import JournalConfig
+from triplewire.broker.replication.election import WriterElection
+from triplewire.broker.replication.topic import TopicPosition
+from triplewire.clients.kafka.journal import KafkaJournalTopics
 
-from triplewire.broker.replication.shared_writes import WriterElection
 
-TOPIC = SimpleNamespace(topic_name="topic", server_display_url="nowhere")
+def candidate(url, generation=0, sequence=0):
+    topics = KafkaJournalTopics(JournalConfig(kafka="unused"))
+    election = WriterElection(topics, lambda: TopicPosition(generation, sequence))
+    election.join(url)
+    return election
 
 
 def elect(members):
@@ -18,15 +24,15 @@ def elect(members):
 
 
 def test_elected_writer_keeps_its_role_when_other_brokers_join():
-    members = {"m": WriterElection(TOPIC, "http://m")}
+    members = {"m": candidate("http://m")}
     assert elect(members) == ["m"]
-    members |= {"a": WriterElection(TOPIC, "http://a"), "z": WriterElection(TOPIC, "http://z")}
+    members |= {"a": candidate("http://a"), "z": candidate("http://z")}
     assert elect(members) == ["m"]
     assert {member.writer_url for member in members.values()} == {"http://m"}
 
 
 def test_former_writer_that_rejoins_does_not_displace_the_currently_elected_writer():
-    old, new = WriterElection(TOPIC, "http://old"), WriterElection(TOPIC, "http://new")
+    old, new = candidate("http://old"), candidate("http://new")
     elect({"z": old, "a": new})
     changed = old.writer_changed_event
     assert elect({"a": new}) == ["a"]
@@ -34,3 +40,9 @@ def test_former_writer_that_rejoins_does_not_displace_the_currently_elected_writ
     assert elect({"z": old, "a": new}) == ["a"]
     assert changed.is_set()
     assert (old.is_elected, old.writer_url) == (False, "http://new")
+
+
+def test_members_learn_the_latest_record_of_the_newest_generation():
+    members = {"a": candidate("a", 0, 90), "b": candidate("b", 1, 7), "c": candidate("c", 1, 5)}
+    elect(members)
+    assert members["c"].known_sequence == 7

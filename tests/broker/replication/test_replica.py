@@ -2,41 +2,38 @@
 
 from __future__ import annotations
 
+import json
 import os
 import random
 import signal
 import threading
 import time
+from pathlib import Path
 
 import httpx
 import pytest
 from aiokafka import AIOKafkaConsumer, TopicPartition
+from pyoxigraph import Literal, NamedNode, Quad
 from support.following import PREFIX, dataset, following, rows, update
 from support.idempotency import assert_replayed, send_keyed_requests
-from support.sharing import CountingClient, FailoverSubscription, SharedDatasetCluster
+from support.kafka_topics import create_journal_topics, produce, replay_recorded_messages
+from support.sharing import (
+    CountingClient,
+    FailoverSubscription,
+    SharedDatasetCluster,
+    send_update,
+    wait_for_same_dataset,
+    wait_for_updates,
+    wait_until,
+)
 from support.subscriber import Subscriber, values
+
+from triplewire.broker.journal.record import JournalRecord, encode_record
+from triplewire.broker.model import QuadDelta
 
 # On a busy machine, Kafka takes a minute to start.
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 SEED = int(os.environ.get("TRIPLEWIRE_SEED", "1"))
-
-
-@pytest.fixture
-def sharing(kafka):
-    cluster = SharedDatasetCluster(kafka)
-    yield cluster
-    cluster.stop()
-
-
-def wait_for_same_dataset(brokers, timeout_s=60.0):
-    """Wait until all brokers have the same dataset, and return that dataset."""
-    deadline = time.monotonic() + timeout_s
-    while True:
-        first, *others = map(dataset, brokers)
-        if all(other == first for other in others):
-            return first
-        assert time.monotonic() < deadline, (first, others)
-        time.sleep(0.1)
 
 
 def test_every_broker_of_a_cluster_accepts_updates_and_all_reach_the_same_dataset(sharing):
@@ -106,14 +103,6 @@ def test_updates_apply_exactly_once_while_writers_are_killed_or_paused(sharing, 
             assert time.monotonic() < deadline, (folded_results.rows, expected)
             time.sleep(0.05)
         folded_results.close()
-
-
-def wait_for_updates(clients, count, timeout_s=120.0):
-    """Wait until the clients have made `count` more updates."""
-    before, deadline = sum(client.made for client in clients), time.monotonic() + timeout_s
-    while sum(client.made for client in clients) < before + count:
-        assert time.monotonic() < deadline, [client.refused for client in clients]
-        time.sleep(0.01)
 
 
 def test_new_broker_restores_the_data_and_idempotency_keys_from_a_snapshot(kafka):
@@ -207,24 +196,57 @@ def update_with_retry(broker, text):
         assert time.monotonic() < deadline, broker.log
 
 
-def test_during_a_kafka_outage_updates_get_503_queries_succeed_and_no_data_is_lost(kafka):
-    sharing = SharedDatasetCluster(kafka, "follow.timeout_s=2")
-    try:
-        sharing.start(2)
-        update_with_retry(sharing.brokers[0], "INSERT DATA { :a :p 1 }")
-        wait_for_same_dataset(sharing.brokers)
+def test_unconfirmed_update_is_rolled_back_unseen_and_reported_as_unknown(sharing, kafka):
+    sharing.configure("follow.timeout_s=2")
+    writer = sharing.start()
+    update_with_retry(writer, "INSERT DATA { :a :p 1 }")
+    replica = sharing.start()
+    with Subscriber(writer.ws) as subscriber:
+        subscriber.subscribe(PREFIX + "SELECT ?o { :a :p ?o }")
         kafka.kill()
-        for broker in sharing.brokers:
-            refused = httpx.post(
-                f"{broker.http}/update", data={"update": "INSERT DATA { <a:a> <a:b> 1 }"}, timeout=60
-            )
-            assert refused.status_code == 503, refused.text
-            assert refused.headers["Retry-After"]
-            assert rows(broker, "SELECT ?o { :a :p ?o }") == ["1"]
-        kafka.go_on()
-        update_with_retry(sharing.brokers[0], "INSERT DATA { :a :p 2 }")
-        wait_for_same_dataset(sharing.brokers)
-        for broker in sharing.brokers:
-            assert rows(broker, "SELECT ?o { :a :p ?o }") == ["1", "2"]
-    finally:
-        sharing.stop()
+        try:
+            for broker, code in (writer, "outcome_unknown"), (replica, "not_the_writer"):
+                refused = send_update(broker, "INSERT DATA { :a :p 99 }")
+                assert rows(broker, "SELECT ?o { :a :p ?o }") == ["1"]
+                assert (refused.status_code, refused.json()["error"]) == (503, code)
+                assert refused.headers["Retry-After"]
+        finally:
+            kafka.go_on()
+        update_with_retry(writer, "INSERT DATA { :a :p 2 }")
+        while not (added := values(subscriber.notification()["addedResults"])):
+            pass
+        assert added == [{"o": "2"}]
+    wait_for_same_dataset(sharing.brokers)
+    assert rows(replica, "SELECT ?o { :a :p ?o }") == ["1", "2"]
+
+
+@pytest.mark.parametrize("text", ["INSERT DATA { :door :is 'closed' }", "DROP GRAPH :new"])
+def test_replaced_writer_does_not_answer_from_its_outdated_copy(sharing, kafka, text):
+    """In the outdated copy, the first update changes nothing, and the second fails."""
+    writer = sharing.start()
+    update(writer, "INSERT DATA { :door :is 'closed' }")
+    wait_until(lambda: following(writer)["snapshots"])
+    door, is_, new = (NamedNode(f"http://example.org/{name}") for name in ("door", "is", "new"))
+    change = QuadDelta(
+        frozenset([Quad(door, is_, door, new)]), frozenset([Quad(door, is_, Literal("closed"))])
+    )
+    record = encode_record(JournalRecord.from_delta(change, 2, int(time.time() * 1000), ""))
+    produce(
+        kafka, sharing.topic, [{"value": record}], transactional_id=sharing.topic
+    )  # as a new writer would
+    quads = update(writer, text, quads="").json()["quads"]
+    assert len(quads["added"] + quads["removed"]) == 1
+
+
+def test_topics_of_release_7e43873_are_read_whole(sharing, kafka):
+    """The recording has a snapshot, later records, and the dataset as that release reported it."""
+    recording = json.loads(Path(__file__).with_name("topics_7e43873.json").read_text())
+    create_journal_topics(kafka, sharing.topic)
+    for suffix, partition, messages in recording["partitions"]:
+        replay_recorded_messages(kafka, sharing.topic + suffix, partition, messages)
+    broker = sharing.start()
+    assert dataset(broker) == recording["dataset"]
+    for key, text in recording["keyed_updates"].items():
+        assert send_update(broker, text, {"Idempotency-Key": key}).headers["Idempotent-Replayed"] == "true"
+    update(broker, "INSERT DATA { :after :the :upgrade }")
+    assert len(dataset(sharing.start())) == len(recording["dataset"]) + 1

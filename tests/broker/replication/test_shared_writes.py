@@ -1,4 +1,4 @@
-"""Tests that a forwarded write is retried only if it cannot be applied twice."""
+"""Tests of which failures leave the outcome of a forwarded write unknown."""
 
 from __future__ import annotations
 
@@ -12,10 +12,7 @@ from triplewire.broker.errors import (
     TooManyRequests,
     UpdateOutcomeUnknown,
 )
-from triplewire.broker.model import GraphStoreOperation, GraphStoreWrite, Update
-from triplewire.broker.replication.shared_writes import is_safe_to_retry
-
-UPDATE, WRITE = Update("CLEAR ALL", idempotency_key="a:1"), GraphStoreWrite(GraphStoreOperation.DROP, None)
+from triplewire.broker.replication.shared_writes import leaves_outcome_unknown
 
 
 def endpoint_error_from(cause):
@@ -25,22 +22,15 @@ def endpoint_error_from(cause):
 
 
 @pytest.mark.parametrize(
-    ("error", "update", "write"),
+    ("error", "is_unknown"),
     [
-        (NotTheJournalWriter("x"), True, True),
-        (Overloaded("x", code="shutting_down"), True, True),
-        (endpoint_error_from(httpx.ConnectError("x")), True, True),
-        (endpoint_error_from(httpx.ReadError("x")), True, False),
-        (UpdateOutcomeUnknown("x"), True, False),
-        (TooManyRequests("x"), False, False),
+        (NotTheJournalWriter("x"), False),
+        (Overloaded("x", code="shutting_down"), False),
+        (endpoint_error_from(httpx.ConnectError("x")), False),
+        (endpoint_error_from(httpx.ReadError("x")), True),
+        (UpdateOutcomeUnknown("x"), True),
+        (TooManyRequests("x"), False),
     ],
 )
-def test_write_without_an_idempotency_key_is_retried_only_if_it_was_surely_not_applied(error, update, write):
-    assert is_safe_to_retry(UPDATE, error) is update
-    assert is_safe_to_retry(WRITE, error) is write
-
-
-def test_graph_write_with_an_idempotency_key_is_safe_to_retry_after_an_unknown_outcome():
-    assert is_safe_to_retry(
-        GraphStoreWrite(GraphStoreOperation.DROP, None, idempotency_key="a:1"), UpdateOutcomeUnknown("x")
-    )
+def test_outcome_is_unknown_unless_the_write_was_surely_not_applied(error, is_unknown):
+    assert leaves_outcome_unknown(error) is is_unknown

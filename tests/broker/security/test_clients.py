@@ -156,7 +156,7 @@ def test_revoking_one_token_spares_the_others_and_is_forgotten_after_it_expires(
 def test_revoking_a_token_when_the_revocation_list_is_full_revokes_all_of_the_clients_tokens(
     clients, monkeypatch
 ):
-    monkeypatch.setattr(module, "_MAX_REVOKED_TOKENS", 3)
+    monkeypatch.setattr(module, "MAX_REVOKED_TOKENS", 3)
     for number in range(5):
         clients.revoke_token("busy", f"jti {number}", NOW + 100)
     assert all(clients.is_revoked("busy", f"jti {number}", NOW) for number in range(5))

@@ -1,0 +1,81 @@
+"""Assembly of the parts that only a broker on Kafka has."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+from collections.abc import Callable, Generator
+
+import httpx
+
+from triplewire.broker.config import Config
+from triplewire.broker.engine.scheduler import Scheduler
+from triplewire.broker.replication.cluster_gates import RepublishGate, SharedStateGate
+from triplewire.broker.replication.leader import ChangingLeaderAuth
+from triplewire.broker.replication.replica import KafkaReplica
+from triplewire.broker.replication.replicated_state import ReplicatedState
+from triplewire.broker.rights import Scope
+from triplewire.broker.store.embedded import EmbeddedStore
+from triplewire.gates.http.router import Router
+from triplewire.gates.sparql import graph_store, query, update
+
+from .access_control import AccessControl
+
+log = logging.getLogger("triplewire.broker.app")
+
+
+class _PeerAuth(httpx.Auth):
+    """Authentication at another broker, with a new token of the cluster key for each request."""
+
+    def __init__(self, issue_token: Callable[[], str]) -> None:
+        self._issue_token = issue_token
+
+    def auth_flow(self, request: httpx.Request) -> Generator[httpx.Request, httpx.Response, None]:
+        request.headers["Authorization"] = f"Bearer {self._issue_token()}"
+        yield request
+
+
+class KafkaCluster:
+    """This broker's replica, with the state and the security that it shares with the other brokers."""
+
+    def __init__(
+        self, config: Config, store: EmbeddedStore, scheduler: Scheduler, access_control: AccessControl
+    ) -> None:
+        self._config = config
+        self._scheduler = scheduler
+        self._security = access_control.cluster_security
+        self.replica = KafkaReplica(config, store, scheduler, self._create_writer_auth())
+        self.shared_state = ReplicatedState(self.replica)
+
+    def _create_writer_auth(self) -> httpx.Auth | None:
+        config = self._config
+        if self._security is not None:
+            return _PeerAuth(self._security.key.issue_peer_token)
+        if config.security.enabled:
+            log.warning(
+                "without security.cluster_key, the brokers share no clients, signing keys or revocations, "
+                "and need follow.identity to forward updates"
+            )
+        return ChangingLeaderAuth(config.follow, config.paths) if config.follow.identity else None
+
+    def share_security(self) -> contextlib.AbstractAsyncContextManager[None]:
+        """Share clients, signing keys and revocations while the block runs. The replica must be loaded."""
+        if self._security is None:
+            return contextlib.nullcontext()
+        return self._security.running(self.shared_state, lambda: self.replica.writer_role.is_writer)
+
+    def add_routes(self, router: Router, query_gate: query.QueryGate) -> None:
+        """Add the route for republishing, and those for forwarded requests, which must not be forwarded again."""
+        base, scheduler = self._config.paths.journal, self._scheduler
+        graph_gate = graph_store.GraphStoreGate(scheduler, scheduler, query_gate, f"{base}/graphs")
+        router.add_route(f"{base}/graphs", graph_gate, graph_store.METHODS, Scope.ADMIN)
+        router.add_route(f"{base}/update", update.UpdateGate(scheduler), update.METHODS, Scope.ADMIN)
+        router.add_route(f"{base}/state", SharedStateGate(self.replica), update.METHODS, Scope.ADMIN)
+        router.add_route(f"{base}/republish", RepublishGate(self.replica), update.METHODS, Scope.ADMIN)
+
+    def health_problems(self) -> dict[str, str]:
+        """Return a description of each current problem, by its name in the health report."""
+        problems = self.replica.health_problems()
+        if self._security is not None and (problem := self._security.describe_problem()):
+            problems.setdefault("updates", problem)
+        return problems

@@ -1,0 +1,52 @@
+"""The command `triplewire journal republish`, which repairs damaged Kafka topics from a running broker."""
+
+from __future__ import annotations
+
+import sys
+
+import click
+
+from triplewire.broker.config import PathsConfig
+from triplewire.broker.errors import ConnectionLost
+from triplewire.broker.runtime.tls import client_context
+from triplewire.clients.protocol.addresses import EndpointUrls
+from triplewire.clients.protocol.authorization import as_token_source
+
+from .common import CredentialAndTlsOptions, broker_url_option, credential_and_tls_options
+from .help import SectionedCommand, format_examples
+
+
+@click.command(
+    cls=SectionedCommand,
+    short_help="Write a running broker's dataset to its damaged Kafka topics",
+    epilog=format_examples("triplewire journal republish --url http://localhost:8010"),
+)
+@broker_url_option("The broker that still has the dataset.")
+@click.option("--force", is_flag=True, help="Republish even if updates that this broker lacks are lost.")
+@click.option("--path", default=PathsConfig().journal, show_default=True, help="The broker's paths.journal.")
+@credential_and_tls_options
+def republish(url: str, path: str, access: CredentialAndTlsOptions, *, force: bool) -> None:
+    """Replace the content of the Kafka topics with the dataset of a running broker. The other brokers then load it."""
+    import httpx  # noqa: PLC0415 - slow to import
+
+    token = as_token_source(access.create_token_source(EndpointUrls.from_url(url))).token().text
+    settings = access.apply_tls_options()
+    try:
+        response = httpx.post(
+            f"{url.rstrip('/')}{path}/republish",
+            params={"force": force},
+            headers={"Authorization": f"Bearer {token}"} if token else {},
+            verify=client_context(settings.ca_file, verify=settings.verify),
+            timeout=httpx.Timeout(settings.timeout_s, read=None),  # a large dataset takes long
+        )
+    except (httpx.HTTPError, httpx.InvalidURL) as error:
+        raise ConnectionLost(f"{url} can't be reached: {error}") from error
+    if response.status_code == httpx.codes.NOT_FOUND:
+        raise click.ClickException(f"{url} is not a broker with journal.kafka")
+    try:
+        document = response.json()
+        if not response.is_success:
+            raise click.ClickException(document["error_description"])
+        print(f"republished the dataset up to record {document['sequence']}", file=sys.stderr)
+    except (ValueError, KeyError, TypeError):
+        raise click.ClickException(f"{url} answered {response.status_code} {response.text:.200}") from None
