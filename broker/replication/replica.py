@@ -335,9 +335,8 @@ class KafkaReplica:
                     if self.writer is not None:
                         await self._step_down(self.writer)
                     await admin.prepare_topics(repair=True)
-                await asyncio.sleep(
-                    _CHECK_INTERVAL_S
-                )  # for all Kafka nodes to learn of new topics and settings
+                # All Kafka nodes must learn of the new topics and settings first.
+                await asyncio.sleep(_CHECK_INTERVAL_S)
                 survey = await self._inspector.survey()
                 await self._close_consumer()
                 await publish_new_generation(self._topics, self.copy, survey)

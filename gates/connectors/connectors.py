@@ -70,9 +70,8 @@ class Connectors:
         tasks: list[asyncio.Task[None]] = []
         try:
             self._create_connectors(self._locate_state)
-            await (
-                self._flush_sessions()
-            )  # the names under which the connectors log in must survive a takeover
+            # The names under which the connectors log in must survive a takeover.
+            await self._flush_sessions()
             tasks += [
                 asyncio.create_task(_run_with_restarts(connector)) for connector in self._all_connectors()
             ]

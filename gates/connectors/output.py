@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, TypeVar
@@ -37,6 +38,7 @@ log = logging.getLogger("triplewire.gates.connectors")
 
 _T = TypeVar("_T")
 _SHUTDOWN_GRACE_S = 2.0  # time to wait for the receiver's response at shutdown
+_SHARING_INTERVAL_S = 1.0  # bounds the time for which a replaced writer keeps sending
 _MAX_RETRY_AFTER_S = 3600.0  # upper limit for the delay that a receiver requests
 
 
@@ -63,6 +65,8 @@ class OutputConnector(InternalSubscription):
         self._events_queued_signal, self._queue_has_room_signal = asyncio.Event(), asyncio.Event()
         self._queue_has_room_signal.set()
         self._backoff = Backoff()
+        self._shared_event_count = 0  # of the oldest queued events, which a new writer would find
+        self._share_again_at = 0.0
         self._queue_file_executor = ThreadPoolExecutor(1, f"output {name}")
 
     def health(self) -> dict[str, Any]:
@@ -114,9 +118,7 @@ class OutputConnector(InternalSubscription):
                 while events := await self._run_on_queue_file_thread(
                     lambda: self._undelivered_events.peek(self._sink.max_batch_size)
                 ):
-                    await (
-                        self._undelivered_events.wait_until_shared()
-                    )  # so that a repeated event keeps its ID
+                    await self._share_next_events()
                     # A shutdown between sending and dropping the events would send them twice.
                     await finish_before_cancel(self._send_events(events), _SHUTDOWN_GRACE_S)
             except ReceiverPermanentlyGoneError as error:
@@ -131,10 +133,27 @@ class OutputConnector(InternalSubscription):
             else:
                 await self._events_queued_signal.wait()
 
+    async def _share_next_events(self) -> None:
+        """Wait until the next writer on Kafka would repeat the oldest events with the same IDs.
+
+        One commit covers many requests to a webhook. A sink that takes batches gets a commit before each, because the Kafka
+        sink recognizes only a repetition of its last batch.
+        """
+        if (
+            self._sink.max_batch_size > 1
+            or not self._shared_event_count
+            or time.monotonic() >= self._share_again_at
+        ):
+            event_count, started_at = self._undelivered_events.event_count, time.monotonic()
+            await self._undelivered_events.wait_until_shared()
+            self._shared_event_count, self._share_again_at = event_count, started_at + _SHARING_INTERVAL_S
+        self._shared_event_count -= 1
+
     async def _send_events(self, events: list[OutputEvent]) -> None:
         try:
             await self._sink.send(events)
         except EventDeliveryError as error:
+            self._shared_event_count = 0  # the event may be split into new ones
             if error.first_unconfirmed_event is not None and (
                 count := events.index(error.first_unconfirmed_event)
             ):

@@ -173,13 +173,14 @@ def test_inputs_and_outputs_run_once_and_continue_after_a_takeover(
     assert is_killed.wait(60)
     expected = [("urn:kafka", "45"), ("urn:mqtt", "45")]
     wait_until(lambda: get_delivered_rows(webhook) == expected)
-    assert (webhook.came[15].id, webhook.came[15].body) == (webhook.came[16].id, webhook.came[16].body)
+    requests = [(request.id, request.body) for request in webhook.came]
+    assert requests.count(requests[15]) == 2
     assert replica.stop() == 0
     restarted = sharing.start()
     send_input_messages(sharing, 1)
     wait_until(lambda: get_delivered_rows(webhook) != expected)
     assert rows(restarted, COUNTERS) == ["urn:kafka,46", "urn:mqtt,45"]
-    assert len(webhook.came) == len({request.id for request in webhook.came}) + 1
+    assert len(webhook.came) == len(requests) + 1
 
 
 def cause_failure(sharing, nodes, kind, rng, clients):

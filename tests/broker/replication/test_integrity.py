@@ -72,6 +72,7 @@ def test_records_dropped_without_a_snapshot_stop_updates_and_starts(sharing, kaf
     assert_republishing_repairs(sharing, writer, ["1"])
 
 
+@pytest.mark.soak
 def test_foreign_message_is_reported_and_only_the_broker_with_all_records_may_republish(sharing, kafka):
     writer = start_with_data(sharing, 2)
     produce(kafka, sharing.topic, [{"value": b"hello"}])
