@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 import sysconfig
 import time
+from collections import Counter
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from http.client import HTTPConnection
@@ -66,12 +67,12 @@ class MeasuredBroker:
 
     def count_strategies(self) -> dict[str, int]:
         """Return the number of SPUs for each evaluation strategy in use, by its label in /metrics."""
-        return {
-            sample.labels["followed"]: int(sample.value)
-            for family in text_string_to_metric_families(self.get("/metrics").decode())
-            for sample in family.samples
-            if family.type == "gauge" and "followed" in sample.labels and sample.value
-        }
+        counts = Counter()
+        for family in text_string_to_metric_families(self.get("/metrics").decode()):
+            if family.name == "triplewire_units_by_kind":
+                for sample in family.samples:
+                    counts[sample.labels["followed"]] += int(sample.value)
+        return dict(+counts)
 
     def read_resident_mb(self) -> float:
         """Return the resident memory of the broker's main process."""
