@@ -3,11 +3,11 @@
 As far as the server's history reaches, no event is lost or duplicated. Each connection requests the events
 after one that was processed (`last-seen`), and events that were already processed are dropped.
 
-**Detecting gaps.** A server that does not know the `last-seen` ID silently sends its whole history. The
+**Detecting gaps.** A server that does not know the `last-seen` ID sends its whole history. The
 consumer therefore requests the events after the *second to last* one. If the history reaches back far enough, the
 last event arrives again first, and is dropped. If another event arrives first, the history is too short or the server
-has restarted, and `on_gap` is called. No gap can be detected if only one event was ever received, or if only one ID
-was given.
+has restarted, and `on_gap` is called. If only one event was ever received, or only one ID was given, the consumer relies
+on the header `Triplewire-Gap`, which Ztreamy's server does not send.
 
 **Streams with several relays** (`servers.py`). Relays order the events of different publishers differently, so a new
 connection starts some time before the last event (`seen_events.py`). A Triplewire server that has the requested event

@@ -27,6 +27,8 @@ from .settings import StreamSettings
 # Seconds of overlap that the server covers. Present only if the server has the `last-seen` event.
 _REPLAY_OVERLAP_HEADER = "triplewire-overlap"
 # Start position of a connection without `last-seen`, in case the connection is lost before its first event.
+_GAP_HEADER = "triplewire-gap"
+_HISTORY_START_HEADER = "triplewire-history-after"
 _RESUME_POSITION_HEADER = "triplewire-position"
 _SECONDS_PATTERN = re.compile(r"[0-9]{1,9}(\.[0-9]{1,9})?")
 _OVERLAP_HEADER_PRECISION_S = 0.001  # The header has millisecond precision.
@@ -54,7 +56,7 @@ class ConsumerProgress:
         self._servers = servers
         self._state_file = state
         self._wall_clock = wall_clock
-        self._last_seen_position = self._saved_position = position
+        self._last_seen_position = self._saved_position = self._initial_position = position
         previous_ids = (
             filter(None, (position.previous_event_id, position.last_event_id)) if position is not None else ()
         )
@@ -125,6 +127,16 @@ class ConsumerProgress:
             and self._resume_after_event_id != last_position.last_event_id
             and overlap_header is None
         )
+        if (
+            last_position is not None
+            and _GAP_HEADER in reply.headers
+            and not self._servers.has_several_servers
+        ):
+            # Nothing is missing if the history starts right after the last event, as is usual with a narrow filter.
+            history_start = unquote(reply.headers.get(_HISTORY_START_HEADER, ""))
+            # Programs start with a made-up ID to get all events. That is no gap if the server has dropped none.
+            if history_start or last_position is not self._initial_position:
+                self._first_event_may_follow_gap = history_start != last_position.last_event_id
         self._origin_streams_with_possible_gap.clear()
         if (
             resume_point is not None

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import gzip
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
 
 import httpx
 
@@ -23,6 +24,7 @@ from .settings import StreamSettings
 from .urls import publish_url
 
 EVENT_MEDIA_TYPE = "application/ztreamy-event"
+_DUPLICATES_HEADER = "triplewire-duplicates"
 _ACCEPT_HEADER = "application/json, */*;q=0.1"
 
 
@@ -46,15 +48,19 @@ class PublishRequestFlows(HttpRequestFlows):
         self._sends_json = as_json
         self._uses_gzip = compressed
 
-    def publish(self, url: str, events: Iterable[Item]) -> HttpFlow[None]:
-        """Publish events in one or more POST requests, and return when the last request has been accepted.
+    def publish(self, url: str, events: Iterable[Item]) -> HttpFlow[int]:
+        """Publish events in one or more POST requests, and return how many the server dropped as duplicates.
 
         Raises:
             BrokerRefused: A request was rejected, and no later request was sent.
             ConnectionLost: A request may or may not have been accepted.
         """
+        duplicate_count = 0
         for batch in split_into_batches(events, self._max_events_per_post, self._max_bytes_per_post):
-            yield from self.request_or_raise(self._build_request(url, batch), _ACCEPT_HEADER)
+            reply = yield from self.request_or_raise(self._build_request(url, batch), _ACCEPT_HEADER)
+            with suppress(ValueError):
+                duplicate_count += int(reply.headers.get(_DUPLICATES_HEADER, "0"))
+        return duplicate_count
 
     def _build_request(self, url: str, events: Sequence[Item]) -> HttpRequestStep:
         if self._sends_json:
@@ -112,17 +118,20 @@ class StreamPublisher(Closing):
         )
         self._http_driver = HttpDriver(settings, transport=transport)
 
-    def publish(self, *items: Item) -> None:
+    def publish(self, *items: Item) -> int:
         """Publish events in order, and return when the server has accepted them.
 
         The events of one POST (`post_items`, `post_bytes`) are accepted atomically.
+
+        Returns:
+            The number of events that the server dropped because it already had their IDs.
 
         Raises:
             BrokerRefused: The server rejected a request. Earlier requests were accepted.
             ConnectionLost: The server is unreachable or did not respond, and may have accepted the events.
                 Publishing them again is harmless while their IDs are in the server's history.
         """
-        self._http_driver.run_flow(self._publish_request_flows.publish(self._url, items))
+        return self._http_driver.run_flow(self._publish_request_flows.publish(self._url, items))
 
     def close(self) -> None:
         """Close the connections."""
@@ -149,9 +158,9 @@ class AsyncStreamPublisher(AsyncClosing):
         )
         self._http_driver = AsyncHttpDriver(settings, transport=transport)
 
-    async def publish(self, *items: Item) -> None:
+    async def publish(self, *items: Item) -> int:
         """Publish events in order, and return when the server has accepted them. See `StreamPublisher.publish`."""
-        await self._http_driver.run_flow(self._publish_request_flows.publish(self._url, items))
+        return await self._http_driver.run_flow(self._publish_request_flows.publish(self._url, items))
 
     async def close(self) -> None:
         """Close the connections."""

@@ -39,6 +39,11 @@ class PublishEventsResult(NamedTuple):
     looped_back_event_count: int
     last_event_number: int
 
+    @property
+    def dropped_event_count(self) -> int:
+        """The number of events that were dropped because the stream has had them before."""
+        return self.duplicate_event_count + self.looped_back_event_count
+
 
 class Feed(Protocol):
     """Interface of an event stream, for publishing to it and listening to it. It is used only on the event loop."""

@@ -33,7 +33,15 @@ ALLOWED_METHODS_BY_ENDPOINT = {
 }
 _ACCESS_TOKEN_PARAMETER = "access_token"  # noqa: S105 - a parameter name
 _NON_FILTER_QUERY_PARAMETERS = frozenset(
-    {"last-seen", "overlap", "away", "past-events-limit", "non-blocking", _ACCESS_TOKEN_PARAMETER}
+    {
+        "last-seen",
+        "overlap",
+        "away",
+        "past-events-limit",
+        "non-blocking",
+        "gap-event",
+        _ACCESS_TOKEN_PARAMETER,
+    }
 )
 _MAX_QUERY_PARAMETERS = 100
 _PAST_EVENTS_LIMIT_PATTERN = re.compile(r"[0-9]{1,9}", re.ASCII)
@@ -141,6 +149,11 @@ class StreamRequest:
     def is_non_blocking_poll(self) -> bool:
         """Whether a long poll must return immediately, even without events."""
         return dict(self.query_parameters()).get("non-blocking", "0") not in {"", "0"}
+
+    @property
+    def wants_gap_event(self) -> bool:
+        """Whether the client asks for an event that tells it if the history does not reach back to `last-seen`."""
+        return dict(self.query_parameters()).get("gap-event", "0") not in {"", "0"}
 
     def requested_wire_format(self) -> StreamFormat:
         """Return the event format that Accept names: JSON lines, server-sent events, or by default Ztreamy's format.

@@ -9,10 +9,11 @@ from __future__ import annotations
 import asyncio
 import gzip
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from email.utils import formatdate
 from functools import lru_cache
 from http import HTTPStatus
+from urllib.parse import quote
 
 from triplewire.broker.errors import BrokerError, Overloaded, TooManyRequests
 from triplewire.broker.model import Failure
@@ -24,7 +25,9 @@ CONTINUE_RESPONSE = b"HTTP/1.1 100 Continue\r\n\r\n"
 TERMINATING_HTTP_CHUNK = b"0\r\n\r\n"
 # Pages of any origin may read the responses, and must not interpret them as scripts.
 _COMMON_HEADERS = b"Access-Control-Allow-Origin: *\r\nX-Content-Type-Options: nosniff\r\n"
-_CORS_EXPOSED_HEADERS = "Location, Retry-After, Content-Encoding, WWW-Authenticate, Triplewire-Position"
+_CORS_EXPOSED_HEADERS = (
+    "Location, Retry-After, Content-Encoding, WWW-Authenticate, Triplewire-Position, Triplewire-Error"
+)
 _GZIP_LEVEL = 6
 
 
@@ -57,6 +60,15 @@ def add_header(head: bytes, name: str, value: str) -> bytes:
     return head.removesuffix(b"\r\n") + f"{name}: {value}\r\n\r\n".encode("latin-1", "replace")
 
 
+def add_exposed_headers(response: bytes, headers: Sequence[tuple[str, str]]) -> bytes:
+    """Return an encoded response with more headers, which pages of any origin may read."""
+    if not headers:
+        return response
+    exposed = ("Access-Control-Expose-Headers", ", ".join(name for name, _ in headers))
+    fields = "".join(f"\r\n{name}: {value}" for name, value in (*headers, exposed))
+    return response.replace(b"\r\n", f"{fields}\r\n".encode(), 1)
+
+
 def build_response(  # noqa: PLR0913 - the parts of a response
     status: int,
     body: bytes = b"",
@@ -87,12 +99,13 @@ def build_error_response(
     so they get 429 for quotas.
 
     A 5xx has a body only for publishers. Ztreamy's consumers feed any body to their event parser, which then fails on
-    everything that it receives after reconnecting.
+    everything that it receives after reconnecting. Consumers find the description in the header `Triplewire-Error`.
     """
     is_publisher_quota = publishing and isinstance(error, TooManyRequests)
     status = 503 if isinstance(error, Overloaded) and not is_publisher_quota else error.status
     headers = [*build_error_headers(error), ("Access-Control-Expose-Headers", _CORS_EXPOSED_HEADERS)]
     if status >= 500 and not publishing:
+        headers.append(("Triplewire-Error", quote(error.description[:200], safe=" (),:;'", errors="replace")))
         return build_response(status, headers=headers, keep_alive=keep_alive, head_only=head_only)
     body = json_to_utf8(encode_failure(Failure(error.code, status, error.description)))
     return build_response(

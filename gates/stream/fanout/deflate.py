@@ -125,7 +125,10 @@ class SharedCompressorPool(Generic[_ConsumerSetT]):
 
 def compress_self_contained_blocks(data: bytes, level: int) -> bytes:
     """Compress data into self-contained deflate blocks, which can be inserted into any consumer's stream."""
-    compressor = _new_raw_compressor(level)
+    # Setting up a full-size compressor would take longer than compressing one event. zlib's smallest window has 9 bits,
+    # and a memory level of 7 less gives the hash table as many bits as the window.
+    window_bits = min(max(len(data).bit_length() + 1, 9), zlib.MAX_WBITS)
+    compressor = zlib.compressobj(level, zlib.DEFLATED, -window_bits, window_bits - 7)
     return compressor.compress(data) + compressor.flush(zlib.Z_SYNC_FLUSH)
 
 

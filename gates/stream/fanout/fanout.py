@@ -15,6 +15,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import NamedTuple
 
 from websockets.frames import CloseCode
@@ -35,6 +36,18 @@ from .deflate import ZLIB_HEADER, SharedCompressorPool, compress_self_contained_
 TARGET_REPLAY_CHUNK_BYTES = 256 * 1024
 MAX_EVENTS_PER_REPLAY_CHUNK = 256
 _MAX_TEMPORARY_REPLAY_CHUNKS = 16
+# A compressor takes 256 KiB, too much for each of thousands of filters. With more active formats than this, the first few
+# consumers of each further format receive batches that are compressed independently, which needs no state.
+_MAX_FORMATS_WITH_OWN_COMPRESSOR = 64
+_MAX_CONSUMERS_WITHOUT_COMPRESSOR = 16
+
+
+@dataclass(slots=True)
+class FanoutCounts:
+    """Totals of several fan-outs, which they update themselves because there can be too many to sum up."""
+
+    active_formats: int = 0  # combinations of feed and response encoding that have consumers
+    slow_consumer_skips: int = 0
 
 
 class StreamFanout:
@@ -50,13 +63,14 @@ class StreamFanout:
         on_disconnect: Callable[[StreamFanout, HttpConsumer], None],
         *,
         unbatched: bool = False,
+        counts: FanoutCounts | None = None,
     ) -> None:
         self.feed = feed
         self.config = config
         self.sends_events_immediately = unbatched
-        self.slow_consumer_skip_count = 0  # times that a slow consumer was skipped
+        self.counts = counts or FanoutCounts()
         self._on_consumer_disconnect = on_disconnect
-        self._broadcasters_by_encoding: dict[ResponseEncoding, WireFormatBroadcaster] = {}
+        self._broadcasters: tuple[WireFormatBroadcaster, ...] = ()
         # Number of the last event that was written to the live consumers.
         self.last_sent_event_number = (
             feed.history.last_event_number if unbatched else feed.last_sent_event_number
@@ -67,12 +81,7 @@ class StreamFanout:
         self._remove_close_listener = feed.add_close_listener(self.end_all_responses)
 
     def __len__(self) -> int:
-        return sum(map(len, self._broadcasters_by_encoding.values()))
-
-    @property
-    def active_format_count(self) -> int:
-        """The number of combinations of wire format, compression and transfer encoding that have consumers."""
-        return sum(len(output) > 0 for output in self._broadcasters_by_encoding.values())
+        return sum(map(len, self._broadcasters))
 
     def add_consumer(
         self, transport: asyncio.Transport, key: ResponseEncoding, replay: ReplayParameters, head: bytes = b""
@@ -95,9 +104,10 @@ class StreamFanout:
             if replay.last_seen_event_id is None
             else history.find_last_seen_event_number(replay.last_seen_event_id)
         )
-        output = self._broadcasters_by_encoding.get(key)
+        output = next((each for each in self._broadcasters if each.response_encoding == key), None)
         if output is None:
-            output = self._broadcasters_by_encoding[key] = WireFormatBroadcaster(self, key)
+            output = WireFormatBroadcaster(self, key)
+            self._broadcasters += (output,)
         position = (
             batch.first_event_number - 1 if len(batch) else max(self.last_sent_event_number, seen_number or 0)
         )
@@ -114,12 +124,12 @@ class StreamFanout:
 
     def end_all_responses(self) -> None:
         """End the responses of all consumers."""
-        for output in self._broadcasters_by_encoding.values():
+        for output in self._broadcasters:
             output.end_all_responses()
 
     def abort_all_connections(self) -> None:
         """Abort the connections of all remaining consumers."""
-        for output in self._broadcasters_by_encoding.values():
+        for output in self._broadcasters:
             output.abort_all_connections()
 
     def _send_batch_to_consumers(self, batch: StreamEntryBatch) -> None:
@@ -130,11 +140,11 @@ class StreamFanout:
         if not len(batch):
             return
         self.last_sent_event_number = batch.last_event_number
-        for output in tuple(self._broadcasters_by_encoding.values()):
+        for output in self._broadcasters:
             if len(output):
                 output.broadcast_batch(batch, previous_number)
             else:
-                del self._broadcasters_by_encoding[output.response_encoding]
+                self._broadcasters = tuple(each for each in self._broadcasters if each is not output)
         if not self.sends_events_immediately:
             self.feed.record_batch_send_duration(time.perf_counter() - started_at)
 
@@ -163,25 +173,21 @@ class WireFormatBroadcaster:
         self.uses_chunked_encoding = key.uses_chunked_encoding
         self._fanout = fanout
         self._compression_level = fanout.feed.config.level
-        self._uncompressed_consumers = ConsumerBroadcastSet()
-        self._shared_compressors: SharedCompressorPool[ConsumerBroadcastSet] = SharedCompressorPool(
-            self._compression_level, ConsumerBroadcastSet
-        )
+        # Live consumers without a shared compressor. Their batches are uncompressed, or compressed independently.
+        self._direct_consumers = ConsumerBroadcastSet()
+        self._shared_compressors: SharedCompressorPool[ConsumerBroadcastSet] | None = None
         self._catching_up_consumers: dict[HttpConsumer, None] = {}
-        self._closing_consumers = ConsumerBroadcastSet()  # were sent the end of the response
+        self._closing_consumers: ConsumerBroadcastSet | None = None  # were sent the end of the response
         self._consumers_ahead_of_last_batch: list[HttpConsumer] = []
         # By start position; cleared by each batch.
         self._temporary_replay_chunks: dict[int, EncodedReplayChunk] = {}
         # Complete compressed chunks, cached for as long as their events are in the history.
         self._cached_replay_chunks: dict[int, EncodedReplayChunk] = {}
         self._replay_cache_bytes = 0
+        self._consumer_count = 0
 
     def __len__(self) -> int:
-        return (
-            sum(map(len, self._list_broadcast_sets()))
-            + len(self._catching_up_consumers)
-            + len(self._closing_consumers)
-        )
+        return self._consumer_count
 
     def add_consumer(self, transport: asyncio.Transport, position: int, head: bytes = b"") -> HttpConsumer:
         """Add a consumer, and send it the HTTP response head and the events whose number is greater than `position`.
@@ -201,6 +207,9 @@ class WireFormatBroadcaster:
         consumer_class = WebSocketConsumer if key.wire_format.is_websocket else HttpConsumer
         consumer = consumer_class(transport, self, position)
         transport.set_protocol(consumer)
+        if not self._consumer_count:
+            self._fanout.counts.active_formats += 1
+        self._consumer_count += 1
         self._catching_up_consumers[consumer] = None
         self.send_missed_events(consumer)
         return consumer
@@ -210,6 +219,9 @@ class WireFormatBroadcaster:
         if consumer.broadcast_set is not None:
             consumer.broadcast_set.remove(consumer)
         self._catching_up_consumers.pop(consumer, None)
+        self._consumer_count -= 1
+        if not self._consumer_count:
+            self._fanout.counts.active_formats -= 1
         self._fanout.on_consumer_disconnected(consumer)
 
     def broadcast_batch(self, batch: StreamEntryBatch, previous_number: int) -> None:
@@ -260,6 +272,8 @@ class WireFormatBroadcaster:
         if consumer.broadcast_set is not None:
             consumer.broadcast_set.remove(consumer)
         self._catching_up_consumers.pop(consumer, None)
+        if self._closing_consumers is None:
+            self._closing_consumers = ConsumerBroadcastSet()
         self._closing_consumers.add(consumer)
 
     def end_all_responses(self) -> None:
@@ -273,25 +287,37 @@ class WireFormatBroadcaster:
     def abort_all_connections(self) -> None:
         """End all responses and abort the connections that have not closed."""
         self.end_all_responses()
-        for consumer in self._closing_consumers.list_consumers():
-            consumer.transport.abort()
+        if self._closing_consumers is not None:
+            for consumer in self._closing_consumers.list_consumers():
+                consumer.transport.abort()
 
     def _list_broadcast_sets(self) -> list[ConsumerBroadcastSet]:
-        return (
-            self._shared_compressors.list_consumer_sets()
-            if self.response_encoding.uses_deflate
-            else [self._uncompressed_consumers]
-        )
+        if self._shared_compressors is None:
+            return [self._direct_consumers]
+        return [*self._shared_compressors.list_consumer_sets(), self._direct_consumers]
+
+    def _choose_broadcast_set(self) -> ConsumerBroadcastSet:
+        if self._shared_compressors is None:
+            if not self.response_encoding.uses_deflate or (
+                self._fanout.counts.active_formats > _MAX_FORMATS_WITH_OWN_COMPRESSOR
+                and len(self) <= _MAX_CONSUMERS_WITHOUT_COMPRESSOR
+            ):
+                return self._direct_consumers
+            self._shared_compressors = SharedCompressorPool(self._compression_level, ConsumerBroadcastSet)
+        return self._shared_compressors.choose_set_for_new_consumer()
 
     def _encode_batch(self, batch: StreamEntryBatch) -> list[tuple[ConsumerBroadcastSet, bytes]]:
         if not any(map(len, self._list_broadcast_sets())):
             return []
         body = self.response_encoding.wire_format.encode_batch(batch)
-        return (
-            self._shared_compressors.compress(body)
-            if self.response_encoding.uses_deflate
-            else [(self._uncompressed_consumers, body)]
-        )
+        if not self.response_encoding.uses_deflate:
+            return [(self._direct_consumers, body)]
+        outputs = [] if self._shared_compressors is None else self._shared_compressors.compress(body)
+        if len(self._direct_consumers):
+            outputs.append(
+                (self._direct_consumers, compress_self_contained_blocks(body, self._compression_level))
+            )
+        return outputs
 
     def _apply_transfer_encoding(self, data: bytes) -> bytes:
         return encode_http_chunk(data) if self.response_encoding.uses_chunked_encoding else data
@@ -299,7 +325,7 @@ class WireFormatBroadcaster:
     def _skip_slow_consumer(self, consumer: HttpConsumer, previous_number: int) -> None:
         consumer.last_sent_event_number = previous_number
         self._catching_up_consumers[consumer] = None
-        self._fanout.slow_consumer_skip_count += 1
+        self._fanout.counts.slow_consumer_skips += 1
         if self._fanout.config.unread == "close":
             consumer.disconnect_for_slow_reading()
 
@@ -317,11 +343,11 @@ class WireFormatBroadcaster:
             self._consumers_ahead_of_last_batch.append(consumer)
             return
         del self._catching_up_consumers[consumer]
-        (
-            self._shared_compressors.choose_set_for_new_consumer()
-            if self.response_encoding.uses_deflate
-            else self._uncompressed_consumers
-        ).add(consumer)
+        if not self._catching_up_consumers:
+            self._catching_up_consumers.clear()  # frees the hash table
+        if len(self) == 1:
+            self._temporary_replay_chunks.clear()  # The next batch of a filter may be hours away.
+        self._choose_broadcast_set().add(consumer)
 
     def _get_replay_chunk(self, position: int) -> EncodedReplayChunk:
         self._evict_stale_replay_chunks()

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from pyoxigraph import Store
+from pyoxigraph import Literal, NamedNode, RdfFormat, Store, parse
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import MalformedRequest, SparqlSyntaxError
@@ -24,6 +24,7 @@ from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
 from triplewire.broker.sparql.validation import check_syntax
 
+from .index_keys import Requirement, build_term_key, merge_alternatives
 from .parsed_event import ParsedEvent
 
 MAX_EVALUATION_STEPS = 1_000_000
@@ -48,6 +49,11 @@ class AskFilter:
 
     query_text: str
     triple_pattern_count: int
+    requirements: tuple[Requirement, ...] = ()
+
+    def list_requirements(self) -> list[Requirement]:
+        """Return requirements for the terms without which the query cannot be true."""
+        return list(self.requirements)
 
     def accepts_event(self, parsed: ParsedEvent) -> bool:
         """Return whether the query is true for the event's graph. Events with no or too many triples do not pass."""
@@ -78,7 +84,42 @@ def parse_ask_filter(text: str, limits: LimitsConfig) -> AskFilter:
         raise MalformedRequest(f"ask is not SPARQL: {error.description}") from error
     except (ValueError, RuntimeError) as error:
         raise MalformedRequest(f"ask can't be evaluated: {error!s:.300}") from error
-    return AskFilter(translated, max(1, pattern_count))
+    return AskFilter(translated, max(1, pattern_count), tuple(_find_requirements(parsed.syntax_tree.where)))
+
+
+def _find_requirements(group: tree.GroupGraphPattern) -> list[Requirement]:
+    """Return requirements for the constants that every solution of a group matches.
+
+    OPTIONAL, MINUS, FILTER and paths that can have length zero require nothing.
+    """
+    nodes: list[Requirement] = []
+    predicates: list[Requirement] = []
+    for element in group.elements:
+        if isinstance(element, tree.UnionPattern):
+            nodes += merge_alternatives([_find_requirements(branch) for branch in element.branches])
+        elif isinstance(element, tree.TriplesBlock):
+            for subject, path, object_ in element.triple_patterns:
+                if tree.path_always_matches_quad(path):
+                    nodes += _require_term(subject) + _require_term(object_)
+                if isinstance(path, tree.PredicatePath):
+                    predicates += _require_term(path.predicate)
+    return list(dict.fromkeys(nodes + predicates))
+
+
+def _require_term(node: tree.SubjectOrObject) -> list[Requirement]:
+    """Return the requirement for an IRI or a string. Typed literals have none, because Oxigraph matches `1` with `01`."""
+    if (
+        not isinstance(node, tree.Constant)
+        or node.kind not in {tree.TermKind.IRI, tree.TermKind.STRING}
+        or node.language_or_datatype_suffix.startswith("^^")
+    ):
+        return []
+    try:
+        (quad,) = parse(f"<x:s> <x:p> {node.text} .", format=RdfFormat.TURTLE)
+    except (ValueError, SyntaxError):
+        return []
+    term = quad.object
+    return [(build_term_key(term),)] if isinstance(term, NamedNode | Literal) else []
 
 
 def _count_triple_patterns(query: tree.Select, features: set[tree.SyntaxExtension]) -> int:

@@ -13,10 +13,9 @@ passes none of the last three filters.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from dataclasses import dataclass
-from operator import attrgetter
-from typing import TypeAlias
+from typing import Protocol, TypeAlias
 from urllib.parse import urlencode
 
 import pyoxigraph
@@ -27,17 +26,19 @@ from triplewire.broker.errors import MalformedRequest
 from triplewire.broker.namespaces import RDF
 
 from .ask_filter import parse_ask_filter
+from .index_keys import (
+    HEADER_GETTER_BY_FILTER_NAME,
+    Requirement,
+    build_key,
+    build_prefix_key,
+    build_term_key,
+    merge_alternatives,
+)
 from .parsed_event import ParsedEvent
 
 FILTER_PARAMETER_NAMES = ("source", "application", "event-type", "vocabulary", "triple", "ask")
-_HEADER_GETTER_BY_FILTER_NAME = {
-    "source": attrgetter("source_id"),
-    "application": attrgetter("application_id"),
-    "event-type": attrgetter("event_type"),
-}
 _MAX_FILTER_VALUES = 32
 _MAX_FILTER_VALUE_CHARS = 4096
-EventCondition: TypeAlias = "Callable[[ParsedEvent], bool]"
 TripleFilterTerm: TypeAlias = "NamedNode | Literal | str"  # A string is a variable; "" is the wildcard.
 
 _TERMS_PER_TRIPLE_PATTERN = 3
@@ -45,6 +46,50 @@ _TRIPLE_PATTERN_TERM_REGEX = re.compile(
     r"""\s*(\*|\?\w+|a(?=\s)|<[^<>"{}|^`\x00-\x20]*>|"(?:[^"\\\r\n]|\\.)*"(?:@[A-Za-z]+(?:-[A-Za-z0-9]+)*|\^\^<[^<>\s]*>)?)\s*"""
 )
 _RDF_TYPE = NamedNode(f"{RDF}type")
+
+
+class EventCondition(Protocol):
+    """Interface of a condition on events."""
+
+    def accepts_event(self, parsed: ParsedEvent) -> bool:
+        """Return whether the event meets the condition."""
+
+    def list_requirements(self) -> list[Requirement]:
+        """Return requirements that every accepted event meets, starting with those that are likely to be rare."""
+
+
+@dataclass(frozen=True, slots=True)
+class _HeaderCondition:
+    filter_name: str
+    values: tuple[str, ...]
+
+    def accepts_event(self, parsed: ParsedEvent) -> bool:
+        return HEADER_GETTER_BY_FILTER_NAME[self.filter_name](parsed.event) in self.values
+
+    def list_requirements(self) -> list[Requirement]:
+        return [tuple(build_key(self.filter_name, value) for value in self.values)]
+
+
+@dataclass(frozen=True, slots=True)
+class _VocabularyCondition:
+    prefixes: tuple[str, ...]
+
+    def accepts_event(self, parsed: ParsedEvent) -> bool:
+        return any(iri.startswith(self.prefixes) for iri in parsed.iris)
+
+    def list_requirements(self) -> list[Requirement]:
+        return [tuple(map(build_prefix_key, self.prefixes))]
+
+
+@dataclass(frozen=True, slots=True)
+class _PatternCondition:
+    alternatives: tuple[EventCondition, ...]
+
+    def accepts_event(self, parsed: ParsedEvent) -> bool:
+        return any(pattern.accepts_event(parsed) for pattern in self.alternatives)
+
+    def list_requirements(self) -> list[Requirement]:
+        return merge_alternatives([pattern.list_requirements() for pattern in self.alternatives])
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,7 +104,21 @@ class UrlParameterFilter:
 
     def accepts_event(self, parsed: ParsedEvent) -> bool:
         """Return whether the event meets all conditions."""
-        return all(condition(parsed) for condition in self.conditions)
+        return all(condition.accepts_event(parsed) for condition in self.conditions)
+
+    def list_requirements(self) -> list[Requirement]:
+        """Return the requirements of all conditions, for `FilterIndex`."""
+        return [requirement for condition in self.conditions for requirement in condition.list_requirements()]
+
+    @property
+    def reads_body(self) -> bool:
+        """Whether any condition inspects the RDF of an event."""
+        return not all(isinstance(condition, _HeaderCondition) for condition in self.conditions)
+
+    @property
+    def has_patterns(self) -> bool:
+        """Whether the filter has a `triple` or `ask` condition."""
+        return any(isinstance(condition, _PatternCondition) for condition in self.conditions)
 
     def __bool__(self) -> bool:
         return bool(self.conditions)
@@ -79,25 +138,21 @@ def parse_filter(parameters: Iterable[tuple[str, str]], limits: LimitsConfig) ->
     values_by_kind: dict[str, list[str]] = {}
     for name, value in pairs:
         values_by_kind.setdefault(name, []).append(value)
-    kinds = sorted(values_by_kind, key=FILTER_PARAMETER_NAMES.index)  # cheap conditions first
+    kinds = [name for name in FILTER_PARAMETER_NAMES if name in values_by_kind]  # cheap conditions first
     return UrlParameterFilter(
         urlencode(pairs), tuple(_build_event_condition(kind, values_by_kind[kind], limits) for kind in kinds)
     )
 
 
 def _build_event_condition(kind: str, values: list[str], limits: LimitsConfig) -> EventCondition:
-    """Build a predicate for the events that match any of the `values` of the filter parameter `kind`, such as `ask`."""
-    if kind in _HEADER_GETTER_BY_FILTER_NAME:
-        get_header, accepted_values = _HEADER_GETTER_BY_FILTER_NAME[kind], frozenset(values)
-        return lambda parsed: get_header(parsed.event) in accepted_values
+    """Build a condition for the events that match any of the `values` of the filter parameter `kind`, such as `ask`."""
+    if kind in HEADER_GETTER_BY_FILTER_NAME:
+        return _HeaderCondition(kind, tuple(values))
     if kind == "vocabulary":
-        prefixes = tuple(values)
-        return lambda parsed: any(iri.startswith(prefixes) for iri in parsed.iris)
-    patterns = [
-        parse_triple_filter(value) if kind == "triple" else parse_ask_filter(value, limits)
-        for value in values
-    ]
-    return lambda parsed: any(pattern.accepts_event(parsed) for pattern in patterns)
+        return _VocabularyCondition(tuple(values))
+    if kind == "triple":
+        return _PatternCondition(tuple(map(parse_triple_filter, values)))
+    return _PatternCondition(tuple(parse_ask_filter(value, limits) for value in values))
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,6 +168,13 @@ class TripleFilter:
     def accepts_event(self, parsed: ParsedEvent) -> bool:
         """Return whether any triple of the event matches the pattern."""
         return any(self._matches_triple(quad.triple) for quad in parsed.quads)
+
+    def list_requirements(self) -> list[Requirement]:
+        """Return a requirement for each constant of the pattern."""
+        subject, predicate, object_ = self.pattern_terms
+        return [
+            (build_term_key(term),) for term in (subject, object_, predicate) if not isinstance(term, str)
+        ]
 
     def _matches_triple(self, triple: Triple) -> bool:
         bindings: dict[str, NamedNode | BlankNode | Literal | Triple] = {}

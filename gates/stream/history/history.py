@@ -51,6 +51,8 @@ class StreamHistory:
         self._replay_batch_cache: dict[tuple[int, int], StreamEntryBatch] = {}
         self.last_event_number = 0  # even if that event is not retained
         self.last_evicted_event_number = 0
+        # The history has all events after the one with this ID. It is "" if no event is gone.
+        self.starts_after_event_id = ""
         # Entries after this number are retained even if the limits are exceeded.
         self.get_last_evictable_event_number: Callable[[], float] = lambda: math.inf
 
@@ -109,10 +111,21 @@ class StreamHistory:
 
         For a heartbeat of another relay, this is the event that its ID names.
         """
-        entry = self._heartbeats_by_event_id.get(event_id) or self.find_entry_by_event_id(event_id)
-        if entry is None and event_id.startswith(_HEARTBEAT_ID_PREFIX):
-            entry = self.find_entry_by_event_id(event_id.removeprefix(_HEARTBEAT_ID_PREFIX).partition(":")[2])
-        return entry
+        return self._heartbeats_by_event_id.get(event_id) or self._find_named_entry(event_id)
+
+    def has_all_events_after(self, event_id: str) -> bool:
+        """Return whether a consumer that resumes after this event or heartbeat is known to miss nothing."""
+        self.evict_entries_over_limits()
+        entry = self.find_last_seen_entry(event_id)
+        if entry is not None:
+            return entry.event_number >= self.last_evicted_event_number
+        return _resolve_heartbeat_id(event_id) == self.starts_after_event_id
+
+    def _find_named_entry(self, event_id: str) -> StreamEntry | None:
+        """Return the entry with this ID or, for a heartbeat's ID, the entry that it names."""
+        return self.find_entry_by_event_id(event_id) or self.find_entry_by_event_id(
+            _resolve_heartbeat_id(event_id)
+        )
 
     def new_heartbeat_id(self, up_to: float = math.inf) -> str:
         """Create a heartbeat ID that embeds the preceding event's ID, so that a consumer can resume from it anywhere.
@@ -127,7 +140,7 @@ class StreamHistory:
             if entry.event_number <= up_to
             and entry.event.event_type != GAP_EVENT_TYPE  # Other relays may lack the marker.
         )
-        return f"{_HEARTBEAT_ID_PREFIX}{uuid4()}:{next(newest_ids, '')}"
+        return f"{_HEARTBEAT_ID_PREFIX}{uuid4()}:{next(newest_ids, self.starts_after_event_id)}"
 
     def restore_entries(self, entries: Iterable[StreamEntry], last_number: int) -> None:
         """Load a stream's earlier events and its last assigned event number, after a restart or in a worker process.
@@ -137,6 +150,9 @@ class StreamHistory:
         """
         self._append_entries(entries)
         self.last_event_number = max(last_number, self.last_event_number)
+        if self.first_event_number > 1:
+            # The real ID is not stored. This substitute serves the heartbeats that stand for the start of the history.
+            self.starts_after_event_id = f"before:{self.first_event_number}"
 
     def add(self, entries: Iterable[StreamEntry]) -> None:
         """Append events to the history, and evict the oldest events that exceed its limits.
@@ -309,8 +325,16 @@ class StreamHistory:
         entry = self._entries[self._first_retained_index]
         self._first_retained_index += 1
         self.last_evicted_event_number = entry.event_number
+        self.starts_after_event_id = entry.event.event_id
         self._replay_batch_cache.clear()
         self.size_bytes -= len(encode_event(entry.event))
         # The ID may already belong to a newer event.
         if self._number_by_event_id.get(entry.event.event_id) == entry.event_number:
             del self._number_by_event_id[entry.event.event_id]
+
+
+def _resolve_heartbeat_id(event_id: str) -> str:
+    """Return the ID of the event that a heartbeat's ID names. Return any other ID unchanged."""
+    if not event_id.startswith(_HEARTBEAT_ID_PREFIX):
+        return event_id
+    return event_id.removeprefix(_HEARTBEAT_ID_PREFIX).partition(":")[2]

@@ -13,11 +13,12 @@ from triplewire.broker.rights import UNRESTRICTED_ACCESS, Access, Scope
 from triplewire.broker.security.authority import Authenticator
 from triplewire.gates.stream.accounts import StreamQuotaReservation
 from triplewire.gates.stream.fanout.consumers import HttpConsumer
-from triplewire.gates.stream.fanout.fanout import StreamFanout
+from triplewire.gates.stream.fanout.fanout import FanoutCounts, StreamFanout
 from triplewire.gates.stream.feed import Feed
 from triplewire.gates.stream.requests import ReplayParameters
 
 from .delivery_mode import DeliveryMode
+from .notices import Notices
 from .polls import LongPoll, LongPollGroup
 from .protocol import StreamPortConnection
 
@@ -34,7 +35,8 @@ class ConsumerRegistry:
         """Create an empty registry. Consumers that disconnect are also removed from the token monitor `expiry`."""
         self.consumer_count = 0
         self.rejected_consumer_count = 0  # consumers over the limit
-        self.past_slow_consumer_skip_count = 0
+        self._fanout_counts = FanoutCounts()
+        self._long_poll_groups: set[LongPollGroup] = set()
         self._config = config
         self._token_expiry_monitor = expiry
         self._groups_by_feed_and_endpoint: dict[tuple[Feed, str], FanoutOrLongPollGroup] = {}
@@ -51,21 +53,12 @@ class ConsumerRegistry:
     @property
     def active_format_count(self) -> int:
         """The number of combinations of stream and wire format that have consumers."""
-        return sum(
-            group.active_format_count
-            for group in self._groups_by_feed_and_endpoint.values()
-            if isinstance(group, StreamFanout)
-        )
+        return self._fanout_counts.active_formats
 
     @property
     def slow_consumer_skip_count(self) -> int:
         """The number of times since the start that a batch was not written to a consumer because it read too slowly."""
-        skipped_in_open_fanouts = sum(
-            group.slow_consumer_skip_count
-            for group in self._groups_by_feed_and_endpoint.values()
-            if isinstance(group, StreamFanout)
-        )
-        return self.past_slow_consumer_skip_count + skipped_in_open_fanouts
+        return self._fanout_counts.slow_consumer_skips
 
     def check_consumer_limit(self) -> None:
         """Raise `Overloaded` if the limit `stream.consumers` is reached."""
@@ -91,7 +84,11 @@ class ConsumerRegistry:
         fanout = self._groups_by_feed_and_endpoint.get((feed, kind))
         if not isinstance(fanout, StreamFanout):
             fanout = self._groups_by_feed_and_endpoint[feed, kind] = StreamFanout(
-                feed, self._config, self._on_consumer_disconnected, unbatched=unbatched
+                feed,
+                self._config,
+                self._on_consumer_disconnected,
+                unbatched=unbatched,
+                counts=self._fanout_counts,
             )
         self.consumer_count += 1
         feed.adjust_consumer_count(1)
@@ -105,8 +102,15 @@ class ConsumerRegistry:
             self._quota_reservations_by_consumer[consumer] = quota_slots
         return consumer
 
-    def add_long_poll(
-        self, connection: StreamPortConnection, feed: Feed, started_at: float, *, json: bool, gzip: bool
+    def add_long_poll(  # noqa: PLR0913 - the parts of a poll
+        self,
+        connection: StreamPortConnection,
+        feed: Feed,
+        started_at: float,
+        *,
+        json: bool,
+        gzip: bool,
+        notices: Notices = (),
     ) -> None:
         """Make a long poll wait for the feed's next batch."""
         polls = self._groups_by_feed_and_endpoint.get((feed, "long-polling"))
@@ -114,13 +118,13 @@ class ConsumerRegistry:
             polls = self._groups_by_feed_and_endpoint[feed, "long-polling"] = LongPollGroup(
                 feed, self._remove_consumer_group_if_empty
             )
-        polls.add(LongPoll(polls, connection, json, gzip, started_at))
+            self._long_poll_groups.add(polls)
+        polls.add(LongPoll(polls, connection, json, gzip, started_at, notices))
 
     def expire_long_polls(self, cutoff: float) -> None:
         """Send an empty response to the long polls that started waiting at or before `cutoff`."""
-        for group in tuple(self._groups_by_feed_and_endpoint.values()):
-            if isinstance(group, LongPollGroup):
-                group.expire_old_polls(cutoff)
+        for group in tuple(self._long_poll_groups):
+            group.expire_old_polls(cutoff)
 
     def end_responses_of_cut_off_streams(self) -> None:
         """End the responses of streams that cannot reach the other brokers relaying them, so that clients go elsewhere."""
@@ -163,8 +167,8 @@ class ConsumerRegistry:
         )
         if self._groups_by_feed_and_endpoint.get((group.feed, kind)) is group:
             del self._groups_by_feed_and_endpoint[group.feed, kind]
-        if isinstance(group, StreamFanout):
-            self.past_slow_consumer_skip_count += group.slow_consumer_skip_count
+        if isinstance(group, LongPollGroup):
+            self._long_poll_groups.discard(group)
 
 
 class _ConsumerTokenGrant(NamedTuple):

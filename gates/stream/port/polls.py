@@ -11,9 +11,10 @@ from triplewire.broker.wire.items import HEARTBEAT_COMMAND
 from triplewire.gates.stream.entry import StreamEntryBatch
 from triplewire.gates.stream.feed import Feed
 from triplewire.gates.stream.formats import ZTREAMY_WIRE_FORMAT
-from triplewire.gates.stream.responses import build_response, gzip_body
+from triplewire.gates.stream.responses import add_exposed_headers, build_response, gzip_body
 
 from .delivery_mode import RESUME_POSITION_HEADER
+from .notices import Notices
 from .protocol import StreamPortConnection
 
 _JSON_MEDIA_TYPE = "application/json"
@@ -28,6 +29,7 @@ class LongPoll:
     wants_json: bool
     wants_gzip: bool
     started_at: float
+    notices: Notices = ()
 
     def on_disconnect(self) -> None:
         """Stop waiting, because the client has disconnected."""
@@ -101,7 +103,7 @@ class LongPollGroup:
                 batch, json=poll.wants_json, gzip=poll.wants_gzip, keep_alive=key[2], position=position
             )
         self.remove(poll)
-        poll.connection.send_response(response_cache[key])
+        poll.connection.send_response(add_exposed_headers(response_cache[key], poll.notices))
 
 
 def build_poll_response(  # noqa: PLR0913 - all but one are keywords

@@ -93,8 +93,8 @@ class PublishHandler:
         )
         self._body_memory_budget = PublishBodyMemoryBudget(bodies_bytes)
 
-    async def publish(self, feed: Feed, request: StreamRequest, body: StreamingBody, publisher: str) -> None:
-        """Publish all events of a request, or none. Consumers receive them later.
+    async def publish(self, feed: Feed, request: StreamRequest, body: StreamingBody, publisher: str) -> int:
+        """Publish all events of a request, or none, and return how many were dropped as duplicates.
 
         Raises:
             BrokerError: The request is invalid or too large, or the stream rejected it.
@@ -115,8 +115,7 @@ class PublishHandler:
             events += reader.finish()
             for event in events:
                 validate_event_body(event)
-            if events:
-                await feed.publish(events, publisher)
+            return (await feed.publish(events, publisher)).dropped_event_count if events else 0
         except ItemError as error:
             raise MalformedRequest(str(error)) from error
         finally:
@@ -129,8 +128,10 @@ class PublishHandler:
         body: StreamingBody,
         publisher: str,
         on_bytes_received: BytesReceivedCallback,
-    ) -> None:
+    ) -> int:
         """Publish events as they arrive, until the body ends or contains an invalid event.
+
+        Return how many events were dropped as duplicates.
 
         `on_bytes_received` is awaited periodically with the number of new bytes, and can throttle the client.
 
@@ -139,22 +140,22 @@ class PublishHandler:
             ClientDisconnected: The client disconnected. Its complete events were published.
         """
         reader = self._create_event_parser(request, continuous=True)
-        reported_bytes = 0
+        reported_bytes = dropped_count = 0
         try:
             async for data in self._iter_decoded_body(request, body):
-                await self._publish_until_invalid_event(feed, reader.feed(data), publisher)
+                dropped_count += await self._publish_until_invalid_event(feed, reader.feed(data), publisher)
                 if reader.error is not None:
                     raise reader.error
                 if body.received_bytes - reported_bytes >= _BYTES_PER_QUOTA_CHECK:
                     size, reported_bytes = body.received_bytes - reported_bytes, body.received_bytes
                     await on_bytes_received(size)
-            await self._publish_until_invalid_event(feed, reader.finish(), publisher)
+            return dropped_count + await self._publish_until_invalid_event(feed, reader.finish(), publisher)
         except ItemError as error:
             raise MalformedRequest(str(error)) from error
 
     @staticmethod
-    async def _publish_until_invalid_event(feed: Feed, events: list[Item], publisher: str) -> None:
-        """Publish events up to the first one with an invalid body, and then raise the `ItemError` for that event."""
+    async def _publish_until_invalid_event(feed: Feed, events: list[Item], publisher: str) -> int:
+        """Publish events and return the number of duplicates. Stop at an invalid body, and raise its `ItemError`."""
         body_error: ItemError | None = None
         for index, event in enumerate(events):
             try:
@@ -162,10 +163,10 @@ class PublishHandler:
             except ItemError as error:
                 events, body_error = events[:index], error
                 break
-        if events:
-            await feed.publish(events, publisher)
+        dropped_count = (await feed.publish(events, publisher)).dropped_event_count if events else 0
         if body_error is not None:
             raise body_error
+        return dropped_count
 
     def _create_event_parser(
         self, request: StreamRequest, *, continuous: bool

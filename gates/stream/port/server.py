@@ -37,11 +37,17 @@ from triplewire.gates.stream.requests import (
     StreamingBody,
     StreamRequest,
 )
-from triplewire.gates.stream.responses import build_error_response, build_preflight_response, build_response
+from triplewire.gates.stream.responses import (
+    add_exposed_headers,
+    build_error_response,
+    build_preflight_response,
+    build_response,
+)
 
 from .connections import ConnectionRegistry, bind_sockets
 from .consumer_registry import ConsumerRegistry, ConsumerTokenExpiryMonitor
 from .delivery_mode import DeliveryMode, build_response_head, build_response_preamble, choose_delivery_mode
+from .notices import IgnoredParameterReporter, build_duplicate_notices, build_gap_notices, encode_gap_event
 from .polls import build_poll_response
 from .protocol import StreamPortConnection
 from .publishing import PublishHandler, RequestBodyQuotaMeter
@@ -97,6 +103,7 @@ class StreamServer:
         self._consumers = ConsumerRegistry(config, self._token_expiry_monitor)
         self._remove_rights_change_listener: Callable[[], None] | None = None
         self._token_revalidation_task: asyncio.Task[None] | None = None
+        self._ignored_parameters = IgnoredParameterReporter()
         self._is_closing = False
 
     @property
@@ -255,17 +262,19 @@ class StreamServer:
         if target.endpoint in _READ_ENDPOINTS:
             return await self._handle_stream_read_request(connection, request, access)
         feed = self._feed_for_publishing(access, target)
+        notices = self._ignored_parameters.report(request)
         meter = RequestBodyQuotaMeter(self._quota_accounts, access.client_id, connection, body)
         try:
             if target.endpoint == "publish":
-                await self._publish_handler.publish(feed, request, body, access.client_id)
+                dropped_count = await self._publish_handler.publish(feed, request, body, access.client_id)
             else:
-                await self._publish_handler.publish_continuously(
+                dropped_count = await self._publish_handler.publish_continuously(
                     feed, request, body, access.client_id, meter.charge_and_throttle
                 )
         finally:
             meter.charge_remaining_bytes()
-        return build_response(200, keep_alive=connection.can_keep_alive)
+        notices += build_duplicate_notices(dropped_count)
+        return add_exposed_headers(build_response(200, keep_alive=connection.can_keep_alive), notices)
 
     async def _authenticate(self, request: StreamRequest) -> Access:
         access = await authenticate(self._authenticator, request.bearer_token())
@@ -320,7 +329,9 @@ class StreamServer:
             return self._handle_long_poll(connection, request, self._feed_for_reading(request))
         mode = choose_delivery_mode(request)
         if request.method == "HEAD":
-            return build_response_head(mode, self._feed_for_reading(request), request.replay_parameters())
+            feed, replay = self._feed_for_reading(request), request.replay_parameters()
+            notices = self._ignored_parameters.report(request) + build_gap_notices(feed, replay)
+            return add_exposed_headers(build_response_head(mode, feed, replay), notices)
         client, address = access.client_id, connection.client_address
         if not self._quota_accounts.has_limits_for(client, address):
             self._start_consumer(connection, request, access, mode)
@@ -351,7 +362,14 @@ class StreamServer:
             raise ClientDisconnected
         self._consumers.check_consumer_limit()
         unbatched = target.endpoint == "priority"
-        mode = mode._replace(response_head=build_response_preamble(mode, feed, replay, unbatched=unbatched))
+        gap_notices = build_gap_notices(feed, replay)
+        preamble = add_exposed_headers(
+            build_response_preamble(mode, feed, replay, unbatched=unbatched),
+            self._ignored_parameters.report(request) + gap_notices,
+        )
+        if gap_notices and request.wants_gap_event and not mode.response_encoding.uses_deflate:
+            preamble += encode_gap_event(feed, mode.response_encoding)
+        mode = mode._replace(response_head=preamble)
         consumer = self._consumers.add_consumer(
             connection, feed, mode, replay, unbatched=unbatched, quota_slots=quota_slots
         )
@@ -370,11 +388,12 @@ class StreamServer:
             away_s=replay.last_seen_max_age_s,
             max_events=_MAX_EVENTS_PER_POLL if replay.max_past_events is None else None,
         )
+        notices = self._ignored_parameters.report(request) + build_gap_notices(feed, replay)
         json, gzip = request.accepts_json, request.accepts_gzip
         if len(batch) or request.is_non_blocking_poll or request.method == "HEAD" or self._is_closing:
             feed.adjust_consumer_count(1)  # Keep the stream subscribed: the client will poll again soon.
             feed.adjust_consumer_count(-1)
-            return build_poll_response(
+            response = build_poll_response(
                 batch,
                 json=json,
                 gzip=gzip,
@@ -382,9 +401,12 @@ class StreamServer:
                 head_only=request.method == "HEAD",
                 position="" if len(batch) else feed.history.new_heartbeat_id(feed.last_sent_event_number),
             )
+            return add_exposed_headers(response, notices)
         if connection.is_disconnected:
             raise ClientDisconnected
-        self._consumers.add_long_poll(connection, feed, self.monotonic_time_s(), json=json, gzip=gzip)
+        self._consumers.add_long_poll(
+            connection, feed, self.monotonic_time_s(), json=json, gzip=gzip, notices=notices
+        )
         return None
 
     async def _list_streams(
@@ -421,4 +443,5 @@ class StreamServer:
         self._connections.abort_connections_past_deadline(now)
         self._token_expiry_monitor.disconnect_expired_consumers()
         self._consumers.expire_long_polls(now - self.config.poll_s)
-        self._consumers.end_responses_of_cut_off_streams()
+        if any(feed.is_cut_off_from_relays for feed in self._feeds_by_stream_name.values()):
+            self._consumers.end_responses_of_cut_off_streams()

@@ -102,14 +102,14 @@ def zeromq(_path: str = "") -> Handshake:
     return Joined(ZmtpFrames(), frames.rest, b"\x04" + bytes([len(ready)]) + ready + b"\x00\x01\x01")
 
 
-def mqtt(_path: str = "") -> Handshake:
-    """Connect and subscribe with QoS 0 (MQTT 3.1.1, sections 3.1 and 3.8)."""
+def mqtt(path: str = "") -> Handshake:
+    """Connect and subscribe to the topic `path`, or the default one, with QoS 0 (MQTT 3.1.1, sections 3.1 and 3.8)."""
     packets = MqttPackets()
     # A clean session without keep-alive; the server assigns the client ID.
     yield from _mqtt_exchange(
         packets, mqtt_packet(0x10, b"\x00\x04MQTT\x04\x02\x00\x00\x00\x00"), b"\x20\x00\x00"
     )
-    topic = CHANNEL.encode()
+    topic = (path or CHANNEL).encode()
     subscribe = mqtt_packet(0x82, b"\x00\x01" + len(topic).to_bytes(2, "big") + topic + b"\x00")
     yield from _mqtt_exchange(packets, subscribe, b"\x90\x00\x01\x00")
     return Joined(MqttPackets(), packets.rest)

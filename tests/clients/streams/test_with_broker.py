@@ -312,3 +312,21 @@ def test_clients_lose_no_events_when_workers_are_killed(item):
     assert gaps == []
     assert len(lost) >= len(consumers), "both workers were killed"
     assert (strict.deaths, strict.gave_up) == ([], None)
+
+
+def test_publisher_returns_the_number_of_duplicates(url):
+    first, second = (Item(str(uuid.uuid4()), "device", "text/plain", b"") for _ in range(2))
+    with StreamPublisher(url, settings=StreamSettings(post_items=1)) as publisher:
+        assert publisher.publish(first) == 0
+        assert publisher.publish(first, second, second) == 2
+
+
+@pytest.mark.parametrize(("seen", "gap_count"), [(0, 1), (1, 0)])
+def test_consumer_with_one_evicted_id_reports_a_gap_only_if_it_missed_events(broker, seen, gap_count):
+    url, gaps = f"{broker.streams.rstrip('/')}/short", []
+    events = [Item(str(uuid.uuid4()), "device", "text/plain", b"") for _ in range(5)]
+    with StreamPublisher(url) as publisher:
+        publisher.publish(*events)
+    with StreamConsumer(url, last_seen=events[seen].event_id, on_gap=gaps.append) as consumer:
+        assert next(iter(consumer)).event_id == events[2].event_id
+    assert len(gaps) == gap_count

@@ -99,8 +99,8 @@ async def test_stalled_consumers_buffer_a_bounded_number_of_bytes():
             await until(lambda: port.stream.last_sent_event_number == port.stream.history.last_event_number)
         assert await reading == [str(number) for number in range(200)]
         (fanout,) = port.server._consumers.list_consumer_groups()
-        (output,) = fanout._broadcasters_by_encoding.values()
-        consumers = [*output._catching_up_consumers, *output._uncompressed_consumers.list_consumers()]
+        (output,) = fanout._broadcasters
+        consumers = [*output._catching_up_consumers, *output._direct_consumers.list_consumers()]
         unread = [each.transport.get_write_buffer_size() for each in consumers]
         assert len(unread) == 21
         assert 0 < max(unread) < 250_000

@@ -41,7 +41,7 @@ def max_unread_bytes(port):
     return max(
         each.transport.get_write_buffer_size()
         for fanout in fanouts(port)
-        for output in fanout._broadcasters_by_encoding.values()
+        for output in fanout._broadcasters
         for each in [
             *output._catching_up_consumers,
             *(some for audience in output._list_broadcast_sets() for some in audience.list_consumers()),
@@ -70,16 +70,14 @@ async def test_writes_to_a_slow_consumer_pause_and_it_later_receives_every_event
             await until(lambda: port.stream.last_sent_event_number == port.stream.history.last_event_number)
             assert max_unread_bytes(port) < 300_000 + 120_000
         assert await reading == [str(number) for number in range(120)]
-        assert sum(fanout.slow_consumer_skip_count for fanout in fanouts(port)) > 0
+        assert port.server.slow_consumer_skip_count > 0
         assert port.server.slow_consumer_skip_count > 0
         consumer.reader._transport.resume_reading()
         assert await _ids(consumer, 120, lines="ldjson" in header) == [str(n) for n in range(120)]
         await port.publish("live")
         assert await _ids(consumer, 1, lines="ldjson" in header) == ["live"]
         assert not any(
-            output._catching_up_consumers
-            for fanout in fanouts(port)
-            for output in fanout._broadcasters_by_encoding.values()
+            output._catching_up_consumers for fanout in fanouts(port) for output in fanout._broadcasters
         )
 
 
@@ -196,7 +194,7 @@ async def test_consumers_resuming_from_the_same_event_share_the_compressed_repla
         for _ in range(20):
             await port.follow("/events/compressed?last-seen=9")
         (fanout,) = fanouts(port)
-        (output,) = fanout._broadcasters_by_encoding.values()
+        (output,) = fanout._broadcasters
         assert len(output._temporary_replay_chunks) == 2  # the missed events, and the empty final chunk
         assert len(output._shared_compressors) == 1
 
@@ -233,7 +231,7 @@ async def test_compressed_replay_cache_drops_evicted_events_and_obeys_the_histor
         await port.follow("/events/compressed")
         await publish_small(port, range(600))
         (fanout,) = fanouts(port)
-        (output,) = fanout._broadcasters_by_encoding.values()
+        (output,) = fanout._broadcasters
         await (await port.follow("/events/compressed?last-seen=unknown")).ids(600)
         assert [*output._cached_replay_chunks] == [0, 256]
         assert output._replay_cache_bytes == sum(
@@ -254,7 +252,7 @@ async def test_no_events_are_written_after_response_has_ended():
         consumer = await slow_consumer(port, "/events/stream")
         await fill(port, range(80))
         (fanout,) = fanouts(port)
-        (output,) = fanout._broadcasters_by_encoding.values()
+        (output,) = fanout._broadcasters
         (served,) = (each for audience in output._list_broadcast_sets() for each in audience.list_consumers())
         assert served.is_writing_paused
         served.end_for_invalid_token()

@@ -13,7 +13,8 @@ from triplewire.broker.config import LimitsConfig, StreamGateConfig
 from triplewire.broker.errors import MalformedRequest, Overloaded
 from triplewire.broker.wire.gap_markers import MissingEvents, create_gap_marker
 from triplewire.gates.stream.filters import filtered_feeds, filters, parsed_event
-from triplewire.gates.stream.filters.filtered_feeds import FILTER_RETENTION_S, FilteredFeedCache
+from triplewire.gates.stream.filters.filtered_feeds import FilteredFeedCache
+from triplewire.gates.stream.filters.views import FILTER_RETENTION_S
 
 ALARM = [("event-type", "alarm")]
 
@@ -25,6 +26,10 @@ def loop():
 
 def filtered_feed_cache(loop, **config):
     return FilteredFeedCache(StreamGateConfig(**config), LimitsConfig(), loop.time)
+
+
+def unindexable(variable):
+    return [("triple", f"?{variable} * *")]
 
 
 def alarm(event_id, **fields):
@@ -176,6 +181,7 @@ def test_no_heartbeat_is_created_without_listeners(loop):
         loop.settle()
     assert filtered.history.last_event_number == 0
     reader = BatchRecorder(filtered, loop)
+    loop.advance(1)
     stream.accept_events([item("e10")], "us")
     loop.settle()
     assert [entry.event.command for batch in reader.batches for entry in batch.entries] == ["Test-Connection"]
@@ -216,19 +222,22 @@ def test_filtered_stream_without_consumers_is_evicted_after_its_retention_time(l
 
 def test_new_filter_over_the_filter_limit_gets_503_unless_an_unused_one_can_be_evicted(loop):
     stream, cache = stream_of(loop), filtered_feed_cache(loop, selections=2)
-    ends = [cache.get_feed(stream, [("source", name)]).add_batch_listener(lambda _: None) for name in "ab"]
+    ends = [cache.get_feed(stream, unindexable(name)).add_batch_listener(lambda _: None) for name in "ab"]
     with pytest.raises(Overloaded, match=r"stream\.selections") as refused:
-        cache.get_feed(stream, [("source", "c")])
+        cache.get_feed(stream, unindexable("c"))
     assert refused.value.status == 503
     ends[0]()
     loop.advance(2)
-    assert cache.get_feed(stream, [("source", "c")]).closed is False
+    assert cache.get_feed(stream, unindexable("c")).closed is False
     assert len(cache) == 2
 
 
 def test_filter_that_evaluates_too_slowly_is_closed_and_temporarily_refused(loop, monkeypatch):
 
     class Slow:
+        def list_requirements(self):
+            return []
+
         def accepts_event(self, _):
             loop.now += 0.3
             return True
@@ -238,7 +247,7 @@ def test_filter_that_evaluates_too_slowly_is_closed_and_temporarily_refused(loop
     monkeypatch.setattr(
         filters,
         "_build_event_condition",
-        lambda kind, *rest: Slow().accepts_event if kind == "ask" else condition(kind, *rest),
+        lambda kind, *rest: Slow() if kind == "ask" else condition(kind, *rest),
     )
     slow, other = cache.get_feed(stream, [("ask", "x")]), cache.get_feed(stream, ALARM)
     reader, fine = BatchRecorder(slow, loop), BatchRecorder(other, loop)
@@ -285,12 +294,12 @@ def test_creating_many_differently_filtered_streams_is_rate_limited(loop, monkey
         filtered_feeds.parse_filter([("event-type", "x")], LimitsConfig()).__class__, "accepts_event", passes
     )
     for number in range(3):
-        cache.get_feed(stream, [("source", str(number))])
+        cache.get_feed(stream, unindexable(number))
     with pytest.raises(Overloaded, match="too many different filters"):
-        cache.get_feed(stream, [("source", "one more")])
+        cache.get_feed(stream, unindexable("more"))
     assert cache.get_feed(stream, ALARM) is shared
     loop.advance(2)
-    assert cache.get_feed(stream, [("source", "one more")]).closed is False
+    assert cache.get_feed(stream, unindexable("more")).closed is False
 
 
 def test_filtered_stream_closes_when_the_underlying_stream_closes(loop):
@@ -308,10 +317,13 @@ def test_filtered_stream_closes_when_the_underlying_stream_closes(loop):
 def test_filtered_stream_passes_published_events_and_send_durations_to_the_underlying_one(loop):
     stream = stream_of(loop)
     filtered = filtered_feed_cache(loop).get_feed(stream, ALARM)
-    asyncio.run(filtered.publish([item("e1")], "us"))
-    filtered.record_batch_send_duration(0.1)
+    durations = []
+    stream.record_batch_send_duration = durations.append
+    filtered.add_batch_listener(lambda _: setattr(loop, "now", loop.now + 0.5))
+    asyncio.run(filtered.publish([alarm("e1")], "us"))
+    loop.settle()
     assert stream.event_counters.taken == 1
-    assert stream.batching_window.batch_period_s > 0
+    assert durations == [0.5]
 
 
 def test_invalid_filter_raises_malformed_request(loop):

@@ -1,0 +1,92 @@
+"""Notices about what a client could not otherwise see: ignored parameters, dropped events and missed events.
+
+They are response headers, which Ztreamy's clients ignore. Browsers cannot read the headers of an `EventSource` or a
+`WebSocket`, so they can ask for an event instead.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+import time
+from typing import TypeAlias
+from urllib.parse import quote
+
+from triplewire.broker.wire.items import Item
+from triplewire.gates.stream.entry import StreamEntry, StreamEntryBatch
+from triplewire.gates.stream.fanout.fanout import ResponseEncoding
+from triplewire.gates.stream.feed import Feed
+from triplewire.gates.stream.filters.filters import FILTER_PARAMETER_NAMES
+from triplewire.gates.stream.requests import ReplayParameters, StreamRequest
+from triplewire.gates.stream.responses import encode_http_chunk
+
+log = logging.getLogger("triplewire.gates.stream")
+
+Notices: TypeAlias = tuple[tuple[str, str], ...]  # header names and values
+
+_HISTORY_GAP_EVENT_TYPE = "Triplewire-History-Gap"
+# Proxies refuse responses with long headers.
+_MAX_HEADER_VALUE_CHARS = 512
+_LOG_PERIOD_S = 60.0
+_MAX_WARNINGS_PER_PERIOD = 20
+
+
+class IgnoredParameterReporter:
+    """Reporter of URL parameters that have no effect. It logs the same names at most once a minute."""
+
+    def __init__(self) -> None:
+        self._logged_names: set[str] = set()
+        self._period_started_at = -math.inf
+
+    def report(self, request: StreamRequest) -> Notices:
+        """Log a request's unknown parameters and empty filters, and return the header that names them, if any."""
+        if not request.query:
+            return ()
+        if request.method == "POST":  # Publishing has no parameters.
+            ignored = request.query_parameters()
+        else:
+            ignored = tuple(
+                (name, value)
+                for name, value in request.filter_parameters()
+                if name not in FILTER_PARAMETER_NAMES or not value
+            )
+        if not ignored:
+            return ()
+        names = ", ".join(quote(name, safe="") for name in dict(ignored))[:_MAX_HEADER_VALUE_CHARS]
+        if (now := time.monotonic()) - self._period_started_at >= _LOG_PERIOD_S:
+            self._period_started_at = now
+            self._logged_names.clear()
+        if names not in self._logged_names and len(self._logged_names) < _MAX_WARNINGS_PER_PERIOD:
+            self._logged_names.add(names)
+            log.warning(
+                "%s %.200s: ignoring unknown or empty parameters: %s", request.method, request.path, names
+            )
+        return (("Triplewire-Ignored-Parameters", names),)
+
+
+def build_duplicate_notices(dropped_count: int) -> Notices:
+    """Return the header that tells a publisher how many events the stream already had, if there were any."""
+    return (("Triplewire-Duplicates", str(dropped_count)),) if dropped_count else ()
+
+
+def build_gap_notices(feed: Feed, replay: ReplayParameters) -> Notices:
+    """Return the headers for a consumer that may have missed events, or nothing if the history has all of them."""
+    if replay.last_seen_event_id is None or feed.history.has_all_events_after(replay.last_seen_event_id):
+        return ()
+    gap = ("Triplewire-Gap", "true")
+    start = quote(feed.history.starts_after_event_id, safe=":")
+    return (gap, ("Triplewire-History-After", start)) if 0 < len(start) <= _MAX_HEADER_VALUE_CHARS else (gap,)
+
+
+def encode_gap_event(feed: Feed, encoding: ResponseEncoding) -> bytes:
+    """Encode the event that reports a gap in an uncompressed response. Its ID stands for the start of the history."""
+    event = Item(
+        feed.history.new_heartbeat_id(up_to=0),
+        feed.source_id,
+        "text/plain",
+        b"The history does not reach back to the last seen event.",
+        event_type=_HISTORY_GAP_EVENT_TYPE,
+    )
+    entry = StreamEntry(0, event, feed.history.clock())
+    data = encoding.wire_format.encode_batch(StreamEntryBatch(feed.name, (entry,)))
+    return encode_http_chunk(data) if encoding.uses_chunked_encoding else data

@@ -1,0 +1,88 @@
+"""Tests of the notices about ignored parameters, duplicates, missed events and refusals, with and without workers."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+from websockets.asyncio.client import connect
+
+from triplewire.broker.config import LimitsConfig, StreamGateConfig
+from triplewire.broker.wire.items import encode_event
+from triplewire.gates.stream.filters.filtered_feeds import FilteredFeedCache
+
+from ..serving import item, serving
+from ..workers.test_workers import working
+
+
+@pytest.fixture(params=[0, pytest.param(1, marks=pytest.mark.slow)])
+async def port(request):
+    stream, gate = {"history_items": 2}, {"selections": 1, "poll_s": 0.01}
+    select = FilteredFeedCache(StreamGateConfig(**gate), LimitsConfig()).get_feed
+    async with (
+        working(1, stream=stream, gate=gate)
+        if request.param
+        else serving(stream, gate=gate, select=select) as port
+    ):
+        yield port
+
+
+async def test_ignored_parameters_are_named_in_the_response(port):
+    for method, endpoint in (("GET", "stream"), ("HEAD", "compressed"), ("GET", "long-polling")):
+        client = await port.request(
+            method, f"/events/{endpoint}?sourse=a&source=&a%0D%0Ab=1&event-type=t&away=1"
+        )
+        assert client.status == 200
+        assert client.headers["triplewire-ignored-parameters"] == "sourse, source, a%0D%0Ab"
+    assert "triplewire-ignored-parameters" not in (await port.follow("/events/stream?source=a")).headers
+
+
+async def test_ignored_parameter_is_logged_once_without_its_value(caplog):
+    async with serving() as port:
+        for _ in range(2):
+            await port.follow("/events/stream?acess_token=secret")
+    assert (caplog.text.count("acess_token"), caplog.text.count("secret")) == (1, 0)
+
+
+async def test_publisher_is_told_the_number_of_duplicates(port):
+    for endpoint, names, count in (
+        ("publish", "a", None),
+        ("publish", "ab", "1"),
+        ("publish-cont", "ab", "2"),
+    ):
+        body = b"".join(encode_event(item(name)) for name in names)
+        client = await port.request(
+            "POST", f"/events/{endpoint}", "Content-Type: application/ztreamy-event", body=body
+        )
+        assert (client.status, client.headers.get("triplewire-duplicates")) == (200, count)
+
+
+async def test_gap_is_reported_only_if_events_may_be_missing(port):
+    start = (await port.follow()).headers["triplewire-position"]
+    assert "triplewire-gap" not in (await port.follow(f"/events/stream?last-seen={start}")).headers
+    await port.post([item(name) for name in "abcd"])
+    for path in ("stream", "priority?source=src-1", "long-polling"):
+        for last_seen, gap in ((start, "true"), ("a", "true"), ("b", None), ("c", None)):
+            client = await port.follow(f"/events/{path}", f"Last-Event-ID: {last_seen}")
+            assert client.headers.get("triplewire-gap") == gap
+            assert client.headers.get("triplewire-history-after") == (gap and "b")
+
+
+async def test_browser_can_ask_for_a_gap_event_and_resume_from_it(port):
+    await port.post([item(name) for name in "abcd"])
+    path = "/events/stream?gap-event=1&last-seen="
+    assert (
+        b"Triplewire-History-Gap" in await (await port.follow(f"{path}a", "Accept: text/event-stream")).text()
+    )
+    async with connect(f"ws://127.0.0.1:{port.number}{path}a", proxy=None) as websocket:
+        event = json.loads(await websocket.recv())
+    assert event["Event-Type"] == "Triplewire-History-Gap"
+    assert await (await port.follow(path + event["Event-Id"])).ids(2) == ["c", "d"]
+
+
+async def test_refusal_of_a_filter_names_the_setting(port):
+    await port.follow("/events/stream?triple=*+*+*")
+    await port.follow("/events/stream?source=a")
+    refused = await port.request("GET", "/events/stream?triple=?x+*+?x")
+    assert (refused.status, await refused.body()) == (503, b"")
+    assert "stream.selections" in refused.headers["triplewire-error"]
