@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import uuid
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
@@ -12,6 +11,7 @@ from pathlib import Path
 
 from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.errors import RequestError, StoreError
+from triplewire.broker.runtime.files import fsync_descriptor
 from triplewire.broker.runtime.shared_state import StateSession
 
 from .events import (
@@ -225,7 +225,7 @@ class UndeliveredEventQueue(ConnectorStateFile):
                     path.replace(f"{path}.1")
                 with path.open("a", encoding="utf-8") as file:
                     print(json.dumps(record), file=file, flush=True)
-                    os.fsync(file.fileno())
+                    fsync_descriptor(file.fileno())
             except OSError as error:
                 raise StoreError(f"{path} cannot be written: {error.strerror}") from error
         self.remove_delivered([event])
