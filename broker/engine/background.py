@@ -249,9 +249,8 @@ class BackgroundQueryCoordinator:
             if clock is not None:
                 self._store.now_ns = clock.now_ns
                 if clock.has_loaded_dataset_timestamps and instance in group.subscriptions_by_instance:
-                    clock = (
-                        None  # the timestamps are known, so time keeps passing for the existing subscribers
-                    )
+                    # The timestamps are known, so time keeps passing for the existing subscribers.
+                    clock = None
             task = InitialResultsTask(
                 query, group.spu, instance, clock, self._store.take_snapshot, self._query_timeout_s
             )

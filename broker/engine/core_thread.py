@@ -72,9 +72,8 @@ class CoreJob:
     result_future: asyncio.Future[UpdateResult | None]
     enqueued_at: float
     trace: Trace | None = None
-    resumed_subscriber_id: SubscriberId | None = (
-        None  # the lost connection whose subscription the request resumes
-    )
+    # The lost connection whose subscription the request resumes.
+    resumed_subscriber_id: SubscriberId | None = None
     disk_sync_error: BrokerError | None = None  # fails the sender; subscribers are notified regardless
 
 

@@ -74,9 +74,8 @@ class RuleReasoner:
         self._pause = None if evaluator is None else evaluator.release_store_lock_briefly
         self._triple_count = self._refused_count = 0
         self._busy_s = 0.0
-        self._unwritten_growth = (
-            0  # by how much the last computed delta changes the count, once it is written
-        )
+        # By how much the last computed delta changes the count, once it is written.
+        self._unwritten_growth = 0
         if config.inference.rules:
             dataset.add_change_listener(self._record_write)
 

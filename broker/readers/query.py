@@ -44,9 +44,8 @@ class ValidatedQuery:
     query_fingerprint: str = ""  # equal for queries that differ only in their constants
     max_cpu_s: float = 0.0  # 0 means no limit
     variable_substitutions: VariableValues | None = None  # terms that replace variables
-    oxigraph_dataset_options: Mapping[str, Any] | None = (
-        None  # arguments for Oxigraph that override the graphs above
-    )
+    # Arguments for Oxigraph that override the graphs above.
+    oxigraph_dataset_options: Mapping[str, Any] | None = None
     is_update_dry_run: bool = False  # whether `text` is an update for `execute_dry_run`
     oxigraph_translation: TranslatedQuery | None = None  # what `text` was built from
     original_text: str = ""  # the original text, in which errors are located

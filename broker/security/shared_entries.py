@@ -22,9 +22,8 @@ class EntryKind(StrEnum):
 
     CLIENT = "client"  # client ID: the fields of `RegisteredClient`
     REVOKED_TOKEN = "token"  # noqa: S105 - token ID: when the token expires
-    CUTOFF = (
-        "cutoff"  # client ID: the time up to which its tokens are revoked, and when they have all expired
-    )
+    # Client ID: the time up to which its tokens are revoked, and when they have all expired.
+    CUTOFF = "cutoff"
     SIGNING_KEY = "key"  # key ID: the creation time, and the private key as PEM
     IMPORT = "import"  # digest of a `security.directory` whose content is shared: true
 

@@ -15,9 +15,8 @@ from .tree import (
     walk,
 )
 
-_MAX_INLINED_EXPRESSION_CHARS = (
-    20_000  # columns that each use the one before twice would double in length each time
-)
+# Columns that each use the one before twice would double in length each time.
+_MAX_INLINED_EXPRESSION_CHARS = 20_000
 
 
 def select_star_columns(parsed: ParsedSparql[Select]) -> list[str]:
@@ -98,7 +97,6 @@ class SelectAliasInliner:
             )
             raise syntax_error(self._query_text, expression.start_offset, reason)
         if isinstance(expression, FunctionCall):
-            text = (
-                f"COALESCE( IF( ISIRI{text} , true , true ) , false )"  # false exactly if evaluating it fails
-            )
+            # False exactly if evaluating it fails.
+            text = f"COALESCE( IF( ISIRI{text} , true , true ) , false )"
         self._rewriter.replace(expression.start_offset, expression.end_offset, text)

@@ -38,9 +38,8 @@ _JOINS_PER_RDF_LIST_ELEMENT = 2  # rdf:first and rdf:rest; an annotation also ad
 _MAX_PATH_REPETITION_DEPTH = 3  # in `((p*)*)*`, each level multiplies the time by the number of nodes
 _MAX_PLANNING_COST_FACTOR = 4  # in units of one group with limits.joins patterns: about 1 s
 _MIN_JOINS_FOR_COST_LIMIT = 32  # a lower limits.joins restricts each scope, not the sum of many small scopes
-_MAX_FILTER_TOKENS_ACROSS_UNIONS = (
-    1_000_000  # filter tokens times the UNION branches that they are copied to: about 1 s
-)
+# Filter tokens times the UNION branches that they are copied to: about 1 s.
+_MAX_FILTER_TOKENS_ACROSS_UNIONS = 1_000_000
 JENA_EXTENSION_IRI_SUBSTRINGS = ("x-arq:", "/ARQ/")  # each IRI below contains one of these
 _ERROR_ADVICE_BY_JENA_IRI = {
     "urn:x-arq:UnionGraph": "sparql.union_default_graph has queries without GRAPH see all graphs",
@@ -110,9 +109,8 @@ class _JoinScopeCounters:
     join_count: int = 0
     join_and_optional_count: int = 0  # joins plus OPTIONALs, which the planner turns into joins if it can
     pattern_and_operator_count: int = 0  # patterns and operators, including those of nested scopes
-    values_and_path_cost: int = (
-        0  # values of VALUES and the cost of path steps, including those of nested scopes
-    )
+    # Values of VALUES and the cost of path steps, including those of nested scopes.
+    values_and_path_cost: int = 0
 
     def planning_cost(self) -> int:
         """Estimate Oxigraph's work to plan these patterns. For k plain patterns, it is about the fourth power of k."""
@@ -163,12 +161,10 @@ class ComplexityMeter:
     )
     pending_scope_keyword: str = ""  # the keyword that makes the next group a new scope
     next_braces_hold_data: bool = False  # the next group holds data
-    current_clause_keyword: str = (
-        ""  # in SELECT, GROUP BY, HAVING or ORDER BY: round brackets are expressions
-    )
-    is_after_filter_or_bind: bool = (
-        False  # FILTER or BIND has been read: the next round bracket is an expression
-    )
+    # In SELECT, GROUP BY, HAVING or ORDER BY: round brackets are expressions.
+    current_clause_keyword: str = ""
+    # FILTER or BIND has been read: the next round bracket is an expression.
+    is_after_filter_or_bind: bool = False
     last_path_repetition_depth: int = 0  # in the bracket that was closed last
     property_path_step_count: int = 0  # of the present path
     property_path_has_branches: bool = False  # the present path has brackets or alternatives

@@ -52,9 +52,8 @@ from .tree import (
     variables_of_triple,
 )
 
-_MAX_PATTERNS_IN_LATERAL_CHAIN = (
-    24  # Oxigraph's time to plan a chain of LATERAL grows with the square of its length
-)
+# Oxigraph's time to plan a chain of LATERAL grows with the square of its length.
+_MAX_PATTERNS_IN_LATERAL_CHAIN = 24
 
 
 class JoinOrderedQuery(NamedTuple):
