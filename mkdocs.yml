@@ -105,6 +105,7 @@ nav:
       - use/mqtt.md
       - use/kafka.md
       - use/import.md
+      - use/spark.md
       - use/archive.md
       - use/web-interface.md
       - use/agents.md

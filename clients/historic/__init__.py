@@ -3,3 +3,20 @@
 This package needs the extra `spark`. No other package imports pyspark, and here only the modules that run on
 Spark do.
 """
+
+from __future__ import annotations
+
+from importlib import import_module
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from .dataframes import MappedQuads, load_quads, map_to_quads
+
+__all__ = ["MappedQuads", "load_quads", "map_to_quads"]
+
+
+def __getattr__(name: str) -> object:
+    """Import the DataFrame functions on first use, because the rest of the package must load without Spark."""
+    if name not in __all__:
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    return getattr(import_module(".dataframes", __name__), name)

@@ -5,19 +5,13 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping as Mappings
 from dataclasses import dataclass, field, replace
-from functools import reduce
 from typing import Any, Final
 
-from pyspark.sql import DataFrame, SparkSession
+from pyspark.sql import SparkSession
 
-from triplewire.clients.historic.execution.execution import (
-    apply_mapping_rules,
-    build_joined_quad_records,
-    build_quad_records,
-)
-from triplewire.clients.historic.execution.rdf import RDF_FORMATS, parse_lines_to_quad_records, read_rdf_table
+from triplewire.clients.historic.execution.compiled import CompiledMapping
 from triplewire.clients.historic.execution.records import QUADS_COLUMN, SUBJECT_COLUMN
-from triplewire.clients.historic.execution.repeated_hours import resolve_repeated_dst_hours
+from triplewire.clients.historic.parts.omissions import OmissionCounter
 from triplewire.clients.historic.parts.parts import (
     PartFileSettings,
     PartsManifest,
@@ -33,9 +27,8 @@ from triplewire.clients.historic.parts.sorting import (
     PartitioningSample,
     choose_sample_fraction,
 )
-from triplewire.clients.historic.sources.csv_layout import find_columns_used_by_mapping
-from triplewire.clients.historic.sources.sources import open_source_table
-from triplewire.clients.historic.sources.table import SourceTable
+from triplewire.clients.historic.sources.sources import make_file_splits_deterministic
+from triplewire.clients.historic.sources.table import FILE_URI_COLUMN, ROW_INDEX_COLUMN
 from triplewire.clients.historic.sources.unpacked import unpack_sources
 
 from .errors import SourceError
@@ -81,16 +74,17 @@ def run_mapping(
     settings = settings or MappingRunSettings()
     mapping = _override_source_paths(mapping, paths)
     quarantine_path = settings.rejected_rows_folder or f"{out.rstrip('/')}/{REJECTED_ROWS_FOLDER}"
+    make_file_splits_deterministic(spark)
+    omissions = OmissionCounter(mapping)
     with unpack_sources(mapping) as unpacked_mapping:
-        tables = _open_source_tables(spark, unpacked_mapping)
-        sample = _map_sample_of_rows(tables, unpacked_mapping)
+        compiled = CompiledMapping(spark, unpacked_mapping)
         output = write_sorted_quad_records(
-            _build_all_quad_records(tables, tables, unpacked_mapping),
+            compiled.build_records(omissions.observe),
             out,
             settings.part_file_settings,
-            sample,
+            _map_sample_of_rows(compiled),
         )
-        quarantine = RejectedRowQuarantine(spark, output, list(tables.values()))
+        quarantine = RejectedRowQuarantine(spark, output, list(compiled.tables.values()))
         rejected_count, reasons = quarantine.count_rejections()
         rejection_fields: dict[str, Any] = {"rejected": rejected_count, "reasons": reasons}
         if rejected_count:
@@ -101,8 +95,9 @@ def run_mapping(
             }
     output.remove_output_kind(REJECTED_ROWS_OUTPUT_KIND)  # The quarantine has them now.
     parts, report = summarize_mapping_output(spark, output)
-    row_count = report.rows + rejected_count
-    notes = tuple(note for table in tables.values() for note in table.report_notes)
+    report = omissions.add_to_report(report)
+    row_count = report.rows + rejected_count - quarantine.rows_counted_in_statistics
+    notes = compiled.notes
     if not settings.rejected_row_limit.allows(rejected_count, row_count):
         message = f"{rejected_count} of {row_count} rows were rejected, over the limit of {settings.rejected_row_limit}"
         raise TooManyRejectedRows(message, MappingReport(rows=row_count, notes=notes, **rejection_fields))
@@ -126,55 +121,15 @@ def _override_source_paths(mapping: MappingPlan, paths: Mappings[str, str]) -> M
     return replace(mapping, sources=sources)
 
 
-def _open_source_tables(spark: SparkSession, mapping: MappingPlan) -> dict[str, SourceTable]:
-    """Open as Spark tables the sources that a mapping rule reads or joins, and those that are already RDF."""
-    used_names = {rule.source_name for rule in mapping.rules} | {
-        rule.join.parent_source_name for rule in mapping.rules if rule.join
-    }
-    tables = {}
-    for source in mapping.sources:
-        if source.format in RDF_FORMATS:
-            tables[source.name] = read_rdf_table(spark, source)
-        elif source.name in used_names:
-            table = open_source_table(spark, source, find_columns_used_by_mapping(mapping, source.name))
-            tables[source.name] = resolve_repeated_dst_hours(table, mapping)
-    if not tables:
-        raise SourceError("the mapping has no rule, so there is nothing to do")
-    return tables
-
-
-def _build_all_quad_records(
-    tables: Mappings[str, SourceTable], parents: Mappings[str, SourceTable], mapping: MappingPlan
-) -> DataFrame:
-    """Apply the mapping to all `tables`, and return one frame with the quads by subject and the rejected rows.
-
-    Rules with a join look up their objects in `parents`.
-    """
-    frames = []
-    for table in tables.values():
-        if table.mapping_source.format in RDF_FORMATS:
-            frames.append(parse_lines_to_quad_records(table, mapping.base_iri))
-            continue
-        rows = apply_mapping_rules(table, mapping)
-        frames += [
-            build_quad_records(rows),
-            *build_joined_quad_records(rows, dict(parents), mapping.base_iri),
-        ]
-    return reduce(lambda left, right: left.unionByName(right), frames)
-
-
-def _map_sample_of_rows(
-    tables: Mappings[str, SourceTable], mapping: MappingPlan
-) -> PartitioningSample | None:
+def _map_sample_of_rows(compiled: CompiledMapping) -> PartitioningSample | None:
     """Map a sample of the source rows to quads, in order to choose where the output is split into files.
 
     Joins use the complete parent tables. Return None if the input is too small to sample.
     """
-    fraction = choose_sample_fraction(sum(table.estimated_bytes for table in tables.values()))
+    fraction = choose_sample_fraction(sum(table.estimated_bytes for table in compiled.tables.values()))
     if not fraction:
         return None
-    sampled = {name: table.sample(fraction) for name, table in tables.items()}
-    return PartitioningSample(_build_all_quad_records(sampled, tables, mapping), fraction)
+    return PartitioningSample(compiled.build_records(lambda table: table.sample(fraction)), fraction)
 
 
 @dataclass(frozen=True, slots=True)
@@ -206,26 +161,29 @@ def preview_mapping(
         SourceError: A source is missing or does not match the mapping.
     """
     quads: list[str] = []
-    rejected: list[dict[str, Any]] = []
-    notes: list[str] = []
+    rejected: dict[tuple[object, ...], dict[str, Any]] = {}
     with unpack_sources(_override_source_paths(mapping, paths)) as unpacked_mapping:
-        for table in _open_source_tables(spark, unpacked_mapping).values():
-            if table.mapping_source.format in RDF_FORMATS:
-                record_frame = parse_lines_to_quad_records(table, mapping.base_iri)
-            else:
-                record_frame = build_quad_records(
-                    apply_mapping_rules(table.limit(_PREVIEW_ROWS), unpacked_mapping)
-                )
-            notes += table.report_notes
+        compiled = CompiledMapping(spark, unpacked_mapping)
+        for table in compiled.tables.values():
+            record_frame = compiled.build_records_without_joins(table.filter_rows().limit(_PREVIEW_ROWS))
             lines_by_subject: dict[str, list[str]] = {}
             for subject, lines in (
                 record_frame.select(SUBJECT_COLUMN, QUADS_COLUMN).limit(50 * _PREVIEW_ROWS).collect()
             ):
                 if subject is not None and subject.startswith("{"):
-                    rejected.append(json.loads(subject))
+                    _merge_rejection(rejected, json.loads(subject))
                 elif lines and (subject in lines_by_subject or len(lines_by_subject) < subjects):
                     lines_by_subject.setdefault(subject, []).extend(lines.split("\n"))
             quads += [
                 line for subject_lines in lines_by_subject.values() for line in dict.fromkeys(subject_lines)
             ]
-    return MappingPreview(tuple(quads), tuple(rejected), tuple(notes))
+    return MappingPreview(tuple(quads), tuple(rejected.values()), compiled.notes)
+
+
+def _merge_rejection(rows: dict[tuple[object, ...], dict[str, Any]], rejection: dict[str, Any]) -> None:
+    """Add a rejection to the entry of its source row, which can be rejected for several of its values."""
+    row = rows.setdefault(
+        tuple(rejection[key] for key in ("source", FILE_URI_COLUMN, ROW_INDEX_COLUMN, "raw")), rejection
+    )
+    for key in ("reasons", "why"):
+        row[key] = list(dict.fromkeys(row[key] + rejection[key]))

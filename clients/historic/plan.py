@@ -14,7 +14,12 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import TypeAlias
+from typing import Final, TypeAlias
+
+FILE_NAME_FIELD: Final = "$file"
+"""A column that every file source has: the name of the row's file, without its folder and suffix."""
+BUILT_IN_FORMATS: Final = ("csv", "json", "jsonl", "parquet", "orc", "items", "journal")
+RDF_FORMATS: Final = frozenset(("ntriples", "nquads"))
 
 
 class TermType(StrEnum):
@@ -117,12 +122,14 @@ class NumberFormat:
     and otherwise an xsd:double. A native number (JSON, Parquet) is taken by value: 5.0 is a valid integer and
     5.5 is not, and an xsd:decimal is rounded half up to 18 fractional digits. Booleans are not numbers.
 
-    `scale_factor` multiplies the value exactly, for example by `0.1` for tenths of a degree.
+    `scale_factor` multiplies the value exactly, for example by `0.1` for tenths of a degree. `suffix` is a text that
+    may follow the number, such as its unit. The minus sign U+2212 is read as `-`.
     """
 
     decimal_separator: str = "."
     thousands_separator: str = ""
     scale_factor: str = ""
+    suffix: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,10 +150,16 @@ class TimeFormat:
 
     The result has the canonical form of XSD 1.1, such as `2026-11-28T09:30:00Z`. A fraction is truncated to
     six digits and has no trailing zeros.
+
+    `zone_field` replaces `zone` by a column. Its values are IANA names, offsets, or keys of `zone_names`. A two-digit
+    year is in the hundred years that start with `first_year`, which is between 1901 and 2000.
     """
 
     formats: tuple[str, ...] = ()
     zone: str = "UTC"
+    zone_field: SourceFieldReference | None = None
+    zone_names: tuple[tuple[str, str], ...] = ()
+    first_year: int = 2000
 
 
 ValueFormat: TypeAlias = NumberFormat | TimeFormat
@@ -208,7 +221,9 @@ class MappingSource:
 
     `format` is csv, json (one document), jsonl, parquet, orc, items (stream events) or journal. `iterator` is
     the JSONPath of the rows in a JSON document. A table cell whose text is in `nulls` is null; JSON has its
-    own null.
+    own null. Any other format, and any format with `options`, is passed to `spark.read`.
+
+    A row is mapped if every field in `keep` has one of the values beside it, and no field in `drop` has.
     """
 
     name: str
@@ -223,6 +238,15 @@ class MappingSource:
     nulls: tuple[str, ...] = ("",)
     columns: tuple[str, ...] = ()  # The column names, if there is no header.
     trim_cells: bool = False  # Whether to strip whitespace around unquoted cells.
+    skip_lines: int = 0  # The number of lines above the data, if the mapping names the columns.
+    options: tuple[tuple[str, str], ...] = ()
+    keep: tuple[tuple[SourceFieldReference, tuple[str, ...]], ...] = ()
+    drop: tuple[tuple[SourceFieldReference, tuple[str, ...]], ...] = ()
+
+    @property
+    def uses_spark_reader(self) -> bool:
+        """Whether the source is passed to `spark.read` as it is, and so need not consist of files."""
+        return bool(self.options) or self.format not in (*BUILT_IN_FORMATS, *RDF_FORMATS)
 
 
 @dataclass(frozen=True, slots=True)

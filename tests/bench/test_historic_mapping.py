@@ -11,6 +11,7 @@ import os
 import subprocess
 import sys
 import time
+from pathlib import Path
 
 import psutil
 import pytest
@@ -53,6 +54,17 @@ def main():
     print(json.dumps({"s": time.perf_counter() - started, "quads": report.quads, "driver": getrusage(RUSAGE_SELF).ru_maxrss << 10}))
 
 main()
+"""
+
+# Java outlives the command for a moment. As a subreaper (Linux), this program waits for it and so counts its time.
+CPU_SECONDS = """
+import contextlib, ctypes, os, subprocess, sys
+ctypes.CDLL(None).prctl(36, 1)
+subprocess.run(sys.argv[1:], check=True)
+with contextlib.suppress(ChildProcessError):
+    while True:
+        os.wait()
+print(os.times().children_user + os.times().children_system)
 """
 
 
@@ -137,3 +149,21 @@ def test_reports_csv_to_rdf_mapping_rate_of_spark_compared_with_morph_kgc(morph,
             )
             print(f"ratio     {morph_s / seconds:.2f}")
     print("time a row, last : first", round(rates[-1] / rates[0], 2))
+
+
+@pytest.mark.timeout(TIMEOUT_S)
+@pytest.mark.parametrize("count", [1461, *ROWS])
+def test_reports_cpu_time_of_the_whole_import_command(count, tmp_path, monkeypatch):
+    """`TRIPLEWIRE_BENCH_BASELINE` can name the `triplewire` program of another version, to compare with."""
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+    seattle = Path(__file__).parents[2] / "conf" / "historic" / "seattle-weather.toml"
+    mapping = seattle if count == 1461 else write_rows(tmp_path, count)
+    programs = (Path(sys.executable).with_name("triplewire"), os.environ.get("TRIPLEWIRE_BENCH_BASELINE"))
+    seconds = []
+    for number, program in enumerate(filter(None, programs)):
+        command = [program, "history", "load", "--mapping", mapping, "--out", tmp_path / f"out-{number}"]
+        seconds.append(
+            float(subprocess.check_output([sys.executable, "-c", CPU_SECONDS, *command], cwd=tmp_path))
+        )
+    comparison = "".join(f", baseline {other:.1f}, ratio {seconds[0] / other:.2f}" for other in seconds[1:])
+    print(f"\n{count:,} rows: {seconds[0]:.1f} CPU seconds{comparison}")

@@ -32,7 +32,7 @@ MAPPING = """
 
 def find_documented_block(beginning):
     """Return the code block in the documentation that starts with `beginning`."""
-    pages = (ROOT / "docs" / "use" / "import.md", ROOT / "conf" / "historic" / "README.md")
+    pages = (ROOT / "docs" / "use" / "spark.md", ROOT / "conf" / "historic" / "README.md")
     blocks = [block for page in pages for block in parse_fenced_blocks(page.read_text(encoding="utf-8"))]
     (found,) = (block.text for block in blocks if block.text.startswith(beginning))
     return found

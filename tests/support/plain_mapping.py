@@ -12,7 +12,7 @@ from __future__ import annotations
 import itertools
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from decimal import Decimal, InvalidOperation
 from typing import TYPE_CHECKING, Any
 
@@ -60,6 +60,8 @@ def map_sources(
     for source in mapping.sources:
         rules = [rule for rule in mapping.rules if rule.source_name == source.name]
         for position, row in enumerate(rows[source.name]):
+            if any(_is_missing(row[field.name] or "", values) for field, values in source.drop):
+                continue
             reasons: set[RowRejectionReason] = set()
             joined: set[str] = set()
             # Rules with the same `given` succeed or fail together; a join needs the whole row.
@@ -187,10 +189,16 @@ class _RowMapper:
                 elif isinstance(reading, NumberFormat):
                     found.append(number(value, reading, datatype))
                 else:
-                    found.append((moment(value, reading), datatype or f"{XSD}dateTime"))
+                    found.append((moment(value, self.apply_row_zone(reading)), datatype or f"{XSD}dateTime"))
             except RowRejected as broken:
                 self.reasons.add(broken.args[0])
         return found
+
+    def apply_row_zone(self, reading: plan.TimeFormat) -> plan.TimeFormat:
+        if reading.zone_field is None:
+            return reading
+        (name,) = self.texts(reading.zone_field)
+        return replace(reading, zone=dict(reading.zone_names).get(name, name))
 
     def values(self, reference: SourceFieldReference) -> list[Any]:
         """Return the non-null values that a reference selects."""

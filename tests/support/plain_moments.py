@@ -44,7 +44,7 @@ def moment(value: object, reading: TimeFormat) -> str:
         )
     text = value.strip(SPACE) if isinstance(value, str) else _plain(value)
     for format_ in reading.formats or ("",):
-        found = _parse_timestamp(text, format_, reading.zone)
+        found = _parse_timestamp(text, format_, reading.zone, reading.first_year)
         if found is not None:
             return _written(found)
     raise RowRejected(RowRejectionReason.IMPOSSIBLE_TIME)
@@ -57,13 +57,13 @@ def _plain(value: float) -> str:
         raise RowRejected(RowRejectionReason.IMPOSSIBLE_TIME) from None
 
 
-def _parse_timestamp(text: str, format_: str, zone: str) -> datetime | None:
+def _parse_timestamp(text: str, format_: str, zone: str, first_year: int) -> datetime | None:
     try:
         if format_ in _UNITS:
             return _parse_epoch(text, format_)
         patterns = _ISO if not format_ else [_compile_date_pattern(make_leading_zeros_optional(format_))]
         found = next((match for pattern in patterns if (match := pattern.fullmatch(text))), None)
-        return None if found is None else _build_datetime(found.groupdict(), zone)
+        return None if found is None else _build_datetime(found.groupdict(), zone, first_year)
     except (ValueError, OverflowError):
         return None
 
@@ -83,7 +83,8 @@ def _parse_epoch(text: str, format_: str) -> datetime | None:
     return _EPOCH + timedelta(microseconds=-micros if found[1] else micros)
 
 
-def _build_datetime(fields: dict[str, str | None], zone: str) -> datetime | None:
+def _build_datetime(fields: dict[str, str | None], zone: str, first_year: int) -> datetime | None:
+    year = fields["y"] or "1970"
     rest = (fields.get("m"), fields.get("s"), fields.get("S"))
     is_end = fields.get("H") == "24" and not any(int(part or 0) for part in rest)
     if is_end:
@@ -91,7 +92,7 @@ def _build_datetime(fields: dict[str, str | None], zone: str) -> datetime | None
     local = (
         timedelta(days=is_end)
         + datetime(  # noqa: DTZ001 the zone comes next
-            int(fields["y"] or 1970) + (2000 if len(fields["y"] or "1970") == 2 else 0),
+            first_year + (int(year) - first_year) % 100 if len(year) == 2 else int(year),
             _parse_month(fields.get("M") or "1"),
             int(fields.get("d") or 1),
             _parse_hour(fields),

@@ -85,6 +85,8 @@ def number(value: object, reading: NumberFormat, datatype: str | None) -> tuple[
         return _convert_native_number(value, datatype)
     if not isinstance(value, str | int | float):
         raise RowRejected(RowRejectionReason.NOT_A_VALUE)
+    if isinstance(value, str):
+        value = value.strip(SPACE).removesuffix(reading.suffix).replace("\u2212", "-")
     text = _normalize_separators(value.strip(SPACE), reading) if isinstance(value, str) else repr(value)
     if reading.scale_factor and re.fullmatch(r"[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][+-]?[0-9]+)?", text):
         text = f"{Decimal(text) * Decimal(reading.scale_factor):f}"

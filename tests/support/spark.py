@@ -22,6 +22,7 @@ SMALL_JOBS = {
     "spark.sql.shuffle.partitions": "2",
     "spark.default.parallelism": "2",
     "spark.sql.extensions.test.loadFromCp": "false",  # skips registering MLlib's functions
+    "spark.ui.enabled": "false",
     "spark.driver.memory": "1g",
     "spark.driver.extraJavaOptions": FAST_JVM_START,
     "spark.executor.extraJavaOptions": FAST_JVM_START,
@@ -64,3 +65,15 @@ def shared_session(tmp_path_factory: pytest.TempPathFactory) -> SparkSession:
             patch.setenv("PYSPARK_PYTHON", write_worker_launcher(folder))
             _session = spark_session("local[2]", "tests", settings, is_short=True)
     return _session
+
+
+def s3_settings(endpoint: str) -> dict[str, str]:
+    """Return Hadoop's settings for a local S3 server, with which it looks nowhere else for credentials or a region."""
+    return {
+        "fs.s3a.endpoint": endpoint,
+        "fs.s3a.endpoint.region": "us-east-1",
+        "fs.s3a.path.style.access": "true",
+        "fs.s3a.aws.credentials.provider": "org.apache.hadoop.fs.s3a.SimpleAWSCredentialsProvider",
+        "fs.s3a.access.key": "test-key",
+        "fs.s3a.secret.key": "test-secret",
+    }

@@ -71,9 +71,11 @@ def parts(directory: str, destination: LoadDestination, pace: LoadPacingOptions,
     help="Write the mapping to this file, and show the first quads.",
 )
 @spark_options
-@click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
+@click.argument("file", type=click.Path(exists=True, path_type=Path))
 def draft(file: Path, out: Path | None, spark: SparkOptions) -> None:
     """Write a first mapping for FILE by detecting its separator, decimal mark, header, times, units and missing-value codes.
+
+    FILE can also be a folder of similar files. Check the lines that are marked as guesses.
 
     The mapping is printed, or written to --out, which must not exist. With --out, Spark then shows the first
     rows as quads.

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import math
 import os
 import shutil
 import sys
 from collections.abc import Mapping as Named
 from dataclasses import dataclass
 from pathlib import Path
+from uuid import uuid4
 
 import click
 from click.core import ParameterSource
@@ -38,9 +40,6 @@ from .options import (
 )
 from .progress import show_spinner
 
-# Below this input size, starting Spark takes longer than the mapping.
-_SMALL_SPARK_JOB_MAX_BYTES = 4 << 20
-
 
 @dataclass(frozen=True, slots=True)
 class _MappingJob:
@@ -61,6 +60,15 @@ class _MappingJob:
     @property
     def source_paths(self) -> list[str]:
         return [self.source_path_overrides.get(source.name, source.path) for source in self.mapping.sources]
+
+    @property
+    def has_only_files(self) -> bool:
+        return not any(source.uses_spark_reader for source in self.mapping.sources)
+
+    @property
+    def input_bytes(self) -> float:
+        """The size of the sources, or infinity if only Spark can find them."""
+        return (self.has_only_files and total_source_bytes(self.source_paths)) or math.inf
 
 
 @click.command(
@@ -166,7 +174,7 @@ def load(  # noqa: PLR0913, PLR0917 - one for each option
 
 def print_mapping_preview(mapping: MappingPlan, paths: Named[str, str], spark: SparkOptions) -> None:
     """Print the first quads to standard output, and the rows that would be rejected to standard error."""
-    session = spark.start_session(is_short=True)
+    session = spark.start_session(input_bytes=0)
     from triplewire.clients.historic.mapping_run import preview_mapping  # noqa: PLC0415 - it needs Spark
 
     with show_spinner("mapping"):
@@ -178,9 +186,7 @@ def print_mapping_preview(mapping: MappingPlan, paths: Named[str, str], spark: S
 def _run_mapping_unless_cached(job: _MappingJob, pace: LoadPacingOptions, spark: SparkOptions) -> None:
     """Convert the source files to N-Quads, unless the output folder already has the result for the same inputs."""
     inputs = InputFingerprintFile(job.output_folder, os.environ)
-    inputs_fingerprint = fingerprint_mapping_inputs(
-        job.mapping_file, job.source_paths, job.mapping.base_iri, str(job.rejected_row_limit)
-    )
+    inputs_fingerprint = _fingerprint_job(job, spark)
     if not pace.restart_from_beginning and inputs.matches_fingerprint(
         inputs_fingerprint, _read_manifest_hash(job.output_folder, spark)
     ):
@@ -188,6 +194,27 @@ def _run_mapping_unless_cached(job: _MappingJob, pace: LoadPacingOptions, spark:
         return
     _run_mapping_job(job, spark, restart=pace.restart_from_beginning)
     inputs.save(inputs_fingerprint, _read_manifest_hash(job.output_folder, spark))
+
+
+def _fingerprint_job(job: _MappingJob, spark: SparkOptions) -> str:
+    """Return a text that changes whenever the job's result can change."""
+    if not job.has_only_files:
+        return uuid4().hex  # Nothing tells whether a table has changed.
+    remote_versions = []
+    for path in job.source_paths:
+        # A path without a scheme is remote too, if Hadoop's default file system is.
+        if not spark.is_local or total_source_bytes([path]) in (0, math.inf):
+            session = spark.start_session(input_bytes=job.input_bytes)
+            from triplewire.clients.historic.sources.files import describe_file_versions  # noqa: PLC0415 - it needs Spark
+
+            remote_versions.append(describe_file_versions(session, path))
+    return fingerprint_mapping_inputs(
+        job.mapping_file,
+        job.source_paths,
+        job.mapping.base_iri,
+        str(job.rejected_row_limit),
+        *remote_versions,
+    )
 
 
 def _read_manifest_hash(out: str, spark: SparkOptions) -> str:
@@ -199,7 +226,7 @@ def _read_manifest_hash(out: str, spark: SparkOptions) -> str:
 
 
 def _run_mapping_job(job: _MappingJob, spark: SparkOptions, *, restart: bool) -> None:
-    session = spark.start_session(is_short=total_source_bytes(job.source_paths) < _SMALL_SPARK_JOB_MAX_BYTES)
+    session = spark.start_session(input_bytes=job.input_bytes)
     # Imported here, so that other commands and early errors do not need Spark.
     from triplewire.clients.historic.mapping_run import MappingRunSettings, run_mapping  # noqa: PLC0415
     from triplewire.clients.historic.parts.parts import PartFileSettings  # noqa: PLC0415
@@ -268,7 +295,10 @@ def _parse_source_arguments(
                     f"{source}: which of the mapping's sources? NAME=SOURCE; there are {available}"
                 )
             name, path = names[0], source
-        paths_by_name.setdefault(name, []).append(_absolute_if_local(path) if spark.is_local else path)
+        is_table = mapping.sources[names.index(name)].format == "table"
+        paths_by_name.setdefault(name, []).append(
+            _absolute_if_local(path) if spark.is_local and not is_table else path
+        )
     return {name: _combine_into_glob(paths) for name, paths in paths_by_name.items()}
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import inspect
+import math
 import os
 import re
 import sys
@@ -24,7 +25,11 @@ from triplewire.clients.historic.loading.loading import (
     load_into_data_directory,
     open_part_files,
 )
-from triplewire.clients.historic.loading.online import OnlineLoadSettings, UploadChunkSettings
+from triplewire.clients.historic.loading.online import (
+    BULK_LOAD_HTTP_URGENCY,
+    OnlineLoadSettings,
+    UploadChunkSettings,
+)
 from triplewire.clients.historic.part_files import NQuadsPartFiles
 from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.settings import ClientSettings
@@ -39,7 +44,6 @@ _DURATION_PATTERN = re.compile(r"(\d+(?:\.\d+)?)\s*(ms|s|m|h|d)", re.ASCII)
 _DURATION_UNITS = {"ms": "milliseconds", "s": "seconds", "m": "minutes", "h": "hours", "d": "days"}
 CommandT = TypeVar("CommandT", bound="Callable[..., object]")
 
-_BULK_LOAD_HTTP_URGENCY = 6  # A low priority, so that other clients' updates go first.
 _DEFAULT_CHUNK_SETTINGS = UploadChunkSettings()
 # spark-submit sets this variable, and also chooses the master.
 _SPARK_SUBMIT_ENV_VARIABLE = "PYSPARK_GATEWAY_PORT"
@@ -111,8 +115,8 @@ class SparkOptions:
         """Whether Spark runs on this machine, so that its executors can read local folders."""
         return self.master.startswith("local")
 
-    def start_session(self, *, is_short: bool = False) -> Session:
-        """Start a Spark session that stops when the command ends. `is_short` optimizes the session for a small input.
+    def start_session(self, *, input_bytes: float = math.inf) -> Session:
+        """Start a Spark session that stops when the command ends, tuned for an input of `input_bytes`.
 
         Raises:
             click.ClickException: Spark is not installed.
@@ -127,7 +131,9 @@ class SparkOptions:
                 raise
             raise click.ClickException(describe_missing_extra("this command", "spark")) from error
         owns_session = not is_spark_running()
-        session = spark_session(self.master, "triplewire history", dict(self.settings), is_short=is_short)
+        session = spark_session(
+            self.master, "triplewire history", dict(self.settings), input_bytes=input_bytes
+        )
         if owns_session:
             click.get_current_context().call_on_close(session.stop)
         return session
@@ -171,7 +177,7 @@ class LoadDestination:
 
     def create_client(self) -> SparqlClient:
         """Create a client for the running broker, whose updates have a low priority."""
-        settings = self.access.apply_tls_options(ClientSettings(urgency=_BULK_LOAD_HTTP_URGENCY))
+        settings = self.access.apply_tls_options(ClientSettings(urgency=BULK_LOAD_HTTP_URGENCY))
         return SparqlClient(
             self.url,
             settings=settings,

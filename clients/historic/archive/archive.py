@@ -60,6 +60,9 @@ _COMPACTED_SINK_LOG_SUFFIX: Final = ".compact"
 _STACK_TRACE_START: Final = re.compile(r"\n\n|\n\tat ")
 _MAX_SPARK_ERROR_CHARS: Final = 1000  # Spark's messages can contain a whole query plan.
 # Matches the last line of a Triplewire traceback inside one of Spark's error messages.
+_WORKER_FAILURE: Final = re.compile(
+    "Python worker failed to connect back|waiting for the Python worker to connect back|Python worker exited unexpectedly"
+)
 _TRIPLEWIRE_ERROR_LINE: Final = re.compile(r"^\s*triplewire\.[\w.]+\.(\w+): (.+)$", re.MULTILINE)
 
 
@@ -307,6 +310,8 @@ def translate_spark_errors() -> Iterator[None]:
 def to_history_error(error: Exception) -> HistoryError:
     """Recover the Triplewire error that was raised in a Spark worker, or else wrap a shortened form of Spark's message."""
     error_lines = _TRIPLEWIRE_ERROR_LINE.findall(str(error))
+    if not error_lines and _WORKER_FAILURE.search(str(error)):
+        return JournalUnavailable("a Python worker of Spark did not start in time, or was killed")
     if not error_lines:
         return HistoryError(_STACK_TRACE_START.split(str(error))[0][:_MAX_SPARK_ERROR_CHARS])
     name, message = error_lines[-1]

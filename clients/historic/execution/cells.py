@@ -68,6 +68,7 @@ class CellToLexicalConverter:
     target_datatype: str | None
     is_in_repeated_dst_hour: Column | None
     store_intermediate_column: StoreIntermediateColumn = return_column_unstored
+    row_zone: Column | None = None
 
     def convert(
         self, value: Column, type_: T.DataType, value_format: ValueFormat | None
@@ -83,7 +84,10 @@ class CellToLexicalConverter:
         ):
             has_zone = isinstance(type_, T.TimestampType)
             canonical = format_native_timestamp(
-                value, has_zone=has_zone, zone=value_format.zone, is_second_hour=self.is_in_repeated_dst_hour
+                value,
+                has_zone=has_zone,
+                zone=value_format.zone if self.row_zone is None else self.row_zone,
+                is_second_hour=self.is_in_repeated_dst_hour,
             )
             return LexicalFormColumns(
                 canonical,
@@ -162,6 +166,10 @@ class CellToLexicalConverter:
                 if self.target_datatype == XSD_DECIMAL
                 else canonical_integer(normalized)
             )
+        # The text and the rejection both use this large expression.
+        canonical = self.store_intermediate_column(
+            4, f"number {value_format} {self.target_datatype}", canonical
+        )
         datatype: str | Column | None = self.target_datatype
         if datatype is None:
             datatype = infer_number_datatype(normalized, canonical)
@@ -186,7 +194,7 @@ class CellToLexicalConverter:
             2, f"moment {bool(value_format.formats)}", normalize_time_text(text, value_format)
         )
         canonical = parse_timestamp(
-            text, value_format, self.store_intermediate_column, self.is_in_repeated_dst_hour
+            text, value_format, self.store_intermediate_column, self.is_in_repeated_dst_hour, self.row_zone
         )
         return LexicalFormColumns(
             canonical,

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Sequence
 from dataclasses import dataclass
-from functools import reduce
+from functools import partial, reduce
 from operator import and_, or_
 from typing import Final
 
@@ -23,6 +23,7 @@ from triplewire.clients.historic.plan import (
     SourceFieldReference,
     SourceJoin,
     TermMap,
+    list_field_references,
 )
 from triplewire.clients.historic.sources.table import (
     FILE_SPLIT_OFFSET_COLUMN,
@@ -36,6 +37,8 @@ from triplewire.clients.historic.sources.table import (
 from .cells import RowRejectionCondition, any_true
 from .records import (
     NQUADS_LINE_COLUMN,
+    SOURCE_ROW_COUNT_COLUMN,
+    SUBJECT_COLUMN,
     SubjectQuadsColumns,
     build_rejected_row_record,
     record_from_nquads_line,
@@ -43,7 +46,8 @@ from .records import (
 )
 from .statements import QuadColumns, build_subject_quads_record, join_terms_into_nquads
 from .term_maps import RdfTermColumn, RdfTermColumnBuilder
-from .texts import ROW_VALIDITY_SELECT_STEP, StringColumnBuilder
+from .texts import ROW_VALIDITY_SELECT_STEP, IntermediateSparkColumns, StringColumnBuilder
+from .unpivot import POSITION_COLUMN, UnpivotedText
 
 _IS_ROW_VALID_COLUMN: Final = "_ok"
 _UNCLOSED_QUOTE_HINT: Final = (
@@ -57,7 +61,8 @@ class MappedRows:
 
     Attributes:
         source_table: The source table.
-        dataframe: The table's columns, the intermediate columns, and `_ok`, which is false for a rejected row.
+        intermediate_columns: The columns to which the other expressions refer.
+        is_valid: False for a rejected row.
         rejection_reasons: The rejection reasons of a rejected row.
         rejection_messages: Messages that name the offending values of a rejected row.
         rules_with_joins: The rules that need a join, and are therefore evaluated separately.
@@ -67,13 +72,20 @@ class MappedRows:
     """
 
     source_table: SourceTable
-    dataframe: DataFrame
+    intermediate_columns: IntermediateSparkColumns
+    is_valid: Column
     rejection_reasons: Column
     rejection_messages: Column
     rules_with_joins: tuple[tuple[QuadMappingRule, SourceJoin], ...]
     quad_records_per_subject: tuple[SubjectQuadsColumns, ...]
     nquads_line_arrays: tuple[Column, ...]
     error_rejects_whole_row: bool = True
+
+    @property
+    def dataframe(self) -> DataFrame:
+        """The table's columns, the intermediate columns, and `is_valid` as the column `_ok`."""
+        frame = self.intermediate_columns.add_to_dataframe(self.source_table.dataframe)
+        return frame.withColumn(_IS_ROW_VALID_COLUMN, self.is_valid)
 
 
 def apply_mapping_rules(table: SourceTable, mapping: MappingPlan) -> MappedRows:
@@ -108,13 +120,9 @@ def apply_mapping_rules(table: SourceTable, mapping: MappingPlan) -> MappedRows:
             continue
         has_inputs = _rule_preconditions_met(builder, rule)
         if not rejects_whole_row:
-            is_group_valid = F.col(PARSE_ERROR_COLUMN).isNull() & ~any_true(
-                flags_by_group[rule.skip_if_null_fields]
-            )
-            has_inputs = steps.store(
-                ROW_VALIDITY_SELECT_STEP,
-                rule.skip_if_null_fields,
-                is_group_valid if has_inputs is None else has_inputs & is_group_valid,
+            has_inputs = builder.text_builder.get_or_build(
+                ("valid", rule.skip_if_null_fields),
+                partial(_store_group_validity, builder, rule, flags_by_group[rule.skip_if_null_fields]),
             )
         quad = QuadColumns(tuple(_build_terms_from_own_row(builder, rule)), has_inputs)
         if quad.terms[0].is_array:
@@ -133,17 +141,30 @@ def apply_mapping_rules(table: SourceTable, mapping: MappingPlan) -> MappedRows:
         build_subject_quads_record(builder.build(subject).term, quads, steps, subject)
         for subject, quads in quads_by_subject.items()
     )
-    frame = steps.add_to_dataframe(table.dataframe).withColumn(_IS_ROW_VALID_COLUMN, is_valid)
     joins = tuple((rule, rule.join) for rule in rules if rule.join is not None)
     return MappedRows(
         table,
-        frame,
+        steps,
+        is_valid,
         reasons,
         explanation_array,
         joins,
         subject_records,
         tuple(line_arrays),
         rejects_whole_row,
+    )
+
+
+def _store_group_validity(
+    builder: RdfTermColumnBuilder, rule: QuadMappingRule, flags: list[Column]
+) -> Column:
+    """Return a stored column that is true if the group of `rule` applies to a row, and none of `flags` rejects it."""
+    is_valid = F.col(PARSE_ERROR_COLUMN).isNull() & ~any_true(flags)
+    has_inputs = _rule_preconditions_met(builder, rule)
+    return builder.text_builder.intermediate_columns.store(
+        ROW_VALIDITY_SELECT_STEP,
+        rule.skip_if_null_fields,
+        is_valid if has_inputs is None else has_inputs & is_valid,
     )
 
 
@@ -165,16 +186,24 @@ def build_quad_records(rows: MappedRows) -> DataFrame:
 
     The quads of rules with a join are not included.
     """
+    if rows.intermediate_columns.positions_per_row == 1:
+        return _select_records(rows, F.lit(0))
+    records = _select_records(rows, F.col(POSITION_COLUMN))
+    return records.where(F.col(SUBJECT_COLUMN).isNotNull() | (F.col(SOURCE_ROW_COUNT_COLUMN) > 0))
+
+
+def _select_records(rows: MappedRows, position: Column) -> DataFrame:
     frame, is_valid = rows.dataframe, F.col(_IS_ROW_VALID_COLUMN)
     rejection = build_rejected_row_record(
         build_rejection_json(
-            rows.source_table.mapping_source.name, rows.rejection_reasons, rows.rejection_messages
+            rows.source_table.mapping_source.name, rows.rejection_reasons, rows.rejection_messages, position
         )
     )
     if (
         len(rows.quad_records_per_subject) == 1
         and not rows.nquads_line_arrays
         and rows.error_rejects_whole_row
+        and rows.intermediate_columns.positions_per_row == 1
     ):
         return frame.select(
             *rows.quad_records_per_subject[0].when(is_valid).otherwise(rejection).to_named_columns(F.lit(1))
@@ -182,7 +211,7 @@ def build_quad_records(rows: MappedRows) -> DataFrame:
     # A row must be counted even if it produces no quads.
     first, *others = rows.quad_records_per_subject or [build_rejected_row_record(F.lit(None))]
     record_columns = [
-        first.to_named_columns(is_valid.cast("int")),
+        first.to_named_columns(is_valid & (position == 0)),
         *[record.to_named_columns(F.lit(0)) for record in others],
     ]
     arrays = [F.array(*[F.struct(*columns) for columns in record_columns])]
@@ -200,13 +229,21 @@ def build_quad_records(rows: MappedRows) -> DataFrame:
     return frame.select(F.inline(F.concat(*arrays, F.when(is_valid, F.array()).otherwise(rejected_row))))
 
 
-def build_rejection_json(source: str, reasons: Column, explanations: Column | None = None) -> Column:
+def build_rejection_json(
+    source: str, reasons: Column, explanations: Column | None = None, position: Column | None = None
+) -> Column:
     """Return a JSON object with the location, the reasons and the raw text of a rejected row."""
     if explanations is None:
         explanations = F.array().cast("array<string>")
     location = (F.lit(source).alias("source"), FILE_URI_COLUMN, FILE_SPLIT_OFFSET_COLUMN, ROW_INDEX_COLUMN)
     return F.to_json(
-        F.struct(*location, reasons.alias("reasons"), explanations.alias("why"), RAW_TEXT_COLUMN)
+        F.struct(
+            *location,
+            reasons.alias("reasons"),
+            explanations.alias("why"),
+            RAW_TEXT_COLUMN,
+            F.lit(0 if position is None else position).alias("position"),
+        )
     )
 
 
@@ -253,6 +290,16 @@ def _collect_rule_rejections(
     ):
         key = ("missing", rule.skip_if_null_fields, *[id(term) for term in variable_terms])
         is_missing = builder.text_builder.get_or_build(key, lambda: _is_value_missing(variable_terms, flags))
+        names = [
+            field.name
+            for field in list_field_references(rule.object.expression)
+            if not isinstance(field, UnpivotedText)
+        ]
+        if names and rule.join is None:
+            builder.text_builder.built_column_cache["why", id(is_missing)] = F.when(
+                _is_value_missing([builder.build(rule.object)], ()),
+                f"{' or '.join(names)}: there is no value",
+            )
         keyed_flags.append((key, (RowRejectionReason.MISSING_VALUE, is_missing)))
     return keyed_flags
 

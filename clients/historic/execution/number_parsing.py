@@ -30,7 +30,9 @@ _FEW_DIGITS_DECIMAL_PATTERN: Final = r"^-?[0-9]{1,15}(?:\.[0-9]*)?\z"
 
 def normalize_number_text(text: Column, number_format: NumberFormat) -> Column:
     """Trim a number, remove its grouping separators, and use a decimal point. Misplaced separators give null."""
-    text = F.btrim(text, F.lit(XML_WHITESPACE))
+    if number_format.suffix:
+        text = F.regexp_replace(text, rf"{re.escape(number_format.suffix)}\s*\z", "")
+    text = F.btrim(F.replace(text, F.lit("\u2212"), F.lit("-")), F.lit(XML_WHITESPACE))
     is_invalid: Column | None = None
     if number_format.thousands_separator:
         group, point = (

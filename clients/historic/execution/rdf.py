@@ -7,7 +7,6 @@ that loading twice changes nothing. The file name is relative to the source's di
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Final
 from urllib.parse import quote
 
 import pyarrow as pa
@@ -37,8 +36,6 @@ from triplewire.clients.historic.spark.session import map_in_arrow
 
 from .execution import build_rejection_json
 from .records import NQUADS_LINE_COLUMN, records_from_nquads_lines
-
-RDF_FORMATS: Final = frozenset(("ntriples", "nquads"))
 
 
 def read_rdf_table(spark: SparkSession, source: MappingSource) -> SourceTable:

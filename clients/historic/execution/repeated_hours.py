@@ -41,7 +41,12 @@ from triplewire.clients.historic.sources.table import (
 from .cells import cell_to_string
 from .texts import StringColumnBuilder
 from .time_patterns import UNIT_EXPONENT_BY_EPOCH_FORMAT
-from .timestamps import is_dst_ambiguous_time, normalize_time_text, parse_with_each_format
+from .timestamps import (
+    is_dst_ambiguous_time,
+    normalize_time_text,
+    parse_with_each_format,
+    read_native_wall_time,
+)
 
 _MICROSECONDS_PER_HOUR: Final = 3_600_000_000
 _MAX_ROWS_NEAR_DST_END: Final = 1_000_000
@@ -80,7 +85,10 @@ def resolve_repeated_dst_hours(table: SourceTable, mapping: MappingPlan) -> Sour
     ]
     if not any(row.wall_time_occurs_twice for row in rows):
         return table
-    second_hour_rows, ambiguous_rows = find_rows_in_second_occurrence(rows)
+    if table.has_row_order:
+        second_hour_rows, ambiguous_rows = find_rows_in_second_occurrence(rows)
+    else:
+        second_hour_rows, ambiguous_rows = set(), [row for row in rows if row.wall_time_occurs_twice]
     notes = table.report_notes
     if ambiguous_rows:
         first = ambiguous_rows[0]
@@ -230,6 +238,8 @@ def can_be_dst_ambiguous(time_format: TimeFormat) -> bool:
     ]
     if not time_format.zone or (time_format.formats and not wall_time_patterns):
         return False
+    if time_format.zone_field is not None:
+        return True
     zone = ZoneInfo(time_format.zone)
     if wall_time_patterns and not any(_HOUR_PATTERN_LETTERS & set(pattern) for pattern in wall_time_patterns):
         days = (date.fromordinal(day) for day in range(_DST_SEARCH_FIRST_DAY, _DST_SEARCH_END_DAY))
@@ -259,15 +269,16 @@ def _collect_rows_near_dst_end(
         return []
     wall_time = _parse_wall_time(value, type_, time_format)
     series_keys = [cell_to_string(*builder.read_cell(reference)[:2]) for reference in series]
-    frame = builder.intermediate_columns.add_to_dataframe(table.dataframe).select(
+    frame = builder.intermediate_columns.add_to_dataframe(table.filter_rows().dataframe).select(
         FILE_URI_COLUMN,
         FILE_SPLIT_OFFSET_COLUMN,
         ROW_INDEX_COLUMN,
         wall_time.alias("clock"),
+        builder.read_zone(time_format).alias("zone"),
         F.concat_ws("\t", *series_keys, F.lit("")).alias("series"),
     )
     is_near = [
-        is_dst_ambiguous_time(F.col("clock") + F.expr(f"INTERVAL {hours} HOUR"), time_format.zone)
+        is_dst_ambiguous_time(F.col("clock") + F.expr(f"INTERVAL {hours} HOUR"), F.col("zone"))
         for hours in (-1, 0, 1)
     ]
     near_rows = frame.where(is_near[0] | is_near[1] | is_near[2])
@@ -287,8 +298,8 @@ def _collect_rows_near_dst_end(
 
 
 def _parse_wall_time(value: Column, type_: T.DataType, time_format: TimeFormat) -> Column:
-    if not isinstance(type_, T.StringType | T.VariantType):
-        return value.cast("timestamp")
+    if isinstance(type_, T.TimestampNTZType | T.DateType):
+        return read_native_wall_time(value)
     parsed_times = parse_with_each_format(
         normalize_time_text(cell_to_string(value, type_), time_format), time_format
     )

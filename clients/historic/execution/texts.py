@@ -6,6 +6,7 @@ be stored.
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable, Hashable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, Final, TypeVar
@@ -14,6 +15,7 @@ from pyspark.sql import Column, DataFrame
 from pyspark.sql import functions as F  # noqa: N812
 from pyspark.sql import types as T  # noqa: N812
 
+from triplewire.broker.namespaces import XSD
 from triplewire.clients.historic.plan import (
     ConstantTerm,
     LookupTableExpression,
@@ -36,6 +38,8 @@ from triplewire.clients.historic.sources.table import (
 
 from .cells import CellToLexicalConverter, LexicalFormColumns, RowRejectionCondition, cell_to_string
 from .terms import percent_encode
+from .timestamps import parse_zone
+from .unpivot import POSITION_COLUMN, UnpivotedField, UnpivotedText
 
 # A value takes six steps: the cell, its type, its normalized text, its digits or wall-clock time, its instant, and
 # its final text.
@@ -43,9 +47,11 @@ LEXICAL_FORM_SELECT_STEP: Final = 5
 # A value that is joined from several columns takes six more steps after those.
 CONCATENATED_VALUE_STEP_OFFSET: Final = 6
 PERCENT_ENCODING_SELECT_STEP: Final = 12
-RDF_TERM_SELECT_STEP: Final = 13
-ROW_VALIDITY_SELECT_STEP: Final = 14
-NQUADS_LINES_SELECT_STEP: Final = 15
+# The rows are repeated before this step if columns are unpivoted. An unpivoted value then takes its six steps.
+UNPIVOT_SELECT_STEP: Final = 13
+RDF_TERM_SELECT_STEP: Final = 19
+ROW_VALIDITY_SELECT_STEP: Final = 20
+NQUADS_LINES_SELECT_STEP: Final = 21
 _MAX_VALUE_CHARS_IN_MESSAGE: Final = 60
 CachedT = TypeVar("CachedT")
 
@@ -57,6 +63,7 @@ class IntermediateSparkColumns:
     """
 
     def __init__(self) -> None:
+        self.positions_per_row = 1  # See `unpivot.py`.
         self._columns_by_select_step: list[dict[Hashable, tuple[str, Column]]] = [
             {} for _ in range(NQUADS_LINES_SELECT_STEP + 1)
         ]
@@ -73,7 +80,10 @@ class IntermediateSparkColumns:
 
     def add_to_dataframe(self, frame: DataFrame) -> DataFrame:
         """Return `frame` with all stored columns. Spark prunes the columns that are not used."""
-        for step in self._columns_by_select_step:
+        for number, step in enumerate(self._columns_by_select_step):
+            if number == UNPIVOT_SELECT_STEP and self.positions_per_row > 1:
+                positions = F.sequence(F.lit(0), F.lit(self.positions_per_row - 1))
+                frame = frame.select("*", F.explode(positions).alias(POSITION_COLUMN))
             if step:
                 frame = frame.select("*", *[column.alias(name) for name, column in step.values()])
         return frame
@@ -110,6 +120,8 @@ class StringColumnBuilder:
             )
         value_format = (term.value_format if term is not None else None) or expression.value_format
         datatype = term.datatype if term is not None and isinstance(term.datatype, str) else None
+        if isinstance(value_format, TimeFormat):
+            datatype = datatype or f"{XSD}dateTime"  # An IRI and a literal then share one conversion.
         if expression in self.bound_wildcard_values:
             return CellToLexicalConverter(datatype, self.source_table.is_in_repeated_dst_hour).convert(
                 self.bound_wildcard_values[expression], T.VariantType(), value_format
@@ -131,10 +143,29 @@ class StringColumnBuilder:
 
         A reference to several fields, such as a date and a time, gives their concatenated text.
         """
+        if isinstance(reference, UnpivotedText):
+            return _select_text_by_position(reference.texts), T.StringType(), ()
+        if isinstance(reference, UnpivotedField):
+            return (*self.get_or_build(reference, lambda: self._read_unpivoted_cell(reference)), ())
         if not reference.concatenated_parts:
             return (*self.source_table.resolve_field_reference(reference), ())
         joined = self._fill_template(StringTemplate(reference.concatenated_parts), PercentEncoding.NONE)
         return joined.text, T.StringType(), joined.rejection_conditions
+
+    def _read_unpivoted_cell(self, reference: UnpivotedField) -> tuple[Column, T.DataType]:
+        steps = self.intermediate_columns
+        steps.positions_per_row = max(steps.positions_per_row, len(reference.fields))
+        cells, types = zip(*map(self.source_table.resolve_field_reference, reference.fields), strict=True)
+        return F.get(steps.store(0, reference, F.array(*cells)), F.col(POSITION_COLUMN)), types[0]
+
+    def read_zone(self, time_format: TimeFormat) -> Column:
+        """Return the time zone of each row, or null if the row's zone column has no valid zone."""
+        if time_format.zone_field is None:
+            return F.lit(time_format.zone)
+        return parse_zone(
+            cell_to_string(*self.source_table.resolve_field_reference(time_format.zone_field)),
+            time_format.zone_names,
+        )
 
     def read_wildcard_values(self, reference: SourceFieldReference) -> Column:
         """Return a Spark array of the non-null values that a JSON path with `[*]` selects in a row."""
@@ -164,6 +195,9 @@ class StringColumnBuilder:
         for part in template.parts:
             if isinstance(part, str):
                 pieces.append(F.lit(part))
+                continue
+            if isinstance(part, UnpivotedText):
+                pieces.append(_select_text_by_position(part.texts))
                 continue
             value = self.build(part, PercentEncoding.NONE)
             pieces.append(self._encode_template_part(part, value.text, encoding))
@@ -196,7 +230,8 @@ class StringColumnBuilder:
 
     def _build_lookup_table_column(self, lookup: LookupTableExpression) -> LexicalFormColumns:
         key = self.build(lookup.key, PercentEncoding.NONE)
-        table = F.create_map(*[F.lit(text) for pair in lookup.table for text in pair])
+        # The table of units has hundreds of texts, and each literal would cost several calls to Java.
+        table = F.from_json(F.lit(json.dumps(dict(lookup.table))), "map<string,string>")
         text = F.try_element_at(table, key.text)
         flag = (RowRejectionReason.UNKNOWN_NAME, key.text.isNotNull() & text.isNull())
         explanation = _build_rejection_message(
@@ -210,22 +245,24 @@ class StringColumnBuilder:
     ) -> LexicalFormColumns:
         """Convert a source field to its RDF lexical form, and store reused intermediate results as columns."""
         value, type_, cell_flags = self.read_cell(reference)
-        cell_key = (
-            reference.name,
-            reference.json_path_steps,
-            reference.concatenated_parts,
-            reference.missing_value_markers,
-        )
-        key = (*cell_key, value_format, datatype)
+        cell_key = replace(reference, value_format=None)
+        key = (cell_key, value_format, datatype)
         # A joined value is available only after the last step of its parts.
         step_offset = CONCATENATED_VALUE_STEP_OFFSET if reference.concatenated_parts else 0
-        value = self.intermediate_columns.store(step_offset, ("cell", *cell_key), value)
+        if isinstance(reference, UnpivotedField):
+            step_offset = UNPIVOT_SELECT_STEP
+        row_zone = None
+        if isinstance(value_format, TimeFormat) and value_format.zone_field is not None:
+            row_zone = self.intermediate_columns.store(
+                0, ("zone", value_format), self.read_zone(value_format)
+            )
+        value = self.intermediate_columns.store(step_offset, ("cell", cell_key), value)
 
         def store_column(step: int, name: str, column: Column) -> Column:
-            return self.intermediate_columns.store(step + step_offset, (name, *cell_key), column)
+            return self.intermediate_columns.store(step + step_offset, (name, cell_key), column)
 
         converted = CellToLexicalConverter(
-            datatype, self.source_table.is_in_repeated_dst_hour, store_column
+            datatype, self.source_table.is_in_repeated_dst_hour, store_column, row_zone
         ).convert(value, type_, value_format)
         text = self.intermediate_columns.store(
             LEXICAL_FORM_SELECT_STEP + step_offset, ("text", *key), converted.text
@@ -254,7 +291,17 @@ def _build_rejection_message(
 ) -> Column:
     """Return a message that quotes a rejected value, such as `t: '12,5' is not a number with a decimal point`."""
     text = F.substring(cell_to_string(value, type_), 1, _MAX_VALUE_CHARS_IN_MESSAGE)
-    return F.concat(F.lit(f"{reference.name}: '"), text, F.lit(f"' {complaint}"))
+    name = (
+        _select_text_by_position(tuple(each.name for each in reference.fields))
+        if isinstance(reference, UnpivotedField)
+        else F.lit(reference.name)
+    )
+    return F.concat(name, F.lit(": '"), text, F.lit(f"' {complaint}"))
+
+
+def _select_text_by_position(texts: tuple[str, ...]) -> Column:
+    """Return the text for the position of an unpivoted row, with the same few calls to Java for any number of texts."""
+    return F.get(F.from_json(F.lit(json.dumps(texts)), "array<string>"), F.col(POSITION_COLUMN))
 
 
 def _describe_expected_format(value_format: ValueFormat | None) -> str:
@@ -266,4 +313,6 @@ def _describe_expected_format(value_format: ValueFormat | None) -> str:
         return "is not a single value"
     formats = " or ".join(value_format.formats) or "ISO 8601, such as 2024-03-31T06:30:00"
     suffix = f", or does not exist in {value_format.zone}" if value_format.zone else ""
+    if value_format.zone_field is not None:
+        suffix = f", or the column {value_format.zone_field.name} has no known zone in which it exists"
     return f"is not a time of the form {formats}{suffix}"

@@ -1,7 +1,8 @@
 """Spark SQL expressions that parse timestamps and format them as xsd:dateTime in UTC.
 
-The session's time zone is UTC, so casting a text without an offset gives its wall-clock time. The mapping's
-zone is applied afterwards.
+No expression depends on the session's time zone. A wall-clock time is held as the instant at which a clock in UTC shows
+it, and the mapping's zone is applied afterwards. So a text without an offset gets a `Z` before Spark parses it, days are
+added as microseconds, and an instant becomes text only through `format_in_utc`.
 """
 
 from __future__ import annotations
@@ -43,7 +44,9 @@ _CANONICAL_DATE_TIME_PATTERN: Final = (
 _QUOTED_PATTERN_TEXT_REGEX: Final = re.compile(r"'[^']*'")
 _TIME_ZONE_PATTERN_LETTERS: Final = frozenset("XxZzOV")
 _UTC_ZONE_NAMES: Final = frozenset(("UTC", "Z", "GMT", "Etc/UTC"))
-_ONE_DAY: Final = "INTERVAL 1 DAY"
+_MICROSECONDS_PER_DAY: Final = 86_400_000_000
+_DAYS_PER_CENTURY: Final = 36_525  # Exact from any day of 1901 to 1999.
+_SPARK_FIRST_TWO_DIGIT_YEAR: Final = 2000
 _ONE_HOUR: Final = "INTERVAL 1 HOUR"
 _MAX_EPOCH_SECONDS: Final = 253402300799  # The last second of the year 9999.
 
@@ -78,7 +81,10 @@ def parse_with_each_format(text: Column, time_format: TimeFormat) -> list[Parsed
     The text must come from `normalize_time_text`. A result is null if the text does not match that pattern.
     """
     if time_format.formats:
-        return [_parse_with_pattern(text, pattern) for pattern in time_format.formats]
+        return [
+            _apply_century(_parse_with_pattern(text, pattern), pattern, time_format.first_year)
+            for pattern in time_format.formats
+        ]
     return [ParsedTime(_parse_iso_time(text), text.rlike(_ENDS_WITH_UTC_OFFSET_PATTERN))]
 
 
@@ -87,11 +93,13 @@ def parse_timestamp(
     time_format: TimeFormat,
     store_column: StoreIntermediateColumn,
     is_second_hour: Column | None = None,
+    row_zone: Column | None = None,
 ) -> Column:
     """Convert a normalized text to an xsd:dateTime string, or to null if the time is invalid or does not exist.
 
     `is_second_hour` selects the second occurrence of an hour that repeats when daylight saving time ends. The
-    conversion uses several steps, because each step uses the previous result more than once.
+    conversion uses several steps, because each step uses the previous result more than once. `row_zone` replaces
+    the zone of `time_format`.
     """
     key_prefix = f"{time_format} "
     candidates = []
@@ -106,7 +114,12 @@ def parse_timestamp(
             store_column(
                 4,
                 f"{key_prefix}{number}",
-                _to_utc_text(stored_timestamp, parsed.is_utc, time_format.zone, is_second_hour),
+                _to_utc_text(
+                    stored_timestamp,
+                    parsed.is_utc,
+                    time_format.zone if row_zone is None else row_zone,
+                    is_second_hour,
+                ),
             )
         )
     date_time = _to_canonical_date_time(F.coalesce(*candidates) if len(candidates) > 1 else candidates[0])
@@ -118,34 +131,73 @@ def parse_timestamp(
 
 
 def format_native_timestamp(
-    value: Column, *, has_zone: bool, zone: str, is_second_hour: Column | None = None
+    value: Column, *, has_zone: bool, zone: str | Column, is_second_hour: Column | None = None
 ) -> Column:
     """Convert a typed timestamp of the source, which is an instant or a wall-clock time, to an xsd:dateTime string."""
-    return _to_canonical_date_time(_to_utc_text(value.cast("timestamp"), has_zone, zone, is_second_hour))
+    return _to_canonical_date_time(
+        _to_utc_text(value if has_zone else read_native_wall_time(value), has_zone, zone, is_second_hour)
+    )
 
 
-def is_dst_ambiguous_time(wall_time: Column, zone: str) -> Column:
+def read_native_wall_time(value: Column) -> Column:
+    """Convert a date, or a timestamp without a zone, to the instant at which a clock in UTC shows it."""
+    return F.concat(value.cast("timestamp_ntz").cast("string"), F.lit("Z")).try_cast("timestamp")
+
+
+def format_in_utc(instant: Column) -> Column:
+    """Format an instant as Spark's cast to a string does in a session in UTC."""
+    epoch = F.expr("TIMESTAMP_NTZ '1970-01-01 00:00:00'")
+    return F.timestamp_add("MICROSECOND", F.unix_micros(instant), epoch).cast("string")
+
+
+def parse_zone(text: Column, names: tuple[tuple[str, str], ...]) -> Column:
+    """Return the IANA name or the offset that a text is, or that `names` has for it, or else null."""
+    zone = F.btrim(text)
+    if names:
+        table = F.create_map(*[F.lit(name) for pair in names for name in pair])
+        zone = F.coalesce(F.try_element_at(table, zone), zone)
+    # Spark's conversions fail the job for an unknown zone, whereas its parser gives null.
+    return F.when(F.try_to_timestamp(zone, F.lit("VV")).isNotNull(), zone)
+
+
+def _add_days(timestamp: Column, days: int) -> Column:
+    return F.timestamp_micros(F.unix_micros(timestamp) + days * _MICROSECONDS_PER_DAY)
+
+
+def _apply_century(parsed: ParsedTime, pattern: str, first_year: int) -> ParsedTime:
+    """Move a time whose pattern has a two-digit year into the hundred years that start with `first_year`."""
+    if (
+        first_year == _SPARK_FIRST_TWO_DIGIT_YEAR
+        or _QUOTED_PATTERN_TEXT_REGEX.sub("", pattern).count("y") != 2
+    ):
+        return parsed
+    time = parsed.timestamp
+    is_late = time >= F.lit(f"{first_year + 100}-01-01T00:00:00Z").cast("timestamp")
+    return ParsedTime(F.when(is_late, _add_days(time, -_DAYS_PER_CENTURY)).otherwise(time), parsed.is_utc)
+
+
+def is_dst_ambiguous_time(wall_time: Column, zone: str | Column) -> Column:
     """Return whether a wall-clock time occurs twice in `zone`, an hour apart, as when daylight saving time ends."""
     # In a skipped hour, the left side is less than the right side.
     return _wall_time_to_latest_instant(wall_time, zone) > F.to_utc_timestamp(wall_time, zone)
 
 
-def _wall_time_to_latest_instant(wall_time: Column, zone: str) -> Column:
+def _wall_time_to_latest_instant(wall_time: Column, zone: str | Column) -> Column:
     """Return the last instant at which the wall-clock time occurred in `zone`."""
     return F.to_utc_timestamp(wall_time + F.expr(_ONE_HOUR), zone) - F.expr(_ONE_HOUR)
 
 
 def _to_utc_text(
-    timestamp: Column, is_utc: bool | Column, zone: str, is_second_hour: Column | None
+    timestamp: Column, is_utc: bool | Column, zone: str | Column, is_second_hour: Column | None
 ) -> Column:
     """Format a timestamp in UTC with the suffix Z, or without a suffix if its zone is unknown."""
-    if is_utc is True or not zone or zone in _UTC_ZONE_NAMES:
-        suffix = F.lit("Z") if zone or is_utc is True else F.when(F.lit(is_utc), "Z").otherwise("")
-        return F.concat(timestamp.cast("string"), suffix)
+    if is_utc is True or (isinstance(zone, str) and (not zone or zone in _UTC_ZONE_NAMES)):
+        suffix = F.lit("Z") if is_utc is True or zone else F.when(F.lit(is_utc), "Z").otherwise("")
+        return F.concat(format_in_utc(timestamp), suffix)
     instant = _wall_time_to_instant(timestamp, zone, is_second_hour)
     if is_utc is not False:
         instant = F.when(is_utc, timestamp).otherwise(instant)
-    return F.concat(instant.cast("string"), F.lit("Z"))
+    return F.concat(format_in_utc(instant), F.lit("Z"))
 
 
 def _parse_iso_time(text: Column) -> Column:
@@ -154,24 +206,34 @@ def _parse_iso_time(text: Column) -> Column:
     without_hour_24 = F.when(is_end_of_day, F.regexp_replace(text, ISO_HOUR_24_PATTERN, "$100$2")).otherwise(
         text
     )
-    timestamp = F.when(without_hour_24.rlike(ISO_TIME_PATTERN), without_hour_24).try_cast("timestamp")
-    return F.when(is_end_of_day, timestamp + F.expr(_ONE_DAY)).otherwise(timestamp)
+    suffix = (
+        F.when(text.rlike(_ENDS_WITH_UTC_OFFSET_PATTERN), "")
+        .when(text.contains("T"), "Z")
+        .otherwise("T00:00:00Z")
+    )
+    timestamp = F.when(without_hour_24.rlike(ISO_TIME_PATTERN), F.concat(without_hour_24, suffix)).try_cast(
+        "timestamp"
+    )
+    return F.when(is_end_of_day, _add_days(timestamp, 1)).otherwise(timestamp)
 
 
 def _parse_with_pattern(text: Column, pattern: str) -> ParsedTime:
     if pattern in UNIT_EXPONENT_BY_EPOCH_FORMAT:
         return ParsedTime(_parse_epoch_time(text, UNIT_EXPONENT_BY_EPOCH_FORMAT[pattern]), is_utc=True)
     is_utc = bool(_TIME_ZONE_PATTERN_LETTERS & set(_QUOTED_PATTERN_TEXT_REGEX.sub("", pattern)))
-    lenient_pattern = F.lit(make_leading_zeros_optional(pattern))
+    lenient_pattern = F.lit(make_leading_zeros_optional(pattern) + ("" if is_utc else "|X"))
+
+    def parse(time: Column) -> Column:
+        return F.try_to_timestamp(time if is_utc else F.concat(time, F.lit("|Z")), lenient_pattern)
+
     end_of_day_regex = build_hour_24_regex(pattern)
     if end_of_day_regex is None:
-        return ParsedTime(F.try_to_timestamp(text, lenient_pattern), is_utc)
+        return ParsedTime(parse(text), is_utc)
     is_end_of_day = text.contains("24") & text.rlike(end_of_day_regex)
-    timestamp = F.try_to_timestamp(
-        F.when(is_end_of_day, F.regexp_replace(text, end_of_day_regex, "$100$2")).otherwise(text),
-        lenient_pattern,
+    timestamp = parse(
+        F.when(is_end_of_day, F.regexp_replace(text, end_of_day_regex, "$100$2")).otherwise(text)
     )
-    return ParsedTime(F.when(is_end_of_day, timestamp + F.expr(_ONE_DAY)).otherwise(timestamp), is_utc)
+    return ParsedTime(F.when(is_end_of_day, _add_days(timestamp, 1)).otherwise(timestamp), is_utc)
 
 
 def _parse_epoch_time(text: Column, unit_exponent: int) -> Column:
@@ -190,7 +252,7 @@ def _parse_epoch_time(text: Column, unit_exponent: int) -> Column:
     return F.timestamp_micros(result.cast("bigint"))
 
 
-def _wall_time_to_instant(wall_time: Column, zone: str, is_second_hour: Column | None) -> Column:
+def _wall_time_to_instant(wall_time: Column, zone: str | Column, is_second_hour: Column | None) -> Column:
     """Convert a wall-clock time in `zone` to an instant, or to null if daylight saving time skips that time.
 
     A time that occurs twice means its first occurrence, unless `is_second_hour` is true.

@@ -105,6 +105,7 @@ def create_hadoop_fetcher(spark: SparkSession, directory: str) -> DownloadFileFu
     """Return a function that downloads a file of `directory` (HDFS, S3, ...), or raises FileNotFoundError if it is missing."""
     from py4j.protocol import Py4JJavaError  # noqa: PLC0415 - local parts are loaded without Spark
 
+    from triplewire.clients.historic.spark.failures import describe_spark_failure  # noqa: PLC0415
     from triplewire.clients.historic.spark.internals import get_hadoop_configuration, get_jvm  # noqa: PLC0415
 
     def fetch(name: str, target: Path) -> None:
@@ -119,6 +120,8 @@ def create_hadoop_fetcher(spark: SparkSession, directory: str) -> DownloadFileFu
             cause = error.java_exception
             if cause.getClass().getName() == _JAVA_FILE_NOT_FOUND:
                 raise FileNotFoundError(f"{directory}/{name}") from error
-            raise PartFilesError(f"{directory}/{name} can't be read: {cause.getMessage()!s:.300}") from error
+            raise PartFilesError(
+                f"{directory}/{name} can't be read: {describe_spark_failure(error)}"
+            ) from error
 
     return fetch

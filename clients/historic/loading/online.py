@@ -34,6 +34,7 @@ _DATA_LOSS_CHECK_LINE_COUNT = 8
 # A broker that has not responded for this long may have restarted.
 _SUSPECT_BROKER_RESTART_AFTER_S = 1.0
 _MAX_LOAD_ATTEMPTS = 5
+BULK_LOAD_HTTP_URGENCY = 6  # A low priority, so that other clients' updates go first.
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

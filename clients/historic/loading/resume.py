@@ -136,7 +136,7 @@ def _is_non_negative_int(value: object) -> bool:
 def fingerprint_mapping_inputs(mapping: Path, sources: Iterable[str], *extra_texts: str) -> str:
     """Return a hash of the mapping's text and of the name, size and modification time of each source file.
 
-    For a remote source, only the path is hashed.
+    For a remote source, only the path is hashed, so the caller describes its files in `extra_texts`.
 
     Raises:
         OSError: The mapping cannot be read.

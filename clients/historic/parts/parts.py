@@ -13,6 +13,7 @@ from __future__ import annotations
 import hashlib
 import json
 import re
+import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass
@@ -31,10 +32,11 @@ from triplewire.clients.historic.execution.records import (
     SUBJECT_COLUMN,
     records_from_nquads_lines,
 )
+from triplewire.clients.historic.execution.timestamps import format_in_utc
 from triplewire.clients.historic.part_files import MANIFEST_FILE, PartFileManifestEntry
 from triplewire.clients.historic.spark.hadoop import HadoopFolder
 
-from .report import MappingReport, SensorObservationSummary
+from .report import JUMP_PERIOD_S, MappingReport, PropertySummary, SensorObservationSummary, find_time_jumps
 from .sorting import (
     CONFLICTING_SUBJECT_COLUMN,
     DEFAULT_PART_FILE_BYTES,
@@ -51,10 +53,14 @@ SUPPORTED_COMPRESSIONS: Final = ("gzip", "none")
 _OUTPUT_FOLDER_PREFIX: Final = "records-"
 _PART_FILE_NAME_REGEX: Final = re.compile(r"part-([0-9]+)-[^/]*$")
 MAX_REPORTED_SENSORS: Final = 1000
-# Spark's grouping IDs for the sets of (file, sensor). A bit is set for each column that is not grouped by.
-_PER_FILE_GROUPING_ID: Final = 0b01
-_PER_SENSOR_GROUPING_ID: Final = 0b10
-_GRAND_TOTAL_GROUPING_ID: Final = 0b11
+_MAX_REPORTED_PROPERTIES: Final = 1000
+_MAX_STATISTICS_ROWS: Final = MAX_PART_FILES + 20_000
+_GROUPING_COLUMNS: Final = ("file", "sensor", "property")
+# Spark's grouping IDs. A bit is set for each of the grouping columns that is not grouped by.
+_PER_FILE_GROUPING_ID: Final = 0b011
+_PER_SENSOR_GROUPING_ID: Final = 0b101
+_PER_PROPERTY_GROUPING_ID: Final = 0b110
+_GRAND_TOTAL_GROUPING_ID: Final = 0b111
 
 
 @dataclass(frozen=True, slots=True)
@@ -245,35 +251,44 @@ def summarize_mapping_output(
 ) -> tuple[tuple[PartFileManifestEntry, ...], MappingReport]:
     """Return the N-Quads files that a mapping run wrote, and a report with the totals and per-sensor counts.
 
-    The report does not yet include rejected rows. One query aggregates by file, by sensor and in total.
+    The report does not yet include rejected rows. One query aggregates by file, sensor and property, and in total.
 
     The query reads the subject statistics, which are a tenth of the size of the quads, and then removes them.
     """
     if not output.has_output_kind(SUBJECT_STATISTICS_OUTPUT_KIND):
         return (), MappingReport()
     sensor_counter = Observation("sensors")
+    time_collector = Observation("times")
+    periods = F.collect_set(F.floor(F.unix_seconds(OBSERVATION_TIME_COLUMN) / JUMP_PERIOD_S))
     statistics = (
-        _aggregate_by_file_and_sensor(
+        _aggregate_by_grouping_columns(
             _read_subject_statistics(
                 spark.read.text(output.path_of_output_kind(SUBJECT_STATISTICS_OUTPUT_KIND)),
                 has_large_subjects=output.has_oversized_subjects,
-            )
+            ).observe(time_collector, F.array_join(periods.cast("array<string>"), " ").alias("periods"))
         )
-        .groupingSets([["file"], ["sensor"], []], "file", "sensor")
+        .groupingSets([*([name] for name in _GROUPING_COLUMNS), []], *_GROUPING_COLUMNS)
         .agg(
             F.grouping_id().alias("set"),
             *[
                 F.sum(name).alias(name)
-                for name in (*SUMMED_STATISTICS_COLUMNS, "observations", "made", "conflicts")
+                for name in (*SUMMED_STATISTICS_COLUMNS, "observations", "made", "conflicts", "future")
             ],
             F.min(CONFLICTING_SUBJECT_COLUMN).alias(CONFLICTING_SUBJECT_COLUMN),
+            F.min("minimum").alias("minimum"),
+            F.max("maximum").alias("maximum"),
             _format_utc_time(F.min("first")).alias("first"),
             _format_utc_time(F.max("last")).alias("last"),
         )
         .where((F.col("set") != _PER_SENSOR_GROUPING_ID) | F.col("sensor").isNotNull())
         .observe(sensor_counter, F.count_if(F.col("set") == _PER_SENSOR_GROUPING_ID).alias("count"))
-        .orderBy(F.col("set") == _PER_SENSOR_GROUPING_ID, F.desc("made"), "sensor")
-        .limit(MAX_PART_FILES + 2 + MAX_REPORTED_SENSORS)
+        .orderBy(
+            ~F.col("set").isin(_PER_FILE_GROUPING_ID, _GRAND_TOTAL_GROUPING_ID),
+            F.desc("made"),
+            "sensor",
+            "property",
+        )
+        .limit(_MAX_STATISTICS_ROWS)
     )
     rows = statistics.collect()
     sizes_by_partition = {
@@ -299,6 +314,13 @@ def summarize_mapping_output(
             SensorObservationSummary(row["sensor"], row["made"], row["first"], row["last"])
             for row in sensor_rows
         ),
+        properties=tuple(
+            PropertySummary(row["property"], row["observations"], row["minimum"], row["maximum"])
+            for row in rows
+            if row["set"] == _PER_PROPERTY_GROUPING_ID and row["property"] is not None
+        )[:_MAX_REPORTED_PROPERTIES],
+        future=totals["future"],
+        jumps=find_time_jumps(map(int, time_collector.get["periods"].split())),
         notes=(_describe_conflicting_values(totals["conflicts"], totals[CONFLICTING_SUBJECT_COLUMN]),)
         if totals["conflicts"]
         else (),
@@ -312,8 +334,12 @@ def _describe_conflicting_values(count: int, example: str) -> str:
     )
 
 
-def _aggregate_by_file_and_sensor(subjects: DataFrame) -> DataFrame:
-    return subjects.groupBy("file", SENSOR_IRI_COLUMN).agg(
+def _aggregate_by_grouping_columns(subjects: DataFrame) -> DataFrame:
+    seconds = F.unix_seconds(OBSERVATION_TIME_COLUMN)
+    return subjects.groupBy(*_GROUPING_COLUMNS).agg(
+        F.count_if(seconds > time.time()).alias("future"),
+        F.min("result").alias("minimum"),
+        F.max("result").alias("maximum"),
         *[F.sum(name).alias(name) for name in SUMMED_STATISTICS_COLUMNS],
         F.count_if(IS_OBSERVATION_COLUMN).alias("observations"),
         F.count(SENSOR_IRI_COLUMN).alias("made"),
@@ -344,6 +370,8 @@ def _read_subject_statistics(texts: DataFrame, *, has_large_subjects: bool) -> D
                     OBSERVATION_TIME_COLUMN,
                     SENSOR_IRI_COLUMN,
                     CONFLICTING_SUBJECT_COLUMN,
+                    "property",
+                    "result",
                 )
             ],
         )
@@ -351,5 +379,5 @@ def _read_subject_statistics(texts: DataFrame, *, has_large_subjects: bool) -> D
     return statistics.where(F.col(SUBJECT_COLUMN).isNull()).unionByName(merged_large)
 
 
-def _format_utc_time(time: Column) -> Column:
-    return F.concat(F.replace(time.cast("string"), F.lit(" "), F.lit("T")), F.lit("Z"))
+def _format_utc_time(instant: Column) -> Column:
+    return F.concat(F.replace(format_in_utc(instant), F.lit(" "), F.lit("T")), F.lit("Z"))

@@ -29,9 +29,10 @@ from triplewire.clients.historic.spark.hadoop import HadoopFolder
 from .parts import MappingRunOutput
 from .sorting import REJECTED_ROWS_OUTPUT_KIND
 
-_REJECTED_ROW_SCHEMA: Final = f"source string, {FILE_URI_COLUMN} string, {FILE_SPLIT_OFFSET_COLUMN} bigint, {ROW_INDEX_COLUMN} bigint, reasons array<string>, why array<string>, {RAW_TEXT_COLUMN} string"
+_REJECTED_ROW_SCHEMA: Final = f"source string, {FILE_URI_COLUMN} string, {FILE_SPLIT_OFFSET_COLUMN} bigint, {ROW_INDEX_COLUMN} bigint, reasons array<string>, why array<string>, {RAW_TEXT_COLUMN} string, position int"
 # The raw text is only for people to read, so a longer text is truncated.
 MAX_REJECTED_ROW_TEXT_CHARS: Final = 10_000
+_COUNTED_KEY: Final = "counted"
 _MAX_EXAMPLE_ROW_CHARS: Final = 60
 
 
@@ -45,8 +46,10 @@ class RejectedRowQuarantine:
         self._row_counts_by_reason: dict[str | None, int] = {}
         if output.has_output_kind(REJECTED_ROWS_OUTPUT_KIND):
             lines = spark.read.text(output.path_of_output_kind(REJECTED_ROWS_OUTPUT_KIND))
-            self._rows = lines.select(F.from_json("value", _REJECTED_ROW_SCHEMA).alias("r")).select("r.*")
+            self._rows = merge_rejections(lines, "value")
             self._row_counts_by_reason = _count_rows_by_rejection_reason(self._rows)
+        # The statistics count an unpivoted row if its first value is valid, whatever the other values are.
+        self.rows_counted_in_statistics = self._row_counts_by_reason.pop(_COUNTED_KEY, 0)
 
     def count_rejections(self) -> tuple[int, dict[str, int]]:
         """Return the number of rejected rows, and the number of rows for each reason."""
@@ -57,21 +60,7 @@ class RejectedRowQuarantine:
 
     def build_rejected_rows_dataframe(self) -> DataFrame | None:
         """Return the rejected rows with their line numbers, or None if there are none."""
-        if self._rows is None:
-            return None
-        frames = [
-            add_line_numbers(self._rows.where(F.col("source") == table.mapping_source.name), table)
-            for table in self._source_tables
-        ]
-        rows = reduce(lambda left, right: left.unionByName(right), frames)
-        return rows.select(
-            FILE_URI_COLUMN,
-            "line",
-            "source",
-            "reasons",
-            "why",
-            F.substring(RAW_TEXT_COLUMN, 1, MAX_REJECTED_ROW_TEXT_CHARS).alias(RAW_TEXT_COLUMN),
-        )
+        return None if self._rows is None else locate_rejected_rows(self._rows, self._source_tables)
 
     def read_example_per_reason(self, path: str) -> dict[str, str]:
         """Return one example row for each rejection reason, as `file:line: problem`, from the rows saved at `path`."""
@@ -94,6 +83,31 @@ class RejectedRowQuarantine:
             rows.coalesce(1).sortWithinPartitions(FILE_URI_COLUMN, "line").write.mode("overwrite").json(path)
 
 
+def merge_rejections(rejections: DataFrame, column: str) -> DataFrame:
+    """Parse the JSON descriptions of rejections in `column`, and merge those that belong to the same source row."""
+    rows = rejections.select(F.from_json(column, _REJECTED_ROW_SCHEMA).alias("r")).select("r.*")
+    return rows.groupBy(
+        "source", FILE_URI_COLUMN, FILE_SPLIT_OFFSET_COLUMN, ROW_INDEX_COLUMN, RAW_TEXT_COLUMN
+    ).agg(
+        *[
+            F.sort_array(F.array_distinct(F.flatten(F.collect_list(name)))).alias(name)
+            for name in ("reasons", "why")
+        ],
+        F.min("position").alias("position"),
+    )
+
+
+def locate_rejected_rows(rows: DataFrame, tables: Sequence[SourceTable]) -> DataFrame:
+    """Convert the result of `merge_rejections` to the columns of the quarantine, which include the line number."""
+    frames = [
+        add_line_numbers(rows.where(F.col("source") == table.mapping_source.name), table) for table in tables
+    ]
+    raw_text = F.substring(RAW_TEXT_COLUMN, 1, MAX_REJECTED_ROW_TEXT_CHARS).alias(RAW_TEXT_COLUMN)
+    return reduce(lambda left, right: left.unionByName(right), frames).select(
+        FILE_URI_COLUMN, "line", "source", "reasons", "why", raw_text
+    )
+
+
 def _describe_rejection(row: dict[str, Any]) -> str:
     return "; ".join(row["why"]) or repr(row["raw"][:_MAX_EXAMPLE_ROW_CHARS])
 
@@ -101,6 +115,7 @@ def _describe_rejection(row: dict[str, Any]) -> str:
 def _count_rows_by_rejection_reason(rows: DataFrame) -> dict[str | None, int]:
     """Count the rows for each reason. The key None has the total."""
     reasons = F.array_append(F.col("reasons"), F.lit(None).cast("string"))
+    reasons = F.when(F.col("position") > 0, F.array_append(reasons, _COUNTED_KEY)).otherwise(reasons)
     counts = rows.select(F.explode(reasons).alias("reason")).groupBy("reason").count().toLocalIterator()
     return {row["reason"]: row["count"] for row in counts}
 

@@ -4,13 +4,22 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import asdict, dataclass, field
+from datetime import date
+from itertools import pairwise
+from statistics import median_low
 from typing import Any, Final, Self
 
 from triplewire.clients.historic.errors import HistoryError
 
 _MAX_LISTED_SENSORS: Final = 20
+_MAX_LISTED_PROPERTIES: Final = 50
+_MAX_REPORTED_JUMPS: Final = 5
+# A jump is this many times as long as the usual step between days. Swapping day and month gives about 30.
+_MIN_JUMP_FACTOR: Final = 20
+JUMP_PERIOD_S: Final = 6 * 3600
+_EPOCH_DAY: Final = date(1970, 1, 1).toordinal()
 _REJECTION_LIMIT_PATTERN = re.compile(r"(?P<number>[0-9]+(?:\.[0-9]+)?)\s*(?P<percent>%)?")
 
 
@@ -22,6 +31,38 @@ class SensorObservationSummary:
     observations: int
     first: str | None
     last: str | None
+
+
+@dataclass(frozen=True, slots=True)
+class PropertySummary:
+    """The number of observations of one property, and the range of their numeric results."""
+
+    property: str
+    observations: int
+    minimum: float | None
+    maximum: float | None
+
+    def format_range(self) -> str:
+        """Return the range as text, or a dash if no result is a number."""
+        return "-" if self.minimum is None else f"{self.minimum:.10g} to {self.maximum:.10g}"
+
+
+def find_time_jumps(periods: Iterable[int]) -> tuple[tuple[str, str], ...]:
+    """Return the dates before and after the longest unusual gaps between observations.
+
+    `periods` has the distinct times of the observations, in whole `JUMP_PERIOD_S` since 1970.
+    """
+    days = [_EPOCH_DAY + period * JUMP_PERIOD_S // 86_400 for period in periods]
+    dates = [date.fromordinal(day) for day in sorted(set(days)) if 1 <= day <= date.max.toordinal()]
+    steps = [((end - start).days, str(start), str(end)) for start, end in pairwise(dates)]
+    if not steps:
+        return ()
+    has_several_per_day = len(days) > len(dates)
+    usual_days = 1 if has_several_per_day else median_low(length for length, _, _ in steps)
+    longest = sorted(steps, reverse=True)[:_MAX_REPORTED_JUMPS]
+    return tuple(
+        sorted((start, end) for length, start, end in longest if length >= _MIN_JUMP_FACTOR * usual_days)
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,6 +78,12 @@ class MappingReport:
         sensor_count: Number of all sensors.
         notes: Assumptions that the run made and that may be wrong.
         examples: One rejected row for each reason.
+        properties: The properties with the most observations.
+        future: Number of observations whose time is after the run.
+        jumps: The dates before and after the longest unusual periods without observations.
+        missing_cells: Number of cells that were skipped as missing values, by column.
+        filtered: Number of rows that `keep` and `drop` left out. They are not included in `rows`.
+        unused_columns: The columns that the mapping does not read.
     """
 
     rows: int = 0
@@ -54,6 +101,12 @@ class MappingReport:
     bytes: int = 0
     notes: tuple[str, ...] = ()
     examples: Mapping[str, str] = field(default_factory=dict)
+    properties: tuple[PropertySummary, ...] = ()
+    future: int = 0
+    jumps: tuple[tuple[str, str], ...] = ()
+    missing_cells: Mapping[str, int] = field(default_factory=dict)
+    filtered: int = 0
+    unused_columns: tuple[str, ...] = ()
 
     def to_dict(self) -> dict[str, Any]:
         """Return the report as a dictionary that can be serialized as JSON."""
@@ -93,8 +146,30 @@ class MappingReport:
             ]
             if self.sensor_count > _MAX_LISTED_SENSORS:
                 lines.append(f"  and {self.sensor_count - _MAX_LISTED_SENSORS:,} more")
+        lines += self._format_checks()
         lines += [f"note           {note}" for note in self.notes]
         return "\n".join(lines)
+
+    def _format_checks(self) -> list[str]:
+        """Format the figures that reveal a wrong guess in the mapping."""
+        lines = [f"properties     {len(self.properties):>14,}"] if self.properties else []
+        lines += [
+            f"  {entry.observations:>10,}  {entry.format_range()}  {entry.property}"
+            for entry in self.properties[:_MAX_LISTED_PROPERTIES]
+        ]
+        if self.future:
+            lines.append(
+                f"future times   {self.future:>14,}  check the zone, the century, and the order of day and month"
+            )
+        lines += [f"jump in time   {start} to {end}" for start, end in self.jumps]
+        if self.missing_cells:
+            lines.append(f"missing cells  {sum(self.missing_cells.values()):>14,}")
+            lines += [f"  {count:>10,}  {name}" for name, count in self.missing_cells.items()]
+        if self.filtered:
+            lines.append(f"filtered rows  {self.filtered:>14,}")
+        if self.unused_columns:
+            lines.append(f"unused columns {', '.join(map(repr, self.unused_columns))}")
+        return lines
 
 
 @dataclass(frozen=True, slots=True)

@@ -37,6 +37,8 @@ _MIN_SAMPLE_BYTES: Final = 256 << 10
 _MAX_SAMPLE_BYTES: Final = 4 << 20
 # One core processes this much so quickly that a second part would only add overhead.
 _MIN_BYTES_WORTH_PARTITIONING: Final = 4 << 20
+# Below this input size, planning the sample takes longer than sorting all quads on one core.
+_MIN_BYTES_WORTH_SAMPLING: Final = 8 << 20
 # A subject with this many distinct records in the sample may be too large to merge in memory.
 _OVERSIZED_SUBJECT_MIN_RECORDS: Final = 30
 REJECTED_ROWS_OUTPUT_KIND: Final = "rejected"
@@ -74,7 +76,7 @@ def choose_sample_fraction(size: int) -> float:
     """Return the fraction to sample of a source with `size` bytes, or 0 if no sample is needed."""
     return (
         0.0
-        if size < _MIN_BYTES_WORTH_PARTITIONING
+        if size < _MIN_BYTES_WORTH_SAMPLING
         else min(max(_MIN_SAMPLE_BYTES, size * _SAMPLE_FRACTION), _MAX_SAMPLE_BYTES) / size
     )
 
@@ -185,8 +187,8 @@ def parse_subject_statistics(texts: DataFrame) -> DataFrame:
     """Parse the tab-separated counts that `sort_and_deduplicate_quads` wrote for each RDF subject into columns.
 
     Each row has a subject's `file`, its `lines` and `bytes` there, its duplicate quads (`again`), its source
-    `rows`, and `typed`, `sensor` and `time`. The subject itself is included only if it has several statistics
-    rows.
+    `rows`, and `typed`, `sensor`, `time`, `property` and the numeric `result`. The subject itself is included only if
+    it has several statistics rows.
     """
     fields = F.split("value", _FIELD_SEPARATOR)
     return texts.select(
@@ -197,6 +199,8 @@ def parse_subject_statistics(texts: DataFrame) -> DataFrame:
         F.nullif(fields[6], F.lit("")).alias(SENSOR_IRI_COLUMN),
         F.nullif(fields[7], F.lit("")).alias(SUBJECT_COLUMN),
         F.nullif(fields[8], F.lit("")).alias(CONFLICTING_SUBJECT_COLUMN),
+        F.nullif(fields[9], F.lit("")).alias("property"),
+        F.nanvl(F.nullif(fields[10], F.lit("")).try_cast("double"), F.lit(None)).alias("result"),
     )
 
 
@@ -267,5 +271,7 @@ def _format_subject_statistics(extra_keys: list[str]) -> Column:
         # A large subject has one statistics row for each line, and its name is needed to merge them.
         F.when(F.col(NQUADS_LINE_COLUMN) != "", subject) if extra_keys else F.lit(""),
         F.col(CONFLICTING_SUBJECT_COLUMN),
+        F.regexp_extract("text", f"> <{SOSA}observedProperty> <([^>]*)>", 1),
+        F.regexp_extract("text", f'> <{SOSA}hasSimpleResult> "([-+.0-9Ee]+)"', 1),
     ]
     return F.concat_ws(_FIELD_SEPARATOR, *[F.coalesce(column.cast("string"), F.lit("")) for column in fields])

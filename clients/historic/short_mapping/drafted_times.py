@@ -1,4 +1,4 @@
-"""Detects the time columns of a table, their format and their zone. The values and their order distinguish day from month."""
+"""Detects the time columns of a table, their format and their zone."""
 
 from __future__ import annotations
 
@@ -6,7 +6,6 @@ import re
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from datetime import date
 from itertools import pairwise
 from typing import Final
 from zoneinfo import available_timezones
@@ -17,11 +16,12 @@ from triplewire.clients.historic.execution.time_patterns import (
     UTC_OFFSET_PATTERN,
 )
 
+from .date_order import settle_date_order
 from .sheet import CsvSample
 
 _MIN_MATCHING_CELL_FRACTION: Final = 0.9
 _DATE_PATTERN: Final = (
-    r"(?P<a>[0-9]{1,4})(?P<mark>[-./])(?P<b>[0-9]{1,2}|[A-Za-z]{3})(?P=mark)(?P<c>[0-9]{2,4})"
+    r"(?P<a>[0-9]{1,4})(?P<mark>[-./]| (?=[A-Za-z]))(?P<b>[0-9]{1,2}|[A-Za-z]{3})(?P=mark)(?P<c>[0-9]{2,4})"
 )
 _TIME_OF_DAY_PATTERN: Final = (
     r"(?P<hour>[0-9]{1,2})(?P<tick>[:.])[0-9]{2}(?P<second>(?P=tick)[0-9]{2})?"
@@ -39,6 +39,11 @@ _DIGITS_ONLY_FORMAT_BY_LENGTH: Final = {
     14: "yyyyMMddHHmmss",
 }
 _EPOCH_FORMAT_BY_LENGTH: Final = {10: "epoch_s", 13: "epoch_ms", 16: "epoch_us", 19: "epoch_ns"}
+_FORMAT_BY_TEXT_PATTERN: Final = {
+    r"[0-9]{8}:[0-9]{4}": "yyyyMMdd:HHmm",
+    r"[12][0-9]{9}\.[0-9]+": "epoch_s",
+    r"[12][0-9]{3}-(?:0[1-9]|1[0-2])": "yyyy-MM",
+}
 _GMT_OFFSET_REGEX: Final = re.compile(
     r"(?:GMT|UTC|(?<![a-z])(?:gmt|utc))\s*(?:([+-])\s*(\d{1,2}?)(?::?(\d\d)|\.(\d+))?)?(?![A-Za-z0-9])"
 )
@@ -83,7 +88,11 @@ class DetectedTimeColumns:
     format: str
     values_include_time_zone: bool = False
     zone: str = ""
-    is_day_month_order_ambiguous: bool = False
+    format_doubt: str = ""
+    """Why the format is only a guess, or an empty string."""
+    zone_column: int | None = None
+    zone_names: tuple[tuple[str, str], ...] = ()
+    """Each value of the zone column with its zone, which is empty if the value is unknown."""
     unresolved_time_zone_text: str = ""
     """What the file states about its zone, if that does not identify one zone."""
 
@@ -94,7 +103,12 @@ def detect_time_columns(sheet: CsvSample) -> DetectedTimeColumns | None:
     times = _detect_timestamp_columns(sheet.column_names, columns) or _detect_date_part_columns(
         sheet.column_names, columns
     )
-    return times if times is None or times.values_include_time_zone else _add_detected_time_zone(times, sheet)
+    if times is None:
+        return None
+    times = _add_date_order(times, sheet)
+    if times.values_include_time_zone:
+        return times
+    return _add_zone_column(times, sheet) or _add_detected_time_zone(times, sheet)
 
 
 def _detect_date_part_columns(
@@ -105,10 +119,23 @@ def _detect_date_part_columns(
     parts: dict[str, int] = {}
     for letters, name_regex in _HEADER_REGEX_BY_DATE_PART.items():
         part_index = next((index for index in numeric_columns if name_regex.fullmatch(names[index])), None)
+        # An abbreviation such as `mm` is a month or a minute only if it directly follows the previous part.
+        following = [index for index in numeric_columns if not parts or index == [*parts.values()][-1] + 1]
+        if part_index is None:
+            part_index = next(
+                (index for index in following if re.fullmatch(rf"(?i)#? ?{letters[0]}{{2,4}}", names[index])),
+                None,
+            )
         if part_index is None:
             break
         parts[letters] = part_index
-    return DetectedTimeColumns(tuple(parts.values()), " ".join(parts)) if "d" in parts else None
+    if "M" not in parts:
+        return None
+    time_format = " ".join(parts)
+    if all(len(cell) == 2 for cell in columns[parts["yyyy"]]):
+        time_format = time_format.replace("yyyy", "yy")
+    doubt = "" if "d" in parts else "no column of days was found, so each row gets the first of its month"
+    return DetectedTimeColumns(tuple(parts.values()), time_format, format_doubt=doubt)
 
 
 def _detect_timestamp_columns(
@@ -202,22 +229,12 @@ def _detect_column_time_format(index: int, cells: Sequence[str]) -> DetectedTime
         return DetectedTimeColumns(
             (index,), "", values_include_time_zone=has_zone and any(":" in cell for cell in cells)
         )
-    if "?" not in time_format:
-        return DetectedTimeColumns(
-            (index,),
-            time_format,
-            values_include_time_zone=time_format.startswith("epoch") or "XXX" in time_format,
-        )
-    matches = [
-        match for cell in cells if (match := _DATE_TIME_REGEX.fullmatch(cell)) and _is_plausible_date(match)
-    ]
-    is_day_first, is_ambiguous = _detect_day_month_order(matches)
-    first, second = ("dd", "MM") if is_day_first else ("MM", "dd")
+    is_epoch = time_format.startswith("epoch")
     return DetectedTimeColumns(
         (index,),
-        time_format.replace("?1", first).replace("?2", second),
-        "XXX" in time_format,
-        is_day_month_order_ambiguous=is_ambiguous,
+        time_format,
+        is_epoch or "XXX" in time_format,
+        format_doubt="the numbers have the size of Unix times" if is_epoch else "",
     )
 
 
@@ -244,8 +261,9 @@ def _detect_cell_time_format(text: str) -> str | None:
             if is_epoch
             else None
         )
-    if re.fullmatch(r"[0-9]{8}:[0-9]{4}", text):
-        return "yyyyMMdd:HHmm"
+    for pattern, time_format in _FORMAT_BY_TEXT_PATTERN.items():
+        if re.fullmatch(pattern, text):
+            return time_format
     if re.search(ISO_TIME_PATTERN, _normalize_iso_time(text)):
         return _ISO_FORMAT
     match = _DATE_TIME_REGEX.fullmatch(text)
@@ -256,8 +274,6 @@ def _detect_cell_time_format(text: str) -> str | None:
         date_format = f"yyyy{separator}MM{separator}dd"
     elif match["b"].isalpha():
         date_format = f"dd{separator}MMM{separator}{year}"
-    elif separator == ".":
-        date_format = f"dd.MM.{year}"
     else:
         date_format = f"?1{separator}?2{separator}{year}"
     if match["hour"] is None:
@@ -273,7 +289,9 @@ def _is_plausible_date(match: re.Match[str]) -> bool:
     if match["b"].isalpha():
         return True
     month, day = sorted((int(match["a"]), int(match["b"])))
-    return 1 <= month <= 12 and day <= 31
+    return (1 <= month <= 12 and day <= 31) or (
+        match["mark"] != "." and 1 <= int(match["b"]) <= 12 and 1 <= int(match["c"]) <= 31
+    )
 
 
 def _time_of_day_format(match: re.Match[str]) -> str:
@@ -284,30 +302,50 @@ def _time_of_day_format(match: re.Match[str]) -> str:
     return pattern + (f"{am_pm[:-2]}a" if am_pm else "")
 
 
-def _detect_day_month_order(matches: Sequence[re.Match[str]]) -> tuple[bool, bool]:
-    """Return whether the day precedes the month, and whether that is ambiguous.
-
-    A field above 12 decides. Otherwise the order that makes consecutive dates closest wins.
-    """
-    if any(int(match["a"]) > 12 for match in matches):
-        return True, False
-    if any(int(match["b"]) > 12 for match in matches):
-        return False, False
-    if any(match["half"] for match in matches):
-        return False, False  # Formats with AM and PM put the month first.
-    distances = {
-        True: _sum_gaps_between_dates(matches, day="a", month="b"),
-        False: _sum_gaps_between_dates(matches, day="b", month="a"),
-    }
-    return distances[True] <= distances[False], distances[True] == distances[False]
+def _add_date_order(times: DetectedTimeColumns, sheet: CsvSample) -> DetectedTimeColumns:
+    """Return `times` with the open fields `?1` and `?2` of its format settled."""
+    match = re.fullmatch(r"\?1(.)\?2.(y+)(.*)", times.format)
+    if match is None:
+        return times
+    (separator, year, time_of_day), index = match.groups(), times.indexes[0]
+    header = " ".join(row[index] for row in (sheet.column_names, *sheet.unit_rows_below_header))
+    order = settle_date_order(
+        sheet.scan_column(index), header, has_points=separator == ".", has_am_pm="a" in time_of_day
+    )
+    date_format = separator.join({"d": "dd", "m": "MM", "y": year}[field] for field in order.fields)
+    return replace(times, format=date_format + time_of_day, format_doubt=order.doubt)
 
 
-def _sum_gaps_between_dates(matches: Sequence[re.Match[str]], day: str, month: str) -> int:
-    days = [
-        date(2000 + int(entry["c"]) % 100, int(entry[month]), int(entry[day])).toordinal()
-        for entry in matches
-    ]
-    return sum(abs(next_day - previous_day) for previous_day, next_day in pairwise(days))
+def _add_zone_column(times: DetectedTimeColumns, sheet: CsvSample) -> DetectedTimeColumns | None:
+    """Return `times` with the column whose values are time zones, or None if there is none or the header has the zone."""
+    if any(_parse_time_zone(sheet.column_names[index]) for index in times.indexes):
+        return None
+    for index, name in enumerate(sheet.column_names):
+        cells = set(filter(None, sheet.column_cells(index)))
+        if index in times.indexes or not cells:
+            continue
+        is_named_zone = _TIME_ZONE_HEADER_REGEX.match(name) and all(
+            map(_ANY_ZONE_ABBREVIATION_REGEX.fullmatch, cells)
+        )
+        if is_named_zone or all(map(_parse_zone_cell, cells)):
+            names = {
+                cell: _parse_zone_cell(cell) for cell in sorted(set(filter(None, sheet.scan_column(index))))
+            }
+            for winter, summer, hours in (("WET", "WEST", 0), ("CET", "CEST", 1), ("EET", "EEST", 2)):
+                if summer in names:
+                    names |= {winter: f"+0{hours}:00", summer: f"+0{hours + 1}:00"}
+            return replace(times, zone_column=index, zone_names=tuple(names.items()))
+    return None
+
+
+def _parse_zone_cell(cell: str) -> str:
+    """Return the zone or offset of a cell that has nothing else, or an empty string."""
+    if re.fullmatch(r"[+-](?:0[0-9]|1[0-4]):[0-5][0-9]", cell):
+        return cell
+    is_zone = (
+        cell in _ZONE_BY_ABBREVIATION or _GMT_OFFSET_REGEX.fullmatch(cell) or _IANA_ZONE_NAME.fullmatch(cell)
+    )
+    return _parse_time_zone(cell) if is_zone else ""
 
 
 def _add_detected_time_zone(times: DetectedTimeColumns, sheet: CsvSample) -> DetectedTimeColumns:

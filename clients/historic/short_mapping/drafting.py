@@ -1,22 +1,27 @@
-"""Drafts a short mapping for a CSV file from its first rows. Uncertain guesses are written as comments."""
+"""Drafts a short mapping for a CSV file or a folder of them. What the file does not state is marked `# guess:`."""
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
 from triplewire.clients.historic.errors import SourceError
-from triplewire.clients.historic.plan import MappingPlan, MappingSource
+from triplewire.clients.historic.plan import FILE_NAME_FIELD, MappingPlan, MappingSource
 from triplewire.clients.historic.sources.unpacked import unpack_sources
 
+from .date_order import choose_first_year
 from .drafted_times import DetectedTimeColumns, detect_time_columns
 from .roles import (
     ColumnRoles,
     detect_column_roles,
     find_conflicting_observations,
+    find_extreme_codes,
     find_missing_value_markers,
+    find_unit_suffix,
     guess_missing_value_code,
     is_missing_value_marker,
 )
@@ -32,6 +37,8 @@ _UNAMBIGUOUS_UNIT_SYMBOLS: Final = frozenset(
 )
 # Symbols that mean these units only in a column of units.
 _UNIT_BY_AMBIGUOUS_SYMBOL: Final = {"C": "unit:DEG_C", "F": "unit:DEG_F"}
+# In a header these more often mean minimum, horizontal or daily.
+_DURATION_SYMBOLS: Final = ("min", "h", "d")
 _COMMA_THOUSANDS_NUMBER_REGEX: Final = re.compile(r"[+-]?[1-9][0-9]{0,2}(?:,[0-9]{3})+(?:\.[0-9]+)?")
 _POINT_THOUSANDS_NUMBER_REGEX: Final = re.compile(r"[+-]?[1-9][0-9]{0,2}(?:\.[0-9]{3})+(?:,[0-9]+)?")
 
@@ -40,17 +47,19 @@ def draft_mapping_from_csv(path: Path) -> str:
     """Guess how a CSV file's columns map to sensor observations, and return that mapping as TOML text.
 
     Raises:
-        SourceError: The file cannot be read, or has no rows with a time and a number.
+        SourceError: The file cannot be read, or has no column of numbers.
     """
     with unpack_sources(MappingPlan((MappingSource(path.name, str(path), "csv"),), ())) as unpacked_plan:
         unpacked_path = Path(unpacked_plan.sources[0].path)
-        sheet = read_csv_sample(
-            min(unpacked_path.iterdir(), default=unpacked_path) if unpacked_path.is_dir() else unpacked_path
-        )
-    times = detect_time_columns(sheet)
-    if times is None:
-        raise SourceError(f"{path}: no column has times in a known format: write the mapping by hand")
-    roles = detect_column_roles(sheet, times.indexes)
+        files = _list_visible_files(unpacked_path) if unpacked_path.is_dir() else (unpacked_path,)
+        sheet = replace(read_csv_sample(files[0]), files=files)
+        times = detect_time_columns(sheet)
+    time_indexes = (
+        ()
+        if times is None
+        else tuple(index for index in (*times.indexes, times.zone_column) if index is not None)
+    )
+    roles = detect_column_roles(sheet, time_indexes)
     if not roles.measurement_columns:
         raise SourceError(f"{path}: no column has numbers: write the mapping by hand")
     lines = [
@@ -58,13 +67,14 @@ def draft_mapping_from_csv(path: Path) -> str:
         *_draft_sensor_setting(sheet, roles, path),
         "",
         *_draft_source_section(sheet, path),
+        *_draft_row_filter(sheet, roles),
         "",
         *_draft_time_section(sheet, times),
     ]
     used_properties: set[str] = set()
     for index in roles.measurement_columns:
         lines += ["", *_draft_observation_section(sheet, index, roles, used_properties)]
-    if conflict := find_conflicting_observations(sheet, times.indexes, roles):
+    if time_indexes and (conflict := find_conflicting_observations(sheet, time_indexes, roles)):
         time, differing = conflict
         lines += [
             "",
@@ -88,7 +98,7 @@ def draft_mapping_from_csv(path: Path) -> str:
             "",
             f"# left out: {sheet.column_names[index]!r} has text beside its numbers, such as {example!r}",
         ]
-    if not sheet.covers_whole_file:
+    if not sheet.covers_whole_file or len(files) > 1:
         lines += [
             "",
             f"# based on the first {len(sheet.first_data_rows) + len(sheet.remaining_data_rows):,} rows: later rows may have other codes for missing values",
@@ -96,12 +106,54 @@ def draft_mapping_from_csv(path: Path) -> str:
     return "\n".join(lines) + "\n"
 
 
+def _list_visible_files(folder: Path) -> tuple[Path, ...]:
+    """Return the non-empty files that Spark reads in a folder."""
+    files = tuple(
+        file
+        for file in sorted(folder.rglob("*"))
+        if file.is_file()
+        and file.stat().st_size
+        and not any(name.startswith((".", "_")) for name in file.relative_to(folder).parts)
+    )
+    if not files:
+        raise SourceError(f"{folder}: there are no files in it")
+    return files
+
+
+def _mark_guess(line: str, reason: str) -> str:
+    """Append the reason for a guess to a line of TOML. Without a reason, the line is a fact."""
+    return f"{line}  # guess: {reason}" if reason else line
+
+
+def _draft_row_filter(sheet: CsvSample, roles: ColumnRoles) -> list[str]:
+    """Draft `drop` if a column of validity flags has both positive and negative numbers."""
+    for index in roles.unused_columns:
+        name, flags = sheet.column_names[index], sheet.distinct_column_cells(index)
+        negative = [flag for flag in flags if re.fullmatch("-[1-9][0-9]*", flag)]
+        if name.casefold().startswith("valid") and 0 < len(negative) < len(flags):
+            return [
+                _mark_guess(
+                    f"drop = {{ {_to_toml_string(name)} = [{', '.join(negative)}] }}",
+                    "a negative flag marks an invalid row",
+                )
+            ]
+    return []
+
+
 def _draft_sensor_setting(sheet: CsvSample, roles: ColumnRoles, path: Path) -> list[str]:
     """Draft the `sensor` setting. Without a recognized column, use the file's name and suggest an unused column."""
     if roles.sensor_column is not None:
-        return [f"sensor = {{ column = {_to_toml_string(sheet.column_names[roles.sensor_column])} }}"]
+        return [
+            f"sensor = {{ column = {_to_toml_string(sheet.column_names[roles.sensor_column])} }}  # guess: from the column's name"
+        ]
+    if len(sheet.files) > 1:
+        return [
+            _mark_guess(f'sensor = {{ column = "{FILE_NAME_FIELD}" }}', "each file is named after its sensor")
+        ]
     stem = re.sub(r"[^A-Za-z0-9]+", "-", path.name.partition(".")[0]).strip("-").lower()
-    lines = [f'sensor = "sensor/{stem or "1"}"  # for all rows, because no sensor column was recognized']
+    lines = [
+        f'sensor = "sensor/{stem or "1"}"  # guess: one for all rows, because no sensor column was recognized'
+    ]
     for index in roles.unused_columns:
         cells = list(filter(None, sheet.column_cells(index)))
         if 1 < len(set(cells)) < len(cells):  # The names of several sensors both differ and repeat.
@@ -117,14 +169,28 @@ def _draft_source_section(sheet: CsvSample, path: Path) -> list[str]:
     if sheet.delimiter != ",":
         lines.append(f"delimiter = {_to_toml_string(sheet.delimiter)}")
     if sheet.encoding == "windows-1252":
-        lines.append('encoding = "windows-1252"  # the file is not UTF-8')
+        lines.append('encoding = "windows-1252"  # guess: the file is not UTF-8')
     if not sheet.has_header:
         names = ", ".join(map(_to_toml_string, sheet.column_names))
-        lines += ["header = false", f"columns = [{names}]  # the file has no header: choose the names"]
+        reason = (
+            "put together from the lines above the data"
+            if sheet.has_rebuilt_header
+            else "no header was found: choose the names"
+        )
+        lines += ["header = false", _mark_guess(f"columns = [{names}]", reason)]
+        if sheet.lines_above_data:
+            lines.append(_mark_guess(f"skip = {len(sheet.lines_above_data)}", "these lines are not rows"))
     return lines
 
 
-def _draft_time_section(sheet: CsvSample, times: DetectedTimeColumns) -> list[str]:
+def _draft_time_section(sheet: CsvSample, times: DetectedTimeColumns | None) -> list[str]:
+    if times is None:
+        return [
+            "[time]",
+            'column = ""  # no column has times in a known format: name it, and remove its [[observation]] if it has one',
+            '# formats = ["dd.MM.yyyy HH:mm"]',
+            '# zone = "Europe/Berlin"',
+        ]
     names = [sheet.column_names[index] for index in times.indexes]
     if len(names) == 1:
         lines = ["[time]", f"column = {_to_toml_string(names[0])}"]
@@ -132,9 +198,15 @@ def _draft_time_section(sheet: CsvSample, times: DetectedTimeColumns) -> list[st
         template = " ".join("{" + re.sub(r"([{}\\])", r"\\\1", name) + "}" for name in names)
         lines = ["[time]", f"template = {_to_toml_string(template)}"]
     if times.format:
-        note = "  # or month first: the rows are ambiguous" if times.is_day_month_order_ambiguous else ""
-        lines.append(f"formats = [{_to_toml_string(times.format)}]{note}")
-    if times.zone:
+        lines.append(_mark_guess(f"formats = [{_to_toml_string(times.format)}]", times.format_doubt))
+    if times.format.count("y") == 2:
+        year = choose_first_year()
+        lines.append(
+            _mark_guess(f"first_year = {year}", f"the two-digit years are between {year} and {year + 99}")
+        )
+    if times.zone_column is not None:
+        lines.append(_draft_zone_column_setting(sheet.column_names[times.zone_column], times))
+    elif times.zone:
         lines.append(f"zone = {_to_toml_string(times.zone)}")
     elif not times.values_include_time_zone:
         zone_remark = (
@@ -143,9 +215,45 @@ def _draft_time_section(sheet: CsvSample, times: DetectedTimeColumns) -> list[st
             else "does not say"
         )
         lines.append(
-            f'zone = "UTC"  # the zone of the clock, such as "Europe/Berlin": the file {zone_remark}'
+            f'zone = "UTC"  # guess: the zone of the clock, such as "Europe/Berlin": the file {zone_remark}'
         )
     return lines
+
+
+def _draft_zone_column_setting(column: str, times: DetectedTimeColumns) -> str:
+    names = ", ".join(
+        f"{_to_toml_string(name)} = {_to_toml_string(zone)}"
+        for name, zone in times.zone_names
+        if zone not in ("", name)
+    )
+    line = f"zone = {{ column = {_to_toml_string(column)}{f', names = {{ {names} }}' if names else ''} }}"
+    if unknown := [name for name, zone in times.zone_names if not zone]:
+        return f"{line}  # rows with {', '.join(map(repr, unknown[:5]))} are rejected until `names` has their offsets"
+    return _mark_guess(line, "the column has the zone of the clock")
+
+
+def _has_qualifier_in_place_of_unit(sheet: CsvSample, name: str) -> bool:
+    """Return whether the brackets in a name tell columns apart: beside `T (max)`, `T (min)` is not in minutes."""
+    label, symbol = _split_name_and_unit(name)
+    symbols = {
+        other
+        for other_label, other in map(_split_name_and_unit, sheet.column_names)
+        if other_label == label and other
+    }
+    return (
+        symbol not in _UNAMBIGUOUS_UNIT_SYMBOLS
+        and len(symbols) > 1
+        and not symbols <= UNIT_IRI_BY_SYMBOL.keys()
+    )
+
+
+def _quote_legend(sheet: CsvSample, name: str) -> list[str]:
+    """Return as comments the lines above the table that explain a column, and may state its factor and codes."""
+    return [
+        f"# check `unit`, `factor` and `nulls`: the file says {' '.join(line.split())!r}"
+        for line in sheet.lines_above_data
+        if re.match(rf"[#\s]*{re.escape(name)}\s*[=:]", line)
+    ]
 
 
 def _draft_observation_section(
@@ -157,6 +265,10 @@ def _draft_observation_section(
     """
     name = sheet.column_names[index]
     label, symbol = _split_name_and_unit(name)
+    if _has_qualifier_in_place_of_unit(sheet, name):
+        label, symbol = name, ""
+    suffix = find_unit_suffix(sheet.column_cells(index))
+    symbol = suffix or symbol
     if symbol not in UNIT_IRI_BY_SYMBOL:
         candidates = (name, *(row[index].strip(" []()") for row in sheet.unit_rows_below_header))
         keys = (f"{name} unit".casefold(), f"{name} units".casefold())
@@ -178,23 +290,51 @@ def _draft_observation_section(
     property_value = (
         _to_toml_string(slug)
         if roles.observed_property_column is None
-        else f"{{ column = {_to_toml_string(sheet.column_names[roles.observed_property_column])} }}"
+        else f"{{ column = {_to_toml_string(sheet.column_names[roles.observed_property_column])} }}  # guess: the column says what was measured"
     )
     lines = ["[[observation]]", f"property = {property_value}", f"value = {_to_toml_string(name)}"]
+    lines += _quote_legend(sheet, name)
+    if suffix:
+        lines.append(f"suffix = {_to_toml_string(suffix)}")
     if (unit := roles.find_unit_column(index)) is not None:
         lines += _draft_unit_column_setting(sheet, unit, index)
+    elif symbol in _DURATION_SYMBOLS and not suffix:
+        lines.append(f"# unit = {_to_toml_string(symbol)}, if the values are durations")
     elif symbol in UNIT_IRI_BY_SYMBOL or symbol in _UNIT_BY_AMBIGUOUS_SYMBOL.values():
-        lines.append(f"unit = {_to_toml_string(symbol)}")
+        is_certain = symbol in _UNAMBIGUOUS_UNIT_SYMBOLS or not symbol.isalnum() or suffix
+        lines.append(
+            _mark_guess(
+                f"unit = {_to_toml_string(symbol)}",
+                "" if is_certain else f"{symbol!r} in the header is a unit",
+            )
+        )
     elif symbol and roles.observed_property_column is None:
         lines.append(
             f"# unit: the file says {symbol!r}, which is not known: write its IRI, such as unit:DEG_C"
         )
     elif possible_unit := _guess_unit_from_column_name(name):
         lines.append(f"# unit = {_to_toml_string(possible_unit)}, if that is what the name means")
-    lines += _draft_number_separators(sheet, sheet.column_cells(index))
-    cells = sheet.distinct_column_cells(index)
+    lines += _draft_number_separators(
+        sheet, [cell.removesuffix(suffix).strip() for cell in sheet.column_cells(index)]
+    )
+    numbers = [
+        cell.removesuffix(suffix).strip().replace("\u2212", "-")
+        for cell in sheet.distinct_column_cells(index)
+    ]
+    return lines + _draft_missing_values(numbers, roles)
+
+
+def _draft_missing_values(cells: Sequence[str], roles: ColumnRoles) -> list[str]:
+    lines = []
     if codes := find_missing_value_markers(cells, roles.missing_value_codes):
-        lines.append(f"nulls = [{', '.join(codes)}]")
+        lines.append(
+            _mark_guess(f"nulls = [{', '.join(codes)}]", "unlike the readings, so taken to mean no value")
+        )
+    lines += [
+        f"# guess: {extreme} is a reading; add it to `nulls` if it means no value"
+        for extreme in find_extreme_codes(cells)
+        if extreme not in codes
+    ]
     if (code := guess_missing_value_code(cells)) and code not in codes:
         lines.append(
             f"# nulls = [{', '.join([*codes, code])}], if {code} means no value: it is the only negative number"
@@ -214,8 +354,10 @@ def _draft_number_separators(sheet: CsvSample, cells: Sequence[str]) -> list[str
         if with_point:
             return ['grouping = ","']
         if sheet.delimiter == ",":
-            return [f'grouping = ","  # or decimal = ",", if {with_comma[0]} has no thousands separator']
-        return [f'decimal = ","  # or grouping = ",", if {with_comma[0]} has a thousands separator']
+            return [
+                f'grouping = ","  # guess: or decimal = ",", if {with_comma[0]} has no thousands separator'
+            ]
+        return [f'decimal = ","  # guess: or grouping = ",", if {with_comma[0]} has a thousands separator']
     if with_point and all(map(_POINT_THOUSANDS_NUMBER_REGEX.fullmatch, with_point)):
         if with_comma:
             return ['decimal = ","', 'grouping = "."']
@@ -226,7 +368,7 @@ def _draft_number_separators(sheet: CsvSample, cells: Sequence[str]) -> list[str
         ):
             return [
                 'decimal = ","',
-                f'grouping = "."  # or neither, if {with_point[0]} has no thousands separator',
+                f'grouping = "."  # guess: or neither, if {with_point[0]} has no thousands separator',
             ]
     return ['decimal = ","'] if with_comma else []
 
@@ -283,5 +425,5 @@ def _split_name_and_unit(name: str) -> tuple[str, str]:
 
 
 def _to_toml_string(text: str) -> str:
-    """Return a text as a TOML string, with quotes, backslashes and tabs escaped."""
-    return '"' + text.replace("\\", "\\\\").replace('"', '\\"').replace("\t", "\\t") + '"'
+    """Return a text as a TOML string, with quotes, backslashes and control characters escaped."""
+    return json.dumps(text, ensure_ascii=False)

@@ -34,9 +34,10 @@ from typing import Any
 
 from triplewire.broker.namespaces import RDF, RDFS, XSD
 from triplewire.broker.text_files import parse_toml
-from triplewire.clients.historic.errors import MappingError, MappingProblemCollector
+from triplewire.clients.historic.errors import MappingError, MappingProblemCollector, format_did_you_mean
 from triplewire.clients.historic.lexical import IRI_PATTERN, LANGUAGE_TAG_PATTERN
 from triplewire.clients.historic.plan import (
+    BUILT_IN_FORMATS,
     ConstantTerm,
     MappingExpression,
     MappingPlan,
@@ -49,14 +50,13 @@ from triplewire.clients.historic.plan import (
     constant_iri_term_map,
 )
 from triplewire.clients.historic.references import parse_json_path
-from triplewire.clients.historic.sources.csv_layout import WHITESPACE_DELIMITER
+from triplewire.clients.historic.sources.csv_layout import MAX_PREAMBLE_LINES, WHITESPACE_DELIMITER
 
 from .names import DEFAULT_PREFIXES, PARSE_ERROR_PLACEHOLDER_IRI, WGS84_GEO_NAMESPACE, ResourceIriResolver
 from .observations import parse_observation_sections
 from .table import ConfigTable
 
 _PREFIX_NAME_REGEX = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]*")
-SOURCE_FORMATS = ("csv", "json", "jsonl", "parquet", "orc", "items", "journal")
 _FORMAT_BY_SUFFIX = {
     ".csv": "csv",
     ".tsv": "csv",
@@ -124,8 +124,6 @@ def _parse_prefixes(table: ConfigTable) -> dict[str, str]:
 def parse_source_section(table: ConfigTable, directory: Path) -> MappingSource:
     """Parse a `[source]` table. A path without a scheme is relative to `directory`."""
     declared_path = table.get_string("path")
-    if not declared_path:
-        table.add_validation_problem("path", "is missing")
     stem = declared_path.lower().removesuffix(".gz")
     guessed_format = next(
         (format_ for suffix, format_ in _FORMAT_BY_SUFFIX.items() if stem.endswith(suffix)), ""
@@ -133,9 +131,20 @@ def parse_source_section(table: ConfigTable, directory: Path) -> MappingSource:
     if not guessed_format and "format" not in table and declared_path:
         table.add_validation_problem(
             "format",
-            f"must be given, because the suffix of {declared_path} does not imply it: {', '.join(SOURCE_FORMATS)}",
+            f"must be given, because the suffix of {declared_path} does not imply it: {', '.join(BUILT_IN_FORMATS)}",
         )
-    format_ = table.get_choice("format", SOURCE_FORMATS, guessed_format or "csv")
+    format_ = table.get_string("format", guessed_format or "csv")
+    if (
+        format_ not in BUILT_IN_FORMATS
+        and "options" not in table
+        and (hint := format_did_you_mean(format_, BUILT_IN_FORMATS))
+    ):
+        table.add_validation_problem(
+            "format", f"{format_!r} is not known{hint} For a format of Spark's, add `options`"
+        )
+    if not declared_path and format_ in (*BUILT_IN_FORMATS, "table"):
+        table.add_validation_problem("path", "is missing")
+    is_local_file = declared_path and "://" not in declared_path and format_ != "table"
     header = table.get_boolean("header", default=True)
     columns = table.get_strings("columns")
     if not header and not columns:
@@ -147,8 +156,8 @@ def parse_source_section(table: ConfigTable, directory: Path) -> MappingSource:
     iterator = table.get_string("iterator", "$" if format_ == "json" else "")
     table.parse_or_record_problem("iterator", partial(parse_json_path, iterator or "$"), None)
     source = MappingSource(
-        name=declared_path,
-        path=declared_path if "://" in declared_path else str(directory / declared_path),
+        name=table.get_string("name", declared_path or format_),
+        path=str(directory / declared_path) if is_local_file else declared_path,
         format=format_,
         iterator=iterator,
         delimiter=_parse_single_character_setting(
@@ -163,9 +172,52 @@ def parse_source_section(table: ConfigTable, directory: Path) -> MappingSource:
         nulls=table.get_scalars_as_strings("nulls", ("",) if format_ == "csv" else ()),
         columns=columns,
         trim_cells=True,
+        skip_lines=_parse_skip_lines(table, has_header=header),
+        options=_parse_spark_options(table.get_table("options")),
     )
+    keep, drop = (_parse_row_conditions(table.get_table(key), source) for key in ("keep", "drop"))
     table.reject_unknown_keys()
-    return source
+    return replace(source, keep=keep, drop=drop)
+
+
+def _parse_skip_lines(table: ConfigTable, *, has_header: bool) -> int:
+    count = table.get("skip") or 0
+    if not isinstance(count, int) or not 0 <= count <= MAX_PREAMBLE_LINES:
+        table.add_validation_problem(
+            "skip", f"must be a number of lines up to {MAX_PREAMBLE_LINES}, and is {count!r}"
+        )
+        return 0
+    if count and has_header:
+        table.add_validation_problem(
+            "skip", "needs header = false: the lines above a header are always skipped"
+        )
+    return count
+
+
+def _parse_spark_options(table: ConfigTable) -> tuple[tuple[str, str], ...]:
+    options = []
+    for name in table.list_keys_and_mark_valid():
+        value = table.get(name)
+        if isinstance(value, dict | list):
+            table.add_validation_problem(name, "must be a single value; put a name with dots in quotes")
+        options.append((name, str(value).lower() if isinstance(value, bool) else str(value)))
+    return tuple(options)
+
+
+def _parse_row_conditions(
+    table: ConfigTable, source: MappingSource
+) -> tuple[tuple[SourceFieldReference, tuple[str, ...]], ...]:
+    """Parse the table `keep` or `drop`, which has a value or a list of values for each column."""
+    parse_reference = ResourceIriResolver("", {}, source).parse_field_reference
+    conditions = []
+    for name in table.list_keys_and_mark_valid():
+        if table.get(name) == []:
+            table.add_validation_problem(name, "must have at least one value")
+        reference = table.parse_or_record_problem(
+            name, partial(parse_reference, name), SourceFieldReference("")
+        )
+        conditions.append((reference, table.get_scalars_as_strings(name)))
+    return tuple(conditions)
 
 
 def _parse_single_character_setting(table: ConfigTable, name: str, default: str, *keywords: str) -> str:

@@ -24,6 +24,7 @@ from triplewire.broker.namespaces import RDF, RDFS, XSD
 from triplewire.clients.historic.errors import MappingProblem, format_did_you_mean
 from triplewire.clients.historic.lexical import IRI_PATTERN, SOSA
 from triplewire.clients.historic.plan import (
+    FILE_NAME_FIELD,
     ConstantTerm,
     LookupTableExpression,
     MappingExpression,
@@ -110,6 +111,8 @@ class ResourceIriResolver:
         """
         if not name:
             raise MappingProblem("a column's name is empty")
+        if name == FILE_NAME_FIELD:
+            return SourceFieldReference(name)
         path = parse_json_path(name) if self.mapping_source.format in ("json", "jsonl") else ()
         if None in path:
             raise MappingProblem(

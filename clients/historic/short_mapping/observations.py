@@ -72,7 +72,7 @@ def parse_observation_sections(document: ConfigTable, resolver: ResourceIriResol
         time_table.parse_or_record_problem(
             "column", lambda: _parse_time_column_reference(time_table, resolver), SourceFieldReference("")
         ),
-        parse_time_format(time_table),
+        _add_zone_column(parse_time_format(time_table), time_table, resolver),
         time_table.get_boolean("phenomenon", default=False),
     )
     time_table.reject_unknown_keys()
@@ -131,15 +131,13 @@ def _parse_observation_section(
         "value", lambda: resolver.parse_field_reference(str(text)), SourceFieldReference("")
     )
     datatype, number_format = parse_value_format(table)
-    missing_markers = (
+    missing_markers: tuple[str, ...] = (
         (*DEFAULT_MISSING_VALUE_MARKERS, *resolver.mapping_source.nulls) if number_format is not None else ()
     )
-    value = replace(
-        value,
-        missing_value_markers=tuple(
-            dict.fromkeys((*missing_markers, *table.get_scalars_as_strings("nulls")))
-        ),
-    )
+    missing_markers += table.get_scalars_as_strings("nulls")
+    if number_format is not None and number_format.suffix:
+        missing_markers += tuple(f"{marker} {number_format.suffix}" for marker in missing_markers)
+    value = replace(value, missing_value_markers=tuple(dict.fromkeys(missing_markers)))
     gaps_table = table if "gaps" in table else document
     is_required = gaps_table.get_choice("gaps", _MISSING_VALUE_POLICIES, "skip") == "reject"
     key = (
@@ -308,9 +306,9 @@ def _parse_required_iri_setting(
 
 
 def parse_time_format(table: ConfigTable) -> TimeFormat:
-    """Parse the keys `formats` (a list or one string) and `zone`, which applies to times without an offset."""
+    """Parse the keys `formats` (a list or one string), `first_year` and `zone`, which applies to times without an offset."""
     formats = table.get_strings("formats")
-    zone = table.get_string("zone", "UTC")
+    zone = "UTC" if isinstance(table.get("zone"), dict) else table.get_string("zone", "UTC")
     if formats == (_ISO_FORMAT,):
         formats = ()
     if _ISO_FORMAT in formats:
@@ -325,13 +323,38 @@ def parse_time_format(table: ConfigTable) -> TimeFormat:
             table.add_validation_problem(
                 "formats", f"{format_!r} is not a valid pattern: put literal letters in '..'"
             )
+    _check_zone_name(table, "zone", zone)
+    first_year = table.get("first_year") if "first_year" in table else 2000
+    if not isinstance(first_year, int) or not 1901 <= first_year <= 2000:
+        table.add_validation_problem("first_year", f"must be a year from 1901 to 2000, and is {first_year!r}")
+        first_year = 2000
+    return TimeFormat(formats, zone, first_year=first_year)
+
+
+def _check_zone_name(table: ConfigTable, key: str, zone: str) -> None:
     try:
         zoneinfo.ZoneInfo(zone)
     except (zoneinfo.ZoneInfoNotFoundError, ValueError, OSError):
         table.add_validation_problem(
-            "zone", f"{zone!r} is not a time zone: write a name such as Europe/Berlin or UTC"
+            key, f"{zone!r} is not a time zone: write a name such as Europe/Berlin or UTC"
         )
-    return TimeFormat(formats, zone)
+
+
+def _add_zone_column(time_format: TimeFormat, time: ConfigTable, resolver: ResourceIriResolver) -> TimeFormat:
+    """Return the format with the setting `zone = { column = "tz", names = { EST = "-05:00" } }`, if there is one."""
+    if not isinstance(time.get("zone"), dict):
+        return time_format
+    table = time.get_table("zone")
+    field = table.parse_or_record_problem(
+        "column", lambda: resolver.parse_field_reference(table.get_string("column")), None
+    )
+    names = table.get_table("names")
+    zones = {name: names.get_string(name) for name in names.list_keys_and_mark_valid()}
+    for name, zone in zones.items():
+        if not re.fullmatch(r"[+-](?:0[0-9]|1[0-4]):[0-5][0-9]", zone):
+            _check_zone_name(names, name, zone)
+    table.reject_unknown_keys()
+    return replace(time_format, zone_field=field, zone_names=tuple(zones.items()))
 
 
 def _is_valid_scale_factor(value: Any) -> bool:
@@ -358,6 +381,9 @@ def parse_value_format(table: ConfigTable) -> tuple[str | None, NumberFormat | N
         factor = None
     if name in _NUMERIC_DATATYPES:
         return XSD + name, NumberFormat(
-            decimal, grouping, "" if factor is None else f"{Decimal(str(factor)):f}"
+            decimal,
+            grouping,
+            "" if factor is None else f"{Decimal(str(factor)):f}",
+            table.get_string("suffix"),
         )
     return (XSD + name if name != "string" else None), None

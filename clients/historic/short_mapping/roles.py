@@ -16,28 +16,30 @@ from triplewire.clients.historic.sources.missing import (
     parse_finite_number,
 )
 
-from .sheet import NUMBER_REGEX, CsvSample
+from .sheet import NUMBER_REGEX, NUMBER_WITH_SUFFIX_REGEX, CsvSample, split_unit_suffix
 
 _SENSOR_HEADER_REGEX: Final = re.compile(
-    r"(?i)(?:# ?)?(?:stations?(?:[ _]?(?:id|name))?|.*station number|stn|numer_sta|sensor(?:[ _]?id)?|device(?:[ _]?id)?|entity_id|host"
+    r"(?i)(?:# ?)?(?:stations?(?:[ _]?(?:id|name))?|.*station(?: number)?|stn|numer_sta|sensor(?:[ _]?id)?|device(?:[ _]?id)?|entity_id|host"
     r"|site(?:[ _]?(?:id|no|name))?|meter(?:[ _]?(?:id|number|nummer))?|contador"
     r"|locatie_code|location|name|series|id)"
 )
 _PROPERTY_HEADER_REGEX: Final = re.compile(
     r"(?i)_?(?:property|parameter(?: name)?|param|field|variable|measure|measurement|kind|type|metric"
-    r"|register|grootheid_omschrijving)"
+    r"|.*pollutant|register|grootheid_omschrijving)"
 )
 _UNIT_HEADER_REGEX: Final = re.compile(
-    r"(?i)(?:units?(?:[ _]of[ _]measure(?:ment)?)?|unite|eenheid(?:_code)?|einheit|unidad)(?: \(\d+\))?"
+    r"(?i)(?:units?(?:[ _]?of[ _]?measure(?:ment)?)?|unite|eenheid(?:_code)?|einheit|unidad)(?: \(\d+\))?"
 )
 _VALUE_HEADER_REGEX: Final = re.compile(
     r"(?i)_?value|sample[ _]measurement|(?:mess)?wert|valeur|valor|(?:numerieke)?waarde"
 )
 _NON_MEASUREMENT_HEADER_REGEX: Final = re.compile(
-    r"(?i)(?:#|record|rn|index|row|table|result|id|qn(?:_\d+)?|eor|lat.*|lon.*|elevation|source|poc"
-    r"|.*(?:[ _](?:id|cd|code|num|no|sign|number)|flag|quality|qc|attributes)"
+    r"(?i)(?:#|record|rn|index|row|table|result|id|qn(?:_\d+)?|eor|(?:lat(?:itude)?|long?(?:itude)?)(?![a-z]| wave).*|elevation|source|poc"
+    r"|.*(?:[ _](?:id|cd|code|num|no|sign|number)|flag|qc|attributes)"
     r"|year|month|day|hour|minute|second|hh|jahr|monat|tag|stunde|ann[\u00e9e]e|mois|jour|heure)"
 )
+# Such a column has flags if its values are single digits, and otherwise readings, as `air quality` does.
+_FLAG_HEADER_REGEX: Final = re.compile(r"(?i).*(?:quality|valid(?:ity)?|verification)")
 _MISSING_VALUE_TEXT_REGEX: Final = re.compile(build_missing_value_pattern(DEFAULT_MISSING_VALUE_MARKERS))
 # Common codes for "no value": runs of nines (-999, 9999.9), Campbell's logger codes, ceiling codes, and 16-bit
 # limits.
@@ -45,7 +47,6 @@ _MISSING_VALUE_CODE_REGEX: Final = re.compile(
     r"[+-]?(?:9{2,}(?:[.,]9*0*)?|(?:[67]999|77777|88888|3276[78]|65535)(?:[.,]0*)?)"
 )
 _SINGLE_WORD_REGEX: Final = re.compile(r"[A-Za-z]{1,12}")
-_NUMBER_WITH_SUFFIX_REGEX: Final = re.compile(r"[+-]?[0-9]+(?:[.,][0-9]+)? ?[^0-9.,:/\s-][^0-9]{0,9}")
 # 07005 is a station, and a very long number is a meter.
 _NUMERIC_IDENTIFIER_REGEX: Final = re.compile(r"0[0-9]+|[0-9]{13,}")
 
@@ -62,7 +63,7 @@ class ColumnRoles:
     sensor_column: int | None
     observed_property_column: int | None
     suffixed_number_columns: tuple[int, ...] = ()
-    """Columns of numbers with a suffix, such as `5.0 \u00b0C`, which cannot be parsed."""
+    """Columns of numbers with a suffix, which varies or is not a known unit."""
     unmapped_numeric_columns: tuple[int, ...] = ()
     """Further numeric columns of a row that names a single property."""
     empty_columns: tuple[int, ...] = ()
@@ -108,10 +109,14 @@ def detect_column_roles(sheet: CsvSample, time_indexes: Sequence[int]) -> Column
     mapped_values = values if property_column is None else (named_value_columns or values)[:1]
     units = tuple(index for index in texts if _UNIT_HEADER_REGEX.fullmatch(sheet.column_names[index]))
     sensor = next((index for index in texts if _is_sensor_column(sheet, index, time_indexes)), None)
+    if property_column is None and sensor is not None and len(values) == 1:
+        property_column = _find_distinguishing_column(
+            sheet, (*time_indexes, sensor), [index for index in texts if index not in units]
+        )
     numbers_with_suffix = tuple(
         index
         for index in texts
-        if all(map(_NUMBER_WITH_SUFFIX_REGEX.fullmatch, filter(None, sheet.column_cells(index))))
+        if all(map(NUMBER_WITH_SUFFIX_REGEX.fullmatch, filter(None, sheet.column_cells(index))))
     )
     used = {*values, *units, *numbers_with_suffix, *empty, sensor, property_column}
     return ColumnRoles(
@@ -127,6 +132,33 @@ def detect_column_roles(sheet: CsvSample, time_indexes: Sequence[int]) -> Column
             [sheet.distinct_column_cells(index) for index in mapped_values]
         ),
     )
+
+
+def _find_distinguishing_column(
+    sheet: CsvSample, key_indexes: Sequence[int], candidates: Sequence[int]
+) -> int | None:
+    """If most rows share their key with another row, return the column of recurring names that tells them apart."""
+    rows = sheet.first_data_rows
+
+    def count_distinct(*indexes: int) -> int:
+        return len({tuple(row[index] for index in indexes) for row in rows})
+
+    if count_distinct(*key_indexes) > 0.75 * len(rows):
+        return None
+    return next(
+        (
+            index
+            for index in candidates
+            if count_distinct(index) < count_distinct(*key_indexes, index) == len(rows)
+        ),
+        None,
+    )
+
+
+def find_unit_suffix(cells: Iterable[str]) -> str:
+    """Return the one unit that follows the numbers of a column, or an empty string."""
+    suffixes = {split_unit_suffix(cell)[1] for cell in cells} - {""}
+    return suffixes.pop() if len(suffixes) == 1 else ""
 
 
 def _is_sensor_column(sheet: CsvSample, index: int, time_indexes: Sequence[int]) -> bool:
@@ -208,12 +240,14 @@ def _is_measurement_column(sheet: CsvSample, index: int) -> bool:
         return False
     if any(map(_NUMERIC_IDENTIFIER_REGEX.fullmatch, cells)):
         return False
+    if _FLAG_HEADER_REGEX.fullmatch(name) and all(len(cell.lstrip("-")) == 1 for cell in cells):
+        return False
+    suffix = find_unit_suffix(cells)
+    cells = [cell.removesuffix(suffix).strip() for cell in cells]
     non_numeric = [cell for cell in cells if not NUMBER_REGEX.fullmatch(cell)]
     number_count = len(cells) - len(non_numeric)
     has_one_marker_word = (
-        len(set(non_numeric)) == 1
-        and bool(_SINGLE_WORD_REGEX.fullmatch(non_numeric[0]))
-        and number_count >= len(non_numeric)
+        len(set(non_numeric)) == 1 and bool(_SINGLE_WORD_REGEX.fullmatch(non_numeric[0])) and number_count > 0
     )
     return number_count >= 0.8 * len(cells) or has_one_marker_word
 
@@ -242,7 +276,22 @@ def find_missing_value_markers(cells: Sequence[str], file_codes: Sequence[Decima
     numbers = _parse_numbers(cells)
     codes = set(_parse_numbers(filter(_MISSING_VALUE_CODE_REGEX.fullmatch, cells)))
     readings = [number for number in numbers if number not in codes and number not in file_codes]
-    limit = 3 * max(map(abs, readings), default=0)
-    markers = {code for code in codes if abs(code) > limit or min(numbers) == code <= -99}
+    markers = {code for code in codes if _is_far_from_readings(code, readings)}
     markers |= {code for code in file_codes if all(code < 3 * number for number in readings)}
     return [*(f'"{word}"' for word in sorted(words)), *map(str, sorted(markers))]
+
+
+def _is_far_from_readings(code: Decimal, readings: Sequence[Decimal]) -> bool:
+    if not readings:
+        return abs(code) >= 999  # A battery can stay at 99 percent.
+    return code < 2 * min(readings) if code < 0 else code > 2 * max(map(abs, readings))
+
+
+def find_extreme_codes(cells: Sequence[str]) -> list[str]:
+    """Return the least and the greatest number of a column, if they look like codes for "no value"."""
+    numbers = sorted(_parse_numbers(cells))
+    return [
+        text
+        for text in dict.fromkeys(map(str, numbers[:1] + numbers[-1:]))
+        if _MISSING_VALUE_CODE_REGEX.fullmatch(text)
+    ]

@@ -22,17 +22,24 @@ from triplewire.clients.historic.sources.csv_layout import (
     make_unique_column_names,
 )
 
+from .units import UNIT_IRI_BY_SYMBOL
+
 NUMBER_REGEX: Final = re.compile(
-    r"(?![+-][0-9]{4},[0-9]$)[+-]?(?:[0-9]+(?:[.,][0-9]*)?|[.,][0-9]+)(?:[eE][+-]?[0-9]+)?"
+    r"(?![+-][0-9]{4},[0-9]$)[+\u2212-]?(?:[0-9]+(?:[.,][0-9]*)?|[.,][0-9]+)(?:[eE][+-]?[0-9]+)?"
     r"|[+-]?[0-9]{1,3}(?:(?:,[0-9]{3})+(?:\.[0-9]+)?|(?:\.[0-9]{3})+,[0-9]+)"
 )
 """Matches a number with a decimal point or comma and optional grouping, but not NOAA's value with a code (`+0093,1`)."""
+NUMBER_WITH_SUFFIX_REGEX: Final = re.compile(
+    r"([+\u2212-]?[0-9]+(?:[.,][0-9]+)?) ?([^0-9.,:/\s-][^0-9]{0,9})"
+)
+"""Matches a number and the text that follows it, as in `21.5 kW`."""
 # Enough for a year of 15-minute values, including the repeated autumn hour.
 _MAX_SAMPLE_BYTES: Final = 4 << 20
 _MAX_ROWS_FOR_LAYOUT_DETECTION: Final = 1000
 _GZIP_MAGIC: Final = b"\x1f\x8b"
 _STARTS_WITH_TIMESTAMP_REGEX: Final = re.compile(
-    r"\s*(?:[0-9]{1,4}[-./][0-9]{1,2}[-./][0-9]{1,4}|[0-9]{8}:[0-9]{4}|[0-9]{8,19}\s*$)"
+    r"\s*(?:[0-9]{1,4}[-./][0-9]{1,2}[-./][0-9]{1,4}|[0-9]{8}:[0-9]{4}|[0-9]{8,19}\s*$"
+    r"|[12][0-9]{3}-[01][0-9]\s*$|[12][0-9]{9}\.[0-9]+\s*$|[0-9]{1,2}[ /-][A-Za-z]{3}[ /-][0-9]{2})"
 )
 _YEAR_MONTH_DAY_CELLS_REGEX: Final = re.compile(r"(?:18|19|20)[0-9]{2} [01]?[0-9] [0-3]?[0-9]")
 
@@ -53,6 +60,29 @@ class CsvSample:
     """The rows after `rows`, used only to find rare things: codes for missing values, and repeated times."""
     covers_whole_file: bool = True
     """Whether the sample includes every row of the file."""
+    lines_above_data: tuple[str, ...] = ()
+    has_rebuilt_header: bool = False
+    """Whether no line of the file has the column names as they are, so that the mapping must list them."""
+    files: tuple[Path, ...] = ()
+
+    def scan_column(self, index: int) -> Iterator[str]:
+        """Yield the stripped cells of one column in all rows of all files, beyond the sample.
+
+        Raises:
+            SourceError: A file cannot be read to its end.
+        """
+        for path in self.files:
+            try:
+                with path.open("rb") as raw:
+                    open_file = gzip.open if raw.read(2) == _GZIP_MAGIC else open
+                with open_file(path, "rt", encoding=self.encoding, errors="replace", newline="") as lines:
+                    for record in create_csv_reader(
+                        islice(lines, len(self.lines_above_data), None), self.delimiter
+                    ):
+                        if len(record) == len(self.column_names) and _count_numeric_cells(record):
+                            yield record[index].strip()
+            except (OSError, EOFError, csv.Error) as error:
+                raise SourceError(f"{path}: {error}") from error
 
     def column_cells(self, index: int) -> list[str]:
         """Return the stripped cells of one column in the first rows."""
@@ -90,6 +120,8 @@ def read_csv_sample(path: Path) -> CsvSample:
             raise SourceError(f"{path}: the file is not text, so it cannot be CSV") from None
         encoding = "windows-1252"
         text = data.decode(encoding, "replace")
+    if re.match(r'\s*(?:\[\s*)?\{\s*"', text):
+        raise SourceError(f"{path}: the file is JSON, and only CSV can be drafted: write the mapping by hand")
     candidates = [_parse_with_delimiter(text, delimiter, encoding) for delimiter in CANDIDATE_DELIMITERS]
     sheet = max(
         candidates,
@@ -101,11 +133,71 @@ def read_csv_sample(path: Path) -> CsvSample:
     if len(sheet.column_names) < 2 or not sheet.first_data_rows:
         sheet = _parse_with_delimiter(text, WHITESPACE_DELIMITER, encoding)
     if len(sheet.column_names) < 2 or not sheet.first_data_rows:
-        raise SourceError(f"{path}: there is no table in it: no rows with the same number of cells")
+        raise SourceError(
+            f"{path}: there is no table in it: no rows with two numbers, or with a time and a number"
+        )
     return replace(
-        sheet,
+        _rebuild_header(replace(sheet, lines_above_data=_find_lines_above_data(text, sheet))),
+        files=(path,),
         remaining_data_rows=tuple(_read_rows_after_layout_sample(text, sheet)),
         covers_whole_file=is_complete,
+    )
+
+
+def _find_lines_above_data(text: str, sheet: CsvSample) -> tuple[str, ...]:
+    lines = text.splitlines(keepends=True)
+    reader, count = create_csv_reader(lines, sheet.delimiter), 0
+    for record in reader:
+        if tuple(record) == sheet.first_data_rows[0]:
+            break
+        count = reader.line_num
+    return tuple(line.rstrip("\r\n") for line in lines[:count])
+
+
+def _rebuild_header(sheet: CsvSample) -> CsvSample:
+    """Name the columns from a header that is one cell short, or from two lines above aligned columns."""
+    lines = [line for line in sheet.lines_above_data if line.strip(" \t-=_*")]
+    if not lines:
+        return sheet
+    names = next(create_csv_reader(lines[-1:], sheet.delimiter))
+    if not sheet.has_header and len(names) == len(sheet.column_names) - 1 > 1:
+        first_cells = sheet.column_cells(0)
+        if not any(sheet.column_cells(len(names))):  # Each row ends with a delimiter.
+            names.append("")
+        elif (
+            all(map(str.isdigit, first_cells))
+            and len(set(first_cells)) == len(first_cells)
+            and not _find_time_cells(first_cells[:1])
+        ):
+            names.insert(0, "row")  # R writes no name above the row names.
+        else:
+            return sheet
+    elif (
+        sheet.delimiter == WHITESPACE_DELIMITER
+        and len(lines) > 1
+        and len(set(names)) < len(names)
+        and make_unique_column_names(tuple(names)) == sheet.column_names
+    ):
+        upper_words = list(re.finditer(r"\S+", lines[-2]))
+        names = [
+            " ".join(
+                [
+                    *(
+                        upper[0]
+                        for upper in upper_words
+                        if upper.start() < word.end() and word.start() < upper.end()
+                    ),
+                    word[0],
+                ]
+            )
+            for word in re.finditer(r"\S+", lines[-1])
+        ]
+    else:
+        return sheet
+    if len(names) != len(sheet.column_names):
+        return sheet
+    return replace(
+        sheet, column_names=make_unique_column_names(tuple(names)), has_header=False, has_rebuilt_header=True
     )
 
 
@@ -144,9 +236,10 @@ def _parse_with_delimiter(text: str, delimiter: str, encoding: str) -> CsvSample
     comments = [
         record for record in same_width[:first_row] if len(record[0]) > 1 and record[0].startswith("#")
     ]
-    # The Dutch weather service has its header in the last comment.
+    # The header may be the last comment, or the last but one if a comment with units follows.
+    ends_with_units = bool(comments) and sum(cell.strip() in UNIT_IRI_BY_SYMBOL for cell in comments[-1]) > 1
     header_candidates = [record for record in same_width[:first_row] if record not in comments] or comments[
-        -1:
+        -2 if ends_with_units else -1 :
     ]
     # Station metadata may form a separate table above the header.
     numeric_positions = [
@@ -222,7 +315,20 @@ def _parse_metadata_above_header(records: Sequence[Sequence[str]]) -> tuple[tupl
 
 
 def _count_numeric_cells(record: Sequence[str]) -> int:
-    return sum(bool(NUMBER_REGEX.fullmatch(cell.strip())) for cell in record)
+    return sum(bool(NUMBER_REGEX.fullmatch(split_unit_suffix(cell.strip())[0])) for cell in record)
+
+
+def split_unit_suffix(cell: str) -> tuple[str, str]:
+    """Split a cell such as `21.5 kW` into the number and the known unit. Any other cell has an empty unit."""
+    match = NUMBER_WITH_SUFFIX_REGEX.fullmatch(cell)
+    # Without a space, a single letter is more often a flag or a format code, as in `20d`.
+    if (
+        match
+        and match[2] in UNIT_IRI_BY_SYMBOL
+        and (" " in cell or len(match[2]) > 1 or not match[2].isalpha())
+    ):
+        return match[1], match[2]
+    return cell, ""
 
 
 def _find_time_cells(record: Sequence[str]) -> list[int]:

@@ -6,11 +6,12 @@ import codecs
 from typing import Final
 
 from pyspark.errors import IllegalArgumentException
-from pyspark.sql import SparkSession
+from pyspark.sql import Column, SparkSession
+from pyspark.sql import functions as F  # noqa: N812
 
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.plan import MappingSource
-from triplewire.clients.historic.spark.internals import get_jvm
+from triplewire.clients.historic.spark.internals import get_jvm, has_jvm
 
 UTF_8: Final = "UTF-8"
 REPLACEMENT_CHARACTER: Final = "\ufffd"
@@ -18,16 +19,10 @@ REPLACEMENT_CHARACTER: Final = "\ufffd"
 
 _UTF_8_NAMES: Final = frozenset(("utf-8", "utf8", "us-ascii", "ascii"))
 _ASCII_BYTES: Final = bytes(range(128))
-# By default Spark decodes only seven charsets, and invalid bytes fail the job. These settings enable all of Java's
-# charsets, and let invalid bytes reject only their row.
-_SPARK_LENIENT_DECODING_SETTINGS: Final = (
-    "spark.sql.legacy.javaCharsets",
-    "spark.sql.legacy.codingErrorAction",
-)
 
 
-def configure_source_charset(spark: SparkSession, source: MappingSource) -> str:
-    """Return a source's encoding, with all names of UTF-8 normalized to `UTF_8`, and configure Spark to decode it.
+def validate_source_charset(spark: SparkSession, source: MappingSource) -> str:
+    """Return a source's encoding, with all names of UTF-8 normalized to `UTF_8`.
 
     Raises:
         SourceError: The encoding is unknown, or its line ends cannot be found before decoding.
@@ -42,9 +37,17 @@ def configure_source_charset(spark: SparkSession, source: MappingSource) -> str:
             f"{source.name}: the encoding {name} is not read by lines; only UTF-8 and single-byte encodings such as "
             "windows-1252 are; set `multiline` for others"
         )
-    for setting in _SPARK_LENIENT_DECODING_SETTINGS:
-        spark.conf.set(setting, "true")
     return name
+
+
+def decode_bytes(data: Column, encoding: str) -> Column:
+    """Decode a binary column. Single-byte encodings work in any session, although by default Spark knows only Latin-1."""
+    if not is_single_byte_encoding(encoding):
+        return F.decode(data, encoding)
+    upper_half = bytes(range(128, 256))
+    return F.translate(
+        F.decode(data, "ISO-8859-1"), upper_half.decode("latin-1"), upper_half.decode(encoding, "replace")
+    )
 
 
 def is_single_byte_encoding(name: str) -> bool:
@@ -64,7 +67,8 @@ def is_single_byte_encoding(name: str) -> bool:
 def _is_supported_charset(spark: SparkSession, name: str) -> bool:
     try:
         codecs.lookup(name)
-        get_jvm(spark).java.nio.charset.Charset.forName(name)
+        if has_jvm(spark):
+            get_jvm(spark).java.nio.charset.Charset.forName(name)
     except (LookupError, IllegalArgumentException):
         return False
     return True

@@ -24,13 +24,13 @@ from triplewire.broker.text_files import detect_encoding
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.plan import MappingSource, RowRejectionReason
 
-from .charsets import REPLACEMENT_CHARACTER, UTF_8, configure_source_charset
+from .charsets import REPLACEMENT_CHARACTER, UTF_8, decode_bytes, validate_source_charset
 from .csv_layout import WHITESPACE_DELIMITER, CsvLayout, ExpectedColumns, detect_layout
 from .files import (
     display_path,
-    estimate_total_bytes,
+    estimate_file_sizes,
     list_files,
-    read_file_head,
+    read_file_heads,
     read_text_lines,
     sample_lines,
     to_spark_reader_paths,
@@ -69,7 +69,9 @@ class _FilesWithSameDialect:
 
     uris: list[str] = field(default_factory=list)
     preamble_lines: dict[str, None] = field(default_factory=dict)
-    """The lines that are not data rows. For multiline files, each entry is a line's cells joined into one string."""
+    """The lines that are not data rows."""
+    joined_preamble_cells: dict[str, None] = field(default_factory=dict)
+    """The same lines as the multiline reader sees them (see `_join_preamble_cells`)."""
 
 
 def read_csv_table(spark: SparkSession, source: MappingSource, expected: ExpectedColumns) -> SourceTable:
@@ -79,22 +81,22 @@ def read_csv_table(spark: SparkSession, source: MappingSource, expected: Expecte
         SourceError: There are no files with content, a file has none of the expected columns, or the encoding
             is unknown.
     """
-    charset = configure_source_charset(spark, source)
+    charset = validate_source_charset(spark, source)
     if not source.header and not source.columns:
         raise SourceError(f"{source.name}: there is no header, so the mapping must name the columns")
     # Skip empty files, which have no header. They occur on days without measurements.
-    files = [uri for uri in list_files(spark, source.path) if estimate_total_bytes(spark, [uri])]
-    if not files:
+    sizes = {
+        uri: size for uri, size in estimate_file_sizes(spark, list_files(spark, source.path)).items() if size
+    }
+    if not sizes:
         raise SourceError(f"{display_path(source.path)}: there is nothing in its files")
-    file_heads = {uri: read_file_head(spark, uri) for uri in files}
-    detected_encodings = {detect_encoding(file_head)[0] for file_head in file_heads.values()} - {"utf-8"}
-    if detected_encodings and charset == UTF_8:
-        source = replace(source, multiline=True)
-    if source.multiline and source.delimiter == WHITESPACE_DELIMITER:
-        raise SourceError(f"{source.name}: aligned columns can't be read with multiline, or from UTF-16")
     groups: dict[_FileDialect, _FilesWithSameDialect] = defaultdict(_FilesWithSameDialect)
-    for uri, file_head in file_heads.items():
+    for uri, file_head in read_file_heads(spark, sizes):
         detected_encoding, bom_length = detect_encoding(file_head)
+        if detected_encoding != "utf-8" and charset == UTF_8:
+            source = replace(source, multiline=True)
+        if source.multiline and source.delimiter == WHITESPACE_DELIMITER:
+            raise SourceError(f"{source.name}: aligned columns can't be read with multiline, or from UTF-16")
         # Use Java's names for UTF-16. The name without a byte order requires a byte order mark.
         encoding = (
             charset
@@ -107,13 +109,14 @@ def read_csv_table(spark: SparkSession, source: MappingSource, expected: Expecte
         group = groups[_FileDialect(layout.columns, layout.delimiter, encoding)]
         group.uris.append(uri)
         preamble = [_join_preamble_cells(cells, len(layout.columns)) for cells in layout.preamble_cells]
-        group.preamble_lines |= dict.fromkeys(preamble if source.multiline else layout.preamble_lines)
+        group.preamble_lines |= dict.fromkeys(layout.preamble_lines)
+        group.joined_preamble_cells |= dict.fromkeys(preamble)
     for dialect in groups:
-        configure_source_charset(spark, replace(source, encoding=dialect.encoding))
+        validate_source_charset(spark, replace(source, encoding=dialect.encoding))
     names = list(dict.fromkeys(name for dialect in groups for name in dialect.columns))
     frame = _read_file_groups_as_dataframe(spark, source, groups, names, None)
     assert frame is not None
-    size, notes = estimate_total_bytes(spark, files), _describe_missing_columns(groups, names, expected)
+    size, notes = sum(sizes.values()), _describe_missing_columns(groups, names, expected)
     if source.multiline:
         lines = frame.select(
             FILE_URI_COLUMN,
@@ -175,7 +178,7 @@ def _detect_file_layout(
     source: MappingSource, uri: str, file_head: bytes, encoding: str, expected: ExpectedColumns
 ) -> CsvLayout:
     """Detect a CSV file's columns and delimiter, and the lines before its data (titles, header and units)."""
-    if not source.header:
+    if not source.header and not source.skip_lines:
         return CsvLayout(source.columns, source.delimiter)
     text = codecs.getincrementaldecoder(encoding)("replace").decode(file_head).removeprefix(_BOM)
     layout = detect_layout(text, source, expected)
@@ -222,7 +225,7 @@ def _read_lines(
     if source.encoding == UTF_8:
         text, has_invalid_bytes = F.make_valid_utf8(value), ~F.is_valid_utf8(value)
     else:
-        text = F.decode(value.cast("binary"), source.encoding)
+        text = decode_bytes(value.cast("binary"), source.encoding)
         has_invalid_bytes = text.contains(REPLACEMENT_CHARACTER)
     return read_text_lines(spark, uris, text.alias(RAW_TEXT_COLUMN), has_invalid_bytes.alias("_encoding"))
 
@@ -301,7 +304,9 @@ def _read_files_with_multiline_cells(
     row = _order_cells_by_column_names(source, F.col("_cells"), columns, names)
     texts = [F.coalesce(F.col("_cells").getField(name), F.lit("")) for name in columns]
     joined = F.regexp_replace(F.concat_ws(_SENTINEL_CHARACTER, *texts), _WHITESPACE_REGEX_CLASS, "")
-    is_preamble = joined.isin(list(files.preamble_lines)) if files.preamble_lines else F.lit(False)
+    is_preamble = (
+        joined.isin(list(files.joined_preamble_cells)) if files.joined_preamble_cells else F.lit(False)
+    )
     return _select_table_columns(frame, row, fault, is_preamble)
 
 

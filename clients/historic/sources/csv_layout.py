@@ -16,6 +16,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
 from triplewire.clients.historic.plan import (
+    FILE_NAME_FIELD,
     MappingExpression,
     MappingPlan,
     MappingSource,
@@ -33,7 +34,7 @@ if TYPE_CHECKING:
 CANDIDATE_DELIMITERS: Final = (",", ";", "\t", "|")
 WHITESPACE_DELIMITER: Final = "whitespace"
 """The delimiter value for aligned columns, which are separated by any run of spaces and tabs."""
-_MAX_PREAMBLE_LINES: Final = 200
+MAX_PREAMBLE_LINES: Final = 200
 _MAX_UNIT_ROWS_BELOW_HEADER: Final = 5
 _DIGIT_REGEX: Final = re.compile(r"[0-9]")
 # A column's width and type, such as `20d` below a time column in files of the US Geological Survey.
@@ -73,7 +74,11 @@ def detect_layout(
 
     `text` must end with a complete line.
     """
-    lines = re.split(r"\r\n?|\n", text, maxsplit=_MAX_PREAMBLE_LINES)[:_MAX_PREAMBLE_LINES]
+    lines = re.split(r"\r\n?|\n", text, maxsplit=MAX_PREAMBLE_LINES)[:MAX_PREAMBLE_LINES]
+    if not source.header:
+        skipped = lines[: source.skip_lines]
+        cells = tuple(record.cells for record in _parse_records(skipped, source.delimiter, source.quote))
+        return CsvLayout(source.columns, source.delimiter, tuple(skipped), cells)
     candidates = []
     for delimiter in dict.fromkeys((source.delimiter, *CANDIDATE_DELIMITERS)):
         records = list(_parse_records(lines, delimiter, source.quote))
@@ -116,7 +121,7 @@ def _parse_records(lines: Sequence[str], delimiter: str, quote: str) -> Iterator
     quote_options: dict[str, Any] = {"quotechar": quote} if quote else {"quoting": csv.QUOTE_NONE}
     reader = create_csv_reader((f"{line}\n" for line in lines), delimiter, **quote_options)
     try:
-        for cells in islice(reader, _MAX_PREAMBLE_LINES):
+        for cells in islice(reader, MAX_PREAMBLE_LINES):
             if cells:
                 yield _CsvRecord(tuple(cells), reader.line_num)
     except csv.Error:
@@ -208,9 +213,16 @@ def find_columns_used_by_mapping(mapping: MappingPlan, source: str) -> ExpectedC
         for reference in list_field_references(expression):
             names.update(_list_referenced_columns(reference))
             term_format = value_format if reference is expression else None
-            if isinstance(term_format or reference.value_format, TimeFormat):
+            if isinstance(time_format := term_format or reference.value_format, TimeFormat):
+                names.update(zone.name for zone in list_field_references(time_format.zone_field))
                 times.update(_list_referenced_columns(reference))
-    return ExpectedColumns(frozenset(names), frozenset(times))
+    names.update(
+        reference.name
+        for each in mapping.sources
+        if each.name == source
+        for reference, _ in (*each.keep, *each.drop)
+    )
+    return ExpectedColumns(frozenset(names - {FILE_NAME_FIELD}), frozenset(times))
 
 
 def _iter_mapping_expressions(

@@ -1,32 +1,44 @@
-"""Lists, inspects and samples source files on any file system that Spark supports, through Hadoop's API."""
+"""Lists, inspects and samples source files on any file system that Spark supports.
+
+The driver inspects a few files itself, through Hadoop's API, which is faster than a job. If there are many files, or over
+Spark Connect, the executors inspect them.
+"""
 
 from __future__ import annotations
 
 import re
 from bisect import bisect_right
-from collections.abc import Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from functools import partial
 from itertools import accumulate, pairwise
 from pathlib import Path
 from typing import Any, Final
 from urllib.parse import unquote, urlsplit
 
 from py4j.protocol import Py4JJavaError
-from pyspark.errors import AnalysisException
 from pyspark.sql import Column, DataFrame, SparkSession
 from pyspark.sql import functions as F  # noqa: N812
 
 from triplewire.clients.historic.errors import SourceError
+from triplewire.clients.historic.spark.failures import translate_read_errors
 from triplewire.clients.historic.spark.internals import (
     create_dataframe_from_lines,
     get_hadoop_configuration,
     get_jvm,
+    has_jvm,
 )
 
 from .table import FILE_SPLIT_OFFSET_COLUMN, FILE_URI_COLUMN, ROW_INDEX_COLUMN
 
 MAX_FIRST_LINE_BYTES: Final = 1 << 20
 _FILE_HEAD_BYTES: Final = 64 << 10
+_MAX_FILES_INSPECTED_BY_DRIVER: Final = 16
+# An executor reads a whole file into memory to return its start.
+_MAX_WHOLE_FILE_BYTES: Final = 16 << 20
+_FILE_HEADS_PER_JOB: Final = 1000
+_FILE_HEAD_LINES: Final = 256
 _ASSUMED_COMPRESSION_RATIO: Final = 6
 _GLOB_WILDCARD_REGEX: Final = re.compile(r"[\[{*?]")
 _URI_SCHEME_REGEX: Final = re.compile(r"[A-Za-z][A-Za-z0-9+.-]+:")
@@ -43,10 +55,8 @@ def list_files(spark: SparkSession, path: str) -> list[str]:
         SourceError: There are no files.
     """
     path = _to_absolute_path(spark, path)
-    try:
+    with translate_read_errors(f"{path}: there is nothing to read"):
         uris = spark.read.option("recursiveFileLookup", "true").text(path).inputFiles()
-    except AnalysisException as error:
-        raise SourceError(f"{path}: there is nothing to read: {error.getMessage()!s:.200}") from error
     uris = [uri for uri in uris if not _is_hidden(uri, path)]
     if not uris:
         raise SourceError(f"{path}: there are no files in it")
@@ -61,6 +71,7 @@ def _to_absolute_path(spark: SparkSession, path: str) -> str:
     if (
         path.startswith("{")
         or _URI_SCHEME_REGEX.match(path)
+        or not has_jvm(spark)
         or not get_hadoop_configuration(spark).get("fs.defaultFS").startswith("file:")
     ):
         return path
@@ -143,7 +154,7 @@ def read_file_head(spark: SparkSession, uri: str) -> bytes:
         ) from error
     if reached_end:
         return head
-    complete_lines = head[: max(head.rfind(b"\n"), head.rfind(b"\r")) + 1]
+    complete_lines = _drop_partial_line(head)
     if not complete_lines:
         raise SourceError(
             f"{display_path(uri)}: the first line does not end within {MAX_FIRST_LINE_BYTES} bytes"
@@ -151,12 +162,94 @@ def read_file_head(spark: SparkSession, uri: str) -> bytes:
     return complete_lines
 
 
+def read_file_heads(spark: SparkSession, sizes: Mapping[str, int]) -> Iterator[tuple[str, bytes]]:
+    """Yield the URI and the first lines of each file in `sizes`, a result of `estimate_file_sizes`, in order."""
+    uris = list(sizes)
+    if _is_inspected_by_driver(spark, uris):
+        yield from ((uri, read_file_head(spark, uri)) for uri in uris)
+        return
+    read_head = partial(read_file_head if has_jvm(spark) else _query_first_lines, spark)
+    for start in range(0, len(uris), _FILE_HEADS_PER_JOB):
+        batch = uris[start : start + _FILE_HEADS_PER_JOB]
+        heads = _query_small_file_heads(spark, [uri for uri in batch if sizes[uri] <= _MAX_WHOLE_FILE_BYTES])
+        remaining = [uri for uri in batch if not heads.get(uri)]
+        with ThreadPoolExecutor(_MAX_FILES_INSPECTED_BY_DRIVER) as pool:
+            heads.update(zip(remaining, pool.map(read_head, remaining), strict=True))
+        yield from ((uri, heads[uri]) for uri in batch)
+
+
+def _query_small_file_heads(spark: SparkSession, uris: list[str]) -> dict[str, bytes]:
+    if not uris:
+        return {}
+    files = spark.read.text(to_spark_reader_paths(uris), wholetext=True)
+    heads = _collect_by_file(files, F.substring(F.col("value").cast("binary"), 1, _FILE_HEAD_BYTES), uris)
+    return {
+        uri: bytes(head) if len(head) < _FILE_HEAD_BYTES else _drop_partial_line(bytes(head))
+        for uri, head in heads.items()
+    }
+
+
+def _query_first_lines(spark: SparkSession, uri: str) -> bytes:
+    lines = spark.read.text(to_spark_reader_paths([uri]), lineSep="\n").where(
+        "_metadata.file_block_start = 0"
+    )
+    rows = lines.select(F.substring(F.col("value").cast("binary"), 1, MAX_FIRST_LINE_BYTES)).take(
+        _FILE_HEAD_LINES
+    )
+    return b"".join(bytes(line) + b"\n" for (line,) in rows)
+
+
+def _drop_partial_line(head: bytes) -> bytes:
+    return head[: max(head.rfind(b"\n"), head.rfind(b"\r")) + 1]
+
+
+def _collect_by_file(files: DataFrame, column: Column, uris: Sequence[str]) -> dict[str, Any]:
+    """Collect a column of a frame that has one row for each non-empty file in `uris`."""
+    # Spark writes the same URI as file:/a and as file:///a.
+    uri_by_parts = {urlsplit(uri): uri for uri in uris}
+    with translate_read_errors("a source file can't be read"):
+        return {
+            uri_by_parts[urlsplit(uri)]: value
+            for uri, value in files.select("_metadata.file_path", column).collect()
+        }
+
+
+def _is_inspected_by_driver(spark: SparkSession, uris: Sequence[str]) -> bool:
+    return has_jvm(spark) and len(uris) <= _MAX_FILES_INSPECTED_BY_DRIVER
+
+
+def describe_file_versions(spark: SparkSession, path: str) -> str:
+    """Return a text with the name, size and modification time of each file at a path, without opening the files.
+
+    Raises:
+        SourceError: The path cannot be listed.
+    """
+    with translate_read_errors(f"{path}: there is nothing to read"):
+        files = (
+            spark.read.format("binaryFile")
+            .option("recursiveFileLookup", "true")
+            .load(_to_absolute_path(spark, path))
+        )
+        return repr(
+            sorted(map(tuple, files.select("path", "length", F.unix_micros("modificationTime")).collect()))
+        )
+
+
+def estimate_file_sizes(spark: SparkSession, uris: Sequence[str]) -> dict[str, int]:
+    """Estimate the uncompressed size of each file."""
+    if _is_inspected_by_driver(spark, uris):
+        lengths = {uri: _get_file_length(spark, uri) for uri in uris}
+    else:
+        files = spark.read.format("binaryFile").load(to_spark_reader_paths(list(uris)))
+        lengths = _collect_by_file(files, F.col("length"), uris)
+    return {
+        uri: lengths.get(uri, 0) * (_ASSUMED_COMPRESSION_RATIO if _is_compressed(uri) else 1) for uri in uris
+    }
+
+
 def estimate_total_bytes(spark: SparkSession, uris: Sequence[str]) -> int:
     """Estimate the uncompressed size of the files."""
-    return sum(
-        _get_file_length(spark, uri) * (_ASSUMED_COMPRESSION_RATIO if _is_compressed(uri) else 1)
-        for uri in uris
-    )
+    return sum(estimate_file_sizes(spark, uris).values())
 
 
 def _get_file_length(spark: SparkSession, uri: str) -> int:
@@ -184,7 +277,7 @@ def sample_lines(spark: SparkSession, uris: Sequence[str], fraction: float, char
     """
     if any(_is_compressed(uri) for uri in uris):
         return None
-    ends = list(accumulate(_get_file_length(spark, uri) for uri in uris))
+    ends = list(accumulate(estimate_file_sizes(spark, uris).values()))
     distance = ends[-1] / _SAMPLED_BYTE_RANGE_COUNT
     ranges = []
     for number in range(_SAMPLED_BYTE_RANGE_COUNT):

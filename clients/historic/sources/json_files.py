@@ -16,7 +16,7 @@ from pyspark.sql import types as T  # noqa: N812
 from triplewire.clients.historic.plan import MappingSource, RowRejectionReason
 from triplewire.clients.historic.references import parse_json_path
 
-from .charsets import UTF_8, configure_source_charset
+from .charsets import UTF_8, decode_bytes, validate_source_charset
 from .files import estimate_total_bytes, list_files, read_text_lines, sample_lines, to_spark_reader_paths
 from .table import (
     FILE_SPLIT_OFFSET_COLUMN,
@@ -45,11 +45,11 @@ def read_json_lines_table(spark: SparkSession, source: MappingSource) -> SourceT
     Raises:
         SourceError: There are no files.
     """
-    charset = configure_source_charset(spark, source)
+    charset = validate_source_charset(spark, source)
     files = list_files(spark, source.path)
     value = F.col("value")
     if charset != UTF_8:  # Spark's text reader returns the raw bytes of each line.
-        value = F.decode(value.cast("binary"), charset)
+        value = decode_bytes(value.cast("binary"), charset)
     frame = read_text_lines(spark, files, value.alias("value"))
 
     def sample_rows(fraction: float) -> DataFrame | None:
@@ -100,9 +100,7 @@ def read_json_table(spark: SparkSession, source: MappingSource) -> SourceTable:
         SourceError: There are no files.
     """
     files = list_files(spark, source.path)
-    documents = _read_documents(
-        spark, files, configure_source_charset(spark, replace(source, multiline=True))
-    )
+    documents = _read_documents(spark, files, validate_source_charset(spark, replace(source, multiline=True)))
     # Spark removes a byte order mark when it reads lines, but not when it reads whole files.
     text = F.when(F.col("value").startswith(_BOM), F.substring("value", 2, _MAX_SUBSTRING_LENGTH)).otherwise(
         F.col("value")
@@ -151,7 +149,7 @@ def _read_documents(spark: SparkSession, files: list[str], charset: str) -> Data
     if charset == UTF_8:
         return spark.read.text(to_spark_reader_paths(files), wholetext=True).select("value", name)
     binary_files = spark.read.format("binaryFile").load(to_spark_reader_paths(files))
-    return binary_files.select(F.decode("content", charset).alias("value"), name)
+    return binary_files.select(decode_bytes(F.col("content"), charset).alias("value"), name)
 
 
 def _select_rows_by_json_path(text: Column, path: tuple[str | int | None, ...]) -> tuple[Column, Column]:

@@ -16,19 +16,23 @@ DEFAULT_MISSING_VALUE_MARKERS = (
 def build_missing_value_pattern(markers: Iterable[str]) -> str:
     """Return a regular expression that matches any of `markers`, the texts that mean "no value" in a cell.
 
-    The marker `-999` also matches ` -999.0` and `-999,00`.
+    The marker `-999` also matches ` -999.0` and `-999,00`, and `-999 kW` also matches `-999.0kW`.
     """
     alternatives = []
     for text in markers:
-        number = parse_finite_number(text)
+        first_word, _, suffix = text.strip().partition(" ")
+        number = parse_finite_number(first_word)
         if number is None:
             alternatives.append("[ \t\r\n]+".join(map(_escape_for_regex, text.split())))
             continue
-        sign, digits = ("-" if number < 0 else "[+]?"), f"{abs(number):f}"
+        sign, digits = ("[-\u2212]" if number < 0 else "[+]?"), f"{abs(number):f}"
         integer_part, _, fraction = digits.partition(".")
         fraction = fraction.rstrip("0")
         fraction_pattern = f"[.,]{fraction}0*" if fraction else "(?:[.,]0*)?"
-        alternatives.append(f"{sign}0*{integer_part.lstrip('0') or '0'}{fraction_pattern}")
+        alternatives.append(
+            f"{sign}0*{integer_part.lstrip('0') or '0'}{fraction_pattern}"
+            + (suffix and f" *{_escape_for_regex(suffix)}")
+        )
     return rf"(?i)^[ \t\r\n\u00a0]*(?:{'|'.join(alternatives)})[ \t\r\n\u00a0]*$"
 
 

@@ -5,14 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from py4j.protocol import Py4JJavaError
-from pyspark.errors import PySparkException
-from pyspark.sql import SparkSession
+from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as F  # noqa: N812
 
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.journal.source import JOURNAL_SPARK_FORMAT_NAME, register_spark_data_sources
 from triplewire.clients.historic.plan import MappingSource
+from triplewire.clients.historic.spark.failures import translate_read_errors
 
 from .csv_files import read_csv_table
 from .csv_layout import ExpectedColumns
@@ -29,6 +28,9 @@ from .table import (
     SourceTable,
 )
 
+# The size of a table is unknown. This value has one row in a thousand sampled to choose the parts.
+_ASSUMED_DATAFRAME_BYTES: Final = 1 << 30
+
 
 def read_parquet_or_orc_table(spark: SparkSession, source: MappingSource) -> SourceTable:
     """Read Parquet or ORC files. The line number of a row is its number within its file.
@@ -36,13 +38,9 @@ def read_parquet_or_orc_table(spark: SparkSession, source: MappingSource) -> Sou
     Raises:
         SourceError: There are no files, or they have another format.
     """
-    try:
+    with translate_read_errors(f"{source.path} can't be read as {source.format}"):
         loaded = spark.read.format(source.format).load(source.path)
         files = loaded.inputFiles()
-    except PySparkException as error:
-        raise _unreadable_source_error(source, error.getMessage()) from error
-    except Py4JJavaError as error:
-        raise _unreadable_source_error(source, error.java_exception.getMessage()) from error
     if not files or not loaded.columns:
         raise SourceError(f"{source.path}: there are no files in it")
     row = F.struct("*")
@@ -67,8 +65,45 @@ def read_parquet_or_orc_table(spark: SparkSession, source: MappingSource) -> Sou
     )
 
 
-def _unreadable_source_error(source: MappingSource, cause: object) -> SourceError:
-    return SourceError(f"{source.path} can't be read as {source.format}: {cause!s:.300}")
+def read_spark_source_table(spark: SparkSession, source: MappingSource) -> SourceTable:
+    """Read a table of Spark's catalog, or any format that `spark.read` knows, with the source's options.
+
+    Raises:
+        SourceError: Spark does not know the format, or cannot read the source.
+    """
+    if source.format == "dataframe":
+        raise SourceError(f"{source.name}: the format is dataframe, so pass a DataFrame to map_to_quads")
+    # By default, Spark reads a database's wall-clock times in the zone of the JVM, and not in the mapping's.
+    defaults = {"preferTimestampNTZ": "true"} if source.format == "jdbc" else {}
+    reader = spark.read.options(**defaults | dict(source.options))
+    with translate_read_errors(f"{source.name} can't be read as {source.format}"):
+        frame = (
+            reader.table(source.path)
+            if source.format == "table"
+            else reader.format(source.format).load(source.path or None)
+        )
+        return wrap_dataframe(frame, source)
+
+
+def wrap_dataframe(frame: DataFrame, source: MappingSource) -> SourceTable:
+    """Return a table of the rows of a DataFrame. The source's name stands for their file, and they have no line numbers.
+
+    Raises:
+        SourceError: The DataFrame is a stream.
+    """
+    if frame.isStreaming:
+        raise SourceError(f"{source.name}: the DataFrame is a stream: map each batch in foreachBatch")
+    rows = frame.select(F.struct("*").alias(PARSED_ROW_COLUMN)).withColumns(
+        {
+            FILE_URI_COLUMN: F.lit(source.name),
+            FILE_SPLIT_OFFSET_COLUMN: F.lit(0).cast("bigint"),
+            ROW_INDEX_COLUMN: F.monotonically_increasing_id(),
+            RAW_TEXT_COLUMN: F.to_json(PARSED_ROW_COLUMN, {"timeZone": "UTC"}),
+            PARSE_ERROR_COLUMN: F.lit(None).cast("string"),
+        }
+    )
+    no_lines = rows.select(FILE_URI_COLUMN, FILE_SPLIT_OFFSET_COLUMN, ROW_INDEX_COLUMN).limit(0)
+    return SourceTable(source, rows, no_lines, estimated_bytes=_ASSUMED_DATAFRAME_BYTES, has_row_order=False)
 
 
 def read_journal_table(spark: SparkSession, source: MappingSource) -> SourceTable:
@@ -115,13 +150,8 @@ def open_source_table(
         SourceError: The format is unknown, the path has no files, or the files have another format.
     """
     reader = READERS_BY_FORMAT.get(source.format)
-    if reader is None and source.format != "csv":
-        raise SourceError(
-            f"{source.name}: the format {source.format!r} is not one of csv, {', '.join(READERS_BY_FORMAT)}"
-        )
-    make_file_splits_deterministic(spark)
-    # Column names are case-sensitive, because a file may have both `Time` and `time`.
-    spark.conf.set("spark.sql.caseSensitive", "true")
+    if source.uses_spark_reader:
+        return read_spark_source_table(spark, source)
     return read_csv_table(spark, source, expected) if reader is None else reader(spark, source)
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from pyspark.sql import Column, DataFrame
@@ -11,7 +11,7 @@ from pyspark.sql import functions as F  # noqa: N812
 from pyspark.sql import types as T  # noqa: N812
 
 from triplewire.clients.historic.errors import SourceError
-from triplewire.clients.historic.plan import MappingSource, SourceFieldReference
+from triplewire.clients.historic.plan import FILE_NAME_FIELD, MappingSource, SourceFieldReference
 
 from .missing import build_missing_value_pattern, parse_finite_number
 
@@ -24,6 +24,7 @@ PARSE_ERROR_COLUMN: Final = "fault"
 LINES_PER_ROW_COLUMN: Final = "height"
 
 _MAX_COLUMNS_IN_ERROR_MESSAGE: Final = 30
+_FILE_SUFFIX_PATTERN: Final = r"\.[^.]*(?:\.(?:gz|bz2|zst|lz4|snappy|deflate))?\z"
 JSON_END_MARKER: Final = "\u2404 end"
 _NON_FINITE_JSON_NUMBER_PATTERN: Final = r"([:,\[]\s*)(?:NaN|-?Infinity)(?=\s*[,}\]])"
 
@@ -49,6 +50,7 @@ class SourceTable:
         report_notes: Remarks for the report.
         is_in_repeated_dst_hour: Whether a row's time is in the second occurrence of a repeated hour (see
             `execution/repeated_hours.py`).
+        has_row_order: Whether the rows come from files, and so have the same order in every read.
     """
 
     mapping_source: MappingSource
@@ -58,6 +60,25 @@ class SourceTable:
     read_sample: Callable[[float], DataFrame | None] | None = None
     report_notes: tuple[str, ...] = ()
     is_in_repeated_dst_hour: Column | None = None
+    has_row_order: bool = True
+    _resolved_fields: dict[SourceFieldReference, tuple[Column, T.DataType]] = field(default_factory=dict)
+
+    def build_row_filter(self) -> Column:
+        """Return whether the source's `keep` and `drop` accept a row. An unparsable row passes, so that it is rejected."""
+        is_accepted = F.lit(True)
+        # A filter can name a value that `nulls` also lists.
+        verbatim = replace(self, mapping_source=replace(self.mapping_source, nulls=()), _resolved_fields={})
+        for conditions, must_match in ((self.mapping_source.keep, True), (self.mapping_source.drop, False)):
+            for reference, values in conditions:
+                text = F.coalesce(verbatim.resolve_field_reference(reference)[0].cast("string"), F.lit(""))
+                is_accepted &= text.rlike(build_missing_value_pattern(values)) == must_match
+        return is_accepted | F.col(PARSE_ERROR_COLUMN).isNotNull()
+
+    def filter_rows(self) -> SourceTable:
+        """Return a table with only the rows that the source's `keep` and `drop` accept."""
+        if not self.mapping_source.keep and not self.mapping_source.drop:
+            return self
+        return replace(self, dataframe=self.dataframe.where(self.build_row_filter()))
 
     def sample(self, fraction: float) -> SourceTable:
         """Return a table with about `fraction` of the rows, chosen before they are parsed. It uses `read_sample` if possible."""
@@ -78,6 +99,14 @@ class SourceTable:
         Raises:
             SourceError: The source has no such column.
         """
+        if reference not in self._resolved_fields:
+            self._resolved_fields[reference] = self._resolve_field(reference)
+        return self._resolved_fields[reference]
+
+    def _resolve_field(self, reference: SourceFieldReference) -> tuple[Column, T.DataType]:
+        if reference.name == FILE_NAME_FIELD and self.has_row_order:
+            name = F.regexp_replace(F.substring_index(FILE_URI_COLUMN, "/", -1), _FILE_SUFFIX_PATTERN, "")
+            return F.url_decode(F.replace(name, F.lit("+"), F.lit("%2B"))), T.StringType()
         row_type = self.dataframe.schema[PARSED_ROW_COLUMN].dataType
         cell: Column
         type_: T.DataType
@@ -123,7 +152,7 @@ def _null_if_missing_value_marker(value: Column, type_: T.DataType, markers: Seq
     """Return the value, or null if it equals one of the markers for a missing value."""
     if isinstance(type_, T.NumericType):
         numbers = [
-            F.lit(float(number)).cast(type_)
+            F.lit(float(number)).cast("float" if isinstance(type_, T.FloatType) else "double")
             for number in map(parse_finite_number, markers)
             if number is not None
         ]

@@ -11,6 +11,7 @@ from pyspark.sql import SparkSession
 
 from triplewire.clients.historic.errors import HistoryError
 
+from .failures import describe_spark_failure
 from .internals import get_hadoop_configuration, get_jvm
 
 
@@ -102,6 +103,4 @@ class HadoopFolder:
         try:
             yield
         except Py4JJavaError as error:
-            raise HistoryError(
-                f"{self.path} can't be {action}: {error.java_exception.getMessage()!s:.300}"
-            ) from error
+            raise HistoryError(f"{self.path} can't be {action}: {describe_spark_failure(error)}") from error

@@ -27,6 +27,11 @@ def is_jvm_running() -> bool:
     return SparkContext._gateway is not None or "PYSPARK_GATEWAY_PORT" in os.environ
 
 
+def has_jvm(spark: SparkSession) -> bool:
+    """Return whether the driver's JVM can be called, which is not so over Spark Connect."""
+    return "_jvm" in vars(spark)
+
+
 def get_jvm(spark: SparkSession) -> Any:
     """Return Py4J's view of the driver's JVM, whose attributes are the Java packages."""
     return spark._jvm

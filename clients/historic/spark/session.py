@@ -1,7 +1,8 @@
-"""Starts the Spark session with the settings that this package needs: UTC, ANSI mode, quiet logs, and loopback if local."""
+"""Starts the Spark session with the settings that this package needs: UTC, ANSI mode, and quiet logs and loopback if local."""
 
 from __future__ import annotations
 
+import math
 import os
 import re
 import sys
@@ -13,9 +14,14 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Final, TypeAlias
 
+from py4j.protocol import Py4JJavaError
+from pyspark.errors import PySparkException
 from pyspark.sql import DataFrame, SparkSession
 
-from .internals import cache_java_function_lookups, is_jvm_running
+from triplewire.clients.historic.errors import HistoryError
+
+from .failures import check_master, describe_spark_failure
+from .internals import cache_java_function_lookups, is_jvm_running, is_spark_running
 from .java import find_java_home
 
 if TYPE_CHECKING:
@@ -30,15 +36,21 @@ _REQUIRED_SETTINGS: Final = {
     "spark.sql.session.timeZone": "UTC",
     # A failed cast is an error unless the plan uses a try_ function, so no value is lost silently.
     "spark.sql.ansi.enabled": "true",
+    # A file may have both the columns `Time` and `time`.
+    "spark.sql.caseSensitive": "true",
+    # By default Spark decodes only seven charsets, and invalid bytes fail the job instead of rejecting their row.
+    "spark.sql.legacy.javaCharsets": "true",
+    "spark.sql.legacy.codingErrorAction": "true",
 }
 _DEFAULT_SETTINGS: Final = {
-    "spark.ui.enabled": "false",
     "spark.ui.showConsoleProgress": "false",
-    "spark.log.level": "ERROR",
+    "spark.log.level": "WARN",
     # Recording the call site of each expression takes two thirds of the time to build it.
     "spark.python.sql.dataFrameDebugging.enabled": "false",
 }
 _LOCAL_MODE_SETTINGS: Final = {
+    "spark.ui.enabled": "false",
+    "spark.log.level": "ERROR",
     "spark.driver.memory": "2g",
     "spark.driver.bindAddress": "127.0.0.1",
     "spark.driver.host": "127.0.0.1",
@@ -50,14 +62,20 @@ _EXECUTOR_JAVA_OPTIONS_KEY: Final = "spark.executor.extraJavaOptions"
 _JIT_HUGE_METHODS_JVM_OPTION: Final = "-XX:-DontCompileHugeMethods"
 # The default collector keeps pauses short, which a batch job does not need, and is a tenth slower.
 _THROUGHPUT_GC_JVM_OPTION: Final = "-XX:+UseParallelGC"
-# In a run of a few seconds, code generation and compilation cost more than they save.
-_SMALL_JOB_SETTINGS: Final = {
+# A local job is tuned in three steps. Below the first size, generating code costs more than it saves. Below the second,
+# so do Java's optimizing compiler and Spark's adaptive execution.
+_MAX_INTERPRETED_BYTES: Final = 512 << 10
+_MAX_SMALL_JOB_BYTES: Final = 64 << 20
+_INTERPRETER_SETTINGS: Final = {
     "spark.sql.codegen.wholeStage": "false",
     "spark.sql.codegen.factoryMode": "NO_CODEGEN",
     "spark.sql.shuffle.partitions": "1",
+    "spark.sql.subexpressionElimination.enabled": "false",
+}
+_SMALL_JOB_SETTINGS: Final = {
+    "spark.sql.shuffle.partitions": "2",
     # Adaptive execution plans again after each stage.
     "spark.sql.adaptive.enabled": "false",
-    "spark.sql.subexpressionElimination.enabled": "false",
     "spark.sql.constraintPropagation.enabled": "false",
     # The plan texts are only for Spark's web UI, which is disabled.
     "spark.sql.maxPlanStringLength": "0",
@@ -80,7 +98,12 @@ _UTF_8_JVM_OPTION: Final = "-Dfile.encoding=UTF-8"
 
 
 def spark_session(
-    master: str, name: str, settings: Mapping[str, str] = NO_SETTINGS, *, is_short: bool = False
+    master: str,
+    name: str,
+    settings: Mapping[str, str] = NO_SETTINGS,
+    *,
+    is_short: bool = False,
+    input_bytes: float = math.inf,
 ) -> SparkSession:
     """Start a Spark session, or return the existing session of this process.
 
@@ -89,48 +112,61 @@ def spark_session(
             spark-submit's is used.
         name: Name of the Spark application.
         settings: Spark settings, which override the defaults. A local driver has 2g of memory by default.
-        is_short: Optimize for a small input on this machine.
+        is_short: Optimize for a small input on this machine, as `input_bytes=0` does.
+        input_bytes: Size of the input, for which a local session is tuned.
 
     Raises:
         JavaNotFound: There is no Java 17 or newer. The message explains how to get one.
+        HistoryError: The master is wrong, or Spark does not start.
     """
+    if master and not is_spark_running():
+        check_master(master)
     if not is_jvm_running():
         _set_launcher_environment(master)
     builder = SparkSession.builder.appName(name)
     if master:
         builder = builder.master(master)
-    for key, value in build_session_settings(master, settings, is_short=is_short).items():
+    for key, value in build_session_settings(
+        master, settings, is_short=is_short, input_bytes=input_bytes
+    ).items():
         builder = builder.config(key, value)
     with warnings.catch_warnings(), ThreadPoolExecutor(1) as executor:
         # This PySpark module is imported on the first use of NumPy and warns about pandas 3, which is not used
         # here.
         warnings.simplefilter("ignore", FutureWarning)
         executor.submit(import_module, "pyspark.testing.utils")
-        session = builder.getOrCreate()
+        try:
+            session = builder.getOrCreate()
+        except (PySparkException, Py4JJavaError) as error:
+            raise HistoryError(
+                f"Spark did not start; check its master and settings: {describe_spark_failure(error)}"
+            ) from error
     cache_java_function_lookups(session)
     return session
 
 
 def build_session_settings(
-    master: str, settings: Mapping[str, str], *, is_short: bool = False
+    master: str, settings: Mapping[str, str], *, is_short: bool = False, input_bytes: float = math.inf
 ) -> dict[str, str]:
     """Merge the defaults, the caller's `settings` and the required settings, in increasing order of priority."""
     is_local = master.startswith("local")
-    is_short = is_short and is_local
+    is_interpreted = is_local and (is_short or input_bytes < _MAX_INTERPRETED_BYTES)
+    is_small = is_local and (is_short or input_bytes < _MAX_SMALL_JOB_BYTES)
     merged = {
         **_DEFAULT_SETTINGS,
         **(_LOCAL_MODE_SETTINGS if is_local else {}),
-        **(_SMALL_JOB_SETTINGS if is_short else {}),
+        **(_SMALL_JOB_SETTINGS if is_small else {}),
+        **(_INTERPRETER_SETTINGS if is_interpreted else {}),
         **settings,
         **_REQUIRED_SETTINGS,
     }
     if is_local:
         user_options = merged.get(_DRIVER_JAVA_OPTIONS_KEY, "")
-        default_collector = _SMALL_JOB_GC_JVM_OPTION if is_short else _THROUGHPUT_GC_JVM_OPTION
+        default_collector = _SMALL_JOB_GC_JVM_OPTION if is_interpreted else _THROUGHPUT_GC_JVM_OPTION
         collector = () if _GC_JVM_OPTION_REGEX.search(user_options) else (default_collector,)
-        compiler_options = _SMALL_JOB_JVM_OPTIONS if is_short else _JIT_HUGE_METHODS_JVM_OPTION
+        compiler_options = (_JIT_HUGE_METHODS_JVM_OPTION, *([_SMALL_JOB_JVM_OPTIONS] if is_small else []))
         default_options = " ".join(
-            (_UTF_8_JVM_OPTION, compiler_options, *collector, *_quiet_startup_jvm_options())
+            (_UTF_8_JVM_OPTION, *compiler_options, *collector, *_quiet_startup_jvm_options())
         )
         merged[_DRIVER_JAVA_OPTIONS_KEY] = f"{default_options} {user_options}".strip()
     merged[_EXECUTOR_JAVA_OPTIONS_KEY] = (

@@ -6,6 +6,7 @@ import shutil
 import threading
 import time
 from collections import Counter
+from pathlib import Path
 
 import httpx
 import pyoxigraph
@@ -198,4 +199,23 @@ def test_continuous_archiver_resumes_after_broker_restart(spark, tmp_path, caplo
         finally:
             stopped.set()
             thread.join()
+    assert read_archive_rows(archive.read_changes()) == read_journal_rows(data)
+
+
+def test_continuous_archiver_retries_when_a_spark_worker_does_not_connect_back(spark, tmp_path):
+    data, marker = tmp_path / "data", tmp_path / "failed"
+    with start_persistent_broker(data) as broker:
+        send_sample_updates(broker, 1)
+    launcher = Path(spark.sparkContext.pythonExec)
+    script = launcher.read_text()
+    fail_once = f'case "$*" in *streaming*) mkdir "{marker}" 2>/dev/null && exit 0;; esac'
+    archive, stopped = Archive(spark, str(tmp_path / "out")), threading.Event()
+    launcher.write_text(script.replace("\n", f"\n{fail_once}\n", 1))
+    try:
+        JournalArchiver(archive, JournalSourceOptions(data=str(data)), ArchiveSettings(1), stopped.set).run(
+            stopped
+        )
+    finally:
+        launcher.write_text(script)
+    assert marker.exists()
     assert read_archive_rows(archive.read_changes()) == read_journal_rows(data)

@@ -60,6 +60,7 @@ def test_output_files_are_globally_sorted_and_deduplicated_and_keep_subjects_tog
     spark, tmp_path, compression, monkeypatch
 ):
     monkeypatch.setattr(sorting, "_MIN_BYTES_WORTH_PARTITIONING", 1)
+    monkeypatch.setattr(sorting, "_MIN_BYTES_WORTH_SAMPLING", 1)
     frame = records_from_nquads_lines(
         lines_frame(spark, shuffled(LINES + LINES[:50] + REJECTION_LINES)), rows=1
     )

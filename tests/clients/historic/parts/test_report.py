@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from triplewire.clients.historic.parts.report import MappingReport, SensorObservationSummary
+from triplewire.clients.historic.parts.report import MappingReport, SensorObservationSummary, find_time_jumps
 
 
 def sensor_coverage(number):
@@ -64,7 +64,13 @@ def test_text_report_omits_empty_sections():
 
 def test_json_report_has_every_field():
     document = json.loads(FULL_REPORT.to_json())
-    assert document == FULL_REPORT.to_dict() | {"sensors": list(document["sensors"]), "notes": []}
+    assert document == FULL_REPORT.to_dict() | {
+        "sensors": list(document["sensors"]),
+        "notes": [],
+        "unused_columns": [],
+        "jumps": [],
+        "properties": [],
+    }
     assert document["reasons"] == {"bad number": 40, "impossible time": 6}
     assert document["sensors"][0] == {
         "sensor": "http://e/s0",
@@ -73,3 +79,8 @@ def test_json_report_has_every_field():
         "last": None,
     }
     assert set(document) == set(MappingReport.__slots__)
+
+
+def test_step_of_a_month_is_a_jump_only_in_denser_data():
+    assert find_time_jumps([0, 1, 124, 125]) == (("1970-01-01", "1970-02-01"),)
+    assert find_time_jumps([0, 124, 236]) == ()

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import gzip
+import re
 import tomllib
 
 import pytest
+from support.mapping_files import form
 
 from triplewire.clients import cli
-from triplewire.clients.historic.errors import SourceError
+from triplewire.clients.historic.errors import MappingError, SourceError
 from triplewire.clients.historic.mappings import read_mapping
 from triplewire.clients.historic.short_mapping.drafting import draft_mapping_from_csv
+from triplewire.clients.historic.sources.missing import build_missing_value_pattern
 
 LOGGER_FILE = (
     '"TOA5","Roof","CR1000X"\n"TIMESTAMP","RECORD","AirTC_Avg","RH"\n"TS","RN","Deg C","%"\n"","","Avg","Smp"\n'
@@ -63,7 +66,7 @@ INFLUX_FILE = "#group,false,true\n,result,_time,_value,_field,host\n,,2024-01-01
         ("t,v\n1711852200000,1\n1711852800000,2\n", ['formats = ["epoch_ms"]']),
         ("t,v\n03/04/2024,1\n04/04/2024,2\n05/04/2024,2\n", ['formats = ["dd/MM/yyyy"]']),
         ("t,v\n03/04/2024,1\n03/05/2024,2\n03/06/2024,2\n", ['formats = ["MM/dd/yyyy"]']),
-        ("t,v\n03/03/2024,1\n", ['formats = ["dd/MM/yyyy"]  # or month first: the rows are ambiguous']),
+        ("t,v\n03/03/2024,1\n", ['formats = ["dd/MM/yyyy"]']),
         ("id;day; T\n 7;20230101;  12\n 7;20230102;-999\n", ['sensor = { column = "id" }', "nulls = [-999]"]),
         ("t,v\n13.01.2024 18.30,1\n", ['formats = ["dd.MM.yyyy HH.mm"]']),
         ("t;v\n13.01.24;1\nGoodbye;\n", ['formats = ["dd.MM.yy"]']),
@@ -76,7 +79,9 @@ INFLUX_FILE = "#group,false,true\n,result,_time,_value,_field,host\n,,2024-01-01
 def test_mapping_drafted_from_csv_is_valid_and_has_the_detected_columns_and_formats(tmp_path, text, lines):
     (tmp_path / "data.csv").write_text(text, encoding="utf-8")
     result = draft_mapping_from_csv(tmp_path / "data.csv")
-    assert [line for line in lines if line not in result.splitlines()] == []
+    assert [
+        line for line in lines if line not in [each.partition("  # guess")[0] for each in result.splitlines()]
+    ] == []
     (tmp_path / "m.toml").write_text(result, encoding="utf-8")
     assert read_mapping(tmp_path / "m.toml").rules
 
@@ -84,7 +89,7 @@ def test_mapping_drafted_from_csv_is_valid_and_has_the_detected_columns_and_form
 @pytest.mark.parametrize(
     ("data", "line"),
     [
-        (HOBO_FILE.encode("windows-1252"), 'encoding = "windows-1252"  # the file is not UTF-8'),
+        (HOBO_FILE.encode("windows-1252"), 'encoding = "windows-1252"  # guess: the file is not UTF-8'),
         (METER_FILE.encode("utf-16"), 'delimiter = ";"'),
         (gzip.compress(METER_FILE.encode()), 'delimiter = ";"'),
     ],
@@ -100,7 +105,7 @@ def test_mapping_is_drafted_from_windows_1252_utf_16_and_gzipped_csv_files(tmp_p
     [
         (b"", "there is no table in it"),
         (b"Dear Ann,\nthe roof is warm.\n", "there is no table in it"),
-        (b"a,b\n1,2\n3,4\n", "no column has times"),
+        (b'[{"a": 1, "b": 2}]', "is JSON"),
         (b"t,b\n2024-01-01,x\n2024-01-02,y\n", "there is no table|no column has numbers"),
         (b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR", "not text"),
     ],
@@ -133,6 +138,9 @@ def test_drafted_mapping_has_a_comment_on_a_column_left_out_for_units_in_its_cel
     ("text", "expected_note"),
     [
         ("t,v\n2024-01-01,3\n2024-01-02,-200\n", "# nulls = [-200], if"),
+        ("t,v\n03/04/2024 1:00 PM,1\n", "# guess: all dates can also be read day first"),
+        ("TG = in 0.1 degrees\nt,TG\n2024-01-01,171\n", "the file says 'TG = in 0.1 degrees'"),
+        ("t,tz,v\n2024-01-01 10:00,CST,3\n", "rows with 'CST' are rejected"),
         ("t,Peak W\n2024-01-01,3\n", '# unit = "W", if'),
         ("t,room,v\n2024-01-01,a,3\n2024-01-01,b,4\n", "differ in 'room', 'v'"),
         ("t,v,w\n2024-01-01,3,NaN\n", "the first rows have no value: 'w'"),
@@ -178,3 +186,38 @@ def test_draft_command_prints_the_mapping_drafted_from_a_csv_file(tmp_path, caps
     (tmp_path / "data.csv").write_text(METER_FILE, encoding="utf-8")
     assert cli.run(["history", "draft", str(tmp_path / "data.csv")]) == 0
     assert capsys.readouterr().out == draft_mapping_from_csv(tmp_path / "data.csv")
+
+
+def test_date_order_and_zones_are_settled_by_rows_beyond_the_sample(tmp_path, monkeypatch):
+    monkeypatch.setattr("triplewire.clients.historic.short_mapping.sheet._MAX_SAMPLE_BYTES", 100)
+    (tmp_path / "data.csv").write_text(
+        "t,tz,v\n" + "03/04/2024 10:00,EST,5\n" * 20 + "03/14/2024 10:00,EDT,5\n"
+    )
+    draft = draft_mapping_from_csv(tmp_path / "data.csv")
+    assert 'formats = ["MM/dd/yyyy HH:mm"]' in draft.splitlines()
+    assert set(tomllib.loads(draft)["time"]["zone"]["names"]) == {"EST", "EDT"}
+
+
+def test_draft_without_times_has_the_observations_and_cannot_be_used_as_it_is(tmp_path):
+    (tmp_path / "data.csv").write_text("a,b\n1,2\n3,4\n")
+    draft = draft_mapping_from_csv(tmp_path / "data.csv")
+    assert len(tomllib.loads(draft)["observation"]) == 2
+    with pytest.raises(MappingError, match=r"time\.column"):
+        form(tmp_path, draft)
+
+
+def test_draft_of_a_folder_takes_the_sensor_from_the_file_name(tmp_path):
+    for name in ("cellar.csv", "kitchen.csv"):
+        (tmp_path / name).write_text(METER_FILE)
+    assert tomllib.loads(draft_mapping_from_csv(tmp_path))["sensor"] == {"column": "$file"}
+
+
+def test_missing_value_code_is_recognized_with_a_unit_and_a_typographic_minus(tmp_path):
+    (tmp_path / "data.csv").write_text("t,v\n2024-01-01,5 kW\n2024-01-02,\u2212999 kW\n", encoding="utf-8")
+    (value,) = form(tmp_path, draft_mapping_from_csv(tmp_path / "data.csv")).rules[0].skip_if_null_fields
+    pattern = build_missing_value_pattern(value.missing_value_markers)
+    assert [bool(re.match(pattern, cell)) for cell in ("\u2212999 kW", "-999.0kW", "999 kW")] == [
+        True,
+        True,
+        False,
+    ]

@@ -332,6 +332,56 @@ FILES_BY_PRODUCER = {
         'Title,,\n#,"Date Time, GMT-07:00",Temp\n1,12/31/23 05:00:00  PM,9.5\n',
         [("data", "Temp", NEW_YEAR, 9.5, "")],
     ),
+    "zone in a column": (
+        "t,tz_cd,v\n2023-12-31 19:00,EST,1\n2024-07-01 00:00,EDT,2\n",
+        [("data", "v", NEW_YEAR, 1, ""), ("data", "v", "2024-07-01T04:00:00Z", 2, "")],
+    ),
+    "day first with PM": (
+        "t(DD/MM/YYYY),v\n03/02/2024 11:50 PM,1\n",
+        [("data", "v", "2024-02-03T23:50:00Z", 1, "")],
+    ),
+    "last century": ("t,v\n06/14/97,1\n", [("data", "v", "1997-06-14T00:00:00Z", 1, "")]),
+    "two-digit year first": (
+        "t,v\n23-12-31,1\n24-01-01,2\n",
+        [("data", "v", "2023-12-31T00:00:00Z", 1, ""), ("data", "v", NEW_YEAR, 2, "")],
+    ),
+    "999 as a code": ("t,v\n2024-01-01,350\n2024-01-02,999\n", [("data", "v", NEW_YEAR, 350, "")]),
+    "-99 as a reading": (
+        "t,v\n2024-01-01,-99\n2024-01-02,-94\n",
+        [("data", "v", NEW_YEAR, -99, ""), ("data", "v", "2024-01-02T00:00:00Z", -94, "")],
+    ),
+    "qualifiers in brackets": (
+        "t,T (min),T (max)\n2024-01-01,1,2\n",
+        [("data", "T-max", NEW_YEAR, 2, ""), ("data", "T-min", NEW_YEAR, 1, "")],
+    ),
+    "validity flags": ("t,v,Validity\n2024-01-01,5,1\n2024-01-02,0,-1\n", [("data", "v", NEW_YEAR, 5, "")]),
+    "property in any column": (
+        "id,t,e,v\nx,20240101,HI,5\nx,20240101,LO,3\nx,20240102,HI,\nx,20240102,LO,\n",
+        [("x", "HI", NEW_YEAR, 5, ""), ("x", "LO", NEW_YEAR, 3, "")],
+    ),
+    "names like those of metadata": (
+        "t,longwave,air quality\n2024-01-01,3,41\n",
+        [("data", "air-quality", NEW_YEAR, 41, ""), ("data", "longwave", NEW_YEAR, 3, "")],
+    ),
+    "R, row names": ('"t";"v"\n"7";2024-01-01;0.5\n', [("data", "v", NEW_YEAR, 0.5, "")]),
+    "header of two lines": (
+        "           Hi Lo\nDate        T  T\n2024-01-01  2  1\n",
+        [("data", "Hi-T", NEW_YEAR, 2, ""), ("data", "Lo-T", NEW_YEAR, 1, "")],
+    ),
+    "buoy": (
+        "#YY MM DD hh mm GST PRES\n#yr mo dy hr mn m/s hPa\n2024 01 01 00 00 MM 1011.1\n",
+        [("data", "PRES", NEW_YEAR, 1011.1, "HectoPA")],
+    ),
+    "year and month": ("t,G(h)\n2024-01,5\n", [("data", "G", NEW_YEAR, 5, "")]),
+    "monthly": ("yyyy mm rain\n2024 1 61.0\n", [("data", "rain", NEW_YEAR, 61, "")]),
+    "Unix time with a fraction": (
+        "t,v\n1704067200.25,1\n",
+        [("data", "v", "2024-01-01T00:00:00.25Z", 1, "")],
+    ),
+    "unit in the cell": (
+        "t,v\n1 Jan 2024 00:00,\u22123.5 \u00b0C\n",
+        [("data", "v", NEW_YEAR, -3.5, "DEG_C")],
+    ),
     "EMS Brno": (
         "DATE TIME;Air [oC];\r\n2024-01-01 00:00:00;-0,75;\r\n",
         [("data", "Air", NEW_YEAR, -0.75, "DEG_C")],
@@ -346,16 +396,8 @@ def map_with_draft(path):
     mapping = read_mapping(mapping_file)
     (source,) = mapping.sources
     text = path.read_text(encoding="utf-8")
-    layout = (
-        detect_layout(text, source, find_columns_used_by_mapping(mapping, source.name))
-        if source.header
-        else None
-    )
-    columns, head, delimiter = (
-        (layout.columns, layout.preamble_lines, layout.delimiter)
-        if layout
-        else (source.columns, (), source.delimiter)
-    )
+    layout = detect_layout(text, source, find_columns_used_by_mapping(mapping, source.name))
+    columns, head, delimiter = layout.columns, layout.preamble_lines, layout.delimiter
     lines = [line for line in text.splitlines() if line.strip() and line not in head]
     rows = [[cell.strip() for cell in row] for row in create_csv_reader(lines, delimiter)]
     assert all(len(row) == len(columns) for row in rows)

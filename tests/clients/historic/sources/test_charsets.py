@@ -9,8 +9,8 @@ from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.plan import MappingSource
 from triplewire.clients.historic.sources.charsets import (
     UTF_8,
-    configure_source_charset,
     is_single_byte_encoding,
+    validate_source_charset,
 )
 
 
@@ -28,7 +28,7 @@ def test_multibyte_shifting_and_ebcdic_encodings_are_not_single_byte(name):
 
 def test_utf_8_and_ascii_names_are_normalized_to_utf_8(spark):
     assert {
-        configure_source_charset(spark, MappingSource("s", "", "csv", encoding=name))
+        validate_source_charset(spark, MappingSource("s", "", "csv", encoding=name))
         for name in ("utf8", "US-ASCII")
     } == {UTF_8}
 
@@ -36,7 +36,7 @@ def test_utf_8_and_ascii_names_are_normalized_to_utf_8(spark):
 @pytest.mark.parametrize("name", ["klingon", "rot13", "no name", ""])
 def test_unknown_encoding_raises_source_error(spark, name):
     with pytest.raises(SourceError, match=r"s: the encoding .* is not known"):
-        configure_source_charset(spark, MappingSource("s", "", "csv", encoding=name))
+        validate_source_charset(spark, MappingSource("s", "", "csv", encoding=name))
 
 
 @pytest.mark.parametrize("multiline", [False, True])

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import socket
 import subprocess
 import sys
 
 import pytest
 
+from triplewire.clients.historic.errors import HistoryError
+from triplewire.clients.historic.spark.failures import check_master
 from triplewire.clients.historic.spark.session import build_session_settings
 
 
@@ -62,3 +65,27 @@ def test_short_job_flag_disables_spark_code_generation_only_for_local_master():
     assert chosen["spark.sql.shuffle.partitions"] == "7"
     assert "-XX:TieredStopAtLevel=1" in chosen["spark.driver.extraJavaOptions"]
     assert build_session_settings("yarn", {}, is_short=True) == build_session_settings("yarn", {})
+
+
+@pytest.mark.parametrize(
+    ("size", "is_interpreted", "has_only_c1"),
+    [(10**5, True, True), (10**7, False, True), (10**9, False, False)],
+)
+def test_local_session_is_tuned_in_three_steps_by_input_size(size, is_interpreted, has_only_c1):
+    chosen = build_session_settings("local[*]", {}, input_bytes=size)
+    assert ("spark.sql.codegen.wholeStage" in chosen) == is_interpreted
+    assert ("TieredStopAtLevel" in chosen["spark.driver.extraJavaOptions"]) == has_only_c1
+
+
+def test_cluster_session_keeps_its_ui_and_warnings():
+    chosen = build_session_settings("yarn", {})
+    assert "spark.ui.enabled" not in chosen
+    assert chosen["spark.log.level"] == "WARN"
+
+
+@pytest.mark.parametrize("master", ["sc://%s", "spark://%s", "%s"])
+def test_unusable_master_is_refused_before_java_starts(master):
+    with socket.socket() as not_listening:
+        not_listening.bind(("127.0.0.1", 0))
+        with pytest.raises(HistoryError, match="master"):
+            check_master(master % f"127.0.0.1:{not_listening.getsockname()[1]}")

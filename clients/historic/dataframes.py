@@ -1,0 +1,190 @@
+"""The public functions for Spark programs: from DataFrames to quads, and from quads into a broker.
+
+They run in the caller's session, which may use Spark Connect, and change none of its settings.
+"""
+
+from __future__ import annotations
+
+import atexit
+import gzip
+import os
+import tempfile
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import ExitStack, nullcontext
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from pyoxigraph import BlankNode, RdfFormat, parse
+from pyspark.sql import DataFrame, SparkSession
+from pyspark.sql import functions as F  # noqa: N812
+
+from triplewire.clients.historic.execution.compiled import CompiledMapping
+from triplewire.clients.historic.execution.records import QUADS_COLUMN, SUBJECT_COLUMN
+from triplewire.clients.historic.loading.loading import load_into_broker
+from triplewire.clients.historic.loading.online import BULK_LOAD_HTTP_URGENCY, OnlineLoadSettings
+from triplewire.clients.historic.parts.parts import PartsManifest
+from triplewire.clients.historic.parts.quarantine import locate_rejected_rows, merge_rejections
+from triplewire.clients.historic.sources.unpacked import unpack_sources
+from triplewire.clients.settings import ClientSettings
+from triplewire.clients.sparql import SparqlClient
+
+from .errors import HistoryError, SourceError
+from .mappings import read_mapping
+from .part_files import MANIFEST_FILE, NQuadsPartFiles, PartFileManifestEntry
+from .plan import MappingPlan
+
+_TERM_COLUMNS: Final = ("subject", "predicate", "object", "graph")
+# These values change how Spark parses times, and no expression can override them. Neither is a default.
+_UNSUPPORTED_SETTINGS: Final = {
+    "spark.sql.timestampType": "TIMESTAMP_NTZ",
+    "spark.sql.legacy.timeParserPolicy": "LEGACY",
+}
+# DataFrames are lazy, so the files unpacked from spreadsheets and zip files must stay until the process ends.
+_unpacked_folders: Final = ExitStack()
+atexit.register(_unpacked_folders.close)
+
+
+@dataclass(frozen=True, slots=True)
+class MappedQuads:
+    """The result of `map_to_quads`. Both DataFrames are lazy: each action on them reads the sources again.
+
+    Attributes:
+        quads: The distinct quads, as N-Triples terms in the columns `subject`, `predicate`, `object` and `graph`. The
+            graph is null for the default graph.
+        rejected: The rejected rows, with the columns `file`, `line`, `source`, `reasons`, `why` and `raw`.
+        notes: Assumptions that were made and that may be wrong.
+    """
+
+    quads: DataFrame
+    rejected: DataFrame
+    notes: tuple[str, ...] = ()
+
+
+def map_to_quads(
+    spark: SparkSession,
+    mapping: str | os.PathLike[str],
+    data: DataFrame | Mapping[str, DataFrame] | None = None,
+    *,
+    base: str = "http://localhost/",
+) -> MappedQuads:
+    """Apply a mapping, and return the quads and the rejected rows as DataFrames.
+
+    Args:
+        spark: The session, in any time zone.
+        mapping: The path of a short mapping, or of an RML, R2RML or YARRRML file.
+        data: A DataFrame that replaces the mapping's only source, or DataFrames by the names of the sources that they
+            replace. All other sources are read as the mapping describes them.
+        base: The base for relative IRIs in RML.
+
+    Raises:
+        MappingError: The mapping cannot be read or is invalid.
+        SourceError: A source is missing or does not match the mapping.
+        HistoryError: The session has a setting with which times would be misread.
+    """
+    for key, value in _UNSUPPORTED_SETTINGS.items():
+        if str(spark.conf.get(key)).upper() == value:
+            raise HistoryError(f"times can't be mapped while {key} is {value}: unset it")
+    plan = read_mapping(Path(mapping).absolute(), base)
+    dataframes = _name_dataframes(plan, data)
+    compiled = CompiledMapping(spark, _unpacked_folders.enter_context(unpack_sources(plan)), dataframes)
+    # The generator keeps Spark from pushing the filters below into the mapping, which would copy its expressions.
+    records = compiled.build_records().select(F.inline(F.array(F.struct(SUBJECT_COLUMN, QUADS_COLUMN))))
+    is_rejected = F.col(SUBJECT_COLUMN).startswith("{")
+    rejections = merge_rejections(records.where(is_rejected), SUBJECT_COLUMN)
+    return MappedQuads(
+        _split_into_terms(records.where(~is_rejected)),
+        locate_rejected_rows(rejections, list(compiled.tables.values())),
+        compiled.notes,
+    )
+
+
+def _name_dataframes(
+    plan: MappingPlan, data: DataFrame | Mapping[str, DataFrame] | None
+) -> Mapping[str, DataFrame]:
+    names = [source.name for source in plan.sources]
+    if data is None:
+        return {}
+    if not isinstance(data, Mapping):
+        if len(names) != 1:
+            raise SourceError(
+                f"the mapping has the sources {', '.join(names)}: pass a dict of DataFrames by name"
+            )
+        data = {names[0]: data}
+    for name, frame in data.items():
+        if name not in names:
+            raise SourceError(f"the mapping has no source {name!r}; there are {', '.join(names)}")
+        if not isinstance(frame, DataFrame):
+            raise TypeError(f"{name}: expected a Spark DataFrame, and got {type(frame)}")
+    return data
+
+
+def _split_into_terms(records: DataFrame) -> DataFrame:
+    lines = records.select(F.explode(F.split(QUADS_COLUMN, "\n")).alias("line")).distinct()
+    pieces = F.split("line", " ", 3)
+    # A literal cannot end like a graph name, because an IRI has no quotes, spaces or angle brackets.
+    ending = r'(?: (<[^ <>"]*>))? \.\z'
+    graph = F.nullif(F.regexp_extract(pieces[2], ending, 1), F.lit(""))
+    return lines.select(pieces[0], pieces[1], F.regexp_replace(pieces[2], ending, ""), graph).toDF(
+        *_TERM_COLUMNS
+    )
+
+
+def load_quads(
+    quads: DataFrame, broker: str | SparqlClient = "http://localhost:8000", *, graph: str | None = None
+) -> int:
+    """Load a DataFrame of quads into a running broker, and return the number of quads sent.
+
+    The quads are first checked and written to a temporary file on this machine, so a failed Spark job loads nothing. They
+    are then sent in small chunks, between which other clients' updates run. Repeating a load adds no duplicates.
+
+    Args:
+        quads: N-Triples terms in the columns `subject`, `predicate`, `object`, and optionally `graph`.
+        broker: The broker's URL, or a client that has the credentials.
+        graph: The IRI of the graph for the quads that name none.
+
+    Raises:
+        SourceError: A column is missing, or a row is not a quad or has a blank node. Nothing was loaded.
+        ClientError: The broker refused the quads, or stayed unreachable.
+    """
+    columns = quads.columns
+    if missing := [name for name in _TERM_COLUMNS[:3] if name not in columns]:
+        raise SourceError(f"the quads have no column {', '.join(missing)}")
+    # In this order, subscribers usually get all quads of a subject in one update.
+    rows = (
+        quads.select(*[name for name in _TERM_COLUMNS if name in columns])
+        .orderBy("subject")
+        .toLocalIterator()
+    )
+    with (
+        tempfile.TemporaryDirectory(prefix="triplewire-") as folder,
+        SparqlClient(broker, settings=ClientSettings(urgency=BULK_LOAD_HTTP_URGENCY))
+        if isinstance(broker, str)
+        else nullcontext(broker) as client,
+    ):
+        _write_local_part(rows, Path(folder))
+        return load_into_broker(
+            NQuadsPartFiles(folder), client, "broker", OnlineLoadSettings(target_graph=graph)
+        ).sent_line_count
+
+
+def _write_local_part(rows: Iterable[Sequence[object]], folder: Path) -> None:
+    name, line_count, byte_count = "part.nq.gz", 0, 0
+    with gzip.open(folder / name, "wb", compresslevel=1) as part:
+        for row in rows:
+            line_count += 1
+            byte_count += part.write(_format_quad(row).encode())
+    (folder / MANIFEST_FILE).write_bytes(
+        PartsManifest((PartFileManifestEntry(name, line_count, byte_count),)).to_json()
+    )
+
+
+def _format_quad(terms: Sequence[object]) -> str:
+    text = " ".join(map(str, (*terms[:3], *filter(None, terms[3:]))))
+    try:
+        (quad,) = parse(f"{text} .", RdfFormat.N_QUADS)
+    except (SyntaxError, ValueError) as error:
+        raise SourceError(f"{text!r:.200} is not one quad of N-Triples terms: {error}") from error
+    if any(isinstance(term, BlankNode) for term in (quad.subject, quad.object, quad.graph_name)):
+        raise SourceError(f"{text!r:.200} has a blank node, which each chunk would create again: use an IRI")
+    return f"{quad} .\n"

@@ -1,0 +1,72 @@
+"""Counts what a mapping leaves out without an error: missing values, filtered rows and unused columns."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import replace
+
+from pyspark.sql import Observation
+from pyspark.sql import functions as F  # noqa: N812
+from pyspark.sql import types as T  # noqa: N812
+
+from triplewire.clients.historic.plan import MappingPlan
+from triplewire.clients.historic.sources.csv_layout import find_columns_used_by_mapping
+from triplewire.clients.historic.sources.table import PARSE_ERROR_COLUMN, PARSED_ROW_COLUMN, SourceTable
+
+from .report import MappingReport
+
+
+class OmissionCounter:
+    """A counter that observes the job that writes the parts, so that the sources are not read again."""
+
+    def __init__(self, mapping: MappingPlan) -> None:
+        self._mapping = mapping
+        self._observations: list[tuple[Observation, list[str]]] = []
+        self._unused_columns: list[str] = []
+
+    def observe(self, table: SourceTable) -> SourceTable:
+        """Return a copy of an unfiltered table that counts its omissions in the first job that reads it."""
+        source = table.mapping_source
+        row_type = table.dataframe.schema[PARSED_ROW_COLUMN].dataType
+        used = find_columns_used_by_mapping(self._mapping, source.name).names
+        if isinstance(row_type, T.StructType) and used and used <= set(row_type.names):
+            self._unused_columns += [name for name in row_type.names if name not in used]
+        rules = [rule for rule in self._mapping.rules if rule.source_name == source.name]
+        fields = {
+            field.name: field
+            for rule in rules
+            for field in rule.skip_if_null_fields
+            if not field.concatenated_parts
+        }
+        # A join reads the table twice.
+        if not (fields or source.keep or source.drop) or any(rule.join for rule in rules):
+            return table
+        is_accepted = table.build_row_filter()
+        is_mapped = is_accepted & F.col(PARSE_ERROR_COLUMN).isNull()
+        counts = [F.count_if(~is_accepted)]
+        for field in fields.values():
+            cell, type_ = table.resolve_field_reference(field)
+            value = (
+                cell.cast("string") if isinstance(type_, T.VariantType) else cell
+            )  # JSON has its own null.
+            counts.append(F.count_if(is_mapped & value.isNull()))
+        observation = Observation()
+        self._observations.append((observation, list(fields)))
+        return replace(
+            table,
+            dataframe=table.dataframe.observe(
+                observation, F.concat_ws(" ", *[count.cast("string") for count in counts]).alias("counts")
+            ),
+        )
+
+    def add_to_report(self, report: MappingReport) -> MappingReport:
+        """Return the report with the omissions. The job that reads the observed tables must have ended."""
+        filtered, missing = 0, Counter[str]()
+        for observation, names in self._observations:
+            # Spark drops the observation from the plan if it finds the table to be empty.
+            filtered_rows, *counts = map(int, observation.get.get("counts", "0").split())
+            filtered += filtered_rows
+            missing += Counter(dict(zip(names, counts, strict=False)))
+        return replace(
+            report, filtered=filtered, missing_cells=dict(missing), unused_columns=tuple(self._unused_columns)
+        )
