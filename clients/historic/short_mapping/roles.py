@@ -283,7 +283,7 @@ def find_missing_value_markers(cells: Sequence[str], file_codes: Sequence[Decima
 
 def _is_far_from_readings(code: Decimal, readings: Sequence[Decimal]) -> bool:
     if not readings:
-        return abs(code) >= 999  # A battery can stay at 99 percent.
+        return code < 0 or code >= 999  # A battery can stay at 99 percent.
     return code < 2 * min(readings) if code < 0 else code > 2 * max(map(abs, readings))
 
 
