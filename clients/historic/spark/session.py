@@ -63,9 +63,12 @@ _JIT_HUGE_METHODS_JVM_OPTION: Final = "-XX:-DontCompileHugeMethods"
 # The default collector keeps pauses short, which a batch job does not need, and is a tenth slower.
 _THROUGHPUT_GC_JVM_OPTION: Final = "-XX:+UseParallelGC"
 # A local job is tuned in three steps. Below the first size, generating code costs more than it saves. Below the second,
-# so do Java's optimizing compiler and Spark's adaptive execution.
+# so does Java's optimizing compiler.
 _MAX_INTERPRETED_BYTES: Final = 512 << 10
-_MAX_SMALL_JOB_BYTES: Final = 64 << 20
+_MAX_QUICK_COMPILER_BYTES: Final = 32 << 20
+_QUICK_COMPILER_JVM_OPTION: Final = "-XX:TieredStopAtLevel=1"
+# Below this size, starting and planning are a large part of the job.
+_MAX_SMALL_JOB_BYTES: Final = 128 << 20
 _INTERPRETER_SETTINGS: Final = {
     "spark.sql.codegen.wholeStage": "false",
     "spark.sql.codegen.factoryMode": "NO_CODEGEN",
@@ -88,7 +91,7 @@ _SMALL_JOB_SETTINGS: Final = {
 # Skipping bytecode verification speeds up the loading of Spark's classes. A large initial metaspace avoids a full
 # garbage collection each time that it grows.
 _SMALL_JOB_JVM_OPTIONS: Final = (
-    "-XX:TieredStopAtLevel=1 -XX:+IgnoreUnrecognizedVMOptions -XX:+UnlockDiagnosticVMOptions"
+    "-XX:+IgnoreUnrecognizedVMOptions -XX:+UnlockDiagnosticVMOptions"
     " -XX:-BytecodeVerificationRemote -XX:MetaspaceSize=256m"
 )
 _SMALL_JOB_GC_JVM_OPTION: Final = "-XX:+UseSerialGC"
@@ -164,7 +167,9 @@ def build_session_settings(
         user_options = merged.get(_DRIVER_JAVA_OPTIONS_KEY, "")
         default_collector = _SMALL_JOB_GC_JVM_OPTION if is_interpreted else _THROUGHPUT_GC_JVM_OPTION
         collector = () if _GC_JVM_OPTION_REGEX.search(user_options) else (default_collector,)
-        compiler_options = (_JIT_HUGE_METHODS_JVM_OPTION, *([_SMALL_JOB_JVM_OPTIONS] if is_small else []))
+        compiler_options = [_JIT_HUGE_METHODS_JVM_OPTION, *([_SMALL_JOB_JVM_OPTIONS] if is_small else [])]
+        if is_short or input_bytes < _MAX_QUICK_COMPILER_BYTES:
+            compiler_options.append(_QUICK_COMPILER_JVM_OPTION)
         default_options = " ".join(
             (_UTF_8_JVM_OPTION, *compiler_options, *collector, *_quiet_startup_jvm_options())
         )
