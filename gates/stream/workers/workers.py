@@ -87,6 +87,7 @@ class StreamWorkerPool:
         self._origin_policy = origin_policy
         self._port_reserving_sockets: list[socket.socket] = []
         self._workers: dict[int, WorkerProcess] = {}
+        self._unreaped_workers: set[WorkerProcess] = set()  # killed, but their exit has not been awaited
         self._feeds_forwarded_to_workers: dict[str, tuple[Feed, list[Callable[[], None]]]] = {}
         self._consumer_count_by_stream: dict[str, int] = {}  # by stream, plus one for the workers' copies
         self._streams_cut_off_from_relays: frozenset[str] = frozenset()
@@ -169,7 +170,7 @@ class StreamWorkerPool:
             await asyncio.sleep(0.02)
         for worker in workers:
             worker.kill()
-        await asyncio.to_thread(wait_for_exit, workers)
+        await asyncio.to_thread(wait_for_exit, [*workers, *self._unreaped_workers])
         self._workers.clear()
         for sock in self._port_reserving_sockets:
             sock.close()
@@ -217,6 +218,7 @@ class StreamWorkerPool:
             return
         del self._workers[worker.index]
         worker.kill()
+        self._unreaped_workers.add(worker)
         if self._is_closing:
             return
         uptime_s = asyncio.get_running_loop().time() - worker.started_at
@@ -242,6 +244,7 @@ class StreamWorkerPool:
             else:
                 break
         await asyncio.to_thread(wait_for_exit, [worker])
+        self._unreaped_workers.discard(worker)
 
     async def _start_worker(self, index: int) -> None:
         worker = WorkerProcess(self, index, WorkerQuotaLedger(self._quotas))
