@@ -63,9 +63,14 @@ class InProcessSnapshot:
 
 
 class RandomlyDeferringCore:
-    """Broker core whose evaluations time out at random, and whose background work finishes at random times."""
+    """Broker core whose evaluations time out at random, and whose background work finishes at random times.
 
-    def __init__(self, seed, *, forks, clock=time.time_ns, work_clock=None):
+    With `forks`, snapshots and evaluations use reader processes, so an evaluation can also time out because the machine is
+    busy. `real_timeouts=False` prevents that by using readers for snapshots only.
+    """
+
+    def __init__(self, seed, *, forks, real_timeouts=True, clock=time.time_ns, work_clock=None):
+        uses_readers = forks and real_timeouts
         self.rng = Random(seed)
         self.timeout_probability = 0.3
         self.store = open_store(Config())
@@ -73,6 +78,7 @@ class RandomlyDeferringCore:
             self.store.take_snapshot = lambda _, undo=None: InProcessSnapshot(
                 self.store.dataset.store, undo, self.store.now_ns
             )
+        if not uses_readers:
             self.store.query_evaluator._time_budget.is_query_known_fast = lambda *_: True
         analyze = partial(analyze_query, base_iri="http://localhost/", prefixes=SparqlConfig().prefixes)
         self.subscriptions = SubscriptionRegistry(
@@ -88,8 +94,8 @@ class RandomlyDeferringCore:
 
         def sometimes(query, given, as_values):
             if self.rng.random() < self.timeout_probability:
-                raise TimeBudgetExceeded("the dice say so")
-            return evaluate(query, given, as_values) if forks else here(query, given, as_values)
+                raise TimeBudgetExceeded("simulated timeout")
+            return evaluate(query, given, as_values) if uses_readers else here(query, given, as_values)
 
         self.store.query_evaluator.evaluate = sometimes
 

@@ -30,7 +30,9 @@ UNREACHABLE_ENDPOINTS = {"http://invalid.endpoint.org/sparql": "http://127.0.0.1
 class OxigraphServer(HttpEndpoint):
     """`oxigraph serve`, with one graph for each simulated remote endpoint."""
 
-    store_path = "/store"
+    def __init__(self, url: str) -> None:
+        super().__init__(url)
+        self.store_path = "/store"
 
 
 @pytest.fixture(scope="module")

@@ -90,7 +90,7 @@ def run_scenario(asked_queries, seed, numbers, *, forks=False):
 
 @pytest.fixture
 def broker():
-    broker = RandomlyDeferringCore(0, forks=True)
+    broker = RandomlyDeferringCore(0, forks=True, real_timeouts=False)
     broker.timeout_probability = 0.0
     yield broker
     broker.close()
@@ -106,7 +106,7 @@ def test_subscription_restarted_by_a_failed_resume_still_gets_changes(broker, qu
     """If it was the query's only subscription, the SPU must not drop the state that it has just loaded."""
     apply_updates(broker, "INSERT DATA { :a :p 1 }")
     broker.subscribe(query)
-    broker.check()  # on a busy machine the initial results may be evaluated in the background
+    broker.check()
     broker.resubscribe()
     broker.check()
     apply_updates(broker, "INSERT DATA { :b :p 5 }", "DELETE DATA { :a :p 1 }", "DELETE DATA { :b :p 5 }")
