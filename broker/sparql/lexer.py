@@ -26,10 +26,37 @@ _PN_BASE = (
 )
 _PN_CHARS_U = f"{_PN_BASE}_"
 _PN_CHARS = f"{_PN_CHARS_U}\\-0-9\u00b7\u0300-\u036f\u203f-\u2040"
-_VARNAME = f"[{_PN_CHARS_U}0-9][{_PN_CHARS_U}0-9\u00b7\u0300-\u036f\u203f-\u2040]*"
+
+
+def _character_class(members: str) -> str:
+    """Return a regular expression equivalent to `[members]` that lists the excluded characters instead.
+
+    `re.compile` visits every code point that a class lists, and names allow most of Unicode. The negated form compiles
+    several times faster, which shortens start-up.
+    """
+    ranges = sorted(
+        (ord(first), ord(last or first)) for first, last in re.findall(r"\\?(.)(?:-(.))?", members)
+    )
+    excluded, start = "", 0
+    for first, last in ranges:
+        if start < first:
+            excluded += rf"\U{start:08x}-\U{first - 1:08x}"
+        start = max(start, last + 1)
+    return rf"[^{excluded}\U{start:08x}-\U0010ffff]"
+
+
+_LABEL_START = _character_class(f"{_PN_CHARS_U}0-9")
+_LABEL_REST = (
+    f"(?:{_character_class(_PN_CHARS + '.')}*{_character_class(_PN_CHARS)}|)"  # `|)` is `)?`, and faster
+)
+_VARNAME = _LABEL_START + _character_class(f"{_PN_CHARS_U}0-9\u00b7\u0300-\u036f\u203f-\u2040") + "*"
 _LOCAL_NAME_ESCAPE_REGEX = r"%[0-9A-Fa-f]{2}|\\[_~.\-!$&'()*+,;=/?#@%]"
-_PN_PREFIX = f"[{_PN_BASE}](?:[{_PN_CHARS}.]*[{_PN_CHARS}]|)"  # `|)` is `)?`, and faster
-_PN_LOCAL = f"(?:[{_PN_CHARS_U}0-9:]|{_LOCAL_NAME_ESCAPE_REGEX})(?:(?:[{_PN_CHARS}.:]|{_LOCAL_NAME_ESCAPE_REGEX})*(?:[{_PN_CHARS}:]|{_LOCAL_NAME_ESCAPE_REGEX}))?"
+_PN_PREFIX = _character_class(_PN_BASE) + _LABEL_REST
+_PN_LOCAL = (
+    f"(?:{_character_class(_PN_CHARS_U + '0-9:')}|{_LOCAL_NAME_ESCAPE_REGEX})"
+    f"(?:(?:{_character_class(_PN_CHARS + '.:')}|{_LOCAL_NAME_ESCAPE_REGEX})*"
+    f"(?:{_character_class(_PN_CHARS + ':')}|{_LOCAL_NAME_ESCAPE_REGEX}))?"
+)
 _NUMBER_REGEX = r"(?:[0-9]+\.[0-9]*|\.[0-9]+|[0-9]+)[eE][+-]?[0-9]+|[0-9]*\.[0-9]+|[0-9]+"
 
 # The content of a string, by its quotes: a run of plain characters, an escape, or a quote that does not end the
@@ -74,7 +101,7 @@ _TERMINALS = (
     ("number", _NUMBER_REGEX),
     ("symbol", r"<<\(|\)>>|<<|>>|\{\||\|\}|\^\^|&&|\|\||!=|<=|>=|[{}()\[\].;,*/|^!=<>+\-?@&~]"),
     # Last, because names are the slowest terminals to rule out.
-    ("bnode", f"_:[{_PN_CHARS_U}0-9](?:[{_PN_CHARS}.]*[{_PN_CHARS}])?"),
+    ("bnode", f"_:{_LABEL_START}{_LABEL_REST}"),
     ("pname", f"(?:{_PN_PREFIX}|):(?:{_PN_LOCAL}|)"),
     (
         "word",
