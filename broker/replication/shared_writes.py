@@ -36,7 +36,7 @@ _NOT_APPLIED_ERROR_CODES = frozenset({NotTheJournalWriter.code, ShuttingDown.cod
 
 
 class ClusterMember(Protocol):
-    """What the router needs to know about its broker's part in the cluster."""
+    """The broker's role in the cluster, as used by the router."""
 
     writer: JournalWriter | None
     election: WriterElection

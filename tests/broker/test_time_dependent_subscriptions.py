@@ -128,7 +128,7 @@ def test_small_backward_clock_adjustment_repeats_no_notification(clocked):
     clocked.pass_to(START + 299 * SECOND)
     clocked.update("INSERT DATA { :a :seen 'never' }")
     clocked.pass_to(START + 302 * SECOND)
-    assert [names(one.delta.added) for one in subscription.notifications] == [["a"], ["b"]]
+    assert [names(message.delta.added) for message in subscription.notifications] == [["a"], ["b"]]
 
 
 def test_ended_subscription_schedules_no_further_ticks(clocked):
@@ -153,7 +153,7 @@ def test_invalid_date_does_not_end_subscription(clocked):
     subscription = clocked.subscribe(SILENT)
     clocked.update(f"INSERT DATA {{ :c :seen {wrong} }}")
     clocked.pass_to(START + 400 * SECOND)
-    assert [names(one.delta.added) for one in subscription.notifications] == [["b"]]
+    assert [names(message.delta.added) for message in subscription.notifications] == [["b"]]
 
 
 def test_reevaluation_schedule_stays_bounded_when_a_query_deadline_changes_often(clocked):

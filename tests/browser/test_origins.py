@@ -1,4 +1,4 @@
-"""What a page from another origin can do in Chromium, depending on `http.allowed_origins`."""
+"""Cross-origin access from Chromium, depending on `http.allowed_origins`."""
 
 from __future__ import annotations
 

@@ -45,7 +45,7 @@ log = logging.getLogger("triplewire.gates.relay")
 
 _FAILOVER_AFTER_S: Final = 2.5  # without an answer from the tracker
 _FAILBACK_INTERVAL_S: Final = 30.0  # how often preferred trackers are tried again
-# After a failback, both trackers get the stream for one interval plus this.
+# After a failback, both trackers get the stream for one interval plus this margin.
 _FAILBACK_OVERLAP_MARGIN_S: Final = 5.0
 _FIRST_LOOKUP_RETRY_DELAY_S: Final = 0.5  # after a failed lookup of a stream's trackers
 _MIN_KEY_REFRESH_INTERVAL_S: Final = 1.0  # when a peer shows a token with an unknown key

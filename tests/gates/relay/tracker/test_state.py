@@ -1240,22 +1240,24 @@ def test_unregistered_streams_per_client_are_limited():
         ).streams
 
     world = TrackerSimulation(judge=Judge(), streams=8, client_streams=2)
-    assert not any(one.refused for one in report_streams("e0", "evil", "x0", "x1").values())
+    assert not any(result.refused for result in report_streams("e0", "evil", "x0", "x1").values())
     for number in range(4):
         refused = report_streams(f"e{number}", "evil", f"y{number}")[f"y{number}"].refused
         assert bool(refused) == (number > 1)
     assert "tracker.client_streams" in refused
     for name in "abc":
-        assert not any(one.refused for one in report_streams(name, name, f"{name}0", f"{name}1").values())
+        assert not any(
+            result.refused for result in report_streams(name, name, f"{name}0", f"{name}1").values()
+        )
     found = report_streams("e2", "evil", "a0", "registered-1")
-    assert not any(one.refused for one in found.values())
+    assert not any(result.refused for result in found.values())
     assert "tracker.streams" in report_streams("z", "zoe", "z")["z"].refused
     assert not report_streams("z", "zoe", "registered-2")["registered-2"].refused
     for name in ("a", "b", "c", "z", "e0", "e1", "e2", "e3"):
         world.tracking.remove_node(name, world.now)
     assert not world.tracking._streams_per_client_quota._holders_by_stream_name
-    assert not any(one.refused for one in report_streams("e", "evil", "u", "v").values())
-    assert not any(one.refused for one in report_streams("o", "", *"abcdef").values())
+    assert not any(result.refused for result in report_streams("e", "evil", "u", "v").values())
+    assert not any(result.refused for result in report_streams("o", "", *"abcdef").values())
 
 
 def test_redirect_checks_the_permission_of_only_the_chosen_node():
