@@ -11,6 +11,7 @@ import pytest
 from support.book_blocks import parse_fenced_blocks
 
 ROOT = Path(__file__).parents[2]
+DOCUMENTED_PROGRAMS = {"tutorial.md": "sensor.py", "use/streams.md": "consume.py"}
 ASYNC_PROGRAM = """
 from triplewire.clients import connect
 
@@ -50,13 +51,14 @@ def run_mypy(folder):
 
 @pytest.mark.slow
 @pytest.mark.timeout(400)
-def test_mypy_accepts_tutorial_and_rejects_misspellings(tmp_path):
-    for block in parse_fenced_blocks((ROOT / "docs" / "building.md").read_text(encoding="utf-8")):
-        if block.title in {"rules.py", "alarms.py", "sensor.py"}:
-            (tmp_path / block.title).write_text(block.text, encoding="utf-8")
+def test_mypy_accepts_documented_programs_and_rejects_misspellings(tmp_path):
+    for page, title in DOCUMENTED_PROGRAMS.items():
+        blocks = parse_fenced_blocks((ROOT / "docs" / page).read_text(encoding="utf-8"))
+        programs = {block.title: block.text for block in blocks}
+        (tmp_path / title).write_text(programs[title], encoding="utf-8")
     (tmp_path / "asynchronous.py").write_text(ASYNC_PROGRAM)
     (tmp_path / "wrong.py").write_text(ILL_TYPED_PROGRAM)
     output = run_mypy(tmp_path)
-    assert "in 1 file (checked 5 source files)" in output, output
+    assert "in 1 file (checked 4 source files)" in output, output
     assert "wrong.py:" in output
     assert all(name in output for name in ("outbx", '"key"', "modifed")), output

@@ -6,7 +6,6 @@ import contextlib
 import subprocess
 import sys
 import threading
-import time
 from datetime import UTC, datetime, timedelta
 from random import Random
 
@@ -18,7 +17,7 @@ from support.automation import PREFIXES, compute_naive_closure, random_update
 from support.building import SODA, find_soda_hall_files, read_tutorial_file
 from support.following import PREFIX, rows, update, wait_until_caught_up
 from support.running import RunningBroker, free_port
-from support.sharing import SharedDatasetCluster
+from support.sharing import SharedDatasetCluster, wait_until
 from support.subscriber import AccumulatedResults, Subscriber, bag
 from support.webhooks import WebhookServer
 
@@ -51,13 +50,6 @@ def start():
             broker.kill()
 
 
-def wait_until(condition):
-    deadline = time.monotonic() + 90
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.05)
-
-
 def health(broker):
     return httpx.get(f"{broker.http}/health", timeout=30).json()
 
@@ -77,9 +69,8 @@ def test_only_the_leader_runs_triggers_and_retention_and_reports_them(start, tmp
     update(follower, ADD_SENSOR % ("a", "-PT5S"))
     wait_until(lambda: rows(follower, ALARMS) == ["a"] and not rows(follower, "SELECT * { ?o :at ?t }"))
     assert health(follower)["triggers"]["runs"] == 0
-    metrics = httpx.get(f"{leader.http}/metrics", timeout=30).text
     for name in ("inferred_triples", "trigger_runs_total", "retention_subjects_total"):
-        assert f"triplewire_{name} 1.0" in metrics
+        wait_until(lambda name=name: f"triplewire_{name} 1.0" in httpx.get(f"{leader.http}/metrics").text)
     update(leader, "INSERT DATA { :a a :Loop }")
     wait_until(lambda: health(leader)["status"] == "degraded")
     assert health(leader)["problems"]["triggers"]["reason"].startswith("loop:")

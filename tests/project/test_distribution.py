@@ -98,7 +98,7 @@ def test_sdist_has_all_sources_and_no_hidden_or_compiled_files(sdist):
         "tests/conftest.py",
     } <= sdist
     readme = (ROOT / "README.md").read_text(encoding="utf-8")
-    assert set(re.findall(r"\]\(([^)#:]+)", readme)) <= sdist
+    assert set(re.findall(r"\]\(([^)#:]+)[)#]", readme)) <= sdist
     top = {name.split("/")[0] for name in sdist} - {""}
     assert (
         not top

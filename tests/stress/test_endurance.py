@@ -393,6 +393,7 @@ async def test_half_closed_connections_and_incomplete_requests_are_closed(
         "http.header_timeout_s=1",
         "http.body_timeout_s=1",
         "http.keep_alive_s=1",
+        "http.event_ping_s=1",
         "websocket.open_timeout_s=1",
         "websocket.close_timeout_s=1",
         "websocket.ping_interval_s=1",
@@ -409,7 +410,6 @@ async def test_half_closed_connections_and_incomplete_requests_are_closed(
         (broker.http, query, False),
         (broker.http, half, False),
         (broker.http, half, True),
-        (broker.http, event_request(broker.http, QUERY), True),
         (broker.ws, b"", True),
         (broker.ws, handshake(broker.ws), True),
         (broker.ws, handshake(broker.ws)[:50], False),
@@ -427,6 +427,11 @@ async def test_half_closed_connections_and_incomplete_requests_are_closed(
             if closed:
                 sock.shutdown(socket.SHUT_WR)
             sockets.append(sock)
+        # A half-closed client may go on reading its event stream, so only a ping shows that it has left.
+        with connect_socket(broker.http) as sock:
+            sock.sendall(event_request(broker.http, QUERY), socket.MSG_MORE)
+            sock.shutdown(socket.SHUT_WR)
+            sock.recv(65536)
         await broker_process.wait_for_descriptors(before)
         await publisher.wait_for_health(subscriptions=0, sockets=0)
         assert broker_process.waiting_to_close == 0

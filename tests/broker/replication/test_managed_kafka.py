@@ -14,7 +14,7 @@ import pytest
 from aiokafka.cluster import ClusterMetadata
 from aiokafka.conn import create_conn
 from aiokafka.errors import KafkaError
-from aiokafka.protocol.admin import CreateAclsRequest
+from aiokafka.protocol.admin import CreateAclsRequest, DescribeAclsRequest
 from support.certificates import LocalAuthority
 from support.following import dataset, following, update
 from support.kafka import RunningKafka, require_kafka_jars
@@ -93,9 +93,11 @@ def allow(sharing, resource, *operations):
         host, port = sharing.kafka.address.split(":")
         connection = await create_conn(host, int(port))
         for operation in operations:
-            await connection.send(
-                CreateAclsRequest(resource, sharing.topic, PREFIXED, "User:app", "*", operation, ALLOW)
-            )
+            acl = (resource, sharing.topic, PREFIXED, "User:app", "*", operation, ALLOW)
+            await connection.send(CreateAclsRequest(*acl))
+            # Kafka responds once its controller has the ACL, and enforces the ACL a little later.
+            while not (await connection.send(DescribeAclsRequest(*acl))).resources:
+                pass
         connection.close()
 
     administer(sharing.kafka, create_acls)
