@@ -12,7 +12,7 @@ from functools import cache
 import httpx._transports.default
 import pytest
 from hypothesis import settings
-from support import examples  # noqa: F401 - registers the Hypothesis profiles
+from support.examples import ignore_source_constants
 from support.requirements import missing, require_data, summarize_missing
 from support.running import RunningBroker, RunningOxigraph
 
@@ -132,6 +132,13 @@ def pytest_make_collect_report(collector):
     if worker and isinstance(collector, pytest.Directory):
         random.Random(worker["workerid"]).shuffle(report.result)
     return report
+
+
+@pytest.hookimpl(trylast=True)  # after Hypothesis has loaded the profile
+def pytest_configure():
+    """Make the seeded profiles try the same examples, whichever tests run."""
+    if settings.default.derandomize:
+        ignore_source_constants()
 
 
 def pytest_sessionstart(session):

@@ -44,7 +44,7 @@ from triplewire.broker.model import (
 from triplewire.broker.rights import ALL_RIGHTS, DEFAULT_GRAPH, Rights, graph_name_for_rights
 from triplewire.spu.analysis.analysis import analyze_query
 
-EXAMPLES = int(os.environ.get("TRIPLEWIRE_EXAMPLES", examples(300)))
+EXAMPLES = int(os.environ.get("TRIPLEWIRE_EXAMPLES", examples(600)))
 RELAXED = settings(max_examples=EXAMPLES, deadline=None, suppress_health_check=list(HealthCheck))
 SPARQL = SparqlConfig()
 NAMES = (DEFAULT_GRAPH, *EX_GRAPHS)

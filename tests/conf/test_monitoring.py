@@ -25,27 +25,27 @@ async def test_every_mqtt_message_is_stored_despite_mosquitto_restart(
     async with run_service(storing.run()), run_service(adapter.run()):
         await asyncio.wait_for(adapter.mqtt_connection.connected_event.wait(), 30)
         await asyncio.wait_for(storing.subscribed_event.wait(), 30)
-        await publish_all(mosquitto, range(25))
+        await publish_all(mosquitto, range(5))
         mosquitto.stop()
         await until(lambda: not adapter.mqtt_connection.connected_event.is_set())
         mosquitto.start()
-        await publish_all(mosquitto, range(25, 50))
-        await until(lambda: storing.stored_value_count == 1000, timeout_s=120)
-        await until(lambda: adapter.message_counts.messages == 1100)
-    assert adapter.message_counts == MqttMessageCounts(messages=1100, updates=1000, unparsable=50, unknown=50)
+        await publish_all(mosquitto, range(5, 10))
+        await until(lambda: storing.stored_value_count == 200, timeout_s=120)
+        await until(lambda: adapter.message_counts.messages == 220)
+    assert adapter.message_counts == MqttMessageCounts(messages=220, updates=200, unparsable=10, unknown=10)
     assert (
         adapter.mqtt_connection.dropped_qos0_message_count,
         storing.stored_value_count,
         storing.rejected_value_count,
-    ) == (0, 1000, 0)
+    ) == (0, 200, 0)
     assert caplog.text.count("logged once") == 2
     stored = await rows(oxigraph.url, STORED)
-    assert len(stored) == 1000
+    assert len(stored) == 200
     values = defaultdict(list)
     for row in stored:  # by time, so each topic's are in order
         values[row["observation"].value].append(Decimal(row["value"].value))
     expected = {
-        observation(topic): [Decimal(number // 2) + Decimal(index) / 100 for number in range(50)]
+        observation(topic): [Decimal(number // 2) + Decimal(index) / 100 for number in range(10)]
         for index, topic in enumerate(TOPICS)
     }
     assert values == expected

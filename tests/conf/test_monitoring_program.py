@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import subprocess
 import sys
 from contextlib import contextmanager
 
@@ -32,7 +31,7 @@ async def options(broker, oxigraph, mosquitto):
 async def run_to_completion(*arguments: str) -> tuple[int, str, str]:
     """Run a monitoring command, and return its exit code, standard output and standard error."""
     done = await asyncio.to_thread(
-        subprocess.run, [*PROGRAM, *arguments], check=False, capture_output=True, text=True, timeout=60
+        preloaded.run, [*PROGRAM, *arguments], check=False, capture_output=True, text=True, timeout=60
     )
     return done.returncode, done.stdout, done.stderr
 

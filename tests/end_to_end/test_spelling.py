@@ -44,7 +44,7 @@ UNSPECIFIED = re.compile(
 )
 W3C_CASES = cases("QueryEvaluationTest", "UpdateEvaluationTest")
 W3C_SHARES = 8
-SOAK_SHARES = [pytest.param(share, marks=pytest.mark.soak) for share in range(2, W3C_SHARES)]
+SOAK_SHARES = [pytest.param(share, marks=pytest.mark.soak) for share in range(1, W3C_SHARES)]
 
 
 class Scenario(NamedTuple):
@@ -177,7 +177,7 @@ def build_insert_data(data):
 
 
 @pytest.mark.needs_data("w3c")
-@pytest.mark.parametrize("share", [0, pytest.param(1, marks=pytest.mark.slow), *SOAK_SHARES])
+@pytest.mark.parametrize("share", [pytest.param(0, marks=pytest.mark.slow), *SOAK_SHARES])
 def test_w3c_queries_and_updates_give_the_same_results_when_rewritten_in_equivalent_syntax(client, share):
     checked = [case for case in W3C_CASES[share::W3C_SHARES] if not UNSPECIFIED.search(case.text)]
     assert len(checked) > 50
@@ -270,6 +270,7 @@ def test_texts_of_the_whole_grammar_give_the_same_when_respelled(client, scenari
 
 
 @pytest.mark.parametrize("seed", range(examples(50)))
+@pytest.mark.hypothesis
 def test_now_subscriptions_rewritten_in_equivalent_syntax_change_at_the_same_moments(seed):
     rng, clocked = Random(seed), ManualClockCore()
     for _ in range(12):

@@ -24,6 +24,7 @@ def pick_later_time(rng: Random, clocked: ManualClockCore) -> int:
 
 
 @pytest.mark.parametrize("seed", range(examples(125)))
+@pytest.mark.hypothesis
 def test_notifications_add_up_to_a_new_evaluation_at_every_point_in_time(seed):
     rng, clocked = Random(seed), ManualClockCore()
     for _ in range(12):

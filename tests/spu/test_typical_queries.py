@@ -57,9 +57,13 @@ def erratic_clock(seed):
     return accumulate(iter(lambda: rng.choice([1e-5, 1e-5, 1e-3]), None)).__next__
 
 
+@pytest.mark.hypothesis
 def test_notifications_agree_with_full_reevaluation():
     tally, count = CoverageCounts(), examples(1500)
-    for seed in range(count):
+    required_units = {"Ranking, shared", "RowMapping, shared", "Describe, shared", "Adaptive, shared"}
+    for seed in range(2 * count):  # a small sample may need more seeds to reach every unit
+        if seed >= count and {kind.unit for kind in +tally.changed} >= required_units:
+            break
         rng = Random(seed)
         scenario, core = (
             TypicalScenario(rng),
@@ -82,9 +86,10 @@ def test_notifications_agree_with_full_reevaluation():
             core.store.close()
     assert tally.changed.total() > count
     changed_units = {kind.unit for kind in +tally.changed}
-    assert changed_units >= {"Ranking, shared", "RowMapping, shared", "Describe, shared", "Adaptive, shared"}
+    assert changed_units >= required_units
 
 
+@pytest.mark.hypothesis
 def test_results_stay_exact_when_evaluations_exceed_the_time_budget():
     for seed in range(examples(200)):
         scenario = TypicalScenario(Random(seed))

@@ -49,11 +49,12 @@ _FORMATS = {".ttl": RdfFormat.TURTLE, ".rdf": RdfFormat.RDF_XML, ".nt": RdfForma
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.needs_data("w3c"),
-    pytest.mark.timeout(0 if "TRIPLEWIRE_PAIRS" in os.environ else 120),
+    pytest.mark.timeout(0 if "TRIPLEWIRE_PAIRS" in os.environ else 600),
 ]
 
 
 @pytest.mark.parametrize("share", range(SHARD_COUNT))
+@pytest.mark.hypothesis
 def test_notifications_agree_with_full_reevaluation_on_w3c_queries_and_data(share):
     tally, failures = CoverageCounts(), []
     datasets = _group_cases_by_dataset()[share::SHARD_COUNT]

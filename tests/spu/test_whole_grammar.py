@@ -122,6 +122,7 @@ def run_query(tally, rng, text):
     return True
 
 
+@pytest.mark.hypothesis
 def test_notifications_agree_with_full_reevaluation_on_generated_queries():
     tally = CoverageCounts()
     for rng in map(Random, range(EXAMPLES)):

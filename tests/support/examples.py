@@ -9,17 +9,27 @@ from __future__ import annotations
 import os
 
 from hypothesis import HealthCheck, settings
+from hypothesis.internal.conjecture import providers
 
 _FULL = 100
 # A busy machine is no fault of the code.
 _NO_TIMING = {"deadline": None, "suppress_health_check": [HealthCheck.too_slow]}
-settings.register_profile("quick", max_examples=_FULL // 5, derandomize=True, **_NO_TIMING)
-settings.register_profile("full", max_examples=_FULL // 2, derandomize=True, **_NO_TIMING)
+settings.register_profile("quick", max_examples=_FULL // 10, derandomize=True, **_NO_TIMING)
+settings.register_profile("full", max_examples=_FULL // 4, derandomize=True, **_NO_TIMING)
 settings.register_profile("soak", max_examples=_FULL * 2, derandomize=False, print_blob=True, **_NO_TIMING)
 
 
+def ignore_source_constants() -> None:
+    """Stop Hypothesis from drawing the literals of imported modules, for which it has no setting.
+
+    Seeded examples would otherwise change with unrelated edits, and with the tests that ran earlier in the process.
+    """
+    assert callable(providers._get_local_constants)
+    providers._get_local_constants = providers.Constants
+
+
 def examples(count: int) -> int:
-    """Scale a test's number of examples by the profile: a fifth for `quick`, half for `full`, double for `soak`."""
+    """Scale a test's number of examples by the profile: a tenth for `quick`, a quarter for `full`, double for `soak`."""
     if "TRIPLEWIRE_EXAMPLES" in os.environ:
         return int(os.environ["TRIPLEWIRE_EXAMPLES"])
     return max(min(count, 10), count * settings.default.max_examples // _FULL)

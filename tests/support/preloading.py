@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gc
 import importlib
+import inspect
 import json
 import os
 import pkgutil
@@ -12,11 +13,13 @@ import socket
 import sys
 import tempfile
 import time
+from functools import cache
 
 PACKAGES = ("broker", "gates", "jsap", "spu", "clients")
 # Modules that the project imports lazily.
 MORE = (
     "httpx",
+    "pydantic.v1",
     "uvicorn.lifespan.on",
     "uvicorn.loops.uvloop",
     "uvicorn.protocols.http.httptools_impl",
@@ -34,9 +37,20 @@ def preload() -> None:
         importlib.import_module(name)
     for package in PACKAGES:
         _import_package(f"triplewire.{package}")
+    _prepare_web_application()
     gc.collect()
     gc.freeze()
     gc.enable()
+
+
+def _prepare_web_application() -> None:
+    """Do once what each broker would do at its first request for /health."""
+    from triplewire.gates.web.assets import Asset, load_page_assets
+
+    Asset.compress = cache(Asset.compress)
+    for asset in load_page_assets().assets_by_url_path.values():
+        asset.compress()
+    inspect.getsource(preload)  # FastAPI calls it too, and the first call compiles large patterns
 
 
 def _import_package(package: str) -> None:

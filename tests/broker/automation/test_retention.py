@@ -21,6 +21,7 @@ def retention(**settings):
 
 
 @pytest.mark.parametrize("seed", range(examples(10)))
+@pytest.mark.hypothesis
 def test_dataset_equals_a_naive_sweep_after_each_update(seed):
     rng, expected, now_s = Random(seed), Store(), 0
     with AutomatedBroker(retention=retention()) as broker:

@@ -43,6 +43,7 @@ def _unlimited_time_for_triggers(monkeypatch):
 
 
 @pytest.mark.parametrize("seed", range(examples(5)))
+@pytest.mark.hypothesis
 def test_each_crossing_raises_one_alarm_across_restarts(seed, tmp_path):
     rng, values, expected = Random(seed), dict.fromkeys("abc", 0), []
     for _ in range(4):
@@ -173,6 +174,7 @@ def test_trigger_in_the_background_runs_only_for_solutions_that_hold():
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(examples(3)))
+@pytest.mark.hypothesis
 def test_triggers_in_the_background_leave_no_solution_unhandled(seed):
     rng = Random(seed)
     with AutomatedBroker(triggers=triggers(open=OPEN, close=CLOSE), scheduler=READER_PROCESSES) as broker:

@@ -47,6 +47,7 @@ class CoreWithFakeClock(RandomlyDeferringCore):
 
 @pytest.mark.parametrize("patience_s", [0.0, 10.0])
 @pytest.mark.parametrize("seed", range(examples(40) // 2))
+@pytest.mark.hypothesis
 def test_now_queries_stay_correct_as_time_passes_and_they_move_to_the_background_at_random(seed, patience_s):
     broker, rng = CoreWithFakeClock(seed), Random(seed)
     try:

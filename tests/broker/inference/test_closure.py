@@ -34,6 +34,7 @@ def random_rule(rng):
 
 
 @pytest.mark.parametrize("seed", range(examples(60)))
+@pytest.mark.hypothesis
 def test_dataset_equals_naive_fixpoint_across_failed_writes_and_restarts_with_other_rules(seed, tmp_path):
     rng, asserted, path = Random(seed), Store(), tmp_path / "rules.rq"
     settings = {"store": {"data": str(tmp_path / "data")}, "journal": {"fsync": "never"}}

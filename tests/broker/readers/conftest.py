@@ -16,9 +16,9 @@ def _wait_for_killed_processes(monkeypatch):
     monkeypatch.setattr(pool, "_CLOSE_TIMEOUT_S", 30.0)
 
 
-@pytest.fixture(params=["memory", "disk"])
+@pytest.fixture(params=["memory", pytest.param("disk", marks=pytest.mark.slow)])
 def kind(request):
-    """Run the test with each engine."""
+    """Run the test with each engine. A reader of a store on disk starts an interpreter, which is slow."""
     return request.param
 
 

@@ -7,7 +7,7 @@ import time
 import pyoxigraph
 import pytest
 from pyoxigraph import BlankNode, NamedNode, QueryResultsFormat, parse_query_results
-from support.readers import EX, GRAPH, File, question, wanted
+from support.readers import DATA, EX, GRAPH, File, World, question, wanted
 
 from triplewire.broker.errors import EngineError, NotAcceptable, TimeBudgetExceeded
 from triplewire.broker.model import QueryForm
@@ -36,10 +36,18 @@ CONSTRUCTS = [
 ]
 
 
-@pytest.fixture(params=["memory", pytest.param("disk", marks=pytest.mark.slow)])
+@pytest.fixture(scope="module", params=["memory", pytest.param("disk", marks=pytest.mark.slow)])
 def kind(request):
-    """Run with each engine. A reader of a store on disk starts an interpreter, which is slow."""
+    """Run the whole module with each engine."""
     return request.param
+
+
+@pytest.fixture(scope="module")
+def world(kind, tmp_path_factory):
+    """Provide a store whose reader process is shared by the tests that only send queries."""
+    shared = World(tmp_path_factory.mktemp("readers") / "store" if kind == "disk" else None, DATA)
+    yield shared
+    shared.pool.close()
 
 
 def evaluate_locally(world, text, format_, **options):
@@ -136,7 +144,8 @@ def test_error_during_serialization_is_raised_and_the_reader_survives(make):
     assert world.answer("ASK {}", CSV_RESULTS_FORMAT) == b"true"
 
 
-def test_serializing_select_results_as_turtle_raises_engine_error(world):
+def test_serializing_select_results_as_turtle_raises_engine_error(make):
+    world = make()
     with pytest.raises(EngineError, match="TypeError"):
         world.answer("SELECT * {}", TURTLE)
     assert world.answer("ASK {}", CSV_RESULTS_FORMAT) == b"true"

@@ -13,7 +13,8 @@ from triplewire.broker.errors import DeadlineExceeded, RequestError
 from triplewire.broker.wire.media import CSV_RESULTS_FORMAT
 
 
-@pytest.mark.parametrize("name", WORST)
+# The engine decides how a reader starts and ends. The query makes no difference to that.
+@pytest.mark.parametrize(("kind", "name"), [*(("memory", name) for name in WORST), ("disk", "count")])
 @pytest.mark.slow
 def test_canceled_query_kills_its_process_and_the_next_query_works(make, name):
     world = make(ring())
@@ -91,13 +92,13 @@ def test_reader_that_dies_while_idle_is_replaced_silently(make):
     assert pid not in world.processes()
 
 
-@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
-def test_reader_ignores_signals_sent_to_the_process_group(make, number):
+def test_reader_ignores_signals_sent_to_the_process_group(make):
     """Ctrl-C and a service manager's stop reach the whole group."""
     world = make()
     world.answer("ASK {}")
     (pid,) = world.processes()
-    os.kill(pid, number)
+    for number in signal.SIGINT, signal.SIGTERM, signal.SIGHUP:
+        os.kill(pid, number)
     assert world.answer("ASK {}", CSV_RESULTS_FORMAT) == b"true"
     assert world.processes() == {pid}
 

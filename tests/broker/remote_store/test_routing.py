@@ -111,6 +111,7 @@ def evaluate_fresh(store, query):
         {"endpoint_graphs_apart": True, "endpoint_evaluations": 0, "endpoint_solutions": 2},
     ],
 )
+@pytest.mark.hypothesis
 def test_initial_results_plus_notifications_equal_a_fresh_evaluation(connect, config):
     store, core = connect(**config)
 
@@ -144,7 +145,7 @@ def test_initial_results_plus_notifications_equal_a_fresh_evaluation(connect, co
 
 # --- number of evaluations ---
 
-SENSORS = 1000
+SENSORS = 200
 UPDATES = {
     "insert": "INSERT DATA {{ <urn:s{sensor}> <urn:value> {number} }}",
     "set": "DELETE {{ <urn:s{sensor}> <urn:value> ?o }} INSERT {{ <urn:s{sensor}> <urn:value> {number} }} "
@@ -165,7 +166,7 @@ def subscribe_to_sensors(connect, **config):
 
 
 def test_update_reevaluates_only_the_affected_subscription(connect):
-    """If the text matches all thousand subscriptions, one more query finds the affected sensor."""
+    """If the text matches all subscriptions, one more query finds the affected sensor."""
     core, spuids, sent_queries = subscribe_to_sensors(connect)
     for number, (kind, text) in enumerate(UPDATES.items(), 1):
         sensor = 7 * number

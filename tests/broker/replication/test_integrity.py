@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import os
-import subprocess
 import sys
 
 import pytest
+from support import preloaded
 from support.following import following, rows, update
 from support.kafka_topics import administer, delete_records, produce
 from support.sharing import SharedDatasetCluster, send_update, wait_for_same_dataset, wait_until
@@ -17,7 +17,7 @@ VALUES = "SELECT ?o { :a :p ?o }"
 
 def republish(broker, *options):
     command = [sys.executable, "-P", "-m", "triplewire.clients", "journal", "republish", "--url", broker.http]
-    return subprocess.run([*command, *options], capture_output=True, text=True, check=False)
+    return preloaded.run([*command, *options], capture_output=True, text=True, check=False)
 
 
 def start_with_data(sharing, count):

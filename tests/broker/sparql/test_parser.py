@@ -128,6 +128,7 @@ def accepted_by_parser(text, is_update):
 
 
 @pytest.mark.needs_data("w3c")
+@pytest.mark.hypothesis
 def test_parser_and_oxigraph_agree_on_w3c_queries_with_a_token_dropped_or_doubled():
     """Oxigraph is known to be more lenient in updates, and about a space after the sign of a number."""
     rng = Random(0)

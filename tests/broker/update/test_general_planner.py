@@ -191,7 +191,7 @@ def test_planning_time_is_linear_in_the_length_of_the_text(start, piece, end):
         "PREFIX {name}{number}: <http://x/{number}/> INSERT {{}} WHERE {{ FILTER(1<{name}{number}:p&&2>1) }}",
     ],
 )
-@pytest.mark.parametrize("name", ["p", "p" * 70], ids=["short", "long"])
+@pytest.mark.parametrize("name", [pytest.param("p", marks=pytest.mark.soak), "p" * 70], ids=["short", "long"])
 @pytest.mark.slow
 def test_thousands_of_operations_and_prefixes_are_planned_in_time(text, name):
     """Each operation is parsed with only the declarations that it uses."""

@@ -257,6 +257,7 @@ number_texts = st.from_regex(r"\A[+-]?(?:[0-9]{0,3}\.)?[0-9]{1,3}(?:[eE][+-]?[0-
     ],
     ids=["iri", "number", "string", "language", "datatype"],
 )
+@pytest.mark.hypothesis
 def test_constant_becomes_the_same_term_as_in_oxigraph_or_is_declined(texts, constant, after):
 
     @given(texts)

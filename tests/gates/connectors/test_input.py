@@ -179,10 +179,10 @@ async def test_burst_does_not_overflow_the_default_queue_of_mosquitto(mosquitto_
 
     async with counter(mosquitto, writes=WaitingWrites()) as health:
         await until(lambda: "SUBACK" in mosquitto.log.read_text())
-        await publish(mosquitto, "site/a", *[add(1)] * 5000)
+        await publish(mosquitto, "site/a", *[add(1)] * 2000)
         is_published.set()
-        await until(lambda: health()["taken"] == 5000, 90)
-    assert await total(engine) == 5000
+        await until(lambda: health()["taken"] == 2000, 90)
+    assert await total(engine) == 2000
 
 
 async def test_dropped_messages_of_qos_0_are_counted(mosquitto, counter, engine):

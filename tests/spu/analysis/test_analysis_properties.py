@@ -442,7 +442,7 @@ def test_analysis_of_random_queries_never_misses_a_result_row_that_an_update_cha
     assert COVERAGE_COUNTS["restricted evaluations with rows"] >= examples(300)
     assert COVERAGE_COUNTS["said as VALUES"] >= examples(300)
     assert COVERAGE_COUNTS["lifted"] >= examples(300)
-    assert COVERAGE_COUNTS["lifted with conditions"] >= examples(30)
+    assert COVERAGE_COUNTS["lifted with conditions"] >= examples(300) // 10
 
 
 # --- the W3C's queries --------------------------------------------------------------------------------------------

@@ -35,6 +35,7 @@ def compare_with_store(query, store, neighbors, name):
     return len(results.rows)
 
 
+@pytest.mark.hypothesis
 def test_lookups_agree_with_the_store_while_the_data_changes():
     row_count = 0
     for rng in map(Random, range(examples(500))):

@@ -40,14 +40,14 @@ def test_spread_of_node_delays_is_close_to_that_of_unicast():
 
 
 @pytest.mark.parametrize(("count", "tries", "rdp"), [(16, 160, 1.2), (64, 192, 1.12)])
-def test_link_swaps_bring_the_delays_of_a_small_overlay_close_to_direct_connections(count, tries, rdp):
-    for seed in range(3):
-        world = AwsRegionModel(count, seed=seed)
-        tracker = build_overlay(world, knows="reports", seed=seed)
-        tracker.improve(tries)
-        measured, unicast = tracker.measured(), world.unicast_ms()
-        assert measured.mean_ms <= rdp * mean(unicast)
-        assert measured.p99_ms <= 1.15 * quantile(unicast, 0.99)
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.soak) for seed in (1, 2))])
+def test_link_swaps_bring_the_delays_of_a_small_overlay_close_to_direct_connections(count, tries, rdp, seed):
+    world = AwsRegionModel(count, seed=seed)
+    tracker = build_overlay(world, knows="reports", seed=seed)
+    tracker.improve(tries)
+    measured, unicast = tracker.measured(), world.unicast_ms()
+    assert measured.mean_ms <= rdp * mean(unicast)
+    assert measured.p99_ms <= 1.15 * quantile(unicast, 0.99)
 
 
 @pytest.mark.parametrize("choice", ["detour", "uniform"])

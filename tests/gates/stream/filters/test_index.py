@@ -79,7 +79,7 @@ def create_cache(loop, **config):
 
 
 @pytest.mark.parametrize(
-    "seed", [*range(6), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(6, 30))]
+    "seed", [*range(6), *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(6, 30))]
 )
 def test_indexed_filters_pass_exactly_the_events_that_each_filter_accepts(seed):
     rng, loop = Random(seed), SteppedLoop()
