@@ -106,15 +106,26 @@ def canonical_double(text: Column, store_column: Callable[[Column], Column]) -> 
     short and have no exponent, and take a fast path with few operations. `store_column` stores a reused
     expression as a column.
     """
-    is_short_decimal = (F.length(text) <= _EXACT_DOUBLE_DIGITS + 1) & text.rlike(_FEW_DIGITS_DECIMAL_PATTERN)
-    digits = store_column(F.when(~is_short_decimal, _shortest_round_trip_text(text)))
+    return _format_double(text, store_column(_shorten_long_double(text)))
+
+
+def _is_short_decimal(text: Column) -> Column:
+    return (F.length(text) <= _EXACT_DOUBLE_DIGITS + 1) & text.rlike(_FEW_DIGITS_DECIMAL_PATTERN)
+
+
+def _shorten_long_double(text: Column) -> Column:
+    return F.when(~_is_short_decimal(text), _shortest_round_trip_text(text))
+
+
+def _format_double(text: Column, digits: Column) -> Column:
+    """Return the canonical form of `text`, given the result of `_shorten_long_double` as `digits`."""
     sign = F.when(text.startswith("-"), "-").otherwise("")
     special = F.when(text.isin("INF", "-INF", "NaN"), text).when(text == "+INF", "INF")
     general_form = F.when(digits.isNotNull(), F.concat(sign, _to_scientific_notation(digits))).otherwise(
         special
     )
     return F.when(
-        is_short_decimal, F.concat(sign, _format_scientific(_strip_sign(text), F.lit(0)))
+        _is_short_decimal(text), F.concat(sign, _format_scientific(_strip_sign(text), F.lit(0)))
     ).otherwise(general_form)
 
 
@@ -130,14 +141,15 @@ def _shortest_round_trip_text(text: Column) -> Column:
 
 
 def canonical_double_in_spark_lambda(text: Column) -> Column:
-    """Return the canonical xsd:double form of a text, inside a Spark lambda, where no columns can be stored.
-
-    The text is bound by another lambda. Otherwise Spark would copy its expression at each use, and the plan
-    would explode.
-    """
-    return F.get(
-        F.transform(F.array(text), lambda bound: canonical_double(bound, lambda column: column)), F.lit(0)
+    """Return the canonical xsd:double form of a text, inside a Spark lambda, where no columns can be stored."""
+    return _bind(
+        text, lambda bound: _bind(_shorten_long_double(bound), lambda digits: _format_double(bound, digits))
     )
+
+
+def _bind(value: Column, build: Callable[[Column], Column]) -> Column:
+    """Pass `value` to `build` as a lambda variable. Otherwise Spark copies its expression at each use, and the plan explodes."""
+    return F.get(F.transform(F.array(value), build), F.lit(0))
 
 
 def _to_scientific_notation(text: Column) -> Column:

@@ -190,9 +190,13 @@ def parse_subject_statistics(texts: DataFrame) -> DataFrame:
     `rows`, and `typed`, `sensor`, `time`, `property` and the numeric `result`. The subject itself is included only if
     it has several statistics rows.
     """
-    fields = F.split("value", _FIELD_SEPARATOR)
-    return texts.select(
-        F.col("_metadata.file_path").alias("file"),
+    # In a single select, Spark's interpreter would split the line again for each field.
+    split_lines = texts.select(
+        F.col("_metadata.file_path").alias("file"), F.split("value", _FIELD_SEPARATOR).alias("fields")
+    )
+    fields = F.col("fields")
+    return split_lines.select(
+        "file",
         *[fields[number].cast("bigint").alias(name) for number, name in enumerate(SUMMED_STATISTICS_COLUMNS)],
         F.timestamp_micros(F.nullif(fields[4], F.lit("")).cast("bigint")).alias(OBSERVATION_TIME_COLUMN),
         (fields[5] == "1").alias(IS_OBSERVATION_COLUMN),

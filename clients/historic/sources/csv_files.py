@@ -236,8 +236,9 @@ def _parse_lines(
     line = F.col(RAW_TEXT_COLUMN)
     if source.delimiter == WHITESPACE_DELIMITER:
         line, source = F.btrim(F.regexp_replace(line, "[ \t]+", " ")), replace(source, delimiter=" ")
+    # `from_csv` accepts a bare list of fields only after a failed parse, which loads all of Spark's error messages.
     frame = frame.withColumn(
-        "_cells", F.from_csv(line, _build_csv_schema(columns), _build_csv_options(source))
+        "_cells", F.from_csv(line, f"struct<{_build_csv_schema(columns)}>", _build_csv_options(source))
     )
     fault = _find_line_rejection_reason(
         source, line, F.col("_cells").getField(_CORRUPT_RECORD_COLUMN), len(columns)

@@ -14,7 +14,7 @@ from pyspark.sql import DataFrame, SparkSession
 
 # ruff: noqa: SLF001
 
-_SPARK_SQL_FUNCTIONS_CLASS: Final = "org.apache.spark.sql.functions"
+_CACHED_JAVA_CLASSES: Final = ("org.apache.spark.sql.functions", "functions", "PythonUtils")
 
 
 def is_spark_running() -> bool:
@@ -60,8 +60,9 @@ def cache_java_function_lookups(spark: SparkSession) -> None:
     PySpark looks up the class and the method at every call, which is half of all calls to Java while a plan is built.
     """
     jvm = get_jvm(spark)
-    if jvm is not None and _SPARK_SQL_FUNCTIONS_CLASS not in vars(jvm):
-        setattr(jvm, _SPARK_SQL_FUNCTIONS_CLASS, _CachedJavaClass(getattr(jvm, _SPARK_SQL_FUNCTIONS_CLASS)))
+    for name in _CACHED_JAVA_CLASSES:
+        if jvm is not None and name not in vars(jvm):
+            setattr(jvm, name, _CachedJavaClass(getattr(jvm, name)))
 
 
 class _CachedJavaClass:

@@ -66,7 +66,8 @@ _THROUGHPUT_GC_JVM_OPTION: Final = "-XX:+UseParallelGC"
 # so does Java's optimizing compiler.
 _MAX_INTERPRETED_BYTES: Final = 512 << 10
 _MAX_QUICK_COMPILER_BYTES: Final = 32 << 20
-_QUICK_COMPILER_JVM_OPTION: Final = "-XX:TieredStopAtLevel=1"
+# Without the optimizing compiler, Java shrinks its code cache to 48 MB. Spark overflows that, and is compiled again and again.
+_QUICK_COMPILER_JVM_OPTIONS: Final = "-XX:TieredStopAtLevel=1 -XX:ReservedCodeCacheSize=240m"
 # Below this size, starting and planning are a large part of the job.
 _MAX_SMALL_JOB_BYTES: Final = 128 << 20
 _INTERPRETER_SETTINGS: Final = {
@@ -89,10 +90,11 @@ _SMALL_JOB_SETTINGS: Final = {
     "spark.sql.extensions.test.loadFromCp": "false",
 }
 # Skipping bytecode verification speeds up the loading of Spark's classes. A large initial metaspace avoids a full
-# garbage collection each time that it grows.
+# garbage collection each time that it grows. The default symbol table is far too small for the names in 18,000 classes.
 _SMALL_JOB_JVM_OPTIONS: Final = (
     "-XX:+IgnoreUnrecognizedVMOptions -XX:+UnlockDiagnosticVMOptions"
     " -XX:-BytecodeVerificationRemote -XX:MetaspaceSize=256m"
+    " -XX:+UnlockExperimentalVMOptions -XX:SymbolTableSize=524288"
 )
 _SMALL_JOB_GC_JVM_OPTION: Final = "-XX:+UseSerialGC"
 _GC_JVM_OPTION_REGEX: Final = re.compile(r"-XX:\+Use\w+GC")
@@ -169,7 +171,7 @@ def build_session_settings(
         collector = () if _GC_JVM_OPTION_REGEX.search(user_options) else (default_collector,)
         compiler_options = [_JIT_HUGE_METHODS_JVM_OPTION, *([_SMALL_JOB_JVM_OPTIONS] if is_small else [])]
         if is_short or input_bytes < _MAX_QUICK_COMPILER_BYTES:
-            compiler_options.append(_QUICK_COMPILER_JVM_OPTION)
+            compiler_options.append(_QUICK_COMPILER_JVM_OPTIONS)
         default_options = " ".join(
             (_UTF_8_JVM_OPTION, *compiler_options, *collector, *_quiet_startup_jvm_options())
         )
@@ -184,6 +186,8 @@ def _set_launcher_environment(master: str) -> None:
     """Choose Java and Python through environment variables, which are the only settings that Spark's launcher reads."""
     if home := find_java_home():
         os.environ["JAVA_HOME"] = home
+    # The launcher is a JVM of its own, which only prints the driver's command line.
+    os.environ.setdefault("SPARK_LAUNCHER_OPTS", _QUICK_COMPILER_JVM_OPTIONS)
     if master.startswith("local"):
         os.environ.setdefault("PYSPARK_PYTHON", sys.executable)
         # Otherwise Spark resolves the machine's host name and warns about the result.
