@@ -11,9 +11,9 @@ import os
 import tempfile
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import ExitStack, nullcontext
-from dataclasses import dataclass
+from functools import cached_property
 from pathlib import Path
-from typing import Final
+from typing import Final, Self
 
 from pyoxigraph import BlankNode, RdfFormat, parse
 from pyspark.sql import DataFrame, SparkSession
@@ -40,30 +40,58 @@ _UNSUPPORTED_SETTINGS: Final = {
     "spark.sql.timestampType": "TIMESTAMP_NTZ",
     "spark.sql.legacy.timeParserPolicy": "LEGACY",
 }
-# DataFrames are lazy, so the files unpacked from spreadsheets and zip files must stay until the process ends.
-_unpacked_folders: Final = ExitStack()
-atexit.register(_unpacked_folders.close)
 
 
-@dataclass(frozen=True, slots=True)
 class MappedQuads:
     """The result of `map_to_quads`. Both DataFrames are lazy: each action on them reads the sources again.
 
+    Files that were unpacked from spreadsheets and zip files stay until the process ends. To remove them earlier, use the
+    result as a context manager.
+
     Attributes:
-        quads: The distinct quads, as N-Triples terms in the columns `subject`, `predicate`, `object` and `graph`. The
-            graph is null for the default graph.
-        rejected: The rejected rows, with the columns `file`, `line`, `source`, `reasons`, `why` and `raw`.
+        compiled: The opened sources and compiled rules, from which the commands write parts.
         notes: Assumptions that were made and that may be wrong.
     """
 
-    quads: DataFrame
-    rejected: DataFrame
-    notes: tuple[str, ...] = ()
+    def __init__(self, compiled: CompiledMapping, unpacked_files: ExitStack) -> None:
+        self.compiled = compiled
+        self.notes = compiled.notes
+        self._unpacked_files = unpacked_files
+        # The DataFrames may outlive this object.
+        atexit.register(unpacked_files.close)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        atexit.unregister(self._unpacked_files.close)
+        self._unpacked_files.close()
+
+    @cached_property
+    def quads(self) -> DataFrame:
+        """The distinct quads, as N-Triples terms in the columns `subject`, `predicate`, `object` and `graph`.
+
+        The graph is null for the default graph.
+        """
+        return _split_into_terms(self._records.where(~F.col(SUBJECT_COLUMN).startswith("{")))
+
+    @cached_property
+    def rejected(self) -> DataFrame:
+        """The rejected rows, with the columns `file`, `line`, `source`, `reasons`, `why` and `raw`."""
+        rejections = self._records.where(F.col(SUBJECT_COLUMN).startswith("{"))
+        return locate_rejected_rows(
+            merge_rejections(rejections, SUBJECT_COLUMN), list(self.compiled.tables.values())
+        )
+
+    @cached_property
+    def _records(self) -> DataFrame:
+        # The generator keeps Spark from pushing filters into the mapping, which would copy its expressions.
+        return self.compiled.build_records().select(F.inline(F.array(F.struct(SUBJECT_COLUMN, QUADS_COLUMN))))
 
 
 def map_to_quads(
     spark: SparkSession,
-    mapping: str | os.PathLike[str],
+    mapping: str | os.PathLike[str] | MappingPlan,
     data: DataFrame | Mapping[str, DataFrame] | None = None,
     *,
     base: str = "http://localhost/",
@@ -72,7 +100,7 @@ def map_to_quads(
 
     Args:
         spark: The session, in any time zone.
-        mapping: The path of a short mapping, or of an RML, R2RML or YARRRML file.
+        mapping: The path of a short mapping, or of an RML, R2RML or YARRRML file, or a result of `read_mapping`.
         data: A DataFrame that replaces the mapping's only source, or DataFrames by the names of the sources that they
             replace. All other sources are read as the mapping describes them.
         base: The base for relative IRIs in RML.
@@ -85,18 +113,11 @@ def map_to_quads(
     for key, value in _UNSUPPORTED_SETTINGS.items():
         if str(spark.conf.get(key)).upper() == value:
             raise HistoryError(f"times can't be mapped while {key} is {value}: unset it")
-    plan = read_mapping(Path(mapping).absolute(), base)
+    plan = mapping if isinstance(mapping, MappingPlan) else read_mapping(Path(mapping).absolute(), base)
     dataframes = _name_dataframes(plan, data)
-    compiled = CompiledMapping(spark, _unpacked_folders.enter_context(unpack_sources(plan)), dataframes)
-    # The generator keeps Spark from pushing the filters below into the mapping, which would copy its expressions.
-    records = compiled.build_records().select(F.inline(F.array(F.struct(SUBJECT_COLUMN, QUADS_COLUMN))))
-    is_rejected = F.col(SUBJECT_COLUMN).startswith("{")
-    rejections = merge_rejections(records.where(is_rejected), SUBJECT_COLUMN)
-    return MappedQuads(
-        _split_into_terms(records.where(~is_rejected)),
-        locate_rejected_rows(rejections, list(compiled.tables.values())),
-        compiled.notes,
-    )
+    with ExitStack() as unpacked_files:
+        compiled = CompiledMapping(spark, unpacked_files.enter_context(unpack_sources(plan)), dataframes)
+        return MappedQuads(compiled, unpacked_files.pop_all())
 
 
 def _name_dataframes(

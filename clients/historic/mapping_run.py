@@ -29,8 +29,8 @@ from triplewire.clients.historic.parts.sorting import (
 )
 from triplewire.clients.historic.sources.sources import make_file_splits_deterministic
 from triplewire.clients.historic.sources.table import FILE_URI_COLUMN, ROW_INDEX_COLUMN
-from triplewire.clients.historic.sources.unpacked import unpack_sources
 
+from .dataframes import map_to_quads
 from .errors import SourceError
 from .plan import MappingPlan
 
@@ -69,15 +69,15 @@ def run_mapping(
         SourceError: A source is missing or does not match the mapping. Nothing was written.
         TooManyRejectedRows: The rejected rows exceed the limit. No manifest was written, so nothing can be
             loaded. The quarantine exists, and the error's `report` has the details.
-        HistoryError: `out` already has parts, or cannot be written.
+        HistoryError: `out` already has parts, or cannot be written, or the session would misread times.
     """
     settings = settings or MappingRunSettings()
     mapping = _override_source_paths(mapping, paths)
     quarantine_path = settings.rejected_rows_folder or f"{out.rstrip('/')}/{REJECTED_ROWS_FOLDER}"
     make_file_splits_deterministic(spark)
     omissions = OmissionCounter(mapping)
-    with unpack_sources(mapping) as unpacked_mapping:
-        compiled = CompiledMapping(spark, unpacked_mapping)
+    with map_to_quads(spark, mapping) as mapped:
+        compiled = mapped.compiled
         output = write_sorted_quad_records(
             compiled.build_records(omissions.observe),
             out,
@@ -162,8 +162,8 @@ def preview_mapping(
     """
     quads: list[str] = []
     rejected: dict[tuple[object, ...], dict[str, Any]] = {}
-    with unpack_sources(_override_source_paths(mapping, paths)) as unpacked_mapping:
-        compiled = CompiledMapping(spark, unpacked_mapping)
+    with map_to_quads(spark, _override_source_paths(mapping, paths)) as mapped:
+        compiled = mapped.compiled
         for table in compiled.tables.values():
             record_frame = compiled.build_records_without_joins(table.filter_rows().limit(_PREVIEW_ROWS))
             lines_by_subject: dict[str, list[str]] = {}

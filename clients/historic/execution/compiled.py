@@ -1,4 +1,4 @@
-"""Opens the sources of a mapping and compiles its rules. The commands and `map_to_quads` both start here."""
+"""Opens the sources of a mapping and compiles its rules."""
 
 from __future__ import annotations
 

@@ -6,6 +6,7 @@ import csv
 import gzip
 import random
 from collections import Counter
+from pathlib import Path
 from unittest.mock import patch
 from urllib.parse import quote
 
@@ -15,7 +16,7 @@ from support.plain_mapping import plain_mapping
 from support.spark import s3_settings
 
 from triplewire.clients.historic import load_quads, map_to_quads
-from triplewire.clients.historic.errors import SourceError
+from triplewire.clients.historic.errors import HistoryError, SourceError
 from triplewire.clients.historic.mapping_run import run_mapping
 from triplewire.clients.historic.mappings import read_mapping
 from triplewire.clients.historic.spark.internals import get_jvm
@@ -63,7 +64,7 @@ def map_plainly(mapping, text):
     return plain_mapping(rows, read_mapping(mapping))
 
 
-def test_csv_dataframe_and_jdbc_table_give_the_same_quads_in_berlin(berlin, tmp_path):
+def test_csv_dataframe_catalog_table_and_jdbc_table_give_the_same_quads_in_berlin(berlin, tmp_path):
     (tmp_path / "a.csv").write_text(READINGS)
     mapping = write_mapping(tmp_path, MAPPING % 'path = "a.csv"\nencoding = "windows-1252"')
     expected, _ = map_plainly(mapping, READINGS)
@@ -71,6 +72,9 @@ def test_csv_dataframe_and_jdbc_table_give_the_same_quads_in_berlin(berlin, tmp_
     reader = berlin.read.options(header=True, timeZone="America/New_York")
     instants = reader.csv(str(tmp_path / "a.csv"), "station string, at timestamp, t double")
     assert collect_lines(map_to_quads(berlin, mapping, instants)) == expected
+    instants.write.saveAsTable("default.readings", path=str(tmp_path / "table"))
+    write_mapping(tmp_path, MAPPING % 'format = "table"\npath = "default.readings"')
+    assert collect_lines(map_to_quads(berlin, mapping)) == expected
     get_jvm(berlin).System.setProperty("derby.stream.error.file", str(tmp_path / "derby.log"))
     url = "jdbc:derby:memory:readings;create=true"
     reader.csv(str(tmp_path / "a.csv"), "station string, at timestamp_ntz, t double").write.jdbc(
@@ -194,6 +198,24 @@ def test_unreadable_source_gives_one_line_with_the_remedy(spark, tmp_path, sourc
     with pytest.raises(SourceError, match=remedy) as raised:
         map_to_quads(spark, write_mapping(tmp_path, MAPPING % source))
     assert "\n" not in str(raised.value)
+
+
+def test_mapping_run_refuses_a_session_that_would_misread_times(spark, tmp_path):
+    session = spark.newSession()
+    session.conf.set("spark.sql.legacy.timeParserPolicy", "LEGACY")
+    plan = read_mapping(write_mapping(tmp_path, MAPPING % 'path = "a.csv"'))
+    with pytest.raises(HistoryError, match="timeParserPolicy"):
+        run_mapping(session, plan, {}, str(tmp_path / "out"))
+
+
+def test_unpacked_files_stay_until_the_result_is_closed(spark, tmp_path):
+    (tmp_path / "a.GZ").write_bytes(gzip.compress(READINGS.encode()))
+    text = MAPPING.replace("America/New_York", "UTC") % 'path = "a.GZ"\nformat = "csv"'
+    with map_to_quads(spark, write_mapping(tmp_path, text)) as result:
+        (table,) = result.compiled.tables.values()
+        unpacked = Path(table.mapping_source.path)
+        assert unpacked.exists()
+    assert not unpacked.exists()
 
 
 def test_quads_are_loaded_only_if_all_are_valid(spark, fake):
