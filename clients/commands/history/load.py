@@ -7,7 +7,7 @@ import os
 import shutil
 import sys
 from collections.abc import Mapping as Named
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from uuid import uuid4
 
@@ -28,6 +28,7 @@ from triplewire.clients.historic.mappings import read_mapping
 from triplewire.clients.historic.part_files import PartFilesError, is_local_path
 from triplewire.clients.historic.parts.report import MappingReport, RejectedRowLimit, TooManyRejectedRows
 from triplewire.clients.historic.plan import MappingPlan
+from triplewire.clients.historic.short_mapping.drafting import describe_unchecked_guesses
 from triplewire.clients.prefixes import escape_control_characters
 
 from .options import (
@@ -245,18 +246,20 @@ def _run_mapping_job(job: _MappingJob, spark: SparkOptions, *, restart: bool) ->
         job.rejected_row_limit,
         PartFileSettings(overwrite=restart or job.temporary_folder is not None),
     )
+    guesses = describe_unchecked_guesses(job.mapping_file)
     try:
         with show_spinner("mapping"):
             report = run_mapping(session, job.mapping, job.source_path_overrides, job.output_folder, settings)
     except TooManyRejectedRows as error:
-        _write_report(error.report, job.report_file)
+        _write_report(error.report, guesses, job.report_file)
         raise
-    _write_report(report, job.report_file)
+    _write_report(report, guesses, job.report_file)
     if is_local_path(job.output_folder):
         click.get_current_context().close()  # Stops Spark, whose memory the load may need.
 
 
-def _write_report(report: MappingReport, file: Path | None) -> None:
+def _write_report(report: MappingReport, notes: tuple[str, ...], file: Path | None) -> None:
+    report = replace(report, notes=(*report.notes, *notes))
     print(report.to_text(), file=sys.stderr)
     if file is not None:
         text = report.to_text() if file.suffix == ".txt" else report.to_json()

@@ -39,6 +39,9 @@ _UNAMBIGUOUS_UNIT_SYMBOLS: Final = frozenset(
 _UNIT_BY_AMBIGUOUS_SYMBOL: Final = {"C": "unit:DEG_C", "F": "unit:DEG_F"}
 # In a header these more often mean minimum, horizontal or daily.
 _DURATION_SYMBOLS: Final = ("min", "h", "d")
+_MAX_FLAG_VALUES: Final = 10
+_MIN_ROWS_PER_FLAG_VALUE: Final = 10
+_GUESSED_KEY_REGEX: Final = re.compile(r"^(\w+) = .*  # guess: ", re.MULTILINE)
 _COMMA_THOUSANDS_NUMBER_REGEX: Final = re.compile(r"[+-]?[1-9][0-9]{0,2}(?:,[0-9]{3})+(?:\.[0-9]+)?")
 _POINT_THOUSANDS_NUMBER_REGEX: Final = re.compile(r"[+-]?[1-9][0-9]{0,2}(?:\.[0-9]{3})+(?:,[0-9]+)?")
 
@@ -104,6 +107,18 @@ def draft_mapping_from_csv(path: Path) -> str:
             f"# based on the first {len(sheet.first_data_rows) + len(sheet.remaining_data_rows):,} rows: later rows may have other codes for missing values",
         ]
     return "\n".join(lines) + "\n"
+
+
+def describe_unchecked_guesses(mapping_file: Path) -> tuple[str, ...]:
+    """Return a note for the load report if a mapping still has lines that its draft marked as guesses."""
+    if mapping_file.suffix.lower() != ".toml":
+        return ()
+    keys = dict.fromkeys(_GUESSED_KEY_REGEX.findall(mapping_file.read_text("utf-8", "replace")))
+    if not keys:
+        return ()
+    return (
+        f"{mapping_file.name} still guesses {', '.join(keys)}: check each line marked `# guess:`, and remove the mark",
+    )
 
 
 def _list_visible_files(folder: Path) -> tuple[Path, ...]:
@@ -212,6 +227,8 @@ def _draft_time_section(sheet: CsvSample, times: DetectedTimeColumns | None) -> 
         zone_remark = (
             f"says {times.unresolved_time_zone_text!r}: name that zone"
             if times.unresolved_time_zone_text
+            else "may say so above the table"
+            if len(sheet.lines_above_data) > 1 + len(sheet.unit_rows_below_header)
             else "does not say"
         )
         lines.append(
@@ -292,7 +309,14 @@ def _draft_observation_section(
         if roles.observed_property_column is None
         else f"{{ column = {_to_toml_string(sheet.column_names[roles.observed_property_column])} }}  # guess: the column says what was measured"
     )
-    lines = ["[[observation]]", f"property = {property_value}", f"value = {_to_toml_string(name)}"]
+    lines = [
+        "[[observation]]",
+        f"property = {property_value}",
+        _mark_guess(
+            f"value = {_to_toml_string(name)}",
+            _doubt_readings(sheet, index, has_unit=symbol in UNIT_IRI_BY_SYMBOL),
+        ),
+    ]
     lines += _quote_legend(sheet, name)
     if suffix:
         lines.append(f"suffix = {_to_toml_string(suffix)}")
@@ -322,6 +346,19 @@ def _draft_observation_section(
         for cell in sheet.distinct_column_cells(index)
     ]
     return lines + _draft_missing_values(numbers, roles)
+
+
+def _doubt_readings(sheet: CsvSample, index: int, *, has_unit: bool) -> str:
+    """Return why a numeric column may have flags or identifiers instead of readings, or an empty string."""
+    if not sheet.has_header and not sheet.has_rebuilt_header:
+        return "the column has no name: remove this table if it is a flag, an ID or a time"
+    cells = sorted(filter(None, sheet.distinct_column_cells(index)))
+    has_few_values = len(cells) <= min(
+        _MAX_FLAG_VALUES, len(sheet.first_data_rows) / _MIN_ROWS_PER_FLAG_VALUE
+    )
+    if cells and has_few_values and not has_unit and all(cell.removeprefix("-").isdigit() for cell in cells):
+        return f"the column has only {', '.join(cells)}: remove this table if it is a flag or an ID"
+    return ""
 
 
 def _draft_missing_values(cells: Sequence[str], roles: ColumnRoles) -> list[str]:

@@ -12,7 +12,10 @@ from support.mapping_files import form
 from triplewire.clients import cli
 from triplewire.clients.historic.errors import MappingError, SourceError
 from triplewire.clients.historic.mappings import read_mapping
-from triplewire.clients.historic.short_mapping.drafting import draft_mapping_from_csv
+from triplewire.clients.historic.short_mapping.drafting import (
+    describe_unchecked_guesses,
+    draft_mapping_from_csv,
+)
 from triplewire.clients.historic.sources.missing import build_missing_value_pattern
 
 LOGGER_FILE = (
@@ -221,3 +224,24 @@ def test_missing_value_code_is_recognized_with_a_unit_and_a_typographic_minus(tm
         True,
         False,
     ]
+
+
+@pytest.mark.parametrize(
+    ("header", "doubted"),
+    [("t,v,origin,rain (mm)\n", ["origin"]), ("", ["column 2", "column 3", "column 4"])],
+)
+def test_columns_that_may_be_flags_are_marked_as_guesses(tmp_path, header, doubted):
+    rows = "".join(f"2024-01-01 00:{minute:02},{minute * 3},{minute % 2},0\n" for minute in range(60))
+    (tmp_path / "a.csv").write_text(header + rows)
+    assert re.findall('value = "(.*)"  # guess:', draft_mapping_from_csv(tmp_path / "a.csv")) == doubted
+
+
+def test_guesses_are_reported_until_their_marks_are_removed(tmp_path):
+    (tmp_path / "a.csv").write_text("Harbor,AK,-9.0\nt,v\n2024-01-01 00:00,3.5\n")
+    draft, mapping = draft_mapping_from_csv(tmp_path / "a.csv"), tmp_path / "m.toml"
+    assert "above the table" in draft
+    mapping.write_text(draft)
+    (note,) = describe_unchecked_guesses(mapping)
+    assert "sensor, zone" in note
+    mapping.write_text(re.sub("# guess:.*", "", draft))
+    assert describe_unchecked_guesses(mapping) == ()
