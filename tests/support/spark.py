@@ -11,14 +11,26 @@ import pytest
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from pyspark.sql import SparkSession
+    from pyspark.sql import DataFrame, SparkSession
 
 # Short runs spend much of their time in Java's optimizing compiler, in verifying classes, and in growing the metaspace.
 FAST_JVM_START = (
     "-XX:TieredStopAtLevel=1 -XX:+UnlockDiagnosticVMOptions -XX:-BytecodeVerificationRemote"
-    " -XX:MetaspaceSize=256m -XX:+UseSerialGC"
+    " -XX:MetaspaceSize=256m -XX:ReservedCodeCacheSize=240m -XX:+UseSerialGC"
 )
+# For a few rows, generating and optimizing code takes longer than running it.
+INTERPRETED = {
+    "spark.sql.adaptive.enabled": "false",
+    "spark.sql.codegen.factoryMode": "NO_CODEGEN",
+    "spark.sql.codegen.wholeStage": "false",
+    "spark.sql.constraintPropagation.enabled": "false",
+    "spark.sql.subexpressionElimination.enabled": "false",
+}
 SMALL_JOBS = {
+    **INTERPRETED,
+    "spark.sql.artifact.isolation.enabled": "false",
+    "spark.sql.maxPlanStringLength": "0",
+    "spark.sql.ui.explainMode": "simple",
     "spark.sql.shuffle.partitions": "2",
     "spark.default.parallelism": "2",
     "spark.sql.extensions.test.loadFromCp": "false",  # skips registering MLlib's functions
@@ -38,7 +50,9 @@ def write_worker_launcher(folder: Path) -> str:
     installed package. Spark gives a streaming worker a fixed ten seconds to start, which a busy machine can exceed.
     """
     launcher = folder / "worker-python"
-    launcher.write_text(f'#!/bin/sh\nunset PYTHONPATH\nexec {shlex.quote(sys.executable)} "$@"\n')
+    launcher.write_text(
+        f'#!/bin/sh\nunset PYTHONPATH\nexport OMP_NUM_THREADS=1\nexec {shlex.quote(sys.executable)} "$@"\n'
+    )
     launcher.chmod(0o755)
     return str(launcher)
 
@@ -59,12 +73,23 @@ def shared_session(tmp_path_factory: pytest.TempPathFactory) -> SparkSession:
             "spark.local.dir": str(folder),
             "spark.sql.warehouse.dir": str(folder / "tables"),
             "spark.sql.adaptive.coalescePartitions.enabled": "false",
-            "spark.sql.maxPlanStringLength": "1000000",  # some tests read plans
+            "spark.driver.extraJavaOptions": f"{FAST_JVM_START} -Xms1g -XX:+UseTransparentHugePages",
+            "spark.sql.dataFrameQueryContext.enabled": "false",  # takes a stack trace for each expression
         }
         with pytest.MonkeyPatch.context() as patch:
             patch.setenv("PYSPARK_PYTHON", write_worker_launcher(folder))
             _session = spark_session("local[2]", "tests", settings, is_short=True)
     return _session
+
+
+def describe_plans(frame: DataFrame) -> str:
+    """Return the text of a frame's plans, which the shared session otherwise leaves out."""
+    key = "spark.sql.maxPlanStringLength"
+    frame.sparkSession.conf.unset(key)
+    try:
+        return frame._jdf.queryExecution().toString()
+    finally:
+        frame.sparkSession.conf.set(key, SMALL_JOBS[key])
 
 
 def s3_settings(endpoint: str) -> dict[str, str]:

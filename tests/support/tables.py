@@ -51,6 +51,14 @@ def read_source_rows(spark, path, format_, **more):
     return sorted(rows, key=lambda row: (row.file, row.line))
 
 
+def read_source_cells(spark, path, format_, **more):
+    """Read the cells of a valid source, without the further Spark jobs that number the lines."""
+    rows = open_source_table(spark, MappingSource("s", str(path), format_, **more)).dataframe
+    rows = rows.select("fault", F.to_json("row", {"ignoreNullFields": "false"})).collect()
+    assert not any(fault for fault, _ in rows)
+    return [json.loads(cells) for _, cells in rows]
+
+
 BY_NUMBER = ("http://e/", SourceFieldReference("n"))
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from support.spark import shared_session
+from support.spark import INTERPRETED, shared_session
 
 
 @pytest.fixture(scope="session")
@@ -15,19 +15,18 @@ def spark(tmp_path_factory):
 @pytest.fixture
 def large_input_settings(spark):
     """Turn on, for one test, the code generation and the optimizations that only large inputs get."""
-    keys = (
-        "spark.sql.adaptive.enabled",
-        "spark.sql.codegen.factoryMode",
-        "spark.sql.codegen.wholeStage",
-        "spark.sql.constraintPropagation.enabled",
-        "spark.sql.subexpressionElimination.enabled",
-    )
-    previous = {key: spark.conf.get(key) for key in keys}
-    for key in keys:
+    for key in INTERPRETED:
         spark.conf.unset(key)
     yield
-    for key, value in previous.items():
+    for key, value in INTERPRETED.items():
         spark.conf.set(key, value)
+
+
+@pytest.fixture
+def commands_share_session(spark, tmp_path, monkeypatch):
+    """Make commands use the shared session without tuning it, and keep their state out of the user's folder."""
+    monkeypatch.setattr("triplewire.clients.historic.spark.session.spark_session", lambda *_, **__: spark)
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
 
 
 @pytest.hookimpl(tryfirst=True)  # before tests are deselected by their marks

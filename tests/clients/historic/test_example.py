@@ -6,9 +6,10 @@ import shlex
 import threading
 
 import pytest
-from support.histories import QUICK, ROOT, find_documented_block, run
+from support.histories import ROOT, find_documented_block
 from support.running import RunningBroker
 
+from triplewire.clients import cli
 from triplewire.clients.sparql import SparqlClient
 from triplewire.clients.subscriber import Subscriber
 
@@ -28,9 +29,9 @@ def count_hot_days():
     return sum(float(line.split(",")[2]) >= 33 for line in lines)
 
 
-@pytest.mark.slow
+@pytest.mark.usefixtures("commands_share_session")
 @pytest.mark.timeout(600)
-def test_documented_load_command_fills_broker_and_notifies_subscriber(tmp_path):
+def test_documented_load_command_fills_broker_and_notifies_subscriber(monkeypatch):
     added_rows, complete = [], threading.Event()
     triplewire, history, *command = shlex.split(
         find_documented_block("triplewire history load conf/historic")
@@ -48,11 +49,8 @@ def test_documented_load_command_fills_broker_and_notifies_subscriber(tmp_path):
     try:
         with SparqlClient(broker.http) as client, Subscriber(broker.ws) as subscriber:
             subscriber.subscribe(HOT_DAYS_QUERY, on_added=on_added)
-            (tmp_path / "conf").symlink_to(ROOT / "conf")
-            process = run(
-                tmp_path, *command, "--url", broker.http, "--master", "local[2]", *QUICK, timeout=500
-            )
-            assert process.returncode == 0, process.stderr
+            monkeypatch.chdir(ROOT)
+            assert cli.run([history, *command, "--url", broker.http]) == 0
             assert complete.wait(30)
             assert len(added_rows) == expected
             assert int(client.select(COUNT_QUERY)[0]["n"].value) == DAYS

@@ -1,4 +1,4 @@
-"""Tests of sources that only Spark can reach: a Hadoop file system, S3, and a Spark Connect server."""
+"""Tests of sources that only Spark can reach: a Hadoop file system, S3, Delta, and a Spark Connect server."""
 
 from __future__ import annotations
 
@@ -13,8 +13,7 @@ from pathlib import Path
 
 import httpx
 import pytest
-from foreign.installs import conda_program, install, run
-from support.requirements import program
+from foreign.installs import FOREIGN, conda_program, install, run
 from support.spark import SMALL_JOBS, s3_settings
 
 from triplewire.clients import cli
@@ -23,12 +22,22 @@ from triplewire.clients.historic.spark.internals import get_hadoop_configuration
 
 MAPPING = """
 base = "http://e/"
-sensor = "s"
+sensor = "s"  # guess: the report must mention this
 source = { path = "a.csv" }
 time = { column = "at", zone = "America/New_York" }
 observation = [{ property = "t", value = "t" }, { property = "u", value = "u" }]
 """
 READINGS = "at,t,u\n2024-03-31 02:30:00,1.5,2\n"
+DELTA_PACKAGE = "io.delta:delta-spark_4.3_2.13:4.5.0"
+DELTA_PROGRAM = """
+import json, os, sys
+from triplewire.clients.historic.spark.session import spark_session
+
+spark = spark_session("local[1]", "delta", json.loads(sys.argv[1]), is_short=True)
+rows = spark.read.csv("a.csv", "at timestamp_ntz, t double, u int", header=True)
+for version in (rows.withColumn("t", rows.t + 1), rows):
+    version.write.save(os.path.abspath("table"), "delta", "overwrite")
+"""
 CONNECT_PROGRAM = """
 import json, os, sys
 from pyspark.sql.connect.session import SparkSession
@@ -70,10 +79,8 @@ def folder(tmp_path, monkeypatch):
     return tmp_path
 
 
-def test_parts_of_a_remote_source_are_reused_only_while_its_files_are_unchanged(
-    spark, folder, capsys, monkeypatch
-):
-    monkeypatch.setattr("triplewire.clients.historic.spark.session.spark_session", lambda *_, **__: spark)
+@pytest.mark.usefixtures("commands_share_session")
+def test_parts_of_a_remote_source_are_reused_only_while_its_files_are_unchanged(spark, folder, capsys):
     get_hadoop_configuration(spark).set("fs.viewfs.mounttable.lake.link./in", folder.as_uri())
     command = [
         "import",
@@ -84,6 +91,7 @@ def test_parts_of_a_remote_source_are_reused_only_while_its_files_are_unchanged(
         str(folder / "out"),
     ]
     assert (cli.run(command), cli.run(command)) == (0, 0)
+    assert "guesses sensor" in capsys.readouterr().err
     for name in ("b.csv", "a.csv"):
         (folder / name).write_text(READINGS.replace("1.5", "2.5"))
         assert cli.run(command) != 0
@@ -120,13 +128,39 @@ def test_dataframe_and_file_over_spark_connect_give_the_quads_of_a_classic_sessi
     assert len(fake.store) == 10
 
 
-def download_s3_jars(target):
-    (target / "pom.xml").write_text(
-        "<project><modelVersion>4.0.0</modelVersion><groupId>t</groupId><artifactId>t</artifactId><version>1</version>"
-        "<dependencies><dependency><groupId>org.apache.hadoop</groupId><artifactId>hadoop-aws</artifactId>"
-        f"<version>{find_hadoop_version()}</version></dependency></dependencies></project>"
+def package_settings(folder, coordinates):
+    """Return the settings with which Spark downloads a package from Maven Central into build/."""
+    # By default Spark also asks another repository, and fails on incomplete entries of Maven's local cache.
+    (folder / "ivy.xml").write_text(
+        '<ivysettings><settings defaultResolver="central"/>'
+        '<resolvers><ibiblio name="central" m2compatible="true"/></resolvers></ivysettings>'
     )
-    run([program("mvn"), "-q", "-B", "dependency:copy-dependencies", "-DoutputDirectory=."], cwd=target)
+    return {
+        "spark.jars.packages": coordinates,
+        "spark.jars.ivySettings": str(folder / "ivy.xml"),
+        "spark.jars.ivy": str(FOREIGN / "ivy"),
+    }
+
+
+def run_import(folder, settings, *arguments):
+    command = [str(Path(sys.executable).with_name("triplewire")), "import", "--mapping=m.toml", *arguments]
+    command += [f"--spark-conf={key}={value}" for key, value in (SMALL_JOBS | settings).items()]
+    return subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
+
+
+@pytest.mark.interop
+def test_import_reads_the_current_version_of_a_delta_table(folder, fake):
+    settings = package_settings(folder, DELTA_PACKAGE) | {
+        # A table in a folder needs no Unity Catalog.
+        "spark.jars.excludes": "io.unitycatalog:unitycatalog-client,io.unitycatalog:unitycatalog-hadoop",
+        "spark.sql.extensions": "io.delta.sql.DeltaSparkSessionExtension",
+        "spark.sql.catalog.spark_catalog": "org.apache.spark.sql.delta.catalog.DeltaCatalog",
+    }
+    subprocess.run([sys.executable, "-c", DELTA_PROGRAM, json.dumps(settings)], cwd=folder, check=True)
+    (folder / "m.toml").write_text(MAPPING.replace('path = "a.csv"', 'format = "delta", path = "table"'))
+    process = run_import(folder, settings, f"--url={fake.http}")
+    assert (process.returncode, len(fake.store)) == (0, 10), process.stderr
+    assert {"2024-03-31T06:30:00Z", "1.5"} < {quad.object.value for quad in fake.store}
 
 
 @contextmanager
@@ -176,22 +210,13 @@ def run_seaweedfs(folder):
 
 @pytest.mark.interop
 def test_import_reads_and_writes_s3_and_notices_a_new_file(folder, fake):
-    jars = install("hadoop-aws", find_hadoop_version(), download_s3_jars)
     with run_seaweedfs(folder) as (endpoint, bucket):
         settings = {f"spark.hadoop.{key}": value for key, value in s3_settings(endpoint).items()}
-        settings |= SMALL_JOBS | {"spark.jars": ",".join(map(str, jars.glob("*.jar")))}
-        command = [
-            str(Path(sys.executable).with_name("triplewire")),
-            "import",
-            "s3a://lake/in/*.csv",
-            "--mapping=m.toml",
-            "--out=s3a://lake/parts",
-            f"--url={fake.http}",
-        ]
-        command += [f"--spark-conf={key}={value}" for key, value in settings.items()]
-        first = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
+        settings |= package_settings(folder, f"org.apache.hadoop:hadoop-aws:{find_hadoop_version()}")
+        arguments = ["s3a://lake/in/*.csv", "--out=s3a://lake/parts", f"--url={fake.http}"]
+        first = run_import(folder, settings, *arguments)
         assert (first.returncode, len(fake.store)) == (0, 10), first.stderr
         httpx.put(f"{bucket}/in/b.csv", content=READINGS).raise_for_status()
-        second = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
+        second = run_import(folder, settings, *arguments)
         assert second.returncode != 0
         assert "--restart" in second.stderr

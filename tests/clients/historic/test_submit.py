@@ -19,14 +19,6 @@ from triplewire.clients.historic.part_files import NQuadsPartFiles
 from triplewire.clients.historic.parts.report import RejectedRowLimit
 
 ROWS = 500
-# For so few rows, generating code takes longer than running it.
-INTERPRETED = {
-    "spark.sql.adaptive.enabled": "false",
-    "spark.sql.codegen.factoryMode": "NO_CODEGEN",
-    "spark.sql.codegen.wholeStage": "false",
-    "spark.sql.constraintPropagation.enabled": "false",
-    "spark.sql.subexpressionElimination.enabled": "false",
-}
 
 
 def test_path_option_prints_the_scripts_location(capsys):
@@ -40,14 +32,14 @@ def test_script_runs_history_commands_with_their_exit_codes(capsys):
     assert submit.main(["nonsense"]) == 2
 
 
-@pytest.mark.slow
+@pytest.mark.interop
 @pytest.mark.timeout(600)
 def test_documented_spark_submit_command_writes_the_same_quads_as_a_local_run(spark, tmp_path):
     (tmp_path / "rows.csv").write_text("".join(generate_sensor_csv_rows(ROWS, 7, 0.05)))
     (tmp_path / "mapping.ttl").write_text(MAPPING)
     home = Path(pyspark.__file__).parent
     submitted, _ = find_documented_block("spark-submit").split("triplewire history parts")
-    on_loopback = SMALL_JOBS | INTERPRETED | {"spark.driver.host": "127.0.0.1"}
+    on_loopback = SMALL_JOBS | {"spark.driver.host": "127.0.0.1"}
     settings = " ".join(f"--conf {key}={shlex.quote(value)}" for key, value in on_loopback.items())
     for documented_text, replacement in (
         ("spark-submit", f"{home}/bin/spark-submit"),

@@ -161,6 +161,8 @@ def test_rollup_command_stores_hourly_statistics_and_changes_them_only_after_lat
     assert len(rows(broker, query)) == 4
 
     parts = tmp_path / "parts"
+    parts.mkdir()
+    (parts / "manifest.json").write_text("{}")  # Earlier output is replaced.
     assert run_history(*rollup, "--out", parts) == 0
     assert json.loads((parts / "manifest.json").read_text())["parts"]
 

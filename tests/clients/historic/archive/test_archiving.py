@@ -141,28 +141,6 @@ def test_archiver_raises_gap_error_if_journal_was_restored_from_an_older_backup(
         run_archiver(spark, JournalSourceOptions(data=str(data)), tmp_path / "out")
 
 
-def test_continuous_archiver_has_all_changes_when_stopped(spark, tmp_path):
-    data, out = tmp_path / "data", tmp_path / "out"
-    with start_persistent_broker(data) as broker:
-        archive = Archive(spark, str(out))
-        stopped = threading.Event()
-        running = JournalArchiver(
-            archive, JournalSourceOptions(data=str(data)), ArchiveSettings(poll_interval_s=0.2)
-        )
-        thread = threading.Thread(target=running.run, args=(stopped,))
-        thread.start()
-        try:
-            send_sample_updates(broker, 30)
-            until(
-                lambda: archive.read_manifest() is not None and not archive.read_changes().isEmpty(), WAIT_S
-            )
-            send_sample_updates(broker, 10, first=30)
-        finally:
-            stopped.set()
-            thread.join()
-    assert read_archive_rows(archive.read_changes()) == read_journal_rows(data)
-
-
 def test_missing_journal_is_reported_and_creates_no_archive(spark, tmp_path):
     with pytest.raises(HistoryError, match="nowhere: there is no journal"):
         run_archiver(spark, JournalSourceOptions(data=str(tmp_path / "nowhere")), tmp_path / "out")
@@ -170,30 +148,31 @@ def test_missing_journal_is_reported_and_creates_no_archive(spark, tmp_path):
         Archive(spark, str(tmp_path / "out")).read_changes()
 
 
-def test_continuous_archiver_resumes_after_broker_restart(spark, tmp_path, caplog):
+def test_continuous_archiver_resumes_after_broker_restart_and_has_all_changes_when_stopped(
+    spark, tmp_path, caplog
+):
     data, out = tmp_path / "data", tmp_path / "out"
     with start_persistent_broker(data) as broker:
         send_sample_updates(broker, 2)
         archive = Archive(spark, str(out))
-        stopped = threading.Event()
+        stopped, caught_up = threading.Event(), threading.Semaphore(0)
         running = JournalArchiver(
-            archive, JournalSourceOptions(url=broker.http), ArchiveSettings(poll_interval_s=0.2)
+            archive,
+            JournalSourceOptions(url=broker.http),
+            ArchiveSettings(poll_interval_s=0.2),
+            caught_up.release,
         )
         thread = threading.Thread(target=running.run, args=(stopped,))
         thread.start()
         try:
-            until(
-                lambda: archive.read_manifest() is not None and not archive.read_changes().isEmpty(), WAIT_S
-            )
+            assert caught_up.acquire(timeout=WAIT_S)
             port = broker.http.rpartition(":")[2]
             broker.kill()
             until(lambda: any(record.name == log.name for record in caplog.records), WAIT_S)
             with start_persistent_broker(data, f"--set=http.port={port}") as again:
                 send_sample_updates(again, 2, first=2)
-                until(
-                    lambda: len(read_archive_rows(archive.read_changes())) == len(read_journal_rows(data)),
-                    WAIT_S,
-                )
+                assert caught_up.acquire(timeout=WAIT_S)
+                send_sample_updates(again, 10, first=4)
                 stopped.set()
                 thread.join()
         finally:

@@ -51,7 +51,5 @@ def test_hourly_statistics_omit_partial_hours_and_hours_still_open_for_late_data
     }
     assert result == {(13, 2), (14, 2), (15, 2)}
     assert rollups.settings.archive_urn == archive.require_manifest().name
-    manifest = rollups.write_part_files(str(tmp_path / "parts"))
-    assert rollups.write_part_files(str(tmp_path / "parts")).total_lines == manifest.total_lines > 0
     assert len(list(rollups.iter_observation_values())) == 15
     rollups.close()

@@ -1,13 +1,10 @@
 """Runs RML's test cases on Spark.
 
-Spark needs over a second to plan each case. So `make test-all` has the first case of each numbered family.
-`make soak` adds the variants (b, c, ...) and the older RML's cases, which repeat those of RML-Core in a
-vocabulary that Spark never sees. `rml/test_mapping_cases.py` runs all cases without Spark.
+Spark needs over a second to plan each case. So `make test-all` has the cases for features that other tests do not run on
+Spark, and `make soak` has the rest. `rml/test_mapping_cases.py` runs all cases without Spark.
 """
 
 from __future__ import annotations
-
-import re
 
 import pytest
 from support.record_lines import lines_in
@@ -21,8 +18,15 @@ from triplewire.clients.historic.execution.execution import (
 from triplewire.clients.historic.sources.sources import open_source_table
 
 pytestmark = pytest.mark.slow
-# RML-Core has no CSV sources. These cases have a missing column, a join, and values that need escaping.
-OLDER_CASES = {"RMLTC0002c-CSV", "RMLTC0009a-CSV", "RMLTC0010b-CSV"}
+SELECTED_CASES = {
+    "before/RMLTC0009a-CSV",  # a join of two CSV files
+    "core/RMLTC0004a-JSON",  # two subjects for a row
+    "core/RMLTC0008a-JSON",  # a graph from a template
+    "core/RMLTC0015a-JSON",  # constant language tags
+    "core/RMLTC0022b-JSON",  # a datatype from the row
+    "core/RMLTC0025c-JSON",  # wildcards in templates
+    "core/RMLTC0026a-JSON",  # a base for one triples map
+}
 
 
 def lines_from_spark(spark, mapping):
@@ -42,9 +46,8 @@ def lines_from_spark(spark, mapping):
 
 
 def as_parameter(case):
-    """Wrap a case as a test parameter, marked `soak` if it repeats or varies another case."""
-    is_repeat = case.name not in OLDER_CASES if case.set == "before" else re.search(r"\d[b-z]", case.name)
-    return pytest.param(case, id=str(case), marks=[pytest.mark.soak] if is_repeat else [])
+    """Wrap a case as a test parameter, marked `soak` unless it is selected."""
+    return pytest.param(case, id=str(case), marks=[] if str(case) in SELECTED_CASES else [pytest.mark.soak])
 
 
 @pytest.mark.parametrize("case", [as_parameter(case) for case in cases()])

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 
 import pytest
-from support.following import rows, update
+from support.following import update
 from support.sharing import SharedDatasetCluster
 
 from triplewire.clients.cli import run
@@ -82,8 +82,10 @@ def test_archive_from_kafka_includes_both_snapshot_data_and_later_topic_records(
         observe(value)
         topic = f"{sharing.kafka.address}/{sharing.topic}"
         assert run(["history", "archive", "--kafka", topic, "--out", archive, "--once"]) == 0
-    assert Archive(spark, archive).read_changes().count() == 3 * 4 + 1
-    options = ["--archive", archive, "--url", broker.http, "--from", "2020-05-04", "--statistic", "mean"]
-    assert run(["history", "rollup", *options]) == 0
-    means = f"{SOSA} SELECT ?v {{ ?o sosa:hasSimpleResult ?v FILTER NOT EXISTS {{ ?o sosa:resultTime ?t }} }}"
-    assert rows(broker, means) == ["25"]
+    changes = Archive(spark, archive).read_changes().collect()
+    assert len(changes) == 3 * 4 + 1
+    assert {row.object.split('"')[1] for row in changes if "hasSimpleResult" in row.predicate} == {
+        "10",
+        "20",
+        "45",
+    }

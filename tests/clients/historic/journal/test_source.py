@@ -8,6 +8,7 @@ import pytest
 from pyoxigraph import Store
 from pyspark.errors import PySparkException
 from support.archives import read_archive_rows, read_journal_rows
+from support.spark import describe_plans
 
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.journal.journal import Journal
@@ -56,5 +57,5 @@ def test_token_does_not_appear_in_query_plan(spark, tmp_path):
         .load()
     )
     assert frame.count() == 2
-    assert "very-secret" not in frame._jdf.queryExecution().toString()
-    assert JOURNAL_SPARK_FORMAT_NAME in frame._jdf.queryExecution().toString()
+    assert "very-secret" not in describe_plans(frame)
+    assert JOURNAL_SPARK_FORMAT_NAME in describe_plans(frame)

@@ -21,7 +21,7 @@ from triplewire.broker.journal.record import JournalRecord, encode_record
 from triplewire.broker.model import QuadDelta
 from triplewire.clients.historic.journal.change_rows import iter_change_rows
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
 
 SOURCE = f"org.apache.spark:spark-sql-kafka-0-10_2.13:{pyspark.__version__}"
 PROGRAM = """

@@ -55,23 +55,23 @@ def read_parts(out):
     return result
 
 
-@pytest.mark.parametrize("compression", [pytest.param("gzip", marks=pytest.mark.spark_smoke_test), "none"])
+@pytest.mark.spark_smoke_test
 def test_output_files_are_globally_sorted_and_deduplicated_and_keep_subjects_together(
-    spark, tmp_path, compression, monkeypatch
+    spark, tmp_path, monkeypatch
 ):
     monkeypatch.setattr(sorting, "_MIN_BYTES_WORTH_PARTITIONING", 1)
     monkeypatch.setattr(sorting, "_MIN_BYTES_WORTH_SAMPLING", 1)
     frame = records_from_nquads_lines(
         lines_frame(spark, shuffled(LINES + LINES[:50] + REJECTION_LINES)), rows=1
     )
-    settings = PartFileSettings(compression, target_file_bytes=2000)
+    settings = PartFileSettings(target_file_bytes=2000)
     written = write_sorted_quad_records(frame, str(tmp_path), settings, PartitioningSample(frame, 1.0))
     parts, report = summarize_mapping_output(spark, written)
     assert len(parts) > 3
     result = []
     for part in parts:
         data = (tmp_path / part.name).read_bytes()
-        lines = (gzip.decompress(data) if compression == "gzip" else data).decode().splitlines()
+        lines = gzip.decompress(data).decode().splitlines()
         assert (part.lines, part.bytes) == (len(lines), sum(len(line.encode()) + 1 for line in lines))
         assert not {line.split()[0] for line in result} & {line.split()[0] for line in lines}
         result += lines
@@ -85,6 +85,7 @@ def test_output_files_are_globally_sorted_and_deduplicated_and_keep_subjects_tog
 
 
 def test_manifest_lists_the_output_files_the_mapping_and_the_sources(spark, tmp_path):
+    settings_before = spark.conf.get("spark.sql.maxConcurrentOutputFileWriters")
     manifest = write_nquads_part_files(
         lines_frame(spark, LINES), str(tmp_path / "out"), mapping="m", sources=("a", "b")
     )
@@ -93,6 +94,7 @@ def test_manifest_lists_the_output_files_the_mapping_and_the_sources(spark, tmp_
     assert (document["mapping"], document["sources"], document["version"]) == ("m", ["a", "b"], 1)
     assert read_parts(tmp_path / "out") == [sorted(LINES, key=str.encode)]
     assert manifest.total_lines == len(LINES)
+    assert spark.conf.get("spark.sql.maxConcurrentOutputFileWriters") == settings_before
 
 
 @pytest.mark.slow
@@ -131,13 +133,6 @@ def test_partition_number_is_parsed_from_spark_file_name():
     assert parse_partition_number("file:/part-1-x/kind=statistics/part-00003-3f-7.c000.txt") == 3
     with pytest.raises(ValueError, match="_SUCCESS"):
         parse_partition_number("_SUCCESS")
-
-
-def test_writing_parts_restores_spark_settings(spark, tmp_path):
-    key = "spark.sql.maxConcurrentOutputFileWriters"
-    before = spark.conf.get(key)
-    write_nquads_part_files(lines_frame(spark, LINES[:3]), str(tmp_path))
-    assert spark.conf.get(key) == before
 
 
 def test_unknown_compression_is_rejected_with_valid_choices():

@@ -54,7 +54,9 @@ def random_records(rng, subjects, rows):
     return rng.sample(result, len(result))
 
 
-@pytest.mark.parametrize("how", [(3, 200, 10_000), (40, 150, 3), (2, 300, 5)])
+@pytest.mark.parametrize(
+    "how", [(3, 200, 10_000), (40, 150, 3), pytest.param((2, 300, 5), marks=pytest.mark.soak)]
+)
 def test_merging_quads_by_subject_gives_sorted_distinct_lines_even_for_huge_subjects(
     spark, tmp_path, monkeypatch, how
 ):

@@ -6,7 +6,7 @@ import gzip
 from contextlib import contextmanager
 
 import pytest
-from support.tables import read_source_rows
+from support.tables import read_source_cells, read_source_rows
 
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.plan import MappingSource
@@ -133,8 +133,7 @@ def test_csv_cells_are_read_with_custom_delimiters_quotes_encodings_and_odd_head
     spark, tmp_path, text, options, expected
 ):
     write_csv_files(tmp_path, a=text)
-    rows = read_source_rows(spark, tmp_path / "a.csv", "csv", **options)
-    assert [row.row for row in rows] == [expected]
+    assert read_source_cells(spark, tmp_path / "a.csv", "csv", **options) == [expected]
 
 
 def test_multiline_row_has_the_number_of_its_first_line(spark, tmp_path):

@@ -8,7 +8,7 @@ import json
 import pytest
 from support.plain_mapping import plain_mapping
 from support.record_lines import lines_in
-from support.tables import literals, mapping_of, read_source_rows
+from support.tables import literals, mapping_of, read_source_cells, read_source_rows
 
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.execution.execution import apply_mapping_rules, build_quad_records
@@ -76,9 +76,8 @@ def test_json_lines_skip_blanks_and_keep_line_numbers_of_invalid_lines(spark, tm
 )
 def test_iterator_selects_array_elements_and_object_members(spark, tmp_path, iterator, expected):
     (tmp_path / "a.json").write_text(json.dumps(DOCUMENT, indent=1))
-    rows = read_source_rows(spark, tmp_path / "a.json", "json", iterator=iterator)
-    assert [(row.row["t"], row.row.get("v")) for row in rows] == expected
-    assert [row.line for row in rows] == list(range(1, len(rows) + 1))
+    rows = read_source_cells(spark, tmp_path / "a.json", "json", iterator=iterator)
+    assert [(row["t"], row.get("v")) for row in rows] == expected
 
 
 def test_invalid_document_gives_one_faulty_row_and_empty_document_none(spark, tmp_path):
@@ -109,8 +108,7 @@ def test_invalid_document_gives_one_faulty_row_and_empty_document_none(spark, tm
         ("i", 1, "bad line", None),
     ]
     assert rows[4].raw == '[{"x": 4}, '
-    (row,) = read_source_rows(spark, tmp_path / "d.json", "json")
-    assert row.row == {"x": 5}
+    assert read_source_cells(spark, tmp_path / "d.json", "json") == [{"x": 5}]
 
 
 def test_mixed_type_json_values_are_mapped_by_spark_as_by_the_python_reference(spark, tmp_path):
@@ -150,8 +148,10 @@ def test_missing_json_file_raises_source_error(spark, tmp_path):
 def test_json_is_decoded_with_the_sources_encoding(spark, tmp_path):
     """RFC 8259 requires UTF-8 for interchange, but RML lets a source declare another encoding."""
     (tmp_path / "a.json").write_bytes(json.dumps(DOCUMENT).encode("utf-16"))
-    rows = read_source_rows(spark, tmp_path / "a.json", "json", iterator="$.stations[*]", encoding="UTF-16")
-    assert [row.row["id"] for row in rows] == ["a", "b", "c", "d"]
+    rows = read_source_rows(
+        spark, tmp_path / "a.json", "json", iterator="$.stations[*].readings[*]", encoding="UTF-16"
+    )
+    assert [(row.line, row.row["t"]) for row in rows] == [(number, number) for number in range(1, 6)]
     (tmp_path / "a.jsonl").write_bytes('{"a": "21 °C"}\n{"a": "€"}\n'.encode("windows-1252"))
     rows = read_source_rows(spark, tmp_path / "a.jsonl", "jsonl", encoding="windows-1252")
     assert [(row.line, row.row["a"]) for row in rows] == [(1, "21 °C"), (2, "€")]

@@ -45,9 +45,8 @@ def test_full_fraction_samples_nearly_every_line_once(spark, files):
 
 
 def test_line_sample_is_held_in_memory_so_its_spark_plan_scans_no_file(spark, files):
-    frame = sample_lines(spark, files[0], 0.01, "UTF-8").selectExpr("upper(value) AS u")
-    plan = frame._jdf.queryExecution().optimizedPlan().toString()
-    assert plan.startswith("LocalRelation")
+    frame = sample_lines(spark, files[0], 0.01, "UTF-8").selectExpr("length(value) AS u")
+    assert frame._jdf.queryExecution().optimizedPlan().nodeName() == "LocalRelation"
 
 
 def test_line_sample_is_none_for_compressed_file_or_overlong_line(spark, tmp_path):

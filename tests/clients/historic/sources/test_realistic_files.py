@@ -1,4 +1,4 @@
-"""End-to-end mapping tests with files as loggers, spreadsheets and services save them."""
+"""Mapping tests with files as loggers, spreadsheets and services save them."""
 
 from __future__ import annotations
 
@@ -8,10 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from triplewire.clients.historic.mapping_run import MappingRunSettings, preview_mapping, run_mapping
+from triplewire.clients.historic.mapping_run import preview_mapping, run_mapping
 from triplewire.clients.historic.mappings import read_mapping
-from triplewire.clients.historic.part_files import NQuadsPartFiles
-from triplewire.clients.historic.parts.report import RejectedRowLimit
 
 KEYS = ("resultTime", "hasSimpleResult")
 BERLIN = 'zone = "Europe/Berlin"\n'
@@ -27,8 +25,8 @@ def short_mapping_text(time, *values, sensor='"s"', source=""):
     return f'base = "http://e/"\nsensor = {sensor}\n[source]\npath = "data.csv"\n{source}[time]\n{time_section}{observations}'
 
 
-def map_files(spark, folder, text, **files):
-    """Map the files, and return the sorted (property, time, value) tuples and the report."""
+def write_files(folder, text, **files):
+    """Write a mapping and its files. Return the plan, and the path of its source."""
     (folder / "m.toml").write_text(text, encoding="utf-8")
     data = folder / "data"
     data.mkdir()
@@ -36,20 +34,21 @@ def map_files(spark, folder, text, **files):
         file_bytes = content if isinstance(content, bytes) else content.encode()
         (data / name.replace("__", ".")).write_bytes(file_bytes)
     plan = read_mapping(folder / "m.toml")
-    settings = MappingRunSettings(rejected_row_limit=RejectedRowLimit(max_fraction=1.0))
-    report = run_mapping(spark, plan, {plan.sources[0].name: str(data)}, str(folder / "out"), settings)
+    return plan, {plan.sources[0].name: str(data)}
+
+
+def map_files(spark, folder, text, **files):
+    """Map the files without writing parts. Return the sorted (property, time, value) tuples and the preview."""
+    preview = preview_mapping(spark, *write_files(folder, text, **files), subjects=100)
     result: dict[str, dict[str, str]] = {}
-    parts = NQuadsPartFiles(str(folder / "out"))
-    for part in parts.manifest_entries:
-        with parts.open(part) as lines:
-            for line in lines:
-                subject, predicate, value = line.decode().split(" ", 2)
-                if (key := predicate.rpartition("/")[2].rstrip(">")) in KEYS:
-                    result.setdefault(subject, {})[key] = value.split('"')[1]
+    for line in preview.quads:
+        subject, predicate, value = line.split(" ", 2)
+        if (key := predicate.rpartition("/")[2].rstrip(">")) in KEYS:
+            result.setdefault(subject, {})[key] = value.split('"')[1]
     rows = [
         (subject.split("/")[-2], *[properties[key] for key in KEYS]) for subject, properties in result.items()
     ]
-    return [(name, time, float(value)) for name, time, value in sorted(rows)], report
+    return [(name, time, float(value)) for name, time, value in sorted(rows)], preview
 
 
 FILES = {
@@ -97,13 +96,13 @@ FILES = {
 @pytest.mark.parametrize("name", FILES)
 def test_messy_logger_and_meter_csv_files_are_mapped_to_exactly_their_readings(spark, tmp_path, name):
     text, data, expected = FILES[name]
-    result, report = map_files(spark, tmp_path, text, data__csv=data)
+    result, preview = map_files(spark, tmp_path, text, data__csv=data)
     assert result == expected
-    assert report.rejected == (name.startswith("units"))
+    assert len(preview.rejected_rows) == (name.startswith("units"))
 
 
 def test_files_of_one_source_may_differ_in_columns_delimiter_and_encoding(spark, tmp_path):
-    result, report = map_files(
+    result, preview = map_files(
         spark,
         tmp_path,
         short_mapping_text("when", "t", "rh"),
@@ -120,7 +119,7 @@ def test_files_of_one_source_may_differ_in_columns_delimiter_and_encoding(spark,
         ("p1", "2023", 50),
         ("p1", "2024", 60),
     ]
-    assert [note.rpartition("/")[2] for note in report.notes] == ["2022 [a].csv: no column rh"]
+    assert [note.rpartition("/")[2] for note in preview.warnings] == ["2022 [a].csv: no column rh"]
 
 
 def test_gzipped_json_lines_are_mapped_skipping_nan_and_configured_null_values(spark, tmp_path):
@@ -133,18 +132,21 @@ def test_gzipped_json_lines_are_mapped_skipping_nan_and_configured_null_values(s
     text = short_mapping_text(
         'column = "ts"\nformats = ["epoch_ms"]\n', "t", source='format = "jsonl"\nnulls = [-999]\n'
     )
-    result, report = map_files(spark, tmp_path, text, data__jsonl__gz=gzip.compress(data.encode()))
+    result, preview = map_files(spark, tmp_path, text, data__jsonl__gz=gzip.compress(data.encode()))
     assert result == [("p0", "2024-03-31T02:30:00Z", 12.5)]
-    assert (report.rows, report.rejected) == (3, 0)
+    assert not preview.rejected_rows
 
 
-def test_rejection_examples_name_file_line_column_and_expected_format(spark, tmp_path):
-    _, report = map_files(
-        spark,
+def test_report_names_the_file_and_column_of_rejections_and_notes(spark, tmp_path):
+    plan, paths = write_files(
         tmp_path,
         short_mapping_text("when", "t"),
         data__csv='when,t\n2024-01-01T00:00:00Z,"12,5"\n1.2.2024,3\n',
+        other__csv="when\n2024-01-02T00:00:00Z\n",
     )
+    report = run_mapping(spark, plan, paths, str(tmp_path / "out"))
+    assert (report.rows, report.rejected) == (3, 2)
+    assert [note.rpartition("/")[2] for note in report.notes] == ["other.csv: no column t"]
     file = Path(tmp_path, "data", "data.csv")
     assert report.examples == {
         "bad number": f"{file}:2: t: '12,5' is not a number with a decimal point",
@@ -165,11 +167,13 @@ def test_preview_shows_first_quads_and_rejections_without_writing(spark, tmp_pat
     assert sorted(path.name for path in tmp_path.iterdir()) == ["data.csv", "m.toml"]
 
 
-def test_report_notes_repeated_daylight_saving_hour_as_ambiguous_but_not_skipped_hour(spark, tmp_path):
+def test_preview_notes_repeated_daylight_saving_hour_as_ambiguous_but_not_skipped_hour(spark, tmp_path):
     """A logger that ignores daylight saving time also writes the skipped spring hour."""
     text = short_mapping_text('column = "when"\nformats = ["yyyy-MM-dd HH:mm"]\n' + BERLIN, "v")
-    rows, report = map_files(spark, tmp_path, text, a__csv="when,v\n2024-03-31 02:30,1\n2024-10-27 02:30,2\n")
+    rows, preview = map_files(
+        spark, tmp_path, text, a__csv="when,v\n2024-03-31 02:30,1\n2024-10-27 02:30,2\n"
+    )
     assert rows == [("p0", "2024-10-27T00:30:00Z", 2)]
-    (note,) = report.notes
+    (note,) = preview.warnings
     assert note.startswith("1 time is in an hour that came twice")
     assert "2024-10-27 02:30" in note
