@@ -6,7 +6,7 @@ The web interface consists of index.html and the JavaScript modules in page/, wh
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from html import escape
 from importlib.metadata import version
 from importlib.resources import files
@@ -33,7 +33,7 @@ from .static_routes import add_html_page_routes, add_static_file_route, build_se
 _CSP_SAFE_ORIGIN_PATTERN = re.compile(
     r"(https?://[A-Za-z0-9](?:[A-Za-z0-9.-]{0,251}[A-Za-z0-9])?(?::[0-9]{1,5})?)(?:/.*)?"
 )
-_NOT_PRELOADED_JS_MODULE = "/vendor/land.js"  # not preloaded, but fetched with the first map
+_MODULES_LOADED_ON_DEMAND = ("/vendor/land.js", "/vendor/n3.js")
 _ERROR_CODES_BY_HTTP_STATUS = {404: "not_found", 405: "method_not_allowed"}
 _MAX_LISTED_CONNECTIONS = 500
 
@@ -180,7 +180,7 @@ def _add_page_routes(
 
 
 def _render_index(paths: PathsConfig, warning: str) -> str:
-    """Fill in the endpoint paths, the warning and the module preload links in index.html."""
+    """Fill in the endpoint paths, the warning and the links to styles and modules in index.html."""
     page = files(__package__).joinpath("index.html").read_text(encoding="utf-8")
     placeholders = {
         "QUERY": paths.query,
@@ -192,16 +192,20 @@ def _render_index(paths: PathsConfig, warning: str) -> str:
     }
     for name, path in placeholders.items():
         page = page.replace(f"__{name}__", escape(path))
-    notice = f'<aside id="warning" aria-label="Warning"><b>Warning:</b> {escape(warning)}</aside>\n'
+    notice = f'<aside id="warning" class="notice warning" aria-label="Warning"><b>Warning:</b> {escape(warning)}</aside>\n'
     page = page.replace("<!-- warning -->\n", notice if warning else "")
-    # Without preloading, a browser discovers each module only from its importer, one round trip after another.
-    modules = [
-        path
-        for path in load_page_assets().assets_by_url_path
-        if path.endswith(".js") and not path.endswith(_NOT_PRELOADED_JS_MODULE)
-    ]
-    links = (f'<link rel="modulepreload" href="{escape(_strip_leading_slash(path))}">\n' for path in modules)
-    return page.replace("<!-- modules -->\n", "".join(links))
+    return page.replace("<!-- assets -->\n", "".join(_build_asset_links()))
+
+
+def _build_asset_links() -> Iterator[str]:
+    """Yield a <link> for each style sheet and module. The shared styles in ui/ come first, so that views can override them."""
+    for path in sorted(load_page_assets().assets_by_url_path, key=lambda path: "/ui/" not in path):
+        href = escape(_strip_leading_slash(path))
+        if path.endswith(".css"):
+            yield f'<link rel="stylesheet" href="{href}">\n'
+        elif path.endswith(".js") and not path.endswith(_MODULES_LOADED_ON_DEMAND):
+            # Without preloading, a browser discovers each module only from its importer, one round trip after another.
+            yield f'<link rel="modulepreload" href="{href}">\n'
 
 
 def _build_page_security_policy(stream_url: str) -> str:

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
-from functools import lru_cache
+import asyncio
+from collections.abc import Callable
+from functools import cache, lru_cache
 from urllib.parse import quote
 
-from fastapi import APIRouter, Request, Response
+from fastapi import APIRouter, HTTPException, Request, Response
 from fastapi.responses import HTMLResponse
 
 from .assets import Asset, AssetBundle, compute_etag, etag_matches
@@ -46,17 +47,20 @@ def add_html_page_routes(
             return Response(status_code=304, headers=headers)
         return HTMLResponse(page, headers=headers)
 
-    for path, asset in files.assets_by_url_path.items():
-        add_static_file_route(router, path, asset, _CACHE_FOREVER)
+    @router.api_route(files.base_url_path + "/{name:path}", methods=["GET", "HEAD"], include_in_schema=False)
+    async def serve_page_file(request: Request) -> Response:
+        asset = files.assets_by_url_path.get(f"{files.base_url_path}/{request.path_params['name']}")
+        if asset is None:
+            raise HTTPException(404)
+        return await _build_file_response(request, asset, _CACHE_FOREVER)
 
 
-def add_static_file_route(
-    router: APIRouter, path: str, asset: Asset, cache_control: str = "no-cache"
-) -> None:
-    """Add a route for one static file. By default, browsers revalidate the file on each use."""
-    router.add_api_route(
-        path, _make_file_handler(asset, cache_control), methods=["GET", "HEAD"], include_in_schema=False
-    )
+def add_static_file_route(router: APIRouter, path: str, asset: Asset) -> None:
+    """Add a route for one static file, which browsers revalidate on each use."""
+
+    @router.api_route(path, methods=["GET", "HEAD"], include_in_schema=False)
+    async def serve_file(request: Request) -> Response:
+        return await _build_file_response(request, asset, "no-cache")
 
 
 def build_security_policy(extra_origin: str = "") -> str:
@@ -81,19 +85,16 @@ def build_security_policy(extra_origin: str = "") -> str:
     )
 
 
-def _make_file_handler(asset: Asset, cache_control: str) -> Callable[[Request], Awaitable[Response]]:
-    # Each representation has its own entity tag (RFC 9110, 8.8.3.3).
-    representations = {
-        "gzip": (asset.compress(), f'{asset.etag[:-1]}-gzip"', {"Content-Encoding": "gzip"}),
-        "identity": (asset.content, asset.etag, {}),
-    }
+async def _build_file_response(request: Request, asset: Asset, cache_control: str) -> Response:
+    accepts_gzip = "gzip" in request.headers.get("accept-encoding", "")
+    headers = {"Cache-Control": cache_control, "ETag": asset.etag, "Vary": "Accept-Encoding"}
+    if accepts_gzip:
+        # Each representation has its own entity tag (RFC 9110, 8.8.3.3).
+        headers |= {"ETag": f'{asset.etag[:-1]}-gzip"', "Content-Encoding": "gzip"}
+    if etag_matches(headers["ETag"], request.headers.get("if-none-match", "")):
+        return Response(status_code=304, headers=headers)
+    content = await asyncio.to_thread(_compress_once, asset) if accepts_gzip else asset.content
+    return Response(content, media_type=asset.media_type, headers=headers)
 
-    async def serve(request: Request) -> Response:
-        accepts_gzip = "gzip" in request.headers.get("accept-encoding", "")
-        content, tag, encoding_headers = representations["gzip" if accepts_gzip else "identity"]
-        headers = {"Cache-Control": cache_control, "ETag": tag, "Vary": "Accept-Encoding"} | encoding_headers
-        if etag_matches(tag, request.headers.get("if-none-match", "")):
-            return Response(status_code=304, headers=headers)
-        return Response(content, media_type=asset.media_type, headers=headers)
 
-    return serve
+_compress_once = cache(Asset.compress)

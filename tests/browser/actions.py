@@ -10,7 +10,7 @@ PANEL = ".query-panel:not([hidden])"  # the current query with its results
 
 def select_tab(page, title):
     """Click one of the page's main tabs."""
-    page.get_by_role("tab", name=title, exact=True).click()
+    page.locator("#tabs").get_by_role("tab", name=title).click()
 
 
 def set_editor_text(page, container, text):
@@ -20,17 +20,42 @@ def set_editor_text(page, container, text):
     page.keyboard.insert_text(text)
 
 
-def run_query(page, sparql, button="Run"):
-    """Enter a query into the current panel and click a button."""
+def click_button(container, name):
+    """Click the button with exactly this name in a page or a part of it."""
+    container.get_by_role("button", name=name, exact=True).click()
+
+
+def run_query(page, sparql, *, live=False):
+    """Enter a query into the current panel, set the Live switch, and run it."""
     select_tab(page, "Query")
+    if page.locator(f"{PANEL} .editor").is_hidden():
+        click_button(page, "Show editor")
     set_editor_text(page, PANEL, sparql)
-    page.locator(PANEL).get_by_role("button", name=button, exact=True).click()
+    switch = page.locator(PANEL).get_by_role("switch", name="Live")
+    if live and not switch.is_checked():
+        switch.check()  # runs the query
+    else:
+        switch.set_checked(live)
+        click_button(page.locator(PANEL), "Run")
 
 
 def subscribe(page, sparql):
-    """Subscribe to a query and wait for its initial results."""
-    run_query(page, sparql, "Subscribe")
-    expect(query_status(page)).to_have_text("subscribed")
+    """Run a live query and wait for its initial results."""
+    run_query(page, sparql, live=True)
+    expect(query_status(page)).to_have_text("Live")
+
+
+def select_view(page, title):
+    """Show the current query's results as a table, chart, map, graph or number."""
+    click_button(page.locator(PANEL).get_by_role("group", name="View", exact=True), title)
+
+
+def download(page, title):
+    """Download the current query's results in a format, and return the text."""
+    click_button(page.locator(f"{PANEL} .results-toolbar"), "Download")
+    with page.expect_download() as saved:
+        click_button(page.get_by_role("group", name="Download"), title)
+    return saved.value.path().read_bytes().decode()
 
 
 def send_update(page, sparql):
@@ -47,8 +72,18 @@ def post_update(broker, sparql):
 
 
 def query_status(page):
-    """Locate the status line of the current query."""
+    """Locate the state badge of the current query."""
     return page.locator(f"{PANEL} output.query-status")
+
+
+def query_problem(page):
+    """Locate the error or warning of the current query."""
+    return page.locator(f"{PANEL} .query-problem")
+
+
+def row_count(page):
+    """Locate the number of rows of the current query."""
+    return page.locator(f"{PANEL} .size")
 
 
 def result_cells(page):

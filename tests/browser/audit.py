@@ -9,14 +9,6 @@ from support.pages import lasting_highlights, wait_for_animations
 SCREENSHOTS = Path(__file__).parents[2] / "build" / "screenshots"
 # The themes differ only in their colors, so the dark theme needs only these rules.
 _COLOR_RULES = ["color-contrast", "link-in-text-block"]
-# A running animation keeps the colors of the theme in which it started.
-_RESTART_HIGHLIGHTS = """() => {
-    for (const row of document.querySelectorAll("tr.added, tr.removed")) {
-        row.style.animation = "none";
-        row.getBoundingClientRect();
-        row.style.animation = "";
-    }
-}"""
 
 
 def save_screenshots(page, name, **options):
@@ -25,11 +17,10 @@ def save_screenshots(page, name, **options):
     with lasting_highlights(page):
         for theme in ("dark", "light"):
             page.emulate_media(color_scheme=theme)
-            page.evaluate(_RESTART_HIGHLIGHTS)
             page.screenshot(path=SCREENSHOTS / f"{name}-{theme}.png", **options)
 
 
-def find_violations(page, axe, impacts=("moderate", "serious", "critical")):
+def find_violations(page, axe):
     """Audit the page in both themes, and return (theme, rule, description, selectors) for each violation."""
     if not page.evaluate("'axe' in window"):
         page.evaluate(axe)
@@ -43,6 +34,5 @@ def find_violations(page, axe, impacts=("moderate", "serious", "critical")):
         violations += [
             (theme, violation["id"], violation["help"], [node["target"] for node in violation["nodes"]])
             for violation in report["violations"]
-            if violation["impact"] in impacts
         ]
     return violations

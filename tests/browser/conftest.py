@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from browser.actions import post_update, select_tab
+from browser.building import load_building
 from support.npm import install_npm_packages
 from support.pages import chromium, open_page
 
@@ -26,7 +27,7 @@ def browser():
 def shared_page(request, browser, broker):
     """Open the page once for a module. Console errors fail the module, except its `EXPECTED_CONSOLE_ERRORS`."""
     expected = getattr(request.module, "EXPECTED_CONSOLE_ERRORS", ())
-    # A time zone far from UTC reveals any accidental use of local time.
+    # A time zone far from UTC reveals any confusion of local time and UTC.
     with open_page(browser, broker.http, "query", expected=expected, timezone_id="Pacific/Auckland") as page:
         yield page
 
@@ -44,6 +45,13 @@ def page(shared_page):
 def empty_broker(broker):
     """Return the module's broker with an empty dataset."""
     post_update(broker, "DROP ALL")
+    return broker
+
+
+@pytest.fixture
+def building(broker):
+    """Return the module's broker with the office building as its dataset."""
+    load_building(broker)
     return broker
 
 

@@ -19,7 +19,7 @@ def test_page_shows_live_results_and_stream_events_behind_a_proxy_with_a_path_pr
         with open_page(browser, site.url, "query") as page:
             subscribe(page, "SELECT ?o { <urn:a> <urn:p> ?o }")
             site.publish(1)
-            expect(result_cells(page).first).to_have_text('"e1"')
+            expect(result_cells(page).first).to_have_text("e1")
             select_tab(page, "Streams")
             page.get_by_role("button", name="Subscribe to events").click()
             expect(page.locator("#stream-state")).to_have_text("subscribed to events")

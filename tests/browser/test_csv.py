@@ -20,10 +20,10 @@ MAP_CSV = """(async () => {
 def map_csv(call):
     """Return a function that gives a CSV text's column roles, and each row's last triple or first problem."""
     base = call(
-        "prefixes",
+        "rdf/prefixes",
         "performance.getEntriesByType('resource').find(entry => entry.name.endsWith('csv.js')).name",
     )
-    return lambda text: call("csv_columns", MAP_CSV, text, base)
+    return lambda text: call("data/csv_columns", MAP_CSV, text, base)
 
 
 @pytest.mark.parametrize(
@@ -43,7 +43,7 @@ def map_csv(call):
 def test_date_text_is_parsed_to_iso_8601_in_the_chosen_day_or_month_first_order(call, text, expected):
     assert (
         call(
-            "csv_columns",
+            "data/csv_columns",
             "[false, true].map(isMonthFirst => it.parseDateTime(arguments[0], isMonthFirst))",
             text,
         )

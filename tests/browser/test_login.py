@@ -5,7 +5,15 @@ from __future__ import annotations
 import re
 
 import pytest
-from browser.actions import PANEL, query_status, result_cells, select_tab, send_update, subscribe
+from browser.actions import (
+    PANEL,
+    query_problem,
+    query_status,
+    result_cells,
+    select_tab,
+    send_update,
+    subscribe,
+)
 from browser.audit import find_violations, save_screenshots
 from playwright.sync_api import expect
 from support.pages import open_page
@@ -28,7 +36,7 @@ def page(browser, secured):
     with open_page(
         browser, secured.running.https, expected=EXPECTED_CONSOLE_ERRORS, ignore_https_errors=True
     ) as page:
-        expect(page.locator("#health")).to_have_text("ok")
+        expect(page.locator("#health")).to_have_text("Broker online")
         yield page
 
 
@@ -71,9 +79,9 @@ def test_all_tabs_work_after_login_and_credentials_are_not_stored(page, secured)
     page.get_by_role("button", name="Log out").click()
     expect(page.locator("#login-state")).to_have_text("Logged out.")
     select_tab(page, "Query")
-    expect(query_status(page)).to_have_text("stopped")
+    expect(query_status(page)).to_have_text("Stopped")
     page.get_by_role("button", name="Run", exact=True).click()
-    expect(query_status(page)).to_contain_text("token")
+    expect(query_problem(page)).to_contain_text("token")
 
 
 def test_link_opened_without_a_token_shows_the_login_and_then_runs_its_query(browser, secured):
@@ -85,8 +93,8 @@ def test_link_opened_without_a_token_shows_the_login_and_then_runs_its_query(bro
         page.get_by_label("Client ID").fill("all")
         page.get_by_label("Secret", exact=True).fill(secured.secret("all"))
         page.get_by_role("button", name="Log in").click()
-        expect(query_status(page)).to_have_text("subscribed")
-        expect(result_cells(page)).to_have_text(["<urn:a>", "7"])
+        expect(query_status(page)).to_have_text("Live")
+        expect(result_cells(page)).to_have_text(["a", "7"])
         select_tab(page, "Operations")
         expect(page.locator("#operations-state")).to_contain_text(re.compile(r"\badmin\b"))
 
@@ -134,4 +142,4 @@ def test_subscription_resumes_with_a_new_token_after_expiry(browser, tmp_path):
         page.get_by_label("Token", exact=True).fill(secured.token("all"))
         page.get_by_role("button", name="Use token").click()
         expect(page.locator(f"{PANEL} .grid")).to_contain_text("missed")
-        expect(query_status(page)).to_have_text("subscribed")
+        expect(query_status(page)).to_have_text("Live")

@@ -8,7 +8,7 @@ from playwright.sync_api import expect
 from support.pages import open_page
 
 pytestmark = pytest.mark.slow
-TABS = ["Data", "Query", "Update", "JSAP", "Streams", "Operations"]
+TABS = ["Data", "Query", "Dashboards", "Update", "JSAP", "Streams", "Operations"]
 
 
 def test_keyboard_selects_tabs_and_updates_the_url(page):
@@ -16,7 +16,7 @@ def test_keyboard_selects_tabs_and_updates_the_url(page):
     assert tabs.all_text_contents() == TABS
     tabs.first.click()
     page.keyboard.press("ArrowRight")
-    expect(page.get_by_role("tab", name="Query")).to_be_focused()
+    expect(page.get_by_role("tab", name="Query", exact=True)).to_be_focused()
     expect(page.locator("#panel-query")).to_be_visible()
     expect(page.locator("#panel-data")).to_be_hidden()
     assert page.url.endswith("#query")
@@ -51,7 +51,7 @@ def test_url_fragment_selects_the_tab_and_the_back_button_returns_to_the_previou
 def test_broker_without_authentication_shows_no_login_tab(page):
     page.evaluate("location.hash = 'login'")
     page.reload()
-    expect(page.locator("#health")).to_contain_text("ok:")
+    expect(page.locator("#health")).to_have_text("Broker online")
     expect(page.get_by_role("tab", name="Login")).to_be_hidden()
     expect(page.locator("#panel-data")).to_be_visible()
 
@@ -88,8 +88,8 @@ def test_content_security_policy_blocks_inline_scripts_and_inner_html(browser, b
         assert thrown == "TypeError"
 
 
-def test_header_shows_the_broker_health_on_every_tab(page):
-    expect(page.locator("#health")).to_contain_text("ok: ")
+def test_sidebar_shows_the_broker_health_on_every_tab(page):
+    expect(page.locator("#health")).to_have_text("Broker online")
     select_tab(page, "JSAP")
     expect(page.locator("#health")).to_be_visible()
 

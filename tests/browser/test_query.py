@@ -4,23 +4,26 @@ from __future__ import annotations
 
 import csv
 import json
-from pathlib import Path
 
 import httpx
 import pytest
 from browser.actions import (
     PANEL,
+    click_button,
+    download,
+    post_update,
+    query_problem,
     query_status,
     result_cells,
+    row_count,
     run_query,
-    select_tab,
-    send_update,
     set_editor_text,
 )
 from playwright.sync_api import expect
 from support.faults import until
 
 EXPECTED_CONSOLE_ERRORS = ("Failed to load resource",)
+XSD = "http://www.w3.org/2001/XMLSchema#"
 
 
 def build_numbers_query(count):
@@ -30,22 +33,39 @@ def build_numbers_query(count):
 
 def test_results_download_as_csv_and_json(page):
     run_query(page, "SELECT ?a ?b { VALUES (?a ?b) { ('a \"b\", c' 1) (<urn:x> UNDEF) } }")
-    expect(query_status(page)).to_contain_text("2 rows")
-    expect(result_cells(page).first).to_have_text('"a \\"b\\", c"')
-    with page.expect_download() as saved:
-        page.locator(PANEL).get_by_role("button", name="CSV", exact=True).click()
-    text = Path(saved.value.path()).read_bytes().decode()
-    rows = list(csv.reader(text.splitlines()))
+    expect(result_cells(page)).to_have_text(['a "b", c', "1", "x", ""])
+    rows = list(csv.reader(download(page, "CSV").splitlines()))
     assert rows == [["a", "b"], ['a "b", c', "1"], ["urn:x", ""]]
-    with page.expect_download() as saved:
-        page.locator(PANEL).get_by_role("button", name="JSON").click()
-    assert len(json.loads(Path(saved.value.path()).read_text())["results"]["bindings"]) == 2
+    assert len(json.loads(download(page, "JSON"))["results"]["bindings"]) == 2
+
+
+def test_csv_download_keeps_formulas_as_text_and_negative_numbers_as_numbers(page):
+    run_query(page, "SELECT ?a { VALUES ?a { '=1+1' '@SUM(A1)' '-2+3' -2.5 } }")
+    expect(row_count(page)).to_have_text("4 rows")
+    assert download(page, "CSV").split() == ["a", "'=1+1", "'@SUM(A1)", "'-2+3", "-2.5"]
+
+
+def test_cells_show_names_units_and_local_times_and_exact_terms_on_demand(page):
+    terms = {
+        "<https://brickschema.org/schema/Brick#CO2_Sensor>": "CO2_Sensor",
+        "<https://example.org/sensors/12>": "sensors/12",
+        "<https://example.org/r12/co2>": "r12/co2",
+        "<http://qudt.org/vocab/unit/M3-PER-HR>": "m³/h",
+        '"warm"@en': "warm",
+        f'"2026-05-01T20:30:00Z"^^<{XSD}dateTime>': "2026-05-02 08:30:00",  # in Auckland
+        f'"2026-05-01T20:30:00"^^<{XSD}dateTime>': "2026-05-01 20:30:00",
+        f'"21.333333333333"^^<{XSD}decimal>': "21.333333",
+    }
+    run_query(page, f"SELECT ?term {{ VALUES ?term {{ {' '.join(terms)} }} }}")
+    expect(result_cells(page)).to_have_text(list(terms.values()))
+    click_button(page, "Show IRIs and datatypes")
+    expect(result_cells(page)).to_have_text(list(terms))
 
 
 def test_table_fills_its_visible_area_for_each_new_result(page):
-    for count, visible_count in ((20, 15), (20, 15), (100, 15), (3, 3), (20, 15)):
+    for count in (30, 100, 3, 30):
         run_query(page, build_numbers_query(count))
-        expect(query_status(page)).to_contain_text(f"{count} row")
+        expect(row_count(page)).to_have_text(f"{count} rows")
         visible = page.locator(f"{PANEL} .grid").evaluate(
             """grid => [...grid.querySelectorAll("tbody tr:not(.gap)")].filter(row => {
                 const [rowBox, gridBox] = [row, grid].map(node => node.getBoundingClientRect());
@@ -53,14 +73,15 @@ def test_table_fills_its_visible_area_for_each_new_result(page):
             }).map(row => row.textContent)"""
         )
         assert visible == [str(number) for number in range(len(visible))]
-        assert len(visible) == visible_count
+        capacity = int(page.locator(f"{PANEL} .grid").bounding_box()["height"] - 31) // 32
+        assert len(visible) == min(count, capacity)
 
 
 def test_large_result_renders_only_the_visible_rows(page):
     digits = " ".join(map(str, range(10)))
     values = " ".join(f"VALUES ?{name} {{ {digits} }}" for name in "abcd")
     run_query(page, f"SELECT ?n {{ {values} BIND(?a * 1000 + ?b * 100 + ?c * 10 + ?d AS ?n) }} ORDER BY ?n")
-    expect(query_status(page)).to_contain_text("10000 rows")
+    expect(row_count(page)).to_have_text("10,000 rows")
     grid = page.locator(f"{PANEL} .grid")
     assert grid.locator("tr").count() < 60
     expect(grid.locator("table")).to_have_attribute("aria-rowcount", "10001")
@@ -75,8 +96,8 @@ def test_large_result_renders_only_the_visible_rows(page):
 def test_clicking_a_column_heading_sorts_ascending_then_descending_then_restores_the_order(page):
     run_query(page, "SELECT ?n { VALUES ?n { 9 'b' 10 <urn:a> 2.5 } }")
     heading = page.locator(PANEL).get_by_role("button", name="n", exact=True)
-    original = ["9", '"b"', "10", "<urn:a>", "2.5"]
-    ascending = ["<urn:a>", "2.5", "9", "10", '"b"']
+    original = ["9", "b", "10", "a", "2.5"]
+    ascending = ["a", "2.5", "9", "10", "b"]
     for order in (original, ascending, ascending[::-1], original):
         expect(result_cells(page)).to_have_text(order)
         heading.click()
@@ -87,10 +108,10 @@ def test_table_is_one_tab_stop_with_arrow_key_navigation(page):
     grid = page.locator(f"{PANEL} .grid")
     grid.focus()
     for key, text in (
-        ("Enter", "<urn:a1>"),
-        ("ArrowRight", "<urn:b1>"),
-        ("ArrowDown", "<urn:b2>"),
-        ("ArrowLeft", "<urn:a2>"),
+        ("Enter", "a1"),
+        ("ArrowRight", "b1"),
+        ("ArrowDown", "b2"),
+        ("ArrowLeft", "a2"),
     ):
         page.keyboard.press(key)
         expect(page.locator(":focus")).to_have_text(text)
@@ -108,12 +129,12 @@ def test_long_literal_opens_in_a_dialog(page):
     expect(page.get_by_role("dialog")).to_have_count(0)
 
 
-def test_ask_shows_one_row_and_construct_shows_turtle(page):
+def test_ask_shows_one_row_and_construct_shows_triples(page):
     run_query(page, "ASK {}")
     expect(result_cells(page)).to_have_text(["true"])
     run_query(page, "CONSTRUCT { <urn:a> <urn:b> 'c' } {}")
-    expect(page.locator(f"{PANEL} pre")).to_contain_text("<urn:a> <urn:b>")
-    expect(page.locator(f"{PANEL} .grid")).to_be_hidden()
+    expect(result_cells(page)).to_have_text(["a", "b", "c"])
+    assert download(page, "Turtle") == '<urn:a> <urn:b> "c" .\n'
 
 
 @pytest.mark.parametrize(
@@ -131,10 +152,10 @@ def test_ask_shows_one_row_and_construct_shows_turtle(page):
 @pytest.mark.slow
 def test_syntax_error_is_marked_and_previous_results_stay(page, text, message, marked):
     run_query(page, "SELECT (7 AS ?seven) {}")
-    expect(query_status(page)).to_contain_text("1 row,")
+    expect(row_count(page)).to_have_text("1 row")
     run_query(page, text)
-    expect(query_status(page)).to_contain_text(message)
-    expect(query_status(page)).to_contain_text("previous results are still shown")
+    expect(query_problem(page)).to_contain_text(message)
+    expect(query_problem(page)).to_contain_text("previous results are still shown")
     expect(result_cells(page)).to_have_text(["7"])
     marks = page.locator(f"{PANEL} .cm-error")
     assert "".join(marks.all_text_contents()) == "".join(marked)
@@ -143,12 +164,10 @@ def test_syntax_error_is_marked_and_previous_results_stay(page, text, message, m
     expect(marks).to_have_count(0)
 
 
-def test_markup_in_a_literal_is_shown_as_text(page):
-    send_update(page, "INSERT DATA { <urn:x> <urn:html> '<img src=x onerror=alert(1)>' }")
-    expect(page.locator("#update-status")).to_contain_text("1 added")
-    select_tab(page, "Query")
+def test_markup_in_a_literal_is_shown_as_text(page, broker):
+    post_update(broker, "INSERT DATA { <urn:x> <urn:html> '<img src=x onerror=alert(1)>' }")
     run_query(page, "SELECT ?o { <urn:x> <urn:html> ?o }")
-    expect(result_cells(page)).to_have_text(['"<img src=x onerror=alert(1)>"'])
+    expect(result_cells(page)).to_have_text(["<img src=x onerror=alert(1)>"])
     assert page.locator(f"{PANEL} img").count() == 0
 
 
@@ -162,7 +181,7 @@ def test_editor_can_be_used_by_keyboard_alone(page):
         page.keyboard.press("Escape")
     set_editor_text(page, PANEL, "ASK { VALUES ?x { 1 } }")
     page.keyboard.press("Control+Enter")
-    expect(query_status(page)).to_contain_text("1 row,")
+    expect(row_count(page)).to_have_text("1 row")
     page.keyboard.press("Tab")
     expect(page.get_by_role("button", name="Run", exact=True)).to_be_focused()
 
@@ -182,13 +201,13 @@ def test_editor_highlights_syntax(page):
     assert len({colors["SELECT"], colors["?s"], colors["<urn:p>"], colors["'o'"]}) == 4
 
 
-def test_stop_cancels_a_slow_query_in_the_broker(page, broker):
+def test_cancel_stops_a_slow_query_in_the_broker(page, broker):
     digits = " ".join(map(str, range(60)))
     crossed = " ".join(f"VALUES ?{name} {{ {digits} }}" for name in "abcdef")
     run_query(page, f"SELECT (COUNT(*) AS ?n) {{ {crossed} FILTER(?a + ?b + ?c + ?d + ?e + ?f < 0) }}")
-    expect(query_status(page)).to_have_text("running \u2026")
-    stop = page.locator(PANEL).get_by_role("button", name="Stop", exact=True)
+    expect(query_status(page)).to_have_text("Running…")
+    stop = page.locator(PANEL).get_by_role("button", name="Cancel", exact=True)
     stop.click()
-    expect(query_status(page)).to_have_text("stopped")
+    expect(query_status(page)).to_have_text("Stopped")
     expect(stop).to_be_hidden()
     until(lambda: not httpx.get(f"{broker.http}/health", timeout=30).json()["reading"])

@@ -7,6 +7,7 @@ import re
 import pytest
 from browser.actions import (
     PANEL,
+    click_button,
     post_update,
     query_status,
     result_cells,
@@ -16,6 +17,7 @@ from browser.actions import (
     subscribe,
 )
 from playwright.sync_api import expect
+from support.faults import until
 from support.pages import open_page
 
 pytestmark = pytest.mark.slow
@@ -30,7 +32,7 @@ def test_reload_restores_editor_texts_and_the_subscription(page, broker):
     post_update(broker, "INSERT DATA { <urn:kept> <urn:p> 1 }")
     subscribe(page, "SELECT ?kept { <urn:kept> <urn:p> ?kept }")
     set_editor_text(page, PANEL, "# not run yet")
-    page.get_by_role("button", name="New").click()
+    page.get_by_role("button", name="New query").click()
     set_editor_text(page, PANEL, "SELECT (2 AS ?second) {}")
     select_tab(page, "Update")
     set_editor_text(page, "#update", "DELETE WHERE { <urn:never> ?p ?o }")
@@ -40,7 +42,7 @@ def test_reload_restores_editor_texts_and_the_subscription(page, broker):
     expect(page.locator(f"{PANEL} .cm-content")).to_have_text("# not run yet")
     page.reload()
     expect(page.locator(f"{PANEL} .cm-content")).to_have_text("# not run yet")
-    expect(query_status(page)).to_have_text("subscribed")
+    expect(query_status(page)).to_have_text("Live")
     expect(result_cells(page)).to_have_text(["1"])
     post_update(broker, "INSERT DATA { <urn:kept> <urn:p> 2 }")
     expect(result_cells(page)).to_have_text(["2", "1"])
@@ -56,10 +58,10 @@ def test_shared_query_link_opens_live_results_in_another_browser(page, browser, 
         link = page.url
         set_editor_text(other, PANEL, "# mine")
         other.goto(link)
-        expect(query_status(other)).to_have_text("subscribed")
-        expect(result_cells(other)).to_have_text(['"a & b"'])
+        expect(query_status(other)).to_have_text("Live")
+        expect(result_cells(other)).to_have_text(["a & b"])
         post_update(broker, "INSERT DATA { <urn:linked> <urn:p> 'c' }")
-        expect(result_cells(other)).to_have_text(['"c"', '"a & b"'])
+        expect(result_cells(other)).to_have_text(["c", "a & b"])
         expect(query_tabs(other)).to_have_text(["mine", "shared"])
         other.goto(f"{broker.http}/#query")
         other.goto(link)
@@ -77,20 +79,18 @@ def test_copy_link_works_without_the_clipboard_api(page):
     page.evaluate("Object.defineProperty(navigator, 'clipboard', { value: undefined, configurable: true })")
     for text in ("ASK {}", "ASK { ?s ?p ?o }"):
         run_query(page, text)
-        page.get_by_role("button", name="Copy link").click()
-        expect(page.get_by_role("button", name="Copied")).to_be_visible()
+        page.get_by_role("button", name="Share").click()
+        expect(page.locator("#toast")).to_contain_text("copied")
         assert page.evaluate("window.clipboard.readText()") == page.url
-        expect(page.get_by_label("Link to this query")).to_have_value(page.url)
-        expect(page.get_by_role("button", name="Copy link")).to_be_visible()
     page.evaluate("delete navigator.clipboard")
 
 
 def test_copy_link_copies_the_current_url(page):
     page.context.grant_permissions(["clipboard-read", "clipboard-write"])
     subscribe(page, "SELECT * { <urn:copied> ?p ?o }")
-    page.get_by_role("button", name="Copy link").click()
-    expect(page.get_by_role("button", name="Copied")).to_be_visible()
-    assert page.evaluate("navigator.clipboard.readText()") == page.url
+    page.get_by_role("button", name="Share").click()
+    expect(page.locator("#toast")).to_contain_text("copied")
+    until(lambda: page.evaluate("navigator.clipboard.readText()") == page.url)
     assert page.url.endswith("&live=1")
 
 
@@ -102,8 +102,9 @@ def test_back_returns_to_the_previous_tab_with_the_subscription_running(page, br
     page.go_back()
     expect(page.locator("#panel-operations")).to_be_visible()
     page.go_back()
-    expect(query_status(page)).to_have_text("subscribed")
+    expect(query_status(page)).to_have_text("Live")
     expect(result_cells(page)).to_have_text(["1"])
+    click_button(page, "Recent changes")
     expect(page.locator(f"{PANEL} .log li")).to_have_count(1)
     page.go_forward()
     expect(page.locator("#panel-operations")).to_be_visible()
@@ -111,7 +112,7 @@ def test_back_returns_to_the_previous_tab_with_the_subscription_running(page, br
 
 def test_closed_query_can_be_restored_with_undo(page):
     set_editor_text(page, PANEL, "# first")
-    page.get_by_role("button", name="New").click()
+    page.get_by_role("button", name="New query").click()
     set_editor_text(page, PANEL, "# second")
     expect(query_tabs(page)).to_have_text(["first", "second"])
     page.get_by_role("button", name="Close this query").click()

@@ -19,16 +19,16 @@ def test_search_filters_existing_and_new_rows_by_value_prefixed_name_or_label(pa
     subscribe(page, "SELECT ?room ?level { ?room <urn:level> ?level }")
     field = page.locator(PANEL).get_by_label("Search rows")
     field.fill("390")
-    expect(result_cells(page)).to_have_text(["ex:r39", "3900"])
-    expect(page.locator(PANEL)).to_contain_text("1 of 40 rows")
+    expect(result_cells(page)).to_have_text(["r39", "3900"])
+    expect(page.locator(PANEL)).to_contain_text("1 found")
     field.fill("EX:R12")
-    expect(result_cells(page)).to_have_text(["ex:r12", "1200"])
+    expect(result_cells(page)).to_have_text(["r12", "1200"])
     field.fill("cold")
-    expect(result_cells(page)).to_have_text(["ex:r7 Cold store", "700"])
+    expect(result_cells(page)).to_have_text(["Cold store", "700"])
     field.fill("888")
     expect(result_cells(page)).to_have_count(0)
     post_update(broker, "INSERT DATA { <http://example.org/new> <urn:level> 8888 , 9999 }")
-    expect(result_cells(page)).to_have_text(["ex:new", "8888"])
+    expect(result_cells(page)).to_have_text(["new", "8888"])
     expect(page.locator(f"{PANEL} .size")).to_have_text("42 rows")
     field.fill("")
     expect(page.locator(f"{PANEL} table[aria-rowcount]")).to_have_attribute("aria-rowcount", "43")
@@ -48,10 +48,10 @@ def test_search_is_kept_for_the_same_query_and_cleared_for_another(page):
 
 
 def test_every_visible_iri_shows_its_rdfs_label_even_when_there_are_256(page, broker):
-    names = "abcdefghijklmnop"
-    iris = [[f"urn:{name}{n}" for name in names] for n in range(16)]
+    names = [f"column{number}_" for number in range(32)]
+    iris = [[f"urn:{name}{n}" for name in names] for n in range(8)]
     labels = " ".join(f"<{iri}> rdfs:label 'x' ." for row in iris for iri in row)
     post_update(broker, f"PREFIX rdfs: <http://www.w3.org/2000/01/rdf-schema#> INSERT DATA {{ {labels} }}")
     rows = " ".join(f"({' '.join(f'<{iri}>' for iri in row)})" for row in iris)
     run_query(page, f"SELECT * {{ VALUES ({' '.join(f'?{name}' for name in names)}) {{ {rows} }} }}")
-    expect(page.locator(f"{PANEL} .grid .label")).to_have_count(256)
+    expect(page.locator(f"{PANEL} .grid").get_by_text("x", exact=True)).to_have_count(256)

@@ -2,20 +2,23 @@
 
 from __future__ import annotations
 
-import re
 from contextlib import ExitStack
 
 import httpx
 import pytest
 from browser.actions import (
     PANEL,
+    click_button,
     post_update,
+    query_problem,
     query_status,
     result_cells,
+    row_count,
     run_query,
     set_editor_text,
     subscribe,
 )
+from browser.building import CO2_QUERY, set_reading
 from playwright.sync_api import expect
 from support.faults import until
 from support.pages import lasting_highlights, open_page
@@ -24,37 +27,46 @@ from support.running import RunningBroker
 pytestmark = pytest.mark.slow
 
 
-def test_added_and_removed_rows_are_highlighted(page, broker):
+def test_added_and_removed_rows_are_highlighted_and_logged(page, broker):
     subscribe(page, "SELECT ?value { <urn:glow> <urn:p> ?value }")
-    expect(page.locator(f"{PANEL} .explanation")).to_have_text(re.compile("^Evaluation: .*<urn:glow>"))
     with lasting_highlights(page):
         post_update(broker, "INSERT DATA { <urn:glow> <urn:p> 21.5 }")
         expect(page.locator("tr.added")).to_contain_text("21.5")
         expect(page.locator("#live")).to_contain_text("1 row added")
-    expect(page.locator("tr.added")).to_have_count(0)
-    with lasting_highlights(page):
-        post_update(
-            broker, "DELETE DATA { <urn:glow> <urn:p> 21.5 } ; INSERT DATA { <urn:glow> <urn:p> 22.5 }"
-        )
+        post_update(broker, "INSERT DATA { <urn:glow> <urn:p> 22.5 }")
+        post_update(broker, "DELETE DATA { <urn:glow> <urn:p> 21.5 }")
         expect(page.locator("tr.removed")).to_contain_text("21.5")
-    expect(page.locator("tr.removed")).to_have_count(0)
+    expect(page.locator("tr.added, tr.removed")).to_have_count(0)
     expect(result_cells(page)).to_have_text(["22.5"])
-    expect(page.locator(f"{PANEL} .size")).to_have_text("1 row")
-    expect(page.locator(f"{PANEL} .log")).to_contain_text("+1 \u22121")
-    label = page.locator(f"{PANEL} .timeline").get_attribute("aria-label")
-    assert label.endswith("2 rows added, 1 removed")
+    expect(row_count(page)).to_have_text("1 row")
+    click_button(page, "Recent changes")
+    expect(page.locator(f"{PANEL} .log li")).to_contain_text(["Removed 21.5", "Added 22.5", "Added 21.5"])
 
 
-def test_chart_gets_a_point_for_each_new_value(page, broker):
-    subscribe(page, "SELECT ?room ?value { ?room <urn:drawn> ?value }")
-    for value in (1, 2, 3):
-        post_update(
-            broker,
-            f"DELETE WHERE {{ <urn:a> <urn:drawn> ?o }} ; INSERT DATA {{ <urn:a> <urn:drawn> {value} }}",
-        )
-    expect(page.get_by_role("form", name="Filter rows").get_by_label("Column")).to_have_value("value")
-    expect(page.locator(f"{PANEL} .chart circle")).to_have_count(3)
-    expect(page.locator(f"{PANEL} .chart")).to_have_attribute("aria-label", re.compile("values from 1 to 3"))
+def test_changed_value_changes_in_its_cell_and_nothing_else_moves(page, building):
+    subscribe(page, CO2_QUERY)
+    room = page.get_by_role("link", name="Room 102")
+    room.focus()
+    top = room.bounding_box()["y"]
+    with lasting_highlights(page):
+        set_reading(building, "co2-102", 1234, time="?time")
+        expect(page.locator("tr.changed td.changed")).to_have_text(["1234"])
+        expect(page.locator("tr.added, tr.removed")).to_have_count(0)
+    expect(room).to_be_focused()
+    assert room.bounding_box()["y"] == top
+    expect(page.get_by_role("cell", name="1234")).to_have_css("text-align", "right")
+    page.get_by_label("Search rows").fill("4321")
+    set_reading(building, "co2-102", 4321)
+    expect(result_cells(page).first).to_have_text("Room 102")
+
+
+def test_badge_says_how_a_live_query_is_evaluated(page):
+    subscribe(page, "SELECT ?value { <urn:badge> <urn:p> ?value }")
+    click_button(page, "Incremental")
+    expect(page.get_by_role("dialog")).to_contain_text("<urn:badge>")
+    page.keyboard.press("Escape")
+    subscribe(page, "DESCRIBE ?s { ?s <urn:p> ?o FILTER(RAND() < 2) }")
+    expect(page.get_by_role("button", name="Re-evaluated")).to_be_visible()
 
 
 def test_new_rows_are_placed_by_order_by_or_at_the_top_if_the_query_has_none(page, broker):
@@ -78,7 +90,7 @@ def test_pause_freezes_the_table_without_losing_rows(page, broker):
     pause = page.get_by_role("button", name="Pause")
     pause.click()
     post_update(broker, "INSERT DATA { <urn:paused> <urn:p> 'meanwhile' }")
-    expect(page.locator(f"{PANEL} .size")).to_have_text("1 row")
+    expect(row_count(page)).to_have_text("1 row (paused)")
     expect(page.locator(f"{PANEL} .grid")).not_to_contain_text("meanwhile")
     pause.click()
     expect(page.locator(f"{PANEL} .grid")).to_contain_text("meanwhile")
@@ -88,7 +100,7 @@ def test_ctrl_enter_replaces_the_subscription_only_with_a_valid_query(page, brok
     subscribe(page, "SELECT ?o { <urn:before> <urn:p> ?o }")
     set_editor_text(page, PANEL, "SELECT oops")
     page.keyboard.press("Control+Enter")
-    expect(query_status(page)).to_contain_text("oops is not a SPARQL keyword")
+    expect(query_problem(page)).to_contain_text("oops is not a SPARQL keyword")
     post_update(broker, "INSERT DATA { <urn:before> <urn:p> 1 . <urn:after> <urn:p> 2 }")
     expect(result_cells(page)).to_have_text(["1"])
     set_editor_text(page, PANEL, "SELECT ?o { <urn:after> <urn:p> ?o }")
@@ -96,8 +108,8 @@ def test_ctrl_enter_replaces_the_subscription_only_with_a_valid_query(page, brok
     expect(result_cells(page)).to_have_text(["2"])
     post_update(broker, "INSERT DATA { <urn:after> <urn:p> 3 }")
     expect(result_cells(page)).to_have_text(["3", "2"])
-    page.get_by_role("button", name="Stop", exact=True).click()
-    expect(query_status(page)).to_have_text("stopped")
+    page.get_by_role("switch", name="Live").uncheck()
+    expect(query_status(page)).to_have_text("Stopped")
     until(lambda: httpx.get(f"{broker.http}/health", timeout=30).json()["subscriptions"] == 0)
     post_update(broker, "INSERT DATA { <urn:after> <urn:p> 4 }")
     expect(result_cells(page)).to_have_text(["3", "2"])
@@ -130,9 +142,9 @@ def test_resubscribe_is_retried_when_the_broker_is_busy(browser, broker):
         subscribe(page, "SELECT ?o { <urn:busy> <urn:p> ?o }")
         expect(result_cells(page)).to_have_text(["1"])
         routes[0].close(code=1011)
-        expect(query_status(page)).to_have_text("the broker is busy, retrying")
+        expect(query_problem(page)).to_contain_text("the queue is full")
         post_update(broker, "INSERT DATA { <urn:busy> <urn:p> 2 }")
-        expect(query_status(page)).to_have_text("subscribed")
+        expect(query_status(page)).to_have_text("Live")
         expect(result_cells(page)).to_have_text(["2", "1"])
         assert len(rejected) == 2
 
@@ -143,6 +155,7 @@ def test_subscription_shows_missed_changes_after_a_broker_restart(browser, tmp_p
     expected = ("Failed to load resource", "WebSocket connection")
     with open_page(browser, running.http, "query", expected=expected) as page:
         subscribe(page, "SELECT ?s ?o { ?s <urn:back> ?o }")
+        click_button(page, "Recent changes")
         for number in range(3):
             post_update(
                 running,
@@ -151,7 +164,7 @@ def test_subscription_shows_missed_changes_after_a_broker_restart(browser, tmp_p
         expect(page.locator(f"{PANEL} .log li")).to_have_count(3)
         expect(page.locator("tr.added, tr.removed")).to_have_count(0)
         running.stop()
-        expect(query_status(page)).to_contain_text("retrying")
+        expect(query_status(page)).to_have_text("Reconnecting")
         # Change the data on another port, where the page cannot see it happen.
         interim_broker = RunningBroker.start("--data", str(tmp_path), memory=False)
         post_update(
@@ -165,11 +178,10 @@ def test_subscription_shows_missed_changes_after_a_broker_restart(browser, tmp_p
                 "--data", str(tmp_path), "--set", f"http.port={port}", memory=False
             )
             stack.callback(restarted.stop)
-            expect(query_status(page)).to_have_text("subscribed")
+            expect(query_status(page)).to_have_text("Live")
             expect(page.locator("tr.removed")).to_contain_text("2")
             expect(page.locator("tr.added")).to_have_count(2)
             expect(page.locator(f"{PANEL} .log li")).to_have_count(4)
-            expect(page.locator(f"{PANEL} .log li").first).to_contain_text("+2 \u22121")
-            expect(page.locator(f"{PANEL} .chart circle")).to_have_count(5)
+            expect(page.locator(f"{PANEL} .log li").first).to_contain_text("Removed a · 2")
             post_update(restarted, "INSERT DATA { <urn:b> <urn:back> 9 }")
-            expect(page.locator(f"{PANEL} .size")).to_have_text("3 rows")
+            expect(row_count(page)).to_have_text("3 rows")

@@ -1,4 +1,4 @@
-"""Reproducibility of the vendored CodeMirror bundle."""
+"""Reproducibility of the vendored JavaScript bundles."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ pytestmark = pytest.mark.slow
 VENDOR = Path(__file__).parents[2] / "gates" / "web" / "page" / "vendor"
 
 
-def test_vendored_codemirror_bundle_and_licenses_are_identical_to_a_fresh_build(tmp_path):
-    folder = install_npm_packages("vendor", VENDOR, "entry.mjs", "build.mjs")
+def test_vendored_bundles_and_licenses_are_identical_to_a_fresh_build(tmp_path):
+    folder = install_npm_packages("vendor", VENDOR, *sorted(path.name for path in VENDOR.glob("*.mjs")))
     subprocess.run(["node", "build.mjs", str(tmp_path)], cwd=folder, check=True, timeout=60)
-    for name in ("codemirror.js", "LICENSES.txt"):
+    for name in (path.name for path in VENDOR.iterdir() if path.suffix in {".js", ".css", ".txt"}):
         assert (tmp_path / name).read_bytes() == (VENDOR / name).read_bytes(), (
             f"{name} is not what npm ci && node build.mjs makes"
         )

@@ -67,9 +67,7 @@ def lasting_highlights(page):
 
 
 def wait_for_animations(page):
-    """Wait until no row is highlighted and no animation runs, so that colors are final."""
-    # A stream's latest items keep their class until the next ones arrive.
-    expect(page.locator("tr:is(.added, .removed):not(#panel-streams tr):visible")).to_have_count(0)
+    """Wait until no animation runs, so that colors are final."""
     until(lambda: page.evaluate("document.getAnimations().every(one => one.playState !== 'running')"))
 
 

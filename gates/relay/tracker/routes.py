@@ -48,16 +48,17 @@ _REDIRECTS_COUNTED_AS_LOAD_PER_S: Final = 5.0
 _REDIRECTS_COUNTED_AS_LOAD_BURST: Final = 100
 # Files shared with the broker's page: colors, tables, themes, and the token dialog.
 _ASSETS_SHARED_WITH_BROKER_PAGE = (
-    "announce.js",
-    "broker.js",
-    "dom.js",
-    "grid.js",
+    "api/broker.js",
+    "api/session.js",
+    "api/settings.js",
     "icon.svg",
-    "session.js",
-    "settings.js",
-    "style.css",
-    "tables.css",
-    "theme.js",
+    "ui/announce.js",
+    "ui/base.css",
+    "ui/controls.css",
+    "ui/dom.js",
+    "ui/grid.js",
+    "ui/tables.css",
+    "ui/theme.js",
 )
 
 

@@ -1,20 +1,22 @@
 // Entry point of the web interface: creates the tabs, the theme switch and the health indicator.
 
-import { pollHealth } from "./health.js";
-import { installLoginRedirect } from "./login_redirect.js";
-import { navigate } from "./router.js";
-import { Tabs } from "./tabs.js";
-import { createThemeSwitch } from "./theme.js";
-import { createDataView } from "./view_data.js";
-import { createJsapView } from "./view_jsap.js";
-import { createLoginView } from "./view_login.js";
-import { createOperationsView } from "./view_operations.js";
-import { createQueryView } from "./view_query.js";
-import { createStreamsView } from "./view_streams.js";
-import { createUpdateView } from "./view_update.js";
+import { pollHealth } from "./shell/health.js";
+import { installLoginRedirect } from "./shell/login_redirect.js";
+import { navigate } from "./ui/router.js";
+import { Tabs } from "./ui/tabs.js";
+import { createThemeSwitch } from "./ui/theme.js";
+import { DashboardsView } from "./dashboards/dashboards_view.js";
+import { installWarningDismissal } from "./shell/warning.js";
+import { createDataView } from "./data/data_view.js";
+import { createJsapView } from "./jsap/jsap_view.js";
+import { createLoginView } from "./shell/login_view.js";
+import { createOperationsView } from "./operations/operations_view.js";
+import { QueryView } from "./query/query_view.js";
+import { createStreamsView } from "./streams/streams_view.js";
+import { createUpdateView } from "./update/update_view.js";
 
-document.querySelector("header").append(createThemeSwitch());
-const [queryView, updateView, jsapView] = [createQueryView(), createUpdateView(), createJsapView()];
+document.querySelector("footer").append(createThemeSwitch());
+const [dashboardsView, updateView, jsapView] = [new DashboardsView(), createUpdateView(), createJsapView()];
 const dataView = createDataView({
   query: async file => navigate("query", { sparql: await file.text() }),
   update: async file => {
@@ -27,11 +29,12 @@ const dataView = createDataView({
   },
 });
 const tabs = new Tabs(document.getElementById("tabs"), document.querySelector("main"), [
-  dataView, queryView, updateView, jsapView, createStreamsView(), createOperationsView(), createLoginView(),
+  dataView, new QueryView(), dashboardsView, updateView, jsapView, createStreamsView(), createOperationsView(), createLoginView(),
 ]);
 tabs.setAvailable("login", false);
 pollHealth(document.getElementById("health"), requiresLogin => tabs.setAvailable("login", requiresLogin));
 installLoginRedirect(tabs);
+installWarningDismissal();
 
 // Import a file wherever it is dropped. Otherwise the browser would navigate to it, or an editor would insert its text.
 for (const eventType of ["dragover", "drop"]) {
@@ -44,6 +47,10 @@ for (const eventType of ["dragover", "drop"]) {
 }
 
 async function importFiles(files) {
-  navigate("data");
-  for (const file of files) await dataView.importFile(file);
+  for (const file of files) {
+    const isDashboard = /\.dashboard\b.*\.json$/i.test(file.name) || (tabs.currentId === dashboardsView.id && /\.json$/i.test(file.name));
+    const view = isDashboard ? dashboardsView : dataView;
+    navigate(view.id);
+    await view.importFile(file);
+  }
 }

@@ -5,6 +5,7 @@ from __future__ import annotations
 import gzip
 import re
 from importlib.resources import files
+from urllib.parse import urljoin
 
 import pytest
 
@@ -55,11 +56,8 @@ def test_modules_import_only_existing_files_by_relative_path():
         if name.endswith(".js") and not name.startswith("vendor/"):
             text = folder.joinpath(name).read_text(encoding="utf-8")
             for specifier in re.findall(r'from "([^"]+)"', text):
-                assert specifier.startswith("./"), (name, specifier)
-                assert f"{BASE}/{specifier.removeprefix('./')}" in load_page_assets().assets_by_url_path, (
-                    name,
-                    specifier,
-                )
+                assert specifier.startswith(("./", "../")), (name, specifier)
+                assert urljoin(path, specifier) in load_page_assets().assets_by_url_path, (name, specifier)
 
 
 @pytest.mark.parametrize(

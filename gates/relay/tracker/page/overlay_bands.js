@@ -1,6 +1,6 @@
 // Colors for link delays. The bands are fixed, so that a color means the same in every overlay.
 
-import { el } from "./dom.js";
+import { el } from "./ui/dom.js";
 
 // Upper bounds of the one-way delay, in milliseconds
 const BAND_LIMITS_MS = [2, 10, 30, 60, 100, Infinity];

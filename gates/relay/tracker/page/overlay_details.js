@@ -1,7 +1,7 @@
 // The details of the highlighted node, and a table of all nodes as an accessible alternative to the diagram.
 
-import { el } from "./dom.js";
-import { Grid } from "./grid.js";
+import { el } from "./ui/dom.js";
+import { Grid } from "./ui/grid.js";
 import { bandClass, formatDelay } from "./overlay_bands.js";
 import { meanPathDelay } from "./overlay_graph.js";
 

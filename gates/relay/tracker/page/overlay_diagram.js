@@ -1,7 +1,7 @@
 // The SVG diagram of an overlay. Each node and link keeps its element across updates, so that changes are animated
 // and the focus is preserved.
 
-import { svg } from "./dom.js";
+import { svg } from "./ui/dom.js";
 import { bandClass, formatDelay } from "./overlay_bands.js";
 import { RING_RADIUS, arcPath, layOutRing, linkPath, orderRegions, polarToPoint } from "./overlay_layout.js";
 

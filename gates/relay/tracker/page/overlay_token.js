@@ -1,7 +1,7 @@
 // The form for the token that a secured tracker requires.
 
-import { button, el, statusLine } from "./dom.js";
-import { hasToken, logOut, session, setToken } from "./session.js";
+import { button, el, statusLine } from "./ui/dom.js";
+import { hasToken, logOut, session, setToken } from "./api/session.js";
 
 export function createTokenForm() {
   const status = statusLine("token-state");

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from importlib.resources import files
+from urllib.parse import urljoin
 
 import httpx
 import pytest
@@ -50,8 +51,8 @@ async def test_every_referenced_file_is_served_and_no_other(http):
         assert answer.headers["cache-control"] == "public, max-age=31536000, immutable"
         if path.endswith(".js"):
             imported = re.findall(r'^import .*?"(.*?)";', answer.text, re.MULTILINE)
-            assert all(name.startswith("./") for name in imported)
-            named |= {f"{get_web_page_assets().base_url_path}/{name[2:]}" for name in imported}
+            assert all(name.startswith(("./", "../")) for name in imported)
+            named |= {urljoin(path, name) for name in imported}
 
     assert seen == get_web_page_assets().assets_by_url_path.keys()
 

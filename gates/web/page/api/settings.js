@@ -1,0 +1,14 @@
+// The paths of the broker's endpoints, which the broker writes into a <meta> element of the page.
+
+const settings = document.querySelector('meta[name="triplewire"]').dataset;
+const rootPath = settings.below || new URL(".", location.href).pathname.slice(0, -1); // set behind a reverse proxy
+const resolve = path => path && rootPath + path;
+
+export const brokerUrl = location.origin + rootPath;
+
+export const paths = Object.freeze({
+  query: resolve(settings.query), update: resolve(settings.update), subscribe: resolve(settings.subscribe),
+  token: resolve(settings.token), graphs: resolve(settings.graphs), health: resolve("/health"), units: resolve("/units"),
+  explain: resolve("/explain"), metrics: resolve("/metrics"), streams: resolve("/streams"), alerts: resolve("/alerts"),
+  errors: resolve("/errors"), connections: resolve("/connections"),
+});

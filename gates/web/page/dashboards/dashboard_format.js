@@ -1,0 +1,86 @@
+// The format of a dashboard, which is the same in localStorage, in an exported file and in a link:
+//
+//   { "version": 1, "title": "Office", "tiles": [{ "title", "sparql", "view", "options", "width", "height" }, ...] }
+//
+// Tiles flow in their order through a grid of GRID_COLUMNS columns. A link holds the JSON, compressed and in base64url.
+
+import { VIEWS } from "../results/results_display.js";
+import { decodeText } from "../ui/text_decoding.js";
+
+export const FORMAT_VERSION = 1;
+export const GRID_COLUMNS = 12;
+export const SIZE_LIMITS = { width: [2, GRID_COLUMNS], height: [2, 12] };
+export const MAX_TILES = 50;
+const MAX_BYTES = 1024 * 1024;
+
+/** Return the { width, height } that a new tile with a view gets. */
+export const defaultSize = view => (view === "number" ? { width: 3, height: 2 } : { width: 6, height: 4 });
+
+/** Return a dashboard with defaults filled in and unknown members dropped, or throw an error that says what is wrong. */
+export function validateDashboard(document) {
+  if (!Array.isArray(document?.tiles)) throw new Error('this is not a dashboard: it has no list "tiles"');
+  const { version = FORMAT_VERSION, title = "Dashboard", tiles } = document;
+  if (version !== FORMAT_VERSION) throw new Error(`it has format version ${JSON.stringify(version)}, and this broker reads version ${FORMAT_VERSION}`);
+  if (!isText(title)) throw new Error('"title" must be a text');
+  if (tiles.length > MAX_TILES) throw new Error(`a dashboard can have at most ${MAX_TILES} tiles`);
+  return { version, title, tiles: tiles.map(validateTile) };
+}
+
+function validateTile(tile, index) {
+  const check = (isValid, message) => {
+    if (!isValid) throw new Error(`tile ${index + 1}: ${message}`);
+  };
+  const { title = `Tile ${index + 1}`, sparql, view = "table", options = {}, width, height } = { ...defaultSize(tile?.view), ...tile };
+  check(isText(sparql), '"sparql" must be the text of a query');
+  check(isText(title), '"title" must be a text');
+  check(VIEWS.some(({ id }) => id === view), `"view" must be one of ${VIEWS.map(({ id }) => id).join(", ")}`);
+  check(options?.constructor === Object && Object.values(options).every(value => typeof value === "string"), '"options" must be an object of texts');
+  for (const [name, size] of Object.entries({ width, height })) {
+    const [min, max] = SIZE_LIMITS[name];
+    check(Number.isInteger(size) && size >= min && size <= max, `"${name}" must be a whole number from ${min} to ${max}`);
+  }
+  return { title, sparql, view, options, width, height };
+}
+
+const isText = value => typeof value === "string" && value.trim() !== "";
+
+/** Read and validate a dashboard from a stream of bytes. */
+export async function readDashboard(stream) {
+  let size = 0;
+  const limit = new TransformStream({
+    transform(chunk, controller) {
+      size += chunk.length;
+      if (size > MAX_BYTES) controller.terminate();
+      else controller.enqueue(chunk);
+    },
+  });
+  const bytes = await new Response(stream.pipeThrough(limit)).arrayBuffer();
+  if (size > MAX_BYTES) throw new Error(`it is larger than ${MAX_BYTES / 1024 / 1024} MB`);
+  return validateDashboard(parseJson(decodeText(bytes)));
+}
+
+function parseJson(text) {
+  try {
+    return JSON.parse(text);
+  } catch (error) {
+    throw new Error(`this is not JSON: ${error.message}`);
+  }
+}
+
+/** Encode a dashboard as the value of a link's parameter. */
+export async function encodeDashboard(dashboard) {
+  const compressed = new Blob([JSON.stringify(dashboard)]).stream().pipeThrough(new CompressionStream("deflate"));
+  const bytes = new Uint8Array(await new Response(compressed).arrayBuffer());
+  return btoa(Array.from(bytes, byte => String.fromCharCode(byte)).join("")).replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "");
+}
+
+/** Decode and validate the result of `encodeDashboard`. */
+export async function decodeDashboard(encoded) {
+  try {
+    const bytes = Uint8Array.from(atob(encoded.replaceAll("-", "+").replaceAll("_", "/")), character => character.charCodeAt(0));
+    return await readDashboard(new Blob([bytes]).stream().pipeThrough(new DecompressionStream("deflate")));
+  } catch (error) {
+    const isDamaged = error instanceof TypeError || error instanceof DOMException;
+    throw isDamaged ? new Error("the link is incomplete. Ask for it again, or for the exported file") : error;
+  }
+}

@@ -1,0 +1,37 @@
+// The dialog that adds a query to a dashboard.
+
+import { VIEWS } from "../results/results_display.js";
+import { dropdown, field } from "../ui/controls.js";
+import { confirmDialog } from "../ui/dialog.js";
+import { el } from "../ui/dom.js";
+import { navigate } from "../ui/router.js";
+import { showToast } from "../ui/toast.js";
+import { lastUsedId, listDashboards, loadDashboard, saveDashboard } from "./dashboard_store.js";
+
+const NEW_DASHBOARD = "";
+
+/** Ask where and how to pin a tile, { title, sparql, view, options }. Its current `results` determine the views on offer. */
+export function pinToDashboard(tile, results) {
+  const sampleRows = results.bag.sampleRows();
+  const views = VIEWS.filter(({ accepts }) => sampleRows.length === 0 || accepts(results.variables, sampleRows));
+  const title = el("input", { value: tile.title, required: true, autocomplete: "off" });
+  const view = dropdown(views.map(choice => [choice.id, choice.title]), tile.view);
+  const target = dropdown([...listDashboards(), [NEW_DASHBOARD, "New dashboard…"]], lastUsedId(), { on: { change: () => updateFields() } });
+  const name = el("input", { value: "My dashboard", required: true, autocomplete: "off" });
+  const nameField = field("Name", name);
+  const updateFields = () => { nameField.hidden = name.disabled = target.value !== NEW_DASHBOARD; };
+  updateFields();
+  confirmDialog({
+    title: "Pin to a dashboard", action: "Pin",
+    content: [
+      el("div", { class: "field-row" }, field("Title", title), field("Show as", view)),
+      el("div", { class: "field-row" }, field("Dashboard", target), nameField),
+    ],
+    onSubmit: () => {
+      const dashboard = loadDashboard(target.value) ?? { title: name.value, tiles: [] };
+      dashboard.tiles.push({ ...tile, title: title.value, view: view.value });
+      const id = saveDashboard(dashboard, target.value || undefined);
+      showToast(`Pinned to “${dashboard.title}”.`, ["Open dashboard", () => navigate("dashboards", { id })]);
+    },
+  });
+}

@@ -1,0 +1,127 @@
+// Tables of the dataset's classes and properties, each with a button that opens a live query.
+
+import { fetchClassProperties, fetchGraphNames, fetchStatistics } from "./dataset_statistics.js";
+import { button, el, setText, statusLine } from "../ui/dom.js";
+import { buildClassQuery, buildPropertyQuery } from "../rdf/query_builder.js";
+import { navigate } from "../ui/router.js";
+import { renderResourceLink, renderTerm } from "../rdf/term_view.js";
+
+const MIN_POLL_INTERVAL_MS = 5000;
+const POLL_INTERVAL_FACTOR = 50; // times the duration of a refresh, which limits the load on the broker
+
+/** Overview of one graph, which refreshes itself while it is visible. */
+export class DatasetOverview {
+  /** @param onRefresh Called after each refresh with whether the dataset is empty. */
+  constructor(onRefresh) {
+    this.onRefresh = onRefresh;
+    this.status = statusLine();
+    this.classTable = new CountTable("Classes", ["class", "instances", "example"],
+      (iri, count) => this.subscribeToClass(iri, count));
+    this.propertyTable = new CountTable("Properties", ["property", "triples", "example"],
+      (iri, count) => navigate("query", { sparql: buildPropertyQuery(iri, count, this.graph), live: 1 }));
+    this.graphSelect = el("select", { id: "graph", on: { change: () => this.refresh() } });
+    this.graphField = el("p", { class: "tools", hidden: true }, el("label", { for: "graph" }, "Graph"), this.graphSelect);
+    this.element = el("div", {}, this.graphField, this.status.element, this.classTable.element, this.propertyTable.element);
+    this.latestRefreshId = 0;
+  }
+
+  /** The IRI of the selected graph, or null for the default graph. */
+  get graph() {
+    return this.graphSelect.value || null;
+  }
+
+  startPolling() {
+    if (this.isPolling) return;
+    this.isPolling = true;
+    this.refresh();
+  }
+
+  stopPolling() {
+    this.isPolling = false;
+    clearTimeout(this.pollTimer);
+  }
+
+  async refresh() {
+    clearTimeout(this.pollTimer);
+    this.latestRefreshId += 1;
+    const refreshId = this.latestRefreshId;
+    const startedAt = performance.now();
+    try {
+      const [statistics, graphs] = await Promise.all([fetchStatistics(this.graph), fetchGraphNames()]);
+      if (refreshId !== this.latestRefreshId) return;
+      const { classes, properties, tripleCount, isComplete } = statistics;
+      this.setGraphOptions(graphs);
+      this.classTable.show(classes);
+      this.propertyTable.show(properties);
+      this.status.show(isComplete ? "" : `Only the first ${tripleCount.toLocaleString("en")} triples are counted.`);
+      this.onRefresh(tripleCount === 0 && graphs.length === 0);
+    } catch (error) {
+      if (refreshId !== this.latestRefreshId) return;
+      this.status.show(error.message, true);
+      if (error.status) return; // do not repeat a request that the broker has rejected
+    }
+    const intervalMs = Math.max(MIN_POLL_INTERVAL_MS, POLL_INTERVAL_FACTOR * (performance.now() - startedAt));
+    if (this.isPolling) this.scheduleRefresh(intervalMs);
+  }
+
+  /** Refresh after an interval, and postpone that while the browser tab is hidden. */
+  scheduleRefresh(intervalMs) {
+    this.pollTimer = setTimeout(() => (document.hidden ? this.scheduleRefresh(intervalMs) : this.refresh()), intervalMs);
+  }
+
+  setGraphOptions(graphs) {
+    this.graphField.hidden = graphs.length === 0;
+    const iris = ["", ...graphs];
+    if ([...this.graphSelect.options].map(option => option.value).join("\n") === iris.join("\n")) return;
+    const { value } = this.graphSelect;
+    this.graphSelect.replaceChildren(...iris.map(iri => el("option", { value: iri, selected: iri === value }, iri || "default")));
+  }
+
+  async subscribeToClass(iri, instanceCount) {
+    try {
+      const statistics = await fetchClassProperties(iri, this.graph);
+      navigate("query", { sparql: buildClassQuery(iri, instanceCount, statistics, this.graph), live: 1 });
+    } catch (error) {
+      this.status.show(error.message, true);
+    }
+  }
+}
+
+/** Table of IRIs with counts. Each IRI keeps its row element across refreshes, so that its button keeps the focus. */
+class CountTable {
+  constructor(title, columnNames, onSubscribe) {
+    this.onSubscribe = onSubscribe;
+    this.rowsByIri = new Map();
+    this.body = el("tbody");
+    const head = el("thead", {}, el("tr", {}, ...[...columnNames, "live"].map(name => el("th", { scope: "col" }, name))));
+    this.element = el("section", { "aria-label": title, hidden: true }, el("h3", {}, title),
+      el("div", { class: "wide" }, el("table", { class: "plain level", "aria-label": title }, head, this.body)));
+  }
+
+  show(entries) {
+    this.element.hidden = entries.length === 0;
+    const rowsByIri = new Map();
+    for (const { iri, count, example } of entries) {
+      const row = this.rowsByIri.get(iri) ?? this.createRow(iri, example);
+      row.count = count;
+      setText(row.countCell, count.toLocaleString("en"));
+      rowsByIri.set(iri, row);
+    }
+    this.rowsByIri = rowsByIri;
+    const elements = [...rowsByIri.values()].map(row => row.element);
+    const { children } = this.body;
+    if (elements.some((element, index) => children[index] !== element) || children.length !== elements.length) {
+      this.body.replaceChildren(...elements);
+    }
+  }
+
+  createRow(iri, example) {
+    const link = renderResourceLink(iri);
+    const row = { count: 0, countCell: el("td") };
+    const subscribeButton = button("Subscribe", () => this.onSubscribe(iri, row.count),
+      { "aria-label": `Subscribe to ${link.textContent}` });
+    row.element = el("tr", {},
+      el("td", {}, link), row.countCell, el("td", {}, example ? renderTerm(example) : ""), el("td", {}, subscribeButton));
+    return row;
+  }
+}

@@ -1,0 +1,51 @@
+// Queries that count the dataset's classes and properties. They read a limited number of triples, so that their cost
+// does not grow with the dataset.
+
+import { sendQuery } from "../api/broker.js";
+
+const MAX_COUNTED_TRIPLES = 300_000;
+const MAX_LISTED_IRIS = 200;
+
+const selectRows = async sparql => (await sendQuery(sparql)).results.results.bindings;
+const inGraph = (graph, pattern) => (graph ? `GRAPH <${graph}> { ${pattern} }` : pattern);
+
+/**
+ * Fetch { classes, properties, tripleCount, isComplete } for a named graph, or for the default graph if it is null.
+ *
+ * Each class and property is { iri, count, example }.
+ */
+export async function fetchStatistics(graph = null) {
+  const countByIri = pattern => selectRows(`SELECT ?iri (COUNT(*) AS ?count) (SAMPLE(?term) AS ?example)
+    { { SELECT ?iri ?term { ${inGraph(graph, pattern)} } LIMIT ${MAX_COUNTED_TRIPLES} } }
+    GROUP BY ?iri ORDER BY DESC(?count) LIMIT ${MAX_LISTED_IRIS}`);
+  const [classes, properties] = await Promise.all([countByIri("?term a ?iri"), countByIri("?subject ?iri ?term")]);
+  const tripleCount = properties.reduce((sum, { count }) => sum + Number(count?.value ?? 0), 0);
+  const toEntries = rows => rows.filter(({ iri }) => iri?.type === "uri")
+    .map(({ iri, count, example }) => ({ iri: iri.value, count: Number(count.value), example }));
+  return {
+    classes: toEntries(classes), properties: toEntries(properties), tripleCount, isComplete: tripleCount < MAX_COUNTED_TRIPLES,
+  };
+}
+
+/** Fetch the IRIs of the named graphs. The list may be incomplete for a large dataset. */
+export async function fetchGraphNames() {
+  const rows = await selectRows(`SELECT DISTINCT ?graph
+    { { SELECT ?graph { GRAPH ?graph { ?s ?p ?o } } LIMIT ${MAX_COUNTED_TRIPLES} } } ORDER BY ?graph LIMIT ${MAX_LISTED_IRIS}`);
+  return rows.map(({ graph }) => graph.value);
+}
+
+/**
+ * Fetch the properties of a sample of a class's instances, as { properties, sampleSize }.
+ *
+ * Each property is { iri, instanceCount, valueCount, example }.
+ */
+export async function fetchClassProperties(classIri, graph = null) {
+  const rows = await selectRows(`SELECT ?iri (COUNT(DISTINCT ?instance) AS ?instances) (COUNT(*) AS ?values)
+    (SAMPLE(?value) AS ?example) {
+      { SELECT DISTINCT ?instance { ${inGraph(graph, `?instance a <${classIri}>`)} } LIMIT 500 }
+      ${inGraph(graph, "?instance ?iri ?value")}
+    } GROUP BY ?iri ORDER BY DESC(?instances) ?iri`);
+  const properties = rows.filter(({ iri }) => iri).map(({ iri, instances, values, example }) => (
+    { iri: iri.value, instanceCount: Number(instances.value), valueCount: Number(values.value), example }));
+  return { properties, sampleSize: Math.max(0, ...properties.map(({ instanceCount }) => instanceCount)) };
+}

@@ -1,0 +1,27 @@
+// Titles of queries, for tabs, tiles and notifications. A query's first comment is its title, so the title travels with it.
+
+import { shortName } from "../rdf/term_view.js";
+import { tokenize, upperText } from "../rdf/tokenizer.js";
+
+const TITLE_COMMENT = /^(?:\s*PREFIX[^>\n]*>)*\s*#+[ \t]*(\S.*)/i;
+const MAX_TITLE_CHARACTERS = 80;
+
+/** Return a query's leading comment, or else the first class that it matches, or else its selected variables. */
+export function queryTitle(sparql) {
+  const tokens = tokenize(sparql);
+  const title = TITLE_COMMENT.exec(sparql)?.[1] || findClassName(tokens) || listVariables(tokens) || "Untitled query";
+  return title.trim().slice(0, MAX_TITLE_CHARACTERS);
+}
+
+function findClassName(tokens) {
+  const token = tokens.find(({ kind }, index) => ["pname", "iri"].includes(kind) && ["a", "rdf:type"].includes(tokens[index - 1]?.text));
+  const name = token?.kind === "iri" ? shortName(token.text.slice(1, -1)) : token?.text.replace(/^[^:]*:/, "");
+  return name?.replaceAll("_", " ");
+}
+
+function listVariables(tokens) {
+  const start = tokens.findIndex(token => upperText(token) === "SELECT");
+  const end = tokens.findIndex((token, index) => index > start && (token.text === "{" || upperText(token) === "WHERE"));
+  const projection = start < 0 ? [] : tokens.slice(start, end < 0 ? undefined : end);
+  return [...new Set(projection.filter(({ kind }) => kind === "variable").map(({ text }) => text.slice(1)))].join(", ");
+}

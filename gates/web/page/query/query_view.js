@@ -1,0 +1,182 @@
+// The Query view: any number of query panels, each with its own tab. Their texts and alerts are saved in localStorage,
+// and the URL holds the current panel's last query.
+
+import { hasToken, session } from "../api/session.js";
+import { el, setText } from "../ui/dom.js";
+import { iconButton } from "../ui/icons.js";
+import { navigate, recordRoute } from "../ui/router.js";
+import { generateKey, loadValue, saveValue, storedKeys } from "../ui/storage.js";
+import { tabForKey } from "../ui/tabs.js";
+import { showToast } from "../ui/toast.js";
+import { QueryPanel } from "./query_panel.js";
+import { readQueryParameters } from "./query_route.js";
+import { queryTitle } from "./query_title.js";
+
+const DEFAULT_QUERY = "SELECT ?subject ?predicate ?object\nWHERE { ?subject ?predicate ?object }\nLIMIT 100";
+const PANEL_KEY_PREFIX = "query-";
+const PAGE_TITLE = document.title;
+
+// Browsers keep history entries across upgrades of the page, so the key `sheet` must not change.
+const routeOf = panel => ({ parameters: panel.routeParameters, state: { sheet: panel.id } });
+const createCounter = () => el("span", { class: "counter", title: "Unseen changes", hidden: true });
+
+/** The view with the query tabs. */
+export class QueryView {
+  id = "query";
+  title = "Query";
+  icon = "SquareTerminal";
+  badge = createCounter();
+
+  constructor() {
+    this.panelsById = new Map();
+    this.tabsById = new Map();
+    this.tabList = el("div", { role: "tablist", "aria-label": "Queries", on: { keydown: event => this.handleKey(event) } });
+    this.element = el("div", { class: "query-view" }, el("h2", { class: "visually-hidden" }, "Query"),
+      el("div", { class: "query-tabs" }, this.tabList, iconButton("Plus", "New query", () => this.openEmptyPanel()),
+        el("span", { class: "spacer" }), iconButton("X", "Close this query", () => this.closeCurrentPanel())));
+    for (const id of storedKeys(PANEL_KEY_PREFIX)) this.restorePanel(id, loadValue(id));
+    this.showPanel(this.panelsById.get(loadValue("current")) ?? this.panels[0] ?? this.addPanel(DEFAULT_QUERY));
+    addEventListener("focus", () => this.element.offsetParent && this.onShow());
+    session.addEventListener("change", () => hasToken() && this.restartAlerts());
+  }
+
+  get panels() {
+    return [...this.panelsById.values()];
+  }
+
+  getRoute() {
+    return routeOf(this.currentPanel);
+  }
+
+  onShow() {
+    this.currentPanel.alerts.markSeen();
+  }
+
+  /** After a link, Back or a reload, restore the query in the panel that already has it, if there is one. */
+  onNavigate(parameters, state) {
+    const route = readQueryParameters(parameters);
+    const ownPanel = this.panelsById.get(state?.sheet);
+    if (route.sparql === null) {
+      if (ownPanel) this.showPanel(ownPanel);
+      return;
+    }
+    const panel = ownPanel ?? this.panels.find(({ text }) => text === route.sparql) ?? this.openLinkedQuery(route.sparql);
+    this.showPanel(panel);
+    panel.restore(route);
+    recordRoute("query", routeOf(panel), true);
+  }
+
+  /** Add a panel that shows results first. It replaces the example query if the user has not touched that. */
+  openLinkedQuery(sparql) {
+    const example = this.panels.find(({ text, lastRunSparql }) => text === DEFAULT_QUERY && lastRunSparql === null);
+    if (example) this.removePanel(example);
+    const panel = this.addPanel(sparql);
+    panel.setEditorOpen(false);
+    return panel;
+  }
+
+  restorePanel(id, saved) {
+    if (typeof saved?.text !== "string") return null;
+    const panel = this.addPanel(saved.text, id);
+    panel.setEditorOpen(!saved.isEditorHidden);
+    if (saved.alert) {
+      panel.run(saved.alert.sparql, true);
+      panel.alerts.setTrigger(saved.alert.trigger);
+    }
+    return panel;
+  }
+
+  /** Subscribe again for the alerts that failed before the user logged in. */
+  restartAlerts() {
+    for (const panel of this.panels) if (panel.alerts.isEnabled && !panel.results.isLive) panel.run(panel.lastRunSparql, true);
+  }
+
+  addPanel(text, id = generateKey(PANEL_KEY_PREFIX)) {
+    const panel = new QueryPanel(id, text, {
+      onChange: () => {
+        if (!this.panelsById.has(id)) return;
+        saveValue(id, panel.savedState);
+        this.updateTab(panel);
+      },
+      // Running another query in the same panel replaces the history entry.
+      onRouteChange: () => panel.element.offsetParent && recordRoute("query", routeOf(panel), true),
+      onReveal: () => {
+        navigate("query");
+        if (this.panelsById.has(id)) this.selectPanel(panel);
+      },
+    });
+    const attributes = { type: "button", role: "tab", id: `tab-${id}`, "aria-controls": id, on: { click: () => this.selectPanel(panel) } };
+    this.panelsById.set(id, panel);
+    this.tabsById.set(id, el("button", attributes, el("span"), createCounter()));
+    this.tabList.append(this.tabsById.get(id));
+    this.element.append(panel.element);
+    this.updateTab(panel);
+    return panel;
+  }
+
+  removePanel(panel) {
+    this.panelsById.delete(panel.id);
+    this.tabsById.get(panel.id).remove();
+    this.tabsById.delete(panel.id);
+    panel.element.hidden = true;
+    panel.close();
+    saveValue(panel.id, null);
+  }
+
+  /** Update a panel's title, and the counts of unseen changes on its tab, in the sidebar and in the browser's tab. */
+  updateTab(panel) {
+    const [title, counter] = this.tabsById.get(panel.id).children;
+    const total = this.panels.reduce((sum, { alerts }) => sum + alerts.unseenCount, 0);
+    setText(title, queryTitle(panel.text));
+    showCount(counter, panel.alerts.unseenCount);
+    showCount(this.badge, total);
+    document.title = total ? `(${this.badge.textContent}) ${PAGE_TITLE}` : PAGE_TITLE;
+  }
+
+  showPanel(selected) {
+    this.currentPanel = selected;
+    for (const panel of this.panels) {
+      const tab = this.tabsById.get(panel.id);
+      panel.element.hidden = panel !== selected;
+      tab.setAttribute("aria-selected", String(panel === selected));
+      tab.tabIndex = panel === selected ? 0 : -1;
+    }
+    this.tabsById.get(selected.id).scrollIntoView({ block: "nearest", inline: "nearest" });
+    saveValue("current", selected.id);
+    selected.alerts.markSeen();
+  }
+
+  selectPanel(panel) {
+    recordRoute("query", routeOf(panel));
+    this.showPanel(panel);
+  }
+
+  handleKey(event) {
+    const id = tabForKey([...this.panelsById.keys()], this.currentPanel.id, event);
+    if (id === undefined) return;
+    this.selectPanel(this.panelsById.get(id));
+    this.tabsById.get(id).focus();
+  }
+
+  openEmptyPanel() {
+    this.selectPanel(this.addPanel(""));
+    this.currentPanel.editor.focus();
+  }
+
+  closeCurrentPanel() {
+    const { id, savedState } = this.currentPanel;
+    const index = this.panels.indexOf(this.currentPanel);
+    this.removePanel(this.currentPanel);
+    this.selectPanel(this.panels[index] ?? this.panels.at(-1) ?? this.addPanel(DEFAULT_QUERY));
+    this.tabsById.get(this.currentPanel.id).focus();
+    showToast(`Closed “${queryTitle(savedState.text)}”.`, ["Undo", () => {
+      navigate("query");
+      this.selectPanel(this.restorePanel(id, savedState));
+    }]);
+  }
+}
+
+function showCount(counter, count) {
+  counter.hidden = count === 0;
+  setText(counter, count > 99 ? "99+" : String(count || ""));
+}

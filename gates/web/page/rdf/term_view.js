@@ -1,0 +1,75 @@
+// RDF terms as people read them: resources by their label or local name, strings without quotes, and times in the
+// local zone. The exact term is in the tooltip.
+
+import { showDialog } from "../ui/dialog.js";
+import { button, el } from "../ui/dom.js";
+import { formatDateTime } from "../ui/format.js";
+import { routeHref } from "../ui/router.js";
+import { cachedLabel, requestLabel } from "./labels.js";
+import { splitIri } from "./prefixes.js";
+import { serializeTerm, termToNumber, termToTimestamp } from "./terms.js";
+import { unitSymbol } from "./units.js";
+
+const MAX_CELL_CHARACTERS = 60;
+const LONG_FRACTION = /\.\d{9}/; // as AVG and floating-point arithmetic produce
+const TIME_WITH_ZONE = /T.*(Z|[+-]\d\d:\d\d)$/;
+
+export const resourceHref = iri => routeHref("data", { thing: iri });
+
+/** Return the end of an IRI. It includes the previous path segment where that tells resources apart: sensor/12, r12/co2. */
+export function shortName(iri) {
+  const [namespace, localName] = splitIri(iri.replace(/[/#]$/, ""));
+  const parent = /^\w+:\/\/[^/]+\/(?:.*\/)?([^/]+[/#])$/.exec(namespace)?.[1] ?? "";
+  const needsParent = /^(\d+|this|id|me)$/.test(localName) || /^[^.]*\d\/$/.test(parent);
+  const name = (needsParent ? parent : "") + localName || iri;
+  try {
+    return decodeURIComponent(name);
+  } catch {
+    return name;
+  }
+}
+
+/** Return the text for a term. A resource has its label only if that is cached: see `requestLabel`. */
+export function termText(term) {
+  if (!term) return "";
+  if (term.type === "uri") return unitSymbol(term.value) ?? cachedLabel(term.value) ?? shortName(term.value);
+  if (term.type === "bnode") return `_:${term.value}`;
+  if (term.type === "triple") return `« ${["subject", "predicate", "object"].map(part => termText(term.value[part])).join(" ")} »`;
+  const number = termToNumber(term);
+  if (number !== null && LONG_FRACTION.test(term.value)) {
+    return String(Number(Math.abs(number) < 1 ? number.toPrecision(6) : number.toFixed(6)));
+  }
+  const timestamp = termToTimestamp(term);
+  if (timestamp === null) return term.value;
+  return TIME_WITH_ZONE.test(term.value) ? formatDateTime(timestamp) : term.value.replace("T", " ");
+}
+
+/** Render a resource as a link, and a long literal as a button that opens it. */
+export function renderTerm(term) {
+  if (!term) return "";
+  if (term.type === "uri") return renderResourceLink(term.value);
+  const text = termText(term);
+  if (text.length > MAX_CELL_CHARACTERS) return renderLongText(text);
+  return el(termToTimestamp(term) === null ? "span" : "time", { title: serializeTerm(term) }, text);
+}
+
+/** Render a term in N-Triples syntax, with full IRIs, datatypes and language tags. */
+export function renderExactTerm(term) {
+  if (!term) return "";
+  const text = serializeTerm(term);
+  if (term.type === "uri") return el("a", { class: "resource", href: resourceHref(term.value) }, text);
+  return text.length > MAX_CELL_CHARACTERS ? renderLongText(text) : text;
+}
+
+/** Render a link to a resource's page. Its text changes to the resource's label when that arrives. */
+export function renderResourceLink(iri) {
+  const symbol = unitSymbol(iri);
+  const link = el("a", { class: "resource", href: resourceHref(iri), title: iri }, symbol ?? shortName(iri));
+  if (symbol === null) requestLabel(iri, label => { link.textContent = label; });
+  return link;
+}
+
+function renderLongText(text) {
+  const preview = text.length > 2 * MAX_CELL_CHARACTERS ? `${text.slice(0, 2 * MAX_CELL_CHARACTERS)}…` : text;
+  return button(preview, () => showDialog("Full text", el("pre", { tabindex: 0 }, text)), { class: "text" });
+}

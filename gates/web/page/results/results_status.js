@@ -1,0 +1,60 @@
+// Elements that report the state of query results.
+
+import { explainQuery } from "../api/broker.js";
+import { showDialog } from "../ui/dialog.js";
+import { button, el, setText } from "../ui/dom.js";
+import { formatNumber } from "../ui/format.js";
+
+// state: [text, style]
+const BADGES = {
+  running: ["Running…", ""], live: ["Live", "success"], interrupted: ["Reconnecting", "warning"], stopped: ["Stopped", ""],
+  failed: ["Error", "error"],
+};
+const FULL_EVALUATION_PREFIX = "full: "; // in the response of /explain
+
+/** Create a badge that shows the state of a QueryResults, or how long its query took. */
+export function createStateBadge(results) {
+  const badge = el("output", { "aria-live": "polite", hidden: true });
+  results.addEventListener("state", () => {
+    const [text, style] = BADGES[results.state] ?? [`${formatNumber(Math.round(results.durationMs))} ms`, ""];
+    badge.hidden = false;
+    badge.className = `query-status badge ${style}`;
+    setText(badge, text);
+  });
+  return badge;
+}
+
+/** Create a line that shows the error or warning of a QueryResults, and is hidden otherwise. */
+export function createProblemNotice(results) {
+  const notice = el("p", { role: "alert", hidden: true });
+  results.addEventListener("state", () => {
+    notice.hidden = !results.problem;
+    notice.className = `query-problem notice ${results.error ? "error" : "warning"}`;
+    setText(notice, results.problem + (results.error && results.bag.size ? "\nThe previous results are still shown." : ""));
+  });
+  return notice;
+}
+
+/** Create a button that says how the broker keeps live results up to date, and opens the details. */
+export function createEvaluationBadge(results) {
+  let details = [];
+  const badge = button("", () => showDialog("How this query is kept up to date", ...details), { class: "quiet evaluation", hidden: true });
+  results.addEventListener("state", () => { badge.hidden ||= !results.isLive; });
+  results.addEventListener("reset", async () => {
+    const { sparql, isLive } = results;
+    badge.hidden = true;
+    const explanation = isLive && await explainQuery(sparql).catch(() => null); // the subscription reports errors itself
+    if (!explanation || results.sparql !== sparql || !results.isLive) return;
+    const isIncremental = !explanation.followed.startsWith(FULL_EVALUATION_PREFIX);
+    badge.textContent = isIncremental ? "Incremental" : "Re-evaluated";
+    badge.hidden = false;
+    details = [
+      el("p", {}, isIncremental
+        ? "After an update, the broker computes only the rows that the update can affect."
+        : "After each update that can affect it, the broker runs the whole query again. That is slow on a large dataset."),
+      el("pre", { tabindex: 0 }, explanation.followed.replace(FULL_EVALUATION_PREFIX, "Reason: ")),
+      el("h3", {}, "Triples that can affect it"), el("pre", { tabindex: 0 }, explanation.touched_by.join("\n") || "None"),
+    ];
+  });
+  return badge;
+}

@@ -1,0 +1,69 @@
+// Query results as a sortable table, in which a changed value changes in its cell.
+
+import { renderExactTerm, renderTerm } from "../rdf/term_view.js";
+import { termToNumber } from "../rdf/terms.js";
+import { Grid, setCellContent } from "../ui/grid.js";
+import { changedVariables } from "./row_pairing.js";
+
+/** Table of the entries of a QueryResults' bag. */
+export class ResultsTable {
+  /** @param onSort Called after the user has changed the order of the bag. */
+  constructor(results, label, onSort) {
+    this.results = results;
+    this.onSort = onSort;
+    this.showsExactTerms = false;
+    this.renderedRows = new WeakMap(); // entry -> the row that its cells show
+    this.grid = new Grid(label, {
+      renderCells: entry => this.renderCells(entry),
+      updateCells: (entry, cells) => this.updateCells(entry, cells),
+      rowClass: entry => entry.state,
+      onSort: name => this.cycleSortOrder(name),
+    });
+    this.element = this.grid.element;
+  }
+
+  /** Show entries, which are in reverse display order. */
+  show(entries) {
+    const { variables, order } = this.results.bag;
+    const topEntries = entries.slice(-50);
+    const numericNames = variables.filter(name => {
+      const terms = topEntries.map(({ row }) => row[name]).filter(Boolean);
+      return terms.length > 0 && terms.every(term => termToNumber(term) !== null);
+    });
+    const layout = JSON.stringify([this.results.sparql, order, numericNames, this.showsExactTerms]);
+    if (layout !== this.layout) this.grid.setColumns(variables, order, numericNames);
+    this.layout = layout;
+    this.grid.setRows(entries.length, index => entries[entries.length - 1 - index]);
+  }
+
+  renderTerm(term) {
+    return this.showsExactTerms ? renderExactTerm(term) : renderTerm(term);
+  }
+
+  renderCells(entry) {
+    this.renderedRows.set(entry, entry.row);
+    return this.results.variables.map(name => this.renderTerm(entry.row[name]));
+  }
+
+  /** Replace only the cells that changed, so that the others keep the focus and the selection. */
+  updateCells(entry, cells) {
+    const renderedRow = this.renderedRows.get(entry);
+    if (renderedRow === entry.row) return;
+    const changedNames = changedVariables(this.results.variables, renderedRow, entry.row);
+    this.results.variables.forEach((name, column) => {
+      const hasChanged = cells[column].classList.toggle("changed", changedNames.includes(name));
+      if (hasChanged) setCellContent(cells[column], this.renderTerm(entry.row[name]));
+    });
+    this.renderedRows.set(entry, entry.row);
+  }
+
+  /** Sort by a column: first ascending, then descending, then in the original order. */
+  cycleSortOrder(name) {
+    const { bag, queryOrder } = this.results;
+    const isDescending = bag.order.length === 1 && bag.order[0][0] === name ? bag.order[0][1] : null;
+    const originalOrder = queryOrder?.[0]?.[0] === name ? [[name, false]] : queryOrder ?? [];
+    bag.sortBy(isDescending === null ? [[name, false]] : isDescending ? originalOrder : [[name, true]]);
+    this.onSort();
+    this.grid.headerRow.children[bag.variables.indexOf(name)].firstChild.focus();
+  }
+}

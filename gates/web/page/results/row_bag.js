@@ -1,0 +1,189 @@
+// The rows of query results as a bag, in which a row can occur more than once.
+//
+// Added and changed rows are highlighted for a short time, and removed rows stay, struck out, for that time. Entries are
+// stored in reverse display order, so that a new row is appended and yet appears at the top of unsorted results.
+
+import { compareSortKeys, sortKeys } from "./order.js";
+import { rowKey } from "../rdf/terms.js";
+import { pairRows } from "./row_pairing.js";
+
+export const HIGHLIGHT_MS = 2000;
+const MAX_LIVE_ROWS = 200_000;
+export const SAMPLE_ROWS = 200;
+const MAX_SINGLE_INSERTS = 200; // more rows than this are appended and sorted together
+const INDEX_BATCH_ROWS = 5000; // few enough to index without a visible pause
+
+/** Sorted bag of result rows that notifications are applied to. */
+export class RowBag {
+  constructor() {
+    this.clear();
+  }
+
+  clear() {
+    this.variables = [];
+    this.entries = []; // { row, serial, sortKeys, state: "" | "added" | "changed" | "removed", highlightedUntil }
+    this.order = [];
+    this.entriesByKey = new Map(); // a notification identifies a removed row only by its values
+    this.unindexedEntries = [];
+    this.highlightedEntries = [];
+    this.size = 0;
+    this.nextSerial = 0;
+  }
+
+  /** Add complete results in their own order, without highlights. */
+  fill(variables, rows) {
+    this.variables = variables;
+    this.insertEntries(rows.toReversed().map(row => this.createEntry(row, "")));
+  }
+
+  /**
+   * Apply a notification. Return { added, removed, changed }, where `changed` has pairs of [old row, new row].
+   *
+   * If a subscription had to restart, its new initial results are compared with the current rows.
+   */
+  applyNotification({ sequence, addedResults, removedResults }, now) {
+    let [added, removed] = [addedResults, removedResults].map(side => side.results.bindings);
+    if (sequence === 0) [added, removed] = this.deltaTo(added);
+    const change = added.length && removed.length
+      ? pairRows(this.variables, this.sampleRows(), removed, added) : { added, removed, changed: [] };
+    for (const row of change.removed) this.highlight(this.takeEntry(row), "removed", now);
+    this.size -= change.removed.length;
+    this.changeRows(change.changed, now);
+    this.insertEntries(change.added.map(row => this.createEntry(row, "added", now + HIGHLIGHT_MS)));
+    return change;
+  }
+
+  /** Throw if there are more rows than the page can keep up to date. */
+  checkLiveSize() {
+    if (this.size <= MAX_LIVE_ROWS) return;
+    throw new Error(`Live results can have at most ${MAX_LIVE_ROWS.toLocaleString("en-US")} rows. Add a FILTER or a LIMIT.`);
+  }
+
+  /** Give entries their new rows. An entry keeps its position unless the order requires another. */
+  changeRows(pairs, now) {
+    const movesSingly = this.order.length > 0 && pairs.length <= MAX_SINGLE_INSERTS;
+    for (const [before, after] of pairs) {
+      const entry = this.takeEntry(before);
+      if (movesSingly) this.entries.splice(this.findInsertIndex(entry), 1);
+      entry.row = after;
+      entry.sortKeys = sortKeys(after, this.order);
+      if (movesSingly) this.entries.splice(this.findInsertIndex(entry), 0, entry);
+      this.indexEntry(entry);
+      this.highlight(entry, "changed", now);
+    }
+    if (this.order.length > 0 && !movesSingly) this.sortEntries();
+  }
+
+  highlight(entry, state, now) {
+    if (!entry.state) this.highlightedEntries.push(entry);
+    entry.state = state;
+    entry.highlightedUntil = now + HIGHLIGHT_MS;
+  }
+
+  createEntry(row, state, highlightedUntil = 0) {
+    const entry = { row, serial: this.nextSerial, sortKeys: null, state, highlightedUntil };
+    this.nextSerial += 1;
+    return entry;
+  }
+
+  insertEntries(entries) {
+    for (const entry of entries) {
+      if (this.order.length) entry.sortKeys = sortKeys(entry.row, this.order);
+      this.unindexedEntries.push(entry);
+      if (entry.state) this.highlightedEntries.push(entry);
+    }
+    this.size += entries.length;
+    if (entries.length > MAX_SINGLE_INSERTS) {
+      this.entries = this.entries.concat(entries);
+      if (this.order.length) this.sortEntries();
+      return;
+    }
+    for (const entry of entries) {
+      this.entries.splice(this.order.length ? this.findInsertIndex(entry) : this.entries.length, 0, entry);
+    }
+  }
+
+  /** Sort the rows by [[variable, isDescending], ...]. An empty order restores the order of arrival. */
+  sortBy(order) {
+    this.order = order;
+    for (const entry of this.entries) entry.sortKeys = sortKeys(entry.row, order);
+    this.sortEntries();
+  }
+
+  sortEntries() {
+    this.entries.sort((a, b) => this.compareEntries(a, b));
+  }
+
+  compareEntries(a, b) {
+    return -compareSortKeys(a.sortKeys, b.sortKeys, this.order) || a.serial - b.serial;
+  }
+
+  findInsertIndex(entry) {
+    let [low, high] = [0, this.entries.length];
+    while (low < high) {
+      const middle = (low + high) >> 1;
+      if (this.compareEntries(this.entries[middle], entry) < 0) low = middle + 1;
+      else high = middle;
+    }
+    return low;
+  }
+
+  indexEntry(entry) {
+    const key = rowKey(entry.row, this.variables);
+    const duplicates = this.entriesByKey.get(key);
+    if (duplicates) duplicates.push(entry);
+    else this.entriesByKey.set(key, [entry]);
+  }
+
+  /** Index up to `count` pending entries, and return the index. Indexing is deferred because only removals need it. */
+  updateIndex(count = this.unindexedEntries.length) {
+    for (const entry of this.unindexedEntries.splice(-count, count)) this.indexEntry(entry);
+    return this.entriesByKey;
+  }
+
+  /** Remove one entry for a row from the index, and return it. */
+  takeEntry(row) {
+    const key = rowKey(row, this.variables);
+    const duplicates = this.updateIndex().get(key);
+    const entry = duplicates?.pop();
+    if (entry === undefined) throw new Error("the broker removed a row that is not in the results: subscribe again");
+    if (duplicates.length === 0) this.entriesByKey.delete(key);
+    return entry;
+  }
+
+  /** Return the rows to add and to remove so that the bag equals `rows`. */
+  deltaTo(rows) {
+    const unmatched = new Map([...this.updateIndex()].map(([key, entries]) => [key, entries.map(entry => entry.row)]));
+    const added = rows.filter(row => !unmatched.get(rowKey(row, this.variables))?.pop());
+    return [added, [...unmatched.values()].flat()];
+  }
+
+  /** Clear expired highlights and drop their removed rows. Return whether any had expired. */
+  expireHighlights(now) {
+    this.updateIndex(Math.min(INDEX_BATCH_ROWS, this.unindexedEntries.length));
+    const expired = this.highlightedEntries.filter(entry => entry.highlightedUntil <= now);
+    if (expired.length === 0) return false;
+    this.highlightedEntries = this.highlightedEntries.filter(entry => entry.highlightedUntil > now);
+    if (expired.some(entry => entry.state === "removed")) {
+      this.entries = this.entries.filter(entry => entry.state !== "removed" || entry.highlightedUntil > now);
+    }
+    for (const entry of expired) if (entry.state !== "removed") entry.state = "";
+    return true;
+  }
+
+  /** Return the first rows in display order, enough to infer what the columns hold. */
+  sampleRows() {
+    const rows = [];
+    for (let index = this.entries.length - 1; index >= 0 && rows.length < SAMPLE_ROWS; index -= 1) {
+      if (this.entries[index].state !== "removed") rows.push(this.entries[index].row);
+    }
+    return rows;
+  }
+
+  currentRows() {
+    return entriesToRows(this.entries);
+  }
+}
+
+/** Return the rows of entries in display order, without the removed ones that are still highlighted. */
+export const entriesToRows = entries => entries.filter(entry => entry.state !== "removed").reverse().map(entry => entry.row);

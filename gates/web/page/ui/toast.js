@@ -1,0 +1,22 @@
+// Short messages at the bottom of the window.
+
+import { button } from "./dom.js";
+
+const VISIBLE_MS = 4000;
+const VISIBLE_WITH_ACTION_MS = 12_000;
+let hideTimer = null;
+
+/** Show a message for a few seconds. `action` is an optional [text, function], such as Undo. */
+export function showToast(text, action = null) {
+  const toast = document.getElementById("toast");
+  const hide = () => toast.replaceChildren();
+  toast.replaceChildren(text);
+  if (action) {
+    toast.append(button(action[0], () => {
+      hide();
+      action[1]();
+    }));
+  }
+  clearTimeout(hideTimer);
+  hideTimer = setTimeout(hide, action ? VISIBLE_WITH_ACTION_MS : VISIBLE_MS);
+}
