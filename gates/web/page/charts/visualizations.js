@@ -37,4 +37,15 @@ export const VISUALIZATIONS = [
       return { element: map.element, show: (variables, rows) => map.show(variables, rows, () => rows), destroy: () => map.element.remove() };
     },
   },
+  {
+    id: "number", title: "Number", icon: "Hash", requirement: "", accepts: () => true,
+    create() {
+      const element = document.createElement("h2");
+      const show = (variables, rows) => {
+        const term = rows.length === 1 && variables.map(name => rows[0][name]).find(value => termToNumber(value) !== null);
+        element.textContent = term ? termText(term) : rows.length;
+      };
+      return { element, show, destroy: () => element.remove() };
+    },
+  },
 ];

@@ -1,0 +1,36 @@
+// The axes of a time chart, as options for uPlot.
+
+import { resolveColor } from "./colors.js";
+import { LABEL_FONT, measureText } from "./text.js";
+
+const DAY_MS = 86_400_000;
+const DATE = "\n{YYYY}-{MM}-{DD}";
+// Each row has the smallest tick interval, the usual format, and what is appended when the year, month or day changes.
+const TIME_FORMATS = [
+  [365 * DAY_MS, "{YYYY}", null, null, null],
+  [28 * DAY_MS, "{MMM}", "\n{YYYY}", null, null],
+  [DAY_MS, "{MMM} {D}", "\n{YYYY}", null, null],
+  [60_000, "{HH}:{mm}", DATE, DATE, DATE],
+  [1000, "{HH}:{mm}:{ss}", DATE, DATE, DATE],
+  [1, "{HH}:{mm}:{ss}.{fff}", DATE, DATE, DATE],
+].map(row => [...row, null, null, null, 1]);
+const PLAIN_TICKS = new Intl.NumberFormat("en-US", { maximumSignificantDigits: 12 });
+const LARGE_TICKS = new Intl.NumberFormat("en-US", { maximumSignificantDigits: 12, notation: "compact" });
+
+/** Return the x axis and the y axis. The x axis shows local times unless it has a label. */
+export function createAxes(unit, xLabel) {
+  const style = {
+    font: LABEL_FONT, labelFont: LABEL_FONT, labelSize: 20, stroke: resolveColor("var(--muted)"),
+    grid: { stroke: resolveColor("var(--line)"), width: 1 }, ticks: { show: false },
+  };
+  const measureTicks = (_, texts) => Math.ceil(Math.max(24, ...(texts ?? []).map(measureText))) + 12;
+  return [
+    { ...style, space: 84, ...(xLabel === null ? { values: TIME_FORMATS, size: 34, lineGap: 1.2 } : { values: formatTicks, size: 22, label: xLabel }) },
+    { ...style, values: formatTicks, size: measureTicks, space: (_plot, _axis, _min, _max, height) => Math.max(18, height / 9), ...(unit && { label: unit }) },
+  ];
+}
+
+function formatTicks(_, ticks) {
+  const format = ticks[1] - ticks[0] >= 100_000 ? LARGE_TICKS : PLAIN_TICKS;
+  return ticks.map(tick => format.format(tick));
+}
