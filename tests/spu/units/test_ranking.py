@@ -126,3 +126,22 @@ def test_new_row_that_ties_at_the_limit_does_not_displace_a_row_already_in_the_r
 def test_query_with_order_by_and_limit_is_assigned_the_incremental_top_rows_evaluator(pattern):
     text = f"{PROLOGUE} SELECT ?s {{ {pattern} }} ORDER BY ?v LIMIT 2"
     assert isinstance(choose_spu(ANALYSE(Query(text)), ANALYSE, 1000).spu, RankingSpu)
+
+
+@pytest.mark.parametrize("deleted_per_update", [2, 2500])
+def test_top_rows_are_refilled_after_more_rows_were_deleted_than_the_spu_keeps(deleted_per_update):
+    store = embedded()
+    core = Core(store, SubscriptionRegistry(LimitsConfig(), analyze=ANALYSE))
+    triples = [f":s{number} :value {number} ." for number in range(2600)]
+    core.execute_request(Update(f"{PROLOGUE} INSERT DATA {{ {' '.join(triples)} }}"))
+    query = Query(f"{PROLOGUE} SELECT ?v {{ ?s :value ?v }} ORDER BY ?v LIMIT 3")
+    ((_, first),) = core.execute_request(SubscribeRequest(query, 1)).subscriber_messages
+    bag = Counter(first.delta.added)
+    for start in range(0, 2500, deleted_per_update):
+        deleted = " ".join(triples[start : start + deleted_per_update])
+        ((_, notification),) = core.execute_request(
+            Update(f"{PROLOGUE} DELETE DATA {{ {deleted} }}")
+        ).subscriber_messages
+        bag = notification.delta.apply(bag)
+        assert bag.total() == 3
+    assert bag == store.evaluate(query).bag()
