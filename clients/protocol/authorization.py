@@ -20,7 +20,9 @@ __all__ = [
     "BearerToken",
     "FetchTokenStep",
     "FunctionTokenSource",
+    "FunctionTokens",
     "SessionTokenState",
+    "Token",
     "TokenSource",
     "as_token_source",
     "obtain_token",
@@ -51,6 +53,11 @@ class FunctionTokenSource:
     async def token_async(self, refused: str | None = None) -> BearerToken:  # noqa: ARG002 - the function takes no arguments
         """Call the user's function directly on the event loop, and return its result as a `BearerToken`."""
         return BearerToken(self._token_function())
+
+
+# Earlier names, which programs with their own token sources import.
+Token = BearerToken
+FunctionTokens = FunctionTokenSource
 
 
 @dataclass(frozen=True, slots=True)
