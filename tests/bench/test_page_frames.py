@@ -6,7 +6,7 @@ import threading
 import time
 
 import httpx
-from browser.actions import PANEL, run_query
+from browser.actions import PANEL, result_cells, run_query
 from playwright.sync_api import expect
 from support.pages import chromium, open_page
 
@@ -49,17 +49,17 @@ def test_reports_browser_frame_times_with_100000_rows_and_100_notifications_per_
     load = httpx.post(f"{broker.http}/update", data={"update": f"INSERT DATA {{ {values} }}"}, timeout=60)
     load.raise_for_status()
     with chromium() as browser, open_page(browser, broker.http, "query") as page:
-        run_query(page, "SELECT ?value { <urn:r> <urn:frames> ?value }", "Subscribe")
+        run_query(page, "SELECT ?value { <urn:r> <urn:frames> ?value }", live=True)
         size = page.locator(f"{PANEL} .size")
-        expect(size).to_have_text(f"{ROWS} rows", timeout=60_000)
+        expect(size).to_have_text(f"{ROWS:,} rows", timeout=60_000)
         idle = sorted(page.evaluate(MEASURE, 2))
         durations: list[float] = []
         publisher = threading.Thread(target=publish, args=(broker, durations))
         publisher.start()
         frames = sorted(page.evaluate(MEASURE, SECONDS))
         publisher.join()
-        expect(page.locator(f"{PANEL} .log li").first).to_contain_text(f"#{RATE * SECONDS} ")
-        expect(size).to_have_text(f"{ROWS} rows")
+        expect(result_cells(page).first).to_have_text(str(ROWS + RATE * SECONDS - 1))
+        expect(size).to_have_text(f"{ROWS:,} rows")
         assert page.locator(f"{PANEL} .grid tr").count() < 60
     median, p95 = frames[len(frames) // 2], frames[int(len(frames) * 0.95)]
     print(f"frames {len(frames)}, median {median:.1f} ms, 95% {p95:.1f} ms, longest {frames[-1]:.1f} ms")

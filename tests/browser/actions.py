@@ -50,6 +50,50 @@ def select_view(page, title):
     click_button(page.locator(PANEL).get_by_role("group", name="View", exact=True), title)
 
 
+def filter_rows(page, column, comparison, value):
+    """Add a filter to the current query with the Filter dialog."""
+    click_button(page.locator(PANEL), "Filter")
+    dialog = page.get_by_role("dialog")
+    dialog.get_by_label("Column").select_option(column)
+    dialog.get_by_label("Comparison").select_option(comparison)
+    dialog.get_by_label("Value").fill(value)
+    click_button(dialog, "Apply")
+
+
+def pin(page, title, view):
+    """Pin the current query to the last used dashboard."""
+    click_button(page.locator(PANEL), "Pin")
+    dialog = page.get_by_role("dialog")
+    dialog.get_by_label("Title").fill(title)
+    dialog.get_by_label("Show as").select_option(view)
+    click_button(dialog, "Pin")
+
+
+def choose_file(page, input_id, name, content):
+    """Choose a file with the given text or bytes in a file input."""
+    buffer = content.encode() if isinstance(content, str) else content
+    page.locator(f"#{input_id}").set_input_files({"name": name, "mimeType": "", "buffer": buffer})
+
+
+def notify_me(page, trigger="new-rows"):
+    """Turn on notifications for the current query."""
+    click_button(page.locator(PANEL), "Notify me")
+    page.get_by_label("In this browser").select_option(trigger)
+    click_button(page.get_by_role("dialog"), "Save")
+
+
+def record_desktop_notifications(page):
+    """Collect the page's desktop notifications in `window.shown`. Headless Chromium has no desktop, and denies them."""
+    page.evaluate("""() => {
+        window.shown = [];
+        window.Notification = class {
+            static permission = "default";
+            static requestPermission() { this.permission = "granted"; }
+            constructor(title, { body }) { shown.push(Object.assign(this, { title, body })); }
+        };
+    }""")
+
+
 def download(page, title):
     """Download the current query's results in a format, and return the text."""
     click_button(page.locator(f"{PANEL} .results-toolbar"), "Download")

@@ -37,7 +37,7 @@ def page(shared_page):
     """Return the shared page on the Query tab, with a single new query panel."""
     select_tab(shared_page, "Query")
     for _ in range(shared_page.locator(".query-panel").count()):
-        shared_page.locator("[aria-label='Close this query']").dispatch_event("click")
+        shared_page.locator(".close-tab").first.dispatch_event("click")
     return shared_page
 
 

@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import json
+import random
+from collections import Counter
 from importlib.resources import files
+from itertools import pairwise
 
 import pytest
 
@@ -181,3 +185,47 @@ def test_time_without_a_zone_is_read_as_utc(call):
         "2026-01-01T00:00:00.000Z",
         "-000044-03-15T00:00:00.000Z",
     ]
+
+
+@pytest.mark.parametrize("order", [[], [["value", True]], [["sensor", False], ["value", False]]])
+@pytest.mark.parametrize("sensor_count", [1, 6, 400])
+def test_rows_changed_in_place_equal_the_results_after_random_notifications(call, order, sensor_count):
+    generator = random.Random(sensor_count)
+    states = []
+    for step in range(12):
+        rows_per_sensor = [1] if step % 4 else [0, 1, 1, 2]  # with or without a key
+        states.append(
+            [
+                (sensor, generator.randrange(4))
+                for sensor in range(sensor_count)
+                for _ in range(generator.choice(rows_per_sensor))
+            ]
+        )
+    bags = [Counter(rows) for rows in [[], *states]]
+    deltas = [[list((new - old).elements()), list((old - new).elements())] for old, new in pairwise(bags)]
+    outcomes = call(
+        "results/row_bag",
+        """(([order, deltas]) => {
+            const toResults = rows => ({ results: { bindings: rows.map(([sensor, value]) => ({
+                sensor: { type: "uri", value: String(sensor).padStart(3, "0") },
+                value: { type: "literal", value: String(value), datatype: "http://www.w3.org/2001/XMLSchema#integer" },
+            })) } });
+            const bag = new it.RowBag();
+            bag.fill(["sensor", "value"], []);
+            bag.sortBy(order);
+            return JSON.stringify(deltas.map(([added, removed], step) => {
+                const notification = { sequence: 1, addedResults: toResults(added), removedResults: toResults(removed) };
+                const { changed } = bag.applyNotification(notification, step * 900);
+                bag.expireHighlights(step * 900);
+                return [bag.currentRows().map(row => [+row.sensor.value, +row.value.value]), bag.size, changed.length];
+            }));
+        })(JSON.parse(arguments[0]))""",
+        json.dumps([order, deltas]),
+    )
+    columns = [(["sensor", "value"].index(name), -1 if is_descending else 1) for name, is_descending in order]
+    outcomes = json.loads(outcomes)
+    for expected, (rows, size, _) in zip(states, outcomes, strict=True):
+        assert sorted(map(tuple, rows)) == sorted(expected)
+        assert size == len(expected)
+        assert rows == sorted(rows, key=lambda row: [sign * row[column] for column, sign in columns])
+    assert any(changed_count for *_, changed_count in outcomes)

@@ -55,7 +55,7 @@ def test_changed_value_changes_in_its_cell_and_nothing_else_moves(page, building
     expect(room).to_be_focused()
     assert room.bounding_box()["y"] == top
     expect(page.get_by_role("cell", name="1234")).to_have_css("text-align", "right")
-    page.get_by_label("Search rows").fill("4321")
+    page.locator(PANEL).get_by_label("Search rows").fill("4321")
     set_reading(building, "co2-102", 4321)
     expect(result_cells(page).first).to_have_text("Room 102")
 

@@ -3,7 +3,7 @@
 
 import { hasToken, session } from "../api/session.js";
 import { el, setText } from "../ui/dom.js";
-import { iconButton } from "../ui/icons.js";
+import { icon, iconButton } from "../ui/icons.js";
 import { navigate, recordRoute } from "../ui/router.js";
 import { generateKey, loadValue, saveValue, storedKeys } from "../ui/storage.js";
 import { tabForKey } from "../ui/tabs.js";
@@ -32,8 +32,7 @@ export class QueryView {
     this.tabsById = new Map();
     this.tabList = el("div", { role: "tablist", "aria-label": "Queries", on: { keydown: event => this.handleKey(event) } });
     this.element = el("div", { class: "query-view" }, el("h2", { class: "visually-hidden" }, "Query"),
-      el("div", { class: "query-tabs" }, this.tabList, iconButton("Plus", "New query", () => this.openEmptyPanel()),
-        el("span", { class: "spacer" }), iconButton("X", "Close this query", () => this.closeCurrentPanel())));
+      el("div", { class: "query-tabs" }, this.tabList, iconButton("Plus", "New query", () => this.openEmptyPanel())));
     for (const id of storedKeys(PANEL_KEY_PREFIX)) this.restorePanel(id, loadValue(id));
     this.showPanel(this.panelsById.get(loadValue("current")) ?? this.panels[0] ?? this.addPanel(DEFAULT_QUERY));
     addEventListener("focus", () => this.element.offsetParent && this.onShow());
@@ -105,9 +104,12 @@ export class QueryView {
         if (this.panelsById.has(id)) this.selectPanel(panel);
       },
     });
-    const attributes = { type: "button", role: "tab", id: `tab-${id}`, "aria-controls": id, on: { click: () => this.selectPanel(panel) } };
+    const attributes = { type: "button", role: "tab", id: `tab-${id}`, "aria-controls": id, "aria-keyshortcuts": "Delete" };
+    // A tab must not contain a button, so keyboard users close it with Delete (WAI-ARIA Authoring Practices, Tabs).
+    const closeIcon = el("span", { class: "close-tab", title: "Close (Delete key)", "aria-hidden": "true" }, icon("X"));
+    const click = ({ target }) => (closeIcon.contains(target) ? this.closePanel(panel) : this.selectPanel(panel));
     this.panelsById.set(id, panel);
-    this.tabsById.set(id, el("button", attributes, el("span"), createCounter()));
+    this.tabsById.set(id, el("button", { ...attributes, on: { click } }, el("span"), createCounter(), closeIcon));
     this.tabList.append(this.tabsById.get(id));
     this.element.append(panel.element);
     this.updateTab(panel);
@@ -152,6 +154,7 @@ export class QueryView {
   }
 
   handleKey(event) {
+    if (event.key === "Delete") this.closePanel(this.currentPanel);
     const id = tabForKey([...this.panelsById.keys()], this.currentPanel.id, event);
     if (id === undefined) return;
     this.selectPanel(this.panelsById.get(id));
@@ -163,11 +166,12 @@ export class QueryView {
     this.currentPanel.editor.focus();
   }
 
-  closeCurrentPanel() {
-    const { id, savedState } = this.currentPanel;
-    const index = this.panels.indexOf(this.currentPanel);
-    this.removePanel(this.currentPanel);
-    this.selectPanel(this.panels[index] ?? this.panels.at(-1) ?? this.addPanel(DEFAULT_QUERY));
+  closePanel(panel) {
+    const { id, savedState } = panel;
+    const index = this.panels.indexOf(panel);
+    panel.alerts.markSeen();
+    this.removePanel(panel);
+    if (panel === this.currentPanel) this.selectPanel(this.panels[index] ?? this.panels.at(-1) ?? this.addPanel(DEFAULT_QUERY));
     this.tabsById.get(this.currentPanel.id).focus();
     showToast(`Closed “${queryTitle(savedState.text)}”.`, ["Undo", () => {
       navigate("query");

@@ -1,8 +1,8 @@
 // Configuration and client code that subscribe to a query. The query is quoted, so that no text in it can end its string.
 
-/** Return [{ id, title, hint, code }, ...]. With `needsToken`, the code has a place for a token, but never the page's own. */
+/** Return [{ id, title, hint, code }, ...]. With `needsToken`, the code has a place for credentials, but never the page's token. */
 export function buildSnippets({ sparql, title, brokerUrl, needsToken }) {
-  const outputName = title.toLowerCase().match(/[a-z0-9]+/g)?.slice(0, 4).join("-").slice(0, 40) ?? "alert";
+  const outputName = title.normalize("NFD").replace(/\p{M}/gu, "").toLowerCase().match(/[a-z0-9]+/g)?.slice(0, 4).join("-").slice(0, 40) ?? "alert";
   const url = JSON.stringify(brokerUrl);
   return [
     {
@@ -16,7 +16,7 @@ export function buildSnippets({ sparql, title, brokerUrl, needsToken }) {
 
 QUERY = ${tripleQuote(sparql)}
 
-with connect(${url}${needsToken ? ', token="YOUR_TOKEN"' : ""}) as app:
+with connect(${url}${needsToken ? ', identity="YOUR_IDENTITY"' : ""}) as app:
     for change in app.follow(QUERY):
         for row in change.removed:
             print("-", row)

@@ -25,7 +25,7 @@ export class ChangeLog {
     this.notifications = [];
     this.list = el("ol", { class: "log", tabindex: 0, "aria-label": "Changes, newest first" });
     this.placeholder = el("p", { class: "placeholder" }, "No changes yet");
-    this.element = el("div", { class: "change-log", hidden: true }, this.list, this.placeholder);
+    this.element = el("div", { class: "change-log", hidden: true }, el("h3", {}, "Recent changes"), this.list, this.placeholder);
     const scheduleDraw = throttle(() => this.draw(), 250);
     results.addEventListener("reset", () => {
       this.notifications = [];

@@ -1,4 +1,4 @@
-// Redirection to the Login tab and back, and the name of the logged-in client in the header.
+// Redirection to the Login tab and back, and the name of the logged-in client in the sidebar.
 
 import { button, el } from "../ui/dom.js";
 import { currentRoute, navigate } from "../ui/router.js";

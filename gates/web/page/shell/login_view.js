@@ -1,6 +1,7 @@
 // The Login tab, for a broker that requires tokens. The secret is sent once and discarded.
 
 import { announce } from "../ui/announce.js";
+import { field } from "../ui/controls.js";
 import { el, statusLine } from "../ui/dom.js";
 import { clientName, hasToken, logIn, secondsUntilExpiry, session, setToken } from "../api/session.js";
 
@@ -21,7 +22,7 @@ export function createLoginView() {
       }
     };
     return el("form", { class: "card", "aria-label": title, on: { submit } },
-      el("h3", {}, title), ...fields.map(field => field.element), el("button", { class: "primary" }, buttonText));
+      el("h3", {}, title), ...fields.map(({ element }) => element), el("button", { class: fields.includes(secretField) ? "primary" : null }, buttonText));
   };
   const credentialsForm = createForm("With credentials", [clientIdField, secretField], "Log in",
     () => logIn(clientIdField.input.value.trim(), secretField.input.value));
@@ -42,13 +43,14 @@ export function createLoginView() {
   };
   session.addEventListener("logout", () => report("Logged out."));
   session.addEventListener("expire", () => report("The token has expired: log in again."));
-  const element = el("div", {}, el("h2", {}, "Login"), el("p", {}, "This broker requires authentication."),
-    el("p", { class: "muted" }, "The token is kept in memory until it expires or you close the page. The secret is not stored."),
-    el("div", { class: "cardrow" }, credentialsForm, tokenForm), el("div", { class: "tools" }, status.element));
+  const element = el("div", { class: "view login" },
+    el("div", {}, el("h2", {}, "Log in"), el("p", { class: "muted" }, "This broker requires authentication."), status.element),
+    credentialsForm, tokenForm,
+    el("small", {}, "The token is kept in memory until it expires or you close the page. The secret is not stored."));
   return { id: "login", title: "Login", icon: "LogIn", element };
 }
 
 function createField(id, label, type) {
   const input = el("input", { id, type, autocomplete: "off", spellcheck: "false", required: true });
-  return { input, element: el("div", { class: "field" }, el("label", { for: id }, label), input) };
+  return { input, element: field(label, input) };
 }

@@ -17,7 +17,9 @@ export async function copyText(text) {
 
 /** Copy the absolute URL of a route, and confirm it with a message. */
 export async function copyLink(href, message = "Link copied.") {
-  if (await copyText(new URL(href, location.href).href)) showToast(message);
+  const isLoopback = /^(localhost|127\.[\d.]+|\[::1\])$/.test(location.hostname);
+  const note = isLoopback ? ` For other devices, replace ${location.hostname} with an address at which they can reach the broker.` : "";
+  if (await copyText(new URL(href, location.href).href)) showToast(message + note);
 }
 
 /** Create a button that copies the result of `getText()`, and confirms it for a moment. */

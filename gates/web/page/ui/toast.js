@@ -2,7 +2,8 @@
 
 import { button } from "./dom.js";
 
-const VISIBLE_MS = 4000;
+const MIN_VISIBLE_MS = 4000;
+const READING_MS_PER_CHARACTER = 60;
 const VISIBLE_WITH_ACTION_MS = 12_000;
 let hideTimer = null;
 
@@ -18,5 +19,5 @@ export function showToast(text, action = null) {
     }));
   }
   clearTimeout(hideTimer);
-  hideTimer = setTimeout(hide, action ? VISIBLE_WITH_ACTION_MS : VISIBLE_MS);
+  hideTimer = setTimeout(hide, action ? VISIBLE_WITH_ACTION_MS : Math.max(MIN_VISIBLE_MS, text.length * READING_MS_PER_CHARACTER));
 }
