@@ -24,7 +24,7 @@ const diagram = new OverlayDiagram(node => nodeDetails.show(node, graph));
 const groupingNote = el("p", { class: "muted", hidden: true });
 const emptyNote = el("p", { class: "muted", id: "no-streams" }, "No stream has an overlay yet. One appears when the first relay joins.");
 const scene = el("div", { class: "scene" },
-  el("figure", {}, diagram.element, el("figcaption", {}, createLegend(), groupingNote)),
+  el("figure", { class: "card" }, diagram.element, el("figcaption", {}, createLegend(), groupingNote)),
   el("div", { class: "side" }, cards, nodeDetails.element));
 const collectingNote = el("p", { class: "muted", id: "collecting", hidden: true },
   "The tracker is waiting for all relays to report their links. Until then it changes no links, and shows only the reported ones.");
@@ -134,7 +134,7 @@ function updateCards(latency) {
   const { nodes, links, consumers } = graph.total;
   const cardElements = [
     ["Nodes", formatInteger(nodes)], ["Links", formatInteger(links)], ["Consumers", formatInteger(consumers)],
-    ["Mean delay", formatDelay(measured.mean_ms)], ["99th percentile", formatDelay(measured.p99_ms)],
+    ["Mean delay", formatDelay(measured.mean_ms)], ["p99 delay", formatDelay(measured.p99_ms)],
     ["Maximum hops", measured.diameter_hops ?? "\u2013"],
   ].map(([title, value]) => el("div", {}, el("dt", {}, title), el("dd", {}, String(value))));
   if (cards.textContent !== cardElements.map(card => card.textContent).join("")) cards.replaceChildren(...cardElements);

@@ -8,7 +8,7 @@ import { meanPathDelay } from "./overlay_graph.js";
 /** Side panel with the properties and neighbors of one node. */
 export class NodeDetails {
   constructor() {
-    this.element = el("section", { class: "details", "aria-label": "Node details" });
+    this.element = el("section", { class: "card details", "aria-label": "Node details" });
     this.show(null);
   }
 
@@ -42,7 +42,7 @@ export class NodeDetails {
 export class NodeTable {
   constructor() {
     this.grid = new Grid("Nodes", { renderCells: row => row });
-    this.grid.setColumns(["node", "region", "publishes", "consumers", "mean link delay", "neighbors"]);
+    this.grid.setColumns(["Node", "Region", "Publishes", "Consumers", "Mean link delay", "Neighbors"], [], ["Consumers", "Mean link delay"]);
     this.element = el("details", { on: { toggle: () => this.grid.refresh() } }, el("summary", {}, "Show as a table"), this.grid.element);
   }
 

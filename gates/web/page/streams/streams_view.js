@@ -1,165 +1,107 @@
-// The Streams tab: the list of streams, which is polled while it is visible, and the live events of one stream.
+// The Streams view: the list of streams, and the live events of one stream. Both stop when the view is hidden.
 
-import { announce } from "../ui/announce.js";
-import { FrameBatcher, throttle } from "../ui/batching.js";
 import { getJson } from "../api/broker.js";
-import { Chart } from "../charts/chart.js";
-import { button, el, setText, statusLine } from "../ui/dom.js";
-import { EventStream } from "./event_stream.js";
-import { Grid } from "../ui/grid.js";
 import { session } from "../api/session.js";
 import { paths } from "../api/settings.js";
+import { badge, formatRate, renderTime } from "../operations/figures.js";
+import { PolledTable } from "../operations/polled_table.js";
+import { Poller } from "../operations/poller.js";
+import { emptyState } from "../ui/controls.js";
+import { button, el } from "../ui/dom.js";
+import { labeledButton } from "../ui/icons.js";
+import { EventLog } from "./event_log.js";
+import { EventStream } from "./event_stream.js";
 
-const MAX_EVENTS = 1000;
-const RATE_WINDOW_SECONDS = 60;
 const POLL_INTERVAL_MS = 5000;
 
 export function createStreamsView() {
-  const status = statusLine("stream-state");
-  const streamTable = new StreamTable(stream => subscribe(stream));
-  const eventLog = new EventLog();
+  const poller = new Poller(refresh, POLL_INTERVAL_MS);
+  const problem = el("output", { class: "notice error", hidden: true });
+  const table = createStreamTable(subscribe);
+  const state = el("output", { id: "stream-state" });
+  const stopButton = labeledButton("Square", "Stop", () => stop());
+  const eventLog = new EventLog(stopButton, state);
+  const introduction = el("div", { hidden: true }, emptyState("Radio", "See events as they arrive",
+    "A stream carries events from publishers to any number of consumers. Subscribe to one above to see its events and their rate."));
   let eventStream = null;
-  const stop = (statusText = "stopped", isError = false) => {
-    eventStream?.close();
-    eventStream = null;
-    stopButton.hidden = true;
-    status.show(statusText, isError);
-  };
-  const stopButton = button("Stop", () => stop(), { hidden: true });
-  session.addEventListener("logout", () => eventStream && stop());
-  const subscribe = ({ url, title }) => {
+  session.addEventListener("logout", () => stop());
+
+  function showState(text, style = "") {
+    state.textContent = text;
+    state.className = `badge ${style}`;
+  }
+
+  function subscribe(stream) {
     stop();
-    eventLog.reset(title);
-    stopButton.hidden = false;
-    status.show(`connecting to ${title} \u2026`);
-    eventStream = new EventStream(url, {
-      onEvent: data => eventLog.batcher.push(data),
-      onConnect: () => status.show(`subscribed to ${title}`),
-      onDisconnect: () => status.show("connection lost, retrying", true),
-      onEnd: reason => stop(reason, true),
+    introduction.remove();
+    eventLog.start(stream);
+    stopButton.disabled = false;
+    showState(`connecting to ${stream.title}…`);
+    eventStream = new EventStream(stream.url, {
+      onEvent: data => eventLog.push(data),
+      onConnect: () => showState(`subscribed to ${stream.title}`, "success"),
+      onDisconnect: () => showState("connection lost, retrying", "warning"),
+      onEnd: reason => stop(reason, "error"),
     });
-  };
-  let pollTimer = null;
-  let activeLoopId = 0; // changes when the tab is shown or hidden, which ends the previous polling loop
-  const scheduleRefresh = () => {
-    pollTimer = setTimeout(() => (document.hidden ? scheduleRefresh() : refresh()), POLL_INTERVAL_MS);
-  };
-  // Polling stops after an error, until the user refreshes.
-  const refresh = async () => {
-    clearTimeout(pollTimer);
-    const loopId = activeLoopId;
+    state.scrollIntoView({ block: "nearest" });
+  }
+
+  function stop(text = "stopped", style = "") {
+    if (eventStream === null) return;
+    eventStream.close();
+    eventStream = null;
+    eventLog.stop();
+    stopButton.disabled = true;
+    showState(text, style);
+  }
+
+  async function refresh(signal) {
     try {
       const streams = (await getJson(paths.streams, "application/ld+json"))["dcat:dataset"].map(parseStream);
-      streamTable.show(streams);
-      if (streams.length === 0) status.show("there are no streams that you may read");
-      if (loopId === activeLoopId) scheduleRefresh();
+      if (signal.aborted) return;
+      table.show(streams);
+      introduction.hidden = streams.length === 0;
+      problem.hidden = true;
     } catch (error) {
-      status.show(error.message, true);
+      if (signal.aborted) return;
+      problem.hidden = false;
+      problem.textContent = `Cannot list the streams: ${error.message}`;
+      if (error.status < 500) poller.stop(); // the same request would be rejected again
     }
-  };
-  const element = el("div", {}, el("h2", {}, "Streams"), streamTable.element,
-    el("div", { class: "tools" }, button("Refresh", refresh), stopButton, status.element), eventLog.element);
+  }
+
+  const header = el("div", { class: "view-header" },
+    el("h2", { class: "spacer" }, "Streams"), labeledButton("RefreshCw", "Refresh", () => poller.start(), { class: "quiet" }));
   return {
-    id: "streams", title: "Streams", icon: "Radio", element,
-    onShow: () => { activeLoopId += 1; refresh(); eventLog.grid.refresh(); },
-    onHide: () => { activeLoopId += 1; clearTimeout(pollTimer); },
+    id: "streams", title: "Streams", icon: "Radio",
+    element: el("div", { class: "view streams" }, header, problem, table.element, introduction, eventLog.element),
+    onShow: () => poller.start(),
+    onHide() {
+      poller.stop();
+      stop();
+    },
   };
 }
 
-/** Table of streams. Each stream keeps its row element across refreshes, so that its button keeps the focus. */
-class StreamTable {
-  constructor(onSubscribe) {
-    this.onSubscribe = onSubscribe;
-    this.rowsByUrl = new Map();
-    this.body = el("tbody");
-    const columnNames = ["stream", "type", "events per second", "in history", "newest", "sources", "live"];
-    this.element = el("div", { class: "wide" }, el("table", { "aria-label": "Streams", class: "plain level" },
-      el("thead", {}, el("tr", {}, ...columnNames.map(name => el("th", { scope: "col" }, name)))), this.body));
-  }
-
-  show(streams) {
-    const urls = new Set(streams.map(stream => stream.url));
-    for (const [url, row] of this.rowsByUrl) {
-      if (!urls.has(url)) {
-        row.remove();
-        this.rowsByUrl.delete(url);
-      }
-    }
-    for (const stream of streams) {
-      if (!this.rowsByUrl.has(stream.url)) this.addRow(stream);
-      const cells = this.rowsByUrl.get(stream.url).children;
-      [stream.title, stream.type, stream.rate, stream.historySize, stream.newestTime, stream.sourceCount]
-        .forEach((value, column) => setText(cells[column], String(value)));
-    }
-  }
-
-  addRow(stream) {
-    const subscribeButton = button("Subscribe", () => this.onSubscribe(stream), { "aria-label": `Subscribe to ${stream.title}` });
-    const overlayLink = stream.overlayUrl && el("a",
-      { href: stream.overlayUrl, target: "_blank", rel: "noopener noreferrer", "aria-label": `Overlay of ${stream.title}` }, "overlay");
-    const row = el("tr", {},
-      ...Array.from({ length: 6 }, () => el("td")), el("td", {}, subscribeButton, overlayLink && " ", overlayLink));
-    this.rowsByUrl.set(stream.url, row);
-    this.body.append(row);
-  }
+function createStreamTable(onSubscribe) {
+  return new PolledTable("Streams", [
+    ["Name", renderName, "name"],
+    ["Type", stream => badge(stream.type), "secondary"],
+    ["Rate", stream => formatRate(stream.rate), "number"],
+    ["Events in history", stream => stream.historySize, "number secondary"],
+    ["Sources", stream => stream.sourceCount, "number secondary"],
+    ["Last event", stream => renderTime(stream.newestTime), "number"],
+    ["Action", stream => button("Subscribe", () => onSubscribe(stream), { "aria-label": `Subscribe to ${stream.title}` }), "actions"],
+  ], {
+    key: stream => stream.url,
+    placeholder: emptyState("Radio", "No streams",
+      "The broker has no streams that you may read. A section [streams.NAME] in its settings creates one."),
+  });
 }
 
-/** Table of a stream's latest events, with a chart of their rate. */
-class EventLog {
-  constructor() {
-    this.rateText = el("output", { id: "stream-rate" });
-    this.chart = new Chart("Events per second", { startAtZero: true });
-    this.grid = new Grid("Events", { renderCells: row => row.cells, rowClass: row => row.state });
-    this.grid.setColumns(["time", "source", "syntax", "body"]);
-    this.batcher = new FrameBatcher(events => this.addEvents(events));
-    this.scheduleRateUpdate = throttle(() => this.updateRate(), 1000);
-    this.element = el("div", { hidden: true }, this.rateText, this.chart.element, this.grid.element);
-  }
-
-  /** Clear the log for another stream. */
-  reset(title) {
-    this.batcher.clear();
-    this.title = title;
-    this.rows = [];
-    this.countsBySecond = new Map();
-    this.startSecond = Math.floor(Date.now() / 1000);
-    this.element.hidden = false;
-    this.grid.setRows(0, () => null);
-    this.updateRate();
-  }
-
-  addEvents(events) {
-    const second = Math.floor(Date.now() / 1000);
-    this.countsBySecond.set(second, (this.countsBySecond.get(second) ?? 0) + events.length);
-    for (const key of this.countsBySecond.keys()) if (key < second - RATE_WINDOW_SECONDS) this.countsBySecond.delete(key);
-    for (const row of this.rows.slice(-50)) row.state = "";
-    this.rows.push(...events.slice(-MAX_EVENTS).map(eventToRow));
-    if (this.rows.length > MAX_EVENTS) this.rows.splice(0, this.rows.length - MAX_EVENTS);
-    this.grid.setRows(this.rows.length, index => this.rows[this.rows.length - 1 - index]);
-    announce(`${events.length} events from ${this.title}`);
-    this.scheduleRateUpdate();
-  }
-
-  updateRate() {
-    const currentSecond = Math.floor(Date.now() / 1000);
-    const firstSecond = Math.max(this.startSecond, currentSecond - RATE_WINDOW_SECONDS);
-    const points = Array.from({ length: currentSecond - firstSecond },
-      (_, index) => [(firstSecond + index) * 1000, this.countsBySecond.get(firstSecond + index) ?? 0]);
-    const recentRate = points.slice(-10).reduce((sum, [, count]) => sum + count, 0) / 10;
-    this.rateText.textContent = `${this.title}: ${recentRate} events per second over the last ten seconds`;
-    this.chart.show(new Map(points.length ? [["events per second", points]] : []));
-    if (this.countsBySecond.size) this.scheduleRateUpdate();
-  }
-}
-
-function eventToRow(data) {
-  try {
-    const event = JSON.parse(data);
-    const body = typeof event.Body === "string" ? event.Body : JSON.stringify(event.Body ?? "");
-    return { state: "added", cells: [event.Timestamp ?? "", event["Source-Id"] ?? "", event.Syntax ?? "", body.slice(0, 2000)] };
-  } catch {
-    return { state: "added", cells: ["", "", "", data.slice(0, 2000)] };
-  }
+function renderName({ title, overlayUrl }) {
+  const attributes = { href: overlayUrl, target: "_blank", rel: "noopener noreferrer", "aria-label": `Overlay of ${title}` };
+  return el("span", {}, title, overlayUrl && el("a", attributes, "Overlay"));
 }
 
 /** Extract what the table shows from a stream's DCAT description. */
@@ -171,7 +113,7 @@ function parseStream(dataset) {
     type: dataset["dct:type"],
     rate: dataset["tw:itemsPerSecond"],
     historySize: dataset["tw:itemsKept"],
-    newestTime: dataset["dct:temporal"]?.["dcat:endDate"] ?? "",
+    newestTime: dataset["dct:temporal"]?.["dcat:endDate"],
     sourceCount: dataset["sosa:madeBySensor"].length + dataset["tw:sensorsNotListed"],
     overlayUrl: dataset["tw:tracker"]?.map(tracker => tracker["@id"]).find(url => /^https?:/i.test(url)),
   };

@@ -1,0 +1,47 @@
+// The broker's health in one card: the problems that /health reports, slow clients, and alerts.
+
+import { el, pluralize, setText } from "../ui/dom.js";
+import { icon } from "../ui/icons.js";
+import { connectionName, isSlow } from "./connections_panel.js";
+import { badge, formatUptime, renderTime } from "./figures.js";
+import { setContent } from "./polled_table.js";
+
+// severity: [text, style]
+const BADGES = { page: ["Critical", "error"], failing: ["Failing", "error"], ticket: ["Warning", "warning"], pending: ["Pending", ""] };
+
+export function createAlertSummary() {
+  const [symbol, heading, uptime] = [el("span", { class: "tools" }), el("h3", { id: "alert-summary" }), el("small")];
+  const list = el("div", { class: "alerts", tabindex: 0, role: "region", "aria-label": "Alerts" });
+  const element = el("div", { class: "card alert-summary" },
+    el("div", { class: "tools" }, symbol, heading, el("span", { class: "spacer" }), uptime), list);
+  return {
+    element,
+    show(report) {
+      const alerts = collectAlerts(report);
+      const problemCount = alerts.filter(({ severity }) => severity !== "pending").length;
+      element.classList.toggle("has-problems", problemCount > 0);
+      setContent(symbol, icon(problemCount ? "TriangleAlert" : "CircleCheck"));
+      setText(heading, problemCount ? pluralize(problemCount, "problem") : "Healthy");
+      setText(uptime, `Uptime ${formatUptime(report.health.uptime_s)}`);
+      list.hidden = alerts.length === 0;
+      setContent(list, el("ul", {}, ...alerts.map(renderAlert)));
+    },
+  };
+}
+
+function collectAlerts({ health, alerts, connections }) {
+  const slowConnections = connections.filter(isSlow);
+  const slowClients = slowConnections.length === 1 ? `${connectionName(slowConnections[0])} is` : `${slowConnections.length} clients are`;
+  return [
+    health.status === "stuck" && { severity: "page", summary: `One request has blocked all updates for ${formatUptime(health.busy_s)}` },
+    ...Object.entries(health.problems).map(([part, { reason, since }]) => ({ severity: "failing", summary: `${part}: ${reason}`, since })),
+    slowConnections.length > 0 && { severity: "ticket", summary: `${slowClients} reading notifications too slowly` },
+    ...alerts.map(alert => ({ ...alert, severity: alert.state === "firing" ? alert.severity : "pending", since: alert.since * 1000 })),
+  ].filter(Boolean);
+}
+
+function renderAlert({ severity, summary, description, since }) {
+  return el("li", {}, badge(...BADGES[severity]),
+    el("span", { class: "spacer" }, summary, description && el("small", {}, description)),
+    since && el("small", {}, "since ", renderTime(since)));
+}

@@ -1,0 +1,58 @@
+// The table of a broker's inputs, outputs, triggers and retention policies, as /health reports them.
+
+import { showDialog } from "../ui/dialog.js";
+import { button, el } from "../ui/dom.js";
+import { badge, formatCount } from "./figures.js";
+import { PolledTable } from "./polled_table.js";
+
+// For each section of /health, a function that maps an entry to the table's columns.
+const READERS = {
+  inputs: entry => ({ type: "Input", processed: entry.taken, failed: entry.refused + entry.lost, lastFailure: entry.last_refusal }),
+  outputs: entry => ({ type: "Output", processed: entry.sent, failed: entry.set_aside, lastFailure: entry.last_set_aside }),
+  triggers: entry => ({ type: "Trigger", processed: entry.runs, failed: entry.failures }),
+  retention: entry => ({ type: "Retention", processed: entry.expired, failed: entry.failures }),
+};
+const COLUMNS = [
+  ["Name", row => row.name, "name"],
+  ["Type", row => row.type],
+  ["State", row => (row.trouble ? badge(row.stopped ? "Stopped" : "Failing", "error") : badge("OK", "success"))],
+  ["Processed", row => row.processed, "number"],
+  ["Queued", row => formatCount(row.waiting ?? null), "number"],
+  ["Failed", row => row.failed, "number"],
+  ["Last problem", row => row.trouble || row.lastFailure || "–", "prose"],
+];
+const EXAMPLE_SETTINGS = `# Apply the update MEASURE of a JSAP profile for each MQTT message.
+[inputs.sensors]
+url = "mqtt://localhost:1883/sensors/+"
+jsap = "sensors.jsap"
+id = "MEASURE"
+
+# Post the changes of a query's results to a webhook.
+[outputs.hot]
+url = "http://localhost:5000/hot"
+query = "SELECT * { ?sensor <urn:t> ?t FILTER(?t > 30) }"
+
+# Apply an update whenever its WHERE clause has a new solution.
+[triggers.alarm]
+update = """
+INSERT { ?sensor a <urn:Overheated> }
+WHERE { ?sensor <urn:t> ?t FILTER(?t > 30) }"""`;
+
+export function createIntegrationTable() {
+  const title = "Inputs, outputs and triggers";
+  const showExample = () => showDialog(title,
+    el("p", {}, "Add sections like these to a file, and start the broker with ", el("code", {}, "--config FILE"), "."),
+    el("pre", { tabindex: 0 }, EXAMPLE_SETTINGS));
+  const placeholder = el("div", { class: "tools" },
+    el("span", { class: "muted" }, "None run on this broker. They connect it to MQTT, Kafka and webhooks, and react to changes."),
+    button("Show an example", showExample));
+  const table = new PolledTable(title, COLUMNS, { id: "integrations", key: row => `${row.type} ${row.name}`, placeholder });
+  return { element: el("div", { class: "titled" }, el("h3", {}, title), table.element), show: health => table.show(listRows(health)) };
+}
+
+/** Return the table's rows, the failing ones first. */
+function listRows(health) {
+  return Object.entries(READERS)
+    .flatMap(([section, read]) => Object.entries(health[section]?.of ?? {}).map(([name, entry]) => ({ ...entry, ...read(entry), name })))
+    .sort((a, b) => Boolean(b.trouble) - Boolean(a.trouble));
+}

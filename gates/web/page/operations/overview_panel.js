@@ -1,0 +1,43 @@
+// The overview of the Operations view: alerts, key figures, charts, and the inputs, outputs and triggers.
+
+import { el } from "../ui/dom.js";
+import { createAlertSummary } from "./alert_summary.js";
+import { createChartCard } from "./chart_card.js";
+import { formatBytes, formatCount, formatRate, formatSeconds } from "./figures.js";
+import { createIntegrationTable } from "./integration_table.js";
+import { setContent } from "./polled_table.js";
+
+const LATENCY_METRIC = "triplewire_update_seconds";
+const THROUGHPUT_METRICS = {
+  Updates: "triplewire_updates_total", Queries: "triplewire_queries_total", Notifications: "triplewire_notifications_total",
+};
+const KEY_FIGURES = [
+  ["Updates", metrics => formatRate(metrics.rate(THROUGHPUT_METRICS.Updates))],
+  ["Notifications", metrics => formatRate(metrics.rate(THROUGHPUT_METRICS.Notifications))],
+  ["Update latency, p99", metrics => formatSeconds(metrics.quantile(LATENCY_METRIC, 0.99))],
+  ["Subscriptions", metrics => formatCount(metrics.value("triplewire_subscriptions"))],
+  ["Quads", metrics => formatCount(metrics.value("triplewire_dataset_quads"))],
+  ["Memory", metrics => formatBytes(metrics.value("process_resident_memory_bytes"))],
+];
+
+export function createOverviewPanel() {
+  const [alertSummary, integrationTable] = [createAlertSummary(), createIntegrationTable()];
+  const figures = KEY_FIGURES.map(([title]) => el("div", {}, el("dt", {}, title), el("dd")));
+  const throughputChart = createChartCard("Throughput", "per second", "Measuring…");
+  const latencyChart = createChartCard("Update latency", "ms", "Waiting for updates.");
+  return {
+    id: "overview", title: "Overview",
+    element: el("div", { class: "stack" }, alertSummary.element, el("dl", { class: "cards" }, ...figures),
+      el("div", { class: "columns" }, throughputChart.element, latencyChart.element), integrationTable.element),
+    show(report) {
+      const { metrics } = report;
+      alertSummary.show(report);
+      integrationTable.show(report.health);
+      KEY_FIGURES.forEach(([, format], index) => setContent(figures[index].lastChild, format(metrics)));
+      throughputChart.show(Object.entries(THROUGHPUT_METRICS).map(([name, id]) => ({ id, name, points: metrics.ratePoints(id) })));
+      latencyChart.show(Object.entries({ p50: 0.5, p99: 0.99 }).map(([name, fraction]) => ({
+        id: name, name, points: metrics.quantilePoints(LATENCY_METRIC, fraction).map(([time, seconds]) => [time, seconds * 1000]),
+      })));
+    },
+  };
+}

@@ -1,0 +1,108 @@
+// The latest events of a stream, with a chart of their rate.
+
+import { createChartCard } from "../operations/chart_card.js";
+import { formatRate, renderTime } from "../operations/figures.js";
+import { renderTerm } from "../rdf/term_view.js";
+import { announce } from "../ui/announce.js";
+import { FrameBatcher } from "../ui/batching.js";
+import { el, pluralize, setText } from "../ui/dom.js";
+import { Grid } from "../ui/grid.js";
+
+const MAX_EVENTS = 1000;
+const MAX_BODY_CHARACTERS = 10_000;
+const CHART_SECONDS = 60;
+const RATE_SECONDS = 10;
+
+const currentSecond = () => Math.floor(Date.now() / 1000);
+
+/** Table of events, newest first, below a chart and a row with the given controls. */
+export class EventLog {
+  constructor(...controls) {
+    this.summary = el("span", { id: "stream-rate", class: "muted" });
+    this.chart = createChartCard("Events", "per second", "Measuring…");
+    this.grid = new Grid("Events", {
+      renderCells: ({ time, source, syntax, body }) => [renderTime(time), source, syntax, renderTerm({ type: "literal", value: body })],
+    });
+    this.grid.setColumns(["Time", "Source", "Syntax", "Body"]);
+    this.example = el("pre", { tabindex: 0 });
+    this.placeholder = el("div", { class: "card" },
+      el("h3", {}, "No events yet"), el("p", { class: "muted" }, "New events appear here as they arrive."), this.example);
+    this.batcher = new FrameBatcher(events => this.addEvents(events));
+    this.element = el("div", { class: "event-log", hidden: true },
+      el("div", { class: "tools" }, ...controls, el("span", { class: "spacer" }), this.summary),
+      this.chart.element, this.grid.element, this.placeholder);
+  }
+
+  /** Clear the log, and start measuring the rate of a stream. */
+  start(stream) {
+    this.batcher.clear();
+    this.title = stream.title;
+    this.rows = [];
+    this.eventCount = 0;
+    this.countsBySecond = new Map();
+    this.startSecond = currentSecond();
+    this.example.hidden = stream.type !== "publish";
+    this.example.textContent = buildPublishCommand(stream);
+    this.element.hidden = false;
+    this.showRows();
+    this.showRate();
+    this.rateTimer = setInterval(() => this.showRate(), 1000);
+  }
+
+  /** Stop measuring. The events and the chart stay visible. */
+  stop() {
+    clearInterval(this.rateTimer);
+    this.batcher.flush();
+    this.placeholder.hidden = true;
+    setText(this.summary, pluralize(this.eventCount, "event"));
+  }
+
+  push(data) {
+    const second = currentSecond();
+    this.countsBySecond.set(second, (this.countsBySecond.get(second) ?? 0) + 1);
+    this.eventCount += 1;
+    this.batcher.push(data);
+  }
+
+  addEvents(events) {
+    this.rows = [...events.slice(-MAX_EVENTS).map(parseEvent).reverse(), ...this.rows].slice(0, MAX_EVENTS);
+    this.showRows();
+    announce(`${pluralize(events.length, "event")} from ${this.title}`);
+  }
+
+  showRows() {
+    this.placeholder.hidden = this.rows.length > 0;
+    this.grid.element.hidden = this.rows.length === 0;
+    this.grid.setRows(this.rows.length, index => this.rows[index]);
+  }
+
+  /** Show the rate in the seconds that are complete. */
+  showRate() {
+    const endSecond = currentSecond();
+    const firstSecond = Math.max(this.startSecond, endSecond - CHART_SECONDS);
+    for (const second of this.countsBySecond.keys()) if (second < firstSecond) this.countsBySecond.delete(second);
+    const points = Array.from({ length: endSecond - firstSecond },
+      (_, index) => [(firstSecond + index) * 1000, this.countsBySecond.get(firstSecond + index) ?? 0]);
+    const recentPoints = points.slice(-RATE_SECONDS);
+    const rate = recentPoints.reduce((sum, [, count]) => sum + count, 0) / (recentPoints.length || 1);
+    setText(this.summary, `${pluralize(this.eventCount, "event")} · ${formatRate(rate)}`);
+    this.chart.show([{ id: "rate", name: this.title, points }]);
+  }
+}
+
+function parseEvent(data) {
+  try {
+    const event = JSON.parse(data);
+    const body = typeof event.Body === "string" ? event.Body : JSON.stringify(event.Body ?? "");
+    return { time: event.Timestamp, source: event["Source-Id"] ?? "", syntax: event.Syntax ?? "", body: truncate(body) };
+  } catch {
+    return { source: "", syntax: "", body: truncate(data) };
+  }
+}
+
+const truncate = text => (text.length > MAX_BODY_CHARACTERS ? `${text.slice(0, MAX_BODY_CHARACTERS)}…` : text);
+
+function buildPublishCommand({ url }) {
+  const event = { "Event-Id": `test-${Date.now()}`, "Source-Id": "test", Syntax: "text/plain", Body: "Hello" };
+  return `# Publish a test event\ncurl ${new URL("publish", url)} -H 'Content-Type: application/json' \\\n  -d '${JSON.stringify(event)}'`;
+}
