@@ -1,119 +1,214 @@
-"""The Operations tab: metrics, connections, errors and alerts."""
+"""The Operations view: the overview, subscriptions, connections, errors and metrics."""
 
 from __future__ import annotations
 
+import json
 import re
-import threading
-from contextlib import ExitStack, suppress
+from contextlib import contextmanager
 
 import httpx
 import pytest
-from browser.actions import post_update, select_tab, subscribe
-from browser.audit import SCREENSHOTS
+from browser.actions import click_button, post_update, select_tab
+from browser.audit import save_screenshots
+from browser.building import CO2_QUERY, PREFIXES, ROOMS, load_building, set_reading
+from paho.mqtt import publish
 from playwright.sync_api import expect
+from support.applications import write_counter_profile
 from support.faults import until
 from support.pages import open_page
 from support.running import RunningBroker
-from websockets.exceptions import ConnectionClosed
+from support.webhooks import WebhookServer
 from websockets.sync.client import connect
 
 pytestmark = pytest.mark.slow
+EXPECTED_CONSOLE_ERRORS = ("Failed to load resource",)
 
 
-def test_cards_and_tables_show_the_broker_metrics(page, empty_broker):
-    subscribe(page, "SELECT * { ?s <urn:operations> ?o }")
-    for number in range(5):
-        update = f"INSERT DATA {{ <urn:s> <urn:operations> {number} }}"
-        post_update(empty_broker, update)
+def open_panel(page, title):
+    """Enter the Operations view, which makes it poll at once, and select a panel."""
+    select_tab(page, "Query")
     select_tab(page, "Operations")
-    cards = page.locator(".cards div")
-    expect(cards.filter(has_text="Subscriptions").first).to_have_text("Subscriptions1")
-    expect(cards.filter(has_text="Quads")).to_have_text("Quads5")
-    expect(page.get_by_role("img", name=re.compile("Update latency: .* within"))).to_be_visible()
-    expect(page.get_by_role("img", name=re.compile("Updates per second: 1 series"))).to_be_visible()
-    expect(page.locator("#units")).to_contain_text("urn:operations")
-    kinds = page.get_by_role("table", name="Subscriptions by kind")
-    expect(kinds.get_by_role("row").nth(1)).to_have_text("1joinedselect")
+    click_button(page.locator("#panel-operations").get_by_role("group", name="Section"), title)
 
 
-def test_update_rate_and_latency_quantiles_are_displayed_once_updates_arrive(browser, broker):
-    with open_page(browser, broker.http, "operations") as page:
-        rate = page.locator(".cards dd").first
-        expect(rate).to_have_text("0 /s")
-        expect(page.locator("#quantiles")).to_contain_text("p50 \u2013")
-
-        def update_and_check_display():
-            post_update(broker, "INSERT DATA { [] <urn:p> 1 }")
-            quantiles = page.locator("#quantiles").text_content()
-            has_rate = re.fullmatch(r"[0-9.]*[1-9][0-9.]* /s", rate.text_content())
-            return has_rate and re.search(r"p50 [0-9.]+ m?s, p99 [0-9.]+ m?s", quantiles)
-
-        until(update_and_check_display)
+def key_figure(page, title):
+    return page.locator("#panel-operations .cards div", has_text=title).locator("dd")
 
 
-def drain(socket):
-    """Discard messages until the connection closes."""
-    with suppress(ConnectionClosed):
-        for _ in socket:
-            pass
-
-
-def test_slow_client_is_listed_first_and_can_be_disconnected(browser, fresh_broker):
-    request = '{"subscribe": {"sparql": "SELECT ?o { <urn:s> <urn:large> ?o }"}}'
-    with ExitStack() as stack:
-        sockets = [
-            stack.enter_context(
-                connect(fresh_broker.ws, max_size=None, max_queue=1, compression=None, ping_interval=None)
-            )
-            for _ in range(4)
-        ]
-        for socket in sockets:
-            socket.send(request)
+@contextmanager
+def subscriber(broker, *queries):
+    """Connect a client that subscribes to queries, and reads only their initial results."""
+    with connect(
+        broker.ws, max_size=None, max_queue=1, compression=None, ping_interval=None, close_timeout=0.1
+    ) as socket:
+        for sparql in queries:
+            socket.send(json.dumps({"subscribe": {"sparql": sparql}}))
             socket.recv()
-        slow = sockets.pop(2)
-        readers = [threading.Thread(target=drain, args=(socket,), daemon=True) for socket in sockets]
-        for reader in readers:
-            reader.start()
+        yield socket
+
+
+@pytest.fixture
+def webhook():
+    server = WebhookServer().start()
+    yield server
+    server.stop()
+
+
+@pytest.fixture
+def connected_broker(tmp_path, mosquitto, webhook):
+    """Start a broker with the building, an input, an output and a trigger."""
+    stuffy = "?sensor a brick:CO2_Sensor ; hq:value ?co2 FILTER(?co2 > 1000)"
+    settings = {
+        "inputs.door-counters.url": f"mqtt://127.0.0.1:{mosquitto.port}/doors/+",
+        "inputs.door-counters.jsap": write_counter_profile(tmp_path),
+        "inputs.door-counters.id": "SEEN",
+        "outputs.co2-webhook.url": webhook.url.replace("//", "//user:secret@") + "?key=secret",
+        "outputs.co2-webhook.query": f"{PREFIXES}SELECT * {{ {stuffy} }}",
+        "triggers.ventilate.update": f"{PREFIXES}INSERT {{ ?sensor hq:needsAir true }} WHERE {{ {stuffy} }}",
+    }
+    broker = RunningBroker.start(
+        "--allow-origin=local", *(f"--set={name}={value}" for name, value in settings.items())
+    )
+    load_building(broker)
+    until(lambda: "SUBACK" in mosquitto.log.read_text())
+    yield broker
+    broker.stop()
+
+
+def test_overview_shows_load_inputs_outputs_and_triggers_on_one_screen(
+    browser, connected_broker, mosquitto, webhook
+):
+    broker = connected_broker
+    messages = [("doors/lobby", '{"room": "urn:lobby", "by": 1}', 1)] * 40 + [("doors/garage", "{}", 1)]
+    publish.multiple(messages, hostname="127.0.0.1", port=mosquitto.port)
+    with open_page(browser, broker.http, "operations", viewport={"width": 1280, "height": 800}) as page:
+        expect(page.locator("#alert-summary")).to_have_text("Healthy")
+        latency_chart = page.get_by_role("img", name=re.compile(r"Update latency: 2 series, ([6-9]|\d\d+) "))
+        updated_rooms = []
+
+        def update_and_check_chart():
+            updated_rooms.append(ROOMS[len(updated_rooms) % len(ROOMS)])
+            set_reading(broker, f"co2-{updated_rooms[-1]}", 1000 + len(updated_rooms))
+            page.wait_for_timeout(100)
+            return latency_chart.is_visible()
+
+        until(update_and_check_chart)
+        expect(key_figure(page, "Updates")).to_have_text(re.compile(r"[1-9][\d.]*/s"))
+        expect(key_figure(page, "p99")).to_have_text(re.compile(r"\d m?s"))
+        expect(key_figure(page, "Quads")).to_have_text(re.compile(r"^\d,\d{3}$"))
+        expect(page.get_by_role("img", name="Throughput: 3 series")).to_be_visible()
+        rows = page.locator("#integrations tr")
+        expect(rows.first.locator("td")).to_have_text(
+            ["door-counters", "Input", "OK", "41", "\u2013", "1", re.compile("doors/garage: ")]
+        )
+        expect(rows.nth(1)).to_have_text(re.compile("co2-webhookOutputOK[1-9]"))
+        expect(rows.nth(2)).to_have_text(re.compile("ventilateTriggerOK[1-9]"))
+        save_screenshots(page, "operations")
+
+        webhook.answer = lambda _: 503
+        set_reading(broker, "co2-101", 5000)
+        page.set_viewport_size({"width": 1440, "height": 900})
+        expect(rows.first).to_have_text(re.compile("co2-webhookOutputFailing.*503"))
+        expect(page.locator(".alerts")).to_contain_text("co2-webhook")
+        expect(page.locator("#alert-summary")).to_have_text("1 problem")
+        expect(rows.last).to_be_in_viewport(ratio=0.9)
+        assert "secret" not in page.locator("#panel-operations").text_content()
+        webhook.answer = lambda _: 200
+
+
+def test_subscriptions_are_listed_with_their_evaluation(page, broker):
+    with subscriber(broker, CO2_QUERY, "# <b>Dice</b>\nSELECT * { ?s <urn:p> ?o FILTER(RAND() < 0.5) }"):
+        open_panel(page, "Subscriptions")
+        expect(page.locator("#units tr", has_text="CO2 Sensor").locator(".badge")).to_have_text("Incremental")
+        row = page.locator("#units tr", has_text="<b>Dice</b>")
+        expect(row.locator(".badge")).to_have_text("Re-evaluated")
+        click_button(row, "Details")
+        expect(page.get_by_role("dialog")).to_contain_text("Reason:")
+        page.keyboard.press("Escape")
+
+
+def test_metrics_are_listed_and_the_panel_is_in_the_browser_history(page, empty_broker):
+    post_update(empty_broker, "INSERT DATA { <urn:s> <urn:p> 1, 2, 3 }")
+    open_panel(page, "Metrics")
+    click_button(page, "Errors")
+    page.go_back()
+    expect(page.get_by_role("row", name="Quads 3", exact=True)).to_be_visible()
+    expect(page.get_by_role("row", name=re.compile(r"^Update .* m?s$"))).to_be_visible()
+
+
+def test_slow_client_is_listed_first_and_can_be_disconnected(page, broker):
+    with subscriber(broker, CO2_QUERY) as other, subscriber(broker, "SELECT ?o { <urn:s> <urn:large> ?o }"):
         for number in range(24):
-            update = f"INSERT DATA {{ <urn:s> <urn:large> '{str(number) * 400_000}' }}"
-            post_update(fresh_broker, update)
-        with open_page(browser, fresh_broker.http, "operations") as page:
-            rows = page.locator("#connections tr")
-            expect(rows).to_have_count(4)
-            expect(page.locator("#connections tr.slow")).to_have_count(1)
-            expect(rows.first).to_contain_text("slow: has not read for")
-            expect(rows.first).to_contain_text(re.compile(r"\d+ changes"))
-            SCREENSHOTS.mkdir(parents=True, exist_ok=True)
-            page.screenshot(path=SCREENSHOTS / "task-operator.png")
-            expect(page.locator("#alert-summary")).to_have_text("1 problem")
-            expect(page.locator(".alerts")).to_contain_text("websocket 3 is not reading")
-            rows.first.get_by_role("button", name="Disconnect connection 3").click()
-            expect(rows).to_have_count(3)
-            expect(page.locator("#connections tr.slow")).to_have_count(0)
-        del slow
-        assert all(reader.is_alive() for reader in readers)
+            post_update(broker, f"INSERT DATA {{ <urn:s> <urn:large> '{str(number) * 400_000}' }}")
+        open_panel(page, "Connections")
+        rows = page.locator("#connections tr")
+        expect(rows).to_have_count(2)
+        expect(rows.first).to_contain_text("Not reading for")
+        expect(page.locator(".alerts")).to_contain_text(rows.first.locator(".name").text_content())
+        rows.first.get_by_role("button", name="Disconnect").click()
+        expect(rows.locator(".badge")).to_have_text(["OK"])
+        assert other.ping().wait(30)
 
 
-def test_repeated_error_is_listed_once_with_its_count(page, broker):
-    select_tab(page, "Operations")
-    expect(page.locator("#alert-summary")).to_contain_text("No problems")
+def test_repeated_error_is_one_row_with_its_count(page, broker):
     for _ in range(3):
-        response = httpx.post(f"{broker.http}/update", data={"update": "INSERT DATA { oops }"}, timeout=30)
-        assert response.status_code == 400
-    expect(page.locator("#errors li")).to_have_count(1)
-    expect(page.locator("#errors li")).to_contain_text(re.compile("POST /update .*127.0.0.1.* 400"))
-    expect(page.locator("#errors li")).to_contain_text("(3 times)")
+        httpx.post(f"{broker.http}/update", data={"update": "INSERT DATA { oops }"}, timeout=30)
+    open_panel(page, "Errors")
+    expect(page.locator("#errors tr", has_text="POST /update").locator("td")).to_contain_text(
+        [re.compile(r"^\d\d:\d\d:\d\d$"), "HTTP 400", "POST /update", "127.0.0.1", re.compile("^3$")]
+    )
 
 
-def test_follower_shows_an_alert_when_its_leader_stops(browser, tmp_path):
-    leader = RunningBroker.start("--data", str(tmp_path / "leader"), memory=False)
-    follower = RunningBroker.start("--follow", leader.http, memory=False)
-    try:
-        with open_page(browser, follower.http, "operations") as page:
-            expect(page.locator("#alert-summary")).to_have_text("No problems")
-            leader.stop()
-            expect(page.locator(".alerts")).to_contain_text(re.compile("this broker.* leader", re.IGNORECASE))
-            expect(page.locator(".alerts li").first).to_contain_text("leader:")
-            expect(page.locator("#alert-summary")).to_have_text("1 problem")
-    finally:
-        follower.stop()
+def test_stuck_or_unreachable_broker_is_not_shown_as_healthy(page, broker):
+    health = httpx.get(f"{broker.http}/health", timeout=30).json() | {"status": "stuck", "busy_s": 130}
+    page.route("**/health", lambda route: route.fulfill(status=503, json=health))
+    open_panel(page, "Overview")
+    expect(page.locator(".alerts li").first).to_have_text(re.compile("Critical.* 2 min"))
+    page.route("**/metrics", lambda route: route.abort())
+    expect(page.locator("#operations-state")).to_be_visible()
+    expect(page.locator("#alert-summary")).to_be_hidden()
+    page.unroute_all()
+    open_panel(page, "Overview")
+    expect(page.locator("#operations-state")).to_be_hidden()
+
+
+def test_rates_start_again_after_a_restart_of_the_broker(call):
+    rates = call(
+        "operations/metric_history",
+        r"""(history => arguments.map(([time, uptime, count]) => {
+          history.add(`triplewire_uptime_seconds ${uptime}\nn ${count}`, time);
+          return history.rate("n");
+        }))(new it.MetricHistory())""",
+        *([0, 50, 100], [2000, 52, 110], [6000, 1, 0], [8000, 3, 4]),
+    )
+    assert rates == [None, 5, None, 2]
+
+
+def test_table_keeps_the_cells_that_have_not_changed(call):
+    is_kept, texts = call(
+        "operations/polled_table",
+        """(table => {
+          table.show(["a", "b"]);
+          const node = table.body.rows[1].cells[0].firstChild;
+          table.show(["c", "b", "c"]);
+          return [table.body.contains(node), [...table.body.rows].map(row => row.textContent)];
+        })(new it.PolledTable("Letters", [["Letter", String]], { key: String }))""",
+    )
+    assert is_kept
+    assert texts == ["c", "b", "c"]
+
+
+def test_quantiles_are_interpolated_as_in_prometheus(call):
+    text = 'h_bucket{le="0.1"} 10\nh_bucket{le="0.2"} 30\nh_bucket{le="+Inf"} 40\nx{a="b,\\"}"} 2e3\n'
+    quantile = "it.quantile(it.histogramBuckets(it.parseSamples(arguments[0]), 'h'), arguments[1])"
+    assert call("operations/prometheus", quantile, text, 0.5) == pytest.approx(0.15)
+    assert call("operations/prometheus", quantile, text, 0.99) == pytest.approx(0.2)
+    assert call("operations/prometheus", "it.quantile([], 0.5)") is None
+    assert call("operations/prometheus", "it.sumSamples(it.parseSamples(arguments[0]), 'x')", text) == 2000
+
+
+def test_bytes_and_rates_are_rounded_for_reading(call):
+    sizes = call("operations/figures", "[0, 999, 999_999, 97.5e6, 1.5e9, 3e12].map(it.formatBytes)")
+    assert sizes == ["0 B", "999 B", "1 MB", "97.5 MB", "1.5 GB", "3 TB"]
+    rates = call("operations/figures", "[null, 0, 2.636, 4139.2].map(it.formatRate)")
+    assert rates == ["\u2013", "0/s", "2.6/s", "4,139/s"]

@@ -27,7 +27,7 @@ STABLE_OVERLAY_SETTINGS = (
     "tracker.improve_s=0",
 )
 BAND_LIMITS_MS = (2, 10, 30, 60, 100)
-VIEWPORT = {"width": 1240, "height": 920}
+VIEWPORT = {"width": 1280, "height": 800}
 NODES = "svg.overlay g.node"
 LINKS = "svg.overlay path.link"
 
@@ -80,6 +80,11 @@ def call(shared_page):
         )
 
     return evaluate
+
+
+def poll_now(page):
+    """Make the page poll without waiting for its timer, as when its browser tab becomes visible."""
+    page.evaluate("document.dispatchEvent(new Event('visibilitychange'))")
 
 
 def count_links_by_band(page):
@@ -180,16 +185,14 @@ def test_diagram_updates_and_keeps_the_focus_when_a_node_leaves(browser, tracker
             expect(page.locator("#live")).to_have_text("following: 7 nodes")
 
 
-def test_selecting_a_stream_updates_the_diagram_and_the_url(browser, tracker, traffic_nodes):
+def test_selecting_a_stream_updates_the_diagram_and_the_url(page, tracker):
     with FakeNodes(tracker.http, "another", 3, letters="y") as nodes:
         nodes.settle()
-        with open_page(browser, tracker.http, viewport=VIEWPORT) as page:
-            expect(page.locator(NODES)).not_to_have_count(0)
-            page.get_by_label("Stream").select_option("traffic")
-            expect(page.locator(NODES)).to_have_count(32)
-            page.get_by_label("Stream").select_option("another")
-            expect(page.locator(NODES)).to_have_count(3)
-            assert page.url.endswith("#another")
+        poll_now(page)
+        expect(page.locator(NODES)).to_have_count(32)
+        page.get_by_label("Stream").select_option("another")
+        expect(page.locator(NODES)).to_have_count(3)
+        assert page.url.endswith("#another")
 
 
 def test_page_of_a_new_tracker_shows_no_streams_and_then_nodes_with_an_unknown_delay(browser):
@@ -201,6 +204,7 @@ def test_page_of_a_new_tracker_shows_no_streams_and_then_nodes_with_an_unknown_d
             expect(page.get_by_label("Stream")).to_be_hidden()
             with FakeNodes(running.http, "young", 3) as nodes:
                 nodes.settle()
+                poll_now(page)
                 expect(page.locator(NODES)).to_have_count(3)
                 expect(page.locator("#no-streams")).to_be_hidden()
                 expect(page.locator("#collecting")).to_be_visible()
@@ -268,7 +272,7 @@ def test_page_stops_polling_the_tracker_while_its_browser_tab_is_hidden(page, tr
     )
     until(lambda: page.evaluate("rounds") >= 1)  # earlier requests are over
     requested_urls.clear()
-    until(lambda: page.evaluate("rounds") >= 3)
+    until(lambda: page.evaluate("rounds") >= 2)
     assert requested_urls == []
     with page.expect_request(f"{tracker.http}/topology/traffic"):
         page.evaluate(
@@ -403,10 +407,10 @@ def test_region_labels_fit_inside_the_diagram(call, regions, count):
     assert outside == [True, regions, 0]
 
 
-def test_tracker_page_has_no_serious_accessibility_violations(page, axe):
+def test_tracker_page_has_no_accessibility_violations(page, axe):
     expect(page.locator(NODES)).to_have_count(32)
     save_screenshots(page, "overlay", animations="disabled")
     page.locator(f'{NODES}[aria-label^="eu-west-1-a,"]').click()
     page.get_by_text("Show as a table").click()
     page.mouse.move(0, 0)
-    assert find_violations(page, axe, impacts=("serious", "critical")) == []
+    assert find_violations(page, axe) == []

@@ -2,47 +2,68 @@
 
 from __future__ import annotations
 
+import json
 import re
+import shlex
 import uuid
 
 import httpx
 import pytest
-from browser.actions import select_tab
+from browser.actions import click_button, select_tab
 from playwright.sync_api import expect
+from support.faults import until
 from support.pages import open_page
 from support.running import RunningBroker
 from support.running_tracker import RunningTracker
 
 pytestmark = pytest.mark.slow
+EXPECTED_CONSOLE_ERRORS = ("Connecting to", "Fetch API cannot load", "Refused to connect")
 
 
 def publish(broker, body):
     """Publish one event to the stream `events`."""
     event = {"Event-Id": str(uuid.uuid4()), "Source-Id": "sensor-1", "Syntax": "text/plain", "Body": body}
+    event["Timestamp"] = "2020-06-01T10:00:00Z"
     httpx.post(f"{broker.streams}/events/publish", json=event, timeout=30).raise_for_status()
 
 
-def test_subscribed_stream_shows_its_events_and_rate(browser, broker):
-    with open_page(browser, broker.http, "streams") as page:
-        expect(page.get_by_role("row", name=re.compile("events publish"))).to_be_visible()
-        page.evaluate("() => { window.moment = Date.now(); Date.now = () => moment; }")
-        page.get_by_role("button", name="Subscribe to events").click()
-        expect(page.locator("#stream-state")).to_have_text("subscribed to events")
-        for number in range(3):
-            publish(broker, f"<b>item {number}</b>")
-        event_rows = page.locator("#panel-streams .grid tbody tr:not(.gap)")
-        expect(event_rows).to_have_count(3)
-        expect(event_rows.first).to_contain_text("<b>item 2</b>")
-        page.evaluate("moment += 1000")  # the rate counts completed seconds
-        expect(page.locator("#stream-rate")).to_contain_text("0.3 events per second")
-        expect(page.locator("#panel-streams svg.chart")).to_be_visible()
-        page.get_by_role("button", name="Stop", exact=True).click()
-        expect(page.locator("#stream-state")).to_have_text("stopped")
-        page.get_by_role("button", name="Refresh").click()
-        expect(page.get_by_role("row", name=re.compile("events publish .* 3 .* 1 Subscribe"))).to_be_visible()
+def subscribe_to_events(page):
+    select_tab(page, "Streams")
+    click_button(page, "Subscribe to events")
+    expect(page.locator("#stream-state")).to_have_text("subscribed to events")
 
 
-@pytest.fixture
+def test_subscribed_stream_shows_its_events_with_local_times_and_their_rate(page, broker):
+    page.evaluate("() => { window.realNow = Date.now; window.moment = Date.now(); Date.now = () => moment; }")
+    subscribe_to_events(page)
+    view = page.locator("#panel-streams")
+    for number in range(3):
+        publish(broker, f"<b>item {number}</b>")
+    event_rows = view.locator(".grid tbody tr:not(.gap)")
+    expect(event_rows).to_have_count(3)
+    expect(event_rows.first.locator("td")).to_have_text(
+        ["2020-06-01 22:00:00", "sensor-1", "text/plain", "<b>item 2</b>"]
+    )
+    page.evaluate("moment += 2000")  # the rate counts completed seconds
+    expect(page.locator("#stream-rate")).to_contain_text("1.5/s")
+    expect(view.get_by_role("img", name="Events: 1 series, 2 points")).to_be_visible()
+    page.evaluate("() => { Date.now = realNow; }")
+    click_button(view, "Stop")
+    expect(page.locator("#stream-state")).to_have_text("stopped")
+    click_button(view, "Refresh")
+    expect(view.get_by_role("row", name=re.compile("events publish .* 3 1 "))).to_be_visible()
+
+
+def test_example_publishes_an_event_and_leaving_the_view_ends_the_subscription(page, broker):
+    subscribe_to_events(page)
+    _, url, *_, event = shlex.split(page.locator("#panel-streams pre").inner_text(), comments=True)
+    httpx.post(url, json=json.loads(event), timeout=30).raise_for_status()
+    expect(page.locator("#panel-streams .grid")).to_contain_text("Hello")
+    select_tab(page, "Query")
+    until(lambda: httpx.get(f"{broker.http}/health", timeout=30).json()["streams"]["consumers"] == 0)
+
+
+@pytest.fixture(scope="module")
 def broker_and_tracker():
     """Start a tracker, and a broker that has one stream in an overlay."""
     tracker = RunningTracker.start()
@@ -66,43 +87,37 @@ def test_link_to_the_relay_network_opens_the_tracker_page_with_no_window_opener(
 
 
 def test_tracker_link_with_a_javascript_url_is_not_shown(page):
-    served_documents = []
-
     def inject_javascript_url(route):
         response = route.fetch()
         document = response.json()
-        document["dcat:dataset"][0]["tw:tracker"] = [{"@id": "javascript:alert(1)"}]
+        document["dcat:dataset"][0] |= {"dct:title": "linked", "tw:tracker": [{"@id": "javascript:alert(1)"}]}
         route.fulfill(response=response, json=document)
-        served_documents.append(document)
 
     page.route("**/streams", inject_javascript_url)
     select_tab(page, "Streams")
-    expect(page.get_by_role("row", name=re.compile("events publish"))).to_be_visible()
+    expect(page.get_by_role("row", name="linked")).to_be_visible()
     expect(page.locator("#panel-streams table a")).to_have_count(0)
-    assert served_documents
     page.unroute("**/streams")
 
 
-def test_content_security_policy_blocks_requests_to_other_ports_of_the_host(browser, broker, fresh_broker):
+def test_content_security_policy_blocks_requests_to_other_ports_of_the_host(page, broker, broker_and_tracker):
+    other_broker, _ = broker_and_tracker
     try_fetch = """async url => {
         const violation = new Promise(resolve => {
             document.addEventListener("securitypolicyviolation", event => resolve(event.effectiveDirective), { once: true });
         });
         return { failed: await fetch(url).then(() => false, () => true), by: await violation };
     }"""
-    console_errors = ("Connecting to", "Fetch API cannot load", "Refused to connect")
-    with open_page(browser, broker.http, "streams", expected=console_errors) as page:
-        for other_origin in (fresh_broker.http, fresh_broker.streams):
-            assert page.evaluate(try_fetch, f"{other_origin}/streams") == {
-                "failed": True,
-                "by": "connect-src",
-            }
-        assert page.evaluate("url => fetch(url).then(answer => answer.ok)", f"{broker.streams}/streams")
+    for other_origin in (other_broker.http, other_broker.streams):
+        assert page.evaluate(try_fetch, f"{other_origin}/streams") == {
+            "failed": True,
+            "by": "connect-src",
+        }
+    assert page.evaluate("url => fetch(url).then(answer => answer.ok)", f"{broker.streams}/streams")
 
 
 def test_subscribing_to_a_stream_succeeds_when_the_page_is_opened_under_another_host_name(browser, broker):
     with open_page(
         browser, broker.http.replace("127.0.0.1", "localhost"), "streams", expected=("http",)
     ) as page:
-        page.get_by_role("button", name="Subscribe to events").click()
-        expect(page.locator("#stream-state")).to_have_text("subscribed to events")
+        subscribe_to_events(page)
