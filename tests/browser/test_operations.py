@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import random
 import re
 from contextlib import contextmanager
 
@@ -84,16 +85,15 @@ def test_overview_shows_load_inputs_outputs_and_triggers_on_one_screen(
     with open_page(browser, broker.http, "operations", viewport={"width": 1280, "height": 800}) as page:
         expect(page.locator("#alert-summary")).to_have_text("Healthy")
         latency_chart = page.get_by_role("img", name=re.compile(r"Update latency: 2 series, ([6-9]|\d\d+) "))
-        updated_rooms = []
+        set_reading(broker, "co2-101", 1200)
+        rng = random.Random(1)
 
         def update_and_check_chart():
-            updated_rooms.append(ROOMS[len(updated_rooms) % len(ROOMS)])
-            set_reading(broker, f"co2-{updated_rooms[-1]}", 1000 + len(updated_rooms))
+            set_reading(broker, f"co2-{rng.choice(ROOMS)}", rng.randint(700, 1300))
             page.wait_for_timeout(100)
-            return latency_chart.is_visible()
+            return latency_chart.is_visible() and re.search("[1-9]", key_figure(page, "Updates").inner_text())
 
         until(update_and_check_chart)
-        expect(key_figure(page, "Updates")).to_have_text(re.compile(r"[1-9][\d.]*/s"))
         expect(key_figure(page, "p99")).to_have_text(re.compile(r"\d m?s"))
         expect(key_figure(page, "Quads")).to_have_text(re.compile(r"^\d,\d{3}$"))
         expect(page.get_by_role("img", name="Throughput: 3 series")).to_be_visible()
@@ -157,6 +157,18 @@ def test_repeated_error_is_one_row_with_its_count(page, broker):
     expect(page.locator("#errors tr", has_text="POST /update").locator("td")).to_contain_text(
         [re.compile(r"^\d\d:\d\d:\d\d$"), "HTTP 400", "POST /update", "127.0.0.1", re.compile("^3$")]
     )
+
+
+def test_alerts_are_listed_with_their_severity(page):
+    alerts = [
+        {"alert": "Example", "severity": "ticket", "state": state, "since": 1, "summary": "<b>Slow</b>"}
+        for state in ("firing", "pending")
+    ]
+    page.route("**/alerts", lambda route: route.fulfill(json={"alerts": alerts}))
+    open_panel(page, "Overview")
+    expect(page.locator(".alerts li")).to_contain_text(["Warning<b>Slow</b>", "Pending<b>Slow</b>"])
+    expect(page.locator("#alert-summary")).to_have_text("1 problem")
+    page.unroute_all()
 
 
 def test_stuck_or_unreachable_broker_is_not_shown_as_healthy(page, broker):

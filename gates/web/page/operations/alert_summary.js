@@ -8,6 +8,8 @@ import { setContent } from "./polled_table.js";
 
 // severity: [text, style]
 const BADGES = { page: ["Critical", "error"], failing: ["Failing", "error"], ticket: ["Warning", "warning"], pending: ["Pending", ""] };
+// These rules repeat what /health reports sooner and with the reason.
+const REDUNDANT_RULES = ["TriplewireStuck", "TriplewirePartFailing"];
 
 export function createAlertSummary() {
   const [symbol, heading, uptime] = [el("span", { class: "tools" }), el("h3", { id: "alert-summary" }), el("small")];
@@ -36,7 +38,8 @@ function collectAlerts({ health, alerts, connections }) {
     health.status === "stuck" && { severity: "page", summary: `One request has blocked all updates for ${formatUptime(health.busy_s)}` },
     ...Object.entries(health.problems).map(([part, { reason, since }]) => ({ severity: "failing", summary: `${part}: ${reason}`, since })),
     slowConnections.length > 0 && { severity: "ticket", summary: `${slowClients} reading notifications too slowly` },
-    ...alerts.map(alert => ({ ...alert, severity: alert.state === "firing" ? alert.severity : "pending", since: alert.since * 1000 })),
+    ...alerts.filter(({ alert }) => !REDUNDANT_RULES.includes(alert))
+      .map(alert => ({ ...alert, severity: alert.state === "firing" ? alert.severity : "pending", since: alert.since * 1000 })),
   ].filter(Boolean);
 }
 

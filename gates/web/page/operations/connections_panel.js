@@ -20,10 +20,10 @@ export function createConnectionsPanel(refresh) {
   const table = new PolledTable("Connections", [
     ["Client", connectionName, "name"],
     ["State", renderState],
-    ["Address", ({ address }) => address ?? "–"],
-    ["Connected", ({ since }) => renderTime(since * 1000)],
-    ["Subscriptions", ({ subscriptions }) => subscriptions, "number"],
-    ["Unread changes", ({ waiting }) => waiting, "number"],
+    ["Address", ({ address }) => address ?? "–", "secondary"],
+    ["Connected", ({ since }) => renderTime(since * 1000), "secondary"],
+    ["Subscriptions", ({ subscriptions }) => subscriptions, "number secondary"],
+    ["Unread changes", ({ waiting }) => waiting, "number secondary"],
     ["Action", renderButton, "actions"],
   ], {
     id: "connections", key: connectionName,

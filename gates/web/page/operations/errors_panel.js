@@ -6,7 +6,7 @@ import { badge, renderTime } from "./figures.js";
 import { PolledTable } from "./polled_table.js";
 
 // The log line of a failed HTTP request. Any other line is shown whole.
-const FAILED_REQUEST = /^(?<request>[A-Z]+ \S+) (?:from (?<client>.*?): )?(?<status>\d{3}) (?:[a-z_]+: )?(?<message>.*)$/s;
+const FAILED_REQUEST = /^(?<request>[A-Z]+ \S+) (?:from (?<client>.*?): )?(?<status>\d{3}) (?:(?:[a-z_]+|parsing failed): )?(?<message>.*)$/s;
 // log level: [text, style]
 const BADGES = { info: ["Failed", ""], warning: ["Warning", "warning"], error: ["Error", "error"], critical: ["Critical", "error"] };
 
@@ -14,8 +14,8 @@ export function createErrorsPanel() {
   const table = new PolledTable("Errors", [
     ["Time", ({ time }) => renderTime(time)],
     ["Status", ({ status, level }) => (status ? badge(`HTTP ${status}`, Number(status) >= 500 ? "error" : "") : badge(...BADGES[level]))],
-    ["Source", ({ request, source }) => el("code", {}, request ?? source), "name"],
     ["Message", ({ message }) => message, "prose"],
+    ["Source", ({ request, source }) => el("code", {}, request ?? source), "name"],
     ["Client", ({ client }) => client ?? "–"],
     ["Count", ({ count }) => count, "number"],
   ], {

@@ -44,7 +44,7 @@ const METRICS_BY_TOPIC = {
 const LATENCY_METRICS = [
   ["Update", "triplewire_update_seconds"],
   ["Waiting in the queue", "triplewire_core_wait_seconds"],
-  ["Processing, including subscriptions", "triplewire_core_work_seconds"],
+  ["Processing", "triplewire_core_work_seconds"],
   ["fsync", "triplewire_journal_sync_seconds"],
   ["Query", "triplewire_query_seconds"],
 ];

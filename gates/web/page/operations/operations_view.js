@@ -57,6 +57,7 @@ export function createOperationsView() {
       for (const panel of panels) panel.show({ ...report, metrics });
     } catch (error) {
       if (signal.aborted) return;
+      if (error.status === 403) poller.stop(); // each further poll would add an entry to the list of errors
       const isDenied = error.status === 401 || error.status === 403;
       setProblem(isDenied ? `For administrators: ${error.message}` : `Cannot load the broker's state (${error.message}). Retrying…`);
     }

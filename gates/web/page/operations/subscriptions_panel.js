@@ -18,8 +18,8 @@ export function createSubscriptionsPanel() {
   const table = new PolledTable("Subscriptions", [
     ["Name", ({ query }) => queryTitle(query), "name"],
     ["Evaluation", renderEvaluation],
-    ["Query", ({ query }) => el("code", {}, query.replace(PROLOGUE, "").slice(0, MAX_PREVIEW_CHARACTERS)), "clipped"],
-    ["Variants", ({ queries }) => queries, "number"],
+    ["Query", ({ query }) => el("code", {}, query.replace(PROLOGUE, "").slice(0, MAX_PREVIEW_CHARACTERS)), "clipped secondary"],
+    ["Variants", ({ queries }) => queries, "number secondary"],
     ["Action", renderButton, "actions"],
   ], {
     id: "units", key: ({ query }) => query,

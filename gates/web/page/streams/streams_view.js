@@ -87,7 +87,7 @@ function createStreamTable(onSubscribe) {
   return new PolledTable("Streams", [
     ["Name", renderName, "name"],
     ["Type", stream => badge(stream.type), "secondary"],
-    ["Rate", stream => formatRate(stream.rate), "number"],
+    ["Rate, 1 min", stream => formatRate(stream.rate), "number"],
     ["Events in history", stream => stream.historySize, "number secondary"],
     ["Sources", stream => stream.sourceCount, "number secondary"],
     ["Last event", stream => renderTime(stream.newestTime), "number"],
