@@ -6,7 +6,8 @@ import { guessRoles, mergeDateAndTime } from "./csv_columns.js";
 import { PROLOGUE, ROLES, createMapping } from "./csv_mapping.js";
 import { fetchClassProperties } from "./dataset_statistics.js";
 import { button, el, pluralize, preventOverlap, statusLine } from "../ui/dom.js";
-import { buildClassQuery } from "../rdf/query_builder.js";
+import { iconButton } from "../ui/icons.js";
+import { buildClassQuery, buildObservationQuery } from "../rdf/query_builder.js";
 import { navigate } from "../ui/router.js";
 
 const ROWS_PER_UPDATE = 1000; // other clients' updates can run between the batches
@@ -20,15 +21,17 @@ export class CsvImport {
     this.roles = guessRoles(this.table);
     this.onImported = onImported;
     this.status = statusLine();
-    this.preview = el("pre", { tabindex: 0, "aria-label": "The first row as triples" });
-    this.problemsNote = el("p", { class: "muted" });
-    this.subscribeButton = button("Subscribe", () => this.subscribeToRows(), { hidden: true });
-    this.importButton = button("", () => startImport(), { class: "primary" });
+    this.preview = el("pre", { tabindex: 0, role: "group", "aria-label": "The first row as triples" });
+    this.problemsNote = el("p", { class: "notice warning" });
+    this.viewButton = button("", () => this.viewRows().catch(error => this.status.show(error.message, true)), { class: "primary" });
+    this.importButton = button("", () => startImport());
     const startImport = preventOverlap(this.importButton, () => this.importRows());
     this.element = el("section", { class: "card csv-import", "aria-label": fileName },
-      el("h3", {}, fileName), this.createRoleTable(), this.preview, this.problemsNote,
-      el("div", { class: "tools" },
-        this.importButton, button("Close", () => this.element.remove()), this.subscribeButton, this.status.element));
+      el("div", { class: "tools" }, el("h3", { class: "spacer" }, fileName), iconButton("X", "Close", () => this.element.remove())),
+      el("div", { class: "data-columns" },
+        el("div", {}, el("p", { class: "muted" }, "Check the role of each column. Times without a zone are read as UTC."), this.createRoleTable()),
+        el("div", {}, el("p", { class: "muted" }, "The first row as triples"), this.preview)),
+      this.problemsNote, el("div", { class: "tools" }, this.viewButton, this.importButton, this.status.element));
     this.updatePreview();
   }
 
@@ -42,8 +45,8 @@ export class CsvImport {
         ...ROLES.map(role => el("option", { value: role, selected: role === this.roles[column] }, role)));
       return el("tr", {}, el("td", {}, name), el("td", {}, this.table.rows[0][column]), el("td", {}, select));
     });
-    const headings = ["column", "first value", "role"].map(text => el("th", { scope: "col" }, text));
-    return el("div", { class: "wide" }, el("table", { class: "plain level", "aria-label": "Columns" },
+    const headings = ["Column", "First value", "Role"].map(text => el("th", { scope: "col" }, text));
+    return el("div", { class: "wide" }, el("table", { "aria-label": "Columns" },
       el("thead", {}, el("tr", {}, ...headings)), el("tbody", {}, ...rows)));
   }
 
@@ -55,9 +58,13 @@ export class CsvImport {
     this.importButton.textContent = `Import ${pluralize(this.validRows.length, "row")}`;
     const problems = rows.flatMap(
       (row, index) => mapping.findProblems(row).slice(0, 1).map(problem => `row ${index + 2}: ${problem}`));
-    this.preview.textContent = this.validRows.length ? mapping.toTriples(...this.validRows[0]).join("\n") : "";
+    this.preview.textContent = this.validRows.length ? mapping.toTriples(...this.validRows[0]).join("\n\n") : "";
     const listed = problems.slice(0, MAX_LISTED_PROBLEMS).join("; ");
     const more = problems.length > MAX_LISTED_PROBLEMS ? `; and ${problems.length - MAX_LISTED_PROBLEMS} more` : "";
+    this.importButton.disabled = this.validRows.length === 0;
+    this.viewButton.textContent = this.roles.includes("number") ? "View chart" : "View live";
+    this.setImported(false);
+    this.problemsNote.hidden = problems.length === 0;
     this.problemsNote.textContent = problems.length
       ? `${pluralize(problems.length, "invalid row")} will be skipped. ${listed}${more}` : "";
   }
@@ -75,18 +82,28 @@ export class CsvImport {
       }
       const effect = addedCount ? pluralize(addedCount, "new triple") : "no new triples";
       this.status.show(`${pluralize(this.validRows.length, "row")} imported: ${effect}.`);
-      this.subscribeButton.hidden = false;
-      this.subscribeButton.focus();
+      this.setImported(true);
+      this.viewButton.focus();
     } catch (error) {
       this.status.show(`${error.message}\nThe rows imported so far remain. Importing again creates no duplicates.`, true);
     }
     this.onImported();
   }
 
-  /** Open a live query for the class of the imported rows. */
-  async subscribeToRows() {
-    const { classIri } = this.mapping;
-    const statistics = await fetchClassProperties(classIri);
-    navigate("query", { sparql: buildClassQuery(classIri, this.validRows.length, statistics), live: 1 });
+  setImported(isImported) {
+    this.viewButton.hidden = !isImported;
+    this.importButton.classList.toggle("primary", !isImported);
+  }
+
+  /** Open a live query for the imported rows. */
+  async viewRows() {
+    navigate("query", { sparql: await this.buildQuery(), live: 1, ...(this.roles.includes("number") && { view: "chart" }) });
+  }
+
+  async buildQuery() {
+    const { classIri, hasObservations, describeObservations } = this.mapping;
+    if (!hasObservations) return buildClassQuery(classIri, this.validRows.length, await fetchClassProperties(classIri));
+    const { sensors, properties, count } = describeObservations(this.validRows.map(([row]) => row));
+    return buildObservationQuery(this.title, sensors, properties, count);
   }
 }

@@ -6,6 +6,7 @@ import { formatIri } from "../rdf/prefixes.js";
 
 export const ROLES = ["name", "time", "time, month first", "number", "property", "latitude", "longitude", "text", "ignore"];
 const BASE_IRI = "http://example.org/";
+const BASE_PREFIX = new Map([[BASE_IRI, "ex"]]);
 export const PROLOGUE = `PREFIX ex: <${BASE_IRI}>
 PREFIX sosa: <http://www.w3.org/ns/sosa/>
 PREFIX rdfs: <http://www.w3.org/2000/01/rdf-schema#>
@@ -16,8 +17,9 @@ PREFIX xsd: <http://www.w3.org/2001/XMLSchema#>
 /**
  * Create the mapping for a table whose columns have the given roles.
  *
- * @returns `toTriples(row, index)` gives lines of Turtle, `findProblems(row)` describes the row's invalid values, and
- *   `classIri` is the class of the created resources.
+ * @returns `toTriples(row, index)` gives lines of Turtle, and `findProblems(row)` describes the row's invalid values.
+ *   If `hasObservations`, `describeObservations(rows)` gives { sensors, properties, count }. Otherwise `classIri` is the
+ *   class of the created resources.
  */
 export function createMapping(table, roles, title) {
   const { names } = table;
@@ -71,14 +73,19 @@ export function createMapping(table, roles, title) {
       .filter(column => column !== undefined && !isMissingValue(row[column]) && !readNumber(row, column))
       .map(column => `${names[column]}: ${row[column]} is not a number`),
   ].filter(Boolean);
-  const classIri = hasObservations ? "http://www.w3.org/ns/sosa/Observation" : BASE_IRI + percentEncode(title);
-  return { toTriples, findProblems, classIri };
+  const toIris = values => [...new Set(values)].map(value => BASE_IRI + percentEncode(value));
+  const describeObservations = rows => ({
+    sensors: toIris(rows.map(row => (hasName(row) ? row[nameColumn] : title))),
+    properties: toIris(rows.flatMap(row => numberColumns.map(column => observedProperty(row, column)))),
+    count: rows.length * numberColumns.length,
+  });
+  return { toTriples, findProblems, hasObservations, describeObservations, classIri: BASE_IRI + percentEncode(title) };
 }
 
 /** Percent-encode a value for use in an IRI, so that different values give different IRIs. */
 const percentEncode = value => value.trim().replace(/[^\p{L}\p{N}_.-]+/gu, unsafe => [...new TextEncoder().encode(unsafe)]
   .map(byte => `%${byte.toString(16).toUpperCase().padStart(2, "0")}`).join(""));
-const mintIri = value => formatIri(BASE_IRI + percentEncode(value));
+const mintIri = value => formatIri(BASE_IRI + percentEncode(value), BASE_PREFIX);
 
 // Every escape sequence that JSON.stringify writes is also valid in SPARQL.
 const quote = value => JSON.stringify(value);

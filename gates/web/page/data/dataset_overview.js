@@ -1,10 +1,11 @@
 // Tables of the dataset's classes and properties, each with a button that opens a live query.
 
-import { fetchClassProperties, fetchGraphNames, fetchStatistics } from "./dataset_statistics.js";
-import { button, el, setText, statusLine } from "../ui/dom.js";
+import { MAX_LISTED_IRIS, fetchClassProperties, fetchGraphNames, fetchStatistics } from "./dataset_statistics.js";
+import { button, el, pluralize, setText, statusLine } from "../ui/dom.js";
+import { prefixesByNamespace, splitIri } from "../rdf/prefixes.js";
 import { buildClassQuery, buildPropertyQuery } from "../rdf/query_builder.js";
 import { navigate } from "../ui/router.js";
-import { renderResourceLink, renderTerm } from "../rdf/term_view.js";
+import { renderResourceLink, renderTerm, shortName } from "../rdf/term_view.js";
 
 const MIN_POLL_INTERVAL_MS = 5000;
 const POLL_INTERVAL_FACTOR = 50; // times the duration of a refresh, which limits the load on the broker
@@ -15,13 +16,18 @@ export class DatasetOverview {
   constructor(onRefresh) {
     this.onRefresh = onRefresh;
     this.status = statusLine();
-    this.classTable = new CountTable("Classes", ["class", "instances", "example"],
+    this.size = el("span", { class: "muted" }, "Loading…");
+    this.classTable = new CountTable("Classes", ["Class", "Instances"],
       (iri, count) => this.subscribeToClass(iri, count));
-    this.propertyTable = new CountTable("Properties", ["property", "triples", "example"],
+    this.propertyTable = new CountTable("Properties", ["Property", "Triples"],
       (iri, count) => navigate("query", { sparql: buildPropertyQuery(iri, count, this.graph), live: 1 }));
-    this.graphSelect = el("select", { id: "graph", on: { change: () => this.refresh() } });
-    this.graphField = el("p", { class: "tools", hidden: true }, el("label", { for: "graph" }, "Graph"), this.graphSelect);
-    this.element = el("div", {}, this.graphField, this.status.element, this.classTable.element, this.propertyTable.element);
+    this.graphSelect = el("select", { id: "graph", on: { change: () => {
+      this.hasChosenGraph = true;
+      this.refresh();
+    } } });
+    this.graphField = el("div", { class: "tools", hidden: true }, el("label", { for: "graph" }, "Graph"), this.graphSelect);
+    this.element = el("div", { class: "data-stack" }, el("div", { class: "tools" }, this.graphField, this.size, this.status.element),
+      el("div", { class: "data-columns" }, this.classTable.element, this.propertyTable.element));
     this.latestRefreshId = 0;
   }
 
@@ -50,14 +56,22 @@ export class DatasetOverview {
       const [statistics, graphs] = await Promise.all([fetchStatistics(this.graph), fetchGraphNames()]);
       if (refreshId !== this.latestRefreshId) return;
       const { classes, properties, tripleCount, isComplete } = statistics;
+      const countedGraph = this.graph;
       this.setGraphOptions(graphs);
+      if (tripleCount === 0 && !countedGraph && graphs.length > 0 && !this.hasChosenGraph) this.graphSelect.value = graphs[0];
+      if (this.graph !== countedGraph) return void await this.refresh();
       this.classTable.show(classes);
       this.propertyTable.show(properties);
-      this.status.show(isComplete ? "" : `Only the first ${tripleCount.toLocaleString("en")} triples are counted.`);
+      const isListCut = Math.max(classes.length, properties.length) >= MAX_LISTED_IRIS;
+      const size = pluralize(tripleCount, "triple");
+      setText(this.size, isComplete ? `${isListCut ? "At least " : ""}${size}` : `Only the first ${size} are counted.`);
+      this.status.show(isListCut ? `Only the ${MAX_LISTED_IRIS} most used classes and properties are listed.` : "");
       this.onRefresh(tripleCount === 0 && graphs.length === 0);
     } catch (error) {
       if (refreshId !== this.latestRefreshId) return;
       this.status.show(error.message, true);
+      setText(this.size, "");
+      this.onRefresh(false);
       if (error.status) return; // do not repeat a request that the broker has rejected
     }
     const intervalMs = Math.max(MIN_POLL_INTERVAL_MS, POLL_INTERVAL_FACTOR * (performance.now() - startedAt));
@@ -74,7 +88,7 @@ export class DatasetOverview {
     const iris = ["", ...graphs];
     if ([...this.graphSelect.options].map(option => option.value).join("\n") === iris.join("\n")) return;
     const { value } = this.graphSelect;
-    this.graphSelect.replaceChildren(...iris.map(iri => el("option", { value: iri, selected: iri === value }, iri || "default")));
+    this.graphSelect.replaceChildren(...iris.map(iri => el("option", { value: iri, selected: iri === value }, iri || "Default graph")));
   }
 
   async subscribeToClass(iri, instanceCount) {
@@ -89,13 +103,14 @@ export class DatasetOverview {
 
 /** Table of IRIs with counts. Each IRI keeps its row element across refreshes, so that its button keeps the focus. */
 class CountTable {
-  constructor(title, columnNames, onSubscribe) {
+  constructor(title, [nameHeading, countHeading], onSubscribe) {
     this.onSubscribe = onSubscribe;
     this.rowsByIri = new Map();
     this.body = el("tbody");
-    const head = el("thead", {}, el("tr", {}, ...[...columnNames, "live"].map(name => el("th", { scope: "col" }, name))));
+    const head = el("thead", {}, el("tr", {}, el("th", {}, nameHeading), el("th", { class: "number" }, countHeading),
+      el("th", { class: "example" }, "Example"), el("th", { class: "action" }, el("span", { class: "visually-hidden" }, "Action"))));
     this.element = el("section", { "aria-label": title, hidden: true }, el("h3", {}, title),
-      el("div", { class: "wide" }, el("table", { class: "plain level", "aria-label": title }, head, this.body)));
+      el("div", { class: "wide" }, el("table", { class: "count-table", "aria-label": title }, head, this.body)));
   }
 
   show(entries) {
@@ -117,11 +132,12 @@ class CountTable {
 
   createRow(iri, example) {
     const link = renderResourceLink(iri);
-    const row = { count: 0, countCell: el("td") };
-    const subscribeButton = button("Subscribe", () => this.onSubscribe(iri, row.count),
-      { "aria-label": `Subscribe to ${link.textContent}` });
+    const row = { count: 0, countCell: el("td", { class: "number" }) };
+    const subscribeButton = button("View live", () => this.onSubscribe(iri, row.count),
+      { "aria-label": `View live: ${shortName(iri)}` });
     row.element = el("tr", {},
-      el("td", {}, link), row.countCell, el("td", {}, example ? renderTerm(example) : ""), el("td", {}, subscribeButton));
+      el("td", {}, link, " ", el("small", {}, prefixesByNamespace().get(splitIri(iri)[0]))), row.countCell,
+      el("td", { class: "example" }, renderTerm(example)), el("td", { class: "action" }, subscribeButton));
     return row;
   }
 }

@@ -4,9 +4,10 @@
 import { sendQuery } from "../api/broker.js";
 
 const MAX_COUNTED_TRIPLES = 300_000;
-const MAX_LISTED_IRIS = 200;
+export const MAX_LISTED_IRIS = 200;
 
-const selectRows = async sparql => (await sendQuery(sparql)).results.results.bindings;
+export const inAnyGraph = pattern => `{ ${pattern} } UNION { GRAPH ?graph { ${pattern} } }`;
+export const selectRows = async (sparql, signal = undefined) => (await sendQuery(sparql, {}, signal)).results.results.bindings;
 const inGraph = (graph, pattern) => (graph ? `GRAPH <${graph}> { ${pattern} }` : pattern);
 
 /**
@@ -17,7 +18,7 @@ const inGraph = (graph, pattern) => (graph ? `GRAPH <${graph}> { ${pattern} }` :
 export async function fetchStatistics(graph = null) {
   const countByIri = pattern => selectRows(`SELECT ?iri (COUNT(*) AS ?count) (SAMPLE(?term) AS ?example)
     { { SELECT ?iri ?term { ${inGraph(graph, pattern)} } LIMIT ${MAX_COUNTED_TRIPLES} } }
-    GROUP BY ?iri ORDER BY DESC(?count) LIMIT ${MAX_LISTED_IRIS}`);
+    GROUP BY ?iri ORDER BY DESC(?count) ?iri LIMIT ${MAX_LISTED_IRIS}`);
   const [classes, properties] = await Promise.all([countByIri("?term a ?iri"), countByIri("?subject ?iri ?term")]);
   const tripleCount = properties.reduce((sum, { count }) => sum + Number(count?.value ?? 0), 0);
   const toEntries = rows => rows.filter(({ iri }) => iri?.type === "uri")
@@ -37,15 +38,15 @@ export async function fetchGraphNames() {
 /**
  * Fetch the properties of a sample of a class's instances, as { properties, sampleSize }.
  *
- * Each property is { iri, instanceCount, valueCount, example }.
+ * Each property is { iri, instanceCount, valueCount, example, instance }, with one of its values and one of its subjects.
  */
 export async function fetchClassProperties(classIri, graph = null) {
   const rows = await selectRows(`SELECT ?iri (COUNT(DISTINCT ?instance) AS ?instances) (COUNT(*) AS ?values)
-    (SAMPLE(?value) AS ?example) {
+    (SAMPLE(?value) AS ?example) (SAMPLE(?instance) AS ?anyInstance) {
       { SELECT DISTINCT ?instance { ${inGraph(graph, `?instance a <${classIri}>`)} } LIMIT 500 }
       ${inGraph(graph, "?instance ?iri ?value")}
     } GROUP BY ?iri ORDER BY DESC(?instances) ?iri`);
-  const properties = rows.filter(({ iri }) => iri).map(({ iri, instances, values, example }) => (
-    { iri: iri.value, instanceCount: Number(instances.value), valueCount: Number(values.value), example }));
+  const properties = rows.filter(({ iri }) => iri).map(({ iri, instances, values, example, anyInstance }) => (
+    { iri: iri.value, instanceCount: Number(instances.value), valueCount: Number(values.value), example, instance: anyInstance }));
   return { properties, sampleSize: Math.max(0, ...properties.map(({ instanceCount }) => instanceCount)) };
 }

@@ -1,8 +1,17 @@
 // Reading and uploading of the files that the user drops or selects.
 
 import { uploadRdf } from "../api/broker.js";
+import { rememberPrefixes } from "../rdf/prefixes.js";
+import { pluralize } from "../ui/dom.js";
 import { decodeText } from "../ui/text_decoding.js";
+import { inAnyGraph, selectRows } from "./dataset_statistics.js";
 
+const MAX_PARSED_BYTES = 5 * 1024 * 1024; // parsing more would freeze the page
+const PREFIX_DECLARATIONS = {
+  "application/rdf+xml": /xmlns:([\w.-]+)\s*=\s*["']([^"'&]+)["']/g,
+  "application/ld+json": /"([\w.-]+)"\s*:\s*"([^"]+[#/:])"/g,
+  default: /(?:^|[.>])[ \t]*@?prefix\s+([\w.-]+):\s*<([^>\s]*)(?=>)/gim,
+};
 const GRAPH_MEDIA_TYPES = {
   ttl: "text/turtle", turtle: "text/turtle", nt: "application/n-triples", n3: "text/n3", rdf: "application/rdf+xml",
   owl: "application/rdf+xml", xml: "application/rdf+xml", jsonld: "application/ld+json",
@@ -29,9 +38,37 @@ function readBytes(file) {
 
 export const readText = async file => decodeText(await readBytes(file));
 
-/** Upload an RDF file. Triples go into the default graph, and quads into their named graphs. */
+/**
+ * Upload an RDF file, remember its prefixes, and return a sentence that says how many triples came.
+ *
+ * Triples go into the default graph, and quads into their named graphs. The Graph Store Protocol reports no count, so
+ * the page counts the triples in the file, or if it cannot parse the file, the growth of the dataset.
+ */
 export async function importRdfFile(file) {
   const extension = extensionOf(file.name);
-  if (extension in DATASET_MEDIA_TYPES) await uploadRdf(await readBytes(file), DATASET_MEDIA_TYPES[extension], {});
-  else await uploadRdf(await readBytes(file), GRAPH_MEDIA_TYPES[extension]);
+  const mediaType = DATASET_MEDIA_TYPES[extension] ?? GRAPH_MEDIA_TYPES[extension];
+  const bytes = await readBytes(file);
+  const head = new TextDecoder().decode(bytes.slice(0, MAX_PARSED_BYTES));
+  const tripleCount = bytes.byteLength <= MAX_PARSED_BYTES ? await countDocumentTriples(head).catch(() => null) : null;
+  const sizeBefore = tripleCount === null ? await countStoredTriples() : NaN;
+  await uploadRdf(bytes, mediaType, extension in DATASET_MEDIA_TYPES ? {} : undefined);
+  rememberPrefixes(findPrefixes(head, mediaType));
+  if (tripleCount !== null) return `Imported ${pluralize(tripleCount, "triple")} from ${file.name}.`;
+  const growth = await countStoredTriples() - sizeBefore;
+  return `Imported ${file.name}.${growth >= 0 ? ` The dataset grew by ${pluralize(growth, "triple")}.` : ""}`;
 }
+
+function findPrefixes(text, mediaType) {
+  const declarations = mediaType === "application/ld+json" ? /"@context"[^{]*\{(?:[^{}]|\{[^{}]*\})*/.exec(text)?.[0] ?? "" : text;
+  return [...declarations.matchAll(PREFIX_DECLARATIONS[mediaType] ?? PREFIX_DECLARATIONS.default)].map(match => match.slice(1));
+}
+
+async function countDocumentTriples(text) {
+  const { Parser } = await import("../vendor/n3.js");
+  const quads = new Parser().parse(text);
+  return new Set(quads.map(({ subject, predicate, object, graph }) => `${graph.id} ${subject.id} ${predicate.id} ${object.id}`)).size;
+}
+
+/** Count the dataset's triples. Return NaN if the broker refuses. */
+const countStoredTriples = () => selectRows(`SELECT (COUNT(*) AS ?count) { ${inAnyGraph("?s ?p ?o")} }`)
+  .then(([{ count }]) => Number(count.value), () => NaN);

@@ -2,11 +2,11 @@
 
 import { el, svg } from "../ui/dom.js";
 import { requestLabel } from "../rdf/labels.js";
-import { abbreviateIri, splitIri } from "../rdf/prefixes.js";
-import { routeHref } from "../ui/router.js";
+import { resourceHref, shortName, termText } from "../rdf/term_view.js";
 
-const MAX_NEIGHBORS_PER_SIDE = 12;
-const [WIDTH, ROW_HEIGHT, NODE_WIDTH] = [860, 34, 220];
+const MAX_NEIGHBORS_PER_SIDE = 8;
+const [WIDTH, ROW_HEIGHT, NODE_WIDTH] = [1040, 34, 210];
+const EDGE_LABEL_WIDTH = 115;
 const MAX_LABEL_CHARACTERS = 30;
 
 /** Diagram of the resources that are directly linked to one resource. */
@@ -14,12 +14,11 @@ export class Neighborhood {
   constructor() {
     this.canvas = el("div", { class: "neighborhood" });
     this.overflowNote = el("p", { class: "muted" });
-    this.element = el("figure", { "aria-label": "Neighborhood" }, this.canvas, this.overflowNote);
+    this.element = el("section", { class: "card", "aria-label": "Diagram", hidden: true }, el("h3", {}, "Diagram"), this.canvas, this.overflowNote);
   }
 
   /** Draw a resource, given its rows of { property, value } and the rows of { subject, property } that refer to it. */
   show(iri, outgoingRows, incomingRows) {
-    if (iri === null) return;
     const outgoing = collectNeighbors(iri, outgoingRows, "value");
     const incoming = collectNeighbors(iri, incomingRows, "subject");
     const key = JSON.stringify([iri, incoming, outgoing]);
@@ -29,13 +28,13 @@ export class Neighborhood {
     const [left, right] = [incoming.slice(0, MAX_NEIGHBORS_PER_SIDE), outgoing.slice(0, MAX_NEIGHBORS_PER_SIDE)];
     const height = Math.max(left.length, right.length, 1) * ROW_HEIGHT + 16;
     const summary = `${incoming.length} incoming and ${outgoing.length} outgoing links`;
-    this.canvas.replaceChildren(svg("svg", { class: "graph", viewBox: `0 0 ${WIDTH} ${height}`, role: "group", "aria-label": summary },
+    this.canvas.replaceChildren(svg("svg", { viewBox: `0 0 ${WIDTH} ${height}`, role: "group", "aria-label": summary },
       ...left.flatMap((neighbor, index) => drawNeighbor(neighbor, 0, rowY(index, left.length, height), height, true)),
       ...right.flatMap((neighbor, index) => (
         drawNeighbor(neighbor, WIDTH - NODE_WIDTH, rowY(index, right.length, height), height, false))),
       drawNode(iri, (WIDTH - NODE_WIDTH) / 2, height / 2, true)));
     const omittedCount = incoming.length + outgoing.length - left.length - right.length;
-    this.overflowNote.textContent = omittedCount ? `${omittedCount} more are in the tables below.` : "";
+    this.overflowNote.textContent = omittedCount ? `${omittedCount} more are in the tables above.` : "";
   }
 }
 
@@ -46,7 +45,7 @@ function collectNeighbors(iri, rows, variable) {
     const term = row[variable];
     if (term?.type !== "uri" || term.value === iri) continue;
     const names = propertiesByNeighbor.get(term.value) ?? new Set();
-    propertiesByNeighbor.set(term.value, names.add(abbreviateIri(row.property.value) ?? splitIri(row.property.value)[1]));
+    propertiesByNeighbor.set(term.value, names.add(shortName(row.property.value)));
   }
   return [...propertiesByNeighbor].map(([neighbor, names]) => [neighbor, [...names].join(", ")])
     .sort(([a], [b]) => (a < b ? -1 : 1));
@@ -57,24 +56,27 @@ const rowY = (index, count, height) => height / 2 + (index - (count - 1) / 2) * 
 /** Draw a neighbor and its labeled edge to the center. */
 function drawNeighbor([iri, propertyNames], x, y, height, isLeft) {
   const [fromX, toX] = isLeft ? [NODE_WIDTH, (WIDTH - NODE_WIDTH) / 2] : [(WIDTH + NODE_WIDTH) / 2, WIDTH - NODE_WIDTH];
-  const pathData = isLeft ? `M${fromX} ${y} L${toX} ${height / 2}` : `M${fromX} ${height / 2} L${toX} ${y}`;
+  // The edge is level under its label, and then curves to the center.
+  const [outerX, bendX, innerX] = isLeft ? [fromX, fromX + EDGE_LABEL_WIDTH, toX] : [toX, toX - EDGE_LABEL_WIDTH, fromX];
+  const middleX = (bendX + innerX) / 2;
+  const pathData = `M${outerX} ${y} H${bendX} C${middleX} ${y} ${middleX} ${height / 2} ${innerX} ${height / 2}`;
   return [
     svg("path", { class: "edge", d: pathData }),
     svg("text", { class: "property", x: isLeft ? fromX + 4 : toX - 4, y: y - 4, "text-anchor": isLeft ? "start" : "end" },
-      truncate(propertyNames, 16)),
+      truncate(propertyNames, 19)),
     drawNode(iri, x, y, false),
   ];
 }
 
 function drawNode(iri, x, y, isCenter) {
-  const name = abbreviateIri(iri) ?? splitIri(iri)[1] ?? iri;
+  const name = termText({ type: "uri", value: iri });
   const text = svg("text", { x: x + NODE_WIDTH / 2, y: y + 4, "text-anchor": "middle" }, truncate(name, MAX_LABEL_CHARACTERS));
-  requestLabel(iri, label => { text.textContent = truncate(label, MAX_LABEL_CHARACTERS); });
+  requestLabel(iri, label => { text.textContent = truncate(label, MAX_LABEL_CHARACTERS); }, text);
   const box = svg("rect", { x, y: y - ROW_HEIGHT / 2 + 4, width: NODE_WIDTH, height: ROW_HEIGHT - 8, rx: 4 });
   const children = [svg("title", {}, iri), box, text];
   return isCenter
     ? svg("g", { class: "center" }, ...children)
-    : svg("a", { href: routeHref("data", { thing: iri }), "aria-label": name }, ...children);
+    : svg("a", { href: resourceHref(iri) }, ...children);
 }
 
 const truncate = (text, maxLength) => (text.length > maxLength ? `${text.slice(0, maxLength - 1)}\u2026` : text);

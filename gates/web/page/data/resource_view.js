@@ -1,57 +1,148 @@
-// The page of one resource: its properties, the triples that refer to it, and a diagram. All three update live.
+// The page of one resource: its present values, history, properties, references and a diagram. All update live.
+//
+// The page first inspects the resource with ordinary queries, to choose subscriptions of a bounded size. It inspects the
+// resource again when its links change, for example because the first observation has arrived.
 
-import { throttle } from "../ui/batching.js";
-import { el } from "../ui/dom.js";
 import { requestLabel } from "../rdf/labels.js";
-import { Neighborhood } from "./neighborhood.js";
-import { abbreviateIri } from "../rdf/prefixes.js";
-import { QueryResults } from "../results/query_results.js";
-import { createProblemNotice } from "../results/results_status.js";
-import { ResultsView } from "../results/results_view.js";
+import { isValidIri } from "../rdf/prefixes.js";
+import { RDF_TYPE, readableName } from "../rdf/query_writer.js";
+import { shortName, termText } from "../rdf/term_view.js";
+import { createStateBadge } from "../results/results_status.js";
+import { throttle } from "../ui/batching.js";
+import { copyButton } from "../ui/clipboard.js";
+import { emptyState } from "../ui/controls.js";
+import { el, setText } from "../ui/dom.js";
+import { icon } from "../ui/icons.js";
 import { routeHref } from "../ui/router.js";
+import { Neighborhood } from "./neighborhood.js";
+import { ResourceHistory } from "./resource_history.js";
+import { fetchLinks } from "./resource_queries.js";
+import { classBadge } from "./resource_search.js";
+import { ResourceTriples } from "./resource_triples.js";
+import { ResourceValues, findOwnUnit } from "./resource_values.js";
+import { MAX_SERIES, discoverSeries, isUnitRow } from "./series_discovery.js";
 
-const MAX_INCOMING_TRIPLES = 500; // a class can have millions of instances
+// The pause between inspections doubles, because the shape of a busy sensor's data rarely changes.
+const [MIN_PAUSE_MS, MAX_PAUSE_MS] = [1000, 60_000];
+const NO_HISTORY = "No history is stored for this resource. A chart appears when it has several observations, each with a time and a number.";
 
-const inAnyGraph = pattern => `{ ${pattern} } UNION { GRAPH ?graph { ${pattern} } }`;
-
-/** Live view of the triples that have one IRI as their subject or object. */
+/** Live page of one resource. Its queries and subscriptions end with `destroy()`. */
 export class ResourceView {
-  constructor() {
-    this.iri = null;
-    this.heading = el("h2", { tabindex: -1 });
-    this.fullIri = el("code", { class: "muted" });
-    const diagram = new Neighborhood();
-    const drawDiagram = throttle(() => diagram.show(this.iri, this.outgoing.bag.currentRows(), this.incoming.bag.currentRows()), 300);
-    this.outgoing = new QueryResults();
-    this.incoming = new QueryResults();
-    for (const results of [this.outgoing, this.incoming]) results.addEventListener("rows", drawDiagram);
-    this.element = el("article", { hidden: true },
-      el("p", {}, el("a", { href: routeHref("data") }, "All data")), this.heading, el("p", {}, this.fullIri), diagram.element,
-      ...[[this.outgoing, "Outgoing triples"], [this.incoming, "Incoming triples"]].flatMap(([results, title]) => [
-        el("h3", {}, title), createProblemNotice(results), new ResultsView(results, title).element]));
-  }
-
-  /** Show a resource, or hide the view if `iri` is null. */
-  show(iri) {
-    this.element.hidden = iri === null;
-    if (iri === this.iri) return;
+  constructor(iri) {
     this.iri = iri;
-    this.outgoing.stop();
-    this.incoming.stop();
-    if (iri === null) return;
-    const name = abbreviateIri(iri) ?? iri;
-    this.heading.textContent = name;
-    this.fullIri.textContent = iri;
-    requestLabel(iri, label => {
-      if (this.iri === iri && !name.endsWith(`:${label}`)) this.heading.textContent = `${label} (${name})`;
-    });
-    if (/[<>"{}|^`\\\x00-\x20]/.test(iri)) {
-      this.fullIri.textContent = "This is not an IRI.";
+    this.controller = new AbortController();
+    this.pauseMs = MIN_PAUSE_MS;
+    this.series = null; // until the first inspection ends
+    this.heading = el("h2", { tabindex: -1 }, shortName(iri) || "Resource");
+    this.classes = el("span", { class: "tools" });
+    this.problem = el("p", { class: "notice error", role: "alert", hidden: true });
+    this.note = el("p", { class: "card muted resource-note", hidden: true });
+    this.values = new ResourceValues();
+    this.history = new ResourceHistory(() => this.heading.textContent);
+    this.properties = new ResourceTriples(iri, "Properties", false);
+    this.references = new ResourceTriples(iri, "References", true);
+    this.diagram = new Neighborhood();
+    this.element = el("article", { class: "view resource-view" }, this.createHeader());
+    if (!isValidIri(iri)) {
+      this.element.append(emptyState("TriangleAlert", "This is not an IRI", "The link may be incomplete.",
+        el("a", { class: "button", href: routeHref("data") }, "Search the data")));
       return;
     }
-    this.outgoing.run(`SELECT ?property ?value ?graph { ${inAnyGraph(`<${iri}> ?property ?value`)} }`, { isLive: true });
-    this.incoming.run(
-      `SELECT ?subject ?property ?graph { ${inAnyGraph(`?subject ?property <${iri}>`)} } LIMIT ${MAX_INCOMING_TRIPLES}`, { isLive: true });
-    this.heading.focus();
+    this.element.append(this.problem, this.values.element, this.history.element, this.note,
+      el("div", { class: "data-columns" }, this.properties.element, this.references.element), this.diagram.element);
+    requestLabel(iri, label => setText(this.heading, label), this.heading);
+    this.scheduleRender = throttle(() => this.render(), 100);
+    for (const { results } of [this.properties, this.references]) {
+      results.addEventListener("rows", () => this.render());
+      results.addEventListener("state", this.scheduleRender);
+      results.addEventListener("change", ({ detail: { added, removed, changed } }) => {
+        if (added.length || removed.length || changed.some(([, row]) => row.value?.type !== "literal")) this.requestInspection();
+      });
+    }
+    this.inspect();
   }
+
+  createHeader() {
+    const back = el("a", { class: "button quiet", href: routeHref("data"), "aria-label": "All data", title: "All data" }, icon("ArrowLeft"));
+    return el("div", { class: "view-header" }, back, this.heading, this.classes, createStateBadge(this.properties.results),
+      el("div", { class: "resource-iri" }, el("code", { class: "muted" }, this.iri),
+        copyButton("Copy", () => this.iri, { class: "quiet", "aria-label": "Copy IRI" })));
+  }
+
+  requestInspection() {
+    if (this.isInspectionBlocked) this.needsInspection = true;
+    else this.inspect();
+  }
+
+  async inspect() {
+    const { signal } = this.controller;
+    this.isInspectionBlocked = true;
+    this.needsInspection = false;
+    try {
+      const [outgoing, incoming] = await Promise.all([false, true].map(isIncoming => fetchLinks(this.iri, isIncoming, signal)));
+      signal.throwIfAborted();
+      this.properties.show(outgoing);
+      this.references.show(incoming);
+      this.series = await discoverSeries([...incoming, ...outgoing].filter(({ leadsToNodes }) => leadsToNodes), signal);
+      for (const { term } of this.series.flatMap(({ dimensions }) => dimensions)) if (term?.type === "uri") requestLabel(term.value, this.scheduleRender);
+      this.error = "";
+    } catch (error) {
+      this.error = error.message;
+      this.needsInspection ||= !error.status; // the broker is unreachable
+    }
+    if (signal.aborted) return;
+    this.render();
+    this.pauseTimer = setTimeout(() => {
+      this.isInspectionBlocked = false;
+      if (this.needsInspection) this.inspect();
+    }, this.pauseMs);
+    this.pauseMs = Math.min(2 * this.pauseMs, MAX_PAUSE_MS);
+  }
+
+  render() {
+    if (this.controller.signal.aborted) return;
+    const { results } = this.properties;
+    setText(this.problem, this.error || results.problem || this.references.results.problem);
+    this.problem.hidden = !this.problem.textContent;
+    if (!results.hasResults) return;
+    const rows = results.rows();
+    const classes = [...new Set(rows.filter(({ property, value }) => property.value === RDF_TYPE && value.type === "uri").map(({ value }) => value.value))];
+    if (classes.join() !== this.shownClasses) this.classes.replaceChildren(...classes.map(classBadge));
+    this.shownClasses = classes.join();
+    const allSeries = describeSeries(this.series?.slice(0, MAX_SERIES) ?? [], findOwnUnit(rows));
+    this.values.show(rows, allSeries);
+    this.history.show(allSeries.filter(({ count }) => count > 1));
+    this.diagram.show(this.iri, rows, this.references.results.rows());
+    const isSensor = allSeries.length > 0 || rows.some(isUnitRow) || classes.some(iri => /sensor$/i.test(iri)) || this.values.ownValues.length > 0;
+    setText(this.note, this.describeHistory(isSensor));
+    this.note.hidden = !this.note.textContent;
+  }
+
+  describeHistory(isSensor) {
+    if (this.series?.length > MAX_SERIES) return `Only the first ${MAX_SERIES} series are shown.`;
+    if (!isSensor || this.error || !this.history.element.hidden) return "";
+    return this.series === null ? "Looking for history…" : NO_HISTORY;
+  }
+
+  destroy() {
+    this.controller.abort();
+    clearTimeout(this.pauseTimer);
+    for (const part of [this.values, this.history, this.properties, this.references]) part.destroy();
+    this.element.remove();
+  }
+}
+
+/** Give each series a name, which may be empty. The resource's own unit applies if all series measure the same thing. */
+function describeSeries(allSeries, ownUnit) {
+  const hasOneQuantity = new Set(allSeries.map(({ link }) => link)).size === allSeries.length;
+  return allSeries.map(series => {
+    const differs = ({ path, term }) => allSeries.some(({ dimensions }) => (
+      dimensions.some(other => other.path.join() === path.join() && other.term?.value !== term?.value)));
+    const named = series.dimensions.filter(dimension => !dimension.isUnit && (differs(dimension) || /property$/i.test(dimension.path[0])));
+    const words = [
+      ...(named.length ? named : series.dimensions.filter(differs)).map(({ term }) => termText(term)),
+      ...[series.nameIri, ...series.valuePath].filter(Boolean).map(readableName).filter(name => !["Value", "Result"].includes(name)),
+    ];
+    return { ...series, name: words.filter(Boolean).join(" · "), unit: series.unit ?? (hasOneQuantity ? ownUnit : undefined) };
+  });
 }

@@ -1,41 +1,87 @@
-// A small sample dataset: six weather stations with simulated temperature readings.
+// The sample: six weather stations with simulated readings, and a dashboard for them. All its resources are in one namespace.
 
-const PROLOGUE = `PREFIX ex: <http://example.org/>
-PREFIX sosa: <http://www.w3.org/ns/sosa/>
-PREFIX rdfs: <http://www.w3.org/2000/01/rdf-schema#>
-PREFIX wgs: <http://www.w3.org/2003/01/geo/wgs84_pos#>
-PREFIX xsd: <http://www.w3.org/2001/XMLSchema#>
-`;
-// [name, latitude, longitude, mean temperature]. Only the coordinates are real.
+import { COMMON_PREFIXES } from "../rdf/common_vocabularies.js";
+import { usedPrefixes } from "../rdf/tokenizer.js";
+
+export const SAMPLE_NAMESPACE = "http://example.org/triplewire/sample/";
+export const READING_INTERVAL_MS = 2000;
+const KEPT_READINGS = 60; // of each sensor
+const NAMESPACES = new Map([...COMMON_PREFIXES, ["sample", SAMPLE_NAMESPACE]]);
+// [name, latitude, longitude, mean temperature, mean wind speed]. Only the coordinates are real.
 const STATIONS = [
-  ["Reykjavik", 64.15, -21.94, 5], ["Lisbon", 38.72, -9.14, 17], ["Nairobi", -1.29, 36.82, 19],
-  ["Delhi", 28.61, 77.21, 27], ["Tokyo", 35.68, 139.69, 16], ["Lima", -12.05, -77.04, 20],
+  ["Reykjavik", 64.15, -21.94, 6, 34], ["Lisbon", 38.72, -9.14, 16, 22], ["Nairobi", -1.29, 36.82, 24.5, 14],
+  ["Delhi", 28.61, 77.21, 29, 9], ["Tokyo", 35.68, 139.69, 11, 26], ["Lima", -12.05, -77.04, 20, 17],
 ];
-const STATION_IRIS = STATIONS.map(([name]) => `ex:${name}`).join(" ");
-const HOUR_MS = 3_600_000;
+const SENSORS = STATIONS.flatMap(([station, , longitude, temperature, wind]) => [
+  { kind: "temperature", type: "Thermometer", unit: "DEG_C", mean: temperature, amplitude: 1.4 },
+  { kind: "wind", type: "Anemometer", unit: "KiloM-PER-HR", mean: wind, amplitude: 5 },
+].map(sensor => ({ ...sensor, station, name: `sample:${station}-${sensor.kind}`, phase: longitude + sensor.mean })));
 
-/** Build the update that inserts the stations and their readings of the last 24 hours. */
-export function buildSampleInsert(now) {
-  const stations = STATIONS.map(([name, latitude, longitude]) => (
-    `ex:${name} a sosa:Sensor ; rdfs:label "${name}" ; wgs:lat ${latitude} ; wgs:long ${longitude} .`));
-  const readings = Array.from({ length: 24 }, (_, hour) => simulateReadings(now - (24 - hour) * HOUR_MS)).flat();
-  return `${PROLOGUE}INSERT DATA {\n${[...stations, ...readings].join("\n")}\n}`;
+const declare = prefixes => [...prefixes].map(prefix => `PREFIX ${prefix}: <${NAMESPACES.get(prefix)}>\n`).join("");
+const PROLOGUE = declare(["sample", "sosa", "qudt", "unit", "rdfs", "wgs", "xsd"]);
+const SENSOR_VALUES = `VALUES ?sensor { ${SENSORS.map(({ name }) => name).join(" ")} }`;
+const IS_LOADED = "sample:Lisbon a sample:WeatherStation";
+const DESCRIPTIONS = [
+  ...STATIONS.map(([name, latitude, longitude]) => (
+    `sample:${name} a sample:WeatherStation ; rdfs:label "${name}" ; wgs:lat ${latitude} ; wgs:long ${longitude} .`)),
+  ...SENSORS.map(({ name, type, station, kind, unit }) => (
+    `${name} a sample:${type} ; rdfs:label "${station} ${kind}" ; sample:station sample:${station} ; qudt:hasUnit unit:${unit} .`)),
+].join("\n");
+const DELETE_VALUES = `DELETE { ?sensor sample:value ?value ; sample:time ?time }
+  WHERE { ${SENSOR_VALUES} ?sensor sample:value ?value ; sample:time ?time }`;
+const OBSERVATION = "?observation sosa:madeBySensor ?sensor ; sosa:resultTime ?time ; sosa:hasSimpleResult ?value";
+const deleteObservations = condition => `DELETE { ${OBSERVATION} ; a sosa:Observation }
+  WHERE { ${SENSOR_VALUES} ${OBSERVATION} FILTER(STRSTARTS(STR(?observation), STR(?sensor)) && ${condition}) }`;
+
+export const ASK_SAMPLE = `${PROLOGUE}ASK { ${IS_LOADED} }`;
+export const INSERT_STATIONS = `${PROLOGUE}INSERT DATA { ${DESCRIPTIONS} }`;
+/** The update that deletes the sample. Triples that others have added about its resources remain. */
+export const DELETE_SAMPLE = `${PROLOGUE}${deleteObservations("true")} ; ${DELETE_VALUES} ; DELETE DATA { ${DESCRIPTIONS} }`;
+
+/**
+ * Build the update that adds the readings between two times, and deletes all but the latest KEPT_READINGS.
+ *
+ * A reading depends only on its time, so two windows write the same triples. Once the stations are removed, it adds nothing.
+ */
+export function buildReadingsUpdate(since, now) {
+  const latest = now - now % READING_INTERVAL_MS;
+  const times = Array.from({ length: KEPT_READINGS }, (_, age) => latest - age * READING_INTERVAL_MS);
+  const triples = SENSORS.flatMap(sensor => [
+    `${sensor.name} sample:value ${simulate(sensor, latest)} ; sample:time ${timeLiteral(latest)} .`,
+    ...times.filter(time => time > since).map(time => `${sensor.name}-${time / 1000} a sosa:Observation ; sosa:madeBySensor ${sensor.name} ;
+      sosa:resultTime ${timeLiteral(time)} ; sosa:hasSimpleResult ${simulate(sensor, time)} .`),
+  ]);
+  return `${PROLOGUE}${deleteObservations(`?time < ${timeLiteral(times.at(-1))}`)} ; ${DELETE_VALUES} ;
+    INSERT { ${triples.join("\n")} } WHERE { ${IS_LOADED} }`;
 }
 
-/** Build the update that inserts one new reading for each station. */
-export const buildReadingsInsert = now => `${PROLOGUE}INSERT DATA {\n${simulateReadings(now).join("\n")}\n}`;
+const timeLiteral = time => `"${new Date(time).toISOString().slice(0, 19)}Z"^^xsd:dateTime`;
+const simulate = ({ mean, amplitude, phase }, time) => (
+  mean + amplitude * (Math.sin(time / 13_000 + phase) + 0.35 * Math.sin(time / 3700 + 2 * phase))).toFixed(1);
 
-/** The update that deletes the stations and their readings, and no other data. */
-export const DELETE_SAMPLE = `${PROLOGUE}DELETE { ?reading ?p ?o } WHERE { VALUES ?station { ${STATION_IRIS} }
-  ?reading sosa:madeBySensor ?station ; sosa:observedProperty ex:temperature ; ?p ?o } ;
-DELETE { ?station ?p ?o } WHERE { VALUES ?station { ${STATION_IRIS} } ?station ?p ?o }`;
+const tile = (title, view, width, height, sparql) => ({ title, view, width, height, sparql: `# ${title}\n${declare(usedPrefixes(sparql))}${sparql}` });
+const presentValues = type => `?sensor a sample:${type} ; sample:station ?station ;\n    sample:value ?value ; qudt:hasUnit ?unit`;
+const summaryTile = (title, type, aggregate) => tile(title, "number", 3, 2, `SELECT (${aggregate}) ?unit WHERE {
+  ${presentValues(type)} .
+} GROUP BY ?unit`);
 
-function simulateReadings(timestamp) {
-  const time = new Date(timestamp).toISOString().slice(0, 19);
-  return STATIONS.map(([name, , longitude, mean]) => {
-    const dailyCycle = Math.cos((timestamp / HOUR_MS / 12 + longitude / 180 - 1.2) * Math.PI); // peaks in the afternoon
-    const value = (mean + 5 * dailyCycle + Math.sin(timestamp / 7000 + longitude)).toFixed(1);
-    return `ex:${name}-${time.replace(/\D/g, "")} a sosa:Observation ; sosa:madeBySensor ex:${name} ;
-  sosa:observedProperty ex:temperature ; sosa:resultTime "${time}Z"^^xsd:dateTime ; sosa:hasSimpleResult ${value} .`;
-  });
-}
+export const buildSampleDashboard = () => ({
+  title: "Weather stations (sample)",
+  tiles: [
+    summaryTile("Average", "Thermometer", "ROUND(10 * AVG(?value)) / 10 AS ?temperature"),
+    summaryTile("Warmest", "Thermometer", "MAX(?value) AS ?temperature"),
+    summaryTile("Coldest", "Thermometer", "MIN(?value) AS ?temperature"),
+    summaryTile("Strongest wind", "Anemometer", "MAX(?value) AS ?speed"),
+    tile("Temperature, last two minutes", "chart", 12, 4, `SELECT ?station ?temperature ?unit ?time WHERE {
+  ?sensor a sample:Thermometer ; sample:station ?station ; qudt:hasUnit ?unit .
+  ?observation sosa:madeBySensor ?sensor ; sosa:hasSimpleResult ?temperature ; sosa:resultTime ?time .
+} ORDER BY DESC(?time) ?station`),
+    tile("Temperature by station", "map", 6, 4, `SELECT ?station ?value ?unit ?lat ?long WHERE {
+  ${presentValues("Thermometer")} .
+  ?station wgs:lat ?lat ; wgs:long ?long .
+} ORDER BY ?station`),
+    tile("Wind speed", "table", 6, 4, `SELECT ?sensor ?value ?unit ?time WHERE {
+  ${presentValues("Anemometer")} ; sample:time ?time .
+} ORDER BY ?sensor`),
+  ],
+});

@@ -1,10 +1,9 @@
 // Autocompletion for the SPARQL editor: variables, classes, properties, prefixes and keywords.
 // Accepting a class or property also inserts the declaration of its prefix.
 
-import { COMMON_PREFIXES } from "../rdf/common_vocabularies.js";
 import { getVocabulary } from "./dataset_vocabulary.js";
 import { FUNCTIONS, KEYWORDS } from "./keywords.js";
-import { choosePrefix, splitIri } from "../rdf/prefixes.js";
+import { choosePrefix, knownPrefixes, splitIri } from "../rdf/prefixes.js";
 import { declaredPrefixes, findVariables, tokenize } from "../rdf/tokenizer.js";
 
 const MAX_TERM_OPTIONS = 300;
@@ -21,7 +20,7 @@ export async function completeSparql(context) {
   }
   const precedingTokens = tokenize(text.slice(0, word.from));
   if (/^PREFIX$/i.test(precedingTokens.at(-1)?.text)) {
-    const options = [...COMMON_PREFIXES].map(([name, iri]) => ({ label: `${name}:`, detail: iri, apply: `${name}: <${iri}>` }));
+    const options = [...knownPrefixes()].map(([name, iri]) => ({ label: `${name}:`, detail: iri, apply: `${name}: <${iri}>` }));
     return { from: word.from, options };
   }
   if (context.state.sliceDoc(word.from - 1, word.from) === "@") return null;
@@ -46,7 +45,7 @@ function findTermOptions(terms, typed, precedingTokens, declared) {
   const isFullIri = typed.startsWith("<");
   const prefix = !isFullIri && typed.includes(":") ? typed.slice(0, typed.indexOf(":")) : null;
   const searchText = typed.slice(isFullIri ? 1 : typed.indexOf(":") + 1).toLowerCase();
-  const namespace = prefix === null ? null : declared.get(prefix) ?? COMMON_PREFIXES.get(prefix);
+  const namespace = prefix === null ? null : declared.get(prefix) ?? knownPrefixes().get(prefix);
   const scored = [];
   for (const term of terms.values()) {
     const [termNamespace, localName] = splitIri(term.iri);

@@ -29,6 +29,11 @@ export function getVocabulary() {
   return cachedVocabulary;
 }
 
+/** Make the next completion read the dataset again. */
+export function clearVocabularyCache() {
+  cachedVocabulary = null;
+}
+
 async function fetchVocabulary() {
   const terms = new Map([...commonTerms()].map(term => [term.iri, { ...term, count: 0, label: "" }]));
   const mergeTerm = term => terms.set(term.iri, { count: 0, label: "", ...terms.get(term.iri), ...term });

@@ -1,40 +1,78 @@
-// Labels of resources. They are fetched from the dataset in batches, and cached while the page is open.
+// Labels of resources. They are fetched from the dataset in batches, and cached. An expired label stays in use until
+// the new one has arrived, so that nothing flickers.
 
 import { sendQuery } from "../api/broker.js";
+import { isValidIri } from "./prefixes.js";
 
 const BATCH_DELAY_MS = 150;
+const LIFETIME_MS = 30_000;
 const BATCH_SIZE = 200;
 const MAX_PENDING_IRIS = 2000; // older requests are for rows that are no longer on screen
 const MAX_LABELS = 20_000; // in the cache, and in the result of a search
 const PREFERRED_LANGUAGES = [...navigator.languages.map(tag => tag.split("-")[0].toLowerCase()), "en", ""];
 const LABEL_PROPERTIES = [
   "http://www.w3.org/2004/02/skos/core#prefLabel", "http://www.w3.org/2000/01/rdf-schema#label", "http://schema.org/name",
-  "http://xmlns.com/foaf/0.1/name", "http://purl.org/dc/terms/title",
+  "https://schema.org/name", "http://xmlns.com/foaf/0.1/name", "http://purl.org/dc/terms/title",
 ].map(iri => `<${iri}>`).join(" ");
-const LABEL_PATTERN = `VALUES ?property { ${LABEL_PROPERTIES} }
+export const LABEL_PATTERN = `VALUES ?property { ${LABEL_PROPERTIES} }
   { ?resource ?property ?label } UNION { GRAPH ?graph { ?resource ?property ?label } }`;
 
-const labelCache = new Map(); // IRI -> label, or null if it has none
+const labelCache = new Map(); // IRI -> { label, property, expiresAt }, oldest first; no label if the IRI has none
 const pendingCallbacks = new Map(); // IRI -> callbacks
+const requestsByElement = new WeakMap(); // element -> [IRI, callback]
 let batchTimer = null;
 
-/** Call `onLabel` with the label of an IRI, now or later. It is not called if the IRI has no label. */
-export function requestLabel(iri, onLabel) {
-  if (labelCache.has(iri)) {
-    if (labelCache.get(iri) !== null) onLabel(labelCache.get(iri));
-    return;
+/**
+ * Call `onLabel` with the label of an IRI, now or later. It is not called if the IRI has no label.
+ *
+ * If the cached label has expired and turns out to have changed, `onLabel` is called again. With `element`, that check
+ * is repeated for as long as the element is visible.
+ */
+export function requestLabel(iri, onLabel, element = null) {
+  let shownLabel = null;
+  const onChange = label => {
+    if (label && label !== shownLabel) onLabel(shownLabel = label);
+  };
+  if (element) {
+    element.toggleAttribute("data-labeled", true);
+    requestsByElement.set(element, [iri, onChange]);
   }
-  if (pendingCallbacks.has(iri)) pendingCallbacks.get(iri).push(onLabel);
-  else pendingCallbacks.set(iri, [onLabel]);
+  deliverLabel(iri, onChange);
+}
+
+/** Return the label of an IRI if it has been fetched, or else null. An expired label is renewed in the background. */
+export function cachedLabel(iri) {
+  const entry = labelCache.get(iri);
+  if (entry && entry.expiresAt <= Date.now()) scheduleFetch(iri);
+  return entry?.label ?? null;
+}
+
+/** Return the IRI of the property that the cached label of an IRI came from, or null. */
+export const cachedLabelProperty = iri => labelCache.get(iri)?.property ?? null;
+
+/** Mark all cached labels as expired. */
+export function clearLabelCache() {
+  for (const entry of labelCache.values()) entry.expiresAt = 0;
+}
+
+function deliverLabel(iri, onLabel) {
+  const entry = labelCache.get(iri);
+  if (!entry || entry.expiresAt <= Date.now()) scheduleFetch(iri, onLabel);
+  onLabel(entry?.label);
+}
+
+function scheduleFetch(iri, ...callbacks) {
+  if (pendingCallbacks.has(iri)) pendingCallbacks.get(iri).push(...callbacks);
+  else pendingCallbacks.set(iri, callbacks);
   batchTimer ??= setTimeout(fetchNextBatch, BATCH_DELAY_MS);
 }
 
-/** Return the label of an IRI if it has been fetched, or else null. */
-export const cachedLabel = iri => labelCache.get(iri) ?? null;
-
-export function clearLabelCache() {
-  labelCache.clear();
-}
+setInterval(() => {
+  if (document.hidden) return;
+  for (const element of document.querySelectorAll("[data-labeled]")) {
+    if (requestsByElement.has(element) && !element.closest("[hidden]")) deliverLabel(...requestsByElement.get(element));
+  }
+}, LIFETIME_MS / 3);
 
 /** Fetch the most recently requested labels, because those are the ones on screen. */
 async function fetchNextBatch() {
@@ -44,20 +82,25 @@ async function fetchNextBatch() {
   pendingCallbacks.clear();
   for (const [iri, callbacks] of requests) pendingCallbacks.set(iri, callbacks);
   if (pendingCallbacks.size) batchTimer = setTimeout(fetchNextBatch, BATCH_DELAY_MS);
-  const iris = [...batch.keys()].filter(iri => /^[^<>"{}|^`\\\x00-\x20]+$/.test(iri)).map(iri => `<${iri}>`).join(" ");
+  const iris = [...batch.keys()].filter(isValidIri).map(iri => `<${iri}>`).join(" ");
+  const expiresAt = Date.now() + LIFETIME_MS;
+  // Renew the entries first, so that a slow or failing request is not repeated at once.
+  for (const iri of batch.keys()) if (labelCache.has(iri)) labelCache.get(iri).expiresAt = expiresAt;
   try {
-    const { results } = await sendQuery(`SELECT ?resource ?label { VALUES ?resource { ${iris} } ${LABEL_PATTERN} }`);
-    const bestLabels = new Map([...batch.keys()].map(iri => [iri, null]));
-    for (const { resource, label } of results.results.bindings) {
-      const best = bestLabels.get(resource.value);
-      if (!best || languageRank(label) < languageRank(best)) bestLabels.set(resource.value, label);
+    const { results } = await sendQuery(`SELECT ?resource ?property ?label { VALUES ?resource { ${iris} } ${LABEL_PATTERN}
+      FILTER(isLiteral(?label)) } ORDER BY DESC(?property) ?label`);
+    const bestRows = new Map([...batch.keys()].map(iri => [iri, null]));
+    for (const row of results.results.bindings) {
+      const best = bestRows.get(row.resource.value);
+      if (!best || languageRank(row.label) < languageRank(best.label)) bestRows.set(row.resource.value, row);
     }
-    if (labelCache.size > MAX_LABELS) labelCache.clear();
-    for (const [iri, label] of bestLabels) {
-      labelCache.set(iri, label?.value ?? null);
-      if (label) for (const onLabel of batch.get(iri)) onLabel(label.value);
+    for (const [iri, row] of bestRows) {
+      labelCache.delete(iri);
+      labelCache.set(iri, { label: row?.label.value, property: row?.property.value, expiresAt });
+      if (labelCache.size > MAX_LABELS) labelCache.delete(labelCache.keys().next().value);
+      for (const onLabel of batch.get(iri)) onLabel(row?.label.value);
     }
-  } catch { /* the IRIs are shown without labels */ }
+  } catch { /* the IRIs are shown with their old labels, or without any */ }
 }
 
 /** Return the IRIs of up to MAX_LABELS resources with a label that contains a lowercase text. */

@@ -1,16 +1,41 @@
-// Abbreviation of IRIs to prefixed names, such as ex:kitchen, with the prefixes of a query and the common ones.
+// Abbreviation of IRIs to prefixed names, such as ex:kitchen, with the prefixes of a query and the known ones.
+// The known prefixes are the common ones, and those of the files that were imported in this browser.
 
+import { loadValue, saveValue } from "../ui/storage.js";
 import { COMMON_PREFIXES } from "./common_vocabularies.js";
 
 // A local name that needs no escapes
-const LOCAL_NAME = /^(?:[\p{L}\p{N}_]|%[0-9A-F]{2})(?:(?:[\p{L}\p{N}_.-]|%[0-9A-F]{2})*(?:[\p{L}\p{N}_-]|%[0-9A-F]{2}))?$/iu;
+const LOCAL_NAME = /^(?!.*[ªµº²³¹¼½¾])(?:[\p{L}\p{N}_]|%[0-9A-F]{2})(?:(?:[\p{L}\p{N}_.-]|%[0-9A-F]{2})*(?:[\p{L}\p{N}_-]|%[0-9A-F]{2}))?$/iu;
+const PREFIX_NAME = /^[a-z]([\w.-]*[\w-])?$/i;
+const ABSOLUTE_IRI = /^[a-z][a-z\d+.-]*:[^<>"{}|^`\\\x00-\x20]*$/i;
+const FIXED_PREFIXES = new Set(["rdf", "rdfs", "xsd", "owl"]); // a file cannot redefine these
+const STORAGE_KEY = "prefixes";
+const MAX_REMEMBERED_PREFIXES = 300;
 
-/** Return a map from namespace to prefix. `declared` maps prefixes to namespaces, and overrides the common prefixes. */
-export function prefixesByNamespace(declared = new Map()) {
-  return new Map([...COMMON_PREFIXES, ...declared].map(([prefix, namespace]) => [namespace, prefix]));
+let knownPrefixCache = null;
+addEventListener("storage", () => { knownPrefixCache = null; }); // another window may have imported a file
+
+/** Return whether a text is an absolute IRI that can stand between angle brackets. */
+export const isValidIri = text => ABSOLUTE_IRI.test(text);
+
+const canRemember = ([prefix, namespace]) => PREFIX_NAME.test(prefix) && !FIXED_PREFIXES.has(prefix) && isValidIri(namespace);
+const loadRememberedPrefixes = () => Object.entries(loadValue(STORAGE_KEY) ?? {}).filter(canRemember);
+
+/** Return a map from each known prefix to its namespace. */
+export const knownPrefixes = () => knownPrefixCache ??= new Map([...COMMON_PREFIXES, ...loadRememberedPrefixes()]);
+
+/** Add [[prefix, namespace], ...] to the known prefixes. The latest namespace of a prefix wins. */
+export function rememberPrefixes(declarations) {
+  const entries = [...loadRememberedPrefixes(), ...declarations.filter(canRemember)];
+  saveValue(STORAGE_KEY, Object.fromEntries(entries.slice(-MAX_REMEMBERED_PREFIXES)));
+  knownPrefixCache = null;
 }
 
-const DEFAULT_PREFIXES = prefixesByNamespace();
+/** Return a map from namespace to prefix. `declared` maps prefixes to namespaces, and overrides the known prefixes. */
+export function prefixesByNamespace(declared = new Map()) {
+  const undeclared = [...knownPrefixes()].filter(([prefix]) => !declared.has(prefix));
+  return new Map([...undeclared, ...declared].map(([prefix, namespace]) => [namespace, prefix]));
+}
 
 /** Split an IRI into [namespace, local name]. */
 export function splitIri(iri) {
@@ -19,22 +44,22 @@ export function splitIri(iri) {
 }
 
 /** Return an IRI as a prefixed name, or null if it cannot be abbreviated. */
-export function abbreviateIri(iri, prefixes = DEFAULT_PREFIXES) {
+export function abbreviateIri(iri, prefixes = prefixesByNamespace()) {
   const [namespace, localName] = splitIri(iri);
   const prefix = prefixes.get(namespace);
   return prefix !== undefined && LOCAL_NAME.test(localName) ? `${prefix}:${localName}` : null;
 }
 
 /** Return an IRI in SPARQL syntax, as a prefixed name if possible. */
-export const formatIri = (iri, prefixes = DEFAULT_PREFIXES) => abbreviateIri(iri, prefixes) ?? `<${iri}>`;
+export const formatIri = (iri, prefixes = prefixesByNamespace()) => abbreviateIri(iri, prefixes) ?? `<${iri}>`;
 
-/** Return the declared or common prefix of a namespace, or derive an unused one from its last segment. */
+/** Return the declared or known prefix of a namespace, or derive an unused one from its last segment. */
 export function choosePrefix(namespace, declared = new Map()) {
-  const existing = [...declared, ...COMMON_PREFIXES].find(([, iri]) => iri === namespace);
-  if (existing) return existing[0];
+  const existing = prefixesByNamespace(declared).get(namespace);
+  if (existing !== undefined) return existing;
   const lastSegment = namespace.replace(/[#/:]+$/, "").split(/[/:#]/).at(-1).replace(/\.\w+$/, "");
   const stem = lastSegment.toLowerCase().replace(/[^a-z0-9]+/g, "").replace(/^\d+/, "").slice(0, 12) || "ns";
   let prefix = stem;
-  for (let suffix = 2; declared.has(prefix) || COMMON_PREFIXES.has(prefix); suffix += 1) prefix = stem + suffix;
+  for (let suffix = 2; declared.has(prefix) || knownPrefixes().has(prefix); suffix += 1) prefix = stem + suffix;
   return prefix;
 }

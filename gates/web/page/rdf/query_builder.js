@@ -1,13 +1,20 @@
 // Generation of readable queries from the dataset's statistics, for users who do not know SPARQL or are learning it.
 
-import { COMMON_PREFIXES } from "./common_vocabularies.js";
-import { formatIri, splitIri } from "./prefixes.js";
+import { knownPrefixes } from "./prefixes.js";
+import { QueryWriter, RDF_TYPE, readableName } from "./query_writer.js";
 import { termToNumber, termToTimestamp } from "./terms.js";
 import { tokenize, upperText, usedPrefixes } from "./tokenizer.js";
+import { unitSymbol } from "./units.js";
 
-const RDF_TYPE = "http://www.w3.org/1999/02/22-rdf-syntax-ns#type";
+export { addFilter } from "./query_filter.js";
+
+const SOSA = "http://www.w3.org/ns/sosa/";
+const LABEL_PROPERTY = /(rdf-schema#label|core#prefLabel)$/;
+export const COORDINATE_PROPERTY = /[#/:](lat|latitude|lon|long|lng|longitude|alt)$/i;
+const MAX_LISTED_VALUES = 100;
 const MAX_COLUMNS = 8;
 const MAX_ROWS = 5000;
+const MAX_CHART_ROWS = 50_000;
 
 /**
  * Build a query for the instances of a class, with a column for each mostly single-valued property.
@@ -15,48 +22,62 @@ const MAX_ROWS = 5000;
  * The third argument is the result of `fetchClassProperties`.
  */
 export function buildClassQuery(classIri, totalInstances, { properties, sampleSize }, graph = null) {
-  const namer = new VariableNamer();
-  const subject = namer.nameFor(classIri);
+  const writer = new QueryWriter();
+  const subject = writer.variable(classIri);
+  const hasNamedInstances = properties.some(({ instance }) => instance?.type === "uri"); // which are shown by their labels
   const columns = properties
-    .filter(({ iri, instanceCount, valueCount }) => iri !== RDF_TYPE && valueCount <= 1.5 * instanceCount)
+    .filter(({ iri }) => iri !== RDF_TYPE && !(hasNamedInstances && LABEL_PROPERTY.test(iri)))
+    .filter(({ instanceCount, valueCount }) => valueCount <= 1.5 * instanceCount)
+    .sort((a, b) => b.instanceCount - a.instanceCount || columnRank(a) - columnRank(b))
     .slice(0, MAX_COLUMNS)
-    .map(property => ({ ...property, name: namer.nameFor(property.iri) }))
-    .sort((a, b) => columnRank(a) - columnRank(b));
+    .sort((a, b) => columnRank(a) - columnRank(b))
+    .map(property => ({ ...property, variable: writer.variable(property.iri) }));
   const required = columns.filter(({ instanceCount }) => instanceCount === sampleSize);
   const optional = columns.filter(({ instanceCount }) => instanceCount < sampleSize);
-  const timeColumn = required.find(({ example }) => termToTimestamp(example) !== null);
   const patterns = [
-    `?${subject} a ${formatIri(classIri)}${required.map(({ iri, name }) => ` ;\n    ${formatIri(iri)} ?${name}`).join("")} .`,
-    ...optional.map(({ iri, name }) => `OPTIONAL { ?${subject} ${formatIri(iri)} ?${name} }`),
+    `${subject} a ${writer.iri(classIri)}${required.map(({ iri, variable }) => ` ;\n  ${writer.iri(iri)} ${variable}`).join("")} .`,
+    ...optional.map(({ iri, variable }) => `OPTIONAL { ${subject} ${writer.iri(iri)} ${variable} }`),
   ];
-  const projection = [subject, ...columns.map(({ name }) => name)].map(name => `?${name}`).join(" ");
-  const modifiers = (timeColumn ? `\nORDER BY DESC(?${timeColumn.name})` : "") + limitClause(totalInstances);
-  return withDeclarations(`SELECT ${projection}\nWHERE {\n${formatPatterns(patterns, graph)}\n}${modifiers}`);
+  // Events are listed newest first. Other resources are not sorted by time, because each change would move their row.
+  const isEvent = /(observation|measurement|reading|event)$/i.test(classIri);
+  const time = isEvent && required.find(({ example }) => termToTimestamp(example) !== null)?.variable;
+  return writer.select(readableName(classIri), [subject, ...columns.map(({ variable }) => variable)], writer.inGraph(graph, patterns),
+    [`ORDER BY ${time ? `DESC(${time}) ` : ""}${subject}`, limitClause(totalInstances, isEvent)]);
 }
 
 /** Build a query for the subjects and values of a property. */
 export function buildPropertyQuery(iri, tripleCount, graph = null) {
-  const name = new VariableNamer().nameFor(iri);
-  const patterns = formatPatterns([`?thing ${formatIri(iri)} ?${name} .`], graph);
-  return withDeclarations(`SELECT ?thing ?${name}\nWHERE {\n${patterns}\n}${limitClause(tripleCount)}`);
+  const writer = new QueryWriter();
+  const [subject, value] = [writer.variable("resource"), writer.variable(iri)];
+  return writer.select(readableName(iri), [subject, value], writer.inGraph(graph, [`${subject} ${writer.iri(iri)} ${value} .`]),
+    [`ORDER BY ${subject}`, limitClause(tripleCount)]);
 }
 
-const limitClause = rowCount => (rowCount > MAX_ROWS ? `\nLIMIT ${MAX_ROWS}` : "");
-
-/** Indent patterns, and wrap them in GRAPH if a graph is given. */
-function formatPatterns(patterns, graph) {
-  if (!graph) return patterns.map(pattern => `  ${pattern}`).join("\n");
-  return `  GRAPH <${graph}> {\n${patterns.map(pattern => `    ${pattern.replaceAll("\n", "\n  ")}`).join("\n")}\n  }`;
+/** Build a query for the latest SOSA observations, given the IRIs of their sensors and observed properties. */
+export function buildObservationQuery(title, sensors, properties, observationCount) {
+  const writer = new QueryWriter();
+  const sosa = name => writer.iri(SOSA + name);
+  const restrict = (variable, iris) => iris.length <= MAX_LISTED_VALUES && `FILTER(${variable} IN (${iris.map(iri => writer.iri(iri)).join(", ")}))`;
+  return writer.select(title, ["?sensor", "?value", "?property", "?time"], [
+    `?observation ${sosa("madeBySensor")} ?sensor ; ${sosa("observedProperty")} ?property ;`,
+    `  ${sosa("hasSimpleResult")} ?value ; ${sosa("resultTime")} ?time .`,
+    restrict("?sensor", sensors), restrict("?property", properties),
+  ], ["ORDER BY DESC(?time) ?sensor ?property", observationCount > MAX_CHART_ROWS && `LIMIT ${MAX_CHART_ROWS}`]);
 }
 
-/** Rank a column for display: resources and strings first, then times, then numbers. */
-const columnRank = ({ example }) => (termToNumber(example) !== null ? 2 : termToTimestamp(example) !== null ? 1 : 0);
+const limitClause = (rowCount, keepsGrowing = false) => (keepsGrowing || rowCount > MAX_ROWS) && `LIMIT ${MAX_ROWS}`;
 
-const withDeclarations = sparql => prefixDeclarations(findUndeclaredPrefixes(sparql)) + sparql;
+/** Rank a column for display. Values and their units come first, so that they are visible on a phone. */
+function columnRank({ iri, example }) {
+  if (COORDINATE_PROPERTY.test(iri)) return 4;
+  if (termToNumber(example) !== null) return 0;
+  if (example?.type === "uri" && unitSymbol(example.value)) return 1;
+  return termToTimestamp(example) !== null ? 2 : 3;
+}
 
-/** Return PREFIX declarations for those of the given prefixes that are common ones. */
-export const prefixDeclarations = prefixes => prefixes.filter(prefix => COMMON_PREFIXES.has(prefix))
-  .map(prefix => `PREFIX ${prefix}: <${COMMON_PREFIXES.get(prefix)}>\n`).join("");
+/** Return PREFIX declarations for those of the given prefixes that are known. */
+export const prefixDeclarations = prefixes => prefixes.filter(prefix => knownPrefixes().has(prefix))
+  .map(prefix => `PREFIX ${prefix}: <${knownPrefixes().get(prefix)}>\n`).join("");
 
 /** Return the prefixes that a text uses but does not declare. A declaration counts even before its IRI is typed. */
 export function findUndeclaredPrefixes(sparql) {
@@ -64,42 +85,4 @@ export function findUndeclaredPrefixes(sparql) {
   const declared = new Set(tokens.flatMap((token, index) => (
     upperText(token) === "PREFIX" && tokens[index + 1]?.kind === "pname" ? [tokens[index + 1].text.slice(0, -1)] : [])));
   return [...usedPrefixes(sparql)].filter(prefix => !declared.has(prefix));
-}
-
-/** Add a FILTER on a variable to a query. `sampleTerm` is one of the variable's values, and determines the comparison. */
-export function addFilter(sparql, variable, operator, value, sampleTerm) {
-  const quoted = JSON.stringify(value);
-  let condition = `CONTAINS(LCASE(STR(?${variable})), LCASE(${quoted}))`;
-  if (operator !== "contains") {
-    const isNumeric = termToNumber(sampleTerm) !== null;
-    if (isNumeric && (value.trim() === "" || !Number.isFinite(Number(value)))) {
-      throw new Error(`${value || "an empty value"} is not a number`);
-    }
-    const operand = isNumeric ? Number(value) : sampleTerm?.datatype ? `${quoted}^^<${sampleTerm.datatype}>` : quoted;
-    condition = `${sampleTerm?.type === "uri" ? "STR" : ""}(?${variable}) ${operator} ${operand}`.replace(/^\((\?\w+)\)/u, "$1");
-  }
-  let depth = 0;
-  for (const token of tokenize(sparql)) {
-    if (token.text === "{") depth += 1;
-    if (token.text === "}") depth -= 1;
-    if (token.text !== "}" || depth !== 0) continue;
-    const head = sparql.slice(0, token.start);
-    const lineBreak = head.includes("\n") ? "\n" : "";
-    return `${head.replace(/\s+$/, "")}${lineBreak}  FILTER(${condition})${lineBreak || " "}${sparql.slice(token.start)}`;
-  }
-  throw new Error("the query has no WHERE block to add a filter to");
-}
-
-/** Generator of unique, readable variable names from the local names of IRIs. */
-class VariableNamer {
-  usedNames = new Set();
-
-  nameFor(iri) {
-    const localName = splitIri(iri)[1].replace(/[^\p{L}\p{N}_]+/gu, "_").replace(/^[\d_]+|_+$/g, "") || "value";
-    const stem = localName[0].toLowerCase() + localName.slice(1);
-    let name = stem;
-    for (let suffix = 2; this.usedNames.has(name); suffix += 1) name = stem + suffix;
-    this.usedNames.add(name);
-    return name;
-  }
 }

@@ -1,0 +1,110 @@
+// Starting, pausing and removing the sample. The page simulates the readings, so they stop when it is closed.
+
+import { sendQuery, sendUpdate } from "../api/broker.js";
+import { session } from "../api/session.js";
+import { deleteDashboard, loadDashboard, saveDashboard } from "../dashboards/dashboard_store.js";
+import { rememberPrefixes } from "../rdf/prefixes.js";
+import { el, preventOverlap } from "../ui/dom.js";
+import { icon, labeledButton } from "../ui/icons.js";
+import { navigate } from "../ui/router.js";
+import { loadValue, saveValue } from "../ui/storage.js";
+import { showToast } from "../ui/toast.js";
+import {
+  ASK_SAMPLE, DELETE_SAMPLE, INSERT_STATIONS, READING_INTERVAL_MS, SAMPLE_NAMESPACE, buildReadingsUpdate, buildSampleDashboard,
+} from "./sample_data.js";
+
+const DASHBOARD_ID = "dashboard-sample";
+const RUNNING_KEY = "sample-running"; // so that a reload does not freeze the dashboard
+
+/** The sample's `startButton`, and a bar (`element`) that is visible while the dataset has the sample. */
+export class LiveSample {
+  constructor(onDataChange) {
+    this.onDataChange = onDataChange;
+    this.simulatedUntil = 0;
+    this.startButton = actionButton("Play", "Start live sample", () => this.start(), "primary");
+    this.pauseButton = actionButton("Pause", "Pause", () => this.setRunning(!this.isRunning));
+    this.badge = el("span", { class: "badge" });
+    this.element = el("section", { class: "card tools sample-bar", "aria-label": "Sample", hidden: true },
+      el("h3", {}, "Sample weather stations"), this.badge, el("span", { class: "spacer" }),
+      el("div", { class: "tools" }, actionButton("LayoutDashboard", "Open dashboard", openDashboard), this.pauseButton,
+        actionButton("Trash2", "Remove sample", () => this.remove())));
+    const restore = () => this.setRunning(loadValue(RUNNING_KEY) === true);
+    addEventListener("storage", ({ key }) => key?.endsWith(RUNNING_KEY) && restore());
+    session.addEventListener("logout", () => this.setRunning(false));
+    restore();
+  }
+
+  async start() {
+    await sendUpdate(INSERT_STATIONS);
+    this.simulatedUntil = 0;
+    await this.sendReadings();
+    rememberPrefixes([["sample", SAMPLE_NAMESPACE]]);
+    this.setRunning(true);
+    this.onDataChange();
+    openDashboard();
+    showToast("The readings are simulated. Pause or remove them under Data.");
+  }
+
+  /** Remove the sample's data, and its dashboard unless that has queries of the user. */
+  async remove() {
+    this.setRunning(false);
+    await sendUpdate(DELETE_SAMPLE);
+    const sampleQueries = new Set(buildSampleDashboard().tiles.map(({ sparql }) => sparql));
+    if (loadDashboard(DASHBOARD_ID)?.tiles.every(({ sparql }) => sampleQueries.has(sparql))) deleteDashboard(DASHBOARD_ID);
+    this.element.hidden = true;
+    showToast("Removed the sample.");
+    this.onDataChange();
+  }
+
+  /** Check whether the dataset has the sample, which another client may have loaded or removed. */
+  async refresh() {
+    const wasRunning = this.isRunning;
+    const response = await sendQuery(ASK_SAMPLE).catch(() => null); // the overview reports errors
+    if (response === null) return;
+    this.element.hidden = !response.results.boolean;
+    if (wasRunning && !response.results.boolean) this.setRunning(false);
+  }
+
+  setRunning(isRunning) {
+    this.isRunning = isRunning;
+    saveValue(RUNNING_KEY, isRunning || null);
+    clearInterval(this.timer);
+    if (isRunning) this.timer = setInterval(() => this.tick(), READING_INTERVAL_MS);
+    this.badge.textContent = isRunning ? "Running" : "Paused";
+    this.badge.classList.toggle("success", isRunning);
+    this.pauseButton.replaceChildren(icon(isRunning ? "Pause" : "Play"), isRunning ? "Pause" : "Resume");
+  }
+
+  async tick() {
+    if (this.isSending) return;
+    this.isSending = true;
+    try {
+      if (!await this.sendReadings()) await this.refresh();
+    } catch (error) {
+      if (!error.status || error.status >= 500) return; // the broker may be restarting, so the next tick retries
+      this.setRunning(false);
+      showToast(`The sample is paused: ${error.message}`);
+    } finally {
+      this.isSending = false;
+    }
+  }
+
+  /** Send the readings that are due, and return whether the dataset changed. */
+  async sendReadings() {
+    const now = Date.now();
+    const { hasChanged } = await sendUpdate(buildReadingsUpdate(this.simulatedUntil, now));
+    this.simulatedUntil = now;
+    return hasChanged;
+  }
+}
+
+function openDashboard() {
+  if (loadDashboard(DASHBOARD_ID) === null) saveDashboard(buildSampleDashboard(), DASHBOARD_ID);
+  navigate("dashboards", { id: DASHBOARD_ID });
+}
+
+function actionButton(iconName, text, action, className = "quiet") {
+  const control = labeledButton(iconName, text, () => run().catch(error => showToast(error.message)), { class: className });
+  const run = preventOverlap(control, action);
+  return control;
+}

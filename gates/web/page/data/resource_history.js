@@ -1,0 +1,104 @@
+// The live chart of one of a resource's series. A period with too many readings is shown as averages.
+
+import { pinToDashboard } from "../dashboards/pin_dialog.js";
+import { queryParameters } from "../query/query_route.js";
+import { QueryResults } from "../results/query_results.js";
+import { ResultsDisplay } from "../results/results_display.js";
+import { createProblemNotice } from "../results/results_status.js";
+import { segmentedControl } from "../ui/controls.js";
+import { el, pluralize, setText } from "../ui/dom.js";
+import { labeledButton } from "../ui/icons.js";
+import { navigate } from "../ui/router.js";
+import { MAX_POINTS, buildSeriesQuery } from "./resource_queries.js";
+
+const HOUR_MS = 3_600_000;
+const PERIODS = [
+  { id: "all", title: "All", ms: Infinity },
+  { id: "month", title: "30 days", duration: "P30D", ms: 720 * HOUR_MS },
+  { id: "week", title: "7 days", duration: "P7D", ms: 168 * HOUR_MS },
+  { id: "day", title: "24 hours", duration: "PT24H", ms: 24 * HOUR_MS },
+  { id: "hour", title: "1 hour", duration: "PT1H", ms: HOUR_MS },
+];
+const BUCKETS = [
+  { name: "second", ms: 1000, length: 19, suffix: "" },
+  { name: "minute", ms: 60_000, length: 16, suffix: ":00" },
+  { name: "hour", ms: HOUR_MS, length: 13, suffix: ":00:00" },
+  { name: "day", ms: 24 * HOUR_MS, length: 10, suffix: "T00:00:00" },
+  { name: "month", ms: Infinity, length: 7, suffix: "-01T00:00:00" },
+];
+
+/** Card with a chart, and the choice of its series and period. */
+export class ResourceHistory {
+  /** @param getResourceName Returns the resource's label, for the titles of tiles and queries. */
+  constructor(getResourceName) {
+    this.getResourceName = getResourceName;
+    [this.period] = PERIODS;
+    this.results = new QueryResults();
+    this.display = new ResultsDisplay(this.results, "History", { isCompact: true, placeholder: "No readings in this period. Choose a longer one." });
+    this.display.setView("chart");
+    this.seriesSelect = el("select", { "aria-label": "Series", on: { change: () => this.update() } });
+    const periodSwitch = segmentedControl("Period", PERIODS, id => {
+      this.period = PERIODS.find(period => period.id === id);
+      this.update();
+    });
+    this.summary = el("span", { class: "muted spacer history-summary" });
+    const openQuery = () => navigate("query", queryParameters({ ...this.describeTile(), isLive: true }));
+    this.element = el("section", { class: "card resource-history", "aria-label": "History", hidden: true },
+      el("div", { class: "tools" }, el("h3", {}, "History"), this.seriesSelect, this.summary, periodSwitch.element,
+        labeledButton("Pin", "Pin", () => pinToDashboard(this.describeTile(), this.results), { class: "quiet" }),
+        labeledButton("SquareTerminal", "Open in Query", openQuery, { class: "quiet" })),
+      createProblemNotice(this.results), this.display.element);
+    this.results.addEventListener("rows", () => this.handleRows());
+  }
+
+  /** Offer these series. The chart stays as it is if its series is among them. */
+  show(allSeries) {
+    this.allSeries = allSeries;
+    this.element.hidden = allSeries.length === 0;
+    this.seriesSelect.hidden = allSeries.length < 2;
+    const choices = JSON.stringify(allSeries.map(({ key, name }) => [key, name]));
+    if (choices !== this.choices) {
+      const { value } = this.seriesSelect;
+      this.seriesSelect.replaceChildren(...allSeries.map(({ key, name }) => el("option", { value: key, selected: key === value }, name || "Value")));
+    }
+    this.choices = choices;
+    this.update();
+  }
+
+  update() {
+    const { duration } = this.period;
+    this.series = this.allSeries[this.seriesSelect.selectedIndex];
+    const selection = this.series && buildSeriesQuery("History", this.series, { duration });
+    if (selection === this.selection) return;
+    this.selection = selection;
+    if (this.series) this.subscribe(!duration && this.series.count >= MAX_POINTS);
+    else this.results.stop();
+  }
+
+  subscribe(isAveraged) {
+    const spanMs = Math.min(this.period.ms, this.series.spanMs);
+    const fits = ({ ms }) => spanMs / ms < 0.8 * MAX_POINTS && (!this.series.hasDates || ms > HOUR_MS);
+    this.bucket = isAveraged ? BUCKETS.find(fits) : null;
+    setText(this.summary, "Loading…");
+    this.results.run(this.describeTile().sparql, { isLive: true });
+  }
+
+  handleRows() {
+    if (this.results.state !== "live") return;
+    const { size } = this.results.bag;
+    if (size >= MAX_POINTS && !this.bucket) return void this.subscribe(true);
+    const contents = this.bucket ? `${pluralize(size, "average")}, one per ${this.bucket.name}` : pluralize(size, "reading");
+    setText(this.summary, size >= MAX_POINTS ? `The latest ${contents}` : contents);
+  }
+
+  describeTile() {
+    const { series, bucket, period: { duration } } = this;
+    const title = [this.getResourceName(), series.name, bucket && `average per ${bucket.name}`].filter(Boolean).join(", ");
+    return { title, sparql: buildSeriesQuery(title, series, { duration, bucket }), view: "chart", options: {} };
+  }
+
+  destroy() {
+    this.results.stop();
+    this.display.destroy();
+  }
+}

@@ -1,0 +1,74 @@
+// The queries of a resource's page. The broker evaluates all live ones incrementally: none has LIMIT without ORDER BY.
+//
+// A link is { iri, property, isIncoming, count, leadsToNodes, inDefaultGraph, inNamedGraphs }: the triples with one property that have
+// the resource `iri` as their subject, or as their object. series_discovery.js describes series.
+
+import { QueryWriter, group } from "../rdf/query_writer.js";
+import { inAnyGraph, selectRows } from "./dataset_statistics.js";
+
+export const MAX_POINTS = 5000;
+const XSD = "http://www.w3.org/2001/XMLSchema#";
+
+/** Fetch the incoming or outgoing links of a resource, the most used first. */
+export async function fetchLinks(iri, isIncoming, signal) {
+  const rows = await selectRows(`SELECT ?property (COUNT(*) AS ?count) (SUM(IF(BOUND(?graph), 1, 0)) AS ?named)
+    (SUM(IF(BOUND(?value) && isLiteral(?value), 0, 1)) AS ?nodes)
+    { ${inAnyGraph(triplePattern(iri, isIncoming))} } GROUP BY ?property ORDER BY DESC(?count) ?property`, signal);
+  return rows.filter(({ property }) => property).map(({ property, count, named, nodes }) => ({
+    iri, property: property.value, isIncoming, count: Number(count.value), leadsToNodes: nodes.value !== "0",
+    inDefaultGraph: count.value !== named.value, inNamedGraphs: named.value !== "0",
+  }));
+}
+
+const triplePattern = (iri, isIncoming) => (isIncoming ? `?subject ?property <${iri}>` : `<${iri}> ?property ?value`);
+
+/** Build the query for a resource's properties or references, without those of some links. */
+export function buildTriplesQuery(iri, isIncoming, omittedLinks, showsGraph) {
+  const filters = omittedLinks.map(({ property }) => `FILTER(?property != <${property}>)`).sort().join(" ");
+  return `SELECT ${isIncoming ? "?subject ?property" : "?property ?value"}${showsGraph ? " ?graph" : ""}
+    { ${inAnyGraph(triplePattern(iri, isIncoming))} ${filters} } ORDER BY ?property ${isIncoming ? "?subject" : "?value"}`;
+}
+
+/** Build the query for the other ends of a link. */
+export function buildLinkQuery(title, link) {
+  const writer = new QueryWriter();
+  return writer.select(title, ["?resource"], inGraphsOf(link, [linkPattern(writer, link, "?resource")]), ["ORDER BY ?resource", `LIMIT ${MAX_POINTS}`]);
+}
+
+export function linkPattern(writer, { iri, property, isIncoming }, variable = "?reading") {
+  const terms = [writer.iri(iri), writer.iri(property), variable];
+  return `${(isIncoming ? terms.reverse() : terms).join(" ")} .`;
+}
+
+export const pathPattern = (writer, path, object) => `?reading ${path.map(iri => writer.iri(iri)).join("/")} ${object} .`;
+
+/** Make patterns match in the kinds of graph that a link occurs in. */
+export function inGraphsOf({ inDefaultGraph, inNamedGraphs }, patterns) {
+  if (!inNamedGraphs) return patterns;
+  const named = [`GRAPH ?graph ${group(patterns)}`];
+  return inDefaultGraph ? [`${group(patterns)} UNION ${group(named)}`] : named;
+}
+
+/**
+ * Build the query for the latest readings of a series, with the variables ?time, ?value and perhaps ?unit.
+ *
+ * @param options `duration` is an xsd:duration before now. `bucket` is { length, suffix }: readings whose times have the
+ *   same first `length` characters are averaged, and `suffix` completes those characters to a time.
+ */
+export function buildSeriesQuery(title, { link, valuePath, timePath, dimensions, unit, hasDates }, { limit = MAX_POINTS, duration, bucket } = {}) {
+  const writer = new QueryWriter();
+  const xsd = name => writer.iri(XSD + name);
+  const [time, value] = bucket ? ["?readingTime", "?readingValue"] : ["?time", "?value"];
+  const patterns = [
+    ...inGraphsOf(link, [
+      linkPattern(writer, link), pathPattern(writer, timePath, time), pathPattern(writer, valuePath, value),
+      // As a constant in the pattern, a dimension could make the store start from the readings of all sensors.
+      ...dimensions.map(({ path, term }) => `FILTER ${term ? "" : "NOT "}EXISTS { ${pathPattern(writer, path, term ? writer.term(term) : "?any")} }`),
+    ]),
+    `FILTER(isNumeric(${value}))`,
+    duration && `FILTER(${hasDates ? `${xsd("dateTime")}(${time})` : time} > NOW() - "${duration}"^^${xsd("duration")})`,
+    bucket && `BIND(${xsd("dateTime")}(CONCAT(SUBSTR(STR(${time}), 1, ${bucket.length}), "${bucket.suffix}", TZ(${time}))) AS ?time)`,
+  ];
+  return writer.select(title, ["?time", bucket ? `(AVG(${value}) AS ?value)` : value, unit && `(${writer.term(unit)} AS ?unit)`], patterns,
+    [bucket && "GROUP BY ?time", "ORDER BY DESC(?time)", `LIMIT ${limit}`]);
+}

@@ -1,0 +1,69 @@
+// The present values of a resource: its own numbers, and the latest reading of each of its series.
+
+import { readableName } from "../rdf/query_writer.js";
+import { termText } from "../rdf/term_view.js";
+import { termToTimestamp } from "../rdf/terms.js";
+import { QueryResults } from "../results/query_results.js";
+import { el } from "../ui/dom.js";
+import { buildSeriesQuery } from "./resource_queries.js";
+import { MAX_SERIES, isNumberRow, isTimeRow, isUnitRow } from "./series_discovery.js";
+
+/** Return the unit among the rows of a resource's properties, if there is exactly one. */
+export function findOwnUnit(rows) {
+  const units = rows.filter(isUnitRow).map(({ value }) => value);
+  return new Set(units.map(({ value }) => value)).size === 1 ? units[0] : undefined;
+}
+
+/** Row of cards, each with a value, its unit and its time. */
+export class ResourceValues {
+  constructor() {
+    this.resultsByQuery = new Map();
+    this.element = el("dl", { class: "cards resource-values", hidden: true });
+  }
+
+  /** Show the numbers among the rows of the resource's properties, and subscribe to the latest reading of each series. */
+  show(rows, allSeries) {
+    this.ownValues = findOwnValues(rows);
+    this.latest = allSeries.map(series => ({ name: series.name, sparql: buildSeriesQuery("Latest reading", series, { limit: 1 }) }));
+    const previous = this.resultsByQuery;
+    this.resultsByQuery = new Map(this.latest.map(({ sparql }) => [sparql, previous.get(sparql) ?? this.subscribe(sparql)]));
+    for (const [sparql, results] of previous) if (!this.resultsByQuery.has(sparql)) results.stop();
+    this.render();
+  }
+
+  subscribe(sparql) {
+    const results = new QueryResults();
+    results.run(sparql, { isLive: true });
+    for (const type of ["rows", "rejected"]) results.addEventListener(type, () => this.render());
+    return results;
+  }
+
+  render() {
+    const readings = this.latest.map(({ name, sparql }) => {
+      const results = this.resultsByQuery.get(sparql);
+      return { name: name || "Latest reading", error: results.error, ...results.rows()[0] };
+    }).filter(({ value, error }) => value || error);
+    // A sensor's own value usually repeats its latest reading, or is newer.
+    const isSuperseded = this.latest.length === 1 && this.ownValues.some(({ isMain, time }) => (
+      isMain && time && termToTimestamp(time) >= termToTimestamp(readings[0]?.time)));
+    const cards = [...(isSuperseded ? [] : readings), ...this.ownValues];
+    this.element.hidden = cards.length === 0;
+    this.element.replaceChildren(...cards.map(({ name, value, unit, time, error }) => el("div", {}, el("dt", {}, name),
+      el("dd", {}, el("strong", {}, termText(value)), ` ${termText(unit)} `, el("small", {}, error || termText(time))))));
+  }
+
+  destroy() {
+    for (const results of this.resultsByQuery.values()) results.stop();
+  }
+}
+
+/** Return a resource's own numbers. Among several numbers, the unit belongs only to the one that is called a value. */
+function findOwnValues(rows) {
+  const numbers = [...Map.groupBy(rows.filter(isNumberRow), ({ property }) => property.value).values()]
+    .filter(column => column.every(({ value }) => value.value === column[0].value.value)).map(([row]) => row);
+  const [time] = rows.filter(isTimeRow).map(({ value }) => value).sort((a, b) => termToTimestamp(b) - termToTimestamp(a));
+  return numbers.slice(0, MAX_SERIES).map(({ property, value }) => {
+    const isMain = /(value|result|reading)$/i.test(property.value);
+    return { name: readableName(property.value), value, time, isMain, unit: isMain || numbers.length === 1 ? findOwnUnit(rows) : undefined };
+  });
+}
