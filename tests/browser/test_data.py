@@ -1,12 +1,14 @@
-"""The Data tab: importing files, the overview of the dataset, and the page of a resource."""
+"""The Data view: the live sample, importing files, search, and the overview of the dataset."""
 
 from __future__ import annotations
 
 import re
+from urllib.parse import parse_qsl
 
 import httpx
 import pytest
-from browser.actions import PANEL, post_update, query_status, result_cells, select_tab
+from browser.actions import click_button, post_update, result_cells, row_count, select_tab, select_view
+from browser.building import ALL_PREFIXES, PREFIXES, building_turtle
 from playwright.sync_api import expect
 
 pytestmark = pytest.mark.slow
@@ -30,39 +32,87 @@ def page(shared_page, empty_broker):
     return shared_page
 
 
-def overview_counts(page, title):
-    """Return the (name, count) pairs of a table in the overview."""
-    rows = page.get_by_role("table", name=title).locator("tbody tr")
-    return [tuple(row.split("\t")[:2]) for row in rows.evaluate_all("all => all.map(row => row.innerText)")]
+def import_file(page, name, text):
+    page.set_input_files("#data-file", {"name": name, "mimeType": "", "buffer": text.encode()})
 
 
-def test_sample_data_can_be_loaded_updated_live_and_removed(page, broker):
-    page.get_by_role("button", name="Load sample data").click()
-    expect(page.get_by_role("button", name="Subscribe to sosa:Observation")).to_be_visible()
-    assert overview_counts(page, "Classes") == [("sosa:Observation", "144"), ("sosa:Sensor", "6")]
-    page.get_by_role("button", name="New readings every two seconds").click()
-    page.get_by_role("button", name="Subscribe to sosa:Observation").click()
-    expect(query_status(page)).to_have_text("subscribed")
-    expect(page.locator(f"{PANEL} .legend li")).to_have_count(6)
-    expect(page.locator("tr.added").first).to_be_visible()
-    expect(page.locator(f"{PANEL} .log li").first).to_contain_text("+6")
+def count_quads(broker):
+    return httpx.get(f"{broker.http}/health", timeout=30).json()["dataset"]["quads"]
+
+
+def current_route(page):
+    return dict(parse_qsl(page.url.partition("?")[2]))
+
+
+def test_sample_opens_a_live_dashboard_stays_bounded_and_is_removed_alone(page, broker, call):
+    expect(page.locator(".welcome")).to_contain_text(f"{broker.http}/query")
+    page.get_by_role("button", name="Start live sample").dblclick()
+    expect(page.locator(".tile[data-state=live]")).to_have_count(7)
+    size = count_quads(broker)
+    time = page.locator(".tile[data-view=table] time").first
+    expect(time).not_to_have_text(time.text_content())
     select_tab(page, "Data")
-    page.get_by_role("button", name="Remove sample data").click()
-    expect(page.get_by_role("button", name="Load sample data")).to_be_visible()
-    assert httpx.get(f"{broker.http}/health", timeout=30).json()["dataset"]["quads"] == 0
+    click_button(page, "Pause")
+    expect(page.get_by_role("button", name="Resume")).to_be_visible()
+    assert count_quads(broker) == size
+    assert len(call("dashboards/dashboard_store", "it.listDashboards()")) == 1
+    post_update(
+        broker,
+        f"""{ALL_PREFIXES} PREFIX sample: <http://example.org/triplewire/sample/> INSERT DATA {{
+        sample:Lima hq:note "mine" .
+        hq:mine sosa:madeBySensor sample:Lima-wind ; sosa:resultTime 1 ; sosa:hasSimpleResult 2 }}""",
+    )
+    click_button(page, "Remove sample")
+    expect(page.get_by_role("region", name="Sample")).to_be_hidden()
+    post_update(broker, call("data/sample_data", "it.buildReadingsUpdate(0, Date.now())"))  # a late reading
+    assert count_quads(broker) == 4
+    assert call("dashboards/dashboard_store", "it.listDashboards()") == []
+
+
+def test_imported_building_is_searchable_and_its_prefixes_are_remembered(page, broker):
+    expect(page.locator(".welcome")).to_be_visible()
+    import_file(page, "building.ttl", building_turtle())
+    expect(page.locator("#import-status .success")).to_be_visible()
+    assert page.locator(".welcome").is_hidden()
+    expect(page.locator("#import-status")).to_contain_text(f"{count_quads(broker):,} triples")
+    for text in ("305 room", "r305", "hq:R305"):
+        page.get_by_label("Search data").fill(text)
+        expect(page.get_by_role("table", name="Search results").locator("td")).to_have_text(
+            ["Room 305", "Room", "hq:R305"]
+        )
+    page.get_by_label("Search data").fill('"} <b>')
+    expect(page.locator(".search-results output")).to_contain_text("No label")
+    page.reload()
+    click_button(page, "View live: CO2_Sensor")
+    expect(row_count(page)).to_have_text("24 rows")
+    sparql = current_route(page)["sparql"]
+    assert sparql.startswith(f"# CO2 sensor\n{PREFIXES}SELECT ?co2Sensor ?value ?unit ?time ?pointOf\n")
+    assert sparql.endswith("ORDER BY ?co2Sensor")
+
+
+def test_xml_and_json_ld_imports_report_triples_and_remember_prefixes(page, call):
+    files = {
+        "a.rdf": """<r:RDF xmlns:r="http://www.w3.org/1999/02/22-rdf-syntax-ns#" xmlns:a="urn:one:">
+            <a:Pump r:about="urn:pump"/></r:RDF>""",
+        "b.jsonld": '{"@context": {"b": "urn:two:"}, "@id": "urn:fan", "b:speed": 1}',
+    }
+    for name, text in files.items():
+        import_file(page, name, text)
+        expect(page.locator("#import-status")).to_contain_text(re.compile(f"{name}.* 1 triple"))
+    assert (
+        call("rdf/query_builder", "it.prefixDeclarations(['a', 'b'])")
+        == "PREFIX a: <urn:one:>\nPREFIX b: <urn:two:>\n"
+    )
 
 
 def test_dropped_file_is_imported_and_leaves_the_editor_unchanged(page):
     select_tab(page, "Update")
     text = page.locator("#update .cm-content").text_content()
     page.evaluate(DROP_FILE, ["#update", "rooms.ttl", TURTLE])
-    expect(page.locator("#import-status")).to_have_text("Imported rooms.ttl.")
-    expect(page.get_by_role("button", name="Subscribe to ex:Room")).to_be_visible()
-    assert ("ex:Room", "2") in overview_counts(page, "Classes")
-    page.get_by_label("Import: drop").set_input_files(
-        {"name": "bad.ttl", "mimeType": "", "buffer": b"<urn:a> <urn:b>\n<urn:c> <urn:d> ."}
-    )
-    expect(page.locator("#import-status.error")).to_have_text(re.compile("^bad.ttl: .* line 2"))
+    expect(page.locator("#import-status")).to_contain_text("4 triples")
+    expect(page.get_by_role("table", name="Classes").locator("td.number")).to_have_text(["2"])
+    import_file(page, "bad.ttl", "<urn:a> <urn:b>\n<urn:c> <urn:d> .")
+    expect(page.locator("#import-status .error")).to_have_text(re.compile("^bad.ttl: .* line 2"))
     select_tab(page, "Update")
     assert page.locator("#update .cm-content").text_content() == text
 
@@ -75,9 +125,9 @@ def test_trig_and_nquads_files_keep_their_named_graphs(page, broker):
     }
     for name, text in files.items():
         page.evaluate(DROP_FILE, ["main", name, text])
-        expect(page.locator("#import-status")).to_have_text(f"Imported {name}.")
+        expect(page.locator("#import-status")).to_contain_text(f"triples from {name}")
     expect(page.get_by_label("Graph", exact=True).locator("option")).to_have_text(
-        ["default", "http://example.org/g", "http://example.org/h", "urn:n"]
+        ["Default graph", "http://example.org/g", "http://example.org/h", "urn:n"]
     )
     count_query = "SELECT ?g (COUNT(*) AS ?n) { { ?s ?p ?o } UNION { GRAPH ?g { ?s ?p ?o } } } GROUP BY ?g"
     response = httpx.get(
@@ -97,12 +147,17 @@ def test_trig_and_nquads_files_keep_their_named_graphs(page, broker):
 def test_csv_in_windows_1252_or_utf_16_is_decoded(page):
     for encoding in ("windows-1252", "utf-16"):
         file = {"name": "x.csv", "mimeType": "", "buffer": "name;t\nKüche;21,5\n".encode(encoding)}
-        page.get_by_label("Import: drop").set_input_files(file)
+        page.locator("#data-file").set_input_files(file)
         expect(page.get_by_label("The first row as triples")).to_contain_text('"Küche" ; ex:t 21.5')
         page.get_by_role("button", name="Close", exact=True).click()
 
 
 def test_csv_import_creates_observations_and_skips_invalid_rows(page):
+    other = "ex:o sosa:madeBySensor ex:s ; sosa:observedProperty ex:p ; sosa:resultTime 1 ; sosa:hasSimpleResult 2 ."
+    import_file(
+        page, "other.ttl", f"{ALL_PREFIXES} PREFIX ex: <urn:other:>\n{other}"
+    )  # redefines the prefix ex:
+    expect(page.locator("#import-status .success")).to_be_visible()
     rows = "".join(
         f'2026-05-0{day} 0{hour}:00;{room};"{day}{hour},5";ok\r\n'
         for day in (1, 2)
@@ -111,7 +166,7 @@ def test_csv_import_creates_observations_and_skips_invalid_rows(page):
     )
     table = f"when;room;temp;note\r\n{rows}soon;attic;30;\r\n".encode()
     file = {"name": "rooms.csv", "mimeType": "text/csv", "buffer": table}
-    page.get_by_label("Import: drop").set_input_files(file)
+    page.locator("#data-file").set_input_files(file)
     form = page.get_by_role("region", name="rooms.csv")
     for column, role in {"when": "time", "room": "name", "temp": "number", "note": "text"}.items():
         expect(form.get_by_label(f"Role of {column}")).to_have_value(role)
@@ -122,10 +177,10 @@ def test_csv_import_creates_observations_and_skips_invalid_rows(page):
     expect(form.locator("output")).to_have_text("8 rows imported: 44 new triples.")
     import_button.click()
     expect(form.locator("output")).to_have_text("8 rows imported: no new triples.")
-    form.get_by_role("button", name="Subscribe", exact=True).click()
-    expect(query_status(page)).to_have_text("subscribed")
-    expect(page.locator(f"{PANEL} .size")).to_have_text("8 rows")
-    expect(page.locator(f"{PANEL} .legend li")).to_have_count(2)
+    click_button(form, "View chart")
+    expect(row_count(page)).to_have_text("8 rows")
+    assert current_route(page).items() >= {"view": "chart", "live": "1"}.items()
+    select_view(page, "Table")
     expect(result_cells(page).filter(has_text="27.5")).to_have_count(2)
 
 
@@ -134,38 +189,6 @@ def test_subscribing_to_a_class_in_the_overview_queries_the_selected_named_graph
     post_update(broker, text)
     select_tab(page, "Update")
     select_tab(page, "Data")  # refreshes the overview
-    page.get_by_label("Graph", exact=True).select_option("urn:g")
-    page.get_by_role("button", name="Subscribe to <urn:Inner>").click()
-    expect(result_cells(page)).to_have_text(["<urn:a>", "1"])
-
-
-def test_resource_page_updates_live_and_links_to_neighbors(page, broker):
-
-    def post_with_prefixes(text):
-        update = (
-            f"PREFIX ex: <http://example.org/> PREFIX rdfs: <http://www.w3.org/2000/01/rdf-schema#> {text}"
-        )
-        post_update(broker, update)
-
-    post_with_prefixes(
-        """INSERT DATA { ex:r1 a ex:Room ; rdfs:label "Kitchen" ; ex:in ex:house .
-        ex:s7 ex:at ex:r1 . GRAPH <urn:g> { ex:door ex:to ex:r1 } }"""
-    )
-    select_tab(page, "Query")
-    page.get_by_role("button", name="Run", exact=True).click()
-    page.get_by_role("link", name="ex:r1 Kitchen").first.click()
-    expect(page.get_by_role("heading", name="Kitchen (ex:r1)")).to_be_focused()
-    outgoing = page.get_by_role("region", name="Outgoing triples")
-    incoming = page.get_by_role("region", name="Incoming triples")
-    expect(outgoing.get_by_role("link", name="ex:house")).to_be_visible()
-    expect(incoming.locator("tbody tr:not(.gap)")).to_have_count(2)
-    post_with_prefixes("INSERT DATA { ex:r1 ex:temperature 21.5 . ex:s8 ex:at ex:r1 }")
-    expect(outgoing).to_contain_text("21.5")
-    expect(incoming).to_contain_text("ex:s8")
-    diagram = page.get_by_role("group", name=re.compile("3 incoming and 2 outgoing"))
-    diagram.get_by_role("link", name="ex:s8").click()
-    expect(page.get_by_role("heading", name="ex:s8")).to_be_visible()
-    page.go_back()
-    expect(page.get_by_role("heading", name="Kitchen (ex:r1)")).to_be_visible()
-    page.reload()
-    expect(outgoing).to_contain_text("21.5")
+    expect(page.get_by_label("Graph", exact=True)).to_have_value("urn:g")  # the default graph is empty
+    page.get_by_role("button", name="View live: Inner").click()
+    expect(result_cells(page)).to_have_text(["a", "1"])

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import httpx
 import pytest
 from browser.actions import (
     PANEL,
+    click_button,
     post_update,
-    query_status,
     result_cells,
+    row_count,
     run_query,
-    send_update,
+    select_tab,
     set_editor_text,
 )
 from playwright.sync_api import expect
@@ -49,7 +51,7 @@ def test_dataset_terms_are_completed_by_name_or_label(page):
     page.keyboard.type(" ?t", delay=5)
     page.keyboard.press("Escape")
     page.keyboard.press("Control+Enter")
-    expect(result_cells(page)).to_have_text(["machines:press", "61.5"])
+    expect(result_cells(page)).to_have_text(["press", "61.5"])
     assert editor_lines(page) == [
         "PREFIX machines: <https://plant.example/ns/machines#>",
         "SELECT * { ?machine a machines:HydraulicPress ; machines:oilTemperature ?t}",
@@ -65,10 +67,13 @@ def test_common_prefixes_are_declared_automatically(page):
     assert editor_lines(page)[0] == "PREFIX sosa: <http://www.w3.org/ns/sosa/>"
     page.keyboard.press("Escape")
     run_query(page, "SELECT ?l { ?s rdfs:label ?l }")
-    expect(result_cells(page)).to_have_text(['"Turning machine"'])
-    expect(query_status(page)).to_contain_text("1 row")
-    send_update(page, "INSERT DATA { ex:a foaf:name 'Ann' }")
-    expect(page.locator("#update-status")).to_contain_text("1 added")
+    expect(result_cells(page)).to_have_text(["Turning machine"])
+    expect(row_count(page)).to_contain_text("1 row")
+    select_tab(page, "Update")
+    set_editor_text(page, "#update", "INSERT DATA { ex:a a brick:Room }")
+    with page.expect_response(lambda response: "/update" in response.url) as sent:
+        page.keyboard.press("Control+Enter")
+    assert sent.value.ok
 
 
 def test_filter_form_adds_a_filter_to_the_query(page):
@@ -76,7 +81,8 @@ def test_filter_form_adds_a_filter_to_the_query(page):
         page, "SELECT ?machine ?t WHERE { ?machine <https://plant.example/ns/machines#oilTemperature> ?t }"
     )
     expect(result_cells(page)).to_have_count(4)
-    form = page.get_by_role("form", name="Filter rows")
+    click_button(page, "Filter")
+    form = page.get_by_role("dialog", name="Filter rows")
     expect(form.get_by_label("Column")).to_have_value("t")
     form.get_by_label("Value").fill("warm")
     form.get_by_role("button", name="Apply").click()
@@ -86,11 +92,54 @@ def test_filter_form_adds_a_filter_to_the_query(page):
     expect(result_cells(page)).to_have_count(2)
     expect(result_cells(page).last).to_have_text("61.5")
     assert "FILTER(?t > 50)" in "".join(editor_lines(page))
+    click_button(page, "Filter")
     form.get_by_label("Column").select_option("machine")
     form.get_by_label("Comparison").select_option("contains")
     form.get_by_label("Value").fill('SAW"')
     form.get_by_role("button", name="Apply").click()
-    expect(query_status(page)).to_contain_text("0 rows")
+    expect(row_count(page)).to_contain_text("0 rows")
+
+
+ROWS = """VALUES (?name ?n ?time) { ("a" 1 "2026-05-01T11:30:00.5Z"^^xsd:dateTime)
+    ("a" 2 "2026-05-01T11:45:00Z"^^xsd:dateTime) ("b" 5 "2026-05-01T12:30:00Z"^^xsd:dateTime) }"""
+
+
+@pytest.mark.parametrize(
+    ("template", "condition", "names"),
+    [
+        ("SELECT ?name (SUM(?n) AS ?sum) { ROWS } GROUP BY ?name ORDER BY ?name", ["sum", "=", "3"], ["a"]),
+        (
+            "SELECT ?name (SUM(?n) AS ?s) { ROWS } GROUP BY ?name HAVING(COUNT(*) > 0) # x",
+            ["s", ">", "3"],
+            ["b"],
+        ),
+        ("SELECT ?name (?n + 1 AS ?m) (?m * 2 AS ?k) { ROWS }", ["k", "=", "12"], ["b"]),
+        ("SELECT * { SELECT ?name (MAX(?n) AS ?top) { ROWS } GROUP BY ?name }", ["top", "<", "3"], ["a"]),
+        # The page's time zone is 12 hours ahead of UTC.
+        ("SELECT * { ROWS }", ["time", "=", "2026-05-01 23:30:00"], ["a"]),
+        ("SELECT * { ROWS }", ["time", ">", "2026-05-01 23:40"], ["a", "b"]),
+        ("SELECT * { ROWS }", ["time", "contains", "2026-05-02"], ["b"]),
+    ],
+)
+def test_filter_applies_to_computed_columns_and_local_times(call, broker, template, condition, names):
+    def select(sparql):
+        response = httpx.get(f"{broker.http}/query", params={"query": sparql}, timeout=30)
+        return response.raise_for_status().json()["results"]["bindings"]
+
+    sparql = template.replace("ROWS", ROWS)
+    sample = select(sparql)[0][condition[0]]
+    filtered = call("rdf/query_filter", "it.addFilter(...arguments)", sparql, *condition, sample)
+    assert sorted(row["name"]["value"] for row in select(filtered)) == names
+
+
+def test_filter_matches_a_resource_by_the_label_that_the_table_shows(page):
+    run_query(page, "SELECT ?class { ?class a owl:Class }")
+    expect(result_cells(page)).to_have_text(["Turning machine"])
+    click_button(page, "Filter")
+    page.get_by_role("dialog").get_by_label("Value").fill("turning")
+    with page.expect_response(lambda response: "turning" in (response.request.post_data or "")) as filtered:
+        click_button(page, "Apply")
+    assert "Lathe" in filtered.value.text()
 
 
 def test_completion_list_does_not_scroll(page):

@@ -46,7 +46,7 @@ class DataView {
     this.overviewPage = el("div", { class: "view" },
       el("div", { class: "view-header" }, el("h2", { class: "spacer" }, "Data"), this.search.input,
         fileButton("Import", { id: "data-file", ...FILE_OPTIONS }, importFiles)),
-      this.messages, this.sample.element, this.csvImports, this.search.element, this.overview.element, this.welcome);
+      this.messages, this.search.element, this.sample.element, this.csvImports, this.overview.element, this.welcome);
     this.element = el("div", { class: "data-view" }, this.overviewPage);
     this.updateVisibility();
   }
