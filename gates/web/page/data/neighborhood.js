@@ -71,12 +71,16 @@ function drawNeighbor([iri, propertyNames], x, y, height, isLeft) {
 function drawNode(iri, x, y, isCenter) {
   const name = termText({ type: "uri", value: iri });
   const text = svg("text", { x: x + NODE_WIDTH / 2, y: y + 4, "text-anchor": "middle" }, truncate(name, MAX_LABEL_CHARACTERS));
-  requestLabel(iri, label => { text.textContent = truncate(label, MAX_LABEL_CHARACTERS); }, text);
   const box = svg("rect", { x, y: y - ROW_HEIGHT / 2 + 4, width: NODE_WIDTH, height: ROW_HEIGHT - 8, rx: 4 });
   const children = [svg("title", {}, iri), box, text];
-  return isCenter
+  const node = isCenter
     ? svg("g", { class: "center" }, ...children)
-    : svg("a", { href: resourceHref(iri) }, ...children);
+    : svg("a", { href: resourceHref(iri), "aria-label": name }, ...children);
+  requestLabel(iri, label => {
+    text.textContent = truncate(label, MAX_LABEL_CHARACTERS);
+    if (!isCenter) node.setAttribute("aria-label", label);
+  }, node);
+  return node;
 }
 
 const truncate = (text, maxLength) => (text.length > maxLength ? `${text.slice(0, maxLength - 1)}\u2026` : text);
