@@ -17,15 +17,15 @@ const TIME_FORMATS = [
 const PLAIN_TICKS = new Intl.NumberFormat("en-US", { maximumSignificantDigits: 12 });
 const LARGE_TICKS = new Intl.NumberFormat("en-US", { maximumSignificantDigits: 12, notation: "compact" });
 
-/** Return the x axis and the y axis. The x axis shows local times unless it has a label. */
-export function createAxes(unit, xLabel) {
+/** Return the x axis, which shows local times, and the y axis. */
+export function createAxes(unit) {
   const style = {
     font: LABEL_FONT, labelFont: LABEL_FONT, labelSize: 20, stroke: resolveColor("var(--muted)"),
     grid: { stroke: resolveColor("var(--line)"), width: 1 }, ticks: { show: false },
   };
   const measureTicks = (_, texts) => Math.ceil(Math.max(24, ...(texts ?? []).map(measureText))) + 12;
   return [
-    { ...style, space: 84, ...(xLabel === null ? { values: TIME_FORMATS, size: 34, lineGap: 1.2 } : { values: formatTicks, size: 22, label: xLabel }) },
+    { ...style, space: 84, values: TIME_FORMATS, size: 34, lineGap: 1.2 },
     { ...style, values: formatTicks, size: measureTicks, space: (_plot, _axis, _min, _max, height) => Math.max(18, height / 9), ...(unit && { label: unit }) },
   ];
 }

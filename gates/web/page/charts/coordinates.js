@@ -2,7 +2,7 @@
 
 import { termToNumber } from "../rdf/terms.js";
 
-const WKT_LITERAL = "http://www.opengis.net/ont/geosparql#wktLiteral";
+export const WKT_LITERAL = "http://www.opengis.net/ont/geosparql#wktLiteral";
 const WKT_POINT = /^\s*(?:<([^>]*)>\s*)?POINT\s*Z?\s*\(\s*([-+\d.eE]+)\s+([-+\d.eE]+)[^)]*\)\s*$/i;
 const [LATITUDE_NAME, LONGITUDE_NAME] = [/^lat(itude)?\d*$/i, /^(lon|lng|long|longitude)\d*$/i];
 
@@ -13,7 +13,12 @@ export function createPositionReader(variables, rows) {
   const pointVariable = variables.find(name => rows.some(row => row[name]?.datatype === WKT_LITERAL && parsePoint(row[name])));
   if (pointVariable !== undefined) return row => parsePoint(row[pointVariable]);
   const [latitude, longitude] = [LATITUDE_NAME, LONGITUDE_NAME].map(pattern => variables.find(name => pattern.test(name)));
-  return latitude && longitude ? row => validPosition(termToNumber(row[longitude]), termToNumber(row[latitude])) : null;
+  return latitude && longitude ? row => validPosition(parseDegrees(row[longitude]), parseDegrees(row[latitude])) : null;
+}
+
+/** Read a number, or a string that holds one, as is common with the WGS84 vocabulary. */
+function parseDegrees(term) {
+  return termToNumber(term) ?? (/^[-+]?\d+(\.\d+)?$/.test(term?.value) ? Number(term.value) : null);
 }
 
 function parsePoint(term) {

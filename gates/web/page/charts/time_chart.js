@@ -20,12 +20,10 @@ export class TimeChart {
   /**
    * @param label Accessible name.
    * @param settings With `isCompact`, the buttons appear only on hover or focus, and a single series has no legend.
-   *   With `xLabel`, the chart is a scatter plot, and its x values are numbers instead of times.
+   *   With `isScatter`, no lines join the points.
    */
-  constructor(label, { isCompact = false, startAtZero = false, unit = "", xLabel = null } = {}) {
-    Object.assign(this, { label, isCompact, startAtZero, unit, xLabel });
-    this.isScatter = xLabel !== null;
-    this.formatX = this.isScatter ? formatNumber : formatDateTime;
+  constructor(label, { isCompact = false, startAtZero = false, unit = "", isScatter = false } = {}) {
+    Object.assign(this, { label, isCompact, startAtZero, unit, isScatter });
     this.series = [];
     this.visibleSeries = [];
     this.zoomRange = null;
@@ -81,17 +79,17 @@ export class TimeChart {
   describe(points) {
     if (!points.length) return "no data";
     const [min, max] = findExtent(points.map(([, value]) => value));
-    const formatRange = range => range.map(this.formatX).join(" to ");
+    const formatRange = range => range.map(formatDateTime).join(" to ");
     return `${this.visibleSeries.length} series, ${pluralize(points.length, "point")}, `
       + `${formatNumber(min)} to ${formatQuantity(max, this.unit)}, from ${formatRange(this.dataRange)}`
       + (this.zoomRange ? `, zoomed to ${formatRange(this.zoomRange)}` : "");
   }
 
   createPlotOptions() {
-    const hasDots = (_, index) => (
-      this.isScatter || this.visibleSeries[index - 1]?.points.length <= (this.isCompact ? 1 : MAX_POINTS_WITH_DOTS));
+    const maxPointsWithDots = this.isCompact ? 1 : MAX_POINTS_WITH_DOTS;
+    const hasDots = (_, index) => this.isScatter || this.visibleSeries[index - 1]?.points.length <= maxPointsWithDots;
     const series = this.visibleSeries.map(({ color }) => resolveColor(color)).map(stroke => ({
-      stroke, width: 1.5, spanGaps: true, points: { show: hasDots, size: this.isScatter ? 7 : 4, fill: stroke },
+      stroke, width: 1.5, spanGaps: true, points: { show: hasDots, size: this.isScatter ? 6 : 4, fill: stroke },
       ...(this.isScatter && { paths: () => null }),
     }));
     const findValueRange = (_, min, max) => {
@@ -99,8 +97,8 @@ export class TimeChart {
       return uPlot.rangeNum(this.startAtZero ? Math.min(0, min) : min, max, 0.1, true);
     };
     return {
-      ms: 1, series: [{}, ...series], axes: createAxes(this.unit, this.xLabel), padding: [10, 26, 0, 0], legend: { show: false },
-      scales: { x: { time: !this.isScatter, range: () => this.visibleRange() }, y: { range: findValueRange } },
+      ms: 1, series: [{}, ...series], axes: createAxes(this.unit), padding: [10, 26, 0, 0], legend: { show: false },
+      scales: { x: { range: () => this.visibleRange() }, y: { range: findValueRange } },
       cursor: { points: { show: false }, drag: { setScale: false, dist: 5 }, bind: { dblclick: () => null } },
       hooks: { setCursor: [plot => this.showReadout(plot)], setSelect: [plot => this.zoomToSelection(plot)] },
     };
@@ -109,13 +107,11 @@ export class TimeChart {
   visibleRange() {
     const [start, end] = this.dataRange;
     if (this.zoomRange) return this.zoomRange;
-    if (this.isScatter) return uPlot.rangeNum(start, end, 0.05, true);
     return end - start < MIN_TIME_SPAN_MS ? [start - SINGLE_TIME_MARGIN_MS, end + SINGLE_TIME_MARGIN_MS] : [start, end];
   }
 
   zoomTo(range) {
-    const minSpan = this.isScatter ? (this.dataRange[1] - this.dataRange[0]) / 1e4 : MIN_TIME_SPAN_MS;
-    if (range && range[1] - range[0] <= minSpan) return;
+    if (range && range[1] - range[0] < MIN_TIME_SPAN_MS) return;
     this.zoomRange = range;
     this.draw();
   }
@@ -154,7 +150,7 @@ export class TimeChart {
     const maxEntries = Math.max(1, Math.min(MAX_READOUT_SERIES, Math.floor(plot.height / 18) - 2));
     const entries = candidates.filter(({ point }) => point[0] === nearest.point[0]).slice(0, maxEntries);
     this.readout.replaceChildren(
-      el("div", { class: "muted" }, this.formatX(nearest.point[0])),
+      el("div", { class: "muted" }, formatDateTime(nearest.point[0])),
       ...entries.sort((a, b) => b.point[1] - a.point[1]).map(entry => el("div", { class: entry === nearest && "nearest" },
         createSwatch(entry.color), el("span", { class: "name" }, entry.name), formatQuantity(entry.point[1], this.unit))));
     const x = plot.over.offsetLeft + left;

@@ -8,44 +8,33 @@
 // keep deleted data. `element` fills its parent. `options` holds the user's choices as strings, for links and tiles;
 // they may come from a file, so unknown values are ignored. With `isCompact`, as in a tile, there are no such controls.
 
-import { termText } from "../rdf/term_view.js";
-import { termToNumber } from "../rdf/terms.js";
-import { Chart } from "./chart.js";
+import { ChartView } from "./chart_view.js";
+import { classifyColumns } from "./columns.js";
 import { createPositionReader } from "./coordinates.js";
-import { PlaceMap } from "./map.js";
-import { SeriesBuilder } from "./series.js";
+import { findTripleVariables } from "./graph_model.js";
+import { GraphView } from "./graph_view.js";
+import { MapView } from "./map_view.js";
+import { NumberView } from "./number_view.js";
 
 export const VISUALIZATIONS = [
   {
     id: "chart", title: "Chart", icon: "ChartLine", requirement: "A chart needs a column of numbers.",
-    accepts: (variables, rows) => rows.some(row => variables.some(name => termToNumber(row[name]) !== null)),
-    create(label) {
-      const chart = new Chart(label);
-      const show = (variables, rows) => {
-        const series = new SeriesBuilder(false, termText);
-        series.addRows(variables, rows);
-        chart.show(series.sortedSeries(), { isScatter: series.isScatter });
-      };
-      return { element: chart.element, show, destroy: () => chart.element.remove() };
-    },
+    accepts: (variables, rows) => classifyColumns(variables, rows).values.length > 0,
+    create: (label, settings) => new ChartView(label, settings),
+  },
+  {
+    id: "number", title: "Number", icon: "Hash", requirement: "Any results can be counted.",
+    accepts: () => true,
+    create: (label, settings) => new NumberView(label, settings),
   },
   {
     id: "map", title: "Map", icon: "Map", requirement: "A map needs WKT points, or the variables ?lat and ?long.",
-    accepts: (variables, rows) => createPositionReader(variables, rows) !== null,
-    create(label) {
-      const map = new PlaceMap(label);
-      return { element: map.element, show: (variables, rows) => map.show(variables, rows, () => rows), destroy: () => map.element.remove() };
-    },
+    accepts: (variables, rows) => rows.length > 0 && createPositionReader(variables, rows) !== null,
+    create: (label, settings) => new MapView(label, settings),
   },
   {
-    id: "number", title: "Number", icon: "Hash", requirement: "", accepts: () => true,
-    create() {
-      const element = document.createElement("h2");
-      const show = (variables, rows) => {
-        const term = rows.length === 1 && variables.map(name => rows[0][name]).find(value => termToNumber(value) !== null);
-        element.textContent = term ? termText(term) : rows.length;
-      };
-      return { element, show, destroy: () => element.remove() };
-    },
+    id: "graph", title: "Graph", icon: "Waypoints", requirement: "A graph needs CONSTRUCT, DESCRIBE, or the variables ?s, ?p and ?o.",
+    accepts: (variables, rows) => rows.length > 0 && findTripleVariables(variables) !== undefined,
+    create: (label, settings) => new GraphView(label, settings),
   },
 ];

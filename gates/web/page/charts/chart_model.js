@@ -1,0 +1,117 @@
+// Derives a chart from result rows. Nothing here depends on earlier rows or on the page.
+//
+// The key columns together identify the thing that a row measures. Things with one row each give bars, and things with
+// several times each give lines. Each value column and each unit gets its own panel, so that they never share an axis.
+//
+// The hard case is a key that differs in every row. It may be the thing (?sensor next to a repeating ?floor) or the ID
+// of a record (?observation next to a repeating ?sensor). Both tables have the same shape, so names must decide. If the
+// names do not, the chart has bars or unconnected points, because only a line claims that its points belong together.
+
+import { shortName } from "../rdf/term_view.js";
+import { rowKey, termToNumber, termToTimestamp } from "../rdf/terms.js";
+import { classifyColumns, countDistinct, lastWord } from "./columns.js";
+
+export const CHART_TYPES = [["bar", "Bars"], ["line", "Lines"], ["point", "Points"]];
+const MAX_PANELS = 8;
+const MAX_BARS = 300; // in each panel
+const MAX_SERIES = 50; // in each panel
+const MIN_TIMES_PER_THING = 1.5; // on average, for a history
+const MIN_DISTINCT_TIME_SHARE = 0.9; // a series with more repeated times mixes several sources
+const MIN_LOG_INTERVAL_MS = 60_000;
+const THING_WORDS = /^(sensor|device|meter|point|station|probe|logger|room|zone|floor|building|site|place|city|equipment|machine|vehicle)$/;
+const RECORD_WORDS = /^(obs|observation|reading|measurement|sample|event|record|row)s?$/;
+
+/**
+ * Plan the chart for some rows.
+ *
+ * @param options The user's choices of `type`, `value` and `series`. Choices that do not apply are ignored.
+ * @returns `panels`, each { id, variable, unit, hasOwnUnit, items }, where an item is a bar { row, value } or a series
+ *   { id, row, points }; the `type`, `columns` and `keys` in use; `itemCount`, which includes items beyond the limits;
+ *   and `incompleteRowCount`, the number of rows that lack a number or a time.
+ */
+export function planChart(variables, rows, options = {}) {
+  const columns = classifyColumns(variables, rows);
+  const values = columns.numbers.includes(options.value) ? [options.value] : columns.values.filter(name => name !== options.series);
+  if (!values.length) values.push(...columns.values);
+  const { type, keys } = chooseTypeAndKeys(variables, rows, columns, options);
+  const plottableRows = rows.filter(row => (
+    values.some(name => termToNumber(row[name]) !== null) && (type === "bar" || termToTimestamp(row[columns.time]) !== null)));
+  const panels = values.flatMap(variable => {
+    const unitVariable = columns.unitsByValue.get(variable) ?? columns.units[0];
+    const numericRows = plottableRows.filter(row => termToNumber(row[variable]) !== null);
+    return groupRows(numericRows, [unitVariable]).map(([unitKey, unitRows]) => ({
+      id: `${variable} ${unitKey}`, variable, unit: unitRows[0][unitVariable], hasOwnUnit: columns.unitsByValue.has(variable),
+      items: type === "bar"
+        ? unitRows.map(row => ({ row, value: termToNumber(row[variable]) })) : buildSeries(unitRows, keys, columns.time, variable),
+    }));
+  });
+  return {
+    type, columns, keys,
+    panels: panels.slice(0, MAX_PANELS).map(panel => ({ ...panel, items: panel.items.slice(0, type === "bar" ? MAX_BARS : MAX_SERIES) })),
+    itemCount: panels.reduce((sum, { items }) => sum + items.length, 0),
+    incompleteRowCount: rows.length - plottableRows.length,
+  };
+}
+
+/** Return [[key, rows], ...] in an order that does not depend on the order of the rows. */
+function groupRows(rows, variables) {
+  return [...Map.groupBy(rows, row => rowKey(row, variables))].sort(([a], [b]) => (a < b ? -1 : 1));
+}
+
+function buildSeries(rows, keys, time, variable) {
+  return groupRows(rows, keys).map(([id, seriesRows]) => (
+    { id, row: seriesRows[0], points: seriesRows.map(row => [termToTimestamp(row[time]), termToNumber(row[variable])]) }));
+}
+
+function chooseTypeAndKeys(variables, rows, columns, options) {
+  const chosenKeys = variables.includes(options.series) ? [options.series] : null;
+  if (!columns.time) return { type: "bar", keys: chosenKeys ?? columns.keys };
+  const { keys, mayMixThings } = chosenKeys ? { keys: chosenKeys, mayMixThings: false } : findThingKeys(rows, columns);
+  const type = CHART_TYPES.some(([id]) => id === options.type) ? options.type : inferType(rows, columns, keys, mayMixThings);
+  return { type, keys: type === "bar" && mayMixThings ? columns.keys : keys };
+}
+
+function inferType(rows, { time, units }, keys, mayMixThings) {
+  const things = Map.groupBy(rows, row => rowKey(row, [...keys, ...units]));
+  const timeCounts = [...things.values()].map(thingRows => [new Set(thingRows.map(row => row[time]?.value)).size, thingRows.length]);
+  if (timeCounts.reduce((sum, [count]) => sum + count, 0) < MIN_TIMES_PER_THING * things.size) return "bar";
+  return mayMixThings || timeCounts.some(([count, rowCount]) => count < MIN_DISTINCT_TIME_SHARE * rowCount) ? "point" : "line";
+}
+
+/** Return the keys without the IDs of records, and whether rows with equal keys may still be of different things. */
+function findThingKeys(rows, { keys, time, units }) {
+  const isThing = name => THING_WORDS.test(lastWord(name));
+  const isRecord = name => RECORD_WORDS.test(lastWord(name)) || rows.slice(0, 10).every(row => isRecordIri(row[name]));
+  const uniqueKeys = keys.filter(name => hasOneTimePerValue(rows, name, time, units));
+  const repeatingKeys = keys.filter(name => !uniqueKeys.includes(name));
+  if (!uniqueKeys.length) return { keys, mayMixThings: false };
+  if (uniqueKeys.some(isThing)) return { keys: keys.filter(name => isThing(name) || !isRecord(name)), mayMixThings: false };
+  const hasRepeatingSensor = repeatingKeys.some(name => lastWord(name) === "sensor");
+  if (uniqueKeys.some(isRecord) || hasRepeatingSensor) {
+    const namesSource = name => isThing(name) || countDistinct(rows, [name]) > 1;
+    return { keys: repeatingKeys, mayMixThings: !repeatingKeys.some(namesSource) };
+  }
+  return resemblesLog(rows, time) ? { keys: repeatingKeys, mayMixThings: true } : { keys, mayMixThings: false };
+}
+
+/** Return whether no value of a variable occurs at two times with the same unit. */
+function hasOneTimePerValue(rows, name, time, units) {
+  const timesByKey = new Map();
+  return rows.every(row => {
+    if (!row[name]) return true;
+    const key = rowKey(row, [name, ...units]);
+    if (!timesByKey.has(key)) timesByKey.set(key, row[time]?.value);
+    return timesByKey.get(key) === row[time]?.value;
+  });
+}
+
+function isRecordIri(term) {
+  return term?.type === "uri" && shortName(term.value).toLowerCase().split(/[^a-z]+/).some(word => RECORD_WORDS.test(word));
+}
+
+/** Return whether most times are far apart, or are too many for bars. Present values have recent, similar times. */
+function resemblesLog(rows, time) {
+  const times = Float64Array.from(new Set(rows.map(row => termToTimestamp(row[time]) ?? 0))).sort();
+  const longGaps = times.filter((timestamp, index) => timestamp - times[index - 1] >= MIN_LOG_INTERVAL_MS);
+  return times.length > MAX_BARS || 2 * longGaps.length > times.length;
+}

@@ -1,0 +1,65 @@
+// The chart view of query results: a bar chart or a time chart for each panel that chart_model.js plans.
+
+import { el, pluralize } from "../ui/dom.js";
+import { BarChart } from "./bar_chart.js";
+import { CHART_TYPES, planChart } from "./chart_model.js";
+import { DrawingView, describeLimit, variableChoices } from "./drawing_view.js";
+import { nameRows } from "./row_names.js";
+import { TimeChart } from "./time_chart.js";
+
+const NAME_ORDER = new Intl.Collator("en", { numeric: true });
+
+export class ChartView extends DrawingView {
+  constructor(label, settings) {
+    super(label, settings);
+    this.charts = [];
+    this.body.classList.add("chart-panels");
+    this.enableScrolling();
+  }
+
+  draw(variables, rows) {
+    const { type, columns, keys, panels, itemCount, incompleteRowCount } = planChart(variables, rows, this.options);
+    const hasBars = type === "bar";
+    this.showControls(
+      ["type", "Type", columns.time ? CHART_TYPES : []],
+      ["value", "Value", variableChoices(columns.numbers)],
+      ["series", "Series", variableChoices([...columns.keys, ...(columns.values.length > 1 ? columns.values : [])])]);
+    this.prepareCharts(type, panels.map(panel => this.describePanel(panel, panels)));
+    panels.forEach(({ items, variable }, panelIndex) => {
+      const names = nameRows(items.map(({ row }) => row), { keys, time: hasBars && columns.time }, this.textOf);
+      const namedItems = items.map((item, index) => ({ ...item, iri: names[index].iri, name: names[index].name || variable }));
+      this.charts[panelIndex].show(hasBars ? namedItems : namedItems.sort((a, b) => NAME_ORDER.compare(a.name, b.name)));
+    });
+    const limit = describeLimit(panels.flatMap(({ items }) => items).length, itemCount, hasBars ? "bars" : "series");
+    this.showNotes(
+      limit, limit && !this.isCompact && "Search or filter the rows to see the others.",
+      incompleteRowCount && `Not drawn: ${pluralize(incompleteRowCount, "row")} without a number${hasBars ? "" : " or a time"}.`);
+  }
+
+  describePanel({ id, variable, unit, hasOwnUnit }, panels) {
+    const unitText = this.textOf(unit);
+    if (hasOwnUnit && unitText) return { id, unit: unitText, title: `${variable} (${unitText})` };
+    const isSplitByUnit = unitText && panels.some(other => other.id !== id && other.variable === variable);
+    return { id, unit: "", title: isSplitByUnit ? `${variable} (rows with ${unitText})` : variable };
+  }
+
+  /** Create a chart for each panel. While the panels stay the same, the charts keep their zoom and hidden series. */
+  prepareCharts(type, panels) {
+    const layoutKey = JSON.stringify([type, panels]);
+    if (layoutKey === this.layoutKey) return;
+    this.layoutKey = layoutKey;
+    for (const chart of this.charts) chart.destroy();
+    const { isCompact, label } = this;
+    const Chart = type === "bar" ? BarChart : TimeChart;
+    this.charts = panels.map(({ title, unit }) => (
+      new Chart(panels.length > 1 ? `${label}, ${title}` : label, { isCompact, unit, isScatter: type === "point" })));
+    this.body.dataset.type = type;
+    this.body.replaceChildren(...panels.map(({ title }, index) => el("div", { class: "chart-panel" },
+      (panels.length > 1 || !isCompact) && el("div", { class: "chart-title name" }, title), this.charts[index].element)));
+  }
+
+  destroy() {
+    for (const chart of this.charts) chart.destroy();
+    super.destroy();
+  }
+}

@@ -1,0 +1,66 @@
+// The number view of query results: one large value, a small tile for each of several values, or the number of rows.
+
+import { isMeasurement, termToNumber } from "../rdf/terms.js";
+import { el } from "../ui/dom.js";
+import { formatNumber } from "../ui/format.js";
+import { classifyColumns } from "./columns.js";
+import { DrawingView, describeLimit, renderName, variableChoices } from "./drawing_view.js";
+import { patchChildren } from "./patch.js";
+import { nameRows } from "./row_names.js";
+
+const ROW_COUNT = "*"; // as in COUNT(*); no variable can have this name
+const MAX_TILES = 300;
+const NO_VALUE = "–";
+
+export class NumberView extends DrawingView {
+  constructor(label, settings) {
+    super(label, settings);
+    this.enableScrolling();
+  }
+
+  draw(variables, rows) {
+    const columns = classifyColumns(variables, rows);
+    const variable = this.chooseVariable(variables, rows, columns);
+    this.showControls(["value", "Value", [[ROW_COUNT, "Number of rows"], ...variableChoices(variables)]]);
+    const figures = variable === ROW_COUNT
+      ? [{ text: formatNumber(rows.length), unit: this.isCompact ? "" : `row${rows.length === 1 ? "" : "s"}` }]
+      : this.readFigures(rows.slice(0, MAX_TILES), columns, variable);
+    // Without its unit, an automatic count of no rows would look like a reading of zero.
+    if (variable === ROW_COUNT && !rows.length && this.options.value !== ROW_COUNT) figures[0].unit = "rows";
+    patchChildren(this.body, [figures.length > 1 ? renderTiles(figures) : renderLargeFigure(figures[0] ?? { text: NO_VALUE, unit: "", name: "No rows" })]);
+    this.showNotes(variable !== ROW_COUNT && describeLimit(figures.length, rows.length, "rows"));
+  }
+
+  chooseVariable(variables, rows, { values }) {
+    if ([ROW_COUNT, ...variables].includes(this.options.value)) return this.options.value;
+    // The answer to an ASK query is such a cell, and so is the unbound MAX of no values.
+    const cell = rows[0]?.[variables[0]];
+    if (variables.length === 1 && rows.length === 1 && (!cell || isMeasurement(cell))) return variables[0];
+    return values[0] ?? ROW_COUNT;
+  }
+
+  readFigures(rows, { keys, time, values, unitsByValue }, variable) {
+    const names = nameRows(rows, { keys: keys.filter(name => name !== variable), time }, this.textOf);
+    return rows.map((row, index) => {
+      const number = termToNumber(row[variable]);
+      return {
+        iri: names[index].iri, name: names[index].name || (values.length > 1 ? variable : ""),
+        text: number === null ? this.textOf(row[variable]) || NO_VALUE : formatNumber(number), unit: this.textOf(row[unitsByValue.get(variable)]),
+      };
+    });
+  }
+}
+
+function renderQuantity({ text, unit }) {
+  return el("div", { class: "quantity" }, el("span", { class: "value" }, text), unit && el("span", { class: "unit" }, ` ${unit}`));
+}
+
+function renderLargeFigure(figure) {
+  const element = el("div", { class: "large-number" }, renderQuantity(figure), figure.name && renderName(figure));
+  element.style.setProperty("--characters", figure.text.length + 0.6 * figure.unit.length); // the font shrinks to fit
+  return element;
+}
+
+function renderTiles(figures) {
+  return el("ul", { class: "number-tiles" }, ...figures.map(figure => el("li", {}, renderName(figure), renderQuantity(figure))));
+}
