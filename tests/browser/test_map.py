@@ -1,91 +1,109 @@
-"""The map of query results."""
+"""The map and graph views of query results, which share their viewport and their placement of labels."""
 
 from __future__ import annotations
 
+import re
+from itertools import combinations
+
 import pytest
-from browser.actions import PANEL, post_update, run_query, subscribe
+from browser.actions import PANEL, click_button, post_update, run_query, select_view, subscribe
+from browser.building import ALL_PREFIXES, set_reading
 from playwright.sync_api import expect
 
 pytestmark = pytest.mark.slow
-PLACES = """PREFIX geo: <http://www.opengis.net/ont/geosparql#> SELECT ?thing ?where ?value {
+
+CITIES_QUERY = """PREFIX geo: <http://www.opengis.net/ont/geosparql#> SELECT * {
   VALUES (?thing ?where ?value) {
     (<urn:rome> "POINT(12.5 41.9)"^^geo:wktLiteral 21)
     (<urn:oslo> "<http://www.opengis.net/def/crs/EPSG/0/4326> POINT(59.9 10.7)"^^geo:wktLiteral 9)
     (<urn:nowhere> "POINT(400 95)"^^geo:wktLiteral 1) } }"""
+SENSORS_QUERY = f"""{ALL_PREFIXES}SELECT ?sensor ?value ?unit ?lat ?long {{
+  ?sensor hq:value ?value ; brick:hasUnit ?unit ; brick:isPointOf [ wgs:lat ?lat ; wgs:long ?long ] }}"""
 
 
-def marker_positions(page):
-    """Return the pixel position of each marker, by its name."""
-    return page.locator(f"{PANEL} .map a").evaluate_all(
-        """all => Object.fromEntries(all.map(link => [link.textContent.trim().split(/\\s+/)[0],
-            ["cx", "cy"].map(name => Number(link.querySelector("circle").getAttribute(name)))]))"""
+def read_boxes(page, selector):
+    return page.locator(f"{PANEL} {selector}").evaluate_all(
+        "elements => elements.map(element => element.getBoundingClientRect().toJSON())"
     )
 
 
-def test_wkt_points_are_placed_correctly_in_both_axis_orders(page):
-    run_query(page, PLACES)
-    links = page.locator(f"{PANEL} .map a")
-    expect(links).to_have_count(2)
-    positions = dict(zip(("rome", "oslo"), marker_positions(page).values(), strict=True))
-    assert positions["oslo"][1] < positions["rome"][1], "Oslo is north of Rome"
-    assert positions["oslo"][0] < positions["rome"][0], "and a little west"
-    expect(page.locator(f"{PANEL} .map .land").first).to_be_visible()
-    continents = page.locator(f"{PANEL} .map .land").first
-    is_on_land = """(land, [x, y]) => land.isPointInFill(new DOMPoint(x * 10, y * -10))"""
-    towns = {
-        "Rome": [12.5, 42.2],
-        "Delhi": [77, 28],
-        "Nairobi": [37, -1],
-        "Lima": [-76, -12],
-        "Perth": [117, -32],
-    }
-    assert {town for town, place in towns.items() if continents.evaluate(is_on_land, place)} == set(towns)
-    assert not continents.evaluate(is_on_land, [-30, 30]), "the Atlantic"
-    links.first.click()
-    expect(page.get_by_role("heading", name="urn:rome")).to_be_visible()
+def assert_labels_do_not_overlap(page):
+    boxes = read_boxes(page, ".viewport .label")
+    assert len(boxes) > 1
+    for a, b in combinations(boxes, 2):
+        assert a["right"] <= b["x"] or b["right"] <= a["x"] or a["bottom"] <= b["y"] or b["bottom"] <= a["y"]
+
+
+def test_wkt_points_are_placed_in_both_axis_orders_on_the_continents(page):
+    run_query(page, CITIES_QUERY)
+    select_view(page, "Map")
+    expect(page.locator(f"{PANEL} .drawing-note")).to_contain_text("1 row")
+    rome, oslo = read_boxes(page, ".marker circle")
+    assert oslo["y"] < rome["y"]
+    assert oslo["x"] < rome["x"]
+    land = page.locator(f"{PANEL} .land path")
+    is_on_land = "(land, [x, y]) => land.isPointInFill(new DOMPoint(x * 10, y * -10))"
+    assert all(land.evaluate(is_on_land, city) for city in ([77, 28], [37, -1], [-76, -12], [117, -32]))
+    assert not land.evaluate(is_on_land, [-30, 30]), "the Atlantic"
+    page.locator(f"{PANEL} .marker circle").first.click()
+    expect(page).to_have_url(re.compile("thing=urn%3Arome"))
 
 
 def test_map_zooms_at_the_pointer_pans_and_resets(page):
-    run_query(page, PLACES)
-    links = page.locator(f"{PANEL} .map a")
-    expect(links).to_have_count(2)
-    rome = links.first.locator("circle")
-    initial_box = rome.bounding_box()
-    canvas = page.locator(f"{PANEL} .map")
-    canvas.scroll_into_view_if_needed()
-    box = rome.bounding_box()
-    page.mouse.move(box["x"] + 5, box["y"] + 5)
+    run_query(page, CITIES_QUERY)
+    select_view(page, "Map")
+    circles = page.locator(f"{PANEL} .marker circle")
+    circles.first.hover()
+    box = circles.first.bounding_box()
     page.keyboard.down("Control")
-    for _ in range(4):
-        page.mouse.wheel(0, -100)
+    page.mouse.wheel(0, -100)
     page.keyboard.up("Control")
-    expect(links).to_have_count(1)
-    assert abs(rome.bounding_box()["x"] - box["x"]) < 40, "it stays under the pointer"
+    expect(circles).to_have_count(1)
+    assert circles.bounding_box() == pytest.approx(box, abs=3)
     page.mouse.down()
-    page.mouse.move(box["x"] + 65, box["y"] + 5, steps=3)
+    page.mouse.move(box["x"] + box["width"] / 2 + 60, box["y"], steps=3)
     page.mouse.up()
-    expect(page.locator(f"{PANEL} .map")).to_be_visible()
-    assert 40 < rome.bounding_box()["x"] - box["x"] < 110
-    for name in ("East", "East", "East"):
-        page.get_by_role("button", name=name).click()
-    expect(links).to_have_count(0)
-    page.get_by_role("button", name="Show all places").click()
-    expect(links).to_have_count(2)
-    assert abs(rome.bounding_box()["width"] - initial_box["width"]) < 1
+    page.locator(f"{PANEL} .viewport > svg").press("ArrowLeft")
+    assert circles.bounding_box()["x"] == pytest.approx(box["x"] + 140, abs=5)
+    click_button(page, "Reset zoom")
+    expect(circles).to_have_count(2)
 
 
-def test_map_rescales_when_a_live_position_moves(page, broker):
+def test_building_fills_the_map_and_rows_at_one_position_are_listed(page, building):
+    subscribe(page, SENSORS_QUERY)
+    select_view(page, "Map")
+    page.get_by_role("combobox", name="Unit").select_option(label="ppm")
+    expect(page.locator(f"{PANEL} .marker .count")).to_have_text(["3"] * 24)
+    tops = [box["y"] for box in read_boxes(page, ".marker circle")]
+    assert max(tops) - min(tops) > read_boxes(page, ".viewport")[0]["height"] / 2
+    marker = page.get_by_role("button", name="CO2 102")
+    color = marker.locator("circle").evaluate("circle => getComputedStyle(circle).fill")
+    set_reading(building, "co2-102", 2000)
+    expect(page.locator(f"{PANEL} .color-legend")).to_contain_text("2,000 ppm")
+    expect(marker.locator("circle")).not_to_have_css("fill", color)
+    marker.press("Enter")
+    expect(page.get_by_role("dialog").locator("tbody tr")).to_have_count(3)
+    page.keyboard.press("Escape")
+    for _ in range(3):
+        assert_labels_do_not_overlap(page)
+        click_button(page, "Zoom out")
 
-    def move_bus(latitude):
-        text = f"DELETE WHERE {{ <urn:bus> <urn:lat> ?o }} ; INSERT DATA {{ <urn:bus> <urn:lat> {latitude} }}"
-        post_update(broker, text)
 
-    stop = "INSERT DATA { <urn:stop> <urn:lat> 10 ; <urn:long> 10 . <urn:bus> <urn:long> 10 }"
-    post_update(broker, stop)
-    move_bus(10.001)
-    subscribe(page, "SELECT * { ?thing <urn:lat> ?lat ; <urn:long> ?long }")
-    expect(page.locator(f"{PANEL} .map a")).to_have_count(2)
-    expect(page.locator(f"{PANEL} .map .ruler text")).to_have_text("50 m")
-    expect(page.locator(f"{PANEL} .chart")).to_have_count(0)
-    move_bus(10.1)
-    expect(page.locator(f"{PANEL} .map .ruler text")).to_have_text("2 km")
+def test_graph_keeps_its_layout_when_a_value_changes_and_states_its_limit(page, building):
+    subscribe(page, f"{ALL_PREFIXES} SELECT * {{ VALUES ?s {{ hq:co2-101 hq:R101 }} ?s ?p ?o }}")
+    select_view(page, "Graph")
+    graph = page.locator(f"{PANEL} .graph-view")
+    expect(graph.locator(".edge")).to_have_count(11)
+    expect(graph.get_by_role("link", name="Floor 1")).to_have_attribute(
+        "href", re.compile(r"thing=.*floor-1")
+    )
+    boxes = read_boxes(page, ".node circle")
+    set_reading(building, "co2-101", 4321)
+    expect(graph).to_contain_text("4321")
+    assert read_boxes(page, ".node circle") == boxes
+    post_update(building, f"{ALL_PREFIXES} DELETE WHERE {{ hq:R101 ?p ?o }}")
+    expect(graph.locator(".edge")).to_have_count(6)
+    run_query(page, "CONSTRUCT WHERE { ?s ?p ?o } LIMIT 150")
+    select_view(page, "Graph")
+    expect(page.locator(f"{PANEL} .drawing-note")).to_contain_text("100 of 150")
+    assert_labels_do_not_overlap(page)

@@ -152,7 +152,9 @@ def _list_vendored_code() -> list[str]:
             "",
             "## In Triplewire's packages",
             "",
-            f"The page's editor is CodeMirror, built into `{path.parent}`; licences: `{path}`.",
+            "The web interface bundles CodeMirror (editor, MIT), uPlot (charts, MIT), d3-force (graph layout, ISC),",
+            "Lucide (icons, ISC), N3.js (Turtle parser, MIT) and world-atlas (Natural Earth's coastlines, ISC).",
+            f"Their licenses and those of their dependencies are in `{path}`.",
         )
     ]
 

@@ -60,7 +60,14 @@ function groupRows(rows, variables) {
 
 function buildSeries(rows, keys, time, variable) {
   return groupRows(rows, keys).map(([id, seriesRows]) => (
-    { id, row: seriesRows[0], points: seriesRows.map(row => [termToTimestamp(row[time]), termToNumber(row[variable])]) }));
+    { id, row: seriesRows[0], points: seriesRows.map(row => [readPlotTime(row[time]), termToNumber(row[variable])]) }));
+}
+
+/** Return a term's position on the local time axis. A date or time without a zone appears as written, as in the table. */
+function readPlotTime(term) {
+  const timestamp = termToTimestamp(term);
+  if (/(Z|[+-]\d\d:\d\d)$/.test(term.value)) return timestamp;
+  return Date.parse(new Date(timestamp).toISOString().slice(0, -1));
 }
 
 function chooseTypeAndKeys(variables, rows, columns, options) {
@@ -81,7 +88,7 @@ function inferType(rows, { time, units }, keys, mayMixThings) {
 /** Return the keys without the IDs of records, and whether rows with equal keys may still be of different things. */
 function findThingKeys(rows, { keys, time, units }) {
   const isThing = name => THING_WORDS.test(lastWord(name));
-  const isRecord = name => RECORD_WORDS.test(lastWord(name)) || rows.slice(0, 10).every(row => isRecordIri(row[name]));
+  const isRecord = name => name === "o" || RECORD_WORDS.test(lastWord(name)) || rows.slice(0, 10).every(row => isRecordIri(row[name]));
   const uniqueKeys = keys.filter(name => hasOneTimePerValue(rows, name, time, units));
   const repeatingKeys = keys.filter(name => !uniqueKeys.includes(name));
   if (!uniqueKeys.length) return { keys, mayMixThings: false };

@@ -5,6 +5,7 @@ import { forceCollide, forceLink, forceManyBody, forceSimulation, forceX, forceY
 
 const TRIPLE_VARIABLES = [["subject", "predicate", "object"], ["s", "p", "o"], ["sub", "pred", "obj"]];
 const LAYOUT_STEPS = 200;
+const edgeLength = ({ source, target }) => 70 + 4 * Math.max(source.degree, target.degree); // hubs need more room
 const byId = (a, b) => (a.id < b.id ? -1 : 1);
 
 /** Return the variables for the subject, the predicate and the object, or undefined. */
@@ -32,12 +33,12 @@ export function buildGraph([subject, predicate, object], rows) {
 export function layOutGraph({ nodes, edges }, previousPositions) {
   const keptCount = nodes.filter(({ id }) => previousPositions.has(id)).length;
   const isSmallChange = keptCount > 0.7 * Math.max(nodes.length, previousPositions.size);
-  const bodies = nodes.map(({ id }) => {
+  const bodies = nodes.map(({ id, degree }) => {
     const [fx, fy] = (isSmallChange && previousPositions.get(id)) || [];
-    return { id, fx, fy };
+    return { id, degree, fx, fy };
   });
   forceSimulation(bodies).stop()
-    .force("link", forceLink(edges.map(({ source, target }) => ({ source, target }))).id(({ id }) => id).distance(80))
+    .force("link", forceLink(edges.map(({ source, target }) => ({ source, target }))).id(({ id }) => id).distance(edgeLength))
     .force("repulsion", forceManyBody().strength(-400))
     .force("collision", forceCollide(30))
     .force("x", forceX().strength(0.04))

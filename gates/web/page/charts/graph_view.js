@@ -9,7 +9,7 @@ import { LabelPlacer } from "./label_placer.js";
 import { patchChildren } from "./patch.js";
 import { Viewport } from "./viewport.js";
 
-const MAX_TRIPLES = 200;
+const MAX_TRIPLES = 100;
 const NODE_RADIUS = 7;
 const SCALE_RANGE = [0.1, 8];
 const MAX_FITTED_SCALE = 1.8;
@@ -29,7 +29,9 @@ export class GraphView extends DrawingView {
   draw(variables, rows) {
     const tripleVariables = findTripleVariables(variables);
     const triples = rows.filter(row => tripleVariables.every(name => row[name]));
-    this.graph = buildGraph(tripleVariables, triples.slice(0, MAX_TRIPLES));
+    // Beyond the limit, a few complete subjects say more than scattered triples.
+    const triplesBySubject = Map.groupBy(triples, row => row[tripleVariables[0]].value);
+    this.graph = buildGraph(tripleVariables, [...triplesBySubject.values()].flat().slice(0, MAX_TRIPLES));
     this.positions = layOutGraph(this.graph, this.positions);
     this.showNotes(
       describeLimit(MAX_TRIPLES, triples.length, "triples"),
@@ -66,7 +68,7 @@ export class GraphView extends DrawingView {
       placer.placeBeside([text], [x, y], NODE_RADIUS),
     ];
     if (term.type !== "uri") return svg("g", { class: "node" }, ...children);
-    return svg("a", { class: "node", href: resourceHref(term.value), "aria-label": text }, ...children);
+    return svg("a", { class: "node", href: resourceHref(term.value) }, ...children);
   }
 
   drawEdge({ source, target, predicates }, [x, y], [endX, endY], placer) {

@@ -5,6 +5,7 @@ import { measureText, shortenText } from "./text.js";
 
 const LINE_HEIGHT = 15;
 const MAX_LABEL_LENGTH = 30;
+const CLEARANCE = 7; // above and below other markers, so that it is clear to which marker a label belongs
 const SIDES = [[0, 1], [0, -1], [1, 0], [-1, 0]]; // below, above, right and left
 
 /** Record of the occupied boxes in one drawing. A box is [center x, center y, width, height]. */
@@ -16,29 +17,30 @@ export class LabelPlacer {
   }
 
   reserveCircle(pixel, radius) {
-    this.boxes.push([...pixel, 2 * radius, 2 * radius]);
+    this.boxes.push([...pixel, 2 * radius, 2 * (radius + CLEARANCE)]);
   }
 
   /** Return a <text> with these lines on a free side of a circle, or null. */
   placeBeside(lines, [x, y], radius) {
+    const obstacles = this.boxes.filter(box => box[0] !== x || box[1] !== y);
     return this.place(lines, (width, height) => (
-      SIDES.map(([dx, dy]) => [x + dx * (radius + 1 + width / 2), y + dy * (radius + 1 + height / 2)])));
+      SIDES.map(([dx, dy]) => [x + dx * (radius + 1 + width / 2), y + dy * (radius + 1 + height / 2)])), obstacles);
   }
 
   /** Return a <text> with these lines at the first free center from `listCenters(width, height)`, or null. */
-  place(lines, listCenters) {
+  place(lines, listCenters, obstacles = this.boxes) {
     const texts = lines.filter(Boolean).map(line => shortenText(line, MAX_LABEL_LENGTH));
     if (!texts.length) return null;
     const [width, height] = [Math.max(...texts.map(measureText)) + 6, texts.length * LINE_HEIGHT + 2];
-    const center = listCenters(width, height).find(([x, y]) => this.isFree(x, y, width, height));
+    const center = listCenters(width, height).find(([x, y]) => this.isFree(x, y, width, height, obstacles));
     if (!center) return null;
     this.boxes.push([...center, width, height]);
     return svg("text", { class: "label" }, ...texts.map((text, index) => (
       svg("tspan", { x: center[0], y: center[1] + (index - (texts.length - 1) / 2) * LINE_HEIGHT + 4 }, text))));
   }
 
-  isFree(x, y, width, height) {
+  isFree(x, y, width, height, obstacles) {
     return this.viewport.contains([x - width / 2, y - height / 2]) && this.viewport.contains([x + width / 2, y + height / 2])
-      && this.boxes.every(box => 2 * Math.abs(box[0] - x) >= box[2] + width || 2 * Math.abs(box[1] - y) >= box[3] + height);
+      && obstacles.every(box => 2 * Math.abs(box[0] - x) >= box[2] + width || 2 * Math.abs(box[1] - y) >= box[3] + height);
   }
 }

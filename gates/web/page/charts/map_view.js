@@ -22,6 +22,7 @@ const SINGLE_PLACE_SCALE = 20;
 const MAX_COASTLINE_SCALE = 400; // beyond this, the coarse coastlines would put harbors into the sea
 const [MARKER_RADIUS, CLUSTER_RADIUS] = [8, 11];
 const MAX_DENSE_PLACES = 500; // more places are merged over twice the distance, which bounds the number of markers
+const MIN_LABELED_SHARE = 0.75;
 const MAX_LISTED_ROWS = 200;
 const MAX_UNIT_CHOICES = 50;
 
@@ -81,32 +82,43 @@ export class MapView extends DrawingView {
     for (const place of places) place.pixel = viewport.toPixel(place.position);
     const visiblePlaces = places.filter(({ pixel }) => viewport.contains(pixel));
     this.clusters = clusterPlaces(visiblePlaces, (visiblePlaces.length > MAX_DENSE_PLACES ? 4 : 2) * CLUSTER_RADIUS);
-    const placer = new LabelPlacer(viewport);
-    for (const cluster of this.clusters) placer.reserveCircle(cluster[0].pixel, radiusOf(cluster));
     const highestPlaces = this.clusters.map(cluster => cluster.reduce((a, b) => ((b.level ?? -1) > (a.level ?? -1) ? b : a)));
     const names = nameRows(highestPlaces.map(({ row }) => row), this.columns, this.textOf);
-    patchChildren(this.markers, highestPlaces.map((place, index) => this.drawMarker(index, { ...place, ...names[index] }, placer)));
+    const markers = highestPlaces.map(({ value, unit, level }, index) => (
+      { ...names[index], value, level, quantity: value === null ? "" : formatQuantity(value, this.unitTextOf(unit)) }));
+    const labels = this.drawLabels(markers);
+    patchChildren(this.markers, markers.map((marker, index) => this.drawMarker(index, marker, labels[index])));
     viewport.svg.ariaLabel = `${this.label}: map of ${pluralize(visiblePlaces.length, "row")} at ${pluralize(this.clusters.length, "marker")}`;
     this.drawRuler();
     this.drawLand();
   }
 
+  /** Return a label or null for each marker. On a crowded map, colored markers show only their number. */
+  drawLabels(markers) {
+    const placeAll = linesOf => {
+      const placer = new LabelPlacer(this.viewport);
+      for (const cluster of this.clusters) placer.reserveCircle(cluster[0].pixel, radiusOf(cluster));
+      return this.clusters.map((cluster, index) => placer.placeBeside(linesOf(markers[index]), cluster[0].pixel, radiusOf(cluster)));
+    };
+    const labels = placeAll(({ name, quantity }) => [name, quantity]);
+    if (labels.filter(Boolean).length >= MIN_LABELED_SHARE * labels.length) return labels;
+    return placeAll(({ name, quantity, value, level }) => [level === undefined ? quantity || name : formatNumber(value)]);
+  }
+
   /** Draw a cluster with the name and color of its highest value. */
-  drawMarker(index, { name, iri, value, unit, level }, placer) {
+  drawMarker(index, { name, iri, quantity, level }, label) {
     const cluster = this.clusters[index];
     const [[x, y], radius, count] = [cluster[0].pixel, radiusOf(cluster), cluster.length];
-    const quantity = value === null ? "" : formatQuantity(value, this.unitTextOf(unit));
     const description = [name, quantity, count > 1 && `and ${pluralize(count - 1, "more row")}`].filter(Boolean).join(", ") || "1 row";
     const circle = svg("circle", { cx: x, cy: y, r: radius, class: level !== undefined && "colored" });
     if (level !== undefined) circle.style.setProperty("--level", `${Math.round(100 * level)}%`);
     const children = [
       svg("title", {}, description), circle,
       count > 1 && svg("text", { class: "count", x, y: y + 3.5 }, count > 99 ? "99+" : count),
-      placer.placeBeside([name, quantity], [x, y], radius) ?? placer.placeBeside([quantity], [x, y], radius),
+      label,
     ];
-    const attributes = { class: "marker", "aria-label": description };
-    if (iri && count === 1) return svg("a", { ...attributes, href: resourceHref(iri) }, ...children);
-    return svg("g", { ...attributes, role: "button", tabindex: 0, "data-cluster": index }, ...children);
+    if (iri && count === 1) return svg("a", { class: "marker", href: resourceHref(iri) }, ...children);
+    return svg("g", { class: "marker", role: "button", tabindex: 0, "data-cluster": index }, ...children);
   }
 
   onMarkerEvent(event) {

@@ -22,11 +22,7 @@ export class NumberView extends DrawingView {
     const columns = classifyColumns(variables, rows);
     const variable = this.chooseVariable(variables, rows, columns);
     this.showControls(["value", "Value", [[ROW_COUNT, "Number of rows"], ...variableChoices(variables)]]);
-    const figures = variable === ROW_COUNT
-      ? [{ text: formatNumber(rows.length), unit: this.isCompact ? "" : `row${rows.length === 1 ? "" : "s"}` }]
-      : this.readFigures(rows.slice(0, MAX_TILES), columns, variable);
-    // Without its unit, an automatic count of no rows would look like a reading of zero.
-    if (variable === ROW_COUNT && !rows.length && this.options.value !== ROW_COUNT) figures[0].unit = "rows";
+    const figures = variable === ROW_COUNT ? [this.describeCount(rows.length)] : this.readFigures(rows.slice(0, MAX_TILES), columns, variable);
     patchChildren(this.body, [figures.length > 1 ? renderTiles(figures) : renderLargeFigure(figures[0] ?? { text: NO_VALUE, unit: "", name: "No rows" })]);
     this.showNotes(variable !== ROW_COUNT && describeLimit(figures.length, rows.length, "rows"));
   }
@@ -37,6 +33,12 @@ export class NumberView extends DrawingView {
     const cell = rows[0]?.[variables[0]];
     if (variables.length === 1 && rows.length === 1 && (!cell || isMeasurement(cell))) return variables[0];
     return values[0] ?? ROW_COUNT;
+  }
+
+  describeCount(count) {
+    // A tile's title says what is counted. But if a query for a reading finds nothing, a bare 0 would look like a reading.
+    const needsUnit = !this.isCompact || (count === 0 && this.options.value !== ROW_COUNT);
+    return { text: formatNumber(count), unit: needsUnit ? `row${count === 1 ? "" : "s"}` : "" };
   }
 
   readFigures(rows, { keys, time, values, unitsByValue }, variable) {
