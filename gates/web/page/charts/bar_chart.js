@@ -8,8 +8,8 @@ import { findExtent, formatQuantity } from "./values.js";
 
 /** Chart of bars that start at zero. */
 export class BarChart {
-  constructor(label, { unit }) {
-    Object.assign(this, { label, unit });
+  constructor(label, { isCompact, unit }) {
+    Object.assign(this, { label, isCompact, unit });
     this.element = el("ul", { class: "bar-chart" });
   }
 
@@ -25,8 +25,9 @@ export class BarChart {
     patchChildren(this.element, bars.map((bar, index) => {
       const fill = el("span", { class: "bar" });
       Object.assign(fill.style, { marginLeft: toPercent(Math.min(0, bar.value) - min), width: toPercent(Math.abs(bar.value)) });
+      const name = renderName(this.isCompact ? { name: bar.name } : bar); // compact rows are too close together to tap
       return el("li", {},
-        renderName(bar), el("span", { class: "value", title: bar.value }, valueTexts[index]), el("span", { class: "track" }, fill));
+        name, el("span", { class: "value", title: bar.value }, valueTexts[index]), el("span", { class: "track" }, fill));
     }));
   }
 

@@ -9,7 +9,7 @@
 
 import { shortName } from "../rdf/term_view.js";
 import { rowKey, termToNumber, termToTimestamp } from "../rdf/terms.js";
-import { classifyColumns, countDistinct, lastWord } from "./columns.js";
+import { classifyColumns, lastWord } from "./columns.js";
 
 export const CHART_TYPES = [["bar", "Bars"], ["line", "Lines"], ["point", "Points"]];
 const MAX_PANELS = 8;
@@ -20,6 +20,8 @@ const MIN_DISTINCT_TIME_SHARE = 0.9; // a series with more repeated times mixes 
 const MIN_LOG_INTERVAL_MS = 60_000;
 const THING_WORDS = /^(sensor|device|meter|point|station|probe|logger|room|zone|floor|building|site|place|city|equipment|machine|vehicle)$/;
 const RECORD_WORDS = /^(obs|observation|reading|measurement|sample|event|record|row)s?$/;
+
+const plotTimeCache = new WeakMap(); // live results are drawn again and again with mostly the same terms
 
 /**
  * Plan the chart for some rows.
@@ -35,7 +37,7 @@ export function planChart(variables, rows, options = {}) {
   if (!values.length) values.push(...columns.values);
   const { type, keys } = chooseTypeAndKeys(variables, rows, columns, options);
   const plottableRows = rows.filter(row => (
-    values.some(name => termToNumber(row[name]) !== null) && (type === "bar" || termToTimestamp(row[columns.time]) !== null)));
+    values.some(name => termToNumber(row[name]) !== null) && (type === "bar" || readPlotTime(row[columns.time]) !== null)));
   const panels = values.flatMap(variable => {
     const unitVariable = columns.unitsByValue.get(variable) ?? columns.units[0];
     const numericRows = plottableRows.filter(row => termToNumber(row[variable]) !== null);
@@ -65,8 +67,13 @@ function buildSeries(rows, keys, time, variable) {
 
 /** Return a term's position on the local time axis. A date or time without a zone appears as written, as in the table. */
 function readPlotTime(term) {
+  if (term && !plotTimeCache.has(term)) plotTimeCache.set(term, parsePlotTime(term));
+  return plotTimeCache.get(term) ?? null;
+}
+
+function parsePlotTime(term) {
   const timestamp = termToTimestamp(term);
-  if (/(Z|[+-]\d\d:\d\d)$/.test(term.value)) return timestamp;
+  if (timestamp === null || /(Z|[+-]\d\d:\d\d)$/.test(term.value)) return timestamp;
   return Date.parse(new Date(timestamp).toISOString().slice(0, -1));
 }
 
@@ -95,7 +102,7 @@ function findThingKeys(rows, { keys, time, units }) {
   if (uniqueKeys.some(isThing)) return { keys: keys.filter(name => isThing(name) || !isRecord(name)), mayMixThings: false };
   const hasRepeatingSensor = repeatingKeys.some(name => lastWord(name) === "sensor");
   if (uniqueKeys.some(isRecord) || hasRepeatingSensor) {
-    const namesSource = name => isThing(name) || countDistinct(rows, [name]) > 1;
+    const namesSource = name => isThing(name) || rows.some(row => row[name]?.value !== rows[0][name]?.value);
     return { keys: repeatingKeys, mayMixThings: !repeatingKeys.some(namesSource) };
   }
   return resemblesLog(rows, time) ? { keys: repeatingKeys, mayMixThings: true } : { keys, mayMixThings: false };
@@ -106,7 +113,7 @@ function hasOneTimePerValue(rows, name, time, units) {
   const timesByKey = new Map();
   return rows.every(row => {
     if (!row[name]) return true;
-    const key = rowKey(row, [name, ...units]);
+    const key = row[name].value + rowKey(row, units);
     if (!timesByKey.has(key)) timesByKey.set(key, row[time]?.value);
     return timesByKey.get(key) === row[time]?.value;
   });
@@ -118,7 +125,7 @@ function isRecordIri(term) {
 
 /** Return whether most times are far apart, or are too many for bars. Present values have recent, similar times. */
 function resemblesLog(rows, time) {
-  const times = Float64Array.from(new Set(rows.map(row => termToTimestamp(row[time]) ?? 0))).sort();
+  const times = Float64Array.from(new Set(rows.map(row => readPlotTime(row[time]) ?? 0))).sort();
   const longGaps = times.filter((timestamp, index) => timestamp - times[index - 1] >= MIN_LOG_INTERVAL_MS);
   return times.length > MAX_BARS || 2 * longGaps.length > times.length;
 }

@@ -11,15 +11,20 @@ export function findExtent(numbers) {
 
 /** Convert series to uPlot's columns, [x values, ...y values]. Unlike uPlot.join, this keeps points that share an x. */
 export function alignSeries(series) {
-  const xValues = [];
-  const columns = series.map(() => []);
-  const positions = series.map(() => 0);
-  for (;;) {
-    const x = series.reduce((min, { points }, index) => Math.min(min, points[positions[index]]?.[0] ?? Infinity), Infinity);
-    if (x === Infinity) return [xValues, ...columns];
-    xValues.push(x);
-    series.forEach(({ points }, index) => columns[index].push(points[positions[index]]?.[0] === x ? points[positions[index]++][1] : null));
-  }
+  const allXValues = new Float64Array(series.flatMap(({ points }) => points.map(([x]) => x))).sort();
+  const repeatedXValues = new Set(series.flatMap(({ points }) => (
+    points.filter(([x], index) => index > 0 && x === points[index - 1][0]).map(([x]) => x))));
+  const xValues = Array.from(allXValues.filter((x, index) => index === 0 || x !== allXValues[index - 1] || repeatedXValues.has(x)));
+  const columns = series.map(({ points }) => {
+    const column = new Array(xValues.length).fill(null);
+    let index = -1;
+    for (const [x, y] of points) {
+      index = xValues.indexOf(x, index + 1);
+      column[index] = y;
+    }
+    return column;
+  });
+  return [xValues, ...columns];
 }
 
 /** Return the point nearest to `x`. Among points with the same x, return the one nearest to `y`. */
