@@ -1,6 +1,6 @@
 // Measurement of the labels in drawings.
 
-export const LABEL_FONT = "12px Inter, system-ui, sans-serif"; // as in drawings.css
+export const LABEL_FONT = "12px Inter, system-ui, sans-serif"; // as in charts.css
 
 const context = Object.assign(document.createElement("canvas").getContext("2d"), { font: LABEL_FONT });
 
