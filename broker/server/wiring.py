@@ -44,6 +44,7 @@ from .access_control import AccessControl
 from .query_explainer import QueryExplainer
 from .status import BrokerStatus
 from .streams import BrokerEventStreams
+from .text_explainer import explain_patterns, explain_removals
 
 if TYPE_CHECKING:
     from triplewire.broker.automation.core import AutomatedCore
@@ -268,6 +269,10 @@ class Broker:
         router.add_route(
             explain.EXPLAIN_URL_PATH, explain.ExplainGate(explainer.explain), explain.METHODS, Scope.SUBSCRIBE
         )
+        patterns_gate = explain.TextExplanationGate(query.read_query, partial(explain_patterns, config))
+        router.add_route(explain.PATTERNS_URL_PATH, patterns_gate, explain.METHODS, Scope.QUERY)
+        removals_gate = explain.TextExplanationGate(update.read_update, partial(explain_removals, config))
+        router.add_route(explain.REMOVALS_URL_PATH, removals_gate, update.METHODS, Scope.UPDATE)
         router.add_route(echo.ECHO_URL_PATH, echo.EchoGate(), echo.METHODS, None)
         router.add_route(paths.query, query_gate, query.METHODS, Scope.QUERY)
         router.add_route(paths.update, traced(update_gate), update.METHODS, Scope.UPDATE)

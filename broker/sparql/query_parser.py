@@ -62,9 +62,11 @@ class QueryParser(ExpressionParser):
         """Read a group graph pattern, with its braces."""
         group = GroupGraphPattern(start_offset=self.expect("{").start_offset)
         if self.lookahead == "SELECT":
+            group.element_start_offsets.append(self.token.start_offset)
             group.elements.append(SubSelect(self._read_query_form(is_nested=True)))
         else:
             while self.lookahead != "}":
+                group.element_start_offsets.append(self.token.start_offset)
                 if self.lookahead in SUBJECT_OR_OBJECT_START_TOKENS:
                     group.elements.append(self.read_triples())
                 else:
@@ -262,6 +264,7 @@ class QueryParser(ExpressionParser):
         template = GroupGraphPattern(start_offset=self.expect("{").start_offset)
         self.is_in_template_or_data = True
         if self.lookahead in SUBJECT_OR_OBJECT_START_TOKENS:
+            template.element_start_offsets.append(self.token.start_offset)
             template.elements.append(self.read_triples())
         else:
             self.accept(".")

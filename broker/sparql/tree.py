@@ -441,6 +441,7 @@ class GroupGraphPattern:
     elements: list[GroupElement] = field(default_factory=list)
     start_offset: int = 0
     end_offset: int = 0
+    element_start_offsets: list[int] = field(default_factory=list)  # only of a group as it was parsed
 
 
 # --- queries ----------------------------------------------------------------------------------------------------------

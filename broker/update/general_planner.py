@@ -88,7 +88,7 @@ class GeneralUpdatePlanner:
         ):
             raise CannotRunInline  # the other operations may scan or load a whole graph
         authorized = [
-            authorize_operation(_apply_using_graph_parameters(operation, update), update.rights)
+            authorize_operation(apply_using_graph_parameters(operation, update), update.rights)
             for operation in operations
         ]
         resolved = [self._convert_load_to_insert_data(operation) for operation in authorized]
@@ -127,7 +127,7 @@ class GeneralUpdatePlanner:
         )
 
 
-def _apply_using_graph_parameters(operation: Operation, update: Update) -> Operation:
+def apply_using_graph_parameters(operation: Operation, update: Update) -> Operation:
     """Turn the request's `using-graph-uri` and `using-named-graph-uri` into the operation's USING clauses."""
     if not isinstance(operation, ModifyOperation) or not (update.using_graphs or update.using_named_graphs):
         return operation

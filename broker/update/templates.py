@@ -211,11 +211,13 @@ class QuadTemplate:
         """Serialize the template as SPARQL, with its blank nodes as variables whose names start with `blank_prefix`."""
         parts = []
         for subject, predicate, object_, graph in self.quads:
-            triple = " ".join(_serialize_term(term, blank_prefix) for term in (subject, predicate, object_))
+            triple = " ".join(
+                serialize_template_term(term, blank_prefix) for term in (subject, predicate, object_)
+            )
             parts.append(
                 triple + " ."
                 if isinstance(graph, DefaultGraph)
-                else f"GRAPH {_serialize_term(graph, blank_prefix)} {{ {triple} }}"
+                else f"GRAPH {serialize_template_term(graph, blank_prefix)} {{ {triple} }}"
             )
         return " ".join(parts)
 
@@ -340,12 +342,14 @@ def _substitute_variables(
     return term  # type: ignore[return-value]  # a template is bound before it is filled
 
 
-def _serialize_term(term: TemplateTerm, blank_prefix: str) -> str:
+def serialize_template_term(term: TemplateTerm, blank_prefix: str) -> str:
+    """Serialize a term as SPARQL. A blank node becomes a variable whose name starts with `blank_prefix`."""
     if isinstance(term, TemplateVariable):
         return f"?{blank_prefix}{term.name[1:]}" if term.name.startswith("\0") else f"?{term.name}"
     if isinstance(term, _TripleTermTemplate):
         inner = " ".join(
-            _serialize_term(part, blank_prefix) for part in (term.subject, term.predicate, term.object)
+            serialize_template_term(part, blank_prefix)
+            for part in (term.subject, term.predicate, term.object)
         )
         return f"<<( {inner} )>>"
     return str(term)

@@ -1,13 +1,15 @@
 """The /explain path, which describes how a subscription to a query would be evaluated.
 
-The query is sent in the same ways as to the query operation.
+The query is sent in the same ways as to the query operation. The paths below /explain derive diagnostic queries from
+the text of a query or an update.
 """
 
 from __future__ import annotations
 
+import asyncio
 import json
 from collections.abc import Awaitable, Callable
-from typing import Any
+from typing import Any, Generic, TypeVar
 
 from triplewire.broker.model import Query
 from triplewire.gates.http.request import HttpRequest
@@ -16,7 +18,11 @@ from triplewire.gates.http.response import HttpResponse
 from .query import read_query
 
 EXPLAIN_URL_PATH = "/explain"
+PATTERNS_URL_PATH = "/explain/patterns"
+REMOVALS_URL_PATH = "/explain/removals"
 METHODS = ("GET", "HEAD", "POST", "OPTIONS")
+
+_OperationT = TypeVar("_OperationT")
 
 
 class ExplainGate:
@@ -42,3 +48,29 @@ class ExplainGate:
         with request.reserve_client_quota("queries"):
             explanation = await self._explain_query(query)
         await response.send(200, "application/json", json.dumps(explanation, ensure_ascii=False).encode())
+
+
+class TextExplanationGate(Generic[_OperationT]):
+    """The HTTP handler of a path that describes a query or an update without running it.
+
+    `read` extracts the operation from a request. `explain` returns a JSON object, and is called in a thread.
+    """
+
+    def __init__(
+        self,
+        read: Callable[[HttpRequest], Awaitable[_OperationT]],
+        explain: Callable[[_OperationT], dict[str, Any]],
+    ) -> None:
+        self._read_operation = read
+        self._explain_operation = explain
+
+    async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
+        """Respond with the description as JSON.
+
+        Raises:
+            BrokerError: The request is invalid, or its text is too complex.
+        """
+        operation = await self._read_operation(request)
+        with request.reserve_client_quota("queries"):
+            explanation = await asyncio.to_thread(self._explain_operation, operation)
+        await response.send(200, "application/json", json.dumps(explanation).encode())

@@ -21,6 +21,7 @@ from triplewire.broker.wire.media import GRAPH_FORMATS, RESULTS_FORMATS
 from triplewire.gates.http.echo import ECHO_URL_PATH as ECHO
 from triplewire.gates.http.request import FORM_MEDIA_TYPE
 from triplewire.gates.sparql.explain import EXPLAIN_URL_PATH as EXPLAIN
+from triplewire.gates.sparql.explain import PATTERNS_URL_PATH, REMOVALS_URL_PATH
 from triplewire.gates.sparql.query import SPARQL_QUERY_MEDIA_TYPE
 from triplewire.gates.sparql.update import SPARQL_UPDATE
 from triplewire.gates.sse.gate import EVENT_STREAM_MEDIA_TYPE
@@ -129,6 +130,21 @@ def _describe_sparql_paths(paths: PathsConfig) -> OpenApiObject:
             )
         },
         EXPLAIN: _describe_explain_endpoint(),
+        PATTERNS_URL_PATH: {
+            "post": _build_operation(
+                "Divide a query into patterns that can be counted",
+                ok=_describe_content({"type": "object"}, _JSON_MEDIA_TYPE),
+                body=_describe_content(_STRING_SCHEMA, SPARQL_QUERY_MEDIA_TYPE),
+            )
+        },
+        REMOVALS_URL_PATH: {
+            "post": _build_operation(
+                "Translate an update into queries for what it would remove",
+                ok=_describe_content({"type": "object"}, _JSON_MEDIA_TYPE),
+                parameters=_describe_graph_parameters(*_UPDATE_GRAPH_PARAMETERS),
+                body=_describe_content(_STRING_SCHEMA, SPARQL_UPDATE),
+            )
+        },
         ECHO: {
             "get": _build_operation(
                 "Return the request as the broker received it",

@@ -77,10 +77,17 @@ def test_invalid_explain_request_gets_400_405_or_413_with_a_description(sparql, 
     assert response.json()["error_description"]
 
 
-def test_explain_requires_the_subscribe_scope(tmp_path):
+def test_each_explain_path_requires_its_scope(tmp_path):
     with SecuredBroker(tmp_path) as secured:
         options = {"params": {"query": QUERY}}
         assert secured.http.get("/explain", **options).status_code == 401
         reader = secured.headers("reader")
         assert secured.http.get("/explain", **options, headers=reader).status_code == 403
         assert secured.http.get("/explain", **options, headers=secured.headers("all")).status_code == 200
+        assert secured.http.get("/explain/patterns", **options).status_code == 401
+        assert secured.http.get("/explain/patterns", **options, headers=reader).status_code == 200
+        form = {"update": "CLEAR DEFAULT"}
+        assert secured.http.post("/explain/removals", data=form, headers=reader).status_code == 403
+        assert secured.http.post("/explain/removals", data=form, headers=secured.headers("some")).json()[
+            "caveats"
+        ]

@@ -51,6 +51,8 @@ def test_openapi_document_lists_the_sparql_paths_and_all_fastapi_routes(document
         "/rdf-graph-store",
         "/subscribe",
         "/explain",
+        "/explain/patterns",
+        "/explain/removals",
         "/echo",
         "/journal",
         "/",

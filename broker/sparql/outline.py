@@ -1,0 +1,191 @@
+"""Division of a query's WHERE clause into steps, which a client can count to find out where the rows are lost.
+
+A step is a required triple pattern, or any other element of a group. Filters come last in their group, because they
+apply to all of it. Each step has the pattern *so far*: the clause up to that step, with its nesting intact, so that
+variables keep their scopes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass, field, replace
+from itertools import islice, pairwise
+
+from . import tree
+from .parser import ParsedSparql, SparqlTextRewriter
+
+MAX_STEPS = 40  # the size of an outline is quadratic in its steps
+_STEP_KINDS: dict[type, str] = {tree.OptionalPattern: "optional", tree.Bind: "bind", tree.Minus: "minus"}
+
+
+@dataclass(frozen=True, slots=True)
+class Fragment:
+    """A part of a query in normal spelling, and its offsets in the query's text if they are known."""
+
+    text: str
+    span: tuple[int, int] | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """One element of a WHERE clause. The field names are keys in the JSON of `/explain/patterns`."""
+
+    kind: str
+    label: str  # as the query spells it
+    so_far: str
+    variables: list[str]
+    terms: list[Fragment] = field(default_factory=list)  # the subject, predicate and object of a triple
+    predicates: list[Fragment] = field(default_factory=list)  # the IRIs in its predicate or path
+    graph: Fragment | None = None  # the span includes the keyword GRAPH
+    alternatives: list[Step] = field(default_factory=list)  # the triple patterns inside a UNION
+
+
+@dataclass(frozen=True, slots=True)
+class QueryOutline:
+    """The steps of a query, with the BASE declaration and the FROM clauses that apply to them."""
+
+    base: str
+    dataset: str
+    where_span: tuple[int, int]  # inside the braces
+    steps: list[Step]
+    truncated: bool
+    modifiers: list[str]  # the keywords outside the WHERE clause that can remove rows
+
+
+def outline_query(parsed: ParsedSparql[tree.Select]) -> QueryOutline:
+    """Divide a query into at most `MAX_STEPS` steps."""
+    select = parsed.syntax_tree
+    steps = list(islice(_StepFinder(parsed).find_in_group(_written_where_clause(select)), MAX_STEPS + 1))
+    clauses = [f"FROM {graph.text}" for graph in select.default_graphs]
+    clauses += [f"FROM NAMED {graph.text}" for graph in select.named_graphs]
+    modifiers = {
+        "VALUES": select.has_trailing_values,
+        "HAVING": select.having,
+        "OFFSET": select.offset,
+        "LIMIT": select.limit and not select.limit.text.strip("0"),
+        select.form: select.form in {"CONSTRUCT", "DESCRIBE"},
+    }
+    return QueryOutline(
+        parsed.prologue.base_declaration,
+        " ".join(clauses),
+        (select.where_body_start_offset, max(0, select.where_end_offset - 1)),
+        steps[:MAX_STEPS],
+        len(steps) > MAX_STEPS,
+        [keyword for keyword, is_used in modifiers.items() if is_used],
+    )
+
+
+def split_triples(block: tree.TriplesBlock) -> list[list[Fragment]] | None:
+    """Return the three terms of each pattern in a block, or None if a triple term contains variables.
+
+    Blank nodes become variables, so that the patterns can be put into separate groups.
+    """
+    triples = []
+    for (subject, _, object_), verb in zip(block.triple_patterns, block.predicate_texts, strict=True):
+        if isinstance(subject, tree.TripleTerm) or isinstance(object_, tree.TripleTerm):
+            return None
+        triples.append(
+            [_to_fragment(subject), Fragment(tree.RDF_TYPE if verb == "a" else verb), _to_fragment(object_)]
+        )
+    return triples
+
+
+def _to_fragment(term: str | tree.Constant) -> Fragment:
+    if isinstance(term, tree.Constant):
+        return Fragment(term.text, (term.start_offset, term.end_offset) if term.start_offset >= 0 else None)
+    return Fragment(f"?_blank{term.encode().hex()}" if term.startswith("_:") else f"?{term}")
+
+
+def _written_where_clause(select: tree.Select) -> tree.GroupGraphPattern:
+    """Return the WHERE clause without the trailing VALUES block that the parser joins to it."""
+    match select.where.elements:
+        case [tree.UnionPattern([where]), _] if select.has_trailing_values:
+            return where
+    return select.where
+
+
+def _find_predicates(path: tree.PropertyPath) -> Iterator[Fragment]:
+    match path:
+        case tree.PredicatePath(tree.Constant() as predicate):
+            yield _to_fragment(predicate)
+        case tree.InversePath(inner) | tree.RepeatedPath(inner):
+            yield from _find_predicates(inner)
+        case tree.SequencePath(parts) | tree.AlternativePath(parts):
+            for part in parts:
+                yield from _find_predicates(part)
+
+
+class _StepFinder:
+    """A traversal that yields the steps of a pattern, each with `so_far` relative to that pattern."""
+
+    def __init__(self, parsed: ParsedSparql[tree.Select]) -> None:
+        self._parsed = parsed
+        self._normalize = SparqlTextRewriter(parsed).text_between
+
+    def find_in_group(self, group: tree.GroupGraphPattern, graph: Fragment | None = None) -> Iterator[Step]:
+        spans = pairwise([*group.element_start_offsets, group.end_offset - 1])
+        elements = zip(group.elements, spans, strict=True)
+        so_far = ""
+        for element, span in sorted(elements, key=lambda pair: isinstance(pair[0], tree.Filter)):
+            before = so_far
+            for step in self._find_in_element(element, span, graph):
+                so_far = f"{before} {step.so_far}".lstrip()
+                yield replace(step, so_far=so_far)
+
+    def _find_in_element(
+        self, element: tree.GroupElement, span: tuple[int, int], graph: Fragment | None
+    ) -> Iterator[Step]:
+        whole = Step(
+            _STEP_KINDS.get(type(element), "group"),
+            self._parsed.text[slice(*span)].strip(),
+            self._normalize(*span),
+            self._parsed.variable_names(*span),
+        )
+        match element:
+            case tree.TriplesBlock():
+                yield from self._find_in_block(element, whole, graph)
+            case tree.Filter(expression):
+                yield replace(whole, kind="filter", variables=sorted(expression.variables))
+            case tree.NamedGraphPattern(name, inner, start) if inner.elements:
+                graph = Fragment(_to_fragment(name).text, (start, inner.start_offset))
+                yield from self._find_nested(f"GRAPH {graph.text}", inner, graph)
+            case tree.UnionPattern([inner]):
+                yield from self._find_nested("", inner, graph)
+            case tree.UnionPattern(branches):
+                steps = (step for branch in branches for step in self.find_in_group(branch, graph))
+                yield replace(whole, alternatives=[step for step in islice(steps, MAX_STEPS) if step.terms])
+            case tree.SubSelect(select):
+                # An aggregate without GROUP BY has a row even if nothing matches.
+                if select.has_group_by or not select.is_aggregate:
+                    columns = " ".join(f"?{column.variable}" for column in select.columns) or "*"
+                    yield from self._find_nested(f"SELECT {columns}", _written_where_clause(select), graph)
+                yield whole
+            case _:
+                yield whole
+
+    def _find_nested(
+        self, opening: str, group: tree.GroupGraphPattern, graph: Fragment | None
+    ) -> Iterator[Step]:
+        for step in self.find_in_group(group, graph):
+            yield replace(step, so_far=f"{opening} {{ {step.so_far} }}")
+
+    def _find_in_block(self, block: tree.TriplesBlock, whole: Step, graph: Fragment | None) -> Iterator[Step]:
+        triples = split_triples(block)
+        if triples is None:
+            yield replace(whole, so_far=f"{{ {whole.so_far} }}")
+            return
+        so_far = ""
+        for terms, triple in zip(triples, block.triple_patterns, strict=True):
+            so_far += f"{' '.join(term.text for term in terms)} . "
+            predicates = list(_find_predicates(triple[1]))
+            verb = terms[1].text
+            for predicate in predicates:
+                verb = verb.replace(predicate.text, self._spell(predicate))
+            label = f"{self._spell(terms[0])} {verb.replace(tree.RDF_TYPE, 'a')} {self._spell(terms[2])}"
+            variables = sorted(name for name in tree.variables_of_triple(triple) if not name.startswith("_:"))
+            yield Step("triple", label, so_far, variables, terms, predicates, graph)
+
+    def _spell(self, term: Fragment) -> str:
+        if term.span is not None:
+            return self._parsed.text[slice(*term.span)]
+        return "[]" if term.text.startswith("?_blank") else term.text
