@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 
 import pytest
+from browser.actions import click_button, post_update, select_tab
 from playwright.sync_api import expect
 from support.pages import lasting_highlights
 
@@ -34,15 +35,16 @@ PROFILE = {
 
 @pytest.fixture
 def page(shared_page):
-    """Reload the shared page on the JSAP tab, without a saved profile."""
-    shared_page.evaluate("localStorage.clear(); history.replaceState(null, '', '#jsap')")
-    shared_page.reload()
+    """Return the shared page on the JSAP tab, without a profile."""
+    select_tab(shared_page, "JSAP")
+    if shared_page.get_by_role("button", name="Close profile").count():
+        click_button(shared_page, "Close profile")
     return shared_page
 
 
 def open_profile(page, text, name="home.jsap"):
     """Select a profile in the file input."""
-    page.get_by_label("Profile (.jsap)").set_input_files(
+    page.locator("#jsap-file").set_input_files(
         {"name": name, "mimeType": "application/json", "buffer": text.encode()}
     )
 
@@ -52,9 +54,9 @@ def test_forms_send_updates_and_subscribe_with_escaped_values(page):
     expect(page.locator("#profile-status")).to_have_text("home.jsap: 1 update, 1 query")
     query = page.get_by_role("form", name="Query OF")
     query.get_by_label("room", exact=True).fill("ex:kitchen")
-    query.get_by_role("button", name="Subscribe").click()
+    query.get_by_role("switch", name="Live").check()
     results = page.get_by_role("region", name="Query OF", exact=True)
-    expect(results.locator("output").first).to_have_text("subscribed")
+    expect(query.locator(".query-status")).to_have_text("Live")
     form = page.get_by_role("form", name="Update SET")
     expect(form.get_by_label("room")).to_have_value("ex:kitchen")
     form.get_by_label("note").fill('"warm" } ; DROP ALL #')
@@ -62,9 +64,11 @@ def test_forms_send_updates_and_subscribe_with_escaped_values(page):
         form.get_by_role("button", name="Send").click()
         expect(form.locator("output")).to_have_text("Done: 2 added, 0 removed, 1 notified")
         added = page.locator("#panel-jsap tr.added td")
-        expect(added).to_have_text(["ex:kitchen", "21.5", '"\\"warm\\" } ; DROP ALL #"@en'])
+        expect(added).to_have_text(["kitchen", "21.5", '"warm" } ; DROP ALL #'])
+    query.get_by_role("switch", name="Live").uncheck()
     query.get_by_role("button", name="Run").click()
-    expect(results.locator("output").first).to_contain_text("1 row,")
+    expect(query.locator(".query-status")).to_contain_text("ms")
+    expect(results.locator(".size")).to_contain_text("1 row")
 
 
 def test_invalid_profile_or_value_shows_an_error(page):
@@ -97,17 +101,17 @@ def test_query_form_accepts_several_values_for_a_variable(page):
         expect(update.locator("output")).to_contain_text("Done")
         update.locator("output").evaluate("node => { node.textContent = '' }")
     query = page.get_by_role("form", name="Query OF")
-    status = page.get_by_role("region", name="Query OF", exact=True).locator("output").first
+    status = page.get_by_role("region", name="Query OF", exact=True).locator(".size")
     expect(query.get_by_role("textbox")).to_have_count(2)
     query.get_by_role("button", name="Run").click()
-    expect(status).to_contain_text("2 rows,")
+    expect(status).to_contain_text("2 rows")
     query.get_by_role("button", name="room: add a value").click()
     page.keyboard.type("ex:three")
     query.get_by_role("button", name="Run").click()
-    expect(status).to_contain_text("3 rows,")
+    expect(status).to_contain_text("3 rows")
     query.get_by_role("button", name="room: remove this value").first.click()
     query.get_by_role("button", name="Run").click()
-    expect(status).to_contain_text("2 rows,")
+    expect(status).to_contain_text("2 rows")
 
 
 def test_each_query_form_has_its_own_results_and_entered_values_survive_a_reload(page):
@@ -116,7 +120,9 @@ def test_each_query_form_has_its_own_results_and_entered_values_survive_a_reload
     open_profile(page, json.dumps(profile))
     page.get_by_role("form", name="Query OF").get_by_label("room", exact=True).fill("ex:hall")
     for name in ("OF", "ALL"):
-        page.get_by_role("form", name=f"Query {name}").get_by_role("button", name="Subscribe").click()
+        page.get_by_role("form", name=f"Query {name}").get_by_role("switch", name="Live").check()
+    select_tab(page, "Update")  # live results resume when the user comes back
+    select_tab(page, "JSAP")
     update = page.get_by_role("form", name="Update SET")
     update.get_by_label("room").fill("ex:hall")
     update.get_by_label("value").fill("17.5")
@@ -128,3 +134,21 @@ def test_each_query_form_has_its_own_results_and_entered_values_survive_a_reload
     profile["updates"]["SET"]["forcedBindings"]["value"]["value"] = "3"
     open_profile(page, json.dumps(profile))
     expect(update.get_by_label("value")).to_have_value("3")
+
+
+def test_forms_ask_before_removing_data_unless_they_replace_one_value(page, empty_broker):
+    post_update(
+        empty_broker, "PREFIX ex: <http://example.org/> INSERT DATA { ex:kitchen ex:temperature 1, 2 }"
+    )
+    click_button(page, "Try an example")
+    form = page.get_by_role("form", name="Update SET_TEMPERATURE")
+    click_button(form, "Send")
+    click_button(page.get_by_role("dialog", name="Replace 2 triples?"), "Replace")
+    expect(form.locator("output")).to_contain_text("1 added, 2 removed")
+    form.get_by_label("value").fill("22")
+    click_button(form, "Send")
+    expect(form.locator("output")).to_contain_text("1 added, 1 removed")
+    form = page.get_by_role("form", name="Update REMOVE_TEMPERATURE")
+    click_button(form, "Send")
+    click_button(page.get_by_role("dialog", name="Remove 1 triple?"), "Cancel")
+    expect(form.locator("output")).to_contain_text("Canceled")

@@ -1,5 +1,6 @@
 // HTTP requests to the broker. An error response is thrown as an Error with the broker's description and `status`.
 
+import { formatNumber } from "../ui/format.js";
 import { authorizationHeader, session } from "./session.js";
 import { paths } from "./settings.js";
 
@@ -25,7 +26,7 @@ export async function sendUpdate(sparql, parameters = {}) {
   const notified = /(\d+) notifications/.exec(response.body)?.[1];
   const hasChanged = quads.added + quads.removed > 0;
   const summary = hasChanged
-    ? `Done: ${quads.added} added, ${quads.removed} removed`
+    ? `Done: ${formatNumber(quads.added)} added, ${formatNumber(quads.removed)} removed`
     : "Nothing changed: the triples to insert already exist, and those to delete do not";
   return { message: summary + (hasChanged && notified ? `, ${notified} notified` : ""), hasChanged, added: quads.added };
 }
@@ -42,6 +43,16 @@ export async function uploadRdf(body, mediaType, graph = { default: [""] }) {
 /** Fetch the broker's explanation of how it would evaluate a subscription to a query. */
 export async function explainQuery(sparql) {
   return JSON.parse((await post(paths.explain, "application/sparql-query", sparql, "application/json", {})).text);
+}
+
+/** Fetch the steps of a query's WHERE clause. */
+export async function explainPatterns(sparql, signal) {
+  return JSON.parse((await post(`${paths.explain}/patterns`, "application/sparql-query", sparql, "application/json", {}, signal)).text);
+}
+
+/** Fetch the queries for what an update would remove. The broker only parses the update. */
+export async function explainRemovals(sparql, parameters, signal) {
+  return JSON.parse((await post(`${paths.explain}/removals`, "application/sparql-update", sparql, "application/json", parameters, signal)).text);
 }
 
 export async function getJson(path, accept = "application/json") {

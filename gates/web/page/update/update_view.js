@@ -1,32 +1,39 @@
 // The Update tab: an editor for SPARQL updates, and a list of the updates sent.
 
 import { sendUpdate } from "../api/broker.js";
-import { button, el, preventOverlap, statusLine } from "../ui/dom.js";
 import { createEditor } from "../editor/editor.js";
-import { loadValue, saveValue } from "../ui/storage.js";
 import { errorRanges } from "../editor/syntax_errors.js";
-import { formatTimeOfDay } from "../charts/time_ticks.js";
+import { el, preventOverlap, statusLine } from "../ui/dom.js";
+import { formatTime } from "../ui/format.js";
+import { labeledButton } from "../ui/icons.js";
+import { loadValue, saveValue } from "../ui/storage.js";
+import { CANCELED_MESSAGE, confirmRemovals } from "./removal_dialog.js";
 
 const MAX_HISTORY_ENTRIES = 20;
+const LEADING_PREFIXES = /^(\s*PREFIX\s+\S*\s*<[^>]*>)*\s*/i;
 const DEFAULT_UPDATE = `PREFIX ex: <http://example.org/>
 INSERT DATA { ex:kitchen ex:temperature 21.5 }`;
 
 export function createUpdateView() {
   const status = statusLine("update-status");
-  const historyList = el("ol", { class: "log", "aria-label": "Sent updates, newest first", tabindex: 0 });
-  const sendButton = button("Send", () => send(), { class: "primary", title: "Ctrl-Enter" });
   const setText = sparql => { editor.text = sparql; };
+  const history = createHistory(sparql => {
+    setText(sparql);
+    editor.focus();
+  });
+  const sendButton = labeledButton("Play", "Send", () => send(), { class: "primary", title: "Ctrl+Enter" });
   const send = preventOverlap(sendButton, async () => {
     const sparql = editor.declareMissingPrefixes();
-    status.show("sending \u2026");
     try {
+      status.show("Checking…");
+      if (!await confirmRemovals(sparql)) {
+        status.show(CANCELED_MESSAGE);
+        return;
+      }
+      status.show("Sending…");
       const { message, hasChanged } = await sendUpdate(sparql);
       status.show(message, !hasChanged);
-      const editButton = button("Edit", () => setText(sparql),
-        { class: "quiet", "aria-label": `Edit again: ${sparql.slice(0, 80)}` });
-      historyList.prepend(
-        el("li", {}, `${formatTimeOfDay(Date.now())} `, editButton, ` ${message}: `, el("code", {}, sparql.slice(0, 200))));
-      while (historyList.children.length > MAX_HISTORY_ENTRIES) historyList.lastChild.remove();
+      history.add(sparql, message);
     } catch (error) {
       status.show(error.message, true);
       if (editor.text === sparql) editor.markErrors(errorRanges(sparql, error.message));
@@ -36,7 +43,24 @@ export function createUpdateView() {
     id: "update", label: "Update", text: loadValue("update")?.text ?? DEFAULT_UPDATE, onRun: send,
     onEdit: () => saveValue("update", { text: editor.text }),
   });
-  const element = el("div", {},
-    el("h2", {}, "Update"), editor.element, el("div", { class: "tools" }, sendButton, status.element), historyList);
+  const element = el("div", { class: "view update-view" },
+    el("div", { class: "view-header" }, el("h2", {}, "Change data"),
+      el("span", { class: "muted" }, "An update that removes triples shows them and asks first.")),
+    el("div", { class: "card" }, editor.element, el("div", { class: "tools" }, sendButton, status.element)), history.element);
   return { id: "update", title: "Update", icon: "Pencil", element, setText };
+}
+
+/** Create the list of sent updates. Return { element, add(sparql, message) }. */
+function createHistory(onEdit) {
+  const list = el("ol", { class: "log", "aria-label": "Sent updates, newest first" });
+  const introduction = el("p", { class: "muted" }, "The updates that you send appear here until you reload the page.");
+  const add = (sparql, message) => {
+    const excerpt = sparql.replace(LEADING_PREFIXES, "").slice(0, 200);
+    introduction.hidden = true;
+    list.prepend(el("li", {}, el("time", { class: "muted" }, formatTime(Date.now())),
+      el("div", {}, el("code", {}, excerpt), el("span", { class: "muted" }, message)),
+      labeledButton("Pencil", "Edit", () => onEdit(sparql), { class: "quiet", "aria-label": `Edit again: ${excerpt.slice(0, 80)}` })));
+    list.children[MAX_HISTORY_ENTRIES]?.remove();
+  };
+  return { element: el("div", { class: "card" }, el("h3", {}, "History"), introduction, list), add };
 }

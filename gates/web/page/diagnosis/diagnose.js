@@ -1,0 +1,92 @@
+// The search for the reason why a query has no rows.
+//
+// The broker divides the query into steps. Each triple pattern is counted alone, and each step together with those
+// before it. A pattern without matches is a sufficient reason. Otherwise the reason is the first step that leaves no rows.
+
+import { explainPatterns } from "../api/broker.js";
+import { MAX_EXAMPLES, checkDirection, checkInference, explainEmptyPattern } from "./pattern_checks.js";
+import { Probe, inGraphOf } from "./probe.js";
+import { listTerms } from "./query_text.js";
+
+const MAX_EXPLAINED_PATTERNS = 5;
+const MAX_DESCRIBED_VARIABLES = 4;
+
+/**
+ * Diagnose a query. Return { findings, steps, isTruncated, problem }, with at least one finding.
+ *
+ * Each step has the count `rowsLeft`, and a triple pattern also has `matches`. A count is null if it is unknown.
+ */
+export async function diagnose(sparql, signal) {
+  const outline = await explainPatterns(sparql, signal);
+  const probe = new Probe(sparql, outline, signal);
+  const steps = [];
+  for (const step of outline.steps) {
+    const matches = step.kind === "triple" ? await probe.count(inGraphOf(step)) : undefined;
+    const rowsLeft = matches === 0 || steps.at(-1)?.rowsLeft === 0 ? 0 : await probe.count(step.so_far);
+    steps.push({ ...step, matches, rowsLeft });
+  }
+  return { findings: await findReasons(probe, steps), steps, isTruncated: outline.truncated, problem: probe.problem };
+}
+
+async function findReasons(probe, steps) {
+  const index = steps.findIndex(step => step.rowsLeft === 0);
+  if (index < 0) return [explainRemainingRows(probe, steps)];
+  const emptyPatterns = steps.filter(step => step.matches === 0);
+  for (const step of steps[index].alternatives) {
+    if (await probe.matches(inGraphOf(step)) === false) emptyPatterns.push(step);
+  }
+  if (emptyPatterns.length === 0) return [await explainLastRows(probe, steps[index], steps.slice(0, index))];
+  const findingsByTitle = new Map();
+  for (const step of emptyPatterns.slice(0, MAX_EXPLAINED_PATTERNS)) {
+    const finding = await explainEmptyPattern(probe, step);
+    if (!findingsByTitle.has(finding.title)) findingsByTitle.set(finding.title, finding);
+  }
+  return [...findingsByTitle.values()];
+}
+
+/** Explain why a step removes the rows that the earlier steps have left. */
+async function explainLastRows(probe, step, earlierSteps) {
+  const { so_far: before = "", rowsLeft } = earlierSteps.at(-1) ?? {};
+  if (rowsLeft === null) return { title: `No rows are left after ${step.label}`, text: "An earlier step, which could not be counted, may be the reason." };
+  if (step.kind === "filter") {
+    return {
+      title: "A FILTER removes the last rows",
+      text: `No row passes ${step.label}. ${await describeValues(probe, "Before the filter", step.variables, before)}`,
+    };
+  }
+  if (step.kind === "minus") return { title: "MINUS removes the last rows", text: `Every row also matches ${step.label}.` };
+  const shared = step.variables.filter(name => earlierSteps.some(({ variables }) => variables.includes(name)));
+  const earlierValues = await describeValues(probe, "In the earlier patterns", shared, before);
+  if (step.kind !== "triple") return { title: "One part of the query leaves no rows", text: `No row matches ${step.label}. ${earlierValues}` };
+  return await checkInference(probe, step, before) ?? await checkDirection(probe, step, before) ?? {
+    title: "The patterns match separately, but not together",
+    text: `The join with ${step.label} removes the last rows. ${earlierValues} ${await describeValues(probe, "In this pattern", shared, inGraphOf(step))}`,
+  };
+}
+
+async function describeValues(probe, place, variables, pattern) {
+  const clauses = [];
+  for (const name of variables.slice(0, MAX_DESCRIBED_VARIABLES)) {
+    const values = await probe.values(name, pattern, MAX_EXAMPLES);
+    if (values?.length) clauses.push(`?${name} has ${describeKind(values)} such as ${listTerms(probe.sparql, values)}`);
+    else if (values) clauses.push(`?${name} never has a value`);
+  }
+  return clauses.length ? `${place}, ${clauses.join("; ")}.` : "";
+}
+
+/** Name the kinds of values that often make a comparison fail. */
+function describeKind(terms) {
+  if (terms.every(term => term["xml:lang"])) return "strings with a language tag,";
+  const isNumericString = term => term.type === "literal" && !term.datatype && /^-?[\d.]+$/.test(term.value);
+  return terms.every(isNumericString) ? "strings instead of numbers," : "values";
+}
+
+function explainRemainingRows({ outline, sparql }, steps) {
+  if (outline.truncated || steps.at(-1)?.rowsLeft === null) {
+    return { title: "The reason is unknown", text: "Not all parts of the query could be counted." };
+  }
+  if (outline.modifiers.length) {
+    return { title: `${outline.modifiers.join(" or ")} leaves no rows`, text: "The rows are lost outside the WHERE clause." };
+  }
+  return { title: "The query has matches now", text: "The data may have changed since it ran.", fixes: [{ label: "Run again", sparql }] };
+}

@@ -1,0 +1,96 @@
+"""The placeholder for empty results, and its diagnosis."""
+
+from __future__ import annotations
+
+import pytest
+from browser.actions import PANEL, click_button, post_update, row_count, run_query, select_tab, subscribe
+from browser.building import ALL_PREFIXES, CO2_QUERY, load_building
+from playwright.sync_api import expect
+from support.sparql import Sparql
+
+pytestmark = pytest.mark.slow
+EXTRA_DATA = """
+    brick:CO2_Sensor rdfs:subClassOf brick:Sensor . hq:value rdfs:subPropertyOf hq:reading .
+    brick:hasPoint <http://www.w3.org/2002/07/owl#inverseOf> brick:isPointOf .
+    hq:R101 hq:name "Lobby"@en ; hq:seats "12" . GRAPH hq:energy { hq:meter hq:power 5 }"""
+
+
+def test_empty_broker_links_to_the_data_view(page, empty_broker):
+    run_query(page, CO2_QUERY)
+    page.locator(PANEL).get_by_role("link", name="Import data").click()
+    expect(page.locator("#panel-data")).to_be_visible()
+    post_update(empty_broker, "INSERT DATA { GRAPH <urn:g> { <urn:a> <urn:p> 1 } }")
+    select_tab(page, "Query")
+    expect(page.get_by_role("button", name="Why no rows?")).to_be_visible()
+
+
+def test_live_query_shows_counts_and_is_fixed_with_one_click(page, building):
+    subscribe(page, CO2_QUERY.replace("hq:value", "hq:Value"))
+    click_button(page, "Why no rows?")
+    expect(page.locator(".diagnosis td:nth-child(2)")).to_have_text(["24", "72", "0", "72", "72"])
+    click_button(page, "Use hq:value")
+    expect(row_count(page)).to_have_text("24 rows")
+
+
+class TestFindings:
+    @pytest.fixture(scope="class")
+    @classmethod
+    def diagnose(cls, broker, call):
+        """Load the data once, and return a function that gives the first finding for a query's body."""
+        load_building(broker)
+        post_update(broker, f"{ALL_PREFIXES} INSERT DATA {{ {EXTRA_DATA} }}")
+
+        def find_reason(body):
+            query = f"# \U0001f321\n{ALL_PREFIXES} PREFIX b: <http://brickschema.org/schema/Brick#> SELECT * {body}"
+            diagnosis = call(
+                "diagnosis/diagnose", "it.diagnose(arguments[0], new AbortController().signal)", query
+            )
+            assert not diagnosis["problem"]
+            return diagnosis["findings"][0]
+
+        return find_reason
+
+    @pytest.mark.parametrize(
+        ("body", "label"),
+        [
+            ("{ [] a brick:CO2Sesnor }", "brick:CO2_Sensor"),
+            ("{ hq:r101 ?p ?o }", "hq:R101"),
+            ("{ ?s brick:value ?v }", "hq:value"),
+            ("{ ?s a b:Room ; b:isPartOf ?floor }", "PREFIX b:"),
+            ("{ ?s brick:isPointOf/rdfs:lable ?name }", "rdfs:label"),
+            ("{ { ?s hq:valeu ?v } UNION { ?s hq:nothing ?v } }", "hq:value"),
+            ("{ { SELECT ?s (MAX(?v) AS ?max) { ?s hq:Value ?v } GROUP BY ?s } }", "hq:value"),
+            ("{ ?s hq:power ?graph # comment\n}", "named graphs"),
+            ("{ GRAPH hq:water { ?s hq:power ?v } }", "hq:energy"),
+            ("{ GRAPH ?g { ?s hq:value ?v } }", "default graph"),
+            ("{ ?s hq:name 'Lobby'@de }", '"Lobby"@en'),
+            ("{ ?s hq:seats 12 }", '"12"'),
+            ("{ ?s a brick:Sensor }", "path"),
+            ("{ ?s hq:reading ?v }", "path"),
+            ("{ ?room brick:hasPoint ?s }", "path"),
+            ("{ ?room a brick:Room ; brick:isPointOf ?s }", "^brick:isPointOf"),
+        ],
+    )
+    def test_suggested_fix_has_rows(self, diagnose, broker, body, label):
+        fix = diagnose(body)["fixes"][0]
+        assert label in fix["label"]
+        with Sparql(broker.http) as client:
+            assert client.rows(fix["sparql"])
+
+    @pytest.mark.parametrize(
+        ("body", "expected"),
+        [
+            ("{ ?s a brick:Sensor }", "inference.rules"),
+            ("{ FILTER(?v > 5000) ?s hq:value ?v OPTIONAL { ?s hq:nothing ?x } }", "FILTER(?v > 5000)"),
+            ("{ ?s hq:seats ?v FILTER(?v > 5) }", "strings instead of numbers"),
+            ("{ ?s hq:value ?v { FILTER(?v > 5) } }", "FILTER"),
+            ("{ ?s hq:value ?v FILTER(?w > 5) }", "?w never"),
+            ("{ ?s a brick:Room ; hq:value ?v }", "join with ?s hq:value ?v"),
+            ("{ ?s hq:value ?v MINUS { ?s hq:time ?t } }", "MINUS"),
+            ("{ ?s hq:value ?v } OFFSET 100", "OFFSET"),
+            ("FROM hq:energy { ?s hq:value ?v }", "FROM"),
+        ],
+    )
+    def test_finding_names_the_reason(self, diagnose, body, expected):
+        finding = diagnose(body)
+        assert expected in finding["title"] + finding["text"]
