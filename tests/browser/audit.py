@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 
 from support.pages import lasting_highlights, wait_for_animations
@@ -12,7 +13,9 @@ _COLOR_RULES = ["color-contrast", "link-in-text-block"]
 
 
 def save_screenshots(page, name, **options):
-    """Save a screenshot of the page in each theme."""
+    """Save a screenshot of the page in each theme, if the environment variable TRIPLEWIRE_SCREENSHOTS is set."""
+    if not os.environ.get("TRIPLEWIRE_SCREENSHOTS"):
+        return
     SCREENSHOTS.mkdir(parents=True, exist_ok=True)
     with lasting_highlights(page):
         for theme in ("dark", "light"):

@@ -30,6 +30,11 @@ CO2_QUERY = f"""{PREFIXES}SELECT ?room ?co2 ?unit ?time WHERE {{
     hq:value ?co2 ; brick:hasUnit ?unit ; hq:time ?time .
 }} ORDER BY ?room"""
 
+MAP_QUERY = f"""{PREFIXES}SELECT ?room ?co2 ?unit ?lat ?long WHERE {{
+  ?sensor a brick:CO2_Sensor ; brick:isPointOf ?room ; hq:value ?co2 ; brick:hasUnit ?unit .
+  ?room wgs:lat ?lat ; wgs:long ?long .
+}}"""
+
 
 def simulate_reading(kind, room, age=0):
     """Return a sensor's value as a Turtle number, `age` observations before the present one."""

@@ -1,195 +1,173 @@
-"""Accessibility of the tabs in both themes. Screenshots go to build/screenshots; test_login.py audits the login."""
+"""A tour of all views, empty and full, which axe-core audits in both themes. test_login.py audits the login.
+
+With TRIPLEWIRE_SCREENSHOTS set, the tour saves each step to build/screenshots.
+"""
 
 from __future__ import annotations
 
-from pathlib import Path
+from urllib.parse import quote
 
 import httpx
 import pytest
 from browser.actions import (
     PANEL,
-    post_update,
-    query_status,
+    choose_file,
+    click_button,
+    query_problem,
     run_query,
     select_tab,
+    select_view,
+    send_update,
     set_editor_text,
     subscribe,
 )
 from browser.audit import find_violations, save_screenshots
+from browser.building import CO2_QUERY, HQ, MAP_QUERY, PREFIXES, building_turtle, set_reading
 from playwright.sync_api import expect
 from support.pages import open_page
 
 pytestmark = pytest.mark.slow
-HERE = Path(__file__).parent
-PREFIXES = "PREFIX ex: <http://example.org/> PREFIX xsd: <http://www.w3.org/2001/XMLSchema#>"
-ROOMS = {
-    "kitchen": (21.5, 22.4, 23.9, 22.8),
-    "cellar": (12.1, 12.0, 12.3, 12.2),
-    "attic": (26.0, 27.5, 29.1, 28.4),
-}
 
 
-def post_with_prefixes(broker, sparql):
-    post_update(broker, f"{PREFIXES} {sparql}")
+def tour_empty_views(page, _broker):
+    expect(page.locator(".welcome")).to_be_visible()
+    yield "welcome"
+    click_button(page, "Dismiss this warning")
+    for title in ("Query", "Dashboards", "JSAP"):
+        select_tab(page, title)
+        yield f"{title.lower()}-empty"
 
 
-def build_observations_update():
-    """Return an update that inserts four temperature readings for each room."""
-    return (
-        "INSERT DATA { "
-        + " ".join(
-            f"[] ex:room ex:{room} ; ex:at '2026-05-01T{6 + 3 * number:02}:00:00Z'^^xsd:dateTime ; ex:value {value} ."
-            for room, values in ROOMS.items()
-            for number, value in enumerate(values)
-        )
-        + " }"
-    )
+def tour_dashboard(page, _broker):
+    select_tab(page, "Data")
+    click_button(page, "Start live sample")
+    expect(page.locator(".tile .land path").first).to_be_attached()
+    select_tab(page, "Data")
+    click_button(page, "Pause")
+    select_tab(page, "Dashboards")
+    expect(page.get_by_role("link", name="Lima wind")).to_be_attached()
+    yield "dashboard"
+    click_button(page, "Actions for Average")
+    click_button(page, "Edit")
+    yield "tile-dialog"
+    page.keyboard.press("Escape")
+    select_tab(page, "Data")
+    click_button(page, "Remove sample")
+    expect(page.locator(".welcome")).to_be_visible()
 
 
-def load_sample(page, broker):
-    """Load the sample data."""
-    page.get_by_role("button", name="Load sample data").click()
-    expect(page.get_by_role("button", name="Subscribe to sosa:Observation")).to_be_visible()
-
-
-def preview_csv(page, broker):
-    """Open the import form for a CSV file with an invalid row."""
-    file = {
-        "name": "rooms.csv",
-        "mimeType": "",
-        "buffer": b"time,room,temp\n" + b"2026-05-01,hall,20\n" * 5 + b"x,y,z",
-    }
-    page.get_by_label("Import: drop").set_input_files(file)
+def tour_data(page, broker):
+    choose_file(page, "data-file", "building.ttl", building_turtle())
+    expect(page.get_by_role("button", name="View live: CO2_Sensor")).to_be_visible()
+    yield "data"
+    choose_file(page, "data-file", "rooms.csv", "time,room,temp\n" + "2026-05-01,hall,20\n" * 5 + "x,y,z")
     expect(page.get_by_role("button", name="Import 5 rows")).to_be_visible()
+    yield "csv"
+    page.goto(f"{broker.http}/#data?thing={quote(HQ + 'co2-101')}")
+    expect(page.locator(".resource-view canvas")).to_be_visible()
+    yield "sensor"
 
 
-def open_resource(page, broker):
-    """Open the page of a weather station."""
-    page.get_by_role("link", name="sosa:Sensor").first.click()
-    page.get_by_role("region", name="Incoming triples").get_by_role("link", name="ex:Lima").click()
-    expect(page.get_by_role("heading", name="ex:Lima")).to_be_visible()
-    expect(page.locator(".graph .center")).to_be_visible()
-    expect(page.get_by_role("region", name="Incoming triples")).to_contain_text("sosa:madeBySensor")
-
-
-def show_map_and_completions(page, broker):
-    """Run a query that draws a map, and open the editor's completion list."""
-    run_query(page, "SELECT ?station ?lat ?long { ?station wgs:lat ?lat ; wgs:long ?long }")
-    expect(page.locator(f"{PANEL} .map a")).to_have_count(6)
+def tour_results(page, broker):
+    subscribe(page, f"# CO2 by room\n{CO2_QUERY}")
+    expect(page.get_by_role("link", name="Room 103")).to_be_visible()
+    click_button(page, "Recent changes")
+    for room, value in [(102, 563), (105, 871), (103, 522)]:
+        set_reading(broker, f"co2-{room}", value)
+    expect(page.locator(".change-log li")).to_have_count(3)
+    yield "query"
+    click_button(page, "Recent changes")
+    click_button(page, "Notify me")
+    yield "notify"
+    page.keyboard.press("Escape")
+    subscribe(page, MAP_QUERY)
+    click_button(page, "Hide editor")
+    for view in ("Chart", "Number", "Map"):
+        select_view(page, view)
+        expect(page.locator(f"{PANEL} .visualization")).to_contain_text("Room 101")
+        yield view.lower()
+    run_query(page, f"{PREFIXES}CONSTRUCT WHERE {{ ?room brick:isPartOf hq:floor-1 }}")
+    select_view(page, "Graph")
+    expect(page.locator(f"{PANEL} .graph-view .edge")).to_have_count(8)
+    yield "graph"
+    run_query(page, CO2_QUERY.replace("hq:value", "hq:Value"))
+    click_button(page, "Why no rows?")
+    expect(page.get_by_role("button", name="Use hq:value")).to_be_visible()
+    yield "no-rows"
+    run_query(page, "SELECT oops")
+    expect(query_problem(page)).to_be_visible()
     set_editor_text(page, PANEL, "SELECT * { ?s a ")
     page.keyboard.type("sens", delay=30)
     expect(page.locator(f"{PANEL} .cm-tooltip-autocomplete li").first).to_be_visible()
+    yield "completion"
 
 
-def run_chart_query(page, broker):
-    """Run a query that draws a table and a chart."""
-    post_with_prefixes(broker, build_observations_update())
-    run_query(
-        page,
-        f"{PREFIXES}\nSELECT ?room ?at ?value\nWHERE {{ ?o ex:room ?room ; ex:at ?at ; ex:value ?value }}\nORDER BY ?at",
-    )
-    expect(query_status(page)).to_contain_text("12 rows")
-
-
-def send_default_update(page, broker):
-    """Send the update that the editor starts with."""
-    page.get_by_role("button", name="Send", exact=True).click()
-    expect(page.locator("#update-status")).to_contain_text("notified")
-
-
-def show_live_rows(page, broker):
-    """Subscribe to a query and change its results."""
-    subscribe(page, "PREFIX ex: <http://example.org/>\nSELECT ?room ?now\nWHERE { ?room ex:now ?now }")
-    for number in range(4):
-        for room, values in ROOMS.items():
-            post_with_prefixes(
-                broker,
-                f"DELETE WHERE {{ ex:{room} ex:now ?o }} ; INSERT DATA {{ ex:{room} ex:now {values[number]} }}",
-            )
-    expect(page.locator(f"{PANEL} .size")).to_have_text("3 rows")
-    expect(page.locator(f"{PANEL} .chart circle")).to_have_count(12)
-
-
-def use_jsap_forms(page, broker):
-    """Subscribe and send updates with the forms of the bundled chat profile."""
-    page.get_by_label("Profile (.jsap)").set_input_files(HERE.parents[1] / "conf" / "chat" / "chat.jsap")
-    page.get_by_role("form", name="Query USERS").get_by_role("button", name="Subscribe").click()
-    expect(page.get_by_role("region", name="Query USERS", exact=True)).to_contain_text("subscribed")
-    form = page.get_by_role("form", name="Update REGISTER_USER")
-    for name in ("Ann", "Bob"):
-        form.get_by_label("userName").fill(name)
-        form.get_by_role("button", name="Send").click()
-        expect(page.locator("#panel-jsap .grid", has_text=name)).to_be_visible()
-
-
-def wait_for_chart_points(page, tab, count):
-    """Wait until a tab's chart has at least `count` points."""
-    if count:
-        expect(page.locator(f"#panel-{tab} figure circle").nth(count - 1)).to_be_visible()
-
-
-def show_stream_events(page, broker):
-    """Subscribe to a stream and publish events over three seconds."""
-    page.get_by_role("button", name="Subscribe to events").click()
+def tour_other_views(page, broker):
+    send_update(page, "DELETE WHERE { ?s ?p ?o }")
+    expect(page.get_by_role("dialog")).to_be_visible()
+    yield "removal"
+    click_button(page, "Remove")
+    expect(page.locator("#update-status")).to_contain_text("removed")
+    yield "update"
+    select_tab(page, "JSAP")
+    click_button(page, "Try an example")
+    page.get_by_role("switch", name="Live").first.check()
+    page.get_by_role("button", name="Send").first.click()
+    expect(page.locator("#panel-jsap .grid").first).to_be_visible()
+    yield "jsap"
+    select_tab(page, "Streams")
+    click_button(page, "Subscribe to events")
     expect(page.locator("#stream-state")).to_have_text("subscribed to events")
-    sent = 0
-    for seconds, count in enumerate((2, 3, 1)):
-        wait_for_chart_points(page, "streams", seconds)
-        events = [
-            {
-                "Event-Id": f"{page.url}-{n}-{id(page)}",
-                "Source-Id": "sensor-1",
-                "Syntax": "text/plain",
-                "Body": f"{n} degrees",
-            }
-            for n in range(sent, sent + count)
-        ]
-        httpx.post(f"{broker.streams}/events/publish", json=events, timeout=30).raise_for_status()
-        sent += count
-    expect(page.locator("#panel-streams .grid tbody tr:not(.gap)")).to_have_count(sent)
-    wait_for_chart_points(page, "streams", 4)
-    page.get_by_role("button", name="Refresh").click()
-    expect(page.get_by_role("table", name="Streams").locator("td").nth(3)).to_have_text(str(sent))
+    event = {
+        "Event-Id": f"event-{page.viewport_size['width']}",
+        "Source-Id": "sensor-1",
+        "Syntax": "text/plain",
+        "Body": "21 degrees",
+    }
+    httpx.post(f"{broker.streams}/events/publish", json=[event], timeout=30).raise_for_status()
+    expect(page.locator("#panel-streams .grid")).to_contain_text("21 degrees")
+    yield "streams"
+    select_tab(page, "Operations")
+    expect(page.locator("#alert-summary")).not_to_be_empty()
+    for panel in ("Overview", "Subscriptions", "Connections", "Errors", "Metrics"):
+        page.locator("#panel-operations .segmented").get_by_role("button", name=panel).click()
+        yield f"operations-{panel.lower()}"
 
 
-def show_operations_under_load(page, broker):
-    """Send updates while the Operations tab polls the metrics."""
-    for point_count in range(3):
-        wait_for_chart_points(page, "operations", point_count)
-        for number in range(10 + 20 * point_count):
-            post_with_prefixes(broker, f"INSERT DATA {{ ex:operations ex:value {number} }}")
-    wait_for_chart_points(page, "operations", 3)
-    expect(page.locator("#quantiles")).to_contain_text("p99 ")
+def tour(page, broker):
+    """Visit each view, and yield its name when it is ready."""
+    for visit in (tour_empty_views, tour_dashboard, tour_data, tour_results, tour_other_views):
+        yield from visit(page, broker)
 
 
-SCENARIOS = {
-    "Data": load_sample,
-    "Table": preview_csv,
-    "Thing": open_resource,
-    "Map": show_map_and_completions,
-    "Query": run_chart_query,
-    "Follow": show_live_rows,
-    "Update": send_default_update,
-    "JSAP": use_jsap_forms,
-    "Streams": show_stream_events,
-    "Operations": show_operations_under_load,
-}
+def open_window(browser, broker, width, height):
+    return open_page(
+        browser,
+        broker.http,
+        expected=("Failed to load resource",),
+        viewport={"width": width, "height": height},
+    )
 
 
-def test_no_tab_has_accessibility_violations(browser, broker, axe):
-    tabs = {"Follow": "Query", "Map": "Query", "Table": "Data", "Thing": "Data"}
-    violations = {}
-    with open_page(browser, broker.http, viewport={"width": 1200, "height": 500}) as page:
-        for name, prepare in SCENARIOS.items():
-            select_tab(page, tabs.get(name, name))
-            prepare(page, broker)
+def test_no_view_has_accessibility_violations(browser, empty_broker, axe):
+    violations = []
+    with open_window(browser, empty_broker, 1280, 880) as page:
+        for name in tour(page, empty_broker):
             page.mouse.move(0, 0)
-            clip = {"x": 0, "y": 0, "width": 1200, "height": 900} if name == "Operations" else None
-            save_screenshots(page, name.lower(), full_page=True, clip=clip)
-            violations[name] = find_violations(page, axe)
-        assert not any(violations.values()), violations
+            save_screenshots(page, name)
+            violations += [f"{name}: {violation}" for violation in find_violations(page, axe)]
+        assert not violations, "\n".join(violations)
 
         # Prove that the audit can fail.
-        select_tab(page, "Update")
         page.evaluate("document.getElementById('theme').textContent = ''")
         assert [rule for _, rule, *_ in find_violations(page, axe)] == ["button-name"]
+
+
+def test_no_view_scrolls_sideways_on_a_phone(browser, empty_broker):
+    with open_window(browser, empty_broker, 390, 844) as page:
+        for name in tour(page, empty_broker):
+            save_screenshots(page, f"phone-{name}")
+            containers = page.locator("html, main > section, dialog")
+            assert containers.evaluate_all(
+                "all => all.every(node => node.scrollWidth <= node.clientWidth)"
+            ), name

@@ -92,10 +92,3 @@ def test_sidebar_shows_the_broker_health_on_every_tab(page):
     expect(page.locator("#health")).to_have_text("Broker online")
     select_tab(page, "JSAP")
     expect(page.locator("#health")).to_be_visible()
-
-
-def test_every_tab_fits_a_phone_screen(browser, broker):
-    with open_page(browser, broker.http, viewport={"width": 360, "height": 640}) as page:
-        for tab in TABS:
-            select_tab(page, tab)
-            assert page.evaluate("document.documentElement.scrollWidth") <= 360, tab

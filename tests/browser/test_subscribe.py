@@ -50,7 +50,7 @@ def test_changed_value_changes_in_its_cell_and_nothing_else_moves(page, building
     top = room.bounding_box()["y"]
     with lasting_highlights(page):
         set_reading(building, "co2-102", 1234, time="?time")
-        expect(page.locator("tr.changed td.changed")).to_have_text(["1234"])
+        expect(page.locator("tr.changed td.number")).to_have_text(["1234"])
         expect(page.locator("tr.added, tr.removed")).to_have_count(0)
     expect(room).to_be_focused()
     assert room.bounding_box()["y"] == top

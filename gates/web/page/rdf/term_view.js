@@ -65,7 +65,7 @@ export function renderExactTerm(term) {
 export function renderResourceLink(iri) {
   const symbol = unitSymbol(iri);
   const link = el("a", { class: "resource", href: resourceHref(iri), title: iri }, symbol ?? shortName(iri));
-  if (symbol === null) requestLabel(iri, label => { link.textContent = label; });
+  if (symbol === null) requestLabel(iri, label => { link.textContent = label; }, link);
   return link;
 }
 

@@ -6,22 +6,8 @@ const NUMERIC_TYPES = new Set([
   "nonPositiveInteger", "negativeInteger", "unsignedInt", "unsignedLong", "unsignedShort", "unsignedByte",
 ].map(name => XSD + name));
 const DATE_TYPES = new Set(["dateTime", "date", "dateTimeStamp", "gYear", "gYearMonth"].map(name => XSD + name));
-const UNQUOTED_TYPES = new Set([...NUMERIC_TYPES, ...DATE_TYPES, `${XSD}boolean`]);
+const MEASUREMENT_TYPES = new Set([...NUMERIC_TYPES, ...DATE_TYPES, `${XSD}boolean`]);
 const DATE_PATTERN = /^(-?)(\d{4,})(-\d\d)?(-\d\d)?(T[\d:.]+)?(Z|[+-]\d\d:\d\d)?$/;
-
-/** Format a term for display. Numbers, dates and booleans have no quotes or datatype. */
-export function formatTerm(term) {
-  if (!term) return "";
-  if (term.type === "uri") return `<${term.value}>`;
-  if (term.type === "bnode") return `_:${term.value}`;
-  if (term.type === "triple") {
-    const { subject, predicate, object } = term.value;
-    return `<<( ${formatTerm(subject)} ${formatTerm(predicate)} ${formatTerm(object)} )>>`;
-  }
-  if (UNQUOTED_TYPES.has(term.datatype)) return term.value;
-  const suffix = term["xml:lang"] ? `@${term["xml:lang"]}` : term.datatype ? `^^<${term.datatype}>` : "";
-  return JSON.stringify(term.value) + suffix;
-}
 
 /** Serialize a term in N-Triples syntax, which is also valid in Turtle and SPARQL. */
 export function serializeTerm(term) {
@@ -33,13 +19,13 @@ export function serializeTerm(term) {
 }
 
 /** Return whether a term is a number, a time or a boolean: a value that describes a thing rather than names it. */
-export const isMeasurement = term => UNQUOTED_TYPES.has(term?.datatype);
+export const isMeasurement = term => MEASUREMENT_TYPES.has(term?.datatype);
 
 /** Return a term's value without its type (SPARQL 1.1 Query Results CSV, 3.2). */
 export function plainValue(term) {
   if (!term) return "";
   if (term.type === "bnode") return `_:${term.value}`;
-  return term.type === "triple" ? formatTerm(term) : term.value;
+  return term.type === "triple" ? serializeTerm(term) : term.value;
 }
 
 /** Return the value of a numeric literal, or null for any other term. */

@@ -5,6 +5,10 @@ import { termToNumber } from "../rdf/terms.js";
 import { Grid, setCellContent } from "../ui/grid.js";
 import { changedVariables } from "./row_pairing.js";
 
+// Short, so that a value that changes every second is not highlighted all the time.
+const FLASH_MS = 800;
+const FLASH_KEYFRAMES = { backgroundColor: ["var(--warning-soft)", "var(--warning-soft)", "transparent"] };
+
 /** Table of the entries of a QueryResults' bag. */
 export class ResultsTable {
   /** @param onSort Called after the user has changed the order of the bag. */
@@ -51,8 +55,8 @@ export class ResultsTable {
     if (renderedRow === entry.row) return;
     const changedNames = changedVariables(this.results.variables, renderedRow, entry.row);
     this.results.variables.forEach((name, column) => {
-      const hasChanged = cells[column].classList.toggle("changed", changedNames.includes(name));
-      if (hasChanged) setCellContent(cells[column], this.renderTerm(entry.row[name]));
+      if (!changedNames.includes(name)) return;
+      setCellContent(cells[column], this.renderTerm(entry.row[name])).animate(FLASH_KEYFRAMES, FLASH_MS);
     });
     this.renderedRows.set(entry, entry.row);
   }
