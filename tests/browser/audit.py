@@ -16,6 +16,7 @@ def save_screenshots(page, name, **options):
     """Save a screenshot of the page in each theme, if the environment variable TRIPLEWIRE_SCREENSHOTS is set."""
     if not os.environ.get("TRIPLEWIRE_SCREENSHOTS"):
         return
+    page.evaluate("document.getElementById('toast')?.replaceChildren()")
     SCREENSHOTS.mkdir(parents=True, exist_ok=True)
     with lasting_highlights(page):
         for theme in ("dark", "light"):

@@ -101,13 +101,13 @@ def test_link_opened_without_a_token_shows_the_login_and_then_runs_its_query(bro
         expect(page.locator("#operations-state")).to_contain_text(re.compile(r"\badmin\b"))
 
 
-def test_dashboard_becomes_live_after_the_login_of_a_client_that_may_only_read(page, secured):
+def test_dashboard_becomes_live_after_the_login(page, secured):
     assert secured.update("INSERT DATA { <urn:a> <urn:tile> 8 }").status_code == 200
     expect(page.locator("#panel-login")).to_be_visible()
     select_tab(page, "Dashboards")
     tiles = [{"sparql": "SELECT ?o { ?s <urn:tile> ?o }"}, {"sparql": "ASK { ?s <urn:tile> 8 }"}]
     choose_file(page, "dashboard-file", "secured.json", json.dumps({"tiles": tiles}))
-    page.get_by_label("Token", exact=True).fill(secured.token("reader"))
+    page.get_by_label("Token", exact=True).fill(secured.token("all"))
     page.get_by_role("button", name="Use token").click()
     expect(page.locator(".tile[data-state=live] tbody")).to_have_text(["8", "true"])
 

@@ -82,7 +82,7 @@ def test_new_rows_are_placed_by_order_by_or_at_the_top_if_the_query_has_none(pag
     expect(result_cells(page)).to_have_text(["31", "28.5", "25", "20", "9"])
     subscribe(page, "SELECT ?t { <urn:o> <urn:order> ?t }")
     post_update(broker, "INSERT DATA { <urn:o> <urn:order> 10 }")
-    expect(result_cells(page).first).to_have_text("10")
+    expect(result_cells(page)).to_have_text(["10", "9", "20", "25", "28.5", "31"])
 
 
 def test_pause_freezes_the_table_without_losing_rows(page, broker):

@@ -56,3 +56,9 @@ export function compareSortKeys(keysA, keysB, order) {
   }
   return 0;
 }
+
+/** Return rows sorted by their first variable, then by their second, and so on. */
+export function sortByAllColumns(variables, rows) {
+  const order = variables.map(name => [name, false]);
+  return rows.map(row => [sortKeys(row, order), row]).sort(([a], [b]) => compareSortKeys(a, b, order)).map(([, row]) => row);
+}

@@ -9,10 +9,11 @@ import { Subscription } from "../api/subscription.js";
 import { parseTriples } from "../rdf/triples.js";
 import { FrameBatcher } from "../ui/batching.js";
 import { formatNumber } from "../ui/format.js";
-import { parseOrderBy } from "./order.js";
+import { parseOrderBy, sortByAllColumns } from "./order.js";
 import { RowBag } from "./row_bag.js";
 
 const MAX_ROWS = 500_000; // browsers limit the height of an element to little more than this many rows
+const MAX_PRESORTED_ROWS = 5000;
 const TICK_MS = 250;
 const XSD_BOOLEAN = "http://www.w3.org/2001/XMLSchema#boolean";
 
@@ -140,8 +141,11 @@ export class QueryResults extends EventTarget {
     this.reset(subscription.sparql, subscription.graphs);
     this.subscription = subscription;
     this.pendingSubscription = null;
-    this.bag.fill(addedResults.head.vars, addedResults.results.bindings);
+    const { head: { vars: variables }, results: { bindings: rows } } = addedResults;
     const order = parseOrderBy(subscription.sparql);
+    // Without ORDER BY, the rows of a tile would be in another order each time that it opens.
+    const needsStableOrder = order?.length === 0 && rows.length <= MAX_PRESORTED_ROWS;
+    this.bag.fill(variables, needsStableOrder ? sortByAllColumns(variables, rows) : rows);
     this.queryOrder = order?.every(([name]) => this.variables.includes(name)) ? order : null;
     if (this.queryOrder?.length) this.bag.sortBy(this.queryOrder);
     this.tickTimer = setInterval(() => this.bag.expireHighlights(performance.now()) && this.emit("highlights"), TICK_MS);
