@@ -10,8 +10,11 @@ import json
 import os
 import subprocess
 import sys
+import tempfile
 import time
+from functools import partial
 from pathlib import Path
+from statistics import median
 
 import psutil
 import pytest
@@ -20,6 +23,7 @@ from foreign.installs import python_packages
 MORPH_KGC = "morph-kgc==2.10.0"
 ROWS = [int(rows) for rows in os.environ.get("TRIPLEWIRE_BENCH_ROWS", "100000,1000000").split(",")]
 MAX_MORPH_ROWS = int(os.environ.get("TRIPLEWIRE_BENCH_MORPH_ROWS", "1000000"))
+ROUNDS = 3
 TIMEOUT_S = 3600
 QUADS_PER_ROW = 5
 
@@ -151,19 +155,41 @@ def test_reports_csv_to_rdf_mapping_rate_of_spark_compared_with_morph_kgc(morph,
     print("time a row, last : first", round(rates[-1] / rates[0], 2))
 
 
+def measure_import(program, mapping, folder, *options):
+    """Return the CPU seconds of a whole import command."""
+    command = [
+        program,
+        "history",
+        "load",
+        "--mapping",
+        mapping,
+        "--out",
+        tempfile.mkdtemp(dir=folder),
+        *options,
+    ]
+    environment = os.environ | {"XDG_STATE_HOME": str(folder)}
+    return float(
+        subprocess.check_output([sys.executable, "-c", CPU_SECONDS, *command], cwd=folder, env=environment)
+    )
+
+
 @pytest.mark.timeout(TIMEOUT_S)
 @pytest.mark.parametrize("count", [1461, *ROWS])
-def test_reports_cpu_time_of_the_whole_import_command(count, tmp_path, monkeypatch):
+def test_reports_cpu_time_of_the_whole_import_command(count, tmp_path):
     """`TRIPLEWIRE_BENCH_BASELINE` can name the `triplewire` program of another version, to compare with."""
-    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
     seattle = Path(__file__).parents[2] / "conf" / "historic" / "seattle-weather.toml"
     mapping = seattle if count == 1461 else write_rows(tmp_path, count)
-    programs = (Path(sys.executable).with_name("triplewire"), os.environ.get("TRIPLEWIRE_BENCH_BASELINE"))
-    seconds = []
-    for number, program in enumerate(filter(None, programs)):
-        command = [program, "history", "load", "--mapping", mapping, "--out", tmp_path / f"out-{number}"]
-        seconds.append(
-            float(subprocess.check_output([sys.executable, "-c", CPU_SECONDS, *command], cwd=tmp_path))
-        )
-    comparison = "".join(f", baseline {other:.1f}, ratio {seconds[0] / other:.2f}" for other in seconds[1:])
-    print(f"\n{count:,} rows: {seconds[0]:.1f} CPU seconds{comparison}")
+    measure = partial(measure_import, Path(sys.executable).with_name("triplewire"), mapping, tmp_path)
+    variants = {"default": measure}
+    if mapping == seattle:
+        java = "--spark-conf=spark.driver.extraJavaOptions="
+        seconds = measure(f"{java}-XX:ArchiveClassesAtExit=spark.jsa -Xlog:disable")
+        print(f"\n{count:,} rows, writing a class archive: {seconds:.1f} CPU seconds")
+        variants["with the class archive"] = partial(measure, f"{java}-XX:SharedArchiveFile=spark.jsa")
+    if baseline := os.environ.get("TRIPLEWIRE_BENCH_BASELINE"):
+        variants["baseline"] = partial(measure_import, baseline, mapping, tmp_path)
+    rounds = [{name: variant() for name, variant in variants.items()} for _ in range(ROUNDS)]
+    medians = {name: median(times[name] for times in rounds) for name in variants}
+    for name, seconds in medians.items():
+        ratio = f", ratio {seconds / medians['baseline']:.2f}" if baseline else ""
+        print(f"\n{count:,} rows, {name}: {seconds:.1f} CPU seconds{ratio}")

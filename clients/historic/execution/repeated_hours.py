@@ -3,7 +3,7 @@
 The order of the rows decides. Within one series (a sensor and its property), the first time that is not later
 than its predecessor starts the second hour. If the rows are sorted by wall-clock time, the second row of each
 equal pair is in the second hour. Only the rows near a transition are collected, with their positions in the
-file.
+file. A window function over all rows is no faster, and would leave the mapping of a whole series to a single task.
 """
 
 from __future__ import annotations

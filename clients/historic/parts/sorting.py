@@ -2,6 +2,9 @@
 
 A sample determines the boundaries between the parts. Each boundary is a subject, so all records of a subject
 land in one partition, where they are adjacent after sorting.
+
+Spark's `repartitionByRange` would map all rows a second time to take its sample. It also tells neither how many parts are
+needed, nor which subjects are too large to merge in memory.
 """
 
 from __future__ import annotations
