@@ -56,6 +56,7 @@ _ASSETS_SHARED_WITH_BROKER_PAGE = (
     "ui/base.css",
     "ui/controls.css",
     "ui/dom.js",
+    "ui/format.js",
     "ui/grid.js",
     "ui/tables.css",
     "ui/theme.js",

@@ -21,7 +21,7 @@ const MIN_LOG_INTERVAL_MS = 60_000;
 const THING_WORDS = /^(sensor|device|meter|point|station|probe|logger|room|zone|floor|building|site|place|city|equipment|machine|vehicle)$/;
 const RECORD_WORDS = /^(obs|observation|reading|measurement|sample|event|record|row)s?$/;
 
-const plotTimeCache = new WeakMap(); // live results are drawn again and again with mostly the same terms
+const PLOT_TIME = Symbol("plot time"); // cached in a term, because live results are drawn again with mostly the same terms
 
 /**
  * Plan the chart for some rows.
@@ -40,7 +40,7 @@ export function planChart(variables, rows, options = {}) {
     values.some(name => termToNumber(row[name]) !== null) && (type === "bar" || readPlotTime(row[columns.time]) !== null)));
   const panels = values.flatMap(variable => {
     const unitVariable = columns.unitsByValue.get(variable) ?? columns.units[0];
-    const numericRows = plottableRows.filter(row => termToNumber(row[variable]) !== null);
+    const numericRows = values.length === 1 ? plottableRows : plottableRows.filter(row => termToNumber(row[variable]) !== null);
     return groupRows(numericRows, [unitVariable]).map(([unitKey, unitRows]) => ({
       id: `${variable} ${unitKey}`, variable, unit: unitRows[0][unitVariable], hasOwnUnit: columns.unitsByValue.has(variable),
       items: type === "bar"
@@ -57,7 +57,10 @@ export function planChart(variables, rows, options = {}) {
 
 /** Return [[key, rows], ...] in an order that does not depend on the order of the rows. */
 function groupRows(rows, variables) {
-  return [...Map.groupBy(rows, row => rowKey(row, variables))].sort(([a], [b]) => (a < b ? -1 : 1));
+  // Building a key for each of many rows is slow. So split by one variable at a time, where an IRI is its own key.
+  const groups = variables.filter(Boolean).reduce((parents, name) => parents.flatMap(parent => (
+    [...Map.groupBy(parent, row => (row[name]?.type === "uri" ? row[name].value : rowKey(row, [name]))).values()])), rows.length ? [rows] : []);
+  return groups.map(group => [rowKey(group[0], variables), group]).sort(([a], [b]) => (a < b ? -1 : 1));
 }
 
 function buildSeries(rows, keys, time, variable) {
@@ -67,8 +70,7 @@ function buildSeries(rows, keys, time, variable) {
 
 /** Return a term's position on the local time axis. A date or time without a zone appears as written, as in the table. */
 function readPlotTime(term) {
-  if (term && !plotTimeCache.has(term)) plotTimeCache.set(term, parsePlotTime(term));
-  return plotTimeCache.get(term) ?? null;
+  return term ? term[PLOT_TIME] ??= parsePlotTime(term) : null;
 }
 
 function parsePlotTime(term) {
@@ -86,9 +88,9 @@ function chooseTypeAndKeys(variables, rows, columns, options) {
 }
 
 function inferType(rows, { time, units }, keys, mayMixThings) {
-  const things = Map.groupBy(rows, row => rowKey(row, [...keys, ...units]));
-  const timeCounts = [...things.values()].map(thingRows => [new Set(thingRows.map(row => row[time]?.value)).size, thingRows.length]);
-  if (timeCounts.reduce((sum, [count]) => sum + count, 0) < MIN_TIMES_PER_THING * things.size) return "bar";
+  const things = groupRows(rows, [...keys, ...units]);
+  const timeCounts = things.map(([, thingRows]) => [new Set(thingRows.map(row => row[time]?.value)).size, thingRows.length]);
+  if (timeCounts.reduce((sum, [count]) => sum + count, 0) < MIN_TIMES_PER_THING * things.length) return "bar";
   return mayMixThings || timeCounts.some(([count, rowCount]) => count < MIN_DISTINCT_TIME_SHARE * rowCount) ? "point" : "line";
 }
 

@@ -55,7 +55,7 @@ export class TimeChart {
   draw() {
     this.visibleSeries = this.series.filter(({ id }) => !this.legend.isHidden(id))
       .map(series => ({ ...series, color: this.legend.colorOf(series.id) }));
-    const points = this.visibleSeries.flatMap(series => series.points);
+    const points = [].concat(...this.visibleSeries.map(series => series.points));
     this.dataRange = points.length ? findExtent(points.map(([x]) => x)) : [0, 0];
     if (this.zoomRange && (this.zoomRange[1] < this.dataRange[0] || this.zoomRange[0] > this.dataRange[1])) this.zoomRange = null;
     this.plotArea.setAttribute("aria-label", `${this.label}: ${this.describe(points)}`);

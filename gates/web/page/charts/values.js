@@ -11,7 +11,7 @@ export function findExtent(numbers) {
 
 /** Convert series to uPlot's columns, [x values, ...y values]. Unlike uPlot.join, this keeps points that share an x. */
 export function alignSeries(series) {
-  const allXValues = new Float64Array(series.flatMap(({ points }) => points.map(([x]) => x))).sort();
+  const allXValues = new Float64Array([].concat(...series.map(({ points }) => points.map(point => point[0])))).sort();
   const repeatedXValues = new Set(series.flatMap(({ points }) => (
     points.filter(([x], index) => index > 0 && x === points[index - 1][0]).map(([x]) => x))));
   const xValues = Array.from(allXValues.filter((x, index) => index === 0 || x !== allXValues[index - 1] || repeatedXValues.has(x)));

@@ -60,6 +60,10 @@ export class ResultsView {
 
   reset() {
     const { sparql, variables, bag, queryOrder } = this.results;
+    // A view that accepts any results, as Number does, would reduce those of another query to a count.
+    const isOtherShape = this.sparql && sparql !== this.sparql && (bag.size === 0 || variables.join() !== this.columns);
+    if (isOtherShape && this.display.view.accepts(variables, [])) this.setView("table", {});
+    this.columns = variables.join();
     if (sparql !== this.sparql) this.search.reset(prefixesByNamespace(declaredPrefixes(sparql)));
     this.sparql = sparql;
     this.element.hidden = false;
