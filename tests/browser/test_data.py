@@ -7,7 +7,15 @@ from urllib.parse import parse_qsl
 
 import httpx
 import pytest
-from browser.actions import click_button, post_update, result_cells, row_count, select_tab, select_view
+from browser.actions import (
+    choose_file,
+    click_button,
+    post_update,
+    result_cells,
+    row_count,
+    select_tab,
+    select_view,
+)
 from browser.building import ALL_PREFIXES, PREFIXES, building_turtle
 from playwright.sync_api import expect
 
@@ -33,7 +41,7 @@ def page(shared_page, empty_broker):
 
 
 def import_file(page, name, text):
-    page.set_input_files("#data-file", {"name": name, "mimeType": "", "buffer": text.encode()})
+    choose_file(page, "data-file", name, text)
 
 
 def count_quads(broker):

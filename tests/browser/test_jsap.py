@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 import pytest
-from browser.actions import click_button, post_update, select_tab
+from browser.actions import choose_file, click_button, post_update, select_tab
 from playwright.sync_api import expect
 from support.pages import lasting_highlights
 
@@ -44,9 +44,7 @@ def page(shared_page):
 
 def open_profile(page, text, name="home.jsap"):
     """Select a profile in the file input."""
-    page.locator("#jsap-file").set_input_files(
-        {"name": name, "mimeType": "application/json", "buffer": text.encode()}
-    )
+    choose_file(page, "jsap-file", name, text)
 
 
 def test_forms_send_updates_and_subscribe_with_escaped_values(page):

@@ -136,7 +136,7 @@ class CountTable {
     const subscribeButton = button("View live", () => this.onSubscribe(iri, row.count),
       { "aria-label": `View live: ${shortName(iri)}` });
     row.element = el("tr", {},
-      el("td", {}, link, " ", el("small", {}, prefixesByNamespace().get(splitIri(iri)[0]))), row.countCell,
+      el("td", {}, el("div", { class: "term" }, link, " ", el("small", {}, prefixesByNamespace().get(splitIri(iri)[0])))), row.countCell,
       el("td", { class: "example" }, renderTerm(example)), el("td", { class: "action" }, subscribeButton));
     return row;
   }
