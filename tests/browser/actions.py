@@ -75,9 +75,11 @@ def choose_file(page, input_id, name, content):
     page.locator(f"#{input_id}").set_input_files({"name": name, "mimeType": "", "buffer": buffer})
 
 
-def notify_me(page, trigger="new-rows"):
+def notify_me(page, trigger="new-rows", above=None):
     """Turn on notifications for the current query."""
     click_button(page.locator(PANEL), "Notify me")
+    if above is not None:
+        page.get_by_role("dialog").get_by_label("Value", exact=True).fill(above)
     page.get_by_label("In this browser").select_option(trigger)
     click_button(page.get_by_role("dialog"), "Save")
 

@@ -78,6 +78,7 @@ def tour_results(page, broker):
     yield "query"
     click_button(page, "Recent changes")
     click_button(page, "Notify me")
+    page.get_by_text("Without a browser").click()
     yield "notify"
     page.keyboard.press("Escape")
     subscribe(page, MAP_QUERY)

@@ -95,6 +95,18 @@ def test_invalid_query_in_one_tile_leaves_the_others_live(page, broker):
     expect(tile(page, "b")).to_contain_text("17")
 
 
+def test_number_tile_has_the_chosen_decimals_and_warns_above_its_limit(page, empty_broker):
+    post_update(empty_broker, "INSERT DATA { <urn:c> <urn:value> 20 }")
+    choose_action(page, "Actions for c", "Edit")
+    page.get_by_label("Show as").select_option("Number")
+    page.get_by_label("Decimal places").fill("1")
+    page.get_by_label("Warn above").fill("20")
+    page.keyboard.press("Enter")
+    expect(tile(page, "c").locator(".quantity:not(.high)")).to_have_text("20.0")
+    post_update(empty_broker, "CLEAR ALL ; INSERT DATA { <urn:c> <urn:value> 20.26 }")
+    expect(tile(page, "c").locator(".quantity.high")).to_have_text("20.3")
+
+
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "cp1252"])
 def test_exported_file_imports_unchanged_as_editors_save_it(page, encoding):
     exported = export(page) | {"title": "Büro <b>2</b>"}

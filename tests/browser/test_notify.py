@@ -53,6 +53,7 @@ def read_snippet(page, title):
     subscribe(page, AWKWARD_QUERY)
     click_button(page, "Notify me")
     dialog = page.get_by_role("dialog")
+    dialog.get_by_text("Without a browser").click()
     click_button(dialog, title)
     code = dialog.locator("pre").text_content()
     click_button(dialog, "Cancel")

@@ -91,11 +91,13 @@ def test_overview_shows_load_inputs_outputs_and_triggers_on_one_screen(
         def update_and_check_chart():
             set_reading(broker, f"co2-{rng.choice(ROOMS)}", rng.randint(700, 1300))
             page.wait_for_timeout(100)
-            return latency_chart.is_visible() and re.search("[1-9]", key_figure(page, "Updates").inner_text())
+            return latency_chart.is_visible() and re.search(
+                "[1-9]", key_figure(page, "Update rate").inner_text()
+            )
 
         until(update_and_check_chart)
         expect(key_figure(page, "p99")).to_have_text(re.compile(r"\d m?s"))
-        expect(key_figure(page, "Quads")).to_have_text(re.compile(r"^\d,\d{3}$"))
+        expect(key_figure(page, "Triples")).to_have_text(re.compile(r"^\d,\d{3}$"))
         expect(page.get_by_role("img", name="Throughput: 3 series")).to_be_visible()
         rows = page.locator("#integrations tr")
         expect(rows.first.locator("td")).to_have_text(

@@ -121,14 +121,13 @@ def test_watch_a_class_of_sensors_and_read_the_chart(page, building):
 def test_be_alerted_above_a_limit_while_on_another_tab(page, building):
     record_desktop_notifications(page)
     view_co2_sensors(page)
-    filter_rows(page, "value", "is greater than", "1000")
+    notify_me(page, above="1000")
     expect(row_count(page)).to_have_text("0 rows")
-    notify_me(page)
     select_tab(page, "Update")
     set_reading(building, "co2-305", 1150)
     expect(page).to_have_title("(1) Triplewire")
     until(lambda: page.evaluate("shown.length"))
-    assert "305 · 1150 · ppm" in page.evaluate("shown[0].body")
+    assert "305 · 1150 ppm" in page.evaluate("shown[0].body")
     page.evaluate("shown[0].onclick()")
     expect(result_cells(page).first).to_have_text("CO2 305")
     expect(page).to_have_title("Triplewire")
@@ -144,6 +143,23 @@ def test_see_a_sensors_value_and_history_without_sparql(page, building):
     find_resource(page, "CO2 101")
     expect(page.locator(".resource-values")).to_contain_text(f"{simulate_reading('co2', 101)} ppm")
     expect_chart(page.locator(".resource-view"), f"{OBSERVATIONS_PER_SENSOR} points")
+
+
+@pytest.mark.parametrize("has_own_value", [True, False])
+def test_set_an_alert_from_a_sensors_page(page, building, has_own_value):
+    if not has_own_value:
+        post_update(building, f"{PREFIXES} DELETE WHERE {{ ?sensor hq:value ?value }}")
+    find_resource(page, "CO2 102")
+    page.get_by_role("link", name="Pin or notify").click()
+    expect(page.locator(f"{PANEL} .quantity")).to_have_text(f"{simulate_reading('co2', 102)} ppm")
+    notify_me(page, above="1000")
+    expect(row_count(page)).to_have_text("0 rows")
+    select_tab(page, "Update")
+    for value in (1100, 900, 1200):
+        set_reading(building, "co2-102", value)
+        observation = f"[] sosa:madeBySensor hq:co2-102 ; sosa:hasSimpleResult {value} ; sosa:resultTime ?now"
+        post_update(building, f"{ALL_PREFIXES} INSERT {{ {observation} }} WHERE {{ BIND(NOW() AS ?now) }}")
+    expect(page).to_have_title("(2) Triplewire")
 
 
 def test_put_three_live_results_on_one_screen_and_share_them(page, building, phone):

@@ -93,7 +93,7 @@ export class MapView extends DrawingView {
     this.drawLand();
   }
 
-  /** Return a label or null for each marker. On a crowded map, colored markers show only their number. */
+  /** Return a label or null for each marker. On a crowded map, names are shortened, or else left out. */
   drawLabels(markers) {
     const placeAll = linesOf => {
       const placer = new LabelPlacer(this.viewport);
@@ -102,7 +102,13 @@ export class MapView extends DrawingView {
     };
     const labels = placeAll(({ name, quantity }) => [name, quantity]);
     if (labels.filter(Boolean).length >= MIN_LABELED_SHARE * labels.length) return labels;
-    return placeAll(({ name, quantity, value, level }) => [level === undefined ? quantity || name : formatNumber(value)]);
+    const shortValue = ({ quantity, value, level }) => (level === undefined ? quantity : formatNumber(value));
+    const commonWord = /^\S+ /.exec(markers[0].name)?.[0]; // such as "Room "
+    if (commonWord && markers.every(({ name }) => name.startsWith(commonWord))) {
+      const shortLabels = placeAll(marker => [marker.name.slice(commonWord.length), shortValue(marker)]);
+      if (shortLabels.every(Boolean)) return shortLabels;
+    }
+    return placeAll(marker => [shortValue(marker) || marker.name]);
   }
 
   /** Draw a cluster with the name and color of its highest value. */

@@ -3,6 +3,7 @@
 import { isMeasurement, termToNumber } from "../rdf/terms.js";
 import { el } from "../ui/dom.js";
 import { formatNumber } from "../ui/format.js";
+import { icon } from "../ui/icons.js";
 import { classifyColumns } from "./columns.js";
 import { DrawingView, describeLimit, renderName, variableChoices } from "./drawing_view.js";
 import { patchChildren } from "./patch.js";
@@ -35,10 +36,20 @@ export class NumberView extends DrawingView {
     return values[0] ?? ROW_COUNT;
   }
 
+  formatValue(number) {
+    const { decimals } = this.options;
+    if (!/^\d$/.test(decimals)) return formatNumber(number);
+    return number.toLocaleString("en-US", { minimumFractionDigits: decimals, maximumFractionDigits: decimals });
+  }
+
+  isHigh(number) {
+    return number !== null && number > parseFloat(this.options.warnAbove);
+  }
+
   describeCount(count) {
     // A tile's title says what is counted. But if a query for a reading finds nothing, a bare 0 would look like a reading.
     const needsUnit = !this.isCompact || (count === 0 && this.options.value !== ROW_COUNT);
-    return { text: formatNumber(count), unit: needsUnit ? `row${count === 1 ? "" : "s"}` : "" };
+    return { text: formatNumber(count), isHigh: this.isHigh(count), unit: needsUnit ? `row${count === 1 ? "" : "s"}` : "" };
   }
 
   readFigures(rows, { keys, time, values, unitsByValue }, variable) {
@@ -47,14 +58,17 @@ export class NumberView extends DrawingView {
       const number = termToNumber(row[variable]);
       return {
         iri: names[index].iri, name: names[index].name || (values.length > 1 ? variable : ""),
-        text: number === null ? this.textOf(row[variable]) || NO_VALUE : formatNumber(number), unit: this.textOf(row[unitsByValue.get(variable)]),
+        text: number === null ? this.textOf(row[variable]) || NO_VALUE : this.formatValue(number), unit: this.textOf(row[unitsByValue.get(variable)]),
+        isHigh: this.isHigh(number),
       };
     });
   }
 }
 
-function renderQuantity({ text, unit }) {
-  return el("div", { class: "quantity" }, el("span", { class: "value" }, text), unit && el("span", { class: "unit" }, ` ${unit}`));
+function renderQuantity({ text, unit, isHigh }) {
+  const warning = isHigh && el("span", { role: "img", "aria-label": "Above the limit" }, icon("TriangleAlert"));
+  return el("div", { class: `quantity${isHigh ? " high" : ""}` }, warning,
+    el("span", { class: "value" }, text), unit && el("span", { class: "unit" }, ` ${unit}`));
 }
 
 function renderLargeFigure(figure) {

@@ -131,13 +131,14 @@ export class DashboardsView {
     const others = listDashboards().filter(([id]) => id !== savedId);
     const picker = others.length > 0 && dropdown([["", "Switch to…"], ...others], "",
       { "aria-label": "Switch to another dashboard", on: { change: event => openSaved(event.target.value) } });
-    if (dashboard === null) return el("div", { class: "tools" }, picker, importButton);
+    const newDashboard = ["Plus", "New dashboard", () => this.saveAs("New dashboard", { title: "", tiles: [] })];
+    if (dashboard === null) return el("div", { class: "tools" }, picker, importButton, labeledButton(...newDashboard));
     return el("div", { class: "tools" }, picker, importButton,
       savedId ? labeledButton("Plus", "Add tile", () => this.explainPinning()) : labeledButton("Save", "Save a copy", () => this.saveAs("Save a copy", dashboard)),
       labeledButton("Link", "Share", () => copyLink(routeHref(this.id, { shared: this.encoded }), "Link copied. Share a new one after you change the tiles.")),
       menuButton("Ellipsis", "Dashboard actions", () => [
         savedId && ["Pencil", "Rename", () => askForName("Rename dashboard", dashboard.title, title => this.edit(savedId, () => ({ title })))],
-        ["Plus", "New dashboard", () => this.saveAs("New dashboard", { title: "", tiles: [] })],
+        newDashboard,
         ["Download", "Export as a file", () => exportDashboard(dashboard)],
         ["Upload", "Import a file", () => importButton.firstChild.click()],
         document.fullscreenEnabled && ["Maximize", "Full screen", () => document.documentElement.requestFullscreen()],

@@ -13,16 +13,23 @@ export async function editTile(definition, onSave) {
   const view = dropdown(VIEWS.map(choice => [choice.id, choice.title]), definition.view);
   const [width, height] = Object.entries(SIZE_LIMITS).map(([name, [min, max]]) => (
     el("input", { type: "number", min, max, value: definition[name], required: true })));
+  const decimals = el("input", { type: "number", min: 0, max: 9, value: definition.options.decimals, placeholder: "Automatic" });
+  const warnAbove = el("input", { type: "number", step: "any", value: definition.options.warnAbove, placeholder: "Never" });
+  const numberFields = el("div", { class: "field-row", hidden: view.value !== "number" },
+    field("Decimal places", decimals), field("Warn above", warnAbove));
+  view.addEventListener("change", () => { numberFields.hidden = view.value !== "number"; });
+  const readOptions = () => Object.fromEntries(
+    Object.entries({ ...definition.options, decimals: decimals.value, warnAbove: warnAbove.value }).filter(([, value]) => value));
   const editor = createEditor({ label: "Query of the tile", text: definition.sparql, onRun: () => title.form.requestSubmit() });
   await confirmDialog({
     title: "Edit tile", action: "Save",
     content: [
       field("Title", title),
       el("div", { class: "field-row" }, field("Show as", view), field(`Width (of ${GRID_COLUMNS} columns)`, width), field("Height (rows)", height)),
-      editor.element,
+      numberFields, editor.element,
     ],
     onSubmit: () => onSave({
-      ...definition, title: title.value, view: view.value, sparql: editor.declareMissingPrefixes(),
+      title: title.value, view: view.value, options: readOptions(), sparql: editor.declareMissingPrefixes(),
       width: width.valueAsNumber, height: height.valueAsNumber,
     }),
   });

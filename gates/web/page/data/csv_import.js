@@ -57,7 +57,7 @@ export class CsvImport {
     this.validRows = rows.map((row, index) => [row, index]).filter(([row]) => mapping.findProblems(row).length === 0);
     this.importButton.textContent = `Import ${pluralize(this.validRows.length, "row")}`;
     const problems = rows.flatMap(
-      (row, index) => mapping.findProblems(row).slice(0, 1).map(problem => `row ${index + 2}: ${problem}`));
+      (row, index) => mapping.findProblems(row).slice(0, 1).map(problem => `Row ${index + 2}, column ${problem}`));
     this.preview.textContent = this.validRows.length ? mapping.toTriples(...this.validRows[0]).join("\n\n") : "";
     const listed = problems.slice(0, MAX_LISTED_PROBLEMS).join("; ");
     const more = problems.length > MAX_LISTED_PROBLEMS ? `; and ${problems.length - MAX_LISTED_PROBLEMS} more` : "";

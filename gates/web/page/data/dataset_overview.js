@@ -132,11 +132,12 @@ class CountTable {
 
   createRow(iri, example) {
     const link = renderResourceLink(iri);
+    const prefix = prefixesByNamespace().get(splitIri(iri)[0]);
     const row = { count: 0, countCell: el("td", { class: "number" }) };
     const subscribeButton = button("View live", () => this.onSubscribe(iri, row.count),
       { "aria-label": `View live: ${shortName(iri)}` });
     row.element = el("tr", {},
-      el("td", {}, el("div", { class: "term" }, link, " ", el("small", {}, prefixesByNamespace().get(splitIri(iri)[0])))), row.countCell,
+      el("td", {}, el("div", { class: "term" }, prefix && el("small", {}, `${prefix}:`), link)), row.countCell,
       el("td", { class: "example" }, renderTerm(example)), el("td", { class: "action" }, subscribeButton));
     return row;
   }

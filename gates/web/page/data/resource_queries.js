@@ -72,3 +72,16 @@ export function buildSeriesQuery(title, { link, valuePath, timePath, dimensions,
   return writer.select(title, ["?time", bucket ? `(AVG(${value}) AS ?value)` : value, unit && `(${writer.term(unit)} AS ?unit)`], patterns,
     [bucket && "GROUP BY ?time", "ORDER BY DESC(?time)", `LIMIT ${limit}`]);
 }
+
+/** Build the query for the value of one of a resource's own properties. */
+export function buildValueQuery(title, iri, property, unit) {
+  const writer = new QueryWriter();
+  const patterns = [inAnyGraph(`${writer.iri(iri)} ${writer.iri(property)} ?value`)];
+  if (unit) patterns.push(`BIND(${writer.term(unit)} AS ?unit)`);
+  return writer.select(title, unit ? ["?value", "?unit"] : ["?value"], patterns, []);
+}
+
+/** Build the query for the latest reading of a series. It is a subquery, so that an added filter tests only that reading. */
+export function buildLatestReadingQuery(title, series) {
+  return buildSeriesQuery(title, series, { limit: 1 }).replace(/^SELECT .*/ms, select => `SELECT * WHERE { {\n${select}\n} }`);
+}

@@ -1,11 +1,14 @@
 // The present values of a resource: its own numbers, and the latest reading of each of its series.
 
+import { patchChildren } from "../charts/patch.js";
+import { queryParameters } from "../query/query_route.js";
 import { readableName } from "../rdf/query_writer.js";
 import { termText } from "../rdf/term_view.js";
 import { termToTimestamp } from "../rdf/terms.js";
 import { QueryResults } from "../results/query_results.js";
 import { el } from "../ui/dom.js";
-import { buildSeriesQuery } from "./resource_queries.js";
+import { routeHref } from "../ui/router.js";
+import { buildLatestReadingQuery, buildSeriesQuery, buildValueQuery } from "./resource_queries.js";
 import { MAX_SERIES, isNumberRow, isTimeRow, isUnitRow } from "./series_discovery.js";
 
 /** Return the unit among the rows of a resource's properties, if there is exactly one. */
@@ -16,7 +19,10 @@ export function findOwnUnit(rows) {
 
 /** Row of cards, each with a value, its unit and its time. */
 export class ResourceValues {
-  constructor() {
+  /** @param getName Returns the label of the resource. */
+  constructor(iri, getName) {
+    this.iri = iri;
+    this.getName = getName;
     this.resultsByQuery = new Map();
     this.element = el("dl", { class: "cards resource-values", hidden: true });
   }
@@ -24,7 +30,7 @@ export class ResourceValues {
   /** Show the numbers among the rows of the resource's properties, and subscribe to the latest reading of each series. */
   show(rows, allSeries) {
     this.ownValues = findOwnValues(rows);
-    this.latest = allSeries.map(series => ({ name: series.name, sparql: buildSeriesQuery("Latest reading", series, { limit: 1 }) }));
+    this.latest = allSeries.map(series => ({ series, sparql: buildSeriesQuery("Latest reading", series, { limit: 1 }) }));
     const previous = this.resultsByQuery;
     this.resultsByQuery = new Map(this.latest.map(({ sparql }) => [sparql, previous.get(sparql) ?? this.subscribe(sparql)]));
     for (const [sparql, results] of previous) if (!this.resultsByQuery.has(sparql)) results.stop();
@@ -39,17 +45,24 @@ export class ResourceValues {
   }
 
   render() {
-    const readings = this.latest.map(({ name, sparql }) => {
+    const readings = this.latest.map(({ series, sparql }) => {
       const results = this.resultsByQuery.get(sparql);
-      return { name: name || "Latest reading", error: results.error, ...results.rows()[0] };
+      return { series, name: series.name || "Latest reading", error: results.error, ...results.rows()[0] };
     }).filter(({ value, error }) => value || error);
     // A sensor's own value usually repeats its latest reading, or is newer.
     const isSuperseded = this.latest.length === 1 && this.ownValues.some(({ isMain, time }) => (
       isMain && time && termToTimestamp(time) >= termToTimestamp(readings[0]?.time)));
     const cards = [...(isSuperseded ? [] : readings), ...this.ownValues];
     this.element.hidden = cards.length === 0;
-    this.element.replaceChildren(...cards.map(({ name, value, unit, time, error }) => el("div", {}, el("dt", {}, name),
-      el("dd", {}, el("strong", {}, termText(value)), ` ${termText(unit)} `, el("small", {}, error || termText(time))))));
+    patchChildren(this.element, cards.map(card => this.renderCard(card)));
+  }
+
+  renderCard({ name, value, unit, time, error, series, property }) {
+    const title = `${this.getName()}: ${name}`;
+    const sparql = series ? buildLatestReadingQuery(title, series) : buildValueQuery(title, this.iri, property, unit);
+    const href = routeHref("query", queryParameters({ sparql, isLive: true, view: "number" }));
+    return el("div", {}, el("dt", { class: "tools" }, el("span", { class: "spacer" }, name), el("a", { href }, "Pin or notify")),
+      el("dd", {}, el("strong", {}, termText(value)), ` ${termText(unit)} `, el("small", {}, error || termText(time))));
   }
 
   destroy() {
@@ -64,6 +77,6 @@ function findOwnValues(rows) {
   const [time] = rows.filter(isTimeRow).map(({ value }) => value).sort((a, b) => termToTimestamp(b) - termToTimestamp(a));
   return numbers.slice(0, MAX_SERIES).map(({ property, value }) => {
     const isMain = /(value|result|reading)$/i.test(property.value);
-    return { name: readableName(property.value), value, time, isMain, unit: isMain || numbers.length === 1 ? findOwnUnit(rows) : undefined };
+    return { property: property.value, name: readableName(property.value), value, time, isMain, unit: isMain || numbers.length === 1 ? findOwnUnit(rows) : undefined };
   });
 }

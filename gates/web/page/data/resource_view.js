@@ -37,7 +37,7 @@ export class ResourceView {
     this.classes = el("span", { class: "tools" });
     this.problem = el("p", { class: "notice error", role: "alert", hidden: true });
     this.note = el("p", { class: "card muted resource-note", hidden: true });
-    this.values = new ResourceValues();
+    this.values = new ResourceValues(iri, () => this.heading.textContent);
     this.history = new ResourceHistory(() => this.heading.textContent);
     this.properties = new ResourceTriples(iri, "Properties", false);
     this.references = new ResourceTriples(iri, "References", true);

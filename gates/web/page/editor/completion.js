@@ -54,7 +54,7 @@ function findTermOptions(terms, typed, precedingTokens, declared) {
     if (prefix !== null && !namespace && choosePrefix(termNamespace, declared) !== prefix) continue;
     if (!isFullIri && !name.includes(searchText) && !term.label.toLowerCase().includes(searchText)) continue;
     const fitsPosition = expectsClass ? term.kind === "class" : expectsProperty ? term.kind === "property" : true;
-    scored.push({ score: (fitsPosition ? 4 : 0) + (name.startsWith(searchText) ? 2 : 0) + (term.count ? 1 : 0), term });
+    scored.push({ score: (fitsPosition ? 4 : 0) + (term.count ? 2 : 0) + (name.startsWith(searchText) ? 1 : 0), term });
   }
   scored.sort((a, b) => b.score - a.score || b.term.count - a.term.count);
   return scored.slice(0, MAX_TERM_OPTIONS).map(({ term }) => createTermOption(term, declared));

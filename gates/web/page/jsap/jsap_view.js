@@ -66,7 +66,7 @@ export function createJsapView() {
     } catch { /* it was saved by another version of the page */ }
   }
   const element = el("div", { class: "view jsap-view" },
-    el("div", { class: "view-header" }, el("h2", {}, "Application profile"), status.element, el("span", { class: "spacer" }), actions), content);
+    el("div", { class: "view-header" }, el("h2", {}, "JSAP"), status.element, el("span", { class: "spacer" }), actions), content);
   return {
     id: "jsap", title: "JSAP", icon: "FileJson", element, openProfile,
     onShow: () => queryCards.forEach(card => card.resume()),

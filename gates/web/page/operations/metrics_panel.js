@@ -56,7 +56,7 @@ export function createMetricsPanel() {
     id: "metrics", title: "Metrics",
     element: el("div", { class: "stack" }, latencyTable.element,
       el("div", { class: "columns topics" }, ...topicTables.map(table => table.element)),
-      el("small", {}, "Counts and overall latencies begin when the broker starts. Recent latencies cover up to three minutes.")),
+      el("small", {}, "Counts and overall latencies begin when the broker starts. Recent latencies cover the time since you opened this view, up to three minutes.")),
     show({ metrics }) {
       for (const table of topicTables) table.show(metrics);
       latencyTable.show(LATENCY_METRICS.map(([title, name]) => {

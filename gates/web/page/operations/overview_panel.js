@@ -12,11 +12,11 @@ const THROUGHPUT_METRICS = {
   Updates: "triplewire_updates_total", Queries: "triplewire_queries_total", Notifications: "triplewire_notifications_total",
 };
 const KEY_FIGURES = [
-  ["Updates", metrics => formatRate(metrics.rate(THROUGHPUT_METRICS.Updates))],
-  ["Notifications", metrics => formatRate(metrics.rate(THROUGHPUT_METRICS.Notifications))],
+  ["Update rate", metrics => formatRate(metrics.rate(THROUGHPUT_METRICS.Updates))],
+  ["Notification rate", metrics => formatRate(metrics.rate(THROUGHPUT_METRICS.Notifications))],
   ["Update latency, p99", metrics => formatSeconds(metrics.quantile(LATENCY_METRIC, 0.99))],
   ["Subscriptions", metrics => formatCount(metrics.value("triplewire_subscriptions"))],
-  ["Quads", metrics => formatCount(metrics.value("triplewire_dataset_quads"))],
+  ["Triples", metrics => formatCount(metrics.value("triplewire_dataset_quads"))],
   ["Memory", metrics => formatBytes(metrics.value("process_resident_memory_bytes"))],
 ];
 
@@ -24,7 +24,7 @@ export function createOverviewPanel() {
   const [alertSummary, integrationTable] = [createAlertSummary(), createIntegrationTable()];
   const figures = KEY_FIGURES.map(([title]) => el("div", {}, el("dt", {}, title), el("dd")));
   const throughputChart = createChartCard("Throughput", "per second", "Measuring…");
-  const latencyChart = createChartCard("Update latency", "ms", "Waiting for updates.");
+  const latencyChart = createChartCard("Update latency", "ms", "No updates since you opened this view.");
   return {
     id: "overview", title: "Overview",
     element: el("div", { class: "stack" }, alertSummary.element, el("dl", { class: "cards" }, ...figures),

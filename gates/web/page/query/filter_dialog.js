@@ -1,7 +1,7 @@
 // A dialog that adds a FILTER to the query, for users who do not write SPARQL.
 
+import { classifyColumns } from "../charts/columns.js";
 import { addFilter } from "../rdf/query_builder.js";
-import { termToNumber } from "../rdf/terms.js";
 import { queryForm } from "../rdf/tokenizer.js";
 import { dropdown, field } from "../ui/controls.js";
 import { confirmDialog } from "../ui/dialog.js";
@@ -20,23 +20,31 @@ export function createFilterButton(results, getQuery, onApply) {
   return filterButton;
 }
 
-function showFilterDialog(results, getQuery, onApply) {
+/** Create the fields for a condition on a column of a QueryResults. Return { element, valueInput, applyTo(sparql) }. */
+export function createConditionFields(results) {
   const rows = results.rows();
   const sampleTerm = name => rows.find(row => row[name])?.[name];
-  const numericName = results.variables.findLast(name => termToNumber(sampleTerm(name)) !== null);
+  const [numericName] = classifyColumns(results.variables, rows).values;
   const column = dropdown(results.variables.map(name => [name, name]), numericName);
   const operator = dropdown(OPERATORS, numericName ? ">" : "contains");
-  const value = el("input", { autocomplete: "off", required: true, autofocus: true });
+  const valueInput = el("input", { autocomplete: "off" });
+  return {
+    element: el("div", { class: "field-row" }, field("Column", column), field("Comparison", operator), field("Value", valueInput)),
+    valueInput,
+    applyTo: sparql => addFilter(sparql, column.value, operator.value, valueInput.value, sampleTerm(column.value)),
+  };
+}
+
+function showFilterDialog(results, getQuery, onApply) {
+  const condition = createConditionFields(results);
+  Object.assign(condition.valueInput, { required: true, autofocus: true });
   confirmDialog({
     title: "Filter rows", action: "Apply",
-    content: [
-      el("div", { class: "field-row" }, field("Column", column), field("Comparison", operator), field("Value", value)),
-      el("p", { class: "muted" }, "The filter becomes part of the query, so it also applies to links, tiles and notifications."),
-    ],
+    content: [condition.element, el("p", { class: "muted" }, "The filter becomes part of the query, so it also applies to links and tiles.")],
     onSubmit: () => {
       const original = getQuery();
-      onApply(addFilter(original, column.value, operator.value, value.value, sampleTerm(column.value)));
-      showToast(`Added a filter on ${column.value}.`, ["Undo", () => onApply(original)]);
+      onApply(condition.applyTo(original));
+      showToast("Added the filter to the query.", ["Undo", () => onApply(original)]);
     },
   });
 }

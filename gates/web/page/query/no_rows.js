@@ -40,7 +40,7 @@ export function createNoRowsPlaceholder(results, runText) {
     });
     return el("div", { class: "tools" }, control, status.element);
   };
-  results.addEventListener("reset", clear);
+  for (const type of ["reset", "rejected"]) results.addEventListener(type, clear);
   results.addEventListener("rows", () => {
     if (results.bag.size > 0) clear();
     if (results.bag.size > 0 || controller) return;

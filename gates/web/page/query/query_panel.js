@@ -64,7 +64,7 @@ export class QueryPanel {
     const action = (iconName, text, onClick, title) => labeledButton(iconName, text, onClick, { class: "quiet", title });
     this.liveSwitch = toggleSwitch("Live", isOn => (isOn ? this.runEditorText() : this.results.stop()), { title: "Keep the results up to date" });
     this.cancelButton = action("Square", "Cancel", () => this.results.stop());
-    this.editorButton = action("SquareTerminal", "", () => this.setEditorOpen(this.editor.element.hidden));
+    this.editorButton = action("Pencil", "", () => this.setEditorOpen(this.editor.element.hidden));
     this.notifyButton = action("Bell", "Notify me", () => this.configureAlerts(), "Get a notification when the results change");
     this.resultActions = [
       this.notifyButton,
@@ -119,9 +119,12 @@ export class QueryPanel {
     if (!isCurrent) this.run(sparql, isLive);
   }
 
-  async configureAlerts() {
-    await showNotifyDialog(this.alerts, this.results.sparql);
-    if (this.alerts.isEnabled && !this.results.isLive) this.run(this.results.sparql, true);
+  configureAlerts() {
+    showNotifyDialog(this.alerts, sparql => {
+      const isFiltered = sparql !== this.results.sparql;
+      if (isFiltered) this.editor.text = sparql;
+      if (isFiltered || !this.results.isLive) this.run(sparql, true);
+    });
   }
 
   setEditorOpen(isOpen) {

@@ -1,6 +1,8 @@
 // The recent notifications of live results, with the rows that each one added, changed and removed.
 
 import { termText } from "../rdf/term_view.js";
+import { termToTimestamp } from "../rdf/terms.js";
+import { findUnitVariable } from "../rdf/units.js";
 import { throttle } from "../ui/batching.js";
 import { el, pluralize } from "../ui/dom.js";
 import { formatTime } from "../ui/format.js";
@@ -14,8 +16,14 @@ const MAX_TERM_CHARACTERS = 80;
 export function describeRow(variables, row, before = row) {
   const changedNames = changedVariables(variables, before, row);
   const text = term => termText(term).slice(0, MAX_TERM_CHARACTERS);
-  return variables.map(name => (changedNames.includes(name) ? `${text(before[name])} → ${text(row[name])}` : text(row[name])))
-    .filter(Boolean).join(" · ");
+  // A new reading always has a new time, which would only distract from its value.
+  const isTime = name => termToTimestamp(row[name]) !== null;
+  const omittedNames = changedNames.every(isTime) ? [] : changedNames.filter(isTime);
+  const unitName = findUnitVariable(variables, [row]);
+  return variables.filter(name => !omittedNames.includes(name) && (row[name] || before[name])).map((name, index) => {
+    const separator = name === unitName ? " " : " · ";
+    return (index ? separator : "") + (changedNames.includes(name) ? `${text(before[name])} → ` : "") + text(row[name]);
+  }).join("");
 }
 
 /** List of the latest changes to a QueryResults, newest first. */

@@ -60,9 +60,12 @@ export class ResultsView {
 
   reset() {
     const { sparql, variables, bag, queryOrder } = this.results;
-    // A view that accepts any results, as Number does, would reduce those of another query to a count.
-    const isOtherShape = this.sparql && sparql !== this.sparql && (bag.size === 0 || variables.join() !== this.columns);
-    if (isOtherShape && this.display.view.accepts(variables, [])) this.setView("table", {});
+    // The view was chosen for other columns. Number would reduce any results to a count, and hide why there are no rows.
+    const isEdited = this.sparql && sparql !== this.sparql;
+    const acceptsAnything = this.display.view.accepts(variables, []);
+    const hasOtherColumns = variables.join() !== this.columns;
+    const isUnsuitable = bag.size === 0 ? hasOtherColumns || acceptsAnything : hasOtherColumns && acceptsAnything;
+    if (isEdited && isUnsuitable) this.setView("table", {});
     this.columns = variables.join();
     if (sparql !== this.sparql) this.search.reset(prefixesByNamespace(declaredPrefixes(sparql)));
     this.sparql = sparql;

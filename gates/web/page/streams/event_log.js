@@ -67,6 +67,7 @@ export class EventLog {
   addEvents(events) {
     this.rows = [...events.slice(-MAX_EVENTS).map(parseEvent).reverse(), ...this.rows].slice(0, MAX_EVENTS);
     this.showRows();
+    this.showSummary();
     announce(`${pluralize(events.length, "event")} from ${this.title}`);
   }
 
@@ -74,6 +75,10 @@ export class EventLog {
     this.placeholder.hidden = this.rows.length > 0;
     this.grid.element.hidden = this.rows.length === 0;
     this.grid.setRows(this.rows.length, index => this.rows[index]);
+  }
+
+  showSummary() {
+    setText(this.summary, `${pluralize(this.eventCount, "event")} · ${formatRate(this.rate)}`);
   }
 
   /** Show the rate in the seconds that are complete. */
@@ -84,8 +89,8 @@ export class EventLog {
     const points = Array.from({ length: endSecond - firstSecond },
       (_, index) => [(firstSecond + index) * 1000, this.countsBySecond.get(firstSecond + index) ?? 0]);
     const recentPoints = points.slice(-RATE_SECONDS);
-    const rate = recentPoints.reduce((sum, [, count]) => sum + count, 0) / (recentPoints.length || 1);
-    setText(this.summary, `${pluralize(this.eventCount, "event")} · ${formatRate(rate)}`);
+    this.rate = recentPoints.reduce((sum, [, count]) => sum + count, 0) / (recentPoints.length || 1);
+    this.showSummary();
     this.chart.show([{ id: "rate", name: this.title, points }]);
   }
 }

@@ -17,13 +17,15 @@ const POLL_INTERVAL_MS = 5000;
 export function createStreamsView() {
   const poller = new Poller(refresh, POLL_INTERVAL_MS);
   const problem = el("output", { class: "notice error", hidden: true });
-  const table = createStreamTable(subscribe);
+  const table = createStreamTable(subscribe, ({ url }) => url === subscribedUrl);
   const state = el("output", { id: "stream-state" });
   const stopButton = labeledButton("Square", "Stop", () => stop());
   const eventLog = new EventLog(stopButton, state);
   const introduction = el("div", { hidden: true }, emptyState("Radio", "See events as they arrive",
     "A stream carries events from publishers to any number of consumers. Subscribe to one above to see its events and their rate."));
   let eventStream = null;
+  let subscribedUrl = null;
+  let streams = [];
   session.addEventListener("logout", () => stop());
 
   function showState(text, style = "") {
@@ -35,7 +37,10 @@ export function createStreamsView() {
     stop();
     introduction.remove();
     eventLog.start(stream);
+    subscribedUrl = stream.url;
+    table.show(streams);
     stopButton.disabled = false;
+    stopButton.focus();
     showState(`connecting to ${stream.title}…`);
     eventStream = new EventStream(stream.url, {
       onEvent: data => eventLog.push(data),
@@ -49,7 +54,8 @@ export function createStreamsView() {
   function stop(text = "stopped", style = "") {
     if (eventStream === null) return;
     eventStream.close();
-    eventStream = null;
+    eventStream = subscribedUrl = null;
+    table.show(streams);
     eventLog.stop();
     stopButton.disabled = true;
     showState(text, style);
@@ -57,7 +63,7 @@ export function createStreamsView() {
 
   async function refresh(signal) {
     try {
-      const streams = (await getJson(paths.streams, "application/ld+json"))["dcat:dataset"].map(parseStream);
+      streams = (await getJson(paths.streams, "application/ld+json"))["dcat:dataset"].map(parseStream);
       if (signal.aborted) return;
       table.show(streams);
       introduction.hidden = streams.length === 0;
@@ -83,7 +89,9 @@ export function createStreamsView() {
   };
 }
 
-function createStreamTable(onSubscribe) {
+function createStreamTable(onSubscribe, isSubscribed) {
+  const renderAction = stream => (isSubscribed(stream)
+    ? badge("Subscribed") : button("Subscribe", () => onSubscribe(stream), { "aria-label": `Subscribe to ${stream.title}` }));
   return new PolledTable("Streams", [
     ["Name", renderName, "name"],
     ["Type", stream => badge(stream.type), "secondary"],
@@ -91,7 +99,7 @@ function createStreamTable(onSubscribe) {
     ["Events in history", stream => stream.historySize, "number secondary"],
     ["Sources", stream => stream.sourceCount, "number secondary"],
     ["Last event", stream => renderTime(stream.newestTime), "number"],
-    ["Action", stream => button("Subscribe", () => onSubscribe(stream), { "aria-label": `Subscribe to ${stream.title}` }), "actions"],
+    ["Action", renderAction, "actions"],
   ], {
     key: stream => stream.url,
     placeholder: emptyState("Radio", "No streams",

@@ -4,6 +4,7 @@
 import { el } from "./dom.js";
 import { icon } from "./icons.js";
 import { currentRoute, recordRoute } from "./router.js";
+import { hideToast } from "./toast.js";
 
 const LEGACY_TAB_IDS = { subscribe: "query" }; // old links may still use these
 
@@ -82,6 +83,7 @@ export class Tabs {
     this.currentId = id;
     this.deferredId = null; // a requested tab that is shown as soon as it becomes available
     if (previous) {
+      hideToast();
       setSelected(previous, false);
       previous.view.onHide?.();
     }

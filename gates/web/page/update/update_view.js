@@ -44,7 +44,7 @@ export function createUpdateView() {
     onEdit: () => saveValue("update", { text: editor.text }),
   });
   const element = el("div", { class: "view update-view" },
-    el("div", { class: "view-header" }, el("h2", {}, "Change data"),
+    el("div", { class: "view-header" }, el("h2", {}, "Update"),
       el("span", { class: "muted" }, "An update that removes triples shows them and asks first.")),
     el("div", { class: "card" }, editor.element, el("div", { class: "tools" }, sendButton, status.element)), history.element);
   return { id: "update", title: "Update", icon: "Pencil", element, setText };
