@@ -175,7 +175,7 @@ def test_number_view_shows_values_answers_and_counts(page):
         ("SELECT (1234.567 AS ?mean) ('W' AS ?unit) {}", ["1,234.57 W"]),
         ("ASK {}", ["true"]),
         ("SELECT * { VALUES ?name { 'a' 'b' 'c' } }", ["3 rows"]),
-        ("SELECT * { ?s <urn:absent> ?o }", ["0 rows"]),
+        ("SELECT * { ?s <urn:absent> ?o }", ["\u2013"]),
         ("SELECT * { VALUES (?name ?v ?unit) { ('a' 1 'W') ('b' 2 'V') } }", ["1 W", "2 V"]),
     ]:
         run_query(page, query)
@@ -183,3 +183,11 @@ def test_number_view_shows_values_answers_and_counts(page):
         expect(quantities).to_have_text(texts)
     page.get_by_role("combobox", name="Value").select_option("Number of rows")
     expect(quantities).to_have_text(["2 rows"])
+
+
+def test_number_view_summarizes_each_unit_separately(page):
+    run_query(page, "SELECT ?value ?unit { VALUES (?value ?unit) { (1 'W') (4 'W') (UNDEF 'W') (7 'V') } }")
+    select_view(page, "Number")
+    for summary, watts in {"Average": 2.5, "Minimum": 1, "Maximum": 4, "Sum": 5}.items():
+        page.get_by_role("combobox", name="Summary").select_option(summary)
+        expect(page.locator(f"{PANEL} .quantity")).to_have_text([f"{watts} W", "7 V"])

@@ -87,10 +87,11 @@ def test_removed_tile_is_unsubscribed_and_can_be_restored(page, broker):
 
 
 def test_invalid_query_in_one_tile_leaves_the_others_live(page, broker):
-    choose_action(page, "Actions for a", "Edit")
+    click_button(page, "Add tile")
+    page.get_by_label("Title").fill("d")
     set_editor_text(page, "dialog", "SELECT oops")
     page.keyboard.press("Control+Enter")
-    expect(tile(page, "a").get_by_role("alert")).to_contain_text("oops")
+    expect(tile(page, "d").get_by_role("alert")).to_contain_text("oops")
     post_update(broker, "INSERT DATA { <urn:b> <urn:value> 17 }")
     expect(tile(page, "b")).to_contain_text("17")
 

@@ -179,7 +179,7 @@ def test_csv_import_creates_observations_and_skips_invalid_rows(page):
     for column, role in {"when": "time", "room": "name", "temp": "number", "note": "text"}.items():
         expect(form.get_by_label(f"Role of {column}")).to_have_value(role)
     form.get_by_label("Role of note").select_option("ignore")
-    expect(form).to_contain_text("1 invalid row will be skipped. row 10: when: soon is not a time")
+    expect(form).to_contain_text("1 invalid row will be skipped. Row 10, column when: soon is not a time")
     import_button = form.get_by_role("button", name="Import 8 rows")
     import_button.click()
     expect(form.locator("output")).to_have_text("8 rows imported: 44 new triples.")

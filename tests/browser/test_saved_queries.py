@@ -80,7 +80,7 @@ def test_copy_link_works_without_the_clipboard_api(page):
     for text in ("ASK {}", "ASK { ?s ?p ?o }"):
         run_query(page, text)
         page.get_by_role("button", name="Share").click()
-        expect(page.locator("#toast")).to_contain_text("copied")
+        click_button(page.get_by_role("dialog", name="Share"), "Close")
         assert page.evaluate("window.clipboard.readText()") == page.url
     page.evaluate("delete navigator.clipboard")
 
@@ -89,7 +89,7 @@ def test_copy_link_copies_the_current_url(page):
     page.context.grant_permissions(["clipboard-read", "clipboard-write"])
     subscribe(page, "SELECT * { <urn:copied> ?p ?o }")
     page.get_by_role("button", name="Share").click()
-    expect(page.locator("#toast")).to_contain_text("copied")
+    click_button(page.get_by_role("dialog", name="Share"), "Close")
     until(lambda: page.evaluate("navigator.clipboard.readText()") == page.url)
     assert page.url.endswith("&live=1")
 

@@ -49,7 +49,7 @@ def test_subscribed_stream_shows_its_events_with_local_times_and_their_rate(page
     expect(view.get_by_role("img", name="Events: 1 series, 2 points")).to_be_visible()
     page.evaluate("() => { Date.now = realNow; }")
     click_button(view, "Stop")
-    expect(page.locator("#stream-state")).to_have_text("stopped")
+    expect(page.locator("#stream-state")).to_contain_text("stopped")
     click_button(view, "Refresh")
     expect(view.get_by_role("row", name=re.compile("events publish .* 3 1 "))).to_be_visible()
 

@@ -70,6 +70,7 @@ def copy_link(page):
     page.context.grant_permissions(["clipboard-read", "clipboard-write"])
     page.evaluate("navigator.clipboard.writeText('')")
     click_button(page, "Share")
+    page.get_by_role("dialog").get_by_role("button", name="Close").click()
     until(lambda: page.evaluate("navigator.clipboard.readText()"))
     return page.evaluate("navigator.clipboard.readText()")
 
@@ -95,6 +96,8 @@ def test_save_the_sensors_above_a_limit_as_csv_without_sparql(page, building):
     filter_rows(page, "value", "is greater than", "890")
     expect(row_count(page)).to_have_text(f"{len(expected)} rows")
     assert [row["co2Sensor"] for row in csv.DictReader(download(page, "CSV").splitlines())] == expected
+    click_button(page, "Remove the filter ?value > 890")
+    expect(row_count(page)).to_have_text("24 rows")
 
 
 def test_see_a_sensor_appear_when_it_falls_silent(page, building):
@@ -128,6 +131,7 @@ def test_be_alerted_above_a_limit_while_on_another_tab(page, building):
     expect(page).to_have_title("(1) Triplewire")
     until(lambda: page.evaluate("shown.length"))
     assert "305 · 1150 ppm" in page.evaluate("shown[0].body")
+    expect(page.locator("#toast")).to_contain_text("1150 ppm")
     page.evaluate("shown[0].onclick()")
     expect(result_cells(page).first).to_have_text("CO2 305")
     expect(page).to_have_title("Triplewire")
@@ -137,6 +141,13 @@ def test_find_a_room_by_its_name_and_reach_its_sensors(page, building):
     find_resource(page, "Room 203")
     page.get_by_role("table", name="References").get_by_role("link", name="Humidity 203").click()
     expect(page.get_by_role("heading", name="Humidity 203")).to_be_visible()
+
+
+def test_open_the_instances_of_a_class_from_its_page(page, building):
+    open_data_overview(page)
+    page.get_by_role("table", name="Classes").get_by_role("link", name="Floor", exact=True).click()
+    click_button(page, "View instances live")
+    expect(row_count(page)).to_have_text("3 rows")
 
 
 def test_see_a_sensors_value_and_history_without_sparql(page, building):

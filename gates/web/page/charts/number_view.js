@@ -8,7 +8,13 @@ import { classifyColumns } from "./columns.js";
 import { DrawingView, describeLimit, renderName, variableChoices } from "./drawing_view.js";
 import { patchChildren } from "./patch.js";
 import { nameRows } from "./row_names.js";
+import { findExtent } from "./values.js";
 
+const sum = numbers => numbers.reduce((a, b) => a + b);
+const SUMMARIES = [
+  ["average", "Average", numbers => sum(numbers) / numbers.length], ["min", "Minimum", numbers => findExtent(numbers)[0]],
+  ["max", "Maximum", numbers => findExtent(numbers)[1]], ["sum", "Sum", sum],
+];
 const ROW_COUNT = "*"; // as in COUNT(*); no variable can have this name
 const MAX_TILES = 300;
 const NO_VALUE = "–";
@@ -22,18 +28,35 @@ export class NumberView extends DrawingView {
   draw(variables, rows) {
     const columns = classifyColumns(variables, rows);
     const variable = this.chooseVariable(variables, rows, columns);
-    this.showControls(["value", "Value", [[ROW_COUNT, "Number of rows"], ...variableChoices(variables)]]);
-    const figures = variable === ROW_COUNT ? [this.describeCount(rows.length)] : this.readFigures(rows.slice(0, MAX_TILES), columns, variable);
+    const canSummarize = columns.numbers.includes(variable);
+    const summary = canSummarize && SUMMARIES.find(([id]) => id === this.options.summary);
+    this.showControls(["value", "Value", [[ROW_COUNT, "Number of rows"], ...variableChoices(variables)]],
+      ["summary", "Summary", canSummarize && rows.length > 1 ? SUMMARIES : []]);
+    let figures;
+    if (variable === ROW_COUNT) figures = [this.describeCount(rows.length)];
+    else if (summary) figures = this.summarize(rows, columns, variable, summary);
+    else figures = this.readFigures(rows.slice(0, MAX_TILES), columns, variable);
     patchChildren(this.body, [figures.length > 1 ? renderTiles(figures) : renderLargeFigure(figures[0] ?? { text: NO_VALUE, unit: "", name: "No rows" })]);
-    this.showNotes(variable !== ROW_COUNT && describeLimit(figures.length, rows.length, "rows"));
+    this.showNotes(variable !== ROW_COUNT && !summary && describeLimit(figures.length, rows.length, "rows"),
+      this.isCompact && this.body.scrollHeight > this.body.clientHeight && figures.length > 1 && `Scroll to see all ${figures.length}.`);
   }
 
   chooseVariable(variables, rows, { values }) {
     if ([ROW_COUNT, ...variables].includes(this.options.value)) return this.options.value;
+    if (rows.length === 0) return variables[0]; // a count of 0 would look like a reading
     // The answer to an ASK query is such a cell, and so is the unbound MAX of no values.
     const cell = rows[0]?.[variables[0]];
     if (variables.length === 1 && rows.length === 1 && (!cell || isMeasurement(cell))) return variables[0];
     return values[0] ?? ROW_COUNT;
+  }
+
+  /** Return one figure for each unit, because values in different units cannot be combined. */
+  summarize(rows, { unitsByValue }, variable, [, name, compute]) {
+    const numericRows = rows.filter(row => termToNumber(row[variable]) !== null);
+    return [...Map.groupBy(numericRows, row => this.textOf(row[unitsByValue.get(variable)]))].slice(0, MAX_TILES).map(([unit, unitRows]) => {
+      const number = compute(unitRows.map(row => termToNumber(row[variable])));
+      return { name, unit, text: this.formatValue(number), isHigh: this.isHigh(number) };
+    });
   }
 
   formatValue(number) {
@@ -47,9 +70,7 @@ export class NumberView extends DrawingView {
   }
 
   describeCount(count) {
-    // A tile's title says what is counted. But if a query for a reading finds nothing, a bare 0 would look like a reading.
-    const needsUnit = !this.isCompact || (count === 0 && this.options.value !== ROW_COUNT);
-    return { text: formatNumber(count), isHigh: this.isHigh(count), unit: needsUnit ? `row${count === 1 ? "" : "s"}` : "" };
+    return { text: formatNumber(count), isHigh: this.isHigh(count), unit: this.isCompact ? "" : `row${count === 1 ? "" : "s"}` };
   }
 
   readFigures(rows, { keys, time, values, unitsByValue }, variable) {

@@ -20,10 +20,10 @@ export class TimeChart {
   /**
    * @param label Accessible name.
    * @param settings With `isCompact`, the buttons appear only on hover or focus, and a single series has no legend.
-   *   With `isScatter`, no lines join the points.
+   *   With `isScatter`, no lines join the points. The time axis covers at least `minSpanMs` until the user zooms.
    */
-  constructor(label, { isCompact = false, startAtZero = false, unit = "", isScatter = false } = {}) {
-    Object.assign(this, { label, isCompact, startAtZero, unit, isScatter });
+  constructor(label, { isCompact = false, startAtZero = false, unit = "", isScatter = false, minSpanMs = 0 } = {}) {
+    Object.assign(this, { label, isCompact, startAtZero, unit, isScatter, minSpanMs });
     this.series = [];
     this.visibleSeries = [];
     this.zoomRange = null;
@@ -107,6 +107,7 @@ export class TimeChart {
   visibleRange() {
     const [start, end] = this.dataRange;
     if (this.zoomRange) return this.zoomRange;
+    if (end - start < this.minSpanMs) return [end - this.minSpanMs, end];
     return end - start < MIN_TIME_SPAN_MS ? [start - SINGLE_TIME_MARGIN_MS, end + SINGLE_TIME_MARGIN_MS] : [start, end];
   }
 

@@ -4,6 +4,7 @@ import { generateKey, loadValue, saveValue, storedKeys } from "../ui/storage.js"
 import { validateDashboard } from "./dashboard_format.js";
 
 const KEY_PREFIX = "dashboard-";
+export const SAMPLE_DASHBOARD_ID = `${KEY_PREFIX}sample`;
 const LAST_USED_KEY = "last-dashboard";
 
 /** Return a saved dashboard, or null if it is missing or a later version of the page saved it. */

@@ -12,12 +12,13 @@ import { downloadFile } from "../ui/download.js";
 import { labeledButton } from "../ui/icons.js";
 import { menuButton } from "../ui/menu.js";
 import { navigate, recordRoute, routeHref } from "../ui/router.js";
-import { showToast } from "../ui/toast.js";
-import { decodeDashboard, encodeDashboard, readDashboard } from "./dashboard_format.js";
+import { decodeDashboard, defaultSize, encodeDashboard, readDashboard } from "./dashboard_format.js";
 import { deleteDashboard, lastUsedId, listDashboards, loadDashboard, saveDashboard, setLastUsedId } from "./dashboard_store.js";
+import { editTile } from "./tile_dialog.js";
 import { TileGrid } from "./tile_grid.js";
 
-const PIN_INSTRUCTIONS = "Open a class in Data or run a query, and then click Pin. Each tile stays up to date as the data changes.";
+const PIN_INSTRUCTIONS = "Click View live in Data or run a query, and then click Pin. Each tile stays up to date as the data changes.";
+const NEW_TILE = { title: "", sparql: "SELECT * WHERE { ?s ?p ?o } LIMIT 10", view: "table", options: {}, ...defaultSize("table") };
 const openSaved = id => navigate("dashboards", { id });
 
 /** The view that shows, edits and shares dashboards. */
@@ -134,7 +135,7 @@ export class DashboardsView {
     const newDashboard = ["Plus", "New dashboard", () => this.saveAs("New dashboard", { title: "", tiles: [] })];
     if (dashboard === null) return el("div", { class: "tools" }, picker, importButton, labeledButton(...newDashboard));
     return el("div", { class: "tools" }, picker, importButton,
-      savedId ? labeledButton("Plus", "Add tile", () => this.explainPinning()) : labeledButton("Save", "Save a copy", () => this.saveAs("Save a copy", dashboard)),
+      savedId ? labeledButton("Plus", "Add tile", () => this.addTile()) : labeledButton("Save", "Save a copy", () => this.saveAs("Save a copy", dashboard)),
       labeledButton("Link", "Share", () => copyLink(routeHref(this.id, { shared: this.encoded }), "Link copied. Share a new one after you change the tiles.")),
       menuButton("Ellipsis", "Dashboard actions", () => [
         savedId && ["Pencil", "Rename", () => askForName("Rename dashboard", dashboard.title, title => this.edit(savedId, () => ({ title })))],
@@ -146,9 +147,10 @@ export class DashboardsView {
       ]));
   }
 
-  explainPinning() {
-    navigate("query");
-    showToast("Run a query, or open a class in Data. Then click Pin.");
+  addTile() {
+    const { savedId } = this;
+    editTile("Add tile", NEW_TILE, tile => this.edit(savedId, ({ tiles }) => ({ tiles: [...tiles, tile] })),
+      "To add a tile without SPARQL, click View live in Data, and then Pin.");
   }
 
   saveAs(heading, dashboard) {

@@ -6,7 +6,8 @@ import { confirmDialog } from "../ui/dialog.js";
 import { el } from "../ui/dom.js";
 import { navigate } from "../ui/router.js";
 import { showToast } from "../ui/toast.js";
-import { lastUsedId, listDashboards, loadDashboard, saveDashboard } from "./dashboard_store.js";
+import { defaultSize } from "./dashboard_format.js";
+import { SAMPLE_DASHBOARD_ID, lastUsedId, listDashboards, loadDashboard, saveDashboard } from "./dashboard_store.js";
 
 const NEW_DASHBOARD = "";
 
@@ -16,7 +17,8 @@ export function pinToDashboard(tile, results) {
   const views = VIEWS.filter(({ accepts }) => sampleRows.length === 0 || accepts(results.variables, sampleRows));
   const title = el("input", { value: tile.title, required: true, autocomplete: "off" });
   const view = dropdown(views.map(choice => [choice.id, choice.title]), tile.view);
-  const target = dropdown([...listDashboards(), [NEW_DASHBOARD, "New dashboard…"]], lastUsedId(), { on: { change: () => updateFields() } });
+  const defaultId = lastUsedId() === SAMPLE_DASHBOARD_ID ? NEW_DASHBOARD : lastUsedId();
+  const target = dropdown([...listDashboards(), [NEW_DASHBOARD, "New dashboard…"]], defaultId, { on: { change: () => updateFields() } });
   const name = el("input", { value: "My dashboard", required: true, autocomplete: "off" });
   const nameField = field("Name", name);
   const updateFields = () => { nameField.hidden = name.disabled = target.value !== NEW_DASHBOARD; };
@@ -29,7 +31,8 @@ export function pinToDashboard(tile, results) {
     ],
     onSubmit: () => {
       const dashboard = loadDashboard(target.value) ?? { title: name.value, tiles: [] };
-      dashboard.tiles.push({ ...tile, title: title.value, view: view.value });
+      const hasManyNumbers = view.value === "number" && sampleRows.length > 2 && !tile.options?.summary && tile.options?.value !== "*";
+      dashboard.tiles.push({ ...tile, ...(hasManyNumbers && defaultSize("table")), title: title.value, view: view.value });
       const id = saveDashboard(dashboard, target.value || undefined);
       showToast(`Pinned to “${dashboard.title}”.`, ["Open dashboard", () => navigate("dashboards", { id })]);
     },

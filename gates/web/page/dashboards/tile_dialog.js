@@ -8,7 +8,7 @@ import { el } from "../ui/dom.js";
 import { GRID_COLUMNS, SIZE_LIMITS } from "./dashboard_format.js";
 
 /** Let the user edit a tile's definition. `onSave` gets the new definition, and may throw to keep the dialog open. */
-export async function editTile(definition, onSave) {
+export async function editTile(heading, definition, onSave, hint = "") {
   const title = el("input", { value: definition.title, required: true, autocomplete: "off" });
   const view = dropdown(VIEWS.map(choice => [choice.id, choice.title]), definition.view);
   const [width, height] = Object.entries(SIZE_LIMITS).map(([name, [min, max]]) => (
@@ -22,11 +22,11 @@ export async function editTile(definition, onSave) {
     Object.entries({ ...definition.options, decimals: decimals.value, warnAbove: warnAbove.value }).filter(([, value]) => value));
   const editor = createEditor({ label: "Query of the tile", text: definition.sparql, onRun: () => title.form.requestSubmit() });
   await confirmDialog({
-    title: "Edit tile", action: "Save",
+    title: heading, action: "Save",
     content: [
       field("Title", title),
       el("div", { class: "field-row" }, field("Show as", view), field(`Width (of ${GRID_COLUMNS} columns)`, width), field("Height (rows)", height)),
-      numberFields, editor.element,
+      numberFields, editor.element, hint && el("p", { class: "muted" }, hint),
     ],
     onSubmit: () => onSave({
       title: title.value, view: view.value, options: readOptions(), sparql: editor.declareMissingPrefixes(),

@@ -58,7 +58,7 @@ export class TileGrid {
     ];
     if (!this.editTiles) return viewerActions;
     return [
-      ["Pencil", "Edit", () => editTile(tile.definition, edited => this.replace(tile, edited))],
+      ["Pencil", "Edit", () => editTile("Edit tile", tile.definition, edited => this.replace(tile, edited))],
       ...viewerActions,
       index > 0 && ["ArrowLeft", "Move earlier", () => this.move(tile, index - 1)],
       index < this.tiles.length - 1 && ["ArrowRight", "Move later", () => this.move(tile, index + 1)],

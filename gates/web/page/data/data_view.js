@@ -3,14 +3,16 @@
 import { clearVocabularyCache } from "../editor/dataset_vocabulary.js";
 import { clearLabelCache } from "../rdf/labels.js";
 import { fileButton } from "../ui/controls.js";
+import { showDialog } from "../ui/dialog.js";
 import { el } from "../ui/dom.js";
+import { iconButton } from "../ui/icons.js";
 import { CsvImport } from "./csv_import.js";
 import { DatasetOverview } from "./dataset_overview.js";
 import { detectFileKind, importRdfFile, readText } from "./file_import.js";
 import { LiveSample } from "./live_sample.js";
 import { ResourceSearch } from "./resource_search.js";
 import { ResourceView } from "./resource_view.js";
-import { createWelcome } from "./welcome.js";
+import { createEndpointList, createWelcome } from "./welcome.js";
 
 const FILE_OPTIONS = {
   accept: ".ttl,.nt,.n3,.rdf,.owl,.xml,.jsonld,.trig,.nq,.csv,.tsv,.txt,.jsap,.json,.rq,.ru,.gz", multiple: true,
@@ -45,7 +47,8 @@ class DataView {
     this.welcome = createWelcome(this.sample.startButton, fileButton("Import a file", FILE_OPTIONS, importFiles));
     this.overviewPage = el("div", { class: "view" },
       el("div", { class: "view-header" }, el("h2", { class: "spacer" }, "Data"), this.search.input,
-        fileButton("Import", { id: "data-file", ...FILE_OPTIONS }, importFiles)),
+        fileButton("Import", { id: "data-file", ...FILE_OPTIONS }, importFiles),
+        iconButton("Info", "Endpoints", () => showDialog("Endpoints", createEndpointList()))),
       this.messages, this.search.element, this.sample.element, this.csvImports, this.overview.element, this.welcome);
     this.element = el("div", { class: "data-view" }, this.overviewPage);
     this.updateVisibility();
@@ -58,7 +61,8 @@ class DataView {
     this.overviewPage.hidden = iri !== null;
     if (iri === null) return void this.overview.startPolling();
     this.overview.stopPolling();
-    this.resourceView = new ResourceView(iri);
+    this.search.clear();
+    this.resourceView = new ResourceView(iri, count => this.overview.subscribeToClass(iri, count));
     this.element.append(this.resourceView.element);
     this.element.scrollIntoView();
     this.resourceView.heading.focus();

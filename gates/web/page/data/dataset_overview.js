@@ -117,7 +117,9 @@ class CountTable {
     this.element.hidden = entries.length === 0;
     const rowsByIri = new Map();
     for (const { iri, count, example } of entries) {
-      const row = this.rowsByIri.get(iri) ?? this.createRow(iri, example);
+      const row = this.rowsByIri.get(iri) ?? this.createRow(iri);
+      if (row.example?.value !== example?.value) row.exampleCell.replaceChildren(renderTerm(example));
+      row.example = example;
       row.count = count;
       setText(row.countCell, count.toLocaleString("en"));
       rowsByIri.set(iri, row);
@@ -130,15 +132,15 @@ class CountTable {
     }
   }
 
-  createRow(iri, example) {
+  createRow(iri) {
     const link = renderResourceLink(iri);
     const prefix = prefixesByNamespace().get(splitIri(iri)[0]);
-    const row = { count: 0, countCell: el("td", { class: "number" }) };
+    const row = { count: 0, countCell: el("td", { class: "number" }), exampleCell: el("td", { class: "example" }) };
     const subscribeButton = button("View live", () => this.onSubscribe(iri, row.count),
       { "aria-label": `View live: ${shortName(iri)}` });
     row.element = el("tr", {},
       el("td", {}, el("div", { class: "term" }, prefix && el("small", {}, `${prefix}:`), link)), row.countCell,
-      el("td", { class: "example" }, renderTerm(example)), el("td", { class: "action" }, subscribeButton));
+      row.exampleCell, el("td", { class: "action" }, subscribeButton));
     return row;
   }
 }

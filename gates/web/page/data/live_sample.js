@@ -2,7 +2,7 @@
 
 import { sendQuery, sendUpdate } from "../api/broker.js";
 import { session } from "../api/session.js";
-import { deleteDashboard, loadDashboard, saveDashboard } from "../dashboards/dashboard_store.js";
+import { SAMPLE_DASHBOARD_ID, deleteDashboard, loadDashboard, saveDashboard } from "../dashboards/dashboard_store.js";
 import { rememberPrefixes } from "../rdf/prefixes.js";
 import { el, preventOverlap } from "../ui/dom.js";
 import { icon, labeledButton } from "../ui/icons.js";
@@ -13,7 +13,6 @@ import {
   ASK_SAMPLE, DELETE_SAMPLE, INSERT_STATIONS, READING_INTERVAL_MS, SAMPLE_NAMESPACE, buildReadingsUpdate, buildSampleDashboard,
 } from "./sample_data.js";
 
-const DASHBOARD_ID = "dashboard-sample";
 const RUNNING_KEY = "sample-running"; // so that a reload does not freeze the dashboard
 
 /** The sample's `startButton`, and a bar (`element`) that is visible while the dataset has the sample. */
@@ -50,7 +49,7 @@ export class LiveSample {
     this.setRunning(false);
     await sendUpdate(DELETE_SAMPLE);
     const sampleQueries = new Set(buildSampleDashboard().tiles.map(({ sparql }) => sparql));
-    if (loadDashboard(DASHBOARD_ID)?.tiles.every(({ sparql }) => sampleQueries.has(sparql))) deleteDashboard(DASHBOARD_ID);
+    if (loadDashboard(SAMPLE_DASHBOARD_ID)?.tiles.every(({ sparql }) => sampleQueries.has(sparql))) deleteDashboard(SAMPLE_DASHBOARD_ID);
     this.element.hidden = true;
     showToast("Removed the sample.");
     this.onDataChange();
@@ -99,8 +98,8 @@ export class LiveSample {
 }
 
 function openDashboard() {
-  if (loadDashboard(DASHBOARD_ID) === null) saveDashboard(buildSampleDashboard(), DASHBOARD_ID);
-  navigate("dashboards", { id: DASHBOARD_ID });
+  if (loadDashboard(SAMPLE_DASHBOARD_ID) === null) saveDashboard(buildSampleDashboard(), SAMPLE_DASHBOARD_ID);
+  navigate("dashboards", { id: SAMPLE_DASHBOARD_ID });
 }
 
 function actionButton(iconName, text, action, className = "quiet") {

@@ -11,7 +11,7 @@ import { createStateBadge } from "../results/results_status.js";
 import { throttle } from "../ui/batching.js";
 import { copyButton } from "../ui/clipboard.js";
 import { emptyState } from "../ui/controls.js";
-import { el, setText } from "../ui/dom.js";
+import { button, el, setText } from "../ui/dom.js";
 import { icon } from "../ui/icons.js";
 import { routeHref } from "../ui/router.js";
 import { Neighborhood } from "./neighborhood.js";
@@ -28,7 +28,9 @@ const NO_HISTORY = "No history is stored for this resource. A chart appears when
 
 /** Live page of one resource. Its queries and subscriptions end with `destroy()`. */
 export class ResourceView {
-  constructor(iri) {
+  /** @param onViewInstances Called with the number of instances, if the resource is a class and the user asks for them. */
+  constructor(iri, onViewInstances) {
+    this.instancesButton = button("View instances live", () => onViewInstances(this.instanceCount), { class: "primary", hidden: true });
     this.iri = iri;
     this.controller = new AbortController();
     this.pauseMs = MIN_PAUSE_MS;
@@ -64,7 +66,7 @@ export class ResourceView {
 
   createHeader() {
     const back = el("a", { class: "button quiet", href: routeHref("data"), "aria-label": "All data", title: "All data" }, icon("ArrowLeft"));
-    return el("div", { class: "view-header" }, back, this.heading, this.classes, createStateBadge(this.properties.results),
+    return el("div", { class: "view-header" }, back, this.heading, this.classes, createStateBadge(this.properties.results), this.instancesButton,
       el("div", { class: "resource-iri" }, el("code", { class: "muted" }, this.iri),
         copyButton("Copy", () => this.iri, { class: "quiet", "aria-label": "Copy IRI" })));
   }
@@ -81,6 +83,8 @@ export class ResourceView {
     try {
       const [outgoing, incoming] = await Promise.all([false, true].map(isIncoming => fetchLinks(this.iri, isIncoming, signal)));
       signal.throwIfAborted();
+      this.instanceCount = incoming.find(({ property }) => property === RDF_TYPE)?.count;
+      this.instancesButton.hidden = !this.instanceCount;
       this.properties.show(outgoing);
       this.references.show(incoming);
       this.series = await discoverSeries([...incoming, ...outgoing].filter(({ leadsToNodes }) => leadsToNodes), signal);

@@ -11,13 +11,18 @@ const FEATURES = [
   ["LayoutDashboard", "Share", "Pin numbers, charts, maps and tables to a dashboard, and send it as one link."],
 ];
 
-/** Create the welcome page around the buttons that start the sample and import a file. */
-export function createWelcome(sampleButton, importButton) {
+/** Create the list of the broker's endpoint URLs. */
+export function createEndpointList() {
   const endpoints = [
     ["Query", location.origin, paths.query], ["Update", location.origin, paths.update],
     ["Subscribe", location.origin.replace("http", "ws"), paths.subscribe], ["Graph Store", location.origin, paths.graphs],
   ].filter(([, , path]) => path).map(([name, origin, path]) => el("div", {}, el("dt", {}, name),
     el("dd", {}, el("code", {}, origin + path), copyButton("Copy", () => origin + path, { class: "quiet", "aria-label": `Copy the ${name} URL` }))));
+  return el("dl", { class: "welcome-endpoints" }, ...endpoints);
+}
+
+/** Create the welcome page around the buttons that start the sample and import a file. */
+export function createWelcome(sampleButton, importButton) {
   return el("div", { class: "welcome data-stack" },
     el("div", { class: "card welcome-hero" },
       el("div", {},
@@ -28,7 +33,7 @@ export function createWelcome(sampleButton, importButton) {
       drawIllustration()),
     el("div", { class: "welcome-features" }, ...FEATURES.map(([iconName, title, text]) => (
       el("div", { class: "card" }, el("h3", {}, icon(iconName), title), el("p", { class: "muted" }, text))))),
-    el("div", { class: "card" }, el("h3", {}, "Endpoints"), el("dl", { class: "welcome-endpoints" }, ...endpoints)));
+    el("div", { class: "card" }, el("h3", {}, "Endpoints"), createEndpointList()));
 }
 
 function drawIllustration() {

@@ -5,7 +5,7 @@ import { el } from "../ui/dom.js";
 
 /** Create a card that shows `emptyText` while its chart has no points. Return { element, show(series) }. */
 export function createChartCard(title, unit, emptyText) {
-  const chart = new TimeChart(title, { isCompact: true, startAtZero: true, unit });
+  const chart = new TimeChart(title, { isCompact: true, startAtZero: true, unit, minSpanMs: 30_000 });
   const plot = el("div", { class: "chart-card-body", hidden: true }, chart.element);
   const placeholder = el("p", { class: "chart-card-body muted" }, emptyText);
   return {

@@ -15,8 +15,8 @@ import { buildSnippets } from "./snippets.js";
 
 const TRIGGERS = [["new-rows", "When a row starts to match"], ["any-change", "When anything changes"], ["off", "Never"]];
 const PERMISSION_NOTES = {
-  denied: "The browser blocks desktop notifications for this site, so you get only a badge on the tab.",
-  unavailable: "Desktop notifications need HTTPS or localhost, so you get only a badge on the tab.",
+  denied: "The browser blocks desktop notifications for this site, so you get only a message in this page and a badge on the tab.",
+  unavailable: "Desktop notifications need HTTPS or localhost, so you get only a message in this page and a badge on the tab.",
 };
 
 /** Let the user configure a ResultAlerts. `subscribe(sparql)` must make a query live; it may have gained a filter. */

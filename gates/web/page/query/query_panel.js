@@ -12,6 +12,7 @@ import { emptyState, toggleSwitch } from "../ui/controls.js";
 import { el } from "../ui/dom.js";
 import { labeledButton } from "../ui/icons.js";
 import { routeHref } from "../ui/router.js";
+import { createFilterChips } from "./filter_chips.js";
 import { createFilterButton } from "./filter_dialog.js";
 import { createNoRowsPlaceholder } from "./no_rows.js";
 import { showNotifyDialog } from "./notify_dialog.js";
@@ -42,7 +43,8 @@ export class QueryPanel {
     });
     this.introduction = emptyState("Table", "Results appear here", "Press Run or Ctrl+Enter. Turn on Live to keep them up to date as the data changes.");
     this.element = el("div", { id, role: "tabpanel", "aria-labelledby": `tab-${id}`, class: "query-panel", hidden: true },
-      this.editor.element, this.createToolbar(), createProblemNotice(this.results), this.introduction, this.resultsView.element);
+      this.editor.element, this.createToolbar(), createFilterChips(this.results, runText),
+      createProblemNotice(this.results), this.introduction, this.resultsView.element);
     this.alerts = new ResultAlerts(this.results, {
       tag: id, onReveal,
       isInView: () => document.hasFocus() && this.element.offsetParent !== null,

@@ -109,7 +109,7 @@ export class QueryView {
     const closeIcon = el("span", { class: "close-tab", title: "Close (Delete key)", "aria-hidden": "true" }, icon("X"));
     const click = ({ target }) => (closeIcon.contains(target) ? this.closePanel(panel) : this.selectPanel(panel));
     this.panelsById.set(id, panel);
-    this.tabsById.set(id, el("button", { ...attributes, on: { click } }, el("span"), createCounter(), closeIcon));
+    this.tabsById.set(id, el("button", { ...attributes, on: { click } }, el("span"), createCounter(), icon("Bell"), closeIcon));
     this.tabList.append(this.tabsById.get(id));
     this.element.append(panel.element);
     this.updateTab(panel);
@@ -130,6 +130,7 @@ export class QueryView {
     const [title, counter] = this.tabsById.get(panel.id).children;
     const total = this.panels.reduce((sum, { alerts }) => sum + alerts.unseenCount, 0);
     setText(title, queryTitle(panel.text));
+    this.tabsById.get(panel.id).classList.toggle("has-alerts", panel.alerts.isEnabled);
     showCount(counter, panel.alerts.unseenCount);
     showCount(this.badge, total);
     document.title = total ? `(${this.badge.textContent}) ${PAGE_TITLE}` : PAGE_TITLE;

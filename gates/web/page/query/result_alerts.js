@@ -5,6 +5,7 @@ import { isMeasurement } from "../rdf/terms.js";
 import { describeRow } from "../results/change_log.js";
 import { changedVariables } from "../results/row_pairing.js";
 import { throttle } from "../ui/batching.js";
+import { showToast } from "../ui/toast.js";
 import { queryTitle } from "./query_title.js";
 
 const MAX_LINES = 3;
@@ -85,9 +86,12 @@ export class ResultAlerts {
     const lines = this.pendingLines.map(buildLine => buildLine());
     if (this.pendingCount > lines.length) lines.push(`and ${this.pendingCount - lines.length} more`);
     [this.pendingLines, this.pendingCount] = [[], 0];
-    if (lines.length === 0 || !this.isEnabled || desktopPermission() !== "granted") return;
+    if (lines.length === 0 || !this.isEnabled) return;
+    const title = queryTitle(this.results.sparql ?? "");
+    if (!this.isInView()) showToast(`${title}: ${lines.join("; ")}`, ["Show", this.onReveal]);
+    if (desktopPermission() !== "granted") return;
     try {
-      const notification = new Notification(queryTitle(this.results.sparql ?? ""), { body: lines.join("\n"), tag: this.tag, renotify: true });
+      const notification = new Notification(title, { body: lines.join("\n"), tag: this.tag, renotify: true });
       notification.onclick = () => {
         window.focus();
         this.onReveal();

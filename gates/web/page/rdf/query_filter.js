@@ -63,6 +63,7 @@ function buildCondition(expression, operator, value, sampleTerm, writeIri) {
   const datatype = sampleTerm?.datatype;
   if (datatype?.startsWith(XSD_DATE_TIME)) return compareTime(expression, operator, value, sampleTerm, writeIri);
   if (operator !== "contains" && termToNumber(sampleTerm) !== null) {
+    if (/^[\d.\s-]+,[\d,.\s]+$/.test(value)) throw new Error("write the number without a comma, as in 1000 or 21.5");
     if (value.trim() === "" || !Number.isFinite(Number(value))) throw new Error(`${value || "an empty value"} is not a number`);
     return `${expression} ${operator} ${Number(value)}`;
   }

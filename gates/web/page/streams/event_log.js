@@ -43,7 +43,7 @@ export class EventLog {
     this.startSecond = currentSecond();
     this.example.hidden = stream.type !== "publish";
     this.example.textContent = buildPublishCommand(stream);
-    this.element.hidden = false;
+    this.element.hidden = this.chart.element.hidden = false;
     this.showRows();
     this.showRate();
     this.rateTimer = setInterval(() => this.showRate(), 1000);
@@ -54,6 +54,7 @@ export class EventLog {
     clearInterval(this.rateTimer);
     this.batcher.flush();
     this.placeholder.hidden = true;
+    this.chart.element.hidden = this.eventCount === 0;
     setText(this.summary, pluralize(this.eventCount, "event"));
   }
 

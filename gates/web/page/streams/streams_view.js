@@ -12,7 +12,7 @@ import { labeledButton } from "../ui/icons.js";
 import { EventLog } from "./event_log.js";
 import { EventStream } from "./event_stream.js";
 
-const POLL_INTERVAL_MS = 5000;
+const POLL_INTERVAL_MS = 2000;
 
 export function createStreamsView() {
   const poller = new Poller(refresh, POLL_INTERVAL_MS);
@@ -84,7 +84,7 @@ export function createStreamsView() {
     onShow: () => poller.start(),
     onHide() {
       poller.stop();
-      stop();
+      stop("stopped when you left this view");
     },
   };
 }

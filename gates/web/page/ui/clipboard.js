@@ -1,6 +1,7 @@
 // Copying text to the clipboard.
 
 import { announce } from "./announce.js";
+import { field } from "./controls.js";
 import { showDialog } from "./dialog.js";
 import { el } from "./dom.js";
 import { labeledButton } from "./icons.js";
@@ -18,8 +19,13 @@ export async function copyText(text) {
 /** Copy the absolute URL of a route, and confirm it with a message. */
 export async function copyLink(href, message = "Link copied.") {
   const isLoopback = /^(localhost|127\.[\d.]+|\[::1\])$/.test(location.hostname);
-  const note = isLoopback ? ` For other devices, replace ${location.hostname} with an address at which they can reach the broker.` : "";
-  if (await copyText(new URL(href, location.href).href)) showToast(message + note);
+  const url = new URL(href, location.href).href;
+  if (!await copyText(url)) return;
+  if (!isLoopback) return showToast(message);
+  const input = el("input", { value: url });
+  showDialog("Share", el("p", {}, message),
+    el("p", { class: "muted" }, `It works only on this computer. For others, replace ${location.hostname} with an address at which they can reach the broker.`),
+    field("Link", input), copyButton("Copy", () => input.value));
 }
 
 /** Create a button that copies the result of `getText()`, and confirms it for a moment. */

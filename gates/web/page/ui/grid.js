@@ -42,12 +42,12 @@ export class Grid {
   /**
    * Set the column headings and discard the rendered rows.
    *
-   * `order` is [[name, isDescending], ...]. The columns in `numericNames` are aligned to the right.
+   * `order` is [[name, isDescending], ...], of which the first gets an arrow. The columns in `numericNames` are aligned to the right.
    */
   setColumns(names, order = [], numericNames = []) {
     this.columnClasses = names.map(name => (numericNames.includes(name) ? "number" : null));
     this.headerRow.replaceChildren(...names.map((name, column) => (
-      this.createHeading(name, order.find(([key]) => key === name), this.columnClasses[column]))));
+      this.createHeading(name, order[0]?.[0] === name && order[0], this.columnClasses[column]))));
     for (const spacer of [this.topSpacer, this.bottomSpacer]) spacer.firstChild.colSpan = Math.max(1, names.length);
     this.rowElements.clear();
     this.body.replaceChildren(this.topSpacer, this.bottomSpacer);
