@@ -17,7 +17,7 @@ export class ResourceSearch {
   constructor(onToggle) {
     this.onToggle = onToggle;
     this.input = el("input", {
-      type: "search", placeholder: "Search by label or name", "aria-label": "Search data", autocomplete: "off",
+      type: "search", placeholder: "Search by name", "aria-label": "Search data", autocomplete: "off",
       on: { input: () => this.handleInput() },
     });
     this.status = statusLine();
