@@ -20,9 +20,10 @@ const FILE_OPTIONS = {
 };
 
 /** Create the Data view. `fileHandlers` has a function for each kind of file that another view opens. */
-export const createDataView = fileHandlers => new DataView(fileHandlers);
+export const createDataView = fileHandlers => new DataBrowser(fileHandlers);
 
-class DataView {
+/** View for Tabs that switches between the overview and the page of a resource. */
+class DataBrowser {
   id = "data";
   title = "Data";
   icon = "Database";

@@ -117,7 +117,8 @@ export class ResourceView {
     this.values.show(rows, allSeries);
     this.history.show(allSeries.filter(({ count }) => count > 1));
     this.diagram.show(this.iri, rows, this.references.results.rows());
-    const isSensor = allSeries.length > 0 || rows.some(isUnitRow) || classes.some(iri => /sensor$/i.test(iri)) || this.values.ownValues.length > 0;
+    const isSensor = allSeries.length > 0 || rows.some(isUnitRow) || classes.some(iri => /sensor$/i.test(iri))
+      || this.values.ownValues.some(({ isMain, time }) => isMain || time);
     setText(this.note, this.describeHistory(isSensor));
     this.note.hidden = !this.note.textContent;
   }
