@@ -200,3 +200,19 @@ def test_subscribing_to_a_class_in_the_overview_queries_the_selected_named_graph
     expect(page.get_by_label("Graph", exact=True)).to_have_value("urn:g")  # the default graph is empty
     page.get_by_role("button", name="View live: Inner").click()
     expect(result_cells(page)).to_have_text(["a", "1"])
+
+
+def test_exported_dataset_restores_what_was_deleted(page, broker):
+    import_file(page, "rooms.trig", f"{TURTLE} ex:g {{ ex:a ex:p 1 }}")
+    expect(page.locator("#import-status .success")).to_be_visible()
+    click_button(page, "Dataset actions")
+    with page.expect_download() as saved:
+        click_button(page, "Export as TriG")
+    for answer in ("Cancel", "Remove"):
+        click_button(page, "Dataset actions")
+        click_button(page, "Delete all data")
+        click_button(page.get_by_role("dialog", name="Remove 5 triples?"), answer)
+    expect(page.locator(".welcome")).to_be_visible()
+    import_file(page, saved.value.suggested_filename, saved.value.path().read_bytes())
+    expect(page.locator("#import-status .success")).to_be_visible()
+    assert count_quads(broker) == 5

@@ -44,6 +44,7 @@ def test_badge_counts_unseen_changes_also_after_a_reload(page, empty_broker, tri
         replace_level(empty_broker, sensor, level)
     post_update(empty_broker, "INSERT DATA { <urn:c> <urn:level> 21, 22, 23, 24, 25, 26, 27, 28, 29, 30 }")
     expect(page).to_have_title(f"({10 + count}) Triplewire")
+    page.reload()
     expect(page.locator("#tabs .counter")).to_have_text(str(10 + count))
     select_tab(page, "Query")
     expect(page).to_have_title("Triplewire")

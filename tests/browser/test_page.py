@@ -90,5 +90,6 @@ def test_content_security_policy_blocks_inline_scripts_and_inner_html(browser, b
 
 def test_sidebar_shows_the_broker_health_on_every_tab(page):
     expect(page.locator("#health")).to_have_text("Broker online")
+    expect(page.locator("#in-memory")).to_be_visible()
     select_tab(page, "JSAP")
     expect(page.locator("#health")).to_be_visible()

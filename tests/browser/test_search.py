@@ -55,3 +55,12 @@ def test_every_visible_iri_shows_its_rdfs_label_even_when_there_are_256(page, br
     rows = " ".join(f"({' '.join(f'<{iri}>' for iri in row)})" for row in iris)
     run_query(page, f"SELECT * {{ VALUES ({' '.join(f'?{name}' for name in names)}) {{ {rows} }} }}")
     expect(page.locator(f"{PANEL} .grid").get_by_text("x", exact=True)).to_have_count(256)
+
+
+def test_column_of_resources_is_sorted_by_label_including_rows_out_of_view(page, broker):
+    labels = " ".join(f"<urn:id{n:03}> a <urn:Desk> ; rdfs:label 'Desk {100 - n}' ." for n in range(100))
+    post_update(broker, f"PREFIX rdfs: <http://www.w3.org/2000/01/rdf-schema#> INSERT DATA {{ {labels} }}")
+    run_query(page, "SELECT ?desk { ?desk a <urn:Desk> } ORDER BY ?desk")
+    page.get_by_role("button", name="desk", exact=True).click()
+    expect(result_cells(page).nth(1)).to_have_text("Desk 2")
+    expect(result_cells(page).nth(9)).to_have_text("Desk 10")

@@ -163,6 +163,7 @@ def test_subscription_shows_missed_changes_after_a_broker_restart(browser, tmp_p
             )
         expect(page.locator(f"{PANEL} .log li")).to_have_count(3)
         expect(page.locator("tr.added, tr.removed")).to_have_count(0)
+        expect(page.locator("#in-memory")).to_be_hidden()
         running.stop()
         expect(query_status(page)).to_have_text("Reconnecting")
         # Change the data on another port, where the page cannot see it happen.

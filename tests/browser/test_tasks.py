@@ -139,6 +139,8 @@ def test_be_alerted_above_a_limit_while_on_another_tab(page, building):
 
 def test_find_a_room_by_its_name_and_reach_its_sensors(page, building):
     find_resource(page, "Room 203")
+    set_reading(building, "co2-203", 812)
+    expect(page.locator(".linked-sensors li")).to_contain_text(["812 ppm", "Humidity 203", "Temperature 203"])
     page.get_by_role("table", name="References").get_by_role("link", name="Humidity 203").click()
     expect(page.get_by_role("heading", name="Humidity 203")).to_be_visible()
 

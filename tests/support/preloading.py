@@ -13,7 +13,6 @@ import socket
 import sys
 import tempfile
 import time
-from functools import cache
 
 PACKAGES = ("broker", "gates", "jsap", "spu", "clients")
 # Modules that the project imports lazily.
@@ -45,11 +44,9 @@ def preload() -> None:
 
 def _prepare_web_application() -> None:
     """Do once what each broker would do at its first request for /health."""
-    from triplewire.gates.web.assets import Asset, load_page_assets
+    from triplewire.gates.web.assets import load_page_assets
 
-    Asset.compress = cache(Asset.compress)
-    for asset in load_page_assets().assets_by_url_path.values():
-        asset.compress()
+    load_page_assets()
     inspect.getsource(preload)  # FastAPI calls it too, and the first call compiles large patterns
 
 

@@ -1,11 +1,15 @@
 // The Data view: an overview of the dataset with search and import, or the page of the resource that the URL names.
 
+import { getText, sendUpdate } from "../api/broker.js";
+import { paths } from "../api/settings.js";
 import { clearVocabularyCache } from "../editor/dataset_vocabulary.js";
 import { clearLabelCache } from "../rdf/labels.js";
 import { fileButton } from "../ui/controls.js";
 import { showDialog } from "../ui/dialog.js";
 import { el } from "../ui/dom.js";
-import { iconButton } from "../ui/icons.js";
+import { downloadFile } from "../ui/download.js";
+import { menuButton } from "../ui/menu.js";
+import { confirmRemovals } from "../update/removal_dialog.js";
 import { CsvImport } from "./csv_import.js";
 import { DatasetOverview } from "./dataset_overview.js";
 import { detectFileKind, importRdfFile, readText } from "./file_import.js";
@@ -49,7 +53,7 @@ class DataBrowser {
     this.overviewPage = el("div", { class: "view" },
       el("div", { class: "view-header" }, el("h2", { class: "spacer" }, "Data"), this.search.input,
         fileButton("Import", { id: "data-file", ...FILE_OPTIONS }, importFiles),
-        iconButton("Info", "Endpoints", () => showDialog("Endpoints", createEndpointList()))),
+        menuButton("Ellipsis", "Dataset actions", () => this.listActions())),
       this.messages, this.search.element, this.sample.element, this.csvImports, this.overview.element, this.welcome);
     this.element = el("div", { class: "data-view" }, this.overviewPage);
     this.updateVisibility();
@@ -74,6 +78,23 @@ class DataBrowser {
     this.closeResource();
     this.search.clear();
     for (const message of this.messages.querySelectorAll(".success, .error")) message.remove();
+  }
+
+  listActions() {
+    const showError = error => this.messages.replaceChildren(el("p", { class: "notice error" }, error.message));
+    const exportDataset = async () => downloadFile("dataset.trig", "application/trig", await getText(paths.graphs, "application/trig"));
+    return [
+      ["Info", "Endpoints", () => showDialog("Endpoints", createEndpointList())],
+      !this.isEmpty && ["Download", "Export as TriG", () => exportDataset().catch(showError)],
+      !this.isEmpty && ["Trash2", "Delete all data", () => this.deleteAll().catch(showError)],
+    ];
+  }
+
+  async deleteAll() {
+    if (!await confirmRemovals("DROP ALL")) return;
+    await sendUpdate("DROP ALL");
+    this.messages.replaceChildren();
+    this.handleDataChange();
   }
 
   closeResource() {

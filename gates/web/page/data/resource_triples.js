@@ -18,6 +18,7 @@ export class ResourceTriples {
     this.placeholder = el("span");
     this.noun = title.toLowerCase();
     this.display = new ResultsDisplay(this.results, title, { placeholder: this.placeholder });
+    this.results.addEventListener("reset", () => this.results.bag.sortBy(this.results.bag.order.map(([name]) => [name, false, true])));
     this.omitted = el("div");
     this.element = el("section", { class: "resource-triples" }, el("h3", {}, title), el("div", { class: "wide" }, this.omitted, this.display.element));
   }

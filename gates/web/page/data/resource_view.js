@@ -14,6 +14,7 @@ import { emptyState } from "../ui/controls.js";
 import { button, el, setText } from "../ui/dom.js";
 import { icon } from "../ui/icons.js";
 import { routeHref } from "../ui/router.js";
+import { LinkedSensors, findLinkedSensorsQuery } from "./linked_sensors.js";
 import { Neighborhood } from "./neighborhood.js";
 import { ResourceHistory } from "./resource_history.js";
 import { fetchLinks } from "./resource_queries.js";
@@ -43,6 +44,7 @@ export class ResourceView {
     this.history = new ResourceHistory(() => this.heading.textContent);
     this.properties = new ResourceTriples(iri, "Properties", false);
     this.references = new ResourceTriples(iri, "References", true);
+    this.sensors = new LinkedSensors();
     this.diagram = new Neighborhood();
     this.element = el("article", { class: "view resource-view" }, this.createHeader());
     if (!isValidIri(iri)) {
@@ -50,7 +52,7 @@ export class ResourceView {
         el("a", { class: "button", href: routeHref("data") }, "Search the data")));
       return;
     }
-    this.element.append(this.problem, this.values.element, this.history.element, this.note,
+    this.element.append(this.problem, this.values.element, this.sensors.element, this.history.element, this.note,
       el("div", { class: "data-columns" }, this.properties.element, this.references.element), this.diagram.element);
     requestLabel(iri, label => setText(this.heading, label), this.heading);
     this.scheduleRender = throttle(() => this.render(), 100);
@@ -89,6 +91,10 @@ export class ResourceView {
       this.references.show(incoming);
       this.series = await discoverSeries([...incoming, ...outgoing].filter(({ leadsToNodes }) => leadsToNodes), signal);
       for (const { term } of this.series.flatMap(({ dimensions }) => dimensions)) if (term?.type === "uri") requestLabel(term.value, this.scheduleRender);
+      // The neighbors of a resource with a history are its observations.
+      const sensorsQuery = this.series.length ? null : await findLinkedSensorsQuery([...incoming, ...outgoing], signal);
+      signal.throwIfAborted();
+      this.sensors.show(sensorsQuery);
       this.error = "";
     } catch (error) {
       this.error = error.message;
@@ -132,7 +138,7 @@ export class ResourceView {
   destroy() {
     this.controller.abort();
     clearTimeout(this.pauseTimer);
-    for (const part of [this.values, this.history, this.properties, this.references]) part.destroy();
+    for (const part of [this.values, this.sensors, this.history, this.properties, this.references]) part.destroy();
     this.element.remove();
   }
 }

@@ -92,7 +92,8 @@ export class QueryPanel {
 
   /** What must be stored to restore this panel after a reload. */
   get savedState() {
-    const alert = this.alerts.isEnabled ? { sparql: this.results.sparql ?? this.lastRunSparql, trigger: this.alerts.trigger } : undefined;
+    const { isEnabled, trigger, unseenCount } = this.alerts;
+    const alert = isEnabled ? { sparql: this.results.sparql ?? this.lastRunSparql, trigger, unseenCount } : undefined;
     return { text: this.text, isEditorHidden: this.editor.element.hidden, alert };
   }
 

@@ -80,6 +80,7 @@ export class QueryView {
     panel.setEditorOpen(!saved.isEditorHidden);
     if (saved.alert) {
       panel.run(saved.alert.sparql, true);
+      panel.alerts.unseenCount = saved.alert.unseenCount ?? 0;
       panel.alerts.setTrigger(saved.alert.trigger);
     }
     return panel;
@@ -146,7 +147,7 @@ export class QueryView {
     }
     this.tabsById.get(selected.id).scrollIntoView({ block: "nearest", inline: "nearest" });
     saveValue("current", selected.id);
-    selected.alerts.markSeen();
+    if (this.element.isConnected) selected.alerts.markSeen();
   }
 
   selectPanel(panel) {

@@ -1,5 +1,6 @@
 // Sorting of result rows (SPARQL 1.1, 15.1). A notification has no positions for its rows, so the page sorts them itself.
 
+import { termText } from "../rdf/term_view.js";
 import { termToNumber, termToTimestamp } from "../rdf/terms.js";
 import { tokenize, upperText } from "../rdf/tokenizer.js";
 
@@ -35,13 +36,19 @@ function findOrderBy(tokens) {
   return tokens.length;
 }
 
-/** Return a row's sort key, [rank of the term's type, value], for each variable in `order`. */
-export const sortKeys = (row, order) => order.map(([name]) => termSortKey(row[name]));
+/**
+ * Return a row's sort key, [rank of the term's type, value], for each [variable, isDescending, isByName] in `order`.
+ *
+ * With `isByName`, resources are sorted by the names that the page shows, with "Room 9" before "Room 10".
+ */
+export const sortKeys = (row, order) => order.map(([name, , isByName]) => termSortKey(row[name], isByName));
 
-function termSortKey(term) {
+const naturalKey = text => text.toLowerCase().replace(/\d+/g, digits => digits.padStart(16, "0"));
+
+function termSortKey(term, isByName) {
   if (!term) return [0, 0];
   if (term.type === "bnode") return [1, term.value];
-  if (term.type === "uri") return [2, term.value];
+  if (term.type === "uri") return [2, isByName ? naturalKey(termText(term)) : term.value];
   const number = termToNumber(term);
   if (number !== null) return [3, number];
   const timestamp = termToTimestamp(term);

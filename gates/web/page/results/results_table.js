@@ -1,10 +1,13 @@
 // Query results as a sortable table, in which a changed value changes in its cell.
 
+import { cachedLabel, requestLabel } from "../rdf/labels.js";
 import { renderExactTerm, renderTerm } from "../rdf/term_view.js";
 import { termToNumber } from "../rdf/terms.js";
+import { throttle } from "../ui/batching.js";
 import { Grid, setCellContent } from "../ui/grid.js";
 import { changedVariables } from "./row_pairing.js";
 
+const MAX_ROWS_SORTED_BY_LABEL = 1500; // more rows are sorted by their IRIs
 // Short, so that a value that changes every second is not highlighted all the time.
 const FLASH_MS = 800;
 const FLASH_KEYFRAMES = { backgroundColor: ["var(--warning-soft)", "var(--warning-soft)", "transparent"] };
@@ -24,6 +27,11 @@ export class ResultsTable {
       onSort: name => this.cycleSortOrder(name),
     });
     this.element = this.grid.element;
+    this.termsWithLabelRequest = new WeakSet();
+    this.scheduleSort = throttle(() => {
+      results.bag.sortBy(results.bag.order);
+      onSort();
+    }, 300);
   }
 
   /** Show entries, which are in reverse display order. */
@@ -38,6 +46,18 @@ export class ResultsTable {
     if (layout !== this.layout) this.grid.setColumns(variables, order, numericNames);
     this.layout = layout;
     this.grid.setRows(entries.length, index => entries[entries.length - 1 - index]);
+    if (entries.length <= MAX_ROWS_SORTED_BY_LABEL) this.requestSortLabels(entries);
+  }
+
+  /** Fetch the labels in the columns that are sorted by name, also of rows out of view, and sort again when they arrive. */
+  requestSortLabels(entries) {
+    for (const [name] of this.results.bag.order.filter(([, , isByName]) => isByName)) {
+      for (const term of entries.map(({ row }) => row[name])) {
+        if (term?.type !== "uri" || this.termsWithLabelRequest.has(term)) continue;
+        this.termsWithLabelRequest.add(term);
+        if (cachedLabel(term.value) === null) requestLabel(term.value, this.scheduleSort);
+      }
+    }
   }
 
   renderTerm(term) {
@@ -65,8 +85,9 @@ export class ResultsTable {
   cycleSortOrder(name) {
     const { bag, queryOrder } = this.results;
     const isDescending = bag.order.length === 1 && bag.order[0][0] === name ? bag.order[0][1] : null;
-    const originalOrder = queryOrder?.[0]?.[0] === name ? [[name, false]] : queryOrder ?? [];
-    bag.sortBy(isDescending === null ? [[name, false]] : isDescending ? originalOrder : [[name, true]]);
+    const isByName = !this.showsExactTerms && bag.size <= MAX_ROWS_SORTED_BY_LABEL;
+    const originalOrder = queryOrder?.[0]?.[0] === name ? [[name, false, isByName]] : queryOrder ?? [];
+    bag.sortBy(isDescending === null ? [[name, false, isByName]] : isDescending ? originalOrder : [[name, true, isByName]]);
     this.onSort();
     this.grid.headerRow.children[bag.variables.indexOf(name)].firstChild.focus();
   }
