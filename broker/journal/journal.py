@@ -36,6 +36,9 @@ log = logging.getLogger("triplewire.broker.journal")
 _MIN_CLOCK_JUMP_MS = 5_000
 # A clock that goes back further than this was wrong before, unless it now precedes all retained records.
 _MAX_CLOCK_SETBACK_MS = 24 * 3600 * 1000
+# A forked child shares the directory lock until it has closed its inherited files. If the broker is killed just after a
+# fork, the lock therefore outlives it for a moment.
+_INHERITED_LOCK_WAIT_S = 5.0
 
 
 class Journal:
@@ -322,20 +325,40 @@ class DirectoryLock:
             self._fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
         except OSError as error:
             raise StoreError(f"{directory} can't be written into: {error.strerror}") from error
+        self._owner_pid = os.getpid()
+        deadline = time.monotonic() + _INHERITED_LOCK_WAIT_S
+        while not self._try_lock():
+            holder_pid = os.pread(self._fd, 32, 0).decode("ascii", "replace").strip() or "unknown"
+            if not _has_process_ended(holder_pid) or time.monotonic() > deadline:
+                os.close(self._fd)
+                raise StoreError(f"{directory} is in use by another broker (process {holder_pid})")
+            time.sleep(0.02)
+        os.ftruncate(self._fd, 0)
+        os.pwrite(self._fd, f"{self._owner_pid}\n".encode(), 0)
+
+    def _try_lock(self) -> bool:
         try:
             fcntl.flock(self._fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except OSError as error:
-            holder_pid = os.pread(self._fd, 32, 0).decode("ascii", "replace").strip() or "unknown"
-            os.close(self._fd)
-            raise StoreError(f"{directory} is in use by another broker (process {holder_pid})") from error
-        os.ftruncate(self._fd, 0)
-        os.pwrite(self._fd, f"{os.getpid()}\n".encode(), 0)
+        except OSError:
+            return False
+        return True
 
     def release(self) -> None:
         """Release the lock, so that another process can open the directory."""
         if self._fd >= 0:
+            if os.getpid() == self._owner_pid:
+                fcntl.flock(self._fd, fcntl.LOCK_UN)  # closing is not enough while a child shares the lock
             os.close(self._fd)
             self._fd = -1
+
+
+def _has_process_ended(pid: str) -> bool:
+    """Return whether `pid` is the number of a process that does not exist."""
+    try:
+        os.kill(int(pid), 0)
+    except (OSError, ValueError, OverflowError) as error:
+        return isinstance(error, ProcessLookupError)
+    return False
 
 
 class _RecordTimestampClock:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
+import time
 
 import pytest
 
@@ -40,3 +41,30 @@ def test_lock_fails_if_the_directory_cannot_be_created(tmp_path):
     (tmp_path / "file").touch()
     with pytest.raises(StoreError, match="can't be written into"):
         DirectoryLock(tmp_path / "file" / "data")
+
+
+# The child keeps the inherited lock until its input ends, like a reader process that has not been scheduled yet.
+LOCK_AND_FORK = """
+import os, pathlib, sys
+from triplewire.broker.journal.journal import DirectoryLock
+directory = pathlib.Path(sys.argv[1])
+lock = DirectoryLock(directory)
+if os.fork() == 0:
+    sys.stdin.read()
+    os._exit(0)
+"""
+
+
+def test_lock_waits_for_a_child_that_outlives_the_previous_holder(tmp_path, monkeypatch):
+    with subprocess.Popen([sys.executable, "-c", LOCK_AND_FORK, tmp_path], stdin=subprocess.PIPE) as holder:
+        assert holder.wait() == 0
+        sleep = time.sleep
+        monkeypatch.setattr(time, "sleep", lambda seconds: (holder.stdin.close(), sleep(seconds)))
+        DirectoryLock(tmp_path).release()
+        assert holder.stdin.closed
+
+
+def test_released_lock_is_free_although_a_child_still_has_the_file_open(tmp_path):
+    program = f"{LOCK_AND_FORK}lock.release()\nDirectoryLock(directory)"
+    with subprocess.Popen([sys.executable, "-c", program, tmp_path], stdin=subprocess.PIPE) as holder:
+        assert holder.wait() == 0
