@@ -327,21 +327,24 @@ class DirectoryLock:
             raise StoreError(f"{directory} can't be written into: {error.strerror}") from error
         self._owner_pid = os.getpid()
         deadline = time.monotonic() + _INHERITED_LOCK_WAIT_S
-        while not self._try_lock():
+        while lock_error := self._try_lock():
             holder_pid = os.pread(self._fd, 32, 0).decode("ascii", "replace").strip() or "unknown"
             if not _has_process_ended(holder_pid) or time.monotonic() > deadline:
                 os.close(self._fd)
-                raise StoreError(f"{directory} is in use by another broker (process {holder_pid})")
+                raise StoreError(
+                    f"{directory} is in use by another broker (process {holder_pid})"
+                ) from lock_error
             time.sleep(0.02)
         os.ftruncate(self._fd, 0)
         os.pwrite(self._fd, f"{self._owner_pid}\n".encode(), 0)
 
-    def _try_lock(self) -> bool:
+    def _try_lock(self) -> OSError | None:
+        """Lock the file without blocking. Return the error if that fails."""
         try:
             fcntl.flock(self._fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except OSError:
-            return False
-        return True
+        except OSError as error:
+            return error
+        return None
 
     def release(self) -> None:
         """Release the lock, so that another process can open the directory."""
