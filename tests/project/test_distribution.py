@@ -25,6 +25,7 @@ from click.testing import CliRunner
 from packaging.metadata import Metadata
 from support.licences import APART, is_compatible, licence, render_third_party_page, runtime_dependencies
 from support.mounted import mounted_broker
+from support.requirements import program
 
 from triplewire.broker.server import app
 from triplewire.broker.server.commands.serve import serve
@@ -357,7 +358,6 @@ def test_systemd_unit_uses_the_reload_signal_and_usage_exit_code_of_the_broker()
     assert unit_values("SystemCallFilter") == ["@system-service", "~@privileged"]
 
 
-@pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="systemd-analyze is not installed")
 def test_systemd_accepts_the_service_and_rates_its_exposure_low(tmp_path):
     copy = tmp_path / UNIT.name
     text = UNIT.read_text(encoding="utf-8")
@@ -365,7 +365,7 @@ def test_systemd_accepts_the_service_and_rates_its_exposure_low(tmp_path):
 
     for command in (["verify"], ["security", "--offline=true", "--threshold=20"]):
         result = subprocess.run(
-            ["systemd-analyze", *command, str(copy)], check=False, capture_output=True, text=True
+            [program("systemd-analyze"), *command, str(copy)], check=False, capture_output=True, text=True
         )
         assert (result.returncode, result.stderr) == (0, ""), result.stdout
 

@@ -14,7 +14,7 @@ from urllib.parse import quote, urlsplit
 
 import httpx
 import psutil
-import pytest
+from support.requirements import not_permitted
 from websockets.asyncio.client import ClientConnection, connect
 from websockets.exceptions import ConnectionClosed
 from websockets.frames import Opcode
@@ -231,7 +231,7 @@ def raise_open_file_limit(descriptors: int) -> None:
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft != resource.RLIM_INFINITY and soft < descriptors:
         if hard != resource.RLIM_INFINITY and hard < descriptors:
-            pytest.skip(f"a process may open {hard} files here; this test needs {descriptors}")
+            not_permitted(f"permission to open {descriptors} files")
         resource.setrlimit(resource.RLIMIT_NOFILE, (descriptors, hard))
 
 

@@ -11,7 +11,8 @@ import time
 from pathlib import Path
 
 import httpx
-import pytest
+
+from support.requirements import not_permitted
 
 # Guards against a hang while a test waits for a broker to recover.
 SOON_S = 30.0
@@ -23,7 +24,7 @@ def small_disk(folder, megabytes):
     folder.mkdir()
     command = ["mount", "-t", "tmpfs", "-o", f"size={megabytes}m", "tmpfs", folder]
     if os.geteuid() or subprocess.run(command, check=False).returncode:
-        pytest.skip("no small file system can be mounted here: only root may")
+        not_permitted("permission to mount a file system")
     try:
         yield folder
     finally:

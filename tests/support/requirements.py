@@ -1,7 +1,7 @@
-"""What tests need from outside the repository: programs, and other people's test data.
+"""What tests need from outside the repository: programs, privileges, and other people's test data.
 
-A test whose requirement is missing is skipped, and the run ends with one line that names what was missing. In CI the
-test fails instead. CONTRIBUTING.md says where to get the programs and the data.
+A test whose requirement is missing is skipped, and the run ends with one line that names what was missing. In CI, a
+missing program or data set fails the test instead. CONTRIBUTING.md says where to get them.
 """
 
 from __future__ import annotations
@@ -35,6 +35,12 @@ def missing(requirement: str) -> NoReturn:
     if os.environ.get("CI"):
         pytest.fail(f"CI must provide {requirement}", pytrace=False)
     pytest.skip(_SKIP_PREFIX + requirement)
+
+
+def not_permitted(privilege: str) -> NoReturn:
+    """Skip the current test for lack of `privilege`, a short noun phrase. This also skips in CI, which can't install one."""
+    __tracebackhide__ = True
+    pytest.skip(_SKIP_PREFIX + privilege)
 
 
 def program(name: str) -> str:

@@ -9,12 +9,13 @@ from __future__ import annotations
 import asyncio
 import ctypes
 import os
-import shutil
 import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractAsyncContextManager, ExitStack, asynccontextmanager
 from typing import TYPE_CHECKING, Self, TypeVar
+
+from support.requirements import not_permitted, program
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Coroutine
@@ -27,19 +28,15 @@ _BRIDGE = "lan"
 _THREADS = 8
 
 
-def why_namespaces_unavailable() -> str:
-    """Return the reason why network namespaces cannot be used here, or "" if they can."""
-    if shutil.which("ip") is None:
-        return "sites need `ip` (iproute2)"
-    if os.geteuid() != 0:
-        return "sites need root: network namespaces"
+def require_network_namespaces() -> None:
+    """Check that the current test can create network namespaces."""
+    program("ip")
     name = f"tw-{os.getpid()}-try"
     try:
         _run_ip("netns", "add", name)
-        _run_ip("netns", "del", name)
-    except subprocess.CalledProcessError as error:
-        return f"sites need network namespaces: {error.stderr.strip()}"
-    return ""
+    except subprocess.CalledProcessError:
+        not_permitted("permission to create network namespaces")
+    _run_ip("netns", "del", name)
 
 
 def _run_ip(*arguments: str) -> None:

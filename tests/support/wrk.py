@@ -8,7 +8,7 @@ import subprocess
 import tempfile
 from typing import NamedTuple
 
-import pytest
+from support.requirements import missing
 
 PROGRAM = shutil.which("wrk")
 _FIGURES = re.compile(r"FIGURES (\S+) (\S+) (\S+) (\d+)")
@@ -38,7 +38,7 @@ class WrkResult(NamedTuple):
 def load(url: str, form: str, text: str, connections: int, seed: int = 1) -> WrkResult:
     """POST queries or updates to the path named by `form`. `text` is the body of a Lua function that returns the next one."""
     if PROGRAM is None:
-        pytest.skip("wrk is not installed")
+        missing("the program wrk")
     with tempfile.NamedTemporaryFile("w", suffix=".lua") as script:
         script.write(_SCRIPT.format(seed=seed, text=text, path=f"/{form}", form=form))
         script.flush()

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import subprocess
 import threading
 
 import pyoxigraph
@@ -12,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pyoxigraph import BlankNode, NamedNode, Quad
 from support.deltas import EX, ModelDataset, examples, histories, replacement
-from support.faults import fill_disk
+from support.faults import fill_disk, small_disk
 
 from triplewire.broker.config import JournalConfig, StoreConfig
 from triplewire.broker.dataset import compaction, current_store, store_files
@@ -254,20 +252,12 @@ def test_sync_flushes_the_journal_to_disk_unless_fsync_is_set_to_never(tmp_path,
     dataset.close()
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root may mount a small file system")
 @pytest.mark.parametrize("engine", ["memory", "disk"])
 def test_full_disk_rejects_writes_keeps_data_readable_and_recovers(tmp_path, engine):
-    mount = tmp_path / "small"
-    mount.mkdir()
-    size = "8m" if engine == "memory" else "16m"
-    mount_result = subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={size}", "tmpfs", mount], check=False)
-    if mount_result.returncode:
-        pytest.skip("no small file system can be mounted here")
-    dataset = open_persistent(mount / "data", engine, fsync="never")
-    filler = mount / "filler"
-    try:
+    with small_disk(tmp_path / "small", megabytes=8 if engine == "memory" else 16) as mount:
+        dataset = open_persistent(mount / "data", engine, fsync="never")
         dataset.write_delta(replacement(1))
-        fill_disk(mount, 16384)
+        filler = fill_disk(mount, 16384)
         number = 2
         with pytest.raises(StoreError, match="No space left"):  # noqa: PT012 - one of the writes fails eventually
             while True:
@@ -285,6 +275,3 @@ def test_full_disk_rejects_writes_keeps_data_readable_and_recovers(tmp_path, eng
         reopened = open_persistent(mount / "data", engine)
         assert frozenset(reopened.store) == replacement(number - 1).inserted
         reopened.close()
-    finally:
-        del dataset
-        subprocess.run(["umount", "--lazy", mount], check=True)

@@ -5,10 +5,10 @@ from __future__ import annotations
 import errno
 import os
 import resource
-import subprocess
 from contextlib import contextmanager
 
 import pytest
+from support import faults
 from support.deltas import record, replacement, replacements
 
 from triplewire.broker.config import JournalConfig
@@ -152,17 +152,8 @@ def test_append_beyond_the_file_size_limit_fails_and_leaves_the_journal_unchange
 @pytest.fixture
 def small_disk(tmp_path):
     """A mounted file system of one MiB."""
-    path = tmp_path / "disk"
-    path.mkdir()
-    mount_command = ["mount", "-t", "tmpfs", "-o", "size=1m", "triplewire-test", str(path)]
-    try:
-        mounted = subprocess.run(mount_command, capture_output=True, check=False)
-    except FileNotFoundError:
-        pytest.skip("there is no mount here")
-    if mounted.returncode:
-        pytest.skip(f"a small disk can't be mounted: {mounted.stderr.decode().strip()}")
-    yield path
-    subprocess.run(["umount", "-l", str(path)], check=True)
+    with faults.small_disk(tmp_path / "disk", megabytes=1) as path:
+        yield path
 
 
 def test_journal_on_a_full_disk_keeps_exactly_the_acknowledged_records(small_disk):

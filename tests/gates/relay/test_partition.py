@@ -17,7 +17,7 @@ from support.relay_clients import RecordingConsumer, SteadyPublisher
 from support.resilience import assert_complete
 from support.running_relay import RunningRelay
 from support.running_tracker import RunningTracker
-from support.sites import Site, Sites, why_namespaces_unavailable
+from support.sites import Site, Sites, require_network_namespaces
 
 CUT_S = 4.0
 LONG, SHORT = "news", "traffic"
@@ -172,8 +172,7 @@ async def run_partition() -> PartitionOutcome:
 @pytest.fixture(scope="module")
 def outcome():
     """Run the partition once for all tests of this module."""
-    if why := why_namespaces_unavailable():
-        pytest.skip(why)
+    require_network_namespaces()
     return asyncio.run(run_partition())
 
 
