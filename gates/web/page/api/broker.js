@@ -4,6 +4,7 @@ import { formatNumber } from "../ui/format.js";
 import { authorizationHeader, session } from "./session.js";
 import { paths } from "./settings.js";
 
+export const FULL_EVALUATION_PREFIX = "full: "; // precedes the reason why a subscription is not incremental
 const MAX_RESPONSE_BYTES = 64 * 1024 * 1024; // a browser tab cannot handle much more
 const RESULT_FORMATS = "application/sparql-results+json, text/turtle;q=0.5";
 
@@ -15,6 +16,11 @@ const RESULT_FORMATS = "application/sparql-results+json, text/turtle;q=0.5";
 export async function sendQuery(sparql, parameters = {}, signal = undefined) {
   const { text, type } = await post(paths.query, "application/sparql-query", sparql, RESULT_FORMATS, parameters, signal);
   return type.includes("json") ? { results: JSON.parse(text), text } : { text };
+}
+
+/** Send a SELECT query, and return its rows. */
+export async function selectRows(sparql, signal = undefined) {
+  return (await sendQuery(sparql, {}, signal)).results.results.bindings;
 }
 
 /** Send an update. Return { message, hasChanged, added }, where `message` describes its effect for the user. */

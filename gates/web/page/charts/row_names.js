@@ -22,7 +22,7 @@ export function nameRows(rows, { keys, time }, textOf) {
   const describe = (row, format) => variables.filter(name => row[name]).map(name => format(row[name])).join(" · ");
   const entries = rows.map(row => (
     { row, name: describe(row, textOf), iri: rankedKeys.map(name => row[name]).find(term => term?.type === "uri")?.value }));
-  // Resources with equal labels are told apart by the ends of their IRIs, or else by their whole IRIs.
+  // Resources with equal labels are distinguished by the ends of their IRIs, or else by their whole IRIs.
   const formats = [term => (term.type === "uri" ? shortName(term.value) : plainValue(term)), plainValue];
   for (const namesakes of Map.groupBy(entries, ({ name }) => name).values()) {
     const count = countDistinct(namesakes.map(({ row }) => row), variables);

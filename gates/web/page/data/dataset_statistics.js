@@ -1,13 +1,12 @@
 // Queries that count the dataset's classes and properties. They read a limited number of triples, so that their cost
 // does not grow with the dataset.
 
-import { sendQuery } from "../api/broker.js";
+import { selectRows } from "../api/broker.js";
 
 const MAX_COUNTED_TRIPLES = 300_000;
 export const MAX_LISTED_IRIS = 200;
 
 export const inAnyGraph = pattern => `{ ${pattern} } UNION { GRAPH ?graph { ${pattern} } }`;
-export const selectRows = async (sparql, signal = undefined) => (await sendQuery(sparql, {}, signal)).results.results.bindings;
 const inGraph = (graph, pattern) => (graph ? `GRAPH <${graph}> { ${pattern} }` : pattern);
 
 /**

@@ -1,10 +1,10 @@
 // Reading and uploading of the files that the user drops or selects.
 
-import { uploadRdf } from "../api/broker.js";
+import { selectRows, uploadRdf } from "../api/broker.js";
 import { rememberPrefixes } from "../rdf/prefixes.js";
 import { pluralize } from "../ui/dom.js";
 import { decodeText } from "../ui/text_decoding.js";
-import { inAnyGraph, selectRows } from "./dataset_statistics.js";
+import { inAnyGraph } from "./dataset_statistics.js";
 
 const MAX_PARSED_BYTES = 5 * 1024 * 1024; // parsing more would freeze the page
 const PREFIX_DECLARATIONS = {

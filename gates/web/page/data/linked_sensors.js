@@ -1,10 +1,11 @@
 // The present values of the sensors that are linked to a resource, such as a room. A sensor has a value and a unit.
 
+import { selectRows } from "../api/broker.js";
 import { RDF_TYPE } from "../rdf/query_writer.js";
 import { QueryResults } from "../results/query_results.js";
 import { ResultsDisplay } from "../results/results_display.js";
 import { el } from "../ui/dom.js";
-import { inAnyGraph, selectRows } from "./dataset_statistics.js";
+import { inAnyGraph } from "./dataset_statistics.js";
 
 const MAX_NEIGHBORS_PER_LINK = 200;
 const MAX_LINKS = 10;

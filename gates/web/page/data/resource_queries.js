@@ -3,11 +3,12 @@
 // A link is { iri, property, isIncoming, count, leadsToNodes, inDefaultGraph, inNamedGraphs }: the triples with one property that have
 // the resource `iri` as their subject, or as their object. series_discovery.js describes series.
 
+import { selectRows } from "../api/broker.js";
 import { QueryWriter, group } from "../rdf/query_writer.js";
-import { inAnyGraph, selectRows } from "./dataset_statistics.js";
+import { XSD } from "../rdf/terms.js";
+import { inAnyGraph } from "./dataset_statistics.js";
 
 export const MAX_POINTS = 5000;
-const XSD = "http://www.w3.org/2001/XMLSchema#";
 
 /** Fetch the incoming or outgoing links of a resource, the most used first. */
 export async function fetchLinks(iri, isIncoming, signal) {

@@ -1,10 +1,11 @@
 // Search for resources by their label or local name, in all graphs.
 
+import { selectRows } from "../api/broker.js";
 import { LABEL_PATTERN } from "../rdf/labels.js";
 import { abbreviateIri, isValidIri, knownPrefixes } from "../rdf/prefixes.js";
 import { renderResourceLink } from "../rdf/term_view.js";
 import { el, pluralize, statusLine } from "../ui/dom.js";
-import { inAnyGraph, selectRows } from "./dataset_statistics.js";
+import { inAnyGraph } from "./dataset_statistics.js";
 
 const TYPING_DELAY_MS = 250;
 const MAX_RESULTS = 50;

@@ -10,11 +10,11 @@
 // Names settle only what the shape cannot. The sensors of a room also have a time and a number each, but they are not
 // the room's history. They are recognized by their labels or classes.
 
+import { selectRows } from "../api/broker.js";
 import { COORDINATE_PROPERTY } from "../rdf/query_builder.js";
 import { QueryWriter, RDF_TYPE, group } from "../rdf/query_writer.js";
 import { serializeTerm, termToNumber, termToTimestamp } from "../rdf/terms.js";
 import { unitSymbol } from "../rdf/units.js";
-import { selectRows } from "./dataset_statistics.js";
 import { inGraphsOf, linkPattern, pathPattern } from "./resource_queries.js";
 
 export const MAX_SERIES = 12;

@@ -1,6 +1,6 @@
 // The queries with which a diagnosis examines the data. They are ordinary queries, so the user's rights and limits apply.
 
-import { sendQuery } from "../api/broker.js";
+import { selectRows } from "../api/broker.js";
 
 export const MAX_COUNT = 10_000;
 export const RDF_TYPE = "<http://www.w3.org/1999/02/22-rdf-syntax-ns#type>";
@@ -28,8 +28,7 @@ export class Probe {
   async select(columns, pattern, limit, dataset = this.outline.dataset) {
     const signal = AbortSignal.any([this.signal, AbortSignal.timeout(QUERY_TIMEOUT_MS)]);
     try {
-      const { results } = await sendQuery(`${this.outline.base} SELECT ${columns} ${dataset} { ${pattern} } LIMIT ${limit}`, {}, signal);
-      return results.results.bindings;
+      return await selectRows(`${this.outline.base} SELECT ${columns} ${dataset} { ${pattern} } LIMIT ${limit}`, signal);
     } catch (error) {
       this.problem = signal.aborted ? "they took too long" : error.message;
       return null;

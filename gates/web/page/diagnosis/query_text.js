@@ -1,10 +1,9 @@
 // Excerpts and corrections of a query's text. The broker's spans count code points, not UTF-16 units.
 
 import { formatIri } from "../rdf/prefixes.js";
-import { serializeTerm } from "../rdf/terms.js";
+import { XSD, serializeTerm } from "../rdf/terms.js";
 import { declaredPrefixes } from "../rdf/tokenizer.js";
 
-const XSD = "http://www.w3.org/2001/XMLSchema#";
 const UNQUOTED_FORMS = new Map([[`${XSD}integer`, /^-?\d+$/], [`${XSD}decimal`, /^-?\d*\.\d+$/], [`${XSD}boolean`, /^(true|false)$/]]);
 
 /** Return a fragment of the outline as the query spells it. */

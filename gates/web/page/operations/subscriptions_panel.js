@@ -1,5 +1,6 @@
 // The table of subscribed queries. Queries that the broker evaluates together share a row.
 
+import { FULL_EVALUATION_PREFIX } from "../api/broker.js";
 import { queryTitle } from "../query/query_title.js";
 import { emptyState } from "../ui/controls.js";
 import { showDialog } from "../ui/dialog.js";
@@ -8,7 +9,6 @@ import { routeHref } from "../ui/router.js";
 import { badge } from "./figures.js";
 import { PolledTable } from "./polled_table.js";
 
-const FULL_EVALUATION_PREFIX = "full: ";
 const PROLOGUE = /^(?:\s*(?:#.*|(?:PREFIX|BASE)[^>\n]*>))*/i;
 const MAX_PREVIEW_CHARACTERS = 300;
 

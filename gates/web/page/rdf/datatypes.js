@@ -1,6 +1,7 @@
 // Validation of the lexical forms of XSD datatypes, with the same rules as triplewire.jsap.
 
-const XSD = "http://www.w3.org/2001/XMLSchema#";
+import { XSD } from "./terms.js";
+
 const DECIMAL = "[+-]?(\\d+(\\.\\d*)?|\\.\\d+)";
 const FLOAT = `${DECIMAL}([eE][+-]?\\d+)?|[+-]?INF|NaN`;
 const DATE = "-?\\d{4,}-(0[1-9]|1[0-2])-(0[1-9]|[12]\\d|3[01])";

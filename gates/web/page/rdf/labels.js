@@ -1,7 +1,7 @@
 // Labels of resources. They are fetched from the dataset in batches, and cached. An expired label stays in use until
 // the new one has arrived, so that nothing flickers.
 
-import { sendQuery } from "../api/broker.js";
+import { selectRows } from "../api/broker.js";
 import { isValidIri } from "./prefixes.js";
 
 const BATCH_DELAY_MS = 150;
@@ -87,10 +87,10 @@ async function fetchNextBatch() {
   // Renew the entries first, so that a slow or failing request is not repeated at once.
   for (const iri of batch.keys()) if (labelCache.has(iri)) labelCache.get(iri).expiresAt = expiresAt;
   try {
-    const { results } = await sendQuery(`SELECT ?resource ?property ?label { VALUES ?resource { ${iris} } ${LABEL_PATTERN}
+    const rows = await selectRows(`SELECT ?resource ?property ?label { VALUES ?resource { ${iris} } ${LABEL_PATTERN}
       FILTER(isLiteral(?label)) } ORDER BY DESC(?property) ?label`);
     const bestRows = new Map([...batch.keys()].map(iri => [iri, null]));
-    for (const row of results.results.bindings) {
+    for (const row of rows) {
       const best = bestRows.get(row.resource.value);
       if (!best || languageRank(row.label) < languageRank(best.label)) bestRows.set(row.resource.value, row);
     }
@@ -106,9 +106,9 @@ async function fetchNextBatch() {
 /** Return the IRIs of up to MAX_LABELS resources with a label that contains a lowercase text. */
 export async function findByLabel(text) {
   try {
-    const { results } = await sendQuery(`SELECT DISTINCT ?resource { ${LABEL_PATTERN}
+    const rows = await selectRows(`SELECT DISTINCT ?resource { ${LABEL_PATTERN}
       FILTER(CONTAINS(LCASE(STR(?label)), ${JSON.stringify(text)})) } LIMIT ${MAX_LABELS}`);
-    return new Set(results.results.bindings.map(({ resource }) => resource.value));
+    return new Set(rows.map(({ resource }) => resource.value));
   } catch {
     return new Set(); // rows are then matched by their values only
   }

@@ -1,6 +1,6 @@
 // Conversion of RDF terms, as in SPARQL's JSON results, to text, numbers and timestamps.
 
-const XSD = "http://www.w3.org/2001/XMLSchema#";
+export const XSD = "http://www.w3.org/2001/XMLSchema#";
 const NUMERIC_TYPES = new Set([
   "integer", "decimal", "double", "float", "int", "long", "short", "byte", "nonNegativeInteger", "positiveInteger",
   "nonPositiveInteger", "negativeInteger", "unsignedInt", "unsignedLong", "unsignedShort", "unsignedByte",

@@ -1,6 +1,6 @@
 // Elements that report the state of query results.
 
-import { explainQuery } from "../api/broker.js";
+import { FULL_EVALUATION_PREFIX, explainQuery } from "../api/broker.js";
 import { showDialog } from "../ui/dialog.js";
 import { button, el, setText } from "../ui/dom.js";
 import { formatNumber } from "../ui/format.js";
@@ -10,7 +10,6 @@ const BADGES = {
   running: ["Running…", ""], live: ["Live", "success"], interrupted: ["Reconnecting", "warning"], stopped: ["Stopped", ""],
   failed: ["Error", "error"],
 };
-const FULL_EVALUATION_PREFIX = "full: "; // in the response of /explain
 
 /** Create a badge that shows the state of a QueryResults, or how long its query took. */
 export function createStateBadge(results) {

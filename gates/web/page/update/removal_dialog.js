@@ -1,6 +1,6 @@
 // The question before an update removes data. The broker translates the update into queries, so the preview only reads.
 
-import { explainRemovals, sendQuery } from "../api/broker.js";
+import { explainRemovals, selectRows } from "../api/broker.js";
 import { errorRanges } from "../editor/syntax_errors.js";
 import { termText } from "../rdf/term_view.js";
 import { serializeTerm } from "../rdf/terms.js";
@@ -22,16 +22,15 @@ const MAY_REMOVE = /DELETE|CLEAR|DROP|MOVE|COPY|\\u/i; // an escape could spell 
 export async function confirmRemovals(sparql, { graphs = {}, allowsReplacement = false } = {}) {
   if (!MAY_REMOVE.test(sparql)) return true;
   const signal = AbortSignal.timeout(TIMEOUT_MS);
-  const select = async query => (await sendQuery(query, {}, signal)).results.results.bindings;
   try {
     const preview = await explainRemovals(sparql, graphs, signal);
     if (!preview.can_remove) return true;
     // Oxigraph returns no row at all if it can tell from the text that nothing matches.
-    const count = Number((await select(preview.count_query))[0]?.count.value ?? 0);
+    const count = Number((await selectRows(preview.count_query, signal))[0]?.count.value ?? 0);
     if (count === 0 && preview.caveats.length === 0) return true;
     if (allowsReplacement && preview.replaces > 0 && count <= preview.replaces) return true;
     if (count === 0) return askWithoutCount(`None were found, but that is only an estimate. ${preview.caveats.join(" ")}`);
-    return askWithCount(count, await select(`${preview.quads_query} LIMIT ${SAMPLE_SIZE}`).catch(() => []), preview);
+    return askWithCount(count, await selectRows(`${preview.quads_query} LIMIT ${SAMPLE_SIZE}`, signal).catch(() => []), preview);
   } catch (error) {
     if (error.status === 401 || errorRanges(sparql, error.message).length) throw error;
     return askWithoutCount(signal.aborted ? `Counting took more than ${TIMEOUT_MS / 1000} seconds.` : `Counting failed: ${error.message}`);
