@@ -84,7 +84,7 @@ def format_startup_banner(config: Config, url: str) -> list[str]:
     key_location = (
         f"in {data_directory}"
         if data_directory
-        else "in memory only: after a restart nodes have to learn a new one (--data DIR keeps it)"
+        else "in memory only, and replaced at each restart (use --data DIR to persist it)"
     )
     lines = [f"tracker    {url}/", f"key        {key_location}"]
     if config.tracker.registry:
