@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pyoxigraph as ox
 import pytest
-from support.faults import until
 from support.requirements import program
 from support.running import RunningBroker, free_port
+from support.waiting import wait_until
 
 from triplewire.clients import ClientSettings, Iri, connect
 
@@ -87,7 +87,7 @@ def test_js_client_in_node_has_the_same_rows_as_the_python_client_after_broker_r
     reader = threading.Thread(target=lambda: latest_output.extend(process.stdout))
     reader.start()
     try:
-        until(lambda: latest_output)
+        wait_until(lambda: latest_output)
         assert_rows_match_across_restarts(
             lambda: json.loads(latest_output[0]), broker, port, broker_arguments
         )

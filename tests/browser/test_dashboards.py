@@ -9,9 +9,9 @@ import httpx
 import pytest
 from browser.actions import choose_file, click_button, post_update, select_tab, set_editor_text
 from playwright.sync_api import expect
-from support.faults import until
 from support.pages import open_page
 from support.running import RunningBroker
+from support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 DASHBOARD = {
@@ -79,11 +79,11 @@ def test_tiles_can_be_moved_and_resized_without_subscribing_again_and_survive_a_
 
 def test_removed_tile_is_unsubscribed_and_can_be_restored(page, broker):
     choose_action(page, "Actions for b", "Remove")
-    until(lambda: health(broker)["subscriptions"] == 2)
+    wait_until(lambda: health(broker)["subscriptions"] == 2)
     click_button(page, "Undo")
     expect(titles(page)).to_have_text(["a", "b", "c"])
     select_tab(page, "Update")
-    until(lambda: health(broker)["subscriptions"] == 0)
+    wait_until(lambda: health(broker)["subscriptions"] == 0)
 
 
 def test_invalid_query_in_one_tile_leaves_the_others_live(page, broker):

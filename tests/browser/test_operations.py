@@ -15,9 +15,9 @@ from browser.building import CO2_QUERY, PREFIXES, ROOMS, load_building, set_read
 from paho.mqtt import publish
 from playwright.sync_api import expect
 from support.applications import write_counter_profile
-from support.faults import until
 from support.pages import open_page
 from support.running import RunningBroker
+from support.waiting import wait_until
 from support.webhooks import WebhookServer
 from websockets.sync.client import connect
 
@@ -71,7 +71,7 @@ def connected_broker(tmp_path, mosquitto, webhook):
         "--allow-origin=local", *(f"--set={name}={value}" for name, value in settings.items())
     )
     load_building(broker)
-    until(lambda: "SUBACK" in mosquitto.log.read_text())
+    wait_until(lambda: "SUBACK" in mosquitto.log.read_text())
     yield broker
     broker.stop()
 
@@ -95,7 +95,7 @@ def test_overview_shows_load_inputs_outputs_and_triggers_on_one_screen(
                 "[1-9]", key_figure(page, "Update rate").inner_text()
             )
 
-        until(update_and_check_chart)
+        wait_until(update_and_check_chart)
         expect(key_figure(page, "p99")).to_have_text(re.compile(r"\d m?s"))
         expect(key_figure(page, "Triples")).to_have_text(re.compile(r"^\d,\d{3}$"))
         expect(page.get_by_role("img", name="Throughput: 3 series")).to_be_visible()

@@ -10,10 +10,10 @@ import pytest
 from browser.audit import find_violations, save_screenshots
 from playwright.sync_api import expect
 from support.aws_delays import REGIONS
-from support.faults import until
 from support.pages import open_page
 from support.running_tracker import FakeNodes, RunningTracker
 from support.secured import SecuredBroker
+from support.waiting import wait_until
 
 from triplewire.gates.relay.overlays.paths import find_shortest_routes
 from triplewire.gates.relay.tracker.routes import get_web_page_assets
@@ -270,9 +270,9 @@ def test_page_stops_polling_the_tracker_while_its_browser_tab_is_hidden(page, tr
           Object.defineProperty(document, "hidden", { get: () => { rounds += 1; return isHidden; } });
         }"""
     )
-    until(lambda: page.evaluate("rounds") >= 1)  # earlier requests are over
+    wait_until(lambda: page.evaluate("rounds") >= 1)  # earlier requests are over
     requested_urls.clear()
-    until(lambda: page.evaluate("rounds") >= 2)
+    wait_until(lambda: page.evaluate("rounds") >= 2)
     assert requested_urls == []
     with page.expect_request(f"{tracker.http}/topology/traffic"):
         page.evaluate(

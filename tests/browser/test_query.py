@@ -20,7 +20,7 @@ from browser.actions import (
     set_editor_text,
 )
 from playwright.sync_api import expect
-from support.faults import until
+from support.waiting import wait_until
 
 EXPECTED_CONSOLE_ERRORS = ("Failed to load resource",)
 XSD = "http://www.w3.org/2001/XMLSchema#"
@@ -210,4 +210,4 @@ def test_cancel_stops_a_slow_query_in_the_broker(page, broker):
     stop.click()
     expect(query_status(page)).to_have_text("Stopped")
     expect(stop).to_be_hidden()
-    until(lambda: not httpx.get(f"{broker.http}/health", timeout=30).json()["reading"])
+    wait_until(lambda: not httpx.get(f"{broker.http}/health", timeout=30).json()["reading"])

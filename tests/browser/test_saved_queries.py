@@ -17,8 +17,8 @@ from browser.actions import (
     subscribe,
 )
 from playwright.sync_api import expect
-from support.faults import until
 from support.pages import open_page
+from support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -90,7 +90,7 @@ def test_copy_link_copies_the_current_url(page):
     subscribe(page, "SELECT * { <urn:copied> ?p ?o }")
     page.get_by_role("button", name="Share").click()
     click_button(page.get_by_role("dialog", name="Share"), "Close")
-    until(lambda: page.evaluate("navigator.clipboard.readText()") == page.url)
+    wait_until(lambda: page.evaluate("navigator.clipboard.readText()") == page.url)
     assert page.url.endswith("&live=1")
 
 

@@ -11,10 +11,10 @@ import httpx
 import pytest
 from browser.actions import click_button, select_tab
 from playwright.sync_api import expect
-from support.faults import until
 from support.pages import open_page
 from support.running import RunningBroker
 from support.running_tracker import RunningTracker
+from support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 EXPECTED_CONSOLE_ERRORS = ("Connecting to", "Fetch API cannot load", "Refused to connect")
@@ -60,7 +60,7 @@ def test_example_publishes_an_event_and_leaving_the_view_ends_the_subscription(p
     httpx.post(url, json=json.loads(event), timeout=30).raise_for_status()
     expect(page.locator("#panel-streams .grid")).to_contain_text("Hello")
     select_tab(page, "Query")
-    until(lambda: httpx.get(f"{broker.http}/health", timeout=30).json()["streams"]["consumers"] == 0)
+    wait_until(lambda: httpx.get(f"{broker.http}/health", timeout=30).json()["streams"]["consumers"] == 0)
 
 
 @pytest.fixture(scope="module")

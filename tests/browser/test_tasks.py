@@ -35,8 +35,8 @@ from browser.building import (
     simulate_reading,
 )
 from playwright.sync_api import expect
-from support.faults import until
 from support.pages import open_page
+from support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -71,7 +71,7 @@ def copy_link(page):
     page.evaluate("navigator.clipboard.writeText('')")
     click_button(page, "Share")
     page.get_by_role("dialog").get_by_role("button", name="Close").click()
-    until(lambda: page.evaluate("navigator.clipboard.readText()"))
+    wait_until(lambda: page.evaluate("navigator.clipboard.readText()"))
     return page.evaluate("navigator.clipboard.readText()")
 
 
@@ -129,7 +129,7 @@ def test_be_alerted_above_a_limit_while_on_another_tab(page, building):
     select_tab(page, "Update")
     set_reading(building, "co2-305", 1150)
     expect(page).to_have_title("(1) Triplewire")
-    until(lambda: page.evaluate("shown.length"))
+    wait_until(lambda: page.evaluate("shown.length"))
     assert "305 · 1150 ppm" in page.evaluate("shown[0].body")
     expect(page.locator("#toast")).to_contain_text("1150 ppm")
     page.evaluate("shown[0].onclick()")

@@ -11,9 +11,9 @@ from concurrent.futures import ThreadPoolExecutor
 import httpx
 import pytest
 from support import preloaded
-from support.faults import until
 from support.running_relay import RunningRelay
 from support.running_tracker import RunningTracker
+from support.waiting import wait_until
 
 from triplewire.clients.streams import Item, StreamConsumer, StreamPublisher, StreamSettings
 
@@ -104,28 +104,28 @@ def test_consumers_lose_no_events_when_relays_and_tracker_are_killed(tracker, re
     url = f"{tracker.http}/consume/news"
     avoid_publishers = "avoid=a&avoid=b"  # so that the consumers use the other relays
     with BackgroundPublishers([relays["a"], relays["b"]]) as publishing:
-        until(lambda: all(publishing.numbers.values()))
+        wait_until(lambda: all(publishing.numbers.values()))
         consumers = [
             BackgroundConsumer(f"{url}/{way}?{avoid_publishers}")
             for way in ("compressed", "stream", "priority")
         ]
         try:
-            until(lambda: all(consumer.of("left") and consumer.of("right") for consumer in consumers))
+            wait_until(lambda: all(consumer.of("left") and consumer.of("right") for consumer in consumers))
             time.sleep(1.5)  # let the consumers advance beyond their starting position
             relays["c"].kill()
             relays["d"].kill()
-            until(lambda: all(consumer.lost for consumer in consumers))
+            wait_until(lambda: all(consumer.lost for consumer in consumers))
             seen = dict(publishing.numbers)
-            until(
+            wait_until(
                 lambda: all(
                     consumer.of(name)[-1] > seen[name] for consumer in consumers for name in PUBLISHERS
                 )
             )
             tracker.process.kill()
             goal = {name: number + 20 for name, number in publishing.numbers.items()}
-            until(lambda: all(publishing.numbers[name] >= goal[name] for name in PUBLISHERS))
+            wait_until(lambda: all(publishing.numbers[name] >= goal[name] for name in PUBLISHERS))
             publishing.stop()
-            until(
+            wait_until(
                 lambda: all(
                     consumer.of(name)[-1] == publishing.numbers[name] - 1
                     for consumer in consumers
@@ -147,15 +147,15 @@ def test_consumer_returns_to_the_only_relay_after_it_restarts(tracker, relays_of
     relays = relays_of("a")
     consumer = BackgroundConsumer(f"{tracker.http}/consume/news")
     try:
-        until(lambda: any(n["consumers"] for n in fetch_nodes(f"{tracker.http}/topology/news").values()))
+        wait_until(lambda: any(n["consumers"] for n in fetch_nodes(f"{tracker.http}/topology/news").values()))
         with StreamPublisher(f"{relays['a'].streams}/news") as publisher:
             publisher.publish(Item("e1", "s", "text/plain"))
-        until(lambda: consumer.items)
+        wait_until(lambda: consumer.items)
         relays["a"].kill()
-        until(lambda: consumer.lost)
+        wait_until(lambda: consumer.lost)
         with StreamPublisher(f"{relays_of('a')['a'].streams}/news") as publisher:
             publisher.publish(Item("e2", "s", "text/plain"))
-        until(lambda: len(consumer.items) == 2)
+        wait_until(lambda: len(consumer.items) == 2)
     finally:
         consumer.close()
     assert [item.event_id for item in consumer.items] == ["e1", "e2"]
@@ -177,7 +177,7 @@ def test_consume_command_given_a_tracker_url_prints_events_from_the_relay_it_red
     consume = preloaded.Popen([*command, f"{tracker.http}/consume/news"], stdout=subprocess.PIPE)
     try:
         members = f"{tracker.http}/topology/news"
-        until(lambda: any(n["consumers"] for n in fetch_nodes(members).values()))
+        wait_until(lambda: any(n["consumers"] for n in fetch_nodes(members).values()))
         with StreamPublisher(f"{relays['a'].streams}/news") as publisher:
             publisher.publish(*(Item(f"e{n}", "s", "text/plain", b"%d" % n) for n in range(3)))
         out, _ = consume.communicate(timeout=30)

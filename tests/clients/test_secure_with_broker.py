@@ -7,11 +7,10 @@ import time
 from urllib.parse import urlsplit
 
 import pytest
-from support import applications
-from support.faults import until
 from support.following import following
 from support.identity_provider import CLIENT, SECRET, RunningProvider
 from support.running import RunningBroker
+from support.waiting import until, wait_until
 
 from triplewire.broker.errors import BrokerRefused, ConnectionLost
 from triplewire.broker.server.commands.keys import keys
@@ -178,7 +177,7 @@ def test_token_renewal_during_updates_loses_and_repeats_no_notification(broker, 
             count += 1
             producer.update(s="ex:slow", n=count)
             # One change at a time: if a stalled machine lets the token lapse, pending changes are merged.
-            until(lambda count=count: count in added)
+            wait_until(lambda count=count: count in added)
 
     assert (first, errors) == ([[0]], [])
     assert added == list(range(1, count + 1))
@@ -206,9 +205,9 @@ async def test_async_clients_keep_updating_and_receiving_changes_beyond_the_toke
         while time.monotonic() < end:
             count += 1
             await producer.update(s="ex:tasks", n=count)
-            await applications.until(lambda count=count: count in added)
+            await until(lambda count=count: count in added)
         await producer.update(s="ex:tasks", n=-1)
-        await applications.until(lambda: -1 in added)
+        await until(lambda: -1 in added)
 
     assert added == [*range(1, count + 1), -1]
 
@@ -247,7 +246,7 @@ def test_changes_missed_while_token_was_expired_arrive_merged_after_its_renewal(
         client.update("DELETE DATA { <a:missed> <a:v> 1, 3 }")
         assert recorded == [("first", []), ("added", [1])]
         server_is_down.clear()
-        until(lambda: len(recorded) == 4)
+        wait_until(lambda: len(recorded) == 4)
 
     assert recorded[2:] == [("removed", [1]), ("added", [2])]
     assert live.spuid == spuid
@@ -361,7 +360,7 @@ def test_tokens_are_fetched_from_external_identity_provider():
                 "SELECT ?v { <a:p> <a:v> ?v }", on_added=lambda rows: recorded.append(numbers(rows))
             )
             client.update("INSERT DATA { <a:p> <a:v> 1 }")
-            until(lambda: recorded == [[1]])
+            wait_until(lambda: recorded == [[1]])
         wrong = ClientCredentials(CLIENT, issuer=provider.issuer, client_secret="wrong")
         with pytest.raises(BrokerRefused, match="no token for 'app'") as raised:
             wrong.token()

@@ -5,9 +5,10 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from support.applications import monitoring_profile, run_service, until
+from support.applications import monitoring_profile, run_service
 from support.monitoring import FORMATS, MAPPINGS, PRESENT, add_profile_mappings, rows
 from support.running import RunningBroker
+from support.waiting import until
 
 from triplewire.conf.monitoring.adapter import MqttAdapter, MqttMessageCounts
 from triplewire.conf.monitoring.topics_manager import TopicMappingManager, TopicToObservationMapping
@@ -87,7 +88,7 @@ async def test_messages_sent_during_broker_outage_are_applied_in_order_afterward
             await until(lambda: adapter.mqtt_connection.received_message_queue.qsize() >= 19)
             assert adapter.message_counts.updates == 1
             broker = await asyncio.to_thread(RunningBroker.start, *data, *ports, memory=False)
-            await until(lambda: adapter.message_counts.updates == 201, timeout_s=60)
+            await until(lambda: adapter.message_counts.updates == 201)
         assert [row["value"].value for row in await rows(broker.http, PRESENT)] == ["201"]
     finally:
         broker.stop()

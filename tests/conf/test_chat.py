@@ -6,7 +6,8 @@ import asyncio
 
 import pytest
 from pyoxigraph import NamedNode
-from support.applications import chat_profile, poll_until_equal, until
+from support.applications import chat_profile, poll_until_equal
+from support.waiting import until
 
 from triplewire.clients import AsyncConsumer, AsyncProducer, AsyncSparqlClient, ConnectionLost
 from triplewire.conf.chat.all_to_all import ChatMessageCounts, CountingListener, run_all_to_all_benchmark

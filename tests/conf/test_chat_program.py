@@ -8,7 +8,7 @@ import sys
 import pytest
 from support import preloaded
 from support.applications import CHAT
-from support.faults import until
+from support.waiting import wait_until
 
 from triplewire.clients import SparqlClient
 
@@ -131,7 +131,7 @@ def test_chat_benchmark_reports_broker_loss_in_one_line(fresh_broker):
     ) as process:
         query = "PREFIX schema: <http://schema.org/> ASK { GRAPH ?g { ?message schema:dateSent ?time } }"
         with SparqlClient(fresh_broker.http) as client:
-            until(lambda: client.ask(query))
+            wait_until(lambda: client.ask(query))
         fresh_broker.kill()
         _, errors = process.communicate(timeout=30)
     assert process.returncode == 3

@@ -7,8 +7,9 @@ from collections import defaultdict
 from decimal import Decimal
 
 import pytest
-from support.applications import run_service, until
+from support.applications import run_service
 from support.monitoring import PRESENT, STORED, TOPICS, add_profile_mappings, message, observation, rows
+from support.waiting import until
 
 from triplewire.conf.monitoring.adapter import MqttAdapter, MqttMessageCounts
 from triplewire.conf.monitoring.storing import ObservationHistoryWriter

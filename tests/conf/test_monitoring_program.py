@@ -9,8 +9,9 @@ from contextlib import contextmanager
 import httpx
 import pytest
 from support import preloaded
-from support.applications import MONITORING, poll_until_equal, until
+from support.applications import MONITORING, poll_until_equal
 from support.monitoring import PRESENT, STORED, clear_stores, rows
+from support.waiting import until
 
 pytestmark = pytest.mark.slow
 

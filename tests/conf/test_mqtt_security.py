@@ -13,9 +13,10 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
-from support.applications import run_service, until
+from support.applications import run_service
 from support.certificates import add_ca_extensions
 from support.requirements import program
+from support.waiting import until
 
 from triplewire.clients.mqtt.link import ReconnectingMqttSubscriber
 from triplewire.clients.mqtt.settings import MqttSettings, MqttTlsFiles

@@ -6,7 +6,8 @@ import asyncio
 import io
 
 import pytest
-from support.applications import run_service, until
+from support.applications import run_service
+from support.waiting import until
 
 from triplewire.broker.runtime.tasks import finish_before_cancel
 from triplewire.clients import BrokerRefused, ConnectionLost

@@ -5,8 +5,9 @@ from __future__ import annotations
 import io
 from datetime import UTC, datetime, timedelta
 
-from support.applications import run_service, until
+from support.applications import run_service
 from support.monitoring import add_profile_mappings
+from support.waiting import until
 
 from triplewire.clients import AsyncProducer
 from triplewire.conf.monitoring.values import STALE_OBSERVATION_QUERY_OVERRIDES, StaleObservationReporter

@@ -5,9 +5,10 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from support.applications import monitoring_profile, run_service, until
+from support.applications import monitoring_profile, run_service
 from support.monitoring import FORMATS, MAPPINGS, STORED, TOPICS, add_profile_mappings, observation, rows
 from support.running import RunningBroker
+from support.waiting import until
 
 from triplewire.clients import AsyncProducer
 from triplewire.conf.command_line import build_jsap_endpoint_settings

@@ -6,8 +6,9 @@ import asyncio
 
 import pytest
 from pyoxigraph import Literal, NamedNode
-from support.applications import run_service, until
+from support.applications import run_service
 from support.monitoring import MAPPINGS, add_profile_mappings, rows
+from support.waiting import until
 
 from triplewire.broker.errors import ProfileError
 from triplewire.conf.monitoring.adapter import MqttAdapter

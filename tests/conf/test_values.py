@@ -5,8 +5,9 @@ from __future__ import annotations
 import io
 
 from pyoxigraph import Literal, NamedNode
-from support.applications import MONITORING, run_service, until
+from support.applications import MONITORING, run_service
 from support.monitoring import add_profile_mappings
+from support.waiting import until
 
 from triplewire.clients import AsyncProducer
 from triplewire.conf.monitoring.values import ObservationValuesDisplay

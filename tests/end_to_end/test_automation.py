@@ -17,8 +17,9 @@ from support.automation import PREFIXES, compute_naive_closure, random_update
 from support.building import SODA, find_soda_hall_files, read_tutorial_file
 from support.following import PREFIX, rows, update, wait_until_caught_up
 from support.running import RunningBroker, free_port
-from support.sharing import SharedDatasetCluster, wait_until
+from support.sharing import SharedDatasetCluster
 from support.subscriber import AccumulatedResults, Subscriber, bag
+from support.waiting import wait_until
 from support.webhooks import WebhookServer
 
 SETTINGS = (

@@ -11,11 +11,11 @@ from contextlib import contextmanager
 from urllib.parse import quote
 
 import pytest
-from support.faults import until
 from support.raw import RawHttpConnection
 from support.running import RunningBroker
 from support.sparql import UPDATE, Sparql
 from support.subscriber import Subscriber, values
+from support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -90,7 +90,7 @@ def test_endless_update_does_not_block_queries(tmp_path, engine, before):
             writer.send(f"POST /update HTTP/1.1\r\nHost: x\r\nContent-Type: {UPDATE}\r\n")
             writer.send(f"Content-Length: {len(update)}\r\n\r\n", update)
             sparql.wait_for_health(waiting=1)
-            until(lambda: sparql.health()["busy_s"] > 0.2)  # the core is well into the update
+            wait_until(lambda: sparql.health()["busy_s"] > 0.2)  # the core is well into the update
             for _ in range(ROUNDS):
                 assert not sparql.ask("ASK { <urn:x> <urn:y> ?n }")
             assert sparql.health()["waiting"] == 1

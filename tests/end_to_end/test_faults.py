@@ -25,10 +25,10 @@ from support.faults import (
     limit_file_descriptors,
     logged_tracebacks,
     small_disk,
-    until,
 )
 from support.requirements import missing
 from support.running import RunningBroker, RunningOxigraph, free_port
+from support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -56,14 +56,14 @@ def test_connected_clients_are_served_while_file_descriptors_run_out(tmp_path, b
         assert client.insert(0)
         with limit_file_descriptors(broker.process.pid):
             assert all(client.insert(number) for number in range(1, 20))
-            until(lambda: client.health()["journal"]["unsynced_bytes"] == 0)
+            wait_until(lambda: client.health()["journal"]["unsynced_bytes"] == 0)
             assert client.health()["status"] == "degraded"
             assert "Too many open files" in client.health()["problems"]["files"]["reason"]
             with pytest.raises(httpx.TransportError):
                 httpx.get(f"{broker.http}/health", timeout=1)
-            until(lambda: "files: " in broker.log)
+            wait_until(lambda: "files: " in broker.log)
         assert client.insert(20)
-        until(lambda: client.health()["status"] == "ok")
+        wait_until(lambda: client.health()["status"] == "ok")
         assert httpx.get(f"{broker.http}/health").is_success
         assert client.numbers() == set(range(21))
     assert not logged_tracebacks(broker)
@@ -96,7 +96,7 @@ def test_full_disk_refuses_updates_and_serves_queries_until_space_is_free(
             assert client.health()["status"] == "degraded"
             assert "No space left" in client.health()["problems"]["updates"]["reason"]
             filler.unlink()
-            until(lambda: client.health()["status"] == "ok")
+            wait_until(lambda: client.health()["status"] == "ok")
             assert client.insert(number, 100_000)
             assert client.numbers() == stored_numbers | {number}
         assert not logged_tracebacks(broker)
@@ -123,15 +123,15 @@ def test_follower_waits_for_a_leader_that_starts_late_or_stalls(tmp_path, broker
     brokers_to_stop.insert(0, follower)
     with SingleConnectionClient(leader) as client, SingleConnectionClient(follower) as follower_client:
         assert client.insert(1)
-        until(lambda: follower_client.numbers() == {1})
-        until(lambda: follower_client.health()["status"] == "ok")
+        wait_until(lambda: follower_client.numbers() == {1})
+        wait_until(lambda: follower_client.health()["status"] == "ok")
         leader.process.send_signal(signal.SIGSTOP)
         try:
-            until(lambda: "leader" in follower_client.problems(), 60)
+            wait_until(lambda: "leader" in follower_client.problems())
             assert follower_client.numbers() == {1}
         finally:
             leader.process.send_signal(signal.SIGCONT)
-        until(lambda: follower_client.health()["status"] == "ok")
+        wait_until(lambda: follower_client.health()["status"] == "ok")
         assert follower_client.insert(2)
         assert client.numbers() == {1, 2}
 
@@ -145,10 +145,10 @@ def test_remote_store_is_used_again_after_an_outage():
     try:
         with SingleConnectionClient(broker) as client:
             for number in (1, 2):
-                until(lambda: "endpoint" in client.problems())
+                wait_until(lambda: "endpoint" in client.problems())
                 assert not client.insert(0)
                 endpoint = RunningOxigraph.start(port=port)
-                until(lambda: client.health()["status"] == "ok")
+                wait_until(lambda: client.health()["status"] == "ok")
                 assert client.insert(number)
                 assert client.numbers() == {number}
                 endpoint.stop()
@@ -205,9 +205,9 @@ def test_compaction_fails_on_a_full_temp_disk_only_if_the_broker_has_no_data_dir
             client.insert(2, 50_000)
             replace(500)
             if persistent:
-                until(renewals)
+                wait_until(renewals)
             else:
-                until(lambda: "renewals" in client.problems())
+                wait_until(lambda: "renewals" in client.problems())
                 assert str(small) in client.health()["problems"]["renewals"]["reason"]
                 filler.unlink()
             assert client.numbers() == {1, 2}
@@ -235,12 +235,12 @@ def test_clock_jump_is_reported_and_does_not_affect_later_timestamps(tmp_path, b
         assert client.insert(0)
         clock.write_text(ahead)
         assert client.insert(1)
-        until(lambda: "clock" in client.problems())
+        wait_until(lambda: "clock" in client.problems())
         assert client.insert(2)
         clock.write_text("+0")
         for number in range(3, 12):
             assert client.insert(number)
-        until(lambda: client.health()["status"] == "ok")
+        wait_until(lambda: client.health()["status"] == "ok")
     time.sleep(1.1)  # `now` is rounded down to a whole second, and must be after the last update
     now = datetime.now(UTC).isoformat(timespec="seconds")
     out = tmp_path / "out.nq"

@@ -14,8 +14,8 @@ import urllib.parse
 
 import httpx
 import pytest
-from support.faults import until
 from support.running import RunningBroker
+from support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -94,7 +94,7 @@ def test_acknowledged_updates_survive_a_kill(tmp_path, mode):
             writers = [Writer(broker.http, writer, first) for writer in range(WRITERS)]
             for writer in writers:
                 writer.start()
-            until(lambda writers=writers: all(writer.acknowledged for writer in writers))
+            wait_until(lambda writers=writers: all(writer.acknowledged for writer in writers))
             time.sleep(rng.uniform(0.0, 0.8))
         finally:
             broker.kill()

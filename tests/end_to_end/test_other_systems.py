@@ -15,10 +15,10 @@ from urllib.parse import quote
 import httpx
 import psutil
 import pytest
-from support.faults import until
 from support.raw import RawHttpConnection
 from support.readers import EX, WORST, ring, watch_for_work
 from support.running import RunningBroker
+from support.waiting import wait_until
 
 from triplewire.broker.dataset import store_files
 from triplewire.broker.runtime.files import write_and_fsync
@@ -68,9 +68,9 @@ def test_macos_reader_inherits_no_files_and_ends_with_a_killed_broker(macos, kin
             raw.send(
                 f"GET /query?query={quote(f'PREFIX : <{EX}> {WORST[kind]}')} HTTP/1.1\r\nHost: x\r\n\r\n"
             )
-            until(is_working)
+            wait_until(is_working)
             macos.process.kill()
-            until(lambda: has_exited(reader))
+            wait_until(lambda: has_exited(reader))
     finally:
         with contextlib.suppress(psutil.NoSuchProcess):
             reader.kill()

@@ -21,11 +21,12 @@ from support.running_relay import RunningRelay, fetch_metrics
 from support.running_tracker import RunningTracker
 from support.secured import SecuredBroker
 from support.strict_consumer import StrictConsumer
+from support.waiting import wait_until
 
 from triplewire.clients.streams import AsyncStreamConsumer, StreamPublisher, StreamSettings, new_item
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    pass
 
 pytestmark = pytest.mark.slow
 
@@ -82,14 +83,6 @@ def make_event(text):
     return new_item("urn:test", "text/plain", text.encode())
 
 
-def until(condition: Callable[[], object], timeout_s: float = 60):
-    """Wait until `condition()` is true."""
-    end = time.monotonic() + timeout_s
-    while not condition():
-        assert time.monotonic() < end, "timed out"
-        time.sleep(0.02)
-
-
 class ConsumerThread:
     """Consumer that reads a URL on a thread and collects the event bodies."""
 
@@ -130,7 +123,7 @@ def wait_until_connected(publisher, *readers):
         publisher.publish(make_event("hello"))
         time.sleep(0.05)
     publisher.publish(make_event("begin"))
-    until(lambda: all(reader.bodies[-1] == "begin" for reader in readers))
+    wait_until(lambda: all(reader.bodies[-1] == "begin" for reader in readers))
     for reader in readers:
         reader.bodies.clear()
 
@@ -184,8 +177,8 @@ def test_consumers_at_every_node_get_each_event_once_in_publisher_order(
         wait_until_connected(first, *readers)
         strict = stack.enter_context(StrictConsumer(f"{urls[1]}/compressed", pace=0))
         raw = stack.enter_context(RawConsumerThread(f"{urls[2]}/priority"))
-        until(lambda: httpx.get(f"{relays[1].pages}/health").json()["streams"]["consumers"] == 2)
-        until(lambda: httpx.get(f"{relays[0].pages}/health").json()["streams"]["consumers"] >= 2)
+        wait_until(lambda: httpx.get(f"{relays[1].pages}/health").json()["streams"]["consumers"] == 2)
+        wait_until(lambda: httpx.get(f"{relays[0].pages}/health").json()["streams"]["consumers"] >= 2)
 
         def publish(publisher, letter):
             for number in range(100):
@@ -196,8 +189,8 @@ def test_consumers_at_every_node_get_each_event_once_in_publisher_order(
             thread.start()
         for thread in threads:
             thread.join()
-        until(lambda: all(len(reader.bodies) == 200 for reader in readers))
-        until(lambda: len(strict.items) == 200 and len(raw.bodies) == 200)
+        wait_until(lambda: all(len(reader.bodies) == 200 for reader in readers))
+        wait_until(lambda: len(strict.items) == 200 and len(raw.bodies) == 200)
         expected = [[f"{letter}{number}" for number in range(100)] for letter in "ab"]
         bodies = [
             [each.body.decode() for each in strict.items],
@@ -223,7 +216,7 @@ def test_broker_stores_events_published_at_a_relay_without_consumers(start_broke
     with StreamPublisher(f"{relay.streams}/news") as publisher:
         for number in range(10):
             publisher.publish(new_item("urn:s", "text/turtle", f"<urn:s> <urn:p> {number} .".encode()))
-    until(lambda: stored() == [*range(10)])
+    wait_until(lambda: stored() == [*range(10)])
 
 
 def test_killed_relay_loses_no_events_and_its_neighbors_relink(start_relays, tracker_url):
@@ -238,7 +231,7 @@ def test_killed_relay_loses_no_events_and_its_neighbors_relink(start_relays, tra
             publisher.publish(make_event(f"a{number}"))
             if number == 80:
                 victim.kill()
-        until(lambda: all(len(reader.bodies) == 200 for reader in readers))
+        wait_until(lambda: all(len(reader.bodies) == 200 for reader in readers))
         for reader in readers:
             assert reader.bodies == [f"a{number}" for number in range(200)]
 
@@ -247,7 +240,7 @@ def test_killed_relay_loses_no_events_and_its_neighbors_relink(start_relays, tra
             return {name: len(node["neighbours"]) for name, node in nodes.items() if name[:6] == "mortal"}
 
         alive = {f"mortal-{number}" for number in (0, *range(2, 7))}
-        until(lambda: degrees() == dict.fromkeys(alive, 4))
+        wait_until(lambda: degrees() == dict.fromkeys(alive, 4))
 
 
 def test_consumer_switches_to_another_relay_when_its_relay_stops_sending_heartbeats(
@@ -265,20 +258,20 @@ def test_consumer_switches_to_another_relay_when_its_relay_stops_sending_heartbe
         def relays_in_use():
             return [at for at, relay in relays.items() if relay.figures()["triplewire_stream_consumers"] == 1]
 
-        until(lambda: len(relays_in_use()) == 1)
+        wait_until(lambda: len(relays_in_use()) == 1)
         (silent,) = relays_in_use()
         (other,) = relays.keys() - {silent}
         publisher = stack.enter_context(StreamPublisher(f"{other}/news"))
         wait_until_connected(publisher, reader)
         for number in range(20):
             publisher.publish(make_event(f"a{number}"))
-        until(lambda: len(reader.bodies) == 20)
+        wait_until(lambda: len(reader.bodies) == 20)
         process = relays[silent].process
         process.send_signal(signal.SIGSTOP)
         stack.callback(process.send_signal, signal.SIGCONT)
         for number in range(20, 40):
             publisher.publish(make_event(f"a{number}"))
-        until(lambda: len(reader.bodies) == 40)
+        wait_until(lambda: len(reader.bodies) == 40)
         assert reader.bodies == [f"a{number}" for number in range(40)]
 
 
@@ -289,18 +282,18 @@ def test_relay_without_consumers_receives_no_data(start_relays):
         publisher = stack.enter_context(StreamPublisher(f"{first_relay.streams}/news"))
         wait_until_connected(publisher, reader)
         publisher.publish(make_event("a"))
-        until(lambda: reader.bodies == ["a"])
+        wait_until(lambda: reader.bodies == ["a"])
         health = idle.figures()
         assert health["triplewire_relay_data_received_bytes_total"] == 0
         assert health["triplewire_relay_links"] == health["triplewire_relay_streams"] == 0
         with ConsumerThread(f"{idle.streams}/news") as late:
             wait_until_connected(publisher, late)
-        until(lambda: idle.figures()["triplewire_relay_streams"] == 0)
+        wait_until(lambda: idle.figures()["triplewire_relay_streams"] == 0)
         before = idle.figures()["triplewire_relay_data_received_bytes_total"]
         assert before > 0
         for number in range(20):
             publisher.publish(make_event(f"b{number}"))
-        until(lambda: reader.bodies[-1] == "b19")
+        wait_until(lambda: reader.bodies[-1] == "b19")
         assert idle.figures()["triplewire_relay_data_received_bytes_total"] == before
 
 
@@ -318,14 +311,14 @@ def test_broker_with_stream_workers_exchanges_events_with_a_relay(start_broker, 
         for number in range(20):
             publishers[0].publish(make_event(f"a{number}"))
             publishers[1].publish(make_event(f"b{number}"))
-        until(lambda: all(len(reader.bodies) == 40 for reader in readers))
+        wait_until(lambda: all(len(reader.bodies) == 40 for reader in readers))
         expected = [[f"{letter}{number}" for number in range(20)] for letter in "ab"]
         assert all(group_by_publisher(reader.bodies, "a", "b") == expected for reader in readers)
 
         def followers():
             return httpx.get(f"{broker.http}/health").json()["streams"]["of"]["news"]["followers"]
 
-        until(lambda: followers() == 3)  # two consumers, and the feed of the workers
+        wait_until(lambda: followers() == 3)  # two consumers, and the feed of the workers
 
 
 def test_publishing_at_a_relay_gets_503_when_its_tracker_is_unreachable():

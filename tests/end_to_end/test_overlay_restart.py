@@ -12,6 +12,7 @@ import pytest
 from support.running import RunningBroker
 from support.running_relay import RunningRelay
 from support.running_tracker import RunningTracker
+from support.waiting import wait_until
 
 from triplewire.broker.wire.event_reader import EventReader
 from triplewire.broker.wire.gap_markers import parse_gap_marker
@@ -20,13 +21,6 @@ from triplewire.clients.streams import StreamPublisher, new_item
 pytestmark = pytest.mark.slow
 
 RELAY_OPTIONS = ("--set", "relay.backfill_s=0.5", "--set", "relay.linger_s=300", "--set", "relay.dial_s=30")
-
-
-def until(condition, timeout_s=60):
-    end = time.monotonic() + timeout_s
-    while not condition():
-        assert time.monotonic() < end, "timed out"
-        time.sleep(0.02)
 
 
 def read_history(broker):
@@ -82,7 +76,7 @@ class OverlayCluster:
     def kill_broker(self):
         """Kill the broker once its checkpoint file covers the whole history."""
         checkpoints, count = self._data / "streams" / "news.places", len(read_history(self.broker))
-        until(
+        wait_until(
             lambda: checkpoints.exists() and struct.unpack_from("<4sQ", checkpoints.read_bytes())[1] == count
         )
         self.broker.process.kill()
@@ -100,7 +94,7 @@ def test_restarted_broker_recovers_from_relays_all_events_published_while_it_was
     cluster.start()
     cluster.wait_until_connected()
     cluster.publish("before")
-    until(lambda: "before" in read_history(cluster.broker))
+    wait_until(lambda: "before" in read_history(cluster.broker))
 
     cluster.kill_broker()
     texts = [f"meanwhile{number}" for number in range(50)]
@@ -108,7 +102,7 @@ def test_restarted_broker_recovers_from_relays_all_events_published_while_it_was
         cluster.publish(text)
     time.sleep(1.0)  # longer than relay.backfill_s, so only the broker's checkpoint makes it ask for these
     cluster.start()
-    until(lambda: texts[-1] in read_history(cluster.broker))
+    wait_until(lambda: texts[-1] in read_history(cluster.broker))
     bodies = read_history(cluster.broker)
     assert bodies[bodies.index("before") :] == ["before", *texts]
     assert len({*bodies}) == len(bodies)
@@ -119,7 +113,7 @@ def test_restarted_broker_records_a_gap_for_missed_events_that_no_relay_still_ha
     cluster.start()
     cluster.wait_until_connected()
     cluster.publish("before")
-    until(lambda: "before" in read_history(cluster.broker))
+    wait_until(lambda: "before" in read_history(cluster.broker))
     before = read_history(cluster.broker)
 
     cluster.kill_broker()
@@ -128,9 +122,9 @@ def test_restarted_broker_records_a_gap_for_missed_events_that_no_relay_still_ha
     time.sleep(2.5)  # longer than relay.kept_s
     cluster.start()
     # A relay retains the last event of a chain longer, which proves that there were earlier events.
-    until(lambda: "lost19" in read_history(cluster.broker))
+    wait_until(lambda: "lost19" in read_history(cluster.broker))
     marker = read_history(cluster.broker)[-2]
     assert marker.last - marker.first == 18
     cluster.publish("after")
-    until(lambda: "after" in read_history(cluster.broker))
+    wait_until(lambda: "after" in read_history(cluster.broker))
     assert read_history(cluster.broker) == [*before, marker, "lost19", "after"]

@@ -10,10 +10,9 @@ from urllib.parse import urlsplit
 import httpx
 import pytest
 from support.events import EventStream
-from support.faults import until
 from support.running import RunningBroker
-from support.streams import until as until_async
 from support.subscriber import values
+from support.waiting import until, wait_until
 
 from triplewire.broker.wire.event_reader import EventReader
 from triplewire.clients import AsyncSubscriber, ClientSettings, Subscriber
@@ -63,7 +62,7 @@ def test_leader_and_follower_notify_rows_once_and_in_order_as_a_now_filter_becom
             )
         for name, broker in (("a", leader), ("b", follower), ("last", leader)):
             insert_due_at(broker, seconds_from_now(0.3), name)
-            until(lambda name=name: all(f"urn:{name}" in names for names in received))
+            wait_until(lambda name=name: all(f"urn:{name}" in names for names in received))
         assert received == (["urn:a", "urn:b", "urn:last"],) * 2
     finally:
         for subscriber in subscribers:
@@ -96,11 +95,11 @@ def test_stream_of_a_query_gets_one_event_each_time_its_now_filter_admits_a_row(
         response = httpx.get(f"{broker.streams}/due/long-polling", params=params, timeout=30)
         return EventReader().feed(response.content) if response.content else []
 
-    until(events)
+    wait_until(events)
     insert_due_at(broker, seconds_from_now(0.3), "a")
-    until(lambda: len(events()) >= 2)
+    wait_until(lambda: len(events()) >= 2)
     insert_due_at(broker, seconds_from_now(0.3), "b")
-    until(lambda: len(events()) >= 3)
+    wait_until(lambda: len(events()) >= 3)
     changes = [(item.event_type, json.loads(item.body)["notification"]["addedResults"]) for item in events()]
     names = [(kind, [row["s"] for row in values(added)]) for kind, added in changes]
     assert names == [("first", []), ("added", ["urn:a"]), ("added", ["urn:b"])]
@@ -134,12 +133,12 @@ async def test_python_clients_get_rows_once_whose_now_filter_became_true_during_
             insert_due_at(broker, seconds_from_now(0), "before")
             due_time = seconds_from_now(1)
             insert_due_at(broker, due_time, "meanwhile")
-            await until_async(lambda: all(received.values()))
+            await until(lambda: all(received.values()))
             broker.stop()
             sleep_until(due_time)
             broker = start_broker(*ports)
             insert_due_at(broker, seconds_from_now(0.3), "after")
-            await until_async(lambda: all((True, "urn:after") in changes for changes in received.values()))
+            await until(lambda: all((True, "urn:after") in changes for changes in received.values()))
     expected = [(True, "urn:after"), (True, "urn:before"), (True, "urn:meanwhile")]
     assert {name: sorted(changes) for name, changes in received.items()} == {
         "blocking": expected,

@@ -9,9 +9,10 @@ from contextlib import suppress
 import httpx
 import pyoxigraph
 import pytest
-from support.faults import SingleConnectionClient, until
+from support.faults import SingleConnectionClient
 from support.power import PowerFailureSimulator
 from support.running import RunningBroker
+from support.waiting import wait_until
 
 from triplewire.broker.journal.record import decode_record
 from triplewire.broker.journal.recovery import recover
@@ -64,9 +65,9 @@ def write_and_kill(folder, count, *settings):
         early.join()
         assert len(early.acknowledged) == count
         with SingleConnectionClient(broker) as client:
-            until(lambda: client.health()["journal"]["unsynced_bytes"] == 0)
+            wait_until(lambda: client.health()["journal"]["unsynced_bytes"] == 0)
         late = Writers(broker, range(count, 1_000_000))
-        until(lambda: len(late.acknowledged) >= 100)
+        wait_until(lambda: len(late.acknowledged) >= 100)
     finally:
         broker.kill()
     late.join()

@@ -6,10 +6,10 @@ from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import quote
 
 import pytest
-from support.faults import until
 from support.raw import RawHttpConnection
 from support.running import RunningBroker
 from support.sparql import Sparql
+from support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -60,7 +60,9 @@ def test_runaway_queries_get_504_and_their_worker_processes_are_killed(start):
         readers = sparql.health()["readers"]
         assert readers["killed"] == len(RUNAWAYS)
         assert readers["children"] <= 2
-        until(lambda: sparql.query("ASK { ?s ?p ?o }").status_code == 200)  # the short limit applies here too
+        wait_until(
+            lambda: sparql.query("ASK { ?s ?p ?o }").status_code == 200
+        )  # the short limit applies here too
 
 
 def test_runaway_query_blocks_no_other_client_and_ends_with_its_connection(start):
@@ -79,4 +81,4 @@ def test_runaway_query_blocks_no_other_client_and_ends_with_its_connection(start
                 assert sparql.rows("SELECT ?o { <urn:x> <urn:y> ?o }") == [{"o": str(number)}]
             sparql.wait_for_health(reading=1)
         sparql.wait_for_health(reading=0)
-        until(lambda: sparql.health()["readers"]["killed"] == 1)
+        wait_until(lambda: sparql.health()["readers"]["killed"] == 1)

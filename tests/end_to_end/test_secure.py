@@ -7,6 +7,7 @@ import signal
 import pytest
 from support.events import EventStream
 from support.secured import PERMISSIONS, SecuredBroker
+from support.waiting import wait_until
 
 SERVICE_PATHS = (
     "/query",
@@ -276,7 +277,7 @@ def test_event_stream_ends_when_token_expires_and_resumes_with_a_new_token(tmp_p
             assert list(events) == []
         assert last.name == "error"
         assert '"invalid_grant"' in last.data
-        broker.wait(lambda: broker.update("INSERT DATA { <a> <p> 2 }").is_success)
+        wait_until(lambda: broker.update("INSERT DATA { <a> <p> 2 }").is_success)
         events, missed = open_events(broker, query, {"Last-Event-ID": first.id})
         events.close()
         notification = missed.notification
@@ -310,7 +311,7 @@ def test_sighup_reloads_valid_permissions_and_ends_affected_subscriptions(tmp_pa
         broker.permissions.write_text("[clients.some]\nscopes = 7\n")
         log_length = len(broker.running.log)
         broker.running.process.send_signal(signal.SIGHUP)
-        broker.wait(lambda: "scopes" in broker.running.log[log_length:])
+        wait_until(lambda: "scopes" in broker.running.log[log_length:])
         assert broker.http.get("/query", **query).status_code == 200
         more = PERMISSIONS.replace('read = ["http://localhost/g"]', 'read = ["*"]')
         broker.permissions.write_text(more)

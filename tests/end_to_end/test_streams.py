@@ -14,6 +14,7 @@ from support.certificates import LocalAuthority
 from support.running import RunningBroker
 from support.secured import SecuredBroker
 from support.strict_consumer import StrictConsumer
+from support.waiting import wait_until
 from websockets.exceptions import ConnectionClosed, InvalidStatus
 from websockets.sync.client import connect
 
@@ -48,15 +49,6 @@ def read_history(url: str, **parameters: str) -> list[Item]:
 
 def event_ids(items: list[Item]) -> list[str]:
     return [each.event_id for each in items]
-
-
-def until(condition, within_s: float = 30.0):
-    """Wait until `condition()` is true, and return its value."""
-    deadline = time.monotonic() + within_s
-    while not (result := condition()):
-        assert time.monotonic() < deadline, "timed out"
-        time.sleep(0.02)
-    return result
 
 
 @contextlib.contextmanager
@@ -120,14 +112,14 @@ def test_default_stream_supports_publishing_consuming_filtering_and_listing(work
 
             thread = threading.Thread(target=follow)
             thread.start()
-            until(lambda: httpx.get(f"{broker.http}/health").json()["streams"]["consumers"] == 2)
+            wait_until(lambda: httpx.get(f"{broker.http}/health").json()["streams"]["consumers"] == 2)
             plain = Item("e3", "s1", "text/plain", b"x", event_type="alarm")
             assert (
                 publish(url, make_reading(1), make_reading(2, event_type="alarm"), plain).status_code == 200
             )
             thread.join(30)
             assert event_ids(received) == ["e1", "e2", "e3"]
-            assert until(lambda: event_ids(filtered.items)) == ["e2"]
+            assert wait_until(lambda: event_ids(filtered.items)) == ["e2"]
         assert event_ids(read_history(url, ask="ASK { ?s ?p ?v FILTER(?v > 1) }")) == ["e2"]
         (listed,) = httpx.get(f"{broker.streams}/streams").json()["dcat:dataset"]
         assert listed["sosa:madeBySensor"] == [{"@type": "sosa:Sensor", "dct:identifier": "s1"}]
@@ -151,7 +143,7 @@ def test_websocket_consumer_resumes_filters_and_gets_1001_on_shutdown(workers):
             ) as alarms,
         ):
             assert json.loads(unfiltered.recv(30))["Event-Id"] == "e2"
-            until(lambda: httpx.get(f"{broker.http}/health").json()["streams"]["consumers"] == 2)
+            wait_until(lambda: httpx.get(f"{broker.http}/health").json()["streams"]["consumers"] == 2)
             assert publish(url, make_reading(3), make_reading(4, event_type="alarm")).status_code == 200
             lines = unfiltered.recv(30).splitlines()
             assert [json.loads(line)["Event-Id"] for line in lines] == ["e3", "e4"]
@@ -187,9 +179,9 @@ def test_published_events_reach_merged_and_filtered_streams_the_dataset_and_quer
         )
         assert publish(f"{base}/more", make_reading(40, event_type="alarm")).status_code == 200
         assert publish(f"{base}/alarms", make_reading(50)).status_code == 403
-        until(lambda: len(read_history(f"{base}/both")) == 3)
-        until(lambda: sorted(event_ids(read_history(f"{base}/alarms"))) == ["e30", "e40"])
-        until(lambda: len(read_history(f"{base}/high")) >= 2)
+        wait_until(lambda: len(read_history(f"{base}/both")) == 3)
+        wait_until(lambda: sorted(event_ids(read_history(f"{base}/alarms"))) == ["e30", "e40"])
+        wait_until(lambda: len(read_history(f"{base}/high")) >= 2)
         high = read_history(f"{base}/high")
         assert [each.event_type for each in high] == ["first", "added"]
         reported = json.loads(high[1].body)["notification"]["addedResults"]["results"]["bindings"]
@@ -214,12 +206,12 @@ def test_relayed_events_are_forwarded_without_waiting_for_the_batching_interval(
         run_broker(*slow, *relay, f"streams.events.url={second.streams}/events") as third,
         ConsumerThread(f"{third.streams}/events/priority") as end,
     ):
-        until(lambda: all(count_consumers(each.http) for each in (first, second)))
+        wait_until(lambda: all(count_consumers(each.http) for each in (first, second)))
         publish(f"{first.streams}/events", make_reading(0))
-        until(lambda: event_ids(end.items) == ["e0"])
+        wait_until(lambda: event_ids(end.items) == ["e0"])
         for number in range(1, 11):
             assert publish(f"{first.streams}/events", make_reading(number)).status_code == 200
-            until(lambda number=number: len(end.items) == number + 1)
+            wait_until(lambda number=number: len(end.items) == number + 1)
         assert event_ids(end.items) == [f"e{number}" for number in range(11)]
         assert len(set(end.items[-1].aggregator_ids)) == 3
 
@@ -243,17 +235,17 @@ def test_relay_delivers_each_event_once_after_source_and_relay_are_killed(tmp_pa
     )
     relay = RunningBroker.start(*relay_data, *settings, memory=False)
     try:
-        until(lambda: count_consumers(source.http))
+        wait_until(lambda: count_consumers(source.http))
         publish(f"{source.streams}/events", make_reading(1), make_reading(2))
-        until(lambda: len(read_history(f"{relay.streams}/events")) == 2)
+        wait_until(lambda: len(read_history(f"{relay.streams}/events")) == 2)
         source.kill()
         source = RunningBroker.start(*source_data, *keep, "--set", f"stream.port={port}", memory=False)
         publish(f"{source.streams}/events", make_reading(3))
-        until(lambda: len(read_history(f"{relay.streams}/events")) == 3)
+        wait_until(lambda: len(read_history(f"{relay.streams}/events")) == 3)
         relay.kill()
         publish(f"{source.streams}/events", make_reading(4))
         relay = RunningBroker.start(*relay_data, *settings, memory=False)
-        until(lambda: len(read_history(f"{relay.streams}/events")) == 4)
+        wait_until(lambda: len(read_history(f"{relay.streams}/events")) == 4)
         assert event_ids(read_history(f"{relay.streams}/events")) == ["e1", "e2", "e3", "e4"]
         assert [relay.stop(), source.stop()] == [0, 0]
     finally:
@@ -293,7 +285,7 @@ def test_publishing_consuming_and_listing_require_scope_and_stream_rights(tmp_pa
             params = {"past-events-limit": "9", "non-blocking": "1"}
             return httpx.get(f"{base}/{name}/long-polling", params=params, headers=headers)
 
-        until(lambda: b"Event-Id: e1" in read("alarms", display).content)
+        wait_until(lambda: b"Event-Id: e1" in read("alarms", display).content)
         assert [read(name, display).status_code for name in ("events", "nothing")] == [403, 403]
         assert read("events", sensor).status_code == 403
         assert read("events", {}).status_code == 401
@@ -342,13 +334,13 @@ def test_worker_processes_start_and_stop_serving_streams_created_and_deleted_at_
         )
         assert created.status_code == 201
         url = f"{broker.streams}/copy"
-        until(lambda: stream_exists(url))
+        wait_until(lambda: stream_exists(url))
         with ConsumerThread(f"{url}/stream") as consumer:
             publish(f"{broker.streams}/events", make_reading(1))
-            until(lambda: event_ids(consumer.items) == ["e1"])
+            wait_until(lambda: event_ids(consumer.items) == ["e1"])
             assert httpx.delete(f"{broker.http}/streams/copy").status_code == 204
-            until(lambda: not consumer._thread.is_alive())
-        until(lambda: not stream_exists(url))
+            wait_until(lambda: not consumer._thread.is_alive())
+        wait_until(lambda: not stream_exists(url))
 
 
 def stream_exists(url: str) -> bool:
@@ -398,7 +390,7 @@ def test_publisher_faster_than_the_store_is_throttled_without_loss():
                     assert (response.status_code, "retry-after" in response.headers) == (503, True)
                     refused += 1
                     time.sleep(0.01)
-        reported = until(
+        reported = wait_until(
             lambda: (
                 (result := httpx.get(f"{broker.http}/health").json()["streams"])["stored"] == 2000 and result
             )
@@ -420,12 +412,12 @@ def test_relay_logs_in_to_a_secured_source_broker_and_receives_its_events(tmp_pa
         )
         with run_broker(*settings) as broker:
             admin = secured.headers("admin")
-            until(lambda: count_consumers(secured.running.http, headers=admin))
+            wait_until(lambda: count_consumers(secured.running.http, headers=admin))
             sent = publish(
                 f"{secured.running.streams}/events", make_reading(1), headers=secured.headers("sensor")
             )
             assert sent.status_code == 200
-            assert until(lambda: event_ids(read_history(f"{broker.streams}/events"))) == ["e1"]
+            assert wait_until(lambda: event_ids(read_history(f"{broker.streams}/events"))) == ["e1"]
             assert httpx.get(f"{broker.http}/health").json()["streams"]["of"]["events"]["trouble"] == ""
 
 
@@ -438,7 +430,7 @@ def test_stopping_broker_sends_consumers_no_response_that_makes_them_stop_reconn
             stack.enter_context(StrictConsumer(f"{broker.streams}/events/compressed", pace=0))
             for _ in range(10)
         ]
-        until(lambda: count_consumers(broker.http) == 10)
+        wait_until(lambda: count_consumers(broker.http) == 10)
         with StreamPublisher(f"{broker.streams}/events") as publisher:
             publisher.publish(new_item("s", "text/plain", b"last"))
         for consumer in consumers:

@@ -19,9 +19,9 @@ import pytest
 from foreign.installs import conda_program, environment
 from support.book_blocks import parse_fenced_blocks
 from support.certificates import LocalAuthority
-from support.faults import until
 from support.requirements import program
 from support.running import RunningBroker, free_port
+from support.waiting import wait_until
 
 from triplewire.clients import ClientSettings, Subscriber
 from triplewire.clients.streams import (
@@ -212,11 +212,11 @@ class Receivers:
         self._subscriber.subscribe("SELECT ?o { <urn:a> <urn:p> ?o }", on_added=added)
         for thread in self._threads:
             thread.start()
-        until(lambda: self._consumer.last_seen is not None and len(self.ready) == 2)
+        wait_until(lambda: self._consumer.last_seen is not None and len(self.ready) == 2)
 
     def wait_for(self, event_id: str) -> None:
         """Wait until all four clients have received the event."""
-        until(lambda: all(event_id in ids for ids in self.received.values()), 60, lambda: self.received)
+        wait_until(lambda: all(event_id in ids for ids in self.received.values()), 60, lambda: self.received)
 
     def close(self) -> None:
         self.ended.set()
@@ -291,7 +291,7 @@ def test_no_event_is_lost_or_repeated_across_idle_time_and_broker_restart(site: 
         time.sleep(SILENCE_S)
         site.publish(1)
         assert site.broker.stop() == 0
-        until(lambda: site.get("/health").is_server_error)  # the proxy has noticed
+        wait_until(lambda: site.get("/health").is_server_error)  # the proxy has noticed
         site.start()
         site.wait()
         site.publish(2)
@@ -312,13 +312,13 @@ def test_proxy_passes_on_published_events_while_the_streaming_request_is_still_o
             received.extend(item.event_id for item in consumer)
 
         threading.Thread(target=listen, daemon=True).start()
-        until(lambda: consumer.last_seen is not None)
+        wait_until(lambda: consumer.last_seen is not None)
         with ContinuousPublisher(f"{site.url}/events", settings=settings) as publisher:
             # Each item arrives while the request is still open.
             publisher.publish(Item("small", "source", "text/plain", b"x"))
-            until(lambda: received == ["small"])
+            wait_until(lambda: received == ["small"])
             publisher.publish(Item("large", "source", "text/plain", b"x" * 2_000_000))
-            until(lambda: received == ["small", "large"])
+            wait_until(lambda: received == ["small", "large"])
 
 
 @pytest.mark.parametrize("name", sorted(KINDS))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 from support.secured import SecuredBroker
+from support.waiting import wait_until
 
 
 @pytest.fixture(scope="module")
@@ -48,7 +49,7 @@ def test_subscription_and_socket_quotas_span_all_connections_of_a_client(secured
         with secured.subscriber() as second:
             refused = subscribe(second, alias="other")
             assert "limits.client_sockets" in refused["error_description"]
-    secured.wait(lambda: secured.http.get("/health", headers=secured.headers("admin")).json()["sockets"] == 0)
+    wait_until(lambda: secured.http.get("/health", headers=secured.headers("admin")).json()["sockets"] == 0)
     with secured.subscriber() as client:
         assert "notification" in subscribe(client)
         assert "notification" in subscribe(client)

@@ -11,9 +11,9 @@ import httpx
 import pytest
 from cryptography.hazmat.primitives import serialization
 from support.certificates import LocalAuthority
-from support.faults import until
 from support.running import RunningBroker
 from support.subscriber import Subscriber
+from support.waiting import wait_until
 
 from triplewire.broker.config import TlsConfig
 from triplewire.broker.errors import ConfigError
@@ -173,4 +173,4 @@ def test_silent_client_is_disconnected_after_the_handshake_timeout(authority, po
 
 
 def _wait_for_log(broker, text):
-    until(lambda: text in broker.log, what=lambda: broker.log[-500:])
+    wait_until(lambda: text in broker.log, message=lambda: broker.log[-500:])

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import httpx
 from support.book_blocks import check_shell_block, parse_fenced_blocks
-from support.faults import until
+from support.waiting import wait_until
 
 from triplewire.clients import connect
 
@@ -44,7 +44,7 @@ def test_shell_example_prints_the_documented_output(fresh_broker, tmp_path):
         subscribe, stdout=subprocess.PIPE, text=True, env=environment, cwd=tmp_path
     ) as process:
         try:
-            until(lambda: httpx.get(f"{fresh_broker.http}/health", timeout=30).json()["subscriptions"])
+            wait_until(lambda: httpx.get(f"{fresh_broker.http}/health", timeout=30).json()["subscriptions"])
             update = ["bash", "-ec", find_block("triplewire update")]
             subprocess.run(update, check=True, env=environment, cwd=tmp_path, timeout=30)
             assert "".join(process.stdout.readline() for _ in expected.splitlines()) == expected

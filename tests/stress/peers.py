@@ -15,12 +15,13 @@ from urllib.parse import quote, urlsplit
 import httpx
 import psutil
 from support.requirements import not_permitted
+from support.waiting import until
 from websockets.asyncio.client import ClientConnection, connect
 from websockets.exceptions import ConnectionClosed
 from websockets.frames import Opcode
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Iterable
 
     from support.running import RunningBroker
 
@@ -213,14 +214,6 @@ def fold(notifications: Iterable[dict[str, Any]]) -> dict[str, Counter[str]]:
             rows[row] -= 1
         rows.update(map(row_text, notification["addedResults"]["results"]["bindings"]))
     return {spuid: +rows for spuid, rows in results_by_spuid.items()}
-
-
-async def until(condition: Callable[[], object], timeout_s: float = TIMEOUT_S) -> None:
-    """Wait until `condition()` is true."""
-    deadline = time.monotonic() + timeout_s
-    while not condition():
-        assert time.monotonic() < deadline, "timed out"
-        await asyncio.sleep(0.005)
 
 
 # Raw TCP, for behavior that client libraries do not allow.

@@ -28,8 +28,8 @@ from stress.peers import (
     reset,
     subscribe_frame,
     text_frame,
-    until,
 )
+from support.waiting import until
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

@@ -7,7 +7,8 @@ from collections import Counter
 from typing import TYPE_CHECKING
 
 import pytest
-from stress.peers import Publisher, raise_open_file_limit, until
+from stress.peers import Publisher, raise_open_file_limit
+from support.waiting import until
 
 from triplewire.clients.async_subscriber import AsyncSubscriber
 from triplewire.clients.settings import ClientSettings
@@ -98,7 +99,7 @@ async def disconnect_and_reconnect_all(broker: RunningBroker, *, resumed: bool) 
             )
         await publisher.update("DELETE DATA { <urn:gone> <urn:v> 1 }")
         may_reconnect.set()
-        await until(lambda: all(len(f.notifications) == 2 and f.connected for f in clients), 90)
+        await until(lambda: all(len(f.notifications) == 2 and f.connected for f in clients))
 
         assert [client.live.spuid == spuid for client, spuid in zip(clients, spuids, strict=True)] == [
             resumed

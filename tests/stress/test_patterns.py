@@ -7,7 +7,8 @@ from collections import Counter
 from typing import TYPE_CHECKING
 
 import pytest
-from stress.peers import Listener, Publisher, close_all, fold, open_listeners, until
+from stress.peers import Listener, Publisher, close_all, fold, open_listeners
+from support.waiting import until
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -23,10 +23,10 @@ from support.faults import (
     limit_file_descriptors,
     logged_tracebacks,
     small_disk,
-    until,
 )
 from support.running import RunningBroker
 from support.subscriber import AccumulatedResults, Subscriber, bag
+from support.waiting import wait_until
 
 pytestmark = pytest.mark.soak
 
@@ -162,7 +162,9 @@ def test_leader_and_follower_recover_from_random_faults_without_loss(tmp_path, e
                 fault = rng.choice(pair.faults())
                 with fault:
                     time.sleep(rng.uniform(0.2, 1.5))
-                took_s = until(pair.is_healthy, what=lambda: f"seed {SEED}: {pair.problems()}")
+                recovery_started_at = time.monotonic()
+                wait_until(pair.is_healthy, message=lambda: f"seed {SEED}: {pair.problems()}")
+                took_s = time.monotonic() - recovery_started_at
                 print(f"healthy {took_s:.1f} s after {fault.gen.__name__}")
                 pair.apply_notifications()
                 sizes.append(pair.resident_mb())
@@ -174,7 +176,7 @@ def test_leader_and_follower_recover_from_random_faults_without_loss(tmp_path, e
             for writer in writers:
                 writer.should_stop = True
                 writer.join()
-        until(pair.is_in_sync)
+        wait_until(pair.is_in_sync)
         for rows in pair.checked_results():
             for number, writer in enumerate(writers):
                 assert rows[f"urn:last{number}"] >= writer.acknowledged > 0

@@ -16,8 +16,8 @@ from stress.peers import (
     handshake,
     open_listeners,
     subscribe_frame,
-    until,
 )
+from support.waiting import until
 
 if TYPE_CHECKING:
     from collections.abc import Callable

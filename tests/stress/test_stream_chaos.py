@@ -22,7 +22,8 @@ from urllib.parse import urlsplit
 import httpx
 import psutil
 import pytest
-from stress.peers import raise_open_file_limit, until
+from stress.peers import raise_open_file_limit
+from support.waiting import until
 
 from triplewire.broker.errors import ConnectionLost
 from triplewire.broker.wire.event_reader import EventReader

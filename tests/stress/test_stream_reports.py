@@ -27,8 +27,8 @@ from stress.peers import (
     raise_open_file_limit,
     read_until,
     reset,
-    until,
 )
+from support.waiting import until
 from websockets.asyncio.client import connect
 
 from triplewire.broker.wire.event_reader import EventReader

@@ -137,15 +137,6 @@ async def run_service(work):
             await task
 
 
-async def until(condition, timeout_s: float = 30.0) -> None:
-    """Wait until another task or process makes `condition` true."""
-
-    async def asked():
-        return bool(condition())
-
-    await poll_until_equal(asked, True, timeout_s)
-
-
 async def poll_until_equal(question, expected, timeout_s: float = 30.0) -> None:
     """Call an async function repeatedly until it returns the expected value."""
     deadline = time.monotonic() + timeout_s

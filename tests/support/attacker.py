@@ -12,7 +12,8 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from websockets.asyncio.client import connect
 from websockets.exceptions import ConnectionClosed, InvalidHandshake
 
-from support.overlay import STREAM, until
+from support.overlay import STREAM
+from support.waiting import until
 from triplewire.gates.relay.node.links import NODE_ID_HEADER, WEBSOCKET_SUBPROTOCOL
 from triplewire.gates.relay.protocol.messages import (
     CertificateMessage,

@@ -41,10 +41,10 @@ from triplewire.broker.config import load
 
 from .applications import MOSQUITTO, Mosquitto
 from .book_blocks import FencedBlock, assert_json_matches, check_shell_block, find_triplewire_commands
-from .faults import until
 from .requirements import missing
 from .running import RunningBroker, free_port, is_listening
 from .spark import SMALL_JOBS
+from .waiting import wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -112,7 +112,7 @@ class PageRun:
             *command, documented_port = block.text.split()
             port = self.ports[int(documented_port)] = free_port()
             self._start([*command, str(port)], follows=False, ends=False)
-            until(lambda: is_listening(port))
+            wait_until(lambda: is_listening(port))
             self.site_url = f"http://localhost:{port}"
         elif block.text.startswith("mosquitto -p"):
             if MOSQUITTO is None:

@@ -35,8 +35,8 @@ class AccumulatedSubscription:
     def hear(self, notification: Notification) -> None:
         assert isinstance(notification, Notification), notification
         assert notification.sequence == self.sequence + 1
-        assert notification.delta, "a notification tells of a change"
-        assert not notification.delta.removed - self.bag, "only what was there can go"
+        assert notification.delta, "the notification is empty"
+        assert not notification.delta.removed - self.bag, "a removed row was not in the results"
         self.sequence = notification.sequence
         self.bag = notification.delta.apply(self.bag)
         self.notifications.append(notification)

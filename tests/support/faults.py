@@ -7,15 +7,11 @@ import os
 import re
 import resource
 import subprocess
-import time
 from pathlib import Path
 
 import httpx
 
 from support.requirements import not_permitted
-
-# Guards against a hang while a test waits for a broker to recover.
-SOON_S = 30.0
 
 
 @contextlib.contextmanager
@@ -85,15 +81,6 @@ class SingleConnectionClient:
 
     def problems(self):
         return self.health()["problems"].keys()
-
-
-def until(condition, within_s=SOON_S, what=lambda: "it does not hold"):
-    """Wait until `condition` is true, and return the elapsed time."""
-    began = time.monotonic()
-    while not condition():
-        assert time.monotonic() - began < within_s, f"after {within_s} s: {what()}"
-        time.sleep(0.05)
-    return time.monotonic() - began
 
 
 def logged_tracebacks(broker):

@@ -7,8 +7,8 @@ import subprocess
 import sys
 from contextlib import contextmanager
 
-from .faults import until
 from .running import free_port, is_listening
+from .waiting import wait_until
 
 EXAMPLE = """
 from fastapi import FastAPI
@@ -31,7 +31,7 @@ def mounted_broker(folder, python=sys.executable, environment=os.environ):
         subprocess.Popen(command, cwd=folder, env=environment, stdout=output, stderr=output) as server,
     ):
         try:
-            until(lambda: server.poll() is not None or is_listening(port))
+            wait_until(lambda: server.poll() is not None or is_listening(port))
             assert server.poll() is None, log.read_text()
             yield f"http://127.0.0.1:{port}/tw"
         finally:

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from support.aws_delays import REGIONS, one_way_ms
+from support.waiting import until
 from triplewire.broker.config import Config
 from triplewire.broker.config.overlay import RelayConfig, TrackerConfig
 from triplewire.broker.server.tracker import serve_tracker
@@ -26,15 +27,6 @@ _numbers = itertools.count(1)
 def items(count: int, source: str = "sensor", size: int = 100) -> list[Item]:
     """Return events with unique IDs and bodies of `size` bytes."""
     return [Item(f"{source}-{next(_numbers):07d}", source, "text/plain", b"x" * size) for _ in range(count)]
-
-
-async def until(condition, within_s: float = 60.0, what: str = "") -> None:
-    """Wait for a condition, by the event loop's clock. Raise AssertionError if it does not become true in time."""
-    clock = asyncio.get_running_loop().time
-    deadline = clock() + within_s
-    while not condition():
-        assert clock() < deadline, what() if callable(what) else what or "it did not come true"
-        await asyncio.sleep(0.01)
 
 
 @dataclass

@@ -22,7 +22,8 @@ from urllib.parse import urlsplit
 import httpx
 
 from support.aws_delays import REGIONS
-from support.overlay import STREAM, ImpairedLink, NetworkImpairment, RecordingSink, neighbors_of, until
+from support.overlay import STREAM, ImpairedLink, NetworkImpairment, RecordingSink, neighbors_of
+from support.waiting import until
 from triplewire.broker.config import Config, StreamConfig, StreamGateConfig
 from triplewire.broker.config.overlay import RelayConfig
 from triplewire.broker.server import relay as relaying
@@ -263,7 +264,7 @@ class OverlayHost:
                 for _ in range(min(_CONNECT_BATCH_SIZE, count - first))
             ]
             consumers += [protocol for _, protocol in await asyncio.gather(*created)]
-        await until(lambda: all(each.follows for each in consumers), 60)
+        await until(lambda: all(each.follows for each in consumers))
 
     async def consumed(self) -> dict[str, list[tuple[int, int]]]:
         """Return each consumer's numbers of events and of distinct events, by relay. All must still be connected."""

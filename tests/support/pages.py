@@ -7,8 +7,8 @@ from contextlib import contextmanager
 
 from playwright.sync_api import expect, sync_playwright
 
-from .faults import until
 from .requirements import missing
+from .waiting import wait_until
 
 # In order of preference. The headless shell has the same engine, and starts and opens pages faster.
 CHROMIUM_PROGRAMS = ("chromium-headless-shell", "chromium", "chromium-browser")
@@ -68,9 +68,9 @@ def lasting_highlights(page):
 
 def wait_for_animations(page):
     """Wait until no animation runs, so that colors are final."""
-    until(lambda: page.evaluate("document.getAnimations().every(one => one.playState !== 'running')"))
+    wait_until(lambda: page.evaluate("document.getAnimations().every(one => one.playState !== 'running')"))
 
 
 def until_handled(page, condition):
     """Wait for a condition set by Playwright's event handlers, which run only during calls to the page."""
-    until(lambda: page.evaluate("null") or condition())
+    wait_until(lambda: page.evaluate("null") or condition())

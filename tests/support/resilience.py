@@ -9,8 +9,9 @@ from typing import TYPE_CHECKING, Self
 
 import httpx
 
-from support.overlay import STREAM, items, neighbors_of, until
+from support.overlay import STREAM, items, neighbors_of
 from support.running_tracker import RunningTracker
+from support.waiting import until
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping
@@ -201,7 +202,7 @@ async def soon(condition, what: str = "") -> None:
     clock = asyncio.get_running_loop().time
     deadline = clock() + 60
     while not await condition():
-        assert clock() < deadline, what or "it did not come true"
+        assert clock() < deadline, what or "the condition is still false"
         await asyncio.sleep(0.05)
 
 

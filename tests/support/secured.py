@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from typing import TYPE_CHECKING, Any, Self
 
 import httpx
@@ -107,9 +106,3 @@ class SecuredBroker:
     def subscriber(self) -> Subscriber:
         """Open a subscriber connection to the WSS port."""
         return Subscriber(self.running.wss, ssl=self.authority.context())
-
-    def wait(self, condition: Any, within_s: float = 30) -> None:
-        deadline = time.monotonic() + within_s
-        while not condition():
-            assert time.monotonic() < deadline, "it did not come to that"
-            time.sleep(0.02)

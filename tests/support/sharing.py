@@ -37,15 +37,6 @@ def wait_for_updates(clients, count, timeout_s=120.0):
         time.sleep(0.01)
 
 
-def wait_until(condition, timeout_s=90.0):
-    """Wait until `condition` returns a true value, and return that value."""
-    deadline = time.monotonic() + timeout_s
-    while not (result := condition()):
-        assert time.monotonic() < deadline
-        time.sleep(0.1)
-    return result
-
-
 def send_update(broker, text, headers=None):
     """Send an update, and return the response, whatever its status."""
     return httpx.post(f"{broker.http}/update", data={"update": PREFIX + text}, headers=headers, timeout=90)

@@ -10,7 +10,7 @@ from triplewire.broker.config import StreamConfig
 from triplewire.gates.stream.stream import open_stream
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Awaitable, Callable
+    from collections.abc import AsyncIterator, Awaitable
 
     from triplewire.gates.stream.stream import Stream
 
@@ -25,13 +25,6 @@ def open_memory_stream(name: str = "events", silence_s: float = 0.0, **settings)
 def history_ids(stream) -> list[str]:
     """Return the event IDs in a stream's history."""
     return [entry.event.event_id for entry in stream.history]
-
-
-async def until(condition: Callable[[], object], timeout_s: float = 30) -> None:
-    """Wait until `condition` is true."""
-    async with asyncio.timeout(timeout_s):
-        while not condition():  # noqa: ASYNC110 - conditions have no event
-            await asyncio.sleep(0.002)
 
 
 @contextlib.asynccontextmanager

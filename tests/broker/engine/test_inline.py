@@ -8,7 +8,7 @@ import threading
 import pytest
 from support.cores import ALL, insert, values
 from support.stores import PROLOGUE
-from support.streams import until
+from support.waiting import until
 
 from triplewire.broker.config import LimitsConfig, load
 from triplewire.broker.engine.core import Core

@@ -8,7 +8,7 @@ import threading
 import zlib
 
 import pytest
-from support.streams import until
+from support.waiting import until
 
 from triplewire.broker.engine.result_stream import (
     CHUNK_BYTES,

@@ -8,7 +8,7 @@ import pytest
 from support.cores import insert, values
 from support.scheduling import Inbox, let_tasks_start
 from support.stores import EX
-from support.streams import until
+from support.waiting import until
 
 from triplewire.broker.config import LimitsConfig, load
 from triplewire.broker.errors import (

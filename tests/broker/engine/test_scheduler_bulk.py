@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 from support.scheduling import MANY, choose_first_format, let_tasks_start
-from support.streams import until
+from support.waiting import until
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import DeadlineExceeded, RequestTooLarge, TooManyRequests

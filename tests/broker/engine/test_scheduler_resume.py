@@ -10,7 +10,7 @@ import pytest
 from support.cores import ALL, NEVER, insert, values
 from support.scheduling import let_tasks_start
 from support.stores import PROLOGUE
-from support.streams import until
+from support.waiting import until
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import RequestError, TooManyRequests

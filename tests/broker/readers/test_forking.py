@@ -15,8 +15,8 @@ from pathlib import Path
 
 import pyoxigraph
 import pytest
-from support.faults import until
 from support.readers import Answering, children, deadline, quad, wanted, watch_for_work
+from support.waiting import wait_until
 
 from triplewire.broker.errors import DeadlineExceeded, StoreError
 from triplewire.broker.journal.snapshot_writer import write_snapshot_draft
@@ -174,10 +174,10 @@ def test_reader_processes_exit_when_the_broker_is_killed_even_during_a_query(kin
     with subprocess.Popen([sys.executable, "-c", script], stdout=subprocess.PIPE, text=True) as broker:
         (pid,) = map(int, broker.stdout.readline().split())
         try:
-            until(watch_for_work(pid))
+            wait_until(watch_for_work(pid))
         finally:
             broker.kill()
-    until(lambda: not is_running(pid))
+    wait_until(lambda: not is_running(pid))
 
 
 def is_running(pid):

@@ -6,8 +6,8 @@ import threading
 import time
 
 import pytest
-from support.faults import until
 from support.readers import quad
+from support.waiting import wait_until
 
 from triplewire.broker.errors import Overloaded
 from triplewire.broker.readers.memory import ReaderProcessMemoryMonitor, measure_private_bytes
@@ -27,7 +27,7 @@ def test_lone_query_over_the_memory_limit_succeeds_and_its_process_is_stopped_af
     (pid,) = world.processes()
     assert measure_private_bytes(pid) > 8 << 20
     world.pool.run_maintenance(time.monotonic())
-    until(lambda: not measure_private_bytes(pid))
+    wait_until(lambda: not measure_private_bytes(pid))
     assert world.values(COUNT_QUERY) == [str(QUAD_COUNT)]
 
 

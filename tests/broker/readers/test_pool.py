@@ -13,8 +13,8 @@ from hypothesis import strategies as st
 from pyoxigraph import BlankNode, NamedNode
 from support.deltas import histories
 from support.examples import examples
-from support.faults import until
 from support.readers import EX, GRAPH, WORST, Answering, World, deadline, odd_iri, quad, ring, watch_for_work
+from support.waiting import wait_until
 
 from triplewire.broker.errors import DeadlineExceeded, ShuttingDown, StoreError
 from triplewire.broker.model import QuadDelta
@@ -162,9 +162,9 @@ def test_close_kills_all_readers_and_fails_running_and_later_queries(make):
 
     heavy = threading.Thread(target=ask)
     heavy.start()
-    until(lambda: world.processes() - blocked)
+    wait_until(lambda: world.processes() - blocked)
     (pid,) = world.processes() - blocked
-    until(watch_for_work(pid))
+    wait_until(watch_for_work(pid))
     world.answer("ASK {}")
     closer = threading.Thread(target=world.pool.close)
     closer.start()

@@ -10,8 +10,8 @@ import httpx
 import pytest
 import websockets
 from support.running import RunningBroker
-from support.streams import until
 from support.stub_endpoint import StubEndpoint
+from support.waiting import until
 
 JSON_RESULTS_TYPE = "application/sparql-results+json"
 

@@ -34,8 +34,8 @@ from support.sharing import (
     SharedDatasetCluster,
     send_update,
     wait_for_updates,
-    wait_until,
 )
+from support.waiting import wait_until
 from support.webhooks import WebhookServer, accumulate_notifications, deduplicate_notifications
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import httpx
 import pytest
-from support.faults import until
 from support.following import dataset, following, journal, rows, update, wait_until_caught_up
 from support.idempotency import assert_replayed, send_keyed_requests
 from support.running import RunningBroker
+from support.waiting import wait_until
 
 from triplewire.clients.subscriber import Subscriber
 
@@ -103,7 +103,7 @@ def test_follower_and_leader_send_the_same_notifications(pair, updates):
         update(pair.leader, _random_update(rng, number))
     update(pair.leader, "DROP ALL ; INSERT DATA { :end :p :end }")
     wait_until_caught_up(pair.leader, follower)
-    until(
+    wait_until(
         lambda: all(
             notifications and _is_end_marker(notifications[-1]) for notifications in received.values()
         )
@@ -180,10 +180,10 @@ def test_follower_resyncs_to_a_leader_that_lost_its_last_records(pair):
         path.write_bytes(content)
     leader = pair.lead(port=port)
     update(leader, "INSERT DATA { :a :p 3 }")
-    until(lambda: following(follower)["snapshots"] >= 2)
+    wait_until(lambda: following(follower)["snapshots"] >= 2)
     wait_until_caught_up(leader, follower)
     assert rows(follower, "SELECT ?o { :a :p ?o }") == ["1", "3"]
-    until(lambda: any(notification.delta.removed for notification in received))
+    wait_until(lambda: any(notification.delta.removed for notification in received))
     subscriber.close()
     assert sum(notification.delta.removed.total() for notification in received) == 1
 
@@ -212,10 +212,10 @@ def test_follower_reloads_a_snapshot_if_the_leader_deleted_the_records_it_still_
         )
         return journal(leader_on_other_port)["first_sequence"] > follower_sequence + 1
 
-    until(write_and_check_truncation)
+    wait_until(write_and_check_truncation)
     leader_on_other_port.stop()
     leader = pair.lead(*small_journal, port=port)
-    until(lambda: following(follower)["snapshots"] >= 2)
+    wait_until(lambda: following(follower)["snapshots"] >= 2)
     wait_until_caught_up(leader, follower)
     assert dataset(follower) == dataset(leader)
 
@@ -235,7 +235,7 @@ def test_follower_killed_under_load_has_the_leader_dataset_after_a_restart(pair)
     def follow_some_updates():
         follower = pair.follow()
         first = following(follower)["sequence"]
-        until(lambda: following(follower)["sequence"] > first + 5)
+        wait_until(lambda: following(follower)["sequence"] > first + 5)
         return follower
 
     writer = threading.Thread(target=write)

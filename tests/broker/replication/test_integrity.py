@@ -9,7 +9,8 @@ import pytest
 from support import preloaded
 from support.following import following, rows, update
 from support.kafka_topics import administer, delete_records, produce
-from support.sharing import SharedDatasetCluster, send_update, wait_for_same_dataset, wait_until
+from support.sharing import SharedDatasetCluster, send_update, wait_for_same_dataset
+from support.waiting import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 VALUES = "SELECT ?o { :a :p ?o }"

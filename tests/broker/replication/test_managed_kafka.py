@@ -22,7 +22,8 @@ from support.kafka_topics import administer, create_journal_topics
 from support.quiet_server import QuietServer
 from support.requirements import program
 from support.running import free_port
-from support.sharing import send_update, wait_until
+from support.sharing import send_update
+from support.waiting import wait_until
 
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.replication.topic_admin import REFUSALS, TopicAdmin

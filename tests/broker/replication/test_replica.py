@@ -24,9 +24,9 @@ from support.sharing import (
     send_update,
     wait_for_same_dataset,
     wait_for_updates,
-    wait_until,
 )
 from support.subscriber import Subscriber, values
+from support.waiting import wait_until
 
 from triplewire.broker.journal.record import JournalRecord, encode_record
 from triplewire.broker.model import QuadDelta

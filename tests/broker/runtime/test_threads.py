@@ -7,7 +7,7 @@ import sys
 import threading
 
 import pytest
-from support.faults import until
+from support.waiting import wait_until
 
 from triplewire.broker.runtime.threads import THREAD_STACK_BYTES, FairLock, WorkerThreads
 
@@ -178,7 +178,7 @@ def test_fair_lock_goes_to_waiter_before_holder_reacquires():
     waiter = threading.Thread(target=wait_for_lock)
     with lock:
         waiter.start()
-        until(lock._next_waiter_lock.locked)
+        wait_until(lock._next_waiter_lock.locked)
     with lock:
         turns.append("holder")
     waiter.join()

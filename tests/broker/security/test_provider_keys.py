@@ -17,8 +17,8 @@ from jwt.algorithms import RSAAlgorithm
 from support.authorities import ManualEpochClock
 from support.certificates import LocalAuthority
 from support.identity_provider import DISCOVERY, JWKS, RunningProvider
-from support.streams import until
 from support.stub_endpoint import StubEndpoint
+from support.waiting import until
 
 from triplewire.broker.config import SecurityConfig
 from triplewire.broker.errors import ConfigError, Overloaded, Unauthorized

@@ -9,7 +9,7 @@ from dataclasses import fields
 import httpx
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
-from support.streams import until
+from support.waiting import until
 
 from triplewire.broker.config import Config, StreamConfig, load
 from triplewire.broker.config.overlay import RelayConfig
@@ -253,7 +253,7 @@ async def test_reconnecting_consumer_gets_each_missed_event_or_a_notice_that_it_
         last_seen = await get_newest_event_id(r2)
         async with consume_bodies(get_stream_url(r2), last_seen=last_seen, on_gap=gaps.append) as resumed:
             if kept_s > 1:
-                await until(lambda: len(resumed) == 20, 60)
+                await until(lambda: len(resumed) == 20)
             count = 20
             # Once the relay has rejoined, the next event reveals the gap.
             while not resumed or resumed[-1][0] != "b":

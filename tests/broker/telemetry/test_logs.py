@@ -9,8 +9,8 @@ from contextvars import copy_context
 
 import httpx
 import pytest
-from support.faults import until
 from support.running import RunningBroker
+from support.waiting import wait_until
 
 from triplewire.broker.telemetry.logs import JsonLinesFormatter
 from triplewire.broker.telemetry.tracing import CURRENT_TRACE, Trace
@@ -71,7 +71,7 @@ def test_text_log_lines_have_timestamp_level_and_message_and_stay_in_order_when_
     try:
         with httpx.Client(timeout=60, base_url=broker.http) as http:
             http.post("/update", data={"update": "INSERT DATA { <a:a> <a:b> 1 }"}).raise_for_status()
-            until(lambda: " INFO triplewire.gates.sparql update ok " in broker.log)
+            wait_until(lambda: " INFO triplewire.gates.sparql update ok " in broker.log)
             http.post("/update", data={"update": "INSERT DATA { <a:a> <a:b> 2, 3 }"}).raise_for_status()
             assert http.post("/update", data={"update": "wrong"}).status_code == 400
         *_, update_line, error_line = broker.log.splitlines()

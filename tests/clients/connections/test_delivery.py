@@ -12,10 +12,10 @@ import time
 from urllib.parse import urlsplit
 
 import pytest
-from support.faults import until
 from support.faulty_proxy import PAGE, Fault, FaultyProxy
 from support.following import journal
 from support.running import RunningBroker, free_port
+from support.waiting import wait_until
 
 from triplewire.broker.errors import BrokerRefused, ClientError
 from triplewire.clients import AsyncConnection, ClientSettings, Connection, Iri, connect
@@ -257,7 +257,7 @@ def test_thousand_updates_survive_faulty_proxy_and_two_broker_kills(tmp_path):
         ):
             append(app, name, range(1000))
             for records in range(100, 1000, 100):
-                until(lambda records=records, broker=broker: journal(broker)["last_sequence"] >= records)
+                wait_until(lambda records=records, broker=broker: journal(broker)["last_sequence"] >= records)
                 if records in {300, 700}:
                     broker.kill()
                     broker = start_broker()

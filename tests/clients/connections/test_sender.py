@@ -10,8 +10,8 @@ from contextlib import suppress
 from dataclasses import replace
 
 import pytest
-from support.faults import until
 from support.running import RunningBroker, free_port
+from support.waiting import wait_until
 
 from triplewire.broker.errors import BrokerRefused, ClientError
 from triplewire.clients import AsyncConnection, ClientSettings, connect
@@ -130,7 +130,7 @@ def test_updates_are_applied_once_and_in_order_across_restarts_and_kills(tmp_pat
         try:
             for _ in range(restarts):
                 target = count_applied() + rng.randint(3, 20)
-                until(lambda target=target: count_applied() >= target)
+                wait_until(lambda target=target: count_applied() >= target)
                 broker.kill() if rng.random() < 0.7 else broker.stop()
                 broker = RunningBroker.start("--http-port", port, *start, memory=False)
         finally:

@@ -8,7 +8,8 @@ from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
 import pytest
-from support.applications import run_service, until
+from support.applications import run_service
+from support.waiting import until
 
 from triplewire.broker.errors import BrokerRefused
 from triplewire.broker.model import Failure, Query

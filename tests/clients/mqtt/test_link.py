@@ -9,7 +9,8 @@ import sys
 from contextlib import asynccontextmanager
 
 import pytest
-from support.applications import run_service, until
+from support.applications import run_service
+from support.waiting import until
 
 from triplewire.clients import ClientSettings
 from triplewire.clients.mqtt.link import ReconnectingMqttSubscriber

@@ -4,7 +4,7 @@ import io
 
 import pytest
 from PIL import Image
-from support.faults import until
+from support.waiting import wait_until
 
 from triplewire.clients import ClientSettings
 from triplewire.clients.notebook import Live, chart
@@ -51,9 +51,9 @@ def test_png_file_is_updated_until_live_query_closes(fake, live, tmp_path):
     assert Image.open(io.BytesIO(first)).size == (200, 100)
 
     fake.update(insert("a", 1))
-    until(lambda: path.read_bytes() != first)
+    wait_until(lambda: path.read_bytes() != first)
     live.close()
-    until(lambda: not live_chart._redraw_thread.is_alive())
+    wait_until(lambda: not live_chart._redraw_thread.is_alive())
     assert repr(live_chart) == "<Chart of t: stopped>"
 
 
@@ -65,7 +65,7 @@ def test_redraws_are_rate_limited_and_include_last_change(fake, live, tmp_path):
         for number in range(50):
             fake.update(insert(f"room{number}", number))
             live.wait()
-        until(lambda: count_bars(frequent) == 50)
+        wait_until(lambda: count_bars(frequent) == 50)
 
     assert hourly.drawn <= 2  # the initial picture, and one for the first change
 
@@ -95,7 +95,7 @@ def test_chart_shows_error_message_instead_of_plot_while_a_y_value_is_not_numeri
 def test_chart_shows_a_note_when_the_broker_connection_is_lost(fake, live):
     live_chart = chart(live, y="t")
     fake.stop()
-    until(lambda: not live.connected)
+    wait_until(lambda: not live.connected)
 
     assert "connection is lost" in live_chart.draw().get_supxlabel()
     fake.start()

@@ -4,7 +4,7 @@ import gc
 import threading
 
 import pytest
-from support.faults import until
+from support.waiting import wait_until
 
 from triplewire.broker.errors import BrokerRefused, ClientError, ConnectionLost
 from triplewire.clients import ClientSettings
@@ -72,7 +72,7 @@ def test_history_is_bounded_and_dropped_changes_are_counted(fake):
 
 def test_frame_catches_up_after_lost_connection(fake, live):
     fake.stop()
-    until(lambda: not live.connected)
+    wait_until(lambda: not live.connected)
     assert "the connection is lost" in repr(live)
     fake.update(insert(2))
     assert numbers(live) == [1]
@@ -89,11 +89,11 @@ def test_live_query_fails_if_initial_or_later_results_exceed_rows_limit(fake):
 
     with Live(fake.ws, SELECT, settings=FAST_RECONNECT, rows_limit=2) as live:
         fake.update(insert(3))
-        until(lambda: live.closed)
+        wait_until(lambda: live.closed)
         assert "more than 2 rows" in str(live.error)
         with pytest.raises(ClientError, match="has ended"):
             live.wait(2, timeout_s=30)
-    until(lambda: fake.subscriptions == 0)
+    wait_until(lambda: fake.subscriptions == 0)
 
 
 def test_close_ends_subscription_and_keeps_frame(fake, live):
@@ -102,7 +102,7 @@ def test_close_ends_subscription_and_keeps_frame(fake, live):
 
     assert numbers(live) == [1]
     assert (live.closed, live.connected, live.error) == (True, False, None)
-    until(lambda: fake.subscriptions == 0)
+    wait_until(lambda: fake.subscriptions == 0)
 
 
 def test_garbage_collection_ends_subscription(fake):
@@ -112,7 +112,7 @@ def test_garbage_collection_ends_subscription(fake):
     del live
     gc.collect()
 
-    until(lambda: fake.subscriptions == 0)
+    wait_until(lambda: fake.subscriptions == 0)
 
 
 def test_failed_constructor_raises_and_leaves_no_subscriber_thread(broker):
@@ -125,7 +125,7 @@ def test_failed_constructor_raises_and_leaves_no_subscriber_thread(broker):
     with pytest.raises(ValueError, match="rows_limit"):
         Live(broker.http, SELECT, rows_limit=0)
 
-    until(lambda: all(thread.name != "triplewire-subscriber" for thread in threading.enumerate()))
+    wait_until(lambda: all(thread.name != "triplewire-subscriber" for thread in threading.enumerate()))
 
 
 def test_waiting_for_zero_changes_raises_value_error(live):

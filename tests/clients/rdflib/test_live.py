@@ -7,7 +7,7 @@ import threading
 
 import pytest
 from rdflib import Graph, Literal, URIRef
-from support.faults import until
+from support.waiting import wait_until
 
 from triplewire.broker.errors import BrokerRefused, ClientError
 from triplewire.broker.model import Failure
@@ -128,4 +128,4 @@ def test_wait_raises_after_timeout_or_close(fake, live):
 def test_garbage_collection_ends_subscriber_thread(fake):
     LiveGraph(fake.ws, CONSTRUCT, settings=FAST_RECONNECT)
     gc.collect()
-    until(lambda: all(thread.name != "triplewire-subscriber" for thread in threading.enumerate()))
+    wait_until(lambda: all(thread.name != "triplewire-subscriber" for thread in threading.enumerate()))

@@ -2,7 +2,7 @@ import asyncio
 from contextlib import asynccontextmanager, suppress
 
 import pytest
-from support.applications import until
+from support.waiting import until
 
 from triplewire.broker.errors import BrokerMisbehaved, ConnectionLost
 from triplewire.clients.streams import StreamSettings

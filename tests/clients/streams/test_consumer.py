@@ -6,6 +6,7 @@ import zlib
 from itertools import islice
 
 import pytest
+from support.waiting import until
 
 from triplewire.broker.errors import BrokerMisbehaved, BrokerRefused, ConnectionLost
 from triplewire.clients.streams import AsyncStreamConsumer, StreamConsumer
@@ -201,10 +202,10 @@ async def test_async_consumer_delivers_events_across_reconnects(stream, quick, i
 
         task = asyncio.create_task(follow())
         for number in range(1, 6):
-            await wait_until(lambda: stream.followers)
+            await until(lambda: stream.followers)
             stream.publish(item(number))
             stream.cut()
-        await wait_until(lambda: len(delivered) == 5)
+        await until(lambda: len(delivered) == 5)
         assert consumer.last_seen == "e5"
     await task
     assert numbers(delivered) == [1, 2, 3, 4, 5]
@@ -220,7 +221,7 @@ async def test_close_ends_iteration_in_another_task(stream, quick, there):
         return [each async for each in consumer]
 
     task = asyncio.create_task(follow())
-    await wait_until(lambda: stream.followers)
+    await until(lambda: stream.followers)
     if not there:
         stream.cut()
         await asyncio.sleep(0.05)
@@ -236,15 +237,9 @@ async def test_requesting_next_batch_marks_previous_batch_processed(stream, quic
         assert await anext(batches) == (item(1), item(2))
         assert consumer.last_seen == "none"
         waiting = asyncio.create_task(anext(batches))
-        await wait_until(lambda: consumer.last_seen == "e2")
+        await until(lambda: consumer.last_seen == "e2")
         stream.publish(item(3))
         assert await waiting == (item(3),)
-
-
-async def wait_until(condition):
-    async with asyncio.timeout(30):
-        while not condition():  # noqa: ASYNC110 - another thread changes the condition
-            await asyncio.sleep(0.005)
 
 
 def test_invalid_url_is_rejected_by_constructor():

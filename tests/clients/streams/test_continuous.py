@@ -3,7 +3,7 @@ import dataclasses
 import threading
 
 import pytest
-from support.applications import until
+from support.waiting import until
 
 from triplewire.broker.errors import BrokerRefused, ConnectionLost
 from triplewire.clients.protocol.authorization import BearerToken

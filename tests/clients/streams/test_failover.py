@@ -13,9 +13,9 @@ import httpx
 import pytest
 from support.fake_stream import FakeStream
 from support.fake_tracker import FakeTracker
-from support.faults import until
 from support.lone_stream import LoneStream
 from support.requirements import program
+from support.waiting import wait_until
 
 from triplewire.broker.errors import BrokerRefused
 from triplewire.broker.wire.event_reader import EventReader
@@ -108,7 +108,7 @@ class BackgroundConsumer:
         if self._consumer is StreamConsumer:
             self._made.close()
         elif self._thread.is_alive():
-            until(lambda: self._stop is not None or not self._thread.is_alive())
+            wait_until(lambda: self._stop is not None or not self._thread.is_alive())
             with suppress(RuntimeError):  # The loop may have stopped already.
                 self._loop.call_soon_threadsafe(self._stop.set)
         self._thread.join(30)
@@ -143,20 +143,20 @@ def test_consumer_loses_no_events_when_relays_are_killed(kind):
             FakeOverlay(relays.values()) as overlay,
             BackgroundConsumer(kind, tracker.url) as followed,
         ):
-            until(lambda: overlay.publish() or followed.items)
+            wait_until(lambda: overlay.publish() or followed.items)
             began = followed.numbers_from("left")[0]
             overlay.publish(12)
-            until(lambda: len(followed.numbers_from("left")) > 8)
+            wait_until(lambda: len(followed.numbers_from("left")) > 8)
             assert overlay.orders()[0] != overlay.orders()[1]
             one.kill()
             overlay.relays.remove(one)
             overlay.publish(12)
-            until(lambda: len(followed.numbers_from("right")) > 20)
+            wait_until(lambda: len(followed.numbers_from("right")) > 20)
             two.kill()
             overlay.relays.remove(two)
             overlay.publish(12)
             last = overlay.published - 1
-            until(lambda: {f"left-{last}", f"right-{last}"} <= set(followed.ids))
+            wait_until(lambda: {f"left-{last}", f"right-{last}"} <= set(followed.ids))
 
     for source in ("left", "right"):
         numbers = followed.numbers_from(source)
@@ -178,15 +178,15 @@ def test_switching_to_a_relay_that_lacks_one_received_event_causes_no_loss_or_du
             BackgroundConsumer(kind, tracker.url) as followed,
             StreamPublisher(one.url) as alone,
         ):
-            until(lambda: overlay.publish() or followed.items)
+            wait_until(lambda: overlay.publish() or followed.items)
             overlay.publish(10)
             alone.publish(Item("alone", "alone", "text/plain", b"1"))
-            until(lambda: "alone" in followed.ids)
+            wait_until(lambda: "alone" in followed.ids)
             one.kill()
             overlay.relays.remove(one)
             overlay.publish(10)
             last = overlay.published - 1
-            until(lambda: {f"left-{last}", f"right-{last}"} <= set(followed.ids))
+            wait_until(lambda: {f"left-{last}", f"right-{last}"} <= set(followed.ids))
 
         for source in ("left", "right"):
             numbers = followed.numbers_from(source)
@@ -199,7 +199,7 @@ def deliver_first_item(stream, followed):
     item = Item("e1", "s", "text/plain")
     stream.until(lambda: stream.followers)
     stream.publish(item)
-    until(lambda: followed.items or stream.send(encode_event(item)))
+    wait_until(lambda: followed.items or stream.send(encode_event(item)))
 
 
 @pytest.mark.parametrize("silence", ["closed", "silent", "busy"])
@@ -220,7 +220,7 @@ def test_consumer_reconnects_directly_to_its_previous_relay_if_the_tracker_fails
                 tracker.relays.clear()
             stream.cut()
             stream.publish(Item("e2", "s", "text/plain"), live=False)
-            until(lambda: len(followed.items) == 2)
+            wait_until(lambda: len(followed.items) == 2)
             assert followed.ids == ["e1", "e2"]
             assert "overlap=" in stream.requests[-1][1]
 
@@ -236,13 +236,13 @@ def test_consumer_gets_events_through_the_next_tracker_url_if_earlier_ones_are_d
             stream.until(lambda: stream.followers)
             for each in (stream, second):
                 each.publish(Item("e1", "s", "text/plain"))
-            until(lambda: followed.items)
+            wait_until(lambda: followed.items)
             first.close()
             stream.replies.extend([(503, {}, b"")] * 100)
             stream.cut()
             second.until(lambda: second.followers)
             second.publish(Item("e2", "s", "text/plain"))
-            until(lambda: len(followed.items) == 2)
+            wait_until(lambda: len(followed.items) == 2)
             assert followed.ids == ["e1", "e2"]
 
 
@@ -254,7 +254,7 @@ def test_idle_stream_stays_connected_beyond_the_timeout_for_tracker_responses(ki
             before = len(followed.lost), len(stream.requests)
             time.sleep(1.0)
             stream.publish(Item("e2", "s", "text/plain"))
-            until(lambda: "e2" in followed.ids)
+            wait_until(lambda: "e2" in followed.ids)
         assert (len(followed.lost), len(stream.requests)) == before
 
 
@@ -266,7 +266,7 @@ def test_relays_are_retried_after_all_failed_once(kind):
         with FakeTracker(relays) as tracker, BackgroundConsumer(kind, tracker.url) as followed:
             one.until(lambda: one.followers)
             one.publish(Item("e1", "s", "text/plain"))
-            until(lambda: followed.items)
+            wait_until(lambda: followed.items)
         assert [asked.get("avoid") for asked in tracker.asked] == [None, "r1", "r2", None]
 
 
@@ -279,10 +279,10 @@ def test_consumer_leaves_refusing_relay_and_fails_if_all_refuse(kind, status):
             with BackgroundConsumer(kind, tracker.url, authorization=lambda: "secret") as followed:
                 two.until(lambda: two.followers)
                 two.publish(Item("e1", "s", "text/plain"))
-                until(lambda: followed.items)
+                wait_until(lambda: followed.items)
             two.replies.extend([(status, {}, b"")] * 100)
             with BackgroundConsumer(kind, tracker.url, authorization=lambda: "secret") as followed:
-                until(lambda: followed.error)
+                wait_until(lambda: followed.error)
             assert followed.error.status == status
 
 
@@ -290,14 +290,14 @@ def test_endless_or_circular_redirects_fail(kind):
     with FakeTracker() as tracker:
         tracker.replies.extend((307, {"Location": f"/consume/events/stream?n={n}"}) for n in range(20))
         with BackgroundConsumer(kind, tracker.url) as followed:
-            until(lambda: followed.error)
+            wait_until(lambda: followed.error)
         assert followed.error.code == "bad_redirect"
         assert len(tracker.asked) == 6
 
         tracker.replies.clear()
         tracker.replies.append((308, {"Location": f"{tracker.url}/compressed"}))
         with BackgroundConsumer(kind, tracker.url) as followed:
-            until(lambda: followed.error)
+            wait_until(lambda: followed.error)
         assert "circular" in followed.error.description
 
 

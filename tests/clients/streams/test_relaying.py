@@ -2,6 +2,7 @@ import asyncio
 
 import pytest
 from support.fake_stream import FakeStream
+from support.waiting import until
 
 from triplewire.broker.errors import BrokerRefused
 from triplewire.clients.commands.streams.mirror import copy_events
@@ -14,12 +15,6 @@ def target():
         yield server
 
 
-async def wait_until(condition):
-    async with asyncio.timeout(30):
-        while not condition():  # noqa: ASYNC110 - another thread changes the condition
-            await asyncio.sleep(0.005)
-
-
 async def test_copying_a_stream_advances_its_position_only_after_the_target_accepts_the_events(
     stream, target, quick, item
 ):
@@ -30,15 +25,15 @@ async def test_copying_a_stream_advances_its_position_only_after_the_target_acce
         AsyncStreamPublisher(target.url, settings=quick) as publisher,
     ):
         task = asyncio.create_task(copy_events(consumer, publisher, quick, lost.append))
-        await wait_until(lambda: stream.followers)
+        await until(lambda: stream.followers)
         stream.publish(item(1), item(2))
-        await wait_until(lambda: lost)
+        await until(lambda: lost)
         assert consumer.last_seen is None
-        await wait_until(lambda: len(target.items) == 2)
-        await wait_until(lambda: consumer.last_seen == "e2")
+        await until(lambda: len(target.items) == 2)
+        await until(lambda: consumer.last_seen == "e2")
         stream.cut()
         stream.publish(item(3))
-        await wait_until(lambda: len(target.items) == 3)
+        await until(lambda: len(target.items) == 3)
         await consumer.close()
         await task
 

@@ -11,7 +11,7 @@ from xml.etree import ElementTree as ET
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from support.applications import until
+from support.waiting import until
 
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.model import Update

@@ -6,8 +6,8 @@ import json
 import sys
 
 import pytest
-from support.applications import until
 from support.scheduling import SchedulerHarness
+from support.waiting import until
 from support.webhooks import WebhookServer
 
 from triplewire.broker.config import load

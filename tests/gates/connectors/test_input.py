@@ -9,8 +9,9 @@ from contextlib import closing
 
 import aiomqtt
 import pytest
-from support.applications import run_service, until, write_counter_profile
+from support.applications import run_service, write_counter_profile
 from support.certificates import LocalAuthority
+from support.waiting import until
 
 from triplewire.broker.errors import EngineError, RequestError, StoreError
 from triplewire.clients.mqtt.link import ReconnectingMqttSubscriber
@@ -181,7 +182,7 @@ async def test_burst_does_not_overflow_the_default_queue_of_mosquitto(mosquitto_
         await until(lambda: "SUBACK" in mosquitto.log.read_text())
         await publish(mosquitto, "site/a", *[add(1)] * 2000)
         is_published.set()
-        await until(lambda: health()["taken"] == 2000, 90)
+        await until(lambda: health()["taken"] == 2000)
     assert await total(engine) == 2000
 
 

@@ -9,8 +9,9 @@ import httpx
 import pytest
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
 from aiokafka.admin import AIOKafkaAdminClient, NewTopic
-from support.applications import poll_until_equal, until, write_counter_profile
+from support.applications import poll_until_equal, write_counter_profile
 from support.running import RunningBroker
+from support.waiting import until
 from support.webhooks import accumulate_notifications
 
 from triplewire.broker.config.connectors import InputConfig, OutputConfig
@@ -143,7 +144,7 @@ async def test_input_accepts_gzip_lz4_snappy_and_zstd_compressed_records(kafka, 
     update = profile("INSERT DATA { <urn:s> <urn:v> ?v }", v={})
     url = f"kafka://{kafka.address}/compressed"
     async with connector("inputs", url=url, bindings={"v": "$body"}, **update) as health:
-        await until(lambda: health()["taken"] == len(codecs), 60)
+        await until(lambda: health()["taken"] == len(codecs))
         assert (health()["refused"], health()["unchanged"]) == (0, 0)
 
 
@@ -159,7 +160,7 @@ async def test_bad_kafka_records_are_refused_while_the_valid_ones_are_stored(
     update = profile("INSERT DATA { <urn:s> <urn:v> ?v ; <urn:at> ?at }", v={}, at={})
     url = f"kafka://{kafka.address}/odd"
     async with connector("inputs", url=url, bindings={"at": "$time"}, **update) as health:
-        await until(lambda: health()["taken"] == 10, 60)
+        await until(lambda: health()["taken"] == 10)
         assert health()["refused"] == 2
     rows = await engine.whole("SELECT ?v { ?s <urn:v> ?v }")
     assert sorted(int(row[0].value) for row in rows) == [0, 1, 2, 4, 5, 7, 8, 9]
@@ -181,7 +182,7 @@ async def test_events_too_large_for_kafka_are_split_or_skipped_as_undeliverable(
     rows = " ".join(f"<urn:s> <urn:v> {number} ." for number in range(1000))
     settings = {"url": f"kafka://{kafka.address}/small", "query": "SELECT ?v { ?s <urn:v> ?v }"}
     async with connector("outputs", **settings) as health:
-        await until(lambda: health()["sent"] == 1, 60)
+        await until(lambda: health()["sent"] == 1)
         for data in (rows, f'<urn:s> <urn:v> "{"x" * 1_200_000}"', '<urn:s> <urn:v> "last"'):
             await engine.scheduler.submit(Update(f"INSERT DATA {{ {data} }}"))
         records = await committed(kafka, "small", lambda records: records and b"last" in records[-1].value)

@@ -5,8 +5,9 @@ from __future__ import annotations
 from contextlib import asynccontextmanager
 
 import pytest
-from support.applications import run_service, until
+from support.applications import run_service
 from support.scheduling import SchedulerHarness
+from support.waiting import until
 from support.webhooks import WebhookServer, accumulate_notifications, deduplicate_notifications
 
 from triplewire.broker.config import LimitsConfig

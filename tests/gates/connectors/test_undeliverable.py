@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 
 import aiomqtt
 import pytest
-from support.applications import until
+from support.waiting import until
 from support.webhooks import accumulate_notifications
 
 from triplewire.broker.model import Update

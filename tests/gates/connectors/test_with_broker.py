@@ -7,8 +7,9 @@ import random
 
 import httpx
 import pytest
-from support.applications import until, write_counter_profile
+from support.applications import write_counter_profile
 from support.running import RunningBroker
+from support.waiting import until
 from support.webhooks import WebhookServer, accumulate_notifications, deduplicate_notifications
 
 from triplewire.clients import SparqlClient

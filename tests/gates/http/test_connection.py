@@ -11,10 +11,10 @@ import socket
 import zlib
 
 import pytest
-from support.faults import until
 from support.raw import RawHttpConnection, exchange
 from support.sparql import Sparql
 from support.subscriber import Subscriber
+from support.waiting import wait_until
 
 from triplewire.broker.errors import TooManyRequests
 from triplewire.gates.http.body_budget import RequestBodyMemoryBudget
@@ -262,7 +262,7 @@ def test_connection_over_the_limit_gets_503_until_another_closes(broker_with):
             assert (status, headers["retry-after"]) == (503, "1")
             assert json.loads(body)["error"] == "too_many_requests"
     with Sparql(short_timeout_broker.http) as sparql:
-        until(lambda: sparql.query("ASK {}").status_code == 200)
+        wait_until(lambda: sparql.query("ASK {}").status_code == 200)
 
 
 @pytest.mark.parametrize(
@@ -307,7 +307,7 @@ def test_requests_get_429_while_their_bodies_together_exceed_the_memory_limit(lo
         first.send(POST, "Content-Length: 90001\r\n\r\n", half)
         with Sparql(low_limit_broker.http) as sparql:
             sparql.wait_for_health(status="ok")
-            until(lambda: sparql.query(half).status_code == 429)
+            wait_until(lambda: sparql.query(half).status_code == 429)
         second.send(POST, "Content-Length: 90000\r\n\r\n", half)
         status, headers, body = second.response()
         assert (status, headers["retry-after"]) == (429, "1")
@@ -318,7 +318,7 @@ def test_requests_get_429_while_their_bodies_together_exceed_the_memory_limit(lo
         assert second.response()[0] == 400
         first.send(POST, "Content-Length: 90001\r\n\r\n", half)
     with Sparql(low_limit_broker.http) as sparql:
-        until(lambda: sparql.query(half).status_code == 400)
+        wait_until(lambda: sparql.query(half).status_code == 400)
 
 
 def test_http_and_websocket_connections_count_against_the_socket_limit_per_ip_address(low_limit_broker):
@@ -340,7 +340,7 @@ def test_http_and_websocket_connections_count_against_the_socket_limit_per_ip_ad
                     assert "has 4 sockets open" in json.loads(body)["error_description"]
                     assert "limits.address_sockets" in json.loads(body)["error_description"]
     with Sparql(low_limit_broker.http) as sparql:
-        until(lambda: sparql.query("ASK {}").status_code == 200)
+        wait_until(lambda: sparql.query("ASK {}").status_code == 200)
 
 
 def test_body_larger_than_the_total_memory_budget_is_admitted_if_it_is_the_only_one():

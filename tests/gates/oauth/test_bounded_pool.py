@@ -9,7 +9,7 @@ import time
 
 import pytest
 from support.loop_control import run_ready_tasks
-from support.streams import until
+from support.waiting import until
 
 from triplewire.broker.errors import TooManyRequests
 from triplewire.gates.oauth.server import BoundedThreadPool

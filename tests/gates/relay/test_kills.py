@@ -7,7 +7,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 
 import httpx
 import pytest
-from support.overlay import STREAM, LocalOverlay, RecordingSink, until
+from support.overlay import STREAM, LocalOverlay, RecordingSink
 from support.relay_clients import RecordingConsumer, SteadyPublisher
 from support.relays import RelayProcesses
 from support.resilience import (
@@ -21,6 +21,7 @@ from support.resilience import (
 )
 from support.running import RunningBroker
 from support.running_tracker import RunningTracker
+from support.waiting import until
 
 pytestmark = pytest.mark.slow
 
@@ -178,7 +179,7 @@ async def test_nodes_fail_over_to_the_second_tracker_and_back_without_loss(monke
 async def join(overlay, name):
     """Add a node, and wait until it has received an item."""
     await overlay.add(name)
-    await until(lambda: overlay.sinks[name].ids, what=f"{name} has no item")
+    await until(lambda: overlay.sinks[name].ids, message=f"{name} has no item")
 
 
 @pytest.mark.parametrize(
@@ -209,7 +210,7 @@ async def test_killed_relays_and_lossy_links_lose_no_event(relay_count, node_cou
             )
             for name in (first, *others)
         ]
-        await until(lambda: all(reader.given for reader in readers), what="a consumer has nothing")
+        await until(lambda: all(reader.given for reader in readers), message="a consumer has nothing")
         flow = await stack.enter_async_context(PublishingFlow(overlay, "n00", "n01", per_s=40.0))
 
         def has_consumer(name):

@@ -5,8 +5,9 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from support.overlay import STREAM, LocalOverlay, items, tracker, until
+from support.overlay import STREAM, LocalOverlay, items, tracker
 from support.resilience import PublishingFlow, TrackerProbe, links_of, reachable_nodes
+from support.waiting import until
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("simulated_time")]
 
@@ -28,7 +29,7 @@ async def assert_all_received(overlay, sent):
         expected_count = sum(len(ids[publisher]) for publisher in others)
         await until(
             lambda: len(sink.ids) >= expected_count,  # noqa: B023
-            what=lambda: f"{name} of {expected_count}: {overlay.received()}, {overlay.sinks[name].gaps}",  # noqa: B023
+            message=lambda: f"{name} of {expected_count}: {overlay.received()}, {overlay.sinks[name].gaps}",  # noqa: B023
         )
         for publisher in others:
             assert [each for each in sink.ids if each.startswith(publisher)] == ids[publisher]

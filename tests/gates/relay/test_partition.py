@@ -12,12 +12,12 @@ from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
 
 import pytest
-from support.overlay import until
 from support.relay_clients import RecordingConsumer, SteadyPublisher
 from support.resilience import assert_complete
 from support.running_relay import RunningRelay
 from support.running_tracker import RunningTracker
 from support.sites import Site, Sites, require_network_namespaces
+from support.waiting import until
 
 CUT_S = 4.0
 LONG, SHORT = "news", "traffic"

@@ -10,7 +10,8 @@ from hypothesis import strategies as st
 from support.carriers import FakeCarrier, InProcessOverlay
 from support.examples import examples
 from support.stepped import item
-from support.streams import history_ids, open_memory_stream, run_background_task, until
+from support.streams import history_ids, open_memory_stream, run_background_task
+from support.waiting import until
 
 from triplewire.broker.config import StreamConfig
 from triplewire.broker.errors import Forbidden, Overloaded, StoreError

@@ -9,9 +9,9 @@ from urllib.parse import quote
 import httpx
 import psutil
 import pytest
-from support.faults import until
 from support.raw import RawHttpConnection
 from support.sparql import Sparql
+from support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -156,7 +156,7 @@ def test_aborted_results_end_with_a_connection_reset(short_timeout_client, versi
                 raw.rest()
             return True
 
-    until(is_reset_after_headers)
+    wait_until(is_reset_after_headers)
 
 
 def test_streamed_results_are_aborted_at_the_query_time_limit(short_timeout_client):
@@ -169,7 +169,7 @@ def test_streamed_results_are_aborted_at_the_query_time_limit(short_timeout_clie
                 response.read()
             return response.status_code == 200
 
-    until(is_aborted_after_headers)
+    wait_until(is_aborted_after_headers)
     short_timeout_client.wait_for_health(reading=0)
 
 

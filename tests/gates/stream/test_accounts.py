@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from support.examples import examples
-from support.streams import until
+from support.waiting import until
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import ShuttingDown, TooManyRequests

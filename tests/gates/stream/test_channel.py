@@ -6,7 +6,7 @@ import asyncio
 import socket
 
 import pytest
-from support.streams import until
+from support.waiting import until
 
 from triplewire.broker.errors import (
     BrokerError,

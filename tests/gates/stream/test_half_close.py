@@ -7,7 +7,7 @@ import contextlib
 import socket
 import struct
 
-from support.streams import until
+from support.waiting import until
 
 from triplewire.gates.stream.responses import half_close
 

@@ -8,7 +8,8 @@ import pytest
 from support.carriers import FakeCarrier
 from support.scheduling import SchedulerHarness
 from support.stepped import item
-from support.streams import history_ids, until
+from support.streams import history_ids
+from support.waiting import until
 
 from triplewire.broker.config import (
     Config,

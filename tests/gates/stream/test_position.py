@@ -7,8 +7,8 @@ from urllib.parse import unquote
 
 import httpx
 import pytest
-from support.faults import until
 from support.lone_stream import LoneStream
+from support.waiting import wait_until
 
 from triplewire.clients.streams import Item, StreamConsumer, StreamPublisher
 
@@ -80,7 +80,7 @@ def test_client_closed_before_its_first_event_resumes_from_its_state_file_withou
     with StreamConsumer(stream.url, state=state) as first:
         thread = threading.Thread(target=list, args=(first,))
         thread.start()
-        until(lambda: first.last_seen is not None)
+        wait_until(lambda: first.last_seen is not None)
     thread.join()
     publish(stream, "in the gap")
     with StreamConsumer(stream.url, state=state) as second:

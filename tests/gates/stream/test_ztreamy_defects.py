@@ -17,7 +17,7 @@ from urllib.parse import urlsplit
 import psutil
 import pytest
 from support.running import RunningBroker
-from support.streams import until
+from support.waiting import until
 
 from triplewire.broker.wire.items import encode_event
 from triplewire.gates.stream.fanout.consumers import HttpConsumer

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import httpx
 import pytest
-from support.faults import until
+from support.waiting import wait_until
 from websockets.exceptions import ConnectionClosedError
 from websockets.sync.client import connect
 
@@ -44,7 +44,7 @@ def test_websocket_and_sse_connections_are_listed_and_can_be_disconnected(fresh_
         assert closed.value.rcvd.code == 4009
         with pytest.raises(httpx.TransportError):
             list(lines)
-    until(lambda: not list_connections(fresh_broker))
+    wait_until(lambda: not list_connections(fresh_broker))
     second_response = httpx.delete(
         f"{fresh_broker.http}/connections/{connections['events']['id']}", timeout=30
     )

@@ -11,7 +11,7 @@ from support.counting import measure_metric_increases
 from support.fake_authority import ScriptedAuthority, access
 from support.loop_control import run_ready_tasks
 from support.outboxes import delta_of, notification, step
-from support.streams import until
+from support.waiting import until
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import UnknownSubscription

@@ -8,7 +8,7 @@ from collections import Counter
 import pytest
 from support.loop_control import run_ready_tasks
 from support.outboxes import delta_of, drain_outbox, notification, step
-from support.streams import until
+from support.waiting import until
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.model import BindingsDelta, Failure, Notification, Unsubscribed

@@ -9,12 +9,12 @@ import httpx
 import pyoxigraph
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
-from support.faults import until
 from support.following import wait_until_caught_up
 from support.promtool import promtool
 from support.running import RunningBroker
 from support.secured import SecuredBroker
 from support.subscriber import Subscriber
+from support.waiting import wait_until
 
 from triplewire.broker.journal.feed import load_snapshot
 from triplewire.gates.web.metrics import _BROKER_METRIC_DEFINITIONS
@@ -223,7 +223,7 @@ def test_leader_metrics_report_that_a_stalled_replica_is_behind(persistent_broke
         rng = random.Random(1)  # repeated data would be compressed to almost nothing
         for _ in range(40):
             update(persistent_broker, f"INSERT DATA {{ <a:a> <a:b> '{rng.randbytes(250_000).hex()}' }}")
-        until(lambda: scrape(persistent_broker)["triplewire_journal_followers_behind_records"])
+        wait_until(lambda: scrape(persistent_broker)["triplewire_journal_followers_behind_records"])
         assert scrape(persistent_broker)["triplewire_journal_followers"] == 1
-    until(lambda: not scrape(persistent_broker)["triplewire_journal_followers"])
+    wait_until(lambda: not scrape(persistent_broker)["triplewire_journal_followers"])
     assert scrape(persistent_broker)["triplewire_journal_followers_behind_records"] == 0

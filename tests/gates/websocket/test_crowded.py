@@ -8,7 +8,7 @@ import json
 import pytest
 from support.cores import ALL, insert
 from support.scheduling import SchedulerHarness
-from support.streams import until
+from support.waiting import until
 from websockets.asyncio.client import connect
 
 from triplewire.broker.config import LimitsConfig, PathsConfig, WebSocketConfig

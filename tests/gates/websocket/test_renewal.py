@@ -10,6 +10,7 @@ import time
 import pytest
 from support.secured import SecuredBroker
 from support.subscriber import values
+from support.waiting import wait_until
 from websockets.exceptions import ConnectionClosed
 
 pytestmark = pytest.mark.slow
@@ -173,9 +174,9 @@ def test_expired_token_stops_notifications_and_then_ends_the_subscription(tmp_pa
         def count_subscriptions():
             return broker.http.get("/health", headers=broker.headers("admin")).json().get("subscriptions")
 
-        broker.wait(try_subscribe)
+        wait_until(try_subscribe)
         time.sleep(TOKEN_LIFETIME_S)
-        broker.wait(lambda: broker.update("INSERT DATA { <a> <p> 1 }").is_success)
+        wait_until(lambda: broker.update("INSERT DATA { <a> <p> 1 }").is_success)
         assert client.hear()["error"] == "invalid_grant"
         failure = client.hear()
         assert (failure["error"], failure["status_code"], failure["alias"]) == (
@@ -183,7 +184,7 @@ def test_expired_token_stops_notifications_and_then_ends_the_subscription(tmp_pa
             401,
             "mine",
         )
-        broker.wait(lambda: count_subscriptions() == 0)
+        wait_until(lambda: count_subscriptions() == 0)
         assert_nothing_is_pending(client)
 
 

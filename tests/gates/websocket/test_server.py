@@ -8,10 +8,10 @@ import logging
 
 import httpx
 import pytest
-from support.faults import until
 from support.raw import RawHttpConnection
 from support.sparql import Sparql
 from support.subscriber import Subscriber
+from support.waiting import wait_until
 from websockets.exceptions import ConnectionClosed
 
 ALL = "SELECT ?s ?o { ?s <p> ?o }"
@@ -83,7 +83,7 @@ def test_a_client_that_answers_pings_stays_connected(broker_with, caplog):
     caplog.set_level(logging.DEBUG, "websockets.client")
     running = broker_with("websocket.ping_interval_s=0.05", "websocket.ping_timeout_s=30")
     with Subscriber(running.ws) as client:
-        until(lambda: caplog.text.count("< PING") >= 3)
+        wait_until(lambda: caplog.text.count("< PING") >= 3)
         assert client.subscribe(ALL)["sequence"] == 0
 
 
@@ -185,7 +185,7 @@ def test_subscriber_that_does_not_read_is_closed_without_affecting_others(low_li
             sparql.update(f"DELETE WHERE {{ <s> <p> ?o }}; INSERT DATA {{ <s> <p> '{number}{text}' }}")
             assert reading.notification()["sequence"] == number + 1
         sparql.wait_for_health(subscriptions=1, sockets=1)
-    until(lambda: "is slow and is closed" in low_limit_broker.log)
+    wait_until(lambda: "is slow and is closed" in low_limit_broker.log)
 
 
 def test_incomplete_handshake_is_disconnected_after_the_open_timeout(broker_with):

@@ -18,8 +18,8 @@ from support.archives import (
     send_sample_updates,
     start_persistent_broker,
 )
-from support.faults import until
 from support.following import journal, update
+from support.waiting import wait_until
 
 from triplewire.broker.journal.segment import list_segment_start_sequences
 from triplewire.clients.historic.archive.archive import Archive
@@ -168,7 +168,7 @@ def test_continuous_archiver_resumes_after_broker_restart_and_has_all_changes_wh
             assert caught_up.acquire(timeout=WAIT_S)
             port = broker.http.rpartition(":")[2]
             broker.kill()
-            until(lambda: any(record.name == log.name for record in caplog.records), WAIT_S)
+            wait_until(lambda: any(record.name == log.name for record in caplog.records), WAIT_S)
             with start_persistent_broker(data, f"--set=http.port={port}") as again:
                 send_sample_updates(again, 2, first=2)
                 assert caught_up.acquire(timeout=WAIT_S)

@@ -8,8 +8,8 @@ import json
 import httpx
 import pytest
 from support.archives import send_sample_updates, start_persistent_broker
-from support.faults import until
 from support.following import journal
+from support.waiting import wait_until
 
 from triplewire.broker.journal.inspection import iter_journal_records
 from triplewire.clients.historic.journal.broker import HttpJournalSource
@@ -32,7 +32,7 @@ def create_origin(url, tokens=None):
 
 def wait_for_snapshots(broker):
     """Wait until no snapshot is due."""
-    until(lambda: journal(broker)["bytes_since_snapshot"] <= 8192)
+    wait_until(lambda: journal(broker)["bytes_since_snapshot"] <= 8192)
 
 
 def test_http_journal_source_reads_records_and_snapshot_and_raises_on_missing_history(tmp_path):
@@ -49,7 +49,7 @@ def test_http_journal_source_reads_records_and_snapshot_and_raises_on_missing_hi
         )
         assert begin.position.sequence < origin.find_batch_end(begin.position, 1000).sequence < end.sequence
         assert origin.find_batch_end(end, UNLIMITED_BYTES) == end
-        until(lambda: origin.find_oldest_state().snapshot_sequence is not None)
+        wait_until(lambda: origin.find_oldest_state().snapshot_sequence is not None)
         wait_for_snapshots(broker)
         snapshot = origin.find_oldest_state().snapshot_sequence
         (part,) = origin.list_snapshot_parts(snapshot)

@@ -10,9 +10,10 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from support.carriers import FakeCarrier
-from support.overlay import RecordingSink, items, until
+from support.overlay import RecordingSink, items
 from support.simulated_time import simulate_time
 from support.streams import open_memory_stream
+from support.waiting import until
 
 from triplewire.broker.config.overlay import RelayConfig
 from triplewire.gates.relay.chains import checkpoints, gaps

@@ -6,7 +6,8 @@ import asyncio
 
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-from support.overlay import RecordingSink, items, until
+from support.overlay import RecordingSink, items
+from support.waiting import until
 
 from triplewire.broker.errors import Overloaded
 from triplewire.gates.relay.chains import delivery

@@ -8,7 +8,8 @@ import time
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from support.fake_link import FakeLink
-from support.overlay import RecordingSink, items, until
+from support.overlay import RecordingSink, items
+from support.waiting import until
 
 from triplewire.broker.config.overlay import RelayConfig
 from triplewire.broker.errors import ProtocolError

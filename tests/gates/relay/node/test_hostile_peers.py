@@ -15,8 +15,9 @@ import time
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from support.attacker import Attacker
-from support.overlay import STREAM, LocalOverlay, items, tracker, until
+from support.overlay import STREAM, LocalOverlay, items, tracker
 from support.resilience import PublishingFlow
+from support.waiting import until
 
 from triplewire.gates.relay.protocol.messages import DEFAULT_LINK_FRAME_LIMITS, CertificateMessage
 from triplewire.gates.relay.protocol.signed_batches import derive_chain_id, encode_varint

@@ -10,7 +10,8 @@ from functools import partial
 import httpx
 import pytest
 from support.certificates import LocalAuthority
-from support.overlay import ImpairedLink, until
+from support.overlay import ImpairedLink
+from support.waiting import until
 from websockets.asyncio.client import connect
 from websockets.exceptions import ConnectionClosed, InvalidStatus
 

@@ -6,7 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 from support.fake_link import FakeLink
-from support.overlay import RecordingSink, until
+from support.overlay import RecordingSink
+from support.waiting import until
 
 from triplewire.broker.config.overlay import RelayConfig
 from triplewire.gates.relay.chains.counts import RelayNodeCounters

@@ -8,7 +8,8 @@ from contextlib import suppress
 
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-from support.overlay import STREAM, LocalOverlay, RecordingSink, items, neighbors_of, tracker, until
+from support.overlay import STREAM, LocalOverlay, RecordingSink, items, neighbors_of, tracker
+from support.waiting import until
 from websockets.asyncio.client import connect
 from websockets.exceptions import ConnectionClosed, InvalidStatus
 
@@ -425,7 +426,7 @@ async def test_events_that_no_neighbor_has_are_fetched_from_the_publishing_node(
                     STREAM
                 ].event_forwarder._event_sequencer.pop_due_resend_requests = lambda now: []  # noqa: ARG005
         await overlay.nodes["n00"].publish_events(STREAM, some[8:])
-        await until(lambda: len(overlay.sinks[far].ids) == 12, what=lambda: str(overlay.sinks[far].ids))
+        await until(lambda: len(overlay.sinks[far].ids) == 12, message=lambda: str(overlay.sinks[far].ids))
         assert overlay.sinks[far].ids == [item.event_id for item in some]
         assert overlay.nodes[far].counters.origins >= 1
         await until(lambda: "n00" not in {link.peer_id for link in overlay.nodes[far]._link_manager})

@@ -8,8 +8,9 @@ from contextlib import suppress
 
 import httpx
 import pytest
-from support.overlay import STREAM, LocalOverlay, items, neighbors_of, tracker, until
+from support.overlay import STREAM, LocalOverlay, items, neighbors_of, tracker
 from support.resilience import soon
+from support.waiting import until
 
 from triplewire.broker.config.overlay import RelayConfig
 from triplewire.broker.errors import ProtocolError, Unauthorized

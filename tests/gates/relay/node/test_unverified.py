@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from support.overlay import until
+from support.waiting import until
 
 from triplewire.gates.relay.node.unverified import UnverifiedMessageQueue
 from triplewire.gates.relay.protocol.messages import LeaveStreamMessage

@@ -12,6 +12,7 @@ from support.authorities import SecurityHarness
 from support.running_tracker import RunningTracker
 from support.secured import SecuredBroker
 from support.secured_overlay import GRAPH, ISSUER, PERMISSIONS, PREFIXES, SecuredOverlay
+from support.waiting import wait_until
 
 from triplewire.broker.rights import Scope
 
@@ -154,11 +155,11 @@ def test_publisher_removed_from_the_registry_gets_no_more_certificates(site):
     assert request_certificate(site, "relay", "news", "p-1")
     assert site.broker.update(taken, site.broker.headers("keeper")).status_code == 200
     try:
-        site.broker.wait(lambda: request_certificate(site, "relay", "news", "p-1") == "")
+        wait_until(lambda: request_certificate(site, "relay", "news", "p-1") == "")
     finally:
         back = taken.replace("DELETE", "INSERT")
         assert site.broker.update(back, site.broker.headers("keeper")).status_code == 200
-    site.broker.wait(lambda: request_certificate(site, "relay", "news", "p-1"))
+    wait_until(lambda: request_certificate(site, "relay", "news", "p-1"))
 
 
 def test_token_signed_with_another_key_is_refused(site, tmp_path):

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import httpx
 import pytest
-from support.overlay import until
 from support.running import RunningBroker, free_port
 from support.secured import SecuredBroker
+from support.waiting import until
 
 from triplewire.broker.config import PathsConfig
 from triplewire.broker.config.overlay import TrackerConfig

@@ -6,9 +6,9 @@ import asyncio
 from contextlib import ExitStack
 
 import pytest
-from support.overlay import until
 from support.running_relay import RunningRelay
 from support.secured_overlay import GRAPH, PREFIXES, SecuredOverlay
+from support.waiting import until
 
 from triplewire.broker.errors import BrokerRefused
 from triplewire.clients.streams import AsyncStreamConsumer, AsyncStreamPublisher, new_item

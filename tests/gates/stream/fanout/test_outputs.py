@@ -9,7 +9,7 @@ from dataclasses import replace
 
 import pytest
 from support.loop_control import advance_loop_clock
-from support.streams import until
+from support.waiting import until
 
 from triplewire.gates.stream.fanout import fanout as outputs
 from triplewire.gates.stream.fanout.deflate import compress_self_contained_blocks

@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 from support.certificates import LocalAuthority
 from support.examples import examples
 from support.loop_control import run_ready_tasks
-from support.streams import until
+from support.waiting import until
 from websockets.asyncio.client import connect
 from websockets.exceptions import ConnectionClosed, InvalidStatus
 from websockets.frames import Frame, Opcode

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 
-from support.streams import until
+from support.waiting import until
 
 from triplewire.broker.errors import Overloaded, Unauthorized
 from triplewire.broker.rights import UNRESTRICTED_ACCESS, Access, Rights, Scope

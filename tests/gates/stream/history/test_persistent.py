@@ -12,8 +12,8 @@ import time
 from pathlib import Path
 
 import pytest
-from support.faults import until
 from support.stepped import ids, item
+from support.waiting import wait_until
 
 from triplewire.broker.config import StreamConfig
 from triplewire.broker.errors import StoreError
@@ -108,8 +108,8 @@ def test_history_file_is_compacted_when_it_reaches_twice_the_size_of_its_retaine
 
     for _ in range(3):
         add(history, *range(history.last_event_number + 1, history.last_event_number + 1001))
-        until(is_small)
-    until(lambda: history._pending_rewrite_snapshot is None)
+        wait_until(is_small)
+    wait_until(lambda: history._pending_rewrite_snapshot is None)
     last = history.last_event_number
     history.close()
     reopened = open_history(path, history_items=100)
@@ -159,16 +159,16 @@ def test_events_are_rejected_after_failed_sync_until_file_is_rewritten(path, mon
     with monkeypatch.context() as patched:
         patched.setattr(history_file.os, "fsync", broken)
         add(history, 1)
-        until(lambda: history.last_persistence_error)
+        wait_until(lambda: history.last_persistence_error)
         for _ in range(3):
             with pytest.raises(StoreError, match="Input/output error"):
                 add(history, 2)
-            until(lambda: history._pending_rewrite_snapshot is None)
+            wait_until(lambda: history._pending_rewrite_snapshot is None)
         history.add([StreamEntry(2, create_command_event(HEARTBEAT_COMMAND, "t"), 1.0)])
         inode = path.stat().st_ino
     with pytest.raises(StoreError, match="Input/output error"):
         add(history, 3)
-    until(lambda: not history.last_persistence_error)
+    wait_until(lambda: not history.last_persistence_error)
     assert path.stat().st_ino != inode
     add(history, 3)
     assert ids(history) == ["e1", "e3"]
@@ -188,10 +188,12 @@ def test_failed_rewrite_is_retried_with_next_event(path, monkeypatch, caplog):
     with monkeypatch.context() as patched:
         patched.setattr(history_file, "_write_records", full)
         add(history, *range(1, 1001))
-        until(lambda: "No space left on device" in caplog.text and history._pending_rewrite_snapshot is None)
+        wait_until(
+            lambda: "No space left on device" in caplog.text and history._pending_rewrite_snapshot is None
+        )
     large = path.stat().st_size
     add(history, 1001)
-    until(lambda: path.stat().st_size < large)
+    wait_until(lambda: path.stat().st_size < large)
     history.close()
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from support.streams import until
+from support.waiting import until
 
 from tests.gates.stream.fanout.test_token_expiry import FakeAuthority
 from tests.gates.stream.serving import serving

@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from support.examples import examples
 from support.loop_control import run_ready_tasks
-from support.streams import until
+from support.waiting import until
 
 from triplewire.broker.wire.items import encode_event
 

@@ -9,7 +9,7 @@ import zlib
 
 import pytest
 from support.loop_control import run_ready_tasks
-from support.streams import until
+from support.waiting import until
 
 from triplewire.broker.errors import Overloaded
 from triplewire.broker.wire.items import encode_event

@@ -10,7 +10,7 @@ import ssl
 import pytest
 from support.certificates import LocalAuthority
 from support.loop_control import advance_loop_clock
-from support.streams import until
+from support.waiting import until
 
 from triplewire.broker.errors import Unauthorized
 from triplewire.broker.rights import Access, Rights, Scope

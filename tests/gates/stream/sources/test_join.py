@@ -9,7 +9,8 @@ import types
 
 from support.loop_control import run_ready_tasks
 from support.stepped import item
-from support.streams import history_ids, open_memory_stream, run_background_task, until
+from support.streams import history_ids, open_memory_stream, run_background_task
+from support.waiting import until
 
 from triplewire.broker.config import LimitsConfig, StreamConfig
 from triplewire.broker.wire.gap_markers import (

@@ -6,7 +6,8 @@ import asyncio
 
 from support.loop_control import run_ready_tasks
 from support.stepped import SteppedLoop, ids, item, stream_of
-from support.streams import open_memory_stream, until
+from support.streams import open_memory_stream
+from support.waiting import until
 
 from triplewire.gates.stream.sources.reader import HistoryReader
 

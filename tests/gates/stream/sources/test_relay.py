@@ -11,7 +11,8 @@ from dataclasses import replace
 import pytest
 from support.fake_tracker import FakeTracker
 from support.stepped import item
-from support.streams import history_ids, open_memory_stream, run_background_task, until
+from support.streams import history_ids, open_memory_stream, run_background_task
+from support.waiting import until
 
 from triplewire.broker.config import LimitsConfig, PathsConfig, StreamConfig, StreamGateConfig
 from triplewire.broker.errors import ConfigError

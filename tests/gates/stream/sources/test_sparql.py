@@ -7,7 +7,8 @@ import json
 import pytest
 from pyoxigraph import RdfFormat, parse
 from support.scheduling import SchedulerHarness
-from support.streams import history_ids, open_memory_stream, run_background_task, until
+from support.streams import history_ids, open_memory_stream, run_background_task
+from support.waiting import until
 
 from triplewire.broker.config import LimitsConfig, StreamConfig
 from triplewire.broker.errors import ConfigError

@@ -9,12 +9,12 @@ import threading
 
 import httpx
 import pytest
-from support.faults import until as wait_until
 from support.loop_control import run_ready_tasks
 from support.running import RunningBroker
 from support.scheduling import SchedulerHarness
 from support.stepped import item
-from support.streams import history_ids, open_memory_stream, run_background_task, until
+from support.streams import history_ids, open_memory_stream, run_background_task
+from support.waiting import until, wait_until
 
 from triplewire.broker.config import StreamConfig
 from triplewire.broker.errors import EngineError, Overloaded
