@@ -225,9 +225,7 @@ def sequence_numbers(given, ids, chain):
     numbers = []
     for each in given:
         if not isinstance(each, str):
-            numbers += (
-                range(each.first_event_number, each.last_event_number + 1) if each.chain_id == chain else ()
-            )
+            numbers += range(each.first, each.last + 1) if each.chain == chain else ()
         elif each in number_by_id:
             numbers.append(number_by_id[each])
     return numbers
