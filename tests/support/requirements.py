@@ -1,4 +1,4 @@
-"""What tests need from outside the repository: programs, privileges, and other people's test data.
+"""External requirements of the tests: programs, privileges and third-party test data.
 
 A test whose requirement is missing is skipped, and the run ends with one line that names what was missing. In CI, a
 missing program or data set fails the test instead. CONTRIBUTING.md says where to get them.
