@@ -11,7 +11,6 @@ import socket
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 import httpx
@@ -24,9 +23,6 @@ from support.strict_consumer import StrictConsumer
 from support.waiting import wait_until
 
 from triplewire.clients.streams import AsyncStreamConsumer, StreamPublisher, StreamSettings, new_item
-
-if TYPE_CHECKING:
-    pass
 
 pytestmark = pytest.mark.slow
 

@@ -60,9 +60,8 @@ def test_runaway_queries_get_504_and_their_worker_processes_are_killed(start):
         readers = sparql.health()["readers"]
         assert readers["killed"] == len(RUNAWAYS)
         assert readers["children"] <= 2
-        wait_until(
-            lambda: sparql.query("ASK { ?s ?p ?o }").status_code == 200
-        )  # the short limit applies here too
+        # The short limit applies here too.
+        wait_until(lambda: sparql.query("ASK { ?s ?p ?o }").status_code == 200)
 
 
 def test_runaway_query_blocks_no_other_client_and_ends_with_its_connection(start):
