@@ -275,9 +275,10 @@ class Stream(FeedListenersMixin):
 
     def _send_heartbeat_if_idle(self) -> None:
         """Send a heartbeat if the stream has been idle, because proxies and clients drop idle connections."""
-        idle_s = self._loop.time() - self._last_batch_sent_at
-        if self._next_batch_entries or idle_s < self._idle_before_heartbeat_s:
-            wait_s = self._idle_before_heartbeat_s - idle_s
+        # Subtract the two times last. A difference of durations can be too small to advance the clock.
+        due_at = self._last_batch_sent_at + self._idle_before_heartbeat_s
+        wait_s = due_at - self._loop.time()
+        if self._next_batch_entries or wait_s > 0:
             self._relays_unreachable_since = None
         elif not self.are_other_relays_reachable():
             # No heartbeat, so that consumers move to another relay.

@@ -11,6 +11,7 @@ from triplewire.gates.stream.history.history import StreamHistory
 from triplewire.gates.stream.stream import Stream
 
 SINCE_1970 = 1_767_225_600.0  # 2026-01-01T00:00:00Z
+_MAX_STEPS_TO_SETTLE = 100_000
 
 
 class Handle:
@@ -60,9 +61,15 @@ class SteppedLoop:
                 handle.callback(*handle.args)
 
     def settle(self):
-        """Run callbacks until none is ready at the current time."""
-        while self._ready or (self._timers and self._timers[0][0] <= self.now):
+        """Run callbacks until none is ready at the current time, or fail if they never stop.
+
+        A test's timeout does not replace this check: Hypothesis runs the example again, and the timeout fires only once.
+        """
+        for _ in range(_MAX_STEPS_TO_SETTLE):
+            if not (self._ready or (self._timers and self._timers[0][0] <= self.now)):
+                return
             self.step()
+        raise AssertionError(f"callbacks keep scheduling others at the time {self.now}")
 
     def advance(self, seconds):
         """Advance the clock, running each callback at its due time."""

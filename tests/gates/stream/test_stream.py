@@ -240,6 +240,15 @@ def test_idle_stream_sends_repeated_heartbeats(loop):
     assert reader.batches[-1].first_event_number == 4
 
 
+def test_heartbeat_is_sent_when_rounding_makes_the_idle_time_fall_short(loop):
+    stream = stream_of(loop, silence_s=10.0, window_most_s=0.0)
+    reader = BatchRecorder(stream, loop)
+    loop.advance(8.2)
+    stream.accept_events([item("e1")], "us")
+    loop.advance(25)  # the second heartbeat is due at 128.2, and 128.2 - 118.2 < 10
+    assert [batch.entries[0].event.command for batch in reader.batches[1:]] == [HEARTBEAT_COMMAND] * 2
+
+
 def test_heartbeat_id_can_be_used_to_resume_on_another_server_with_the_same_events(loop):
     stream, other = stream_of(loop, silence_s=60.0), stream_of(loop)
     reader = BatchRecorder(stream, loop)
