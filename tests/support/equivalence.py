@@ -3,6 +3,8 @@
 `CheckedCore` pairs each subscribed query with a reference evaluator. After every write, the reference evaluates the
 whole query, whether or not the core considered it affected, and each subscription must have received exactly the
 difference. Steps are recorded, so that a mismatch can be replayed and minimized (`shrink_steps`).
+
+One other difference is accepted: the MIN or MAX of `1` and `1.0` may be either. The query's comparison ends there.
 """
 
 from __future__ import annotations
@@ -20,22 +22,27 @@ from triplewire.broker.engine.core import Core
 from triplewire.broker.engine.subscriptions import SubscriptionRegistry
 from triplewire.broker.errors import BrokerError
 from triplewire.broker.model import (
+    Bindings,
     BindingsDelta,
     GraphStoreWrite,
     Notification,
     Query,
+    Row,
     SubscribeRequest,
+    Term,
     UnsubscribeRequest,
     Update,
 )
 from triplewire.spu.analysis.analysis import analyze_query
 from triplewire.spu.explanation import describe_evaluation_strategy
+from triplewire.spu.numbers import parse_number
 from triplewire.spu.units.naive import NaiveSpu
 
 from .stores import embedded
 
 LIMITS, SPARQL = LimitsConfig(), SparqlConfig()
 _ORDERED = re.compile(r"ORDER\s+BY", re.IGNORECASE)
+_MIN_OR_MAX = re.compile(r"\b(MIN|MAX)\s*\(", re.IGNORECASE)
 
 
 class NotificationMismatch(AssertionError):
@@ -68,6 +75,7 @@ class CoverageCounts:
     changed: Counter[UnitKind] = field(default_factory=Counter)
     initial_results: int = 0  # initial results that were compared
     abandoned: int = 0  # queries that the reference evaluator could no longer evaluate
+    tied: int = 0  # queries whose MIN or MAX was another of two equal numbers than the reference evaluator's
 
     def table(self) -> str:
         """Format one line per kind of processing unit, followed by the totals."""
@@ -80,6 +88,7 @@ class CoverageCounts:
         lines.append(
             f"{self.initial_results} first results compared; {self.abandoned} queries that Oxigraph gave up"
         )
+        lines.append(f"{self.tied} queries whose MIN or MAX tied")
         return "\n".join(lines)
 
 
@@ -153,7 +162,12 @@ class CheckedCore:
                 raise NotificationMismatch(f"{query} was refused: {error}") from error
             return False
         assert isinstance(received, Notification)
-        self._check_first(query, received.delta)
+        fresh = NaiveSpu(query).current_results(self.store)
+        if checked is not None and self._differs_only_by_tie(query, received, BindingsDelta.first(fresh)):
+            self.tally.tied += 1
+            self._drop_query(query, {**dict.fromkeys(checked.sequences), received.spuid: received})
+            return True
+        self._check_first(query, received.delta, fresh)
         if checked is None:
             unit, _ = self._subscriptions.find_or_create_query_group(query)
             kind = _classify_unit(self.analyse(query), unit)
@@ -162,8 +176,7 @@ class CheckedCore:
         checked.sequences[received.spuid] = received.sequence
         return True
 
-    def _check_first(self, query: Query, received: BindingsDelta) -> None:
-        fresh = NaiveSpu(query).current_results(self.store)
+    def _check_first(self, query: Query, received: BindingsDelta, fresh: Bindings) -> None:
         self.tally.initial_results += 1
         if received.vars != fresh.vars or received.added != fresh.bag() or received.removed:
             raise NotificationMismatch(f"first results of {query}\nreceived {received}\nmust be {fresh}")
@@ -201,7 +214,12 @@ class CheckedCore:
         try:
             expected = checked.reference.reevaluate(None, self.store)
         except BrokerError:
-            self._drop_failed_query(query, messages)
+            self.tally.abandoned += 1
+            self._drop_query(query, messages)
+            return
+        if all(self._differs_only_by_tie(query, message, expected) for message in messages.values()):
+            self.tally.tied += 1
+            self._drop_query(query, messages)
             return
         for spuid, message in messages.items():
             checked.sequences[spuid] = _check_message(
@@ -212,13 +230,35 @@ class CheckedCore:
             self.tally.touched[checked.kind] += checked.unit in self._subscriptions.affected_ids
             self.tally.changed[checked.kind] += bool(expected)
 
-    def _drop_failed_query(self, query: Query, messages: dict) -> None:
-        """Stop checking a query that the reference evaluator can no longer evaluate."""
-        self.tally.abandoned += 1
+    def _differs_only_by_tie(self, query: Query, message, expected: BindingsDelta) -> bool:
+        """Check whether a MIN or MAX differs from the expected one only by being an equal number that is also stored."""
+        if not _MIN_OR_MAX.search(query.sparql) or not isinstance(message, Notification | None):
+            return False
+        added, removed = (message.delta.added, message.delta.removed) if message else (Counter(), Counter())
+        difference = BindingsDelta.between(expected.vars, expected.added + removed, added + expected.removed)
+        if not difference:
+            return False
+        stored_terms = {quad.object for quad in self.store.dataset.store}
+        return _count_by_value(difference.added, stored_terms) == _count_by_value(
+            difference.removed, stored_terms
+        )
+
+    def _drop_query(self, query: Query, messages: dict) -> None:
+        """Stop checking a query, and end those of its subscriptions that `messages` have not ended."""
         del self._checked_queries[query]
         for spuid, message in messages.items():
             if message is None or isinstance(message, Notification):
                 self._core.execute_request(UnsubscribeRequest(spuid, 1))
+
+
+def _count_by_value(rows: Counter[Row], stored_terms: set[Term]) -> Counter[tuple]:
+    """Count rows, with the integers and decimals among `stored_terms` replaced by their values."""
+
+    def to_value(term):
+        number = parse_number(term) if term in stored_terms else None
+        return term if number is None or number.exact_value is None else number.exact_value
+
+    return Counter(tuple(map(to_value, row)) for row in rows.elements())
 
 
 def _check_message(message, expected: BindingsDelta, sequence: int, query: Query, kind: UnitKind) -> int:

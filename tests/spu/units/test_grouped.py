@@ -8,8 +8,9 @@ from functools import partial
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
-from pyoxigraph import Literal
+from pyoxigraph import Literal, NamedNode
 from support.accumulated_results import assert_changes_match_results
+from support.equivalence import CheckedCore, NotificationMismatch
 from support.examples import examples
 from support.sparql_strategies import PROLOGUE
 from support.stores import embedded
@@ -18,9 +19,11 @@ from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.engine.core import Core
 from triplewire.broker.engine.subscriptions import SubscriptionRegistry
 from triplewire.broker.model import Bindings, Query, SubscribeRequest, Update
+from triplewire.broker.namespaces import XSD
 from triplewire.spu.analysis.analysis import analyze_query
 from triplewire.spu.units.choice import choose_spu
 from triplewire.spu.units.grouped import AggregateQuerySpu
+from triplewire.spu.units.totals import RunningTotals
 from triplewire.spu.units.unit import order_stored_rows
 
 SPARQL = SparqlConfig()
@@ -181,6 +184,51 @@ def test_order_dependent_aggregates_remove_only_rows_that_were_sent(data, update
     assert_changes_match_results(
         ANALYSE, data, [PROLOGUE + text for text in ORDER_DEPENDENT_QUERIES], updates, _round_numbers
     )
+
+
+EQUAL_NUMBERS = [Literal(1), Literal("1", datatype=NamedNode(f"{XSD}decimal"))]
+
+
+def change_value(operation, number):
+    return Update(f"{PROLOGUE} {operation} DATA {{ :o :value {number} }}")
+
+
+@pytest.mark.parametrize("function", ["MIN", "MAX"])
+@pytest.mark.parametrize("is_tied_initially", [False, True])
+@pytest.mark.parametrize("deleted", EQUAL_NUMBERS, ids=["integer", "decimal"])
+@pytest.mark.parametrize(
+    "numbers", [EQUAL_NUMBERS, EQUAL_NUMBERS[::-1]], ids=["integer first", "decimal first"]
+)
+def test_extreme_of_two_equal_numbers_is_the_one_that_remains(function, is_tied_initially, deleted, numbers):
+    core = Core(embedded(), SubscriptionRegistry(LimitsConfig(), analyze=ANALYSE))
+    query = Query(f"{PROLOGUE} SELECT ({function}(?v) AS ?extreme) {{ ?o :value ?v }}")
+    requests = [change_value("INSERT", number) for number in numbers]
+    requests.insert(2 if is_tied_initially else 1, SubscribeRequest(query, 1))
+    rows = Counter()
+    for request in [*requests, change_value("DELETE", deleted)]:
+        for _, notification in core.execute_request(request).subscriber_messages:
+            notification.delta.apply_in_place(rows)
+    assert rows == Counter((number,) for number in numbers if number != deleted)
+
+
+def test_reference_comparison_accepts_either_of_two_equal_numbers_while_both_are_stored(monkeypatch):
+    integer, decimal = EQUAL_NUMBERS
+    query = Query(f"{PROLOGUE} SELECT (MIN(?v) AS ?least) {{ ?o :value ?v }}")
+    core = CheckedCore()
+    for step in (change_value("INSERT", decimal), query, change_value("INSERT", integer)):
+        core.take(step)
+    assert core.tally.tied == 1
+
+    core = CheckedCore()
+    for step in (change_value("INSERT", decimal), query):
+        core.take(step)
+    monkeypatch.setattr(RunningTotals, "compute_aggregate", lambda *_: decimal)
+    with pytest.raises(NotificationMismatch):
+        core.take(
+            Update(
+                f"{PROLOGUE} DELETE DATA {{ :o :value {decimal} }} ; INSERT DATA {{ :o :value {integer} }}"
+            )
+        )
 
 
 def test_stored_aggregate_rows_are_sorted_like_their_groups_in_a_new_evaluation():
