@@ -11,6 +11,7 @@ import pickle
 import signal
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from functools import cache
 from typing import Any, NoReturn, TypeAlias
 
@@ -86,6 +87,10 @@ class ReaderProcessLoop:
                     apply_encoded_deltas(store, payload)
             except (OSError, RuntimeError):  # also if its private files could only be opened read-only
                 self._send_frame_and_exit((wire.DISK_FULL_FRAME, b""))
+        elif kind == wire.OPEN_STORE_FRAME:
+            with suppress(*ERRORS_FORWARDED_TO_PARENT):  # the first query tries again, and reports the error
+                self._ensure_store_open()
+            self._parent_channel.send((wire.READY_FRAME, b""))
         elif kind == wire.REOPEN_STORE_FRAME:
             self._store = None
         else:

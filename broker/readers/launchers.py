@@ -24,7 +24,7 @@ from triplewire.broker.runtime.threads import FairLock
 
 from .backlog import UnsentDeltaBacklog, encode_deltas
 from .child import ReaderProcessLoop
-from .forking import acquire_lock_cancelably, fork_child
+from .forking import acquire_lock_cancelably, fork_child, wait_for_exit
 from .memory import AddressSpaceLimit
 from .process import ReaderProcess
 from .query import CancelCheck
@@ -157,7 +157,7 @@ class DiskStoreReaderProcessLauncher:
         register: Callable[[ReaderProcess], None],
         check_canceled: CancelCheck | None,
     ) -> None:
-        """Start a reader process and register it. The process opens the files later, at its first query."""
+        """Start a reader process and register it. The process opens the files in the background."""
         folder = self._store_path.with_name(READER_STORE_COPIES_FOLDER) / secrets.token_hex(8)
         try:
             parent_socket, child_socket = socket.socketpair()
@@ -183,18 +183,24 @@ class DiskStoreReaderProcessLauncher:
             raise StoreError(f"no process can be made: {error.strerror}") from error
         finally:
             child_socket.close()
-        with (
-            contextlib.nullcontext()
-            if check_canceled is None
-            else acquire_lock_cancelably(self._store_lock, check_canceled)
-        ):
-            has_private_files = self._create_private_store_copy(folder)
-            backlog = UnsentDeltaBacklog(max_backlog_quads if has_private_files else None)
-            register(
-                ReaderProcess(
+        try:
+            with (
+                contextlib.nullcontext()
+                if check_canceled is None
+                else acquire_lock_cancelably(self._store_lock, check_canceled)
+            ):
+                has_private_files = self._create_private_store_copy(folder)
+                backlog = UnsentDeltaBacklog(max_backlog_quads if has_private_files else None)
+                reader = ReaderProcess(
                     process, parent_socket, backlog, memory_bytes, folder if has_private_files else None
                 )
-            )
+                reader.open_store()
+                register(reader)
+        except BaseException:
+            parent_socket.close()
+            process.kill()
+            wait_for_exit(process)
+            raise
 
     def _create_private_store_copy(self, folder: Path) -> bool:
         """Back the store up into `folder` for one process, and return whether that succeeded."""

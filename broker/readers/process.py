@@ -9,6 +9,7 @@ import socket
 import time
 from collections import deque
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 
 from triplewire.broker.errors import (
@@ -35,6 +36,8 @@ _ERROR_CLASS_BY_NAME = {failure.__name__: failure for failure in ERRORS_FORWARDE
 # Shapes of queries whose ORDER BY has crashed a process. All pools share this, because a subscription sorts like
 # the same query.
 _QUERIES_THAT_CRASHED_SORTING: deque[str] = deque(maxlen=256)
+# A process that is still starting after this time is assumed to hang, and is stopped when its query is canceled.
+_MAX_START_DURATION_S = 30.0
 
 
 class OrderByCrashedProcessError(RequestError):
@@ -83,6 +86,8 @@ class ReaderProcess:
         # A stale process is stopped after its current query.
         self.must_stop_after_query = False
         self.idle_since = 0.0
+        self._is_starting = False
+        self._unsent_catch_up_frames: tuple[Frame, ...] = ()
 
     @property
     def pid(self) -> int:
@@ -93,6 +98,12 @@ class ReaderProcess:
     def is_alive(self) -> bool:
         """Whether the process is still running. Checking this reaps a process that has exited."""
         return self._process.poll() is None
+
+    def open_store(self) -> None:
+        """Ask a new process to open the files of the on-disk store. Its first query waits until that is done."""
+        self._is_starting = True
+        with suppress(wire.ChannelClosed):  # the first query reports that the process has died
+            self._channel.send((wire.OPEN_STORE_FRAME, b""))
 
     def run_query(
         self,
@@ -112,6 +123,10 @@ class ReaderProcess:
             TimeBudgetExceeded: The query exceeded its limit on processor time.
             EngineError: Oxigraph panicked.
         """
+        self._unsent_catch_up_frames += catch_up_frames
+        if self._is_starting:
+            self._wait_until_started(check_canceled)
+        catch_up_frames, self._unsent_catch_up_frames = self._unsent_catch_up_frames, ()
         self.is_idle = self._has_responded_to_query = False
         check_canceled = wrap_with_resident_limit(self.pid, self._max_query_memory_bytes, check_canceled)
         needs_safe_sort = (
@@ -134,6 +149,24 @@ class ReaderProcess:
                         "ORDER BY met values that can't be compared: ask again", code="query_failed"
                     ) from None
             raise self._make_crash_error(describe_exit_status(status)) from None
+
+    def _wait_until_started(self, check_canceled: CancelCheck) -> None:
+        """Wait until the process has opened the store. If the query is canceled meanwhile, the process stays idle.
+
+        Were it killed, no query could ever succeed while a start takes longer than the queries' time limit.
+        """
+        try:
+            kind, payload = self._channel.receive(check_canceled)
+        except wire.ChannelClosed:
+            return  # sending the query fails too, and reports how the process ended
+        except BaseException:
+            self.is_idle = time.monotonic() - self.started_at < _MAX_START_DURATION_S
+            raise
+        if kind != wire.READY_FRAME:
+            self.is_idle = False
+            raise self._decode_error_frame(kind, payload)
+        self._is_starting = False
+        check_canceled()
 
     def _send_query_and_receive_results(
         self,
@@ -253,7 +286,7 @@ class PointInTimeReaderProcess:
     def pin_dataset_version(self, undo: QuadDelta | None, *, has_own_store: bool) -> None:
         """Fix the process's view to the current dataset, or to that before the delta `undo`. The store lock is held.
 
-        A process without its own store opens the broker's files at its first query, so a trivial query is sent now.
+        A process without its own store must open the broker's files before they change, so a trivial query is sent now.
 
         Raises:
             StoreError: The process can't undo the delta.

@@ -4,24 +4,26 @@ A frame is a kind (u8), a payload length (u32, little endian), and the payload.
 
 To the reader process::
 
-    QUERY            Pickled: the text, Oxigraph's options, the expected query form ("" for none),
-                     the format for that form, and the limit on processor time (0 for none).
-    DRY_RUN_UPDATE_FRAME          Like QUERY, for an update. The results are its pickled solutions (dry_run.py).
-    FORMAT           Reply to UNEXPECTED_QUERY_FORM_FRAME: the kind and media type of the result format.
-    CANCEL           Reply to UNEXPECTED_QUERY_FORM_FRAME: the results are not wanted.
-    DELTAS           The writes that the process has not seen (backlog.py).
-    REOPEN           The store's files have changed, and must be reopened.
+    OPEN_STORE             The first frame to a process for an on-disk store: its files are ready to be opened.
+    QUERY                  Pickled: the text, Oxigraph's options, the expected query form ("" for none),
+                           the format for that form, and the limit on processor time (0 for none).
+    DRY_RUN_UPDATE         Like QUERY, for an update. The results are its pickled solutions (dry_run.py).
+    RESULT_FORMAT          Reply to UNEXPECTED_QUERY_FORM: the kind and media type of the result format.
+    CANCEL_QUERY           Reply to UNEXPECTED_QUERY_FORM: the results are not wanted.
+    APPLY_DELTAS           The writes that the process has not seen (backlog.py).
+    REOPEN_STORE           The store's files have changed, and must be reopened.
 
 To the broker::
 
-    EXPECTED_QUERY_FORM_FRAME    The query is valid, and has the expected form.
-    UNEXPECTED_QUERY_FORM_FRAME  The query is valid, and has this other form. The process waits for a reply.
-    DATA             A chunk of the results.
-    END              The results are complete.
-    ERROR            The query failed: the exception's class on one line, then its message.
-    OUT_OF_MEMORY_FRAME    The query ran out of memory. The process exits.
-    DISK_FULL_FRAME        The deltas could not be written to the private files. The process exits.
-    PANIC            An unexpected error occurred. The process exits.
+    READY                  Reply to OPEN_STORE: the process waits for its first query.
+    EXPECTED_QUERY_FORM    The query is valid, and has the expected form.
+    UNEXPECTED_QUERY_FORM  The query is valid, and has this other form. The process waits for a reply.
+    RESULT_DATA            A chunk of the results.
+    END_OF_RESULTS         The results are complete.
+    ERROR                  The query failed: the exception's class on one line, then its message.
+    OUT_OF_MEMORY          The query ran out of memory. The process exits.
+    DISK_FULL              The deltas could not be written to the private files. The process exits.
+    PANIC                  An unexpected error occurred. The process exits.
 """
 
 from __future__ import annotations
@@ -41,7 +43,8 @@ Frame: TypeAlias = tuple[int, bytes]
     APPLY_DELTAS_FRAME,
     REOPEN_STORE_FRAME,
     DRY_RUN_UPDATE_FRAME,
-) = range(1, 7)
+    OPEN_STORE_FRAME,
+) = range(1, 8)
 (
     UNEXPECTED_QUERY_FORM_FRAME,
     EXPECTED_QUERY_FORM_FRAME,
@@ -51,7 +54,8 @@ Frame: TypeAlias = tuple[int, bytes]
     OUT_OF_MEMORY_FRAME,
     PANIC_FRAME,
     DISK_FULL_FRAME,
-) = range(11, 19)
+    READY_FRAME,
+) = range(11, 20)
 
 # How often a waiting thread checks whether its query was canceled.
 CANCEL_CHECK_INTERVAL_S = 0.05

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import quote
 
 import pytest
@@ -52,10 +51,13 @@ def start(request, tmp_path):
 
 def test_runaway_queries_get_504_and_their_worker_processes_are_killed(start):
     """There are more queries than readers, so the later queries need the slots of killed readers."""
-    with Sparql(start(query_s=0.5).http, timeout_s=90) as sparql, ThreadPoolExecutor(4) as pool:
-        for name, response in zip(RUNAWAYS, pool.map(sparql.query, RUNAWAYS.values()), strict=True):
-            assert response.status_code == 504, (name, response.text[:300])
-            assert response.json()["error"] == "timeout", name
+    with Sparql(start(query_s=0.5).http, timeout_s=90) as sparql:
+        for count, (name, query) in enumerate(RUNAWAYS.items(), 1):
+            # A query that reaches its limit while its reader is still starting has not run, so it is sent again.
+            while sparql.health()["readers"]["killed"] < count:
+                response = sparql.query(query)
+                assert response.status_code == 504, (name, response.text[:300])
+                assert response.json()["error"] == "timeout", name
         sparql.wait_for_health(reading=0)
         readers = sparql.health()["readers"]
         assert readers["killed"] == len(RUNAWAYS)

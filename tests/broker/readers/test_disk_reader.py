@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import shlex
 import shutil
+import sys
 
 import pyoxigraph
 import pytest
-from support.readers import World, quad
+from support.readers import World, deadline, quad
 
-from triplewire.broker.readers import disk_reader
+from triplewire.broker.errors import DeadlineExceeded
+from triplewire.broker.readers import disk_reader, process
 from triplewire.broker.readers.launchers import DiskStoreReaderProcessLauncher
 
 
@@ -89,4 +92,43 @@ def test_reader_process_sees_new_writes_even_if_its_copy_of_the_store_is_unusabl
     for number in range(1, 4):
         assert world.values("SELECT ?o { ?s ?p ?o }") == [str(value) for value in range(number)]
         world.write([quad("a", str(number))])
+    world.pool.close()
+
+
+@pytest.fixture
+def allow_start(tmp_path, monkeypatch):
+    """Make new reader processes wait before they start Python, until the returned function is called."""
+    signal_file, wrapper = tmp_path / "start", tmp_path / "python"
+    wrapper.write_text(
+        f"#!/bin/sh\nuntil [ -e {shlex.quote(str(signal_file))} ]; do sleep 0.05; done\n"
+        f'exec {shlex.quote(sys.executable)} "$@"\n'
+    )
+    wrapper.chmod(0o755)
+    monkeypatch.setattr(sys, "executable", str(wrapper))
+    yield signal_file.touch
+    signal_file.touch()
+
+
+def test_starting_reader_process_survives_timeouts_of_its_queries_and_misses_no_write(tmp_path, allow_start):
+    world = World(tmp_path / "s", [quad("a", "0")])
+    for number in range(1, 4):
+        with pytest.raises(DeadlineExceeded):
+            world.answer("ASK {}", check=deadline(0.2))
+        world.write([quad("a", str(number))])
+    allow_start()
+    assert world.values("SELECT ?o { ?s ?p ?o }") == ["0", "1", "2", "3"]
+    statistics = world.pool.statistics()
+    assert (statistics.forks, statistics.killed) == (1, 0)
+    world.pool.close()
+
+
+def test_reader_process_that_hangs_while_starting_is_replaced(tmp_path, monkeypatch, allow_start):
+    monkeypatch.setattr(process, "_MAX_START_DURATION_S", 0.0)
+    world = World(tmp_path / "s", [quad("a", "0")])
+    with pytest.raises(DeadlineExceeded):
+        world.answer("ASK {}", check=deadline(0.2))
+    allow_start()
+    assert world.values("SELECT ?o { ?s ?p ?o }") == ["0"]
+    statistics = world.pool.statistics()
+    assert (statistics.forks, statistics.killed) == (2, 1)
     world.pool.close()

@@ -160,12 +160,12 @@ def test_query_waiting_for_the_store_lock_fails_at_its_deadline(memory):
     assert world.answer("ASK {}", CSV_RESULTS_FORMAT) == b"true"
 
 
-def test_deadline_kills_a_disk_reader_that_is_still_starting(tmp_path):
+def test_query_that_times_out_waiting_for_the_disk_store_lock_leaves_no_process(tmp_path):
     before = children()
     world = World(tmp_path / "store", [])
-    with pytest.raises(DeadlineExceeded):
-        world.answer("ASK {}", check=deadline(0))
-    assert world.pool.statistics().killed == 1
+    with world.quiet, pytest.raises(DeadlineExceeded):
+        world.answer("ASK {}", check=deadline(0.1))
+    assert children() == before
     assert world.answer("ASK {}", CSV_RESULTS_FORMAT) == b"true"
     world.pool.close()
     assert children() == before
