@@ -27,7 +27,6 @@ import signal
 import subprocess
 import sys
 import sysconfig
-import time
 import tomllib
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
@@ -47,7 +46,7 @@ from .spark import SMALL_JOBS
 from .waiting import wait_until
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator
 
 ROOT = Path(__file__).parents[2]
 LANGUAGES = {"sh", "python", "sparql", "json", "toml", "turtle", "html", "text"}
@@ -64,6 +63,7 @@ _PORTS_BESIDE = {
 }
 _PORTS_OF_OTHERS = (1883, 5000)  # MQTT and a webhook receiver
 _UPDATE = re.compile(r"\b(INSERT|DELETE|LOAD|CLEAR|DROP|CREATE|MOVE|COPY|ADD)\b")
+_CONSUMES_STREAM = re.compile(r"triplewire consume|StreamConsumer|/stream\b")
 _OUR_URL = "'TRIPLEWIRE_URL=\"http://127'"  # the current broker, which may change between blocks
 _WAIT_S = 30.0
 _SPARK = "".join(f"{key} {value}\n" for key, value in SMALL_JOBS.items())
@@ -84,7 +84,9 @@ class PageRun:
     problems: list[str] = field(default_factory=list)
     _open: ExitStack = field(default_factory=ExitStack)
     _programs: list[subprocess.Popen[bytes]] = field(default_factory=list)
-    _following: list[subprocess.Popen[bytes]] = field(default_factory=list)
+    _subscribers: list[subprocess.Popen[bytes]] = field(default_factory=list)
+    # Counted apart from the subscribers, because a stream's own subscription can exist before it has a consumer.
+    _consumers: list[subprocess.Popen[bytes]] = field(default_factory=list)
     _outputs: list[Path] = field(default_factory=list)
 
     def run(self, block: FencedBlock) -> None:
@@ -111,7 +113,7 @@ class PageRun:
         elif block.text.startswith(("uvicorn", "python3 -m http.server")):
             *command, documented_port = block.text.split()
             port = self.ports[int(documented_port)] = free_port()
-            self._start([*command, str(port)], follows=False, ends=False)
+            self._start([*command, str(port)])
             wait_until(lambda: is_listening(port))
             self.site_url = f"http://localhost:{port}"
         elif block.text.startswith("mosquitto -p"):
@@ -122,7 +124,7 @@ class PageRun:
             for command in find_triplewire_commands(block.text):
                 self._start_tracker_or_relay(command)
         else:
-            self._start(["bash", "-c", self._with_exports(block)], follows="follows" in block.classes)
+            self._run_program(["bash", "-c", self._with_exports(block)], block)
 
     def _python(self, block: FencedBlock) -> None:
         program = self.directory / (block.title or f"block-{len(self._outputs)}.py")
@@ -132,7 +134,7 @@ class PageRun:
         )
         program.write_text(source, encoding="utf-8")
         if "file" not in block.classes:
-            self._start([sys.executable, "-P", "-u", str(program)], follows="follows" in block.classes)
+            self._run_program([sys.executable, "-P", "-u", str(program)], block)
 
     def _turtle(self, block: FencedBlock) -> None:
         (self.directory / block.title).write_text(block.text, encoding="utf-8")
@@ -175,11 +177,14 @@ class PageRun:
         if "output" not in block.classes:
             return
         for line in filter(str.strip, self._substitute_addresses(block.text).splitlines()):
-            pattern = re.compile(".*".join(map(re.escape, line.strip().split("…"))))
-            deadline = time.monotonic() + _WAIT_S
-            while not pattern.search(printed := self._read_all_output()):
-                assert time.monotonic() < deadline, f"no program printed {line!r}; the output is:\n{printed}"
-                time.sleep(0.05)
+            self._wait_for_output(line)
+
+    def _wait_for_output(self, line: str) -> None:
+        pattern = re.compile(".*".join(map(re.escape, line.strip().split("…"))))
+        wait_until(
+            lambda: pattern.search(self._read_all_output()),
+            message=lambda: f"no program printed {line!r}; the output is:\n{self._read_all_output()}",
+        )
 
     def _serve(self, arguments: list[str]) -> None:
         link = self.directory / "conf"  # as in a checkout
@@ -212,13 +217,9 @@ class PageRun:
                 given.append(self._substitute_addresses(argument))
         free = dict.fromkeys(declared, "0")
         words = [*command[:2], *given, *(word for pair in free.items() for word in pair)]
-        output = self.directory / f"output-{len(self._outputs)}.txt"
-        self._start(words, follows=False, ends=False)
-        deadline = time.monotonic() + _WAIT_S
-        while "ready\n" not in (printed := output.read_text(encoding="utf-8")):
-            assert time.monotonic() < deadline, printed
-            time.sleep(0.05)
-        found = re.findall(r"(?:https?|wss?)://[^/\s]*:(\d+)", printed)
+        _, output = self._start(words)
+        wait_until(lambda: "ready\n" in output.read_text(encoding="utf-8"), message=self._read_all_output)
+        found = re.findall(r"(?:https?|wss?)://[^/\s]*:(\d+)", output.read_text(encoding="utf-8"))
         for port, actual in zip(declared.values(), found, strict=False):
             self.ports[port] = int(actual)
         if command[1] == "relay":
@@ -246,7 +247,20 @@ class PageRun:
         after = "" if "follows" in block.classes else f"\nexport -p | grep -v {_OUR_URL} > {exports}"
         return f"set -e\n{before}{self._substitute_addresses(block.text)}{after}"
 
-    def _start(self, command: list[str], *, follows: bool, ends: bool = True) -> None:
+    def _run_program(self, command: list[str], block: FencedBlock) -> None:
+        """Run a block's program to its end, or with `.follows` until it has connected."""
+        program, output = self._start(command)
+        if "follows" not in block.classes:
+            assert program.wait(240) == 0, f"{command[-1]}\n{output.read_text(encoding='utf-8')}"
+        elif _CONSUMES_STREAM.search(block.text):
+            self._consumers.append(program)
+            self._wait_until_connected(self._consumers, lambda health: health["streams"]["consumers"])
+        else:
+            self._subscribers.append(program)
+            self._wait_until_connected(self._subscribers, lambda health: health.get("subscriptions", 0))
+
+    def _start(self, command: list[str]) -> tuple[subprocess.Popen[bytes], Path]:
+        """Start a program in the background, and return it with the file that receives its output."""
         output = self.directory / f"output-{len(self._outputs)}.txt"
         self._outputs.append(output)
         with output.open("wb") as written:
@@ -259,23 +273,19 @@ class PageRun:
                 start_new_session=True,
             )
         self._programs.append(program)
-        if follows:
-            self._following.append(program)
-            self._wait_for_followers()
-        elif ends:
-            assert program.wait(240) == 0, f"{command[-1]}\n{output.read_text(encoding='utf-8')}"
+        return program, output
 
-    def _wait_for_followers(self) -> None:
-        """Wait until each background program has subscribed or exited, before the next block runs."""
-        deadline = time.monotonic() + _WAIT_S
-        while self._followed() < sum(program.poll() is None for program in self._following):
-            assert time.monotonic() < deadline, f"no subscriber connected:\n{self._read_all_output()}"
-            time.sleep(0.05)
+    def _wait_until_connected(
+        self, programs: list[subprocess.Popen[bytes]], count_connected: Callable[[Any], int]
+    ) -> None:
+        """Wait until the health reports of the brokers and relays count each of the programs that has not exited."""
+        urls = [*(broker.http for broker in self.brokers.values()), *self.relays]
 
-    def _followed(self) -> int:
-        at = [*(broker.http for broker in self.brokers.values()), *self.relays]
-        health = [httpx.get(f"{url}/health", timeout=_WAIT_S).json() for url in at]
-        return sum(one.get("subscriptions", 0) + one["streams"]["consumers"] for one in health)
+        def are_connected() -> bool:
+            reports = [httpx.get(f"{url}/health", timeout=_WAIT_S).json() for url in urls]
+            return sum(map(count_connected, reports)) >= sum(program.poll() is None for program in programs)
+
+        wait_until(are_connected, message=lambda: f"a program has not connected:\n{self._read_all_output()}")
 
     def _environment(self) -> dict[str, str]:
         spark = self.directory / "spark"
