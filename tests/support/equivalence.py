@@ -15,6 +15,7 @@ from collections import Counter
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import starmap
 from typing import NamedTuple
 
 from triplewire.broker.config import LimitsConfig, SparqlConfig
@@ -33,6 +34,7 @@ from triplewire.broker.model import (
     UnsubscribeRequest,
     Update,
 )
+from triplewire.broker.sparql.tree import FunctionCall
 from triplewire.spu.analysis.analysis import analyze_query
 from triplewire.spu.explanation import describe_evaluation_strategy
 from triplewire.spu.numbers import parse_number
@@ -42,7 +44,6 @@ from .stores import embedded
 
 LIMITS, SPARQL = LimitsConfig(), SparqlConfig()
 _ORDERED = re.compile(r"ORDER\s+BY", re.IGNORECASE)
-_MIN_OR_MAX = re.compile(r"\b(MIN|MAX)\s*\(", re.IGNORECASE)
 
 
 class NotificationMismatch(AssertionError):
@@ -232,16 +233,17 @@ class CheckedCore:
 
     def _differs_only_by_tie(self, query: Query, message, expected: BindingsDelta) -> bool:
         """Check whether a MIN or MAX differs from the expected one only by being an equal number that is also stored."""
-        if not _MIN_OR_MAX.search(query.sparql) or not isinstance(message, Notification | None):
+        if not isinstance(message, Notification | None):
             return False
         added, removed = (message.delta.added, message.delta.removed) if message else (Counter(), Counter())
         difference = BindingsDelta.between(expected.vars, expected.added + removed, added + expected.removed)
         if not difference:
             return False
         stored_terms = {quad.object for quad in self.store.dataset.store}
-        return _count_by_value(difference.added, stored_terms) == _count_by_value(
-            difference.removed, stored_terms
-        )
+        names = _find_min_and_max_columns(self.analyse(query))
+        columns = {index for index, name in enumerate(expected.vars) if name in names}
+        count = partial(_count_by_value, columns=columns, stored_terms=stored_terms)
+        return count(difference.added) == count(difference.removed)
 
     def _drop_query(self, query: Query, messages: dict) -> None:
         """Stop checking a query, and end those of its subscriptions that `messages` have not ended."""
@@ -251,14 +253,23 @@ class CheckedCore:
                 self._core.execute_request(UnsubscribeRequest(spuid, 1))
 
 
-def _count_by_value(rows: Counter[Row], stored_terms: set[Term]) -> Counter[tuple]:
-    """Count rows, with the integers and decimals among `stored_terms` replaced by their values."""
+def _find_min_and_max_columns(analysis) -> set[str]:
+    """Return the names of the result columns that are a call of MIN or MAX."""
+    return {
+        column.variable
+        for column in (analysis.syntax_tree.columns if analysis.syntax_tree else ())
+        if isinstance(column.expression, FunctionCall) and column.expression.name in {"MIN", "MAX"}
+    }
 
-    def to_value(term):
-        number = parse_number(term) if term in stored_terms else None
+
+def _count_by_value(rows: Counter[Row], columns: set[int], stored_terms: set[Term]) -> Counter[tuple]:
+    """Count rows, with the stored integers and decimals in the given columns replaced by their values."""
+
+    def to_value(column, term):
+        number = parse_number(term) if column in columns and term in stored_terms else None
         return term if number is None or number.exact_value is None else number.exact_value
 
-    return Counter(tuple(map(to_value, row)) for row in rows.elements())
+    return Counter(tuple(starmap(to_value, enumerate(row))) for row in rows.elements())
 
 
 def _check_message(message, expected: BindingsDelta, sequence: int, query: Query, kind: UnitKind) -> int:

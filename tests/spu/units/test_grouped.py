@@ -231,6 +231,16 @@ def test_reference_comparison_accepts_either_of_two_equal_numbers_while_both_are
         )
 
 
+def test_reference_comparison_rejects_an_equal_number_in_a_column_other_than_min_or_max(monkeypatch):
+    integer, decimal = EQUAL_NUMBERS
+    core = CheckedCore()
+    core.take(Update(f"{PROLOGUE} INSERT DATA {{ :o :other {integer}, {decimal} }}"))
+    core.take(Query(f"{PROLOGUE} SELECT (MIN(?v) AS ?least) (COUNT(?v) AS ?count) {{ ?o :value ?v }}"))
+    monkeypatch.setattr(RunningTotals, "compute_aggregate", lambda *_: decimal)
+    with pytest.raises(NotificationMismatch):
+        core.take(change_value("INSERT", decimal))
+
+
 def test_stored_aggregate_rows_are_sorted_like_their_groups_in_a_new_evaluation():
     fresh = Bindings(("x", "s"), ((1, "c"), (2, "a"), (3, "b"), (4, "d")))
     stored_rows = Counter([(2.5, "a"), (3.5, "b"), (1, "c"), (9, "e")])
