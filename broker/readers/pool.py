@@ -24,7 +24,7 @@ from .process import (
     ReaderProcessDiskFullError,
 )
 from .query import AskResultSink, CancelCheck, ResultFormatChooser, SerializedResultSink, ValidatedQuery
-from .wire import CANCEL_CHECK_INTERVAL_S, Frame
+from .wire import CANCEL_CHECK_INTERVAL_S
 
 _PROCESS_REAP_TIMEOUT_S = 0.1
 _CLOSE_TIMEOUT_S = 2.0
@@ -108,11 +108,10 @@ class ReaderProcessPool:
             ShuttingDown: The pool was closed.
         """
         while True:
-            process, catch_up_frames = self._acquire_process(check_canceled)
+            process = self._acquire_process(check_canceled)
             try:
                 process.run_query(
                     query,
-                    catch_up_frames,
                     choose_format,
                     sink,
                     self._memory_monitor.wrap_with_memory_check(process.pid, check_canceled),
@@ -144,18 +143,15 @@ class ReaderProcessPool:
             self._starting_process_count += process is None
             self._reserved_process_count += 1
         try:
-            catch_up_frames = (
-                None if process is None else self._encode_backlog_or_stop_process(process, deltas)
-            )
-            if process is None or catch_up_frames is None:
+            if process is None or not self._queue_backlog_or_stop_process(process, deltas):
                 with self._state_changed:
                     self._starting_process_count += process is not None
-                process, catch_up_frames = self._start_process(None), ()
+                process = self._start_process(None)
         except BaseException:
             with self._state_changed:
                 self._reserved_process_count -= 1
             raise
-        frozen_reader = PointInTimeReaderProcess(process, catch_up_frames, self._return_reserved_process)
+        frozen_reader = PointInTimeReaderProcess(process, self._return_reserved_process)
         try:
             frozen_reader.pin_dataset_version(
                 undo,
@@ -173,25 +169,20 @@ class ReaderProcessPool:
         self.run_query(query, sink.choose_format, sink, check_canceled)
         return sink.csv_bytes.strip() == b"true"
 
-    def _acquire_process(self, check_canceled: CancelCheck) -> tuple[ReaderProcess, tuple[Frame, ...]]:
-        """Take an idle reader process or start one, and return it with messages that hold the writes it has missed."""
+    def _acquire_process(self, check_canceled: CancelCheck) -> ReaderProcess:
+        """Take an idle reader process and queue the writes it has missed, or start a process."""
         while True:
             process, deltas = self._wait_for_idle_process(check_canceled)
             if process is None:
                 try:
-                    return self._start_process(
-                        partial(self._abort_start_if_process_is_idle, check_canceled)
-                    ), ()
+                    return self._start_process(partial(self._abort_start_if_process_is_idle, check_canceled))
                 except _IdleProcessAvailableError:
                     continue
-            catch_up_frames = self._encode_backlog_or_stop_process(process, deltas)
-            if catch_up_frames is not None:
-                return process, catch_up_frames
+            if self._queue_backlog_or_stop_process(process, deltas):
+                return process
 
-    def _encode_backlog_or_stop_process(
-        self, process: ReaderProcess, deltas: list[QuadDelta]
-    ) -> tuple[Frame, ...] | None:
-        """Encode the writes that an idle process has missed. If it is dead or too far behind, stop it and return None."""
+    def _queue_backlog_or_stop_process(self, process: ReaderProcess, deltas: list[QuadDelta]) -> bool:
+        """Queue the writes that an idle process has missed. If it is dead or too far behind, stop it and return False."""
         catch_up_frames = None
         try:
             process.has_died = not process.is_alive
@@ -202,7 +193,9 @@ class ReaderProcessPool:
             if catch_up_frames is None:
                 process.must_stop_after_query = True
                 self._return_process_to_pool(process)
-        return catch_up_frames
+            else:
+                process.queue_writes(*catch_up_frames)
+        return catch_up_frames is not None
 
     def _abort_start_if_process_is_idle(self, check_canceled: CancelCheck) -> None:
         """Abort the start of a process if another one has become idle, as happens while a large write holds the store lock."""

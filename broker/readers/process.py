@@ -105,15 +105,23 @@ class ReaderProcess:
         with suppress(wire.ChannelClosed):  # the first query reports that the process has died
             self._channel.send((wire.OPEN_STORE_FRAME, b""))
 
+    @property
+    def has_unsent_writes(self) -> bool:
+        """Whether writes are queued for the process's next query."""
+        return bool(self._unsent_catch_up_frames)
+
+    def queue_writes(self, *catch_up_frames: Frame) -> None:
+        """Queue encoded writes, which the process applies before its next query."""
+        self._unsent_catch_up_frames += catch_up_frames
+
     def run_query(
         self,
         query: ValidatedQuery,
-        catch_up_frames: tuple[Frame, ...],
         choose_format: ResultFormatChooser,
         sink: SerializedResultSink,
         check_canceled: CancelCheck,
     ) -> None:
-        """Send the writes that the process has missed and a query, and write the results into `sink`.
+        """Send the queued writes and a query, and write the results into `sink`.
 
         Exceptions of the callbacks propagate.
 
@@ -123,10 +131,8 @@ class ReaderProcess:
             TimeBudgetExceeded: The query exceeded its limit on processor time.
             EngineError: Oxigraph panicked.
         """
-        self._unsent_catch_up_frames += catch_up_frames
         if self._is_starting:
             self._wait_until_started(check_canceled)
-        catch_up_frames, self._unsent_catch_up_frames = self._unsent_catch_up_frames, ()
         self.is_idle = self._has_responded_to_query = False
         check_canceled = wrap_with_resident_limit(self.pid, self._max_query_memory_bytes, check_canceled)
         needs_safe_sort = (
@@ -136,7 +142,7 @@ class ReaderProcess:
         if needs_safe_sort:
             query = query.with_text(rewrite_to_sort_by_type_first(query.text))
         try:
-            self._send_query_and_receive_results(query, catch_up_frames, choose_format, sink, check_canceled)
+            self._send_query_and_receive_results(query, choose_format, sink, check_canceled)
         except wire.ChannelClosed:
             status = wait_for_exit(self._process)
             if status == -signal.SIGPROF:
@@ -171,7 +177,6 @@ class ReaderProcess:
     def _send_query_and_receive_results(
         self,
         query: ValidatedQuery,
-        catch_up_frames: tuple[Frame, ...],
         choose_format: ResultFormatChooser,
         sink: SerializedResultSink,
         check_canceled: CancelCheck,
@@ -189,6 +194,7 @@ class ReaderProcess:
                 query.max_cpu_s,
             )
         )
+        catch_up_frames, self._unsent_catch_up_frames = self._unsent_catch_up_frames, ()
         channel.send(
             *catch_up_frames,
             (wire.DRY_RUN_UPDATE_FRAME if query.is_update_dry_run else wire.QUERY_FRAME, request),
@@ -273,14 +279,9 @@ class ReaderProcess:
 class PointInTimeReaderProcess:
     """A reserved reader process that keeps seeing the dataset of one point in time, until it is closed."""
 
-    def __init__(
-        self,
-        process: ReaderProcess,
-        catch_up_frames: tuple[Frame, ...],
-        release: Callable[[ReaderProcess], None],
-    ) -> None:
+    def __init__(self, process: ReaderProcess, release: Callable[[ReaderProcess], None]) -> None:
         self._process = process
-        self._unsent_delta_frames = catch_up_frames
+        self._was_used = False
         self._return_process_to_pool = release
 
     def pin_dataset_version(self, undo: QuadDelta | None, *, has_own_store: bool) -> None:
@@ -298,7 +299,7 @@ class PointInTimeReaderProcess:
             self.run_query(ValidatedQuery("ASK {}"), sink.choose_format, sink, lambda: None)
         elif undo is not None:
             try:
-                self._unsent_delta_frames += ((wire.APPLY_DELTAS_FRAME, encode_deltas([undo.inverse()])),)
+                self._process.queue_writes((wire.APPLY_DELTAS_FRAME, encode_deltas([undo.inverse()])))
             except MalformedRequest as error:
                 raise StoreError(f"a reader process can't undo the update: {error.description}") from error
             self._process.must_stop_after_query = True  # its outdated store is useless for other queries
@@ -314,11 +315,12 @@ class PointInTimeReaderProcess:
 
         After an exception, do not use this reader again.
         """
-        catch_up_frames, self._unsent_delta_frames = self._unsent_delta_frames, ()
-        self._process.run_query(query, catch_up_frames, choose_format, sink, check_canceled)
+        self._was_used = True
+        self._process.run_query(query, choose_format, sink, check_canceled)
 
     def close(self) -> None:
         """Return the process to the pool."""
-        if self._unsent_delta_frames:  # it was never used, so it has not received its backlog
+        # Otherwise the queue would grow with every reservation that runs no query.
+        if self._process.has_unsent_writes and not self._was_used:
             self._process.must_stop_after_query = True
         self._return_process_to_pool(self._process)
