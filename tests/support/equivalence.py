@@ -112,6 +112,7 @@ class _CheckedQuery:
     unit: int
     kind: UnitKind
     sequences: dict[str, int]
+    min_and_max_columns: set[str]
 
 
 class CheckedCore:
@@ -164,15 +165,17 @@ class CheckedCore:
             return False
         assert isinstance(received, Notification)
         fresh = NaiveSpu(query).current_results(self.store)
-        if checked is not None and self._differs_only_by_tie(query, received, BindingsDelta.first(fresh)):
+        if checked is not None and self._differs_only_by_tie(checked, received, BindingsDelta.first(fresh)):
             self.tally.tied += 1
             self._drop_query(query, {**dict.fromkeys(checked.sequences), received.spuid: received})
             return True
         self._check_first(query, received.delta, fresh)
         if checked is None:
             unit, _ = self._subscriptions.find_or_create_query_group(query)
-            kind = _classify_unit(self.analyse(query), unit)
-            checked = self._checked_queries[query] = _CheckedQuery(reference, id(unit), kind, {})
+            analysis = self.analyse(query)
+            checked = self._checked_queries[query] = _CheckedQuery(
+                reference, id(unit), _classify_unit(analysis, unit), {}, _find_min_and_max_columns(analysis)
+            )
             reference.current_results(self.store)
         checked.sequences[received.spuid] = received.sequence
         return True
@@ -218,7 +221,7 @@ class CheckedCore:
             self.tally.abandoned += 1
             self._drop_query(query, messages)
             return
-        if all(self._differs_only_by_tie(query, message, expected) for message in messages.values()):
+        if all(self._differs_only_by_tie(checked, message, expected) for message in messages.values()):
             self.tally.tied += 1
             self._drop_query(query, messages)
             return
@@ -231,17 +234,16 @@ class CheckedCore:
             self.tally.touched[checked.kind] += checked.unit in self._subscriptions.affected_ids
             self.tally.changed[checked.kind] += bool(expected)
 
-    def _differs_only_by_tie(self, query: Query, message, expected: BindingsDelta) -> bool:
+    def _differs_only_by_tie(self, checked: _CheckedQuery, message, expected: BindingsDelta) -> bool:
         """Check whether a MIN or MAX differs from the expected one only by being an equal number that is also stored."""
-        if not isinstance(message, Notification | None):
+        if not checked.min_and_max_columns or not isinstance(message, Notification | None):
             return False
         added, removed = (message.delta.added, message.delta.removed) if message else (Counter(), Counter())
         difference = BindingsDelta.between(expected.vars, expected.added + removed, added + expected.removed)
         if not difference:
             return False
         stored_terms = {quad.object for quad in self.store.dataset.store}
-        names = _find_min_and_max_columns(self.analyse(query))
-        columns = {index for index, name in enumerate(expected.vars) if name in names}
+        columns = {index for index, name in enumerate(expected.vars) if name in checked.min_and_max_columns}
         count = partial(_count_by_value, columns=columns, stored_terms=stored_terms)
         return count(difference.added) == count(difference.removed)
 
