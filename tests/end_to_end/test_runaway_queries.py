@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from urllib.parse import quote
 
 import pytest
@@ -52,12 +53,18 @@ def start(request, tmp_path):
 def test_runaway_queries_get_504_and_their_worker_processes_are_killed(start):
     """There are more queries than readers, so the later queries need the slots of killed readers."""
     with Sparql(start(query_s=0.5).http, timeout_s=90) as sparql:
-        for count, (name, query) in enumerate(RUNAWAYS.items(), 1):
+
+        def times_out_and_kills_reader(name, expected_kills):
+            response = sparql.query(RUNAWAYS[name])
+            assert response.status_code == 504, (name, response.text[:300])
+            assert response.json()["error"] == "timeout", name
+            return sparql.health()["readers"]["killed"] >= expected_kills
+
+        for count, name in enumerate(RUNAWAYS, 1):
             # A query that reaches its limit while its reader is still starting has not run, so it is sent again.
-            while sparql.health()["readers"]["killed"] < count:
-                response = sparql.query(query)
-                assert response.status_code == 504, (name, response.text[:300])
-                assert response.json()["error"] == "timeout", name
+            wait_until(
+                partial(times_out_and_kills_reader, name, count), message=f"no reader was killed for {name}"
+            )
         sparql.wait_for_health(reading=0)
         readers = sparql.health()["readers"]
         assert readers["killed"] == len(RUNAWAYS)
