@@ -69,9 +69,7 @@ class BrokerApplication:
 
     def __init__(self, config: Config, *, open_stream_port: bool = False) -> None:
         if config.journal.kafka and not config.journal.url:
-            raise ConfigError(
-                "journal.url must say where the other brokers reach this one, with its mount path"
-            )
+            raise ConfigError("journal.url must say where the other brokers reach this one, with its mount path")
         if config.relay.trackers and not open_stream_port:
             raise ConfigError("relay.trackers needs the stream port: pass open_stream_port=True")
         self._config = config
@@ -105,9 +103,7 @@ class BrokerApplication:
             try:
                 yield
             finally:
-                await (
-                    stack.aclose()
-                )  # an exception of the host application must not skip the graceful shutdown
+                await stack.aclose()  # an exception of the host application must not skip the graceful shutdown
 
     def connect(self, profile: str | Path | None = None, **options: Unpack[ConnectionOptions]) -> connect:
         """Return a `connect` context manager that reaches this broker without a socket, and has all rights.
@@ -125,9 +121,7 @@ class BrokerApplication:
             raise ClientError(_NOT_RUNNING)
         options["in_process"] = self._transport
         # The transport uses only the path of each URL.
-        return connect(
-            "http://127.0.0.1" if profile is None else load_profile_for_local_broker(profile, 80), **options
-        )
+        return connect("http://127.0.0.1" if profile is None else load_profile_for_local_broker(profile, 80), **options)
 
     async def __call__(self, scope: AsgiScope, receive: Receive, send: Send) -> None:
         """Serve an HTTP request, a WebSocket connection or the lifespan protocol."""
@@ -141,12 +135,8 @@ class BrokerApplication:
             await self._gates(scope, receive, send)
 
     @contextlib.asynccontextmanager
-    async def _open_gates(
-        self, broker: Broker, tls: ServerCertificate | None
-    ) -> AsyncIterator[ListeningAddresses]:
-        public = HostedGates(
-            broker.create_router(), broker.create_websocket_gate().serve_asgi, self._config.limits
-        )
+    async def _open_gates(self, broker: Broker, tls: ServerCertificate | None) -> AsyncIterator[ListeningAddresses]:
+        public = HostedGates(broker.create_router(), broker.create_websocket_gate().serve_asgi, self._config.limits)
         private = broker.create_in_process_gates()
         policy = broker.origin_policy
         async with broker.streams.serve(tls, open_port=self._opens_stream_port) as stream_addresses:
@@ -187,11 +177,7 @@ class BrokerApplication:
                 "the broker has no authentication, so it serves only this machine: set security.enabled, or"
                 " security.open_to_network if the application or a firewall protects it"
             )
-        if (
-            security.enabled
-            and not security.tokens_without_tls
-            and scope.get("scheme") not in {"https", "wss"}
-        ):
+        if security.enabled and not security.tokens_without_tls and scope.get("scheme") not in {"https", "wss"}:
             return Forbidden(
                 "tokens must not cross the network in plain text: use TLS, or set security.tokens_without_tls if a"
                 " proxy in front speaks TLS"

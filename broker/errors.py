@@ -264,7 +264,10 @@ class UpdateOutcomeUnknown(Overloaded):
 
 
 class JournalTopicDamaged(Overloaded):
-    """The Kafka topics of a shared journal have lost messages. No update is applied until the dataset is republished."""
+    """The Kafka topics of a shared journal have lost messages.
+
+    No update is applied until the dataset is republished.
+    """
 
     code = "journal_damaged"
 
@@ -292,9 +295,7 @@ class EndpointUnavailable(EndpointError):
     `is_reachable` is true if the endpoint responded at all. `retry_after_s` is the delay that it asked for, if any.
     """
 
-    def __init__(
-        self, description: str, *, is_reachable: bool = False, retry_after_s: float | None = None
-    ) -> None:
+    def __init__(self, description: str, *, is_reachable: bool = False, retry_after_s: float | None = None) -> None:
         super().__init__(description)
         self.is_reachable = is_reachable
         self.retry_after_s = retry_after_s
@@ -331,7 +332,10 @@ class UpdateAlreadyApplied(Exception):
 
 
 class RemoteWritePending(Exception):
-    """A write to a remote store is still running. When `future` is done, the core calls `finish_callback` to complete it."""
+    """A write to a remote store is still running.
+
+    When `future` is done, the core calls `finish_callback` to complete it.
+    """
 
     def __init__(self, future: Future[bool], finish: Callable[[Any], bool]) -> None:
         super().__init__()

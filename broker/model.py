@@ -71,8 +71,9 @@ class Query:
 class Update:
     """An update operation (SPARQL 1.1 Protocol, 2.2). The lists of graphs act as USING and USING NAMED.
 
-    An update with an idempotency `idempotency_key` is applied once, however often it is sent (`broker/store/idempotency.py`).
-    The broker sets `sender_client_id`, the client that owns the key, and `request_digest`, a digest of the request.
+    An update with an idempotency `idempotency_key` is applied once, however often it is sent
+    (`broker/store/idempotency.py`). The broker sets `sender_client_id`, the client that owns the key, and
+    `request_digest`, a digest of the request.
     """
 
     sparql: Final[str]
@@ -96,8 +97,8 @@ class GraphStoreOperation(Enum):
 class GraphStoreWrite:
     """A write request of the Graph Store HTTP Protocol. A `graph` of None is the default graph.
 
-    `triples` is N-Triples text, which every kind of store can read, or N-Quads if `is_whole_dataset` is set. `idempotency_key`,
-    `sender_client_id` and `request_digest` are as in `Update`.
+    `triples` is N-Triples text, which every kind of store can read, or N-Quads if `is_whole_dataset` is set.
+    `idempotency_key`, `sender_client_id` and `request_digest` are as in `Update`.
     """
 
     operation: GraphStoreOperation
@@ -113,9 +114,9 @@ class GraphStoreWrite:
 class IdempotencyReceipt(NamedTuple):
     """The record of an applied request that had an idempotency key.
 
-    An empty `request_digest` matches any request. `journal_sequence_number` is the number of the journal record, and `has_changed_dataset`
-    whether the request changed the dataset. `was_graph_created` says that a Graph Store write created a graph, and `created_graph_iri`
-    names that graph.
+    An empty `request_digest` matches any request. `journal_sequence_number` is the number of the journal record, and
+    `has_changed_dataset` whether the request changed the dataset. `was_graph_created` says that a Graph Store write
+    created a graph, and `created_graph_iri` names that graph.
     """
 
     sender_client_id: str
@@ -132,7 +133,8 @@ class IdempotencyReceipt(NamedTuple):
 class SubscriptionResumePoint:
     """The subscription that a reconnected client wants to resume, and the last notification that it received.
 
-    A `last_sequence_number` of None means that the later notifications are no longer available, so the subscription starts over.
+    A `last_sequence_number` of None means that the later notifications are no longer available, so the subscription
+    starts over.
     """
 
     spuid: str
@@ -181,8 +183,8 @@ class JournalReplayRequest:
     """A request to apply the exact delta of another broker's journal record, whose number is `sequence_number`.
 
     A replay is accepted even if the queue is full. It is refused if it does not follow the last record, unless
-    `allows_sequence_gap` says that the delta leads from any state to that record. `origin_client_id` is the origin of the
-    update. With `is_rollback`, the delta takes back the change of that record.
+    `allows_sequence_gap` says that the delta leads from any state to that record. `origin_client_id` is the origin of
+    the update. With `is_rollback`, the delta takes back the change of that record.
     """
 
     delta: QuadDelta
@@ -309,9 +311,7 @@ class QuadDelta:
     dropped_graphs: Final[frozenset[NamedNode]] = frozenset()
     emptied_graphs: Final[frozenset[GraphName]] = field(default=frozenset(), compare=False)
     implicitly_created_graphs: Final[frozenset[NamedNode]] = field(default=frozenset(), compare=False)
-    _quads_by_predicate: dict[NamedNode, list[Quad]] | None = field(
-        default=None, init=False, repr=False, compare=False
-    )
+    _quads_by_predicate: dict[NamedNode, list[Quad]] | None = field(default=None, init=False, repr=False, compare=False)
 
     def __bool__(self) -> bool:
         return bool(self.inserted or self.deleted or self.created_graphs or self.dropped_graphs)
@@ -322,7 +322,10 @@ class QuadDelta:
         return len(self.inserted) + len(self.deleted) > _MAX_SMALL_DELTA_QUADS
 
     def quads_with_predicate(self, predicate: NamedNode) -> Iterable[Quad]:
-        """Return the inserted and deleted quads that have a predicate. A small delta is grouped once for all callers."""
+        """Return the inserted and deleted quads that have a predicate.
+
+        A small delta is grouped once for all callers.
+        """
         if self._quads_by_predicate is None:
             if self.is_large:
                 return (quad for quad in chain(self.inserted, self.deleted) if quad.predicate == predicate)
@@ -346,12 +349,8 @@ class QuadDelta:
         if readable_graphs is None:
             return self
         return QuadDelta(
-            frozenset(
-                quad for quad in self.inserted if graph_name_for_rights(quad.graph_name) in readable_graphs
-            ),
-            frozenset(
-                quad for quad in self.deleted if graph_name_for_rights(quad.graph_name) in readable_graphs
-            ),
+            frozenset(quad for quad in self.inserted if graph_name_for_rights(quad.graph_name) in readable_graphs),
+            frozenset(quad for quad in self.deleted if graph_name_for_rights(quad.graph_name) in readable_graphs),
             frozenset(graph for graph in self.created_graphs if graph.value in readable_graphs),
             frozenset(graph for graph in self.dropped_graphs if graph.value in readable_graphs),
         )
@@ -372,7 +371,8 @@ class PossibleDatasetChanges:
 
     They are never sent to clients.
 
-    Every added or removed quad matches one of `quad_patterns`. `created_or_dropped_graphs` may be created or dropped without a quad.
+    Every added or removed quad matches one of `quad_patterns`. `created_or_dropped_graphs` may be created or dropped
+    without a quad.
     """
 
     quad_patterns: frozenset[QuadPattern]
@@ -390,7 +390,10 @@ class PossibleDatasetChanges:
 
 @dataclass(slots=True)
 class Subscription:
-    """One subscriber's registration of a query. `last_sequence_number` numbers its last notification; the initial results are 0."""
+    """One subscriber's registration of a query.
+
+    `last_sequence_number` numbers its last notification; the initial results are 0.
+    """
 
     spuid: str
     query: Query
@@ -491,8 +494,8 @@ class CoreRequestOutcome:
     """The result of one request to the core: the sender's reply, and the messages for subscribers in delivery order.
 
     The reply to a subscribe request is its first message. If there is none, the reply comes later, in the
-    `background_query_output` of another outcome. If `remote_write_future` is set, the real outcome is that of the `OffloadedTaskDone` request for
-    that future.
+    `background_query_output` of another outcome. If `remote_write_future` is set, the real outcome is that of the
+    `OffloadedTaskDone` request for that future.
     """
 
     update_result: Final[UpdateResult | None] = None
@@ -503,7 +506,9 @@ class CoreRequestOutcome:
 
 VariableValues: TypeAlias = "Mapping[Variable, Term]"
 # Finds the quads with the given subject, predicate, object and graph. None matches anything.
-QuadMatcher: TypeAlias = "Callable[[NamedNode | BlankNode | None, NamedNode | None, Term | None, GraphName | None], Iterable[Quad]]"
+QuadMatcher: TypeAlias = (
+    "Callable[[NamedNode | BlankNode | None, NamedNode | None, Term | None, GraphName | None], Iterable[Quad]]"
+)
 
 
 class DatasetView(Protocol):

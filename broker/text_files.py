@@ -52,9 +52,7 @@ def decode_text(data: bytes) -> str:
     try:
         return data[bom_length:].decode(encoding)
     except UnicodeDecodeError as error:
-        raise NotUtf8(
-            error.encoding, data, error.start + bom_length, error.end + bom_length, error.reason
-        ) from None
+        raise NotUtf8(error.encoding, data, error.start + bom_length, error.end + bom_length, error.reason) from None
 
 
 def transcode_to_utf8(data: bytes) -> bytes:

@@ -32,7 +32,7 @@ class Aggregator(Consumer):
         ProfileError: The profile is invalid.
     """
 
-    def __init__(  # noqa: PLR0913 - most are keyword-only
+    def __init__(
         self,
         profile: Profile | str | PathLike[str],
         query_id: str,
@@ -43,9 +43,7 @@ class Aggregator(Consumer):
         identity: str | None = None,
         **named: Any,
     ) -> None:
-        super().__init__(
-            profile, query_id, settings=settings, authorization=authorization, identity=identity, **named
-        )
+        super().__init__(profile, query_id, settings=settings, authorization=authorization, identity=identity, **named)
         self._update_producer = Producer(self._request_builder.profile, update_id, **self._client_options)
 
     def update(self, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
@@ -61,7 +59,7 @@ class Aggregator(Consumer):
 class AsyncAggregator(AsyncConsumer):
     """The asyncio version of `Aggregator`."""
 
-    def __init__(  # noqa: PLR0913 - most are keyword-only
+    def __init__(
         self,
         profile: Profile | str | PathLike[str],
         query_id: str,
@@ -72,12 +70,8 @@ class AsyncAggregator(AsyncConsumer):
         identity: str | None = None,
         **named: Any,
     ) -> None:
-        super().__init__(
-            profile, query_id, settings=settings, authorization=authorization, identity=identity, **named
-        )
-        self._update_producer = AsyncProducer(
-            self._request_builder.profile, update_id, **self._client_options
-        )
+        super().__init__(profile, query_id, settings=settings, authorization=authorization, identity=identity, **named)
+        self._update_producer = AsyncProducer(self._request_builder.profile, update_id, **self._client_options)
 
     async def update(self, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
         """Send the aggregator's SPARQL update, with the given values for its variables. See `Producer.update`."""

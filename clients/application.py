@@ -144,7 +144,7 @@ class JsapRequestBuilder:
         )
 
     def _find_registered_credentials(self, identity: str, settings: ClientSettings) -> Authorization | None:
-        """Return the credentials stored for `identity` at the profile's broker, or else log a warning and return None."""
+        """Return the credentials stored for `identity` at the profile's broker, or log a warning and return None."""
         urls = (
             *map(self.profile.query_url, self.profile.queries),
             *map(self.profile.update_url, self.profile.updates),
@@ -184,6 +184,4 @@ def _is_sparql_text(name: str) -> bool:
 
 def _create_jsap_entry_for_sparql(sparql: str, values: VariableValues) -> Entry:
     check_variable_names(sparql, values)
-    return read_query_or_update(
-        "text", {"sparql": sparql, "forcedBindings": {name: {} for name in values}}, "text"
-    )
+    return read_query_or_update("text", {"sparql": sparql, "forcedBindings": {name: {} for name in values}}, "text")

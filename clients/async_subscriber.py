@@ -36,7 +36,7 @@ class AsyncSubscriber(AsyncClosing):
             those of `Subscriber`.
     """
 
-    def __init__(  # noqa: PLR0913 - all but the URL are keyword-only
+    def __init__(
         self,
         url: str = "ws://localhost:9000/subscribe",
         *,
@@ -49,9 +49,7 @@ class AsyncSubscriber(AsyncClosing):
     ) -> None:
         self._broker_failover = BrokerFailover(",".join(map(to_websocket_url, BrokerFailover(url).urls)))
         self._settings = settings or ClientSettings()
-        self._protocol_session = SubscriberSession(
-            reconnect=self._settings.reconnect, authorization=authorization
-        )
+        self._protocol_session = SubscriberSession(reconnect=self._settings.reconnect, authorization=authorization)
         self._session_runner = SubscriberSessionRunner(
             self._protocol_session,
             create_reconnect_backoff(self._settings, rng),
@@ -113,11 +111,7 @@ class AsyncSubscriber(AsyncClosing):
     async def unsubscribe(self, live: LiveQuery, *, wait: bool = True) -> None:
         """End a subscription, and wait for the broker's confirmation. See `Subscriber.unsubscribe`."""
         events = self._protocol_session.unsubscribe(live)
-        waiter = (
-            self._create_response_future(live)
-            if wait and live.state is SubscriptionState.UNSUBSCRIBING
-            else None
-        )
+        waiter = self._create_response_future(live) if wait and live.state is SubscriptionState.UNSUBSCRIBING else None
         await self._session_runner.deliver_events_to_callbacks(events)
         await self._send_outgoing_messages(fetch_token=wait)
         if not await self._wait_for_response(live, waiter):
@@ -141,9 +135,7 @@ class AsyncSubscriber(AsyncClosing):
 
     def _is_in_callback(self) -> bool:
         """Return whether the current code runs inside a subscription callback, which holds up the WebSocket reader."""
-        return (
-            self._websocket_reader_task is not None and asyncio.current_task() is self._websocket_reader_task
-        )
+        return self._websocket_reader_task is not None and asyncio.current_task() is self._websocket_reader_task
 
     def _create_response_future(self, live: LiveQuery) -> asyncio.Future[None] | None:
         if self._is_in_callback():
@@ -173,12 +165,8 @@ class AsyncSubscriber(AsyncClosing):
         In a callback no token is fetched: the reader task does that after the callback has returned.
         """
         if self._protocol_session.needs_token and fetch_token and not self._is_in_callback():
-            token = await self._protocol_session.token_source.token_async(
-                self._protocol_session.refused_token
-            )
-            await self._session_runner.deliver_events_to_callbacks(
-                self._protocol_session.handle_fetched_token(token)
-            )
+            token = await self._protocol_session.token_source.token_async(self._protocol_session.refused_token)
+            await self._session_runner.deliver_events_to_callbacks(self._protocol_session.handle_fetched_token(token))
         try:
             await self._session_runner.send_outgoing_messages()
         except ConnectionLost:
@@ -193,9 +181,7 @@ class AsyncSubscriber(AsyncClosing):
             try:
                 await self._session_runner.close_socket()
             finally:
-                for event in self._protocol_session.fail_all_subscriptions(
-                    ConnectionLost("the subscriber was closed")
-                ):
+                for event in self._protocol_session.fail_all_subscriptions(ConnectionLost("the subscriber was closed")):
                     event.subscription.settle(event.error)
 
     async def _call_callback_uninterrupted(self, callback: Callback, argument: Any) -> None:

@@ -62,9 +62,7 @@ class SubscriptionEnded:
     spuid: str | None
 
 
-SubscriptionEvent: TypeAlias = (
-    InitialResultsReceived | ResultsChanged | SubscriptionFailed | SubscriptionEnded
-)
+SubscriptionEvent: TypeAlias = InitialResultsReceived | ResultsChanged | SubscriptionFailed | SubscriptionEnded
 
 
 class CallbackOptions(TypedDict, total=False):
@@ -98,9 +96,7 @@ class Callbacks:
     def __init__(self, **given: Any) -> None:
         unknown_names = given.keys() - CALLBACK_NAMES
         if unknown_names:
-            raise TypeError(
-                f"{sorted(unknown_names)} are not callbacks; the callbacks are {sorted(CALLBACK_NAMES)}"
-            )
+            raise TypeError(f"{sorted(unknown_names)} are not callbacks; the callbacks are {sorted(CALLBACK_NAMES)}")
         for name, function in given.items():
             setattr(self, name, function)
 

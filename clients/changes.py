@@ -70,9 +70,7 @@ class Change:
             RuntimeError: The next change has already been requested.
         """
         if self._current_results is None:
-            raise RuntimeError(
-                "the results have changed since; read `rows` before requesting the next change"
-            )
+            raise RuntimeError("the results have changed since; read `rows` before requesting the next change")
         return rows(self._current_results.vars, self._current_results.rows.elements())
 
     def is_past(self) -> None:
@@ -115,7 +113,7 @@ class SubscriptionChangeQueue(Callbacks):
         self._subscription_error: Exception | None = None
 
     def told(self, event: SubscriptionEvent) -> Iterator[CallbackWithArgument]:
-        """Yield, with `event` as its argument, the callback that records a change, a failure or the end in this queue."""
+        """Yield the callback that records a change, a failure or the end in this queue, with `event` as argument."""
         yield self._handle_subscription_event, event
 
     async def next_change(self) -> Change | None:

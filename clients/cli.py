@@ -37,15 +37,11 @@ COMMANDS_BY_HELP_SECTION = {
         "update": LazyCommand(".query", "Execute a SPARQL update"),
         "subscribe": LazyCommand(".subscribe", "Print changes in the results of a query"),
         "load": LazyCommand(".load", "Load RDF files"),
-        "import": LazyCommand(
-            ".history.load", "Map CSV, JSON or Parquet files to RDF, and load them", "load"
-        ),
+        "import": LazyCommand(".history.load", "Map CSV, JSON or Parquet files to RDF, and load them", "load"),
         "explain": LazyCommand(".query", "Show what a subscription to a query costs"),
     },
     "Server commands": {
-        "relay": LazyCommand(
-            f"{_SERVER_COMMANDS_PACKAGE}.relay", "Serve streams of other brokers and relays"
-        ),
+        "relay": LazyCommand(f"{_SERVER_COMMANDS_PACKAGE}.relay", "Serve streams of other brokers and relays"),
         "tracker": LazyCommand(f"{_SERVER_COMMANDS_PACKAGE}.serve", "Connect relays with each other"),
         "config": LazyCommand(f"{_SERVER_COMMANDS_PACKAGE}.config", "Print the settings"),
     },
@@ -55,9 +51,7 @@ COMMANDS_BY_HELP_SECTION = {
         "mirror": LazyCommand(".streams.mirror", "Copy a stream to another server"),
     },
     "History commands": {
-        "journal": LazyCommand(
-            f"{_SERVER_COMMANDS_PACKAGE}.journal", "Verify, print, restore and back up a journal"
-        ),
+        "journal": LazyCommand(f"{_SERVER_COMMANDS_PACKAGE}.journal", "Verify, print, restore and back up a journal"),
         "history": LazyCommand(".history.history", "Archive and query changes, and prepare imports"),
     },
     "Security commands": {
@@ -81,7 +75,10 @@ LEGACY_COMMANDS = ("token",)
 
 
 def installed_version() -> str:
-    """Return the package's version from its dist-info folder. Importing `importlib.metadata` would double start-up time."""
+    """Return the package's version from its dist-info folder.
+
+    Importing `importlib.metadata` would double start-up time.
+    """
     for folder in sys.path:
         for dist_info in Path(folder or ".").glob("triplewire-*.dist-info"):
             return dist_info.name.removeprefix("triplewire-").removesuffix(".dist-info")
@@ -104,7 +101,7 @@ def main() -> None:
 def run(arguments: list[str]) -> int:
     """Run a command and return its exit code. An error is printed as one line on standard error."""
     if arguments and not arguments[0].startswith("-"):
-        import logging  # noqa: PLC0415 - --help does not need it
+        import logging
 
         # The commands report errors themselves. The library's warnings would repeat them.
         logging.getLogger("triplewire.clients").addHandler(logging.NullHandler())
@@ -152,7 +149,7 @@ def _describe_refusal(error: BrokerRefused) -> str:
 
 
 def _report_error(error: Exception | str, code: int) -> int:
-    from .prefixes import escape_control_characters  # noqa: PLC0415 - --help does not need it
+    from .prefixes import escape_control_characters
 
     message = error.message if isinstance(error, click.ClickException) else str(error)
     print(f"triplewire: {escape_control_characters(' '.join(message.split()))}", file=sys.stderr)

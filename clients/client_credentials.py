@@ -67,7 +67,7 @@ class ClientCredentials:
         ValueError: Neither `token_url` nor `issuer` is given.
     """
 
-    def __init__(  # noqa: PLR0913 - most are keyword-only
+    def __init__(
         self,
         identity: str,
         register_url: str | None = None,
@@ -186,9 +186,7 @@ class ClientCredentials:
         """Delete the secret and the token from memory and the credentials file. Return whether the file had them."""
         with self._lock:
             self._cached_token = self._client_secret = None
-            return self._credentials_file is not None and self._credentials_file.remove(
-                self.at, self.identity
-            )
+            return self._credentials_file is not None and self._credentials_file.remove(self.at, self.identity)
 
     def __repr__(self) -> str:
         return f"<ClientCredentials {self.identity!r} of {self.at}>"
@@ -224,11 +222,7 @@ class ClientCredentials:
         try:
             grant = yield from self._request_access_token(secret)
         except BrokerRefused as error:
-            if (
-                is_newly_registered
-                or self._register_url is None
-                or error.code not in _UNKNOWN_CLIENT_ERROR_CODES
-            ):
+            if is_newly_registered or self._register_url is None or error.code not in _UNKNOWN_CLIENT_ERROR_CODES:
                 raise
             # The broker no longer knows this client, so register again if it allows that.
             secret = yield from self._register_identity(error)
@@ -237,11 +231,7 @@ class ClientCredentials:
         return self._store_granted_token(secret, grant, requested_at)
 
     def _load_credentials(self) -> StoredCredentials | None:
-        stored = (
-            self._credentials_file.read(self.at, self.identity)
-            if self._credentials_file is not None
-            else None
-        )
+        stored = self._credentials_file.read(self.at, self.identity) if self._credentials_file is not None else None
         if stored is not None:
             self._client_secret = oauth.ClientSecret(stored.client_id, stored.secret)
         return stored
@@ -252,9 +242,7 @@ class ClientCredentials:
             return None  # the cached token has more precise deadlines
         if stored.expires_at is None:
             return BearerToken(stored.token)
-        return _create_bearer_token(
-            stored.token, stored.expires_at - self._wall_clock(), self._monotonic_clock()
-        )
+        return _create_bearer_token(stored.token, stored.expires_at - self._wall_clock(), self._monotonic_clock())
 
     def _register_identity(self, original_error: BrokerRefused | None = None) -> HttpFlow[ClientSecret]:
         if self._register_url is None:
@@ -270,23 +258,15 @@ class ClientCredentials:
             raise (original_error or error) from error
         self._client_secret = secret
         if self._credentials_file is not None:
-            self._credentials_file.save(
-                self.at, StoredCredentials(self.identity, secret.client_id, secret.secret)
-            )
+            self._credentials_file.save(self.at, StoredCredentials(self.identity, secret.client_id, secret.secret))
         return secret
 
     def _request_access_token(self, secret: ClientSecret) -> HttpFlow[TokenGrant]:
         if self._token_url is None:
             assert self._issuer_url is not None  # the constructor requires one of the two
-            self._token_url = (
-                yield from oauth.discover_provider_endpoints(self._issuer_url, self._settings)
-            ).token_url
+            self._token_url = (yield from oauth.discover_provider_endpoints(self._issuer_url, self._settings)).token_url
         if self._uses_form_encoded_request:
-            return (
-                yield from oauth.request_oauth2_token(
-                    self._token_url, secret, self._settings, self._oauth_scope
-                )
-            )
+            return (yield from oauth.request_oauth2_token(self._token_url, secret, self._settings, self._oauth_scope))
         return (yield from oauth.request_sepa_token(self._token_url, secret, self._settings))
 
     def _revoke_token(self, token: str, url: str | None) -> HttpFlow[None]:
@@ -295,9 +275,7 @@ class ClientCredentials:
         if url is not None and self._client_secret is not None:
             yield from oauth.revoke_token(url, self._client_secret, token, self._settings)
 
-    def _store_granted_token(
-        self, secret: ClientSecret, grant: TokenGrant, requested_at: float
-    ) -> BearerToken:
+    def _store_granted_token(self, secret: ClientSecret, grant: TokenGrant, requested_at: float) -> BearerToken:
         lifetime_s = max(grant.expires_in_s, _MIN_TOKEN_LIFETIME_S)
         token = _create_bearer_token(grant.token, lifetime_s, requested_at)
         if self._cached_token is not None and self._cached_token.text == token.text:
@@ -305,9 +283,7 @@ class ClientCredentials:
             token = replace(token, renew_at=token.expires_at)
         if self._credentials_file is not None:
             expires_at = None if math.isinf(lifetime_s) else round(self._wall_clock() + lifetime_s, 3)
-            stored = StoredCredentials(
-                self.identity, secret.client_id, secret.secret, grant.token, expires_at
-            )
+            stored = StoredCredentials(self.identity, secret.client_id, secret.secret, grant.token, expires_at)
             self._credentials_file.save(self.at, stored)
         return token
 

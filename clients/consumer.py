@@ -23,7 +23,7 @@ SubscriberT = TypeVar("SubscriberT")
 class _ConsumerBase(Callbacks, Generic[SubscriberT]):
     """The constructor that `Consumer` and `AsyncConsumer` share."""
 
-    def __init__(  # noqa: PLR0913 - most are keyword-only
+    def __init__(
         self,
         profile: Profile | str | PathLike[str],
         query_id: str,
@@ -80,15 +80,11 @@ class Consumer(_ConsumerBase[Subscriber], Closing):
             BrokerRefused: The broker refused the subscription.
             ConnectionLost: The broker is unreachable, or sent no initial results in time.
         """
-        request = self._request_builder.build_subscription(
-            self._profile_query_id, {**(values or {}), **bindings}
-        )
+        request = self._request_builder.build_subscription(self._profile_query_id, {**(values or {}), **bindings})
         self.unsubscribe()
         if self._subscriber is None:
             self._subscriber = Subscriber(request.url, **self._client_options)
-        self.live = self._subscriber.follow(
-            request.operation, self._subscription_alias or self._profile_query_id, self
-        )
+        self.live = self._subscriber.follow(request.operation, self._subscription_alias or self._profile_query_id, self)
         return self.live
 
     def unsubscribe(self) -> None:
@@ -112,9 +108,7 @@ class AsyncConsumer(_ConsumerBase[AsyncSubscriber], AsyncClosing):
 
     async def subscribe(self, values: Mapping[str, object] | None = None, /, **bindings: object) -> LiveQuery:
         """Subscribe to the query, and wait for the initial results. See `Consumer.subscribe`."""
-        request = self._request_builder.build_subscription(
-            self._profile_query_id, {**(values or {}), **bindings}
-        )
+        request = self._request_builder.build_subscription(self._profile_query_id, {**(values or {}), **bindings})
         await self.unsubscribe()
         if self._subscriber is None:
             self._subscriber = AsyncSubscriber(request.url, **self._client_options)

@@ -46,7 +46,7 @@ class _GenericClientBase(Generic[SparqlClientT, SubscriberT]):
     def _resolve_subscribe_arguments(
         self, query: str, values: Mapping[str, object] | None, keywords: dict[str, Any]
     ) -> tuple[SubscriberT, Query, Callbacks]:
-        """Turn the arguments of `subscribe` into the subscriber to use, the query with its values, and the callbacks."""
+        """Turn the arguments of `subscribe` into the subscriber, the query with its values, and the callbacks."""
         callbacks = {name: value for name, value in keywords.items() if name in CALLBACK_NAMES}
         bindings = {name: value for name, value in keywords.items() if name not in CALLBACK_NAMES}
         request = self._request_builder.build_subscription(query, {**(values or {}), **bindings})
@@ -76,9 +76,7 @@ class GenericClient(_GenericClientBase[SparqlClient, Subscriber], Closing):
     _sparql_client_class = SparqlClient
     _subscriber_class = Subscriber
 
-    def query(
-        self, query: str, values: Mapping[str, object] | None = None, /, **bindings: object
-    ) -> QueryResults:
+    def query(self, query: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> QueryResults:
         """Run a query.
 
         Args:
@@ -158,9 +156,7 @@ class AsyncGenericClient(_GenericClientBase[AsyncSparqlClient, AsyncSubscriber],
         request = self._request_builder.build_query(query, {**(values or {}), **bindings})
         return await self._sparql_client.query(request.operation, request.http_method, endpoint=request.url)
 
-    async def update(
-        self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object
-    ) -> None:
+    async def update(self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
         """Send an update, given by name or as SPARQL. See `GenericClient.update`."""
         request = self._request_builder.build_update(update, {**(values or {}), **bindings})
         await self._sparql_client.update(request.operation, request.http_method, endpoint=request.url)

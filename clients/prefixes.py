@@ -28,9 +28,7 @@ class TermFormatter:
     """A formatter that abbreviates IRIs with prefixes. The longest matching namespace wins."""
 
     def __init__(self, namespaces: Mapping[str, str]) -> None:
-        prefix_by_namespace = {
-            iri: prefix for prefix, iri in {**WELL_KNOWN_PREFIXES, **namespaces}.items() if iri
-        }
+        prefix_by_namespace = {iri: prefix for prefix, iri in {**WELL_KNOWN_PREFIXES, **namespaces}.items() if iri}
         self._namespaces_longest_first = sorted(prefix_by_namespace.items(), key=lambda pair: -len(pair[0]))
 
     @classmethod

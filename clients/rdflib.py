@@ -105,7 +105,7 @@ class LiveGraph(Closing, rdflib.Graph):
         ValueError: The query is a SELECT or ASK, or the results contain a term that rdflib lacks.
     """
 
-    def __init__(  # noqa: PLR0913 - all but the URL and the query are keyword-only
+    def __init__(
         self,
         url: str,
         sparql: str | Query,
@@ -168,7 +168,7 @@ class LiveGraph(Closing, rdflib.Graph):
         self._subscribed_triple_store.wait_for_changes(changes, timeout_s)
         return self
 
-    def close(self, commit_pending_transaction: bool = False) -> None:  # noqa: ARG002 - rdflib's signature
+    def close(self, commit_pending_transaction: bool = False) -> None:
         """End the subscription. The graph keeps its triples."""
         self._subscription_finalizer()
 
@@ -207,7 +207,7 @@ class _SubscribedTripleStore(SimpleMemory):
             "on_unsubscribe": lambda _: self.mark_subscription_ended(),
         }
 
-    def triples(self, triple_pattern: Any, context: Any = None) -> Iterator[Any]:  # noqa: ARG002 - rdflib's signature
+    def triples(self, triple_pattern: Any, context: Any = None) -> Iterator[Any]:
         """Return a snapshot of the triples that match a pattern."""
         with self.lock:
             candidates = self._triples
@@ -255,7 +255,8 @@ class _SubscribedTripleStore(SimpleMemory):
                 ) from self.subscription_error
             else:
                 raise TimeoutError(
-                    f"{self._received_change_count - self._consumed_change_count} of {changes} changes arrived within {timeout_s:g} s"
+                    f"{self._received_change_count - self._consumed_change_count} of {changes} "
+                    f"changes arrived within {timeout_s:g} s"
                 )
 
     def mark_subscription_ended(self, error: Exception | None = None) -> None:

@@ -48,6 +48,4 @@ class ClientSettings:
 
 def create_reconnect_backoff(settings: ClientSettings, rng: Random | None = None) -> Backoff:
     """Create the growing delays between attempts to connect, from the `backoff_*` settings."""
-    return Backoff(
-        settings.backoff_first_s, settings.backoff_longest_s, factor=settings.backoff_factor, rng=rng
-    )
+    return Backoff(settings.backoff_first_s, settings.backoff_longest_s, factor=settings.backoff_factor, rng=rng)

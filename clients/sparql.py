@@ -119,9 +119,7 @@ class SparqlClient(Closing):
             An iterator over the chunks of the response body, valid within the `with` block.
         """
         reply = self._http_driver.run_flow(
-            self._request_flows.download(
-                endpoint or self._endpoint_urls.query, as_query(query), accept, method
-            )
+            self._request_flows.download(endpoint or self._endpoint_urls.query, as_query(query), accept, method)
         )
         chunks = self._http_driver.iter_response_body(reply)
         try:
@@ -149,9 +147,7 @@ class SparqlClient(Closing):
 
     def add_to_graph(self, triples: bytes, graph: str | None = None) -> None:
         """Add N-Triples to a graph, or to the default graph, with the Graph Store Protocol. Raises like `query`."""
-        self._http_driver.run_flow(
-            self._request_flows.add_to_graph(self._endpoint_urls.graph_store, graph, triples)
-        )
+        self._http_driver.run_flow(self._request_flows.add_to_graph(self._endpoint_urls.graph_store, graph, triples))
 
     def close(self) -> None:
         """Close the connections. The client cannot be used afterwards."""
@@ -211,9 +207,7 @@ class AsyncSparqlClient(AsyncClosing):
     ) -> AsyncIterator[AsyncIterator[bytes]]:
         """Run a query, and stream its serialized results. See `SparqlClient.download`."""
         reply = await self._http_driver.run_flow(
-            self._request_flows.download(
-                endpoint or self._endpoint_urls.query, as_query(query), accept, method
-            )
+            self._request_flows.download(endpoint or self._endpoint_urls.query, as_query(query), accept, method)
         )
         chunks = self._http_driver.iter_response_body(reply)
         try:
@@ -252,11 +246,7 @@ def as_query(query: str | Query, values: VariableValues | None = None) -> Query:
     A query given as text has no dataset parameters.
     """
     operation = Query(query) if isinstance(query, str) else query
-    return (
-        replace(operation, sparql=_bind_values_to_variables(operation.sparql, values))
-        if values
-        else operation
-    )
+    return replace(operation, sparql=_bind_values_to_variables(operation.sparql, values)) if values else operation
 
 
 def as_update(update: str | Update, values: VariableValues | None = None) -> Update:
@@ -265,11 +255,7 @@ def as_update(update: str | Update, values: VariableValues | None = None) -> Upd
     An update given as text has no dataset parameters.
     """
     operation = Update(update) if isinstance(update, str) else update
-    return (
-        replace(operation, sparql=_bind_values_to_variables(operation.sparql, values))
-        if values
-        else operation
-    )
+    return replace(operation, sparql=_bind_values_to_variables(operation.sparql, values)) if values else operation
 
 
 def _bind_values_to_variables(sparql: str, values: VariableValues) -> str:

@@ -62,7 +62,7 @@ class Subscriber(Closing):
         ValueError: `url` is not a WebSocket or HTTP URL.
     """
 
-    def __init__(  # noqa: PLR0913 - all but the URL are keyword-only
+    def __init__(
         self,
         url: str = "ws://localhost:9000/subscribe",
         *,
@@ -152,12 +152,13 @@ class Subscriber(Closing):
         return self.open()
 
     def _run_on_shared_event_loop(self, coroutine: Coroutine[Any, Any, T]) -> T:
-        """Run a coroutine on the background event loop, and return its result. Its callbacks run on the calling thread."""
+        """Run a coroutine on the background event loop, and return its result.
+
+        Its callbacks run on the calling thread.
+        """
         if self._async_subscriber.is_inherited_by_fork:
             coroutine.close()
-            raise ConnectionLost(
-                "this subscriber was opened before a fork; create a new one in the child process"
-            )
+            raise ConnectionLost("this subscriber was opened before a fork; create a new one in the child process")
         channel = _ThreadCallbackQueue()
         future = SHARED_EVENT_LOOP_THREAD.submit(channel.await_with_this_queue(coroutine))
         future.add_done_callback(lambda _: channel.close())
@@ -170,13 +171,13 @@ class _ThreadCallbackQueue:
 
     def __init__(self, thread: threading.Thread | None = None) -> None:
         self.callback_thread = thread or threading.current_thread()
-        self._pending_callback_calls: SimpleQueue[
-            tuple[Callback, Any, asyncio.Future[Exception | None]] | None
-        ] = SimpleQueue()
+        self._pending_callback_calls: SimpleQueue[tuple[Callback, Any, asyncio.Future[Exception | None]] | None] = (
+            SimpleQueue()
+        )
         self._is_thread_interrupted = False
 
     async def await_with_this_queue(self, coroutine: Coroutine[Any, Any, T]) -> T:
-        """Await a coroutine, and have this queue's thread run the subscription callbacks that the coroutine triggers."""
+        """Await a coroutine, and have this queue's thread run the subscription callbacks that it triggers."""
         _current_callback_queue.set(self)
         return await coroutine
 
@@ -219,9 +220,7 @@ def _run_callback(callback: Callback, argument: Any, outcome: asyncio.Future[Exc
     try:
         if inspect.iscoroutine(result := callback(argument)):
             result.close()
-            error = TypeError(
-                f"{callback!r} is a coroutine function; use AsyncSubscriber instead of Subscriber"
-            )
+            error = TypeError(f"{callback!r} is a coroutine function; use AsyncSubscriber instead of Subscriber")
     except Exception as raised:  # noqa: BLE001 - the task raises it again
         error = raised
     outcome.get_loop().call_soon_threadsafe(complete, error)

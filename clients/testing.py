@@ -65,8 +65,8 @@ def embedded_broker(**settings: object) -> Iterator[EmbeddedBroker]:
 
 @asynccontextmanager
 async def _run_broker(settings: dict[str, object]) -> AsyncIterator[EmbeddedBroker]:
-    from triplewire.broker import config  # noqa: PLC0415 - importing the engine takes two seconds
-    from triplewire.broker.server import app  # noqa: PLC0415 - importing the engine takes two seconds
+    from triplewire.broker import config
+    from triplewire.broker.server import app
 
     test_defaults = {
         "http__port": 0,

@@ -33,9 +33,9 @@ def add_broker_options(command: CommandT) -> CommandT:
         metavar="URL",
         help="WebSocket URL for subscriptions. Defaults to that of --url or the profile.",
     )(command)
-    command = click.option(
-        "--url", envvar="TRIPLEWIRE_URL", metavar="URL", help="Broker URL; overrides the profile."
-    )(command)
+    command = click.option("--url", envvar="TRIPLEWIRE_URL", metavar="URL", help="Broker URL; overrides the profile.")(
+        command
+    )
     return click.option(
         "--jsap",
         type=click.Path(exists=True, dir_okay=False),

@@ -28,11 +28,11 @@ class LoginSettings(Protocol):
 def create_token_source(
     server_url: str, config: LoginSettings, paths: PathsConfig, settings: ClientSettings | None = None
 ) -> TokenSource | None:
-    """Create the source of this process's tokens for the broker at `server_url`, or return None if no identity is set."""
+    """Create the source of this process's tokens for the broker at `server_url`, or None without an identity."""
     if not config.identity:
         return None
     # Imported here, so that a process without a login does not load the client library.
-    from triplewire.clients.client_credentials import ClientCredentials  # noqa: PLC0415
+    from triplewire.clients.client_credentials import ClientCredentials
 
     base_url = server_url.rstrip("/")
     return ClientCredentials(

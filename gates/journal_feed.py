@@ -75,8 +75,7 @@ class JournalReplicationGate:
             return 0
         return max(
             0,
-            persistence.journal.committed_sequence_number
-            - min(self._last_sent_sequence_by_follower.values()),
+            persistence.journal.committed_sequence_number - min(self._last_sent_sequence_by_follower.values()),
         )
 
     def _wake_followers_threadsafe(self) -> None:
@@ -107,9 +106,7 @@ class JournalReplicationGate:
         self.follower_count += 1
         try:
             if request.path.endswith("/snapshot"):
-                await self._send_snapshot(
-                    persistence.directory, persistence.journal_epochs.current_epoch_id, response
-                )
+                await self._send_snapshot(persistence.directory, persistence.journal_epochs.current_epoch_id, response)
             else:
                 await self._serve_records(request, response, persistence.journal)
         finally:
@@ -137,13 +134,9 @@ class JournalReplicationGate:
             not persistence.journal_epochs.contains_record(epoch, sequence)
             or sequence > journal.committed_sequence_number
         ):
-            raise Gone(
-                f"record {sequence} of epoch {epoch:.32} is not one of this journal's: begin with a snapshot"
-            )
+            raise Gone(f"record {sequence} of epoch {epoch:.32} is not one of this journal's: begin with a snapshot")
         if sequence + 1 < journal.first_sequence_number:
-            raise Gone(
-                f"the journal begins with record {journal.first_sequence_number}: begin with a snapshot"
-            )
+            raise Gone(f"the journal begins with record {journal.first_sequence_number}: begin with a snapshot")
         await response.start_streaming(
             200,
             RECORDS_MEDIA_TYPE,

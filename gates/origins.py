@@ -29,7 +29,8 @@ class OriginPolicy:
         listed_origins: The origins that the setting names.
         allows_local_pages: Whether pages from any port of this machine are allowed.
         known_hostnames: The names that a Host header may have, besides those of the loopback interface.
-        web_interface_ports: The broker's HTTP and HTTPS ports, once they are bound. Their pages may use its other ports.
+        web_interface_ports: The broker's HTTP and HTTPS ports, once they are bound. Their pages may use its other
+            ports.
     """
 
     listed_origins: frozenset[WebOrigin]
@@ -48,9 +49,7 @@ class OriginPolicy:
                 code="host_not_allowed",
             )
         if not self.allows_origin(origin, host):
-            return Forbidden(
-                f"the origin {origin!r:.100} is not in http.allowed_origins", code="origin_not_allowed"
-            )
+            return Forbidden(f"the origin {origin!r:.100} is not in http.allowed_origins", code="origin_not_allowed")
         return None
 
     def knows_host(self, host: str | None) -> bool:
@@ -58,9 +57,7 @@ class OriginPolicy:
         if not host:
             return True
         target = parse_origin(f"http://{host}")
-        return target is not None and (
-            target.hostname in self.known_hostnames or is_loopback(target.hostname)
-        )
+        return target is not None and (target.hostname in self.known_hostnames or is_loopback(target.hostname))
 
     def allows_origin(self, origin: str | None, host: str | None) -> bool:
         """Return whether a page from `origin` may send a request to `host`."""
@@ -90,9 +87,7 @@ def create_origin_policy(config: Config) -> OriginPolicy | None:
     own_urls = config.stream.url, config.journal.url, config.relay.streams_at
     own_origins = (parse_origin("/".join(url.split("/")[:3])) for url in own_urls)
     hostnames = {origin.hostname for origin in (*origins, *own_origins) if origin is not None}
-    hostnames |= {
-        section.host.lower() for section in (config.http, config.websocket, config.stream, config.tls)
-    }
+    hostnames |= {section.host.lower() for section in (config.http, config.websocket, config.stream, config.tls)}
     return OriginPolicy(origins, LOCAL_ORIGINS in entries, frozenset(hostnames))
 
 

@@ -44,9 +44,7 @@ class Quotas:
         max_idle_accounts: int = MAX_IDLE_QUOTA_ACCOUNTS,
     ) -> None:
         clients = _QuotaAccountTable("this client", "client", _get_client_limits(limits), max_idle_accounts)
-        addresses = _QuotaAccountTable(
-            "this address", "address", _get_ip_address_limits(limits), max_idle_accounts
-        )
+        addresses = _QuotaAccountTable("this address", "address", _get_ip_address_limits(limits), max_idle_accounts)
         self._clock = now
         self._client_accounts = clients if clients.has_limits else None
         self._ip_address_accounts = addresses if addresses.has_limits else None
@@ -83,15 +81,13 @@ class Quotas:
         for table, account in accounts:
             table.acquire_resource(account, resource)
 
-    def release_resource(
-        self, resource: QuotaResource, client: str, address: str | None, count: int = 1
-    ) -> None:
+    def release_resource(self, resource: QuotaResource, client: str, address: str | None, count: int = 1) -> None:
         """Stop counting `count` queries, subscriptions or sockets against the quotas of a client and address."""
         for table, account in self._find_client_and_address_accounts(client, address):
             table.release_resource(account, resource, count)
 
     def hold_resource(self, resource: QuotaResource, client: str, address: str | None) -> QuotaReservation:
-        """Return a context manager that counts one query, subscription or socket against the quotas while it is open."""
+        """Return a context manager that counts one query, subscription or socket against the quotas while open."""
         return QuotaReservation(self, resource, client, address)
 
     def _find_client_and_address_accounts(
@@ -240,9 +236,7 @@ class _QuotaAccount:
 class _QuotaAccountTable:
     """The quota usage of all clients, or of all IP addresses, and the limits that apply to each of them."""
 
-    def __init__(
-        self, subject: str, setting_prefix: str, limits: _AccountLimits, max_idle_accounts: int
-    ) -> None:
+    def __init__(self, subject: str, setting_prefix: str, limits: _AccountLimits, max_idle_accounts: int) -> None:
         self._error_message_subject = subject
         self._setting_name_prefix = setting_prefix
         self._limits = limits

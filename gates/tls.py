@@ -44,8 +44,8 @@ class ServerCertificate:
     def _switch_to_reloaded_ssl_context(
         self,
         connection: ssl.SSLSocket | ssl.SSLObject,
-        name: str | None,  # noqa: ARG002 - all server names share one certificate
-        context: ssl.SSLContext,  # noqa: ARG002 - required by the callback's signature
+        name: str | None,
+        context: ssl.SSLContext,
     ) -> None:
         connection.context = self._last_loaded_ssl_context
 

@@ -34,9 +34,7 @@ from .terms import expand_iri, validate_iri
 # too.
 
 
-def warn_about_unknown_keys(
-    parent: JsonMembers, known_names: Collection[str], path: str
-) -> Iterator[Problem]:
+def warn_about_unknown_keys(parent: JsonMembers, known_names: Collection[str], path: str) -> Iterator[Problem]:
     """Warn about the members of a JSON object that are not in `known_names`."""
     for name in parent:
         if name not in known_names:
@@ -161,9 +159,7 @@ def _check_url_path(parent: JsonMembers, path: str) -> Iterator[Problem]:
     if value is None:
         return
     if value != value.strip():
-        yield make_warning(
-            join_dotted_path(path, "path"), f"{value!r} has surrounding whitespace, which is ignored"
-        )
+        yield make_warning(join_dotted_path(path, "path"), f"{value!r} has surrounding whitespace, which is ignored")
     if not value.strip().startswith("/"):
         yield make_warning(join_dotted_path(path, "path"), f"{value!r} does not begin with /; one is added")
 
@@ -270,15 +266,11 @@ def _check_query_or_update_json(
         yield from _check_using_clause_conflict(entry, profile_graphs)
 
 
-def _check_using_clause_conflict(
-    entry: parts.Entry, profile_graphs: parts.ProfileGraphs
-) -> Iterator[Problem]:
+def _check_using_clause_conflict(entry: parts.Entry, profile_graphs: parts.ProfileGraphs) -> Iterator[Problem]:
     # SPARQL 1.1 Protocol 2.2.3
     keyword = next((token for token in tokens(entry.sparql) if token.is_keyword("WITH", "USING")), None)
     if keyword is not None and any(entry.graphs.update_dataset(profile_graphs)):
-        reason = (
-            f"{keyword.text} cannot be combined with using-graph-uri or using-named-graph-uri in `graphs`"
-        )
+        reason = f"{keyword.text} cannot be combined with using-graph-uri or using-named-graph-uri in `graphs`"
         yield make_error(
             join_dotted_path(entry.path, "sparql"),
             reason,
@@ -291,9 +283,7 @@ def _check_graphs_outside_dataset(
 ) -> Iterator[Problem]:
     """Warn about GRAPH patterns that cannot match, because the profile's `graphs` setting omits their graph."""
     default, named = (
-        entry.graphs.update_dataset(profile_graphs)
-        if is_update
-        else entry.graphs.query_dataset(profile_graphs)
+        entry.graphs.update_dataset(profile_graphs) if is_update else entry.graphs.query_dataset(profile_graphs)
     )
     if not (default or named):
         return

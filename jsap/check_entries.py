@@ -85,9 +85,7 @@ def make_warning(path: str, message: str, line: int | None = None, column: int |
     return Problem(path, "warning", message, line, column)
 
 
-def check_query_or_update(
-    entry: Entry, namespaces: Mapping[str, str], *, is_update: bool
-) -> Iterator[Problem]:
+def check_query_or_update(entry: Entry, namespaces: Mapping[str, str], *, is_update: bool) -> Iterator[Problem]:
     """Yield the errors and warnings for the parameters (forced bindings), prefixes and syntax of a query or update."""
     variable_names = variable_scan.scan_variables(entry.sparql).variable_names()
     binding_problems = [
@@ -116,9 +114,7 @@ def _check_forced_binding(
     if not is_variable_name(name):
         yield make_error(path, f"{name!r} is not the name of a variable")
     elif name not in variable_names:
-        yield make_warning(
-            path, f"?{name} does not occur in the text{format_did_you_mean_hint(name, variable_names)}"
-        )
+        yield make_warning(path, f"?{name} does not occur in the text{format_did_you_mean_hint(name, variable_names)}")
     if binding.type not in FORCED_BINDING_TYPE_NAMES:
         yield make_error(
             join_dotted_path(path, "type"),
@@ -138,9 +134,7 @@ def _check_datatype(datatype: str, namespaces: Mapping[str, str], path: str) -> 
     yield from _check_iri_prefix(datatype, namespaces, path)
     local_name = datatype_iri.removeprefix(XSD)
     if datatype_iri.startswith(XSD) and local_name not in XSD_DATATYPE_NAMES:
-        suggestion = next(
-            (xsd_name for xsd_name in XSD_DATATYPE_NAMES if xsd_name.lower() == local_name.lower()), None
-        )
+        suggestion = next((xsd_name for xsd_name in XSD_DATATYPE_NAMES if xsd_name.lower() == local_name.lower()), None)
         hint = (
             f"; did you mean xsd:{suggestion}?"
             if suggestion
@@ -202,9 +196,7 @@ def _find_undeclared_prefixes(sparql: str, namespaces: Mapping[str, str], path: 
     }
 
 
-def _check_syntax_after_binding(
-    entry: Entry, namespaces: Mapping[str, str], *, is_update: bool
-) -> Iterator[Problem]:
+def _check_syntax_after_binding(entry: Entry, namespaces: Mapping[str, str], *, is_update: bool) -> Iterator[Problem]:
     path, values = join_dotted_path(entry.path, "sparql"), make_sample_binding_values(entry, namespaces)
     try:
         edits = compute_binding_edits(
@@ -316,9 +308,7 @@ def is_valid_lexical_form(lexical: str, datatype: str) -> bool:
     """Return whether Oxigraph can cast a lexical form to a datatype. Unknown datatypes accept every form."""
     escaped = "".join(f"\\U{ord(character):08X}" for character in lexical)
     try:
-        can_cast = _EMPTY_STORE.query(
-            f'ASK {{ BIND(<{datatype}>("{escaped}") AS ?value) FILTER(BOUND(?value)) }}'
-        )
+        can_cast = _EMPTY_STORE.query(f'ASK {{ BIND(<{datatype}>("{escaped}") AS ?value) FILTER(BOUND(?value)) }}')
     except (SyntaxError, RuntimeError):
         return True
     return bool(can_cast)

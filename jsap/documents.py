@@ -92,9 +92,7 @@ def parse_document(content: str, *, name: str = "the profile", is_yaml: bool = F
         ProfileError: The top-level value is not an object.
     """
     try:
-        document = copy_to_plain_dicts_and_lists(
-            _parse_yaml(content, name) if is_yaml else _parse_json(content, name)
-        )
+        document = copy_to_plain_dicts_and_lists(_parse_yaml(content, name) if is_yaml else _parse_json(content, name))
     except RecursionError as error:
         raise ProfileError("", f"{name} is nested too deep") from error
     if not isinstance(document, dict):
@@ -151,9 +149,7 @@ def load_document_with_includes(path: Path, include_chain: tuple[Path, ...] = ()
     """
     real_path = path.resolve()
     if real_path in include_chain:
-        cycle = " -> ".join(
-            file.name for file in (*include_chain[include_chain.index(real_path) :], real_path)
-        )
+        cycle = " -> ".join(file.name for file in (*include_chain[include_chain.index(real_path) :], real_path))
         raise ProfileError("include", f"{path} includes itself: {cycle}")
     if len(include_chain) > _MAX_INCLUDE_DEPTH:
         raise ProfileError("include", f"{path} is included more than {_MAX_INCLUDE_DEPTH} files deep")
@@ -184,11 +180,13 @@ def merge_documents(parent: JsonMembers, child: JsonMembers) -> ProfileDocument:
 
 
 def deep_merge(parent: Any, child: Any, *, append: bool = False) -> Any:
-    """Merge two JSON values recursively, preferring `child`. With `append`, concatenate arrays instead of replacing them."""
+    """Merge two JSON values recursively, preferring `child`.
+
+    With `append`, concatenate arrays instead of replacing them.
+    """
     if isinstance(parent, dict) and isinstance(child, dict):
         common_members = {
-            name: deep_merge(parent[name], child[name], append=append)
-            for name in parent.keys() & child.keys()
+            name: deep_merge(parent[name], child[name], append=append) for name in parent.keys() & child.keys()
         }
         return {**parent, **child, **common_members}
     if append and isinstance(parent, list) and isinstance(child, list):
@@ -211,9 +209,7 @@ def _find_included_file(name: str, folder: Path | None, path: str) -> Path:
     if parts.scheme not in {"", "file"} and len(parts.scheme) > 1:  # one letter is a drive
         raise ProfileError(path, f"{name!r} is not a file; only files are included")
     named_path = Path(unquote(parts.path) if parts.scheme == "file" else name)
-    sibling_path = (
-        folder / named_path.relative_to(named_path.anchor) if parts.scheme == "file" else folder / named_path
-    )
+    sibling_path = folder / named_path.relative_to(named_path.anchor) if parts.scheme == "file" else folder / named_path
     for candidate in (named_path, sibling_path) if named_path.is_absolute() else (sibling_path,):
         if candidate.is_file():
             return candidate
@@ -269,9 +265,7 @@ def upgrade_legacy_profile_layout(document: JsonMembers) -> ProfileDocument:
     _normalize_graph_uri_settings(upgraded)
     for kind in ("updates", "queries"):
         if isinstance(upgraded.get(kind), dict):
-            upgraded[kind] = {
-                name: _upgrade_legacy_query_or_update(entry) for name, entry in upgraded[kind].items()
-            }
+            upgraded[kind] = {name: _upgrade_legacy_query_or_update(entry) for name, entry in upgraded[kind].items()}
     return upgraded
 
 
@@ -318,9 +312,7 @@ def _convert_legacy_parameters(parameters: JsonMembers) -> ProfileDocument:
         get_object(parameters, "paths", "parameters"),
     )
     converted_names = ("ports", "paths", "methods", "formats", "security")
-    document: ProfileDocument = {
-        name: value for name, value in parameters.items() if name not in converted_names
-    }
+    document: ProfileDocument = {name: value for name, value in parameters.items() if name not in converted_names}
     if any(name in parameters for name in converted_names):
         document.setdefault("sparql11protocol", _convert_legacy_http_protocol(parameters, ports, paths))
         document.setdefault("sparql11seprotocol", _convert_legacy_subscribe_protocol(ports, paths))
@@ -330,9 +322,7 @@ def _convert_legacy_parameters(parameters: JsonMembers) -> ProfileDocument:
     return document
 
 
-def _convert_legacy_http_protocol(
-    parameters: JsonMembers, ports: JsonMembers, paths: JsonMembers
-) -> ProfileDocument:
+def _convert_legacy_http_protocol(parameters: JsonMembers, ports: JsonMembers, paths: JsonMembers) -> ProfileDocument:
     methods, formats = (
         get_object(parameters, "methods", "parameters"),
         get_object(parameters, "formats", "parameters"),
@@ -388,9 +378,7 @@ def _convert_legacy_oauth(host: Any, port: Any, paths: JsonMembers) -> ProfileDo
             return url_path
         return f"https://{host}:{port or 8443}/{url_path.strip().lstrip('/')}"
 
-    return _drop_none_values(
-        register=build_url("register", "registration"), tokenRequest=build_url("tokenRequest")
-    )
+    return _drop_none_values(register=build_url("register", "registration"), tokenRequest=build_url("tokenRequest"))
 
 
 def _drop_none_values(**values: Any) -> ProfileDocument:

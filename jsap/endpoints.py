@@ -51,10 +51,7 @@ def build_http_endpoint(operation: str, protocol: JsonMembers, host: str | None)
     path = get_string(settings, "path", join_dotted_path(HTTP_PROTOCOL_KEY, operation)) or "/sparql"
     return Endpoint(
         _build_url(scheme, host, protocol.get("port"), path, HTTP_PROTOCOL_KEY),
-        (
-            get_string(settings, "method", join_dotted_path(HTTP_PROTOCOL_KEY, operation))
-            or "URL_ENCODED_POST"
-        ).upper(),
+        (get_string(settings, "method", join_dotted_path(HTTP_PROTOCOL_KEY, operation)) or "URL_ENCODED_POST").upper(),
         (get_string(settings, "format", join_dotted_path(HTTP_PROTOCOL_KEY, operation)) or "JSON").upper(),
     )
 
@@ -80,9 +77,7 @@ def build_subscribe_endpoint(protocol: JsonMembers, host: str | None) -> Endpoin
     if scheme not in URL_SCHEMES_BY_PROTOCOL[SUBSCRIBE_PROTOCOL_KEY]:
         raise ProfileError(join_dotted_path(path, "scheme"), f"expected ws or wss, not {scheme!r}")
     return Endpoint(
-        _build_url(
-            scheme, host, settings.get("port"), get_string(settings, "path", path) or "/subscribe", path
-        )
+        _build_url(scheme, host, settings.get("port"), get_string(settings, "path", path) or "/subscribe", path)
     )
 
 

@@ -1,4 +1,4 @@
-"""The data classes of a profile's queries, updates, graphs and OAuth settings, and the functions that read them from JSON."""
+"""The data classes of a profile's queries, updates, graphs and OAuth settings, and their JSON readers."""
 
 from __future__ import annotations
 
@@ -109,7 +109,10 @@ class Entry:
 
 @dataclass(frozen=True, slots=True)
 class OAuth:
-    """The OAuth settings with which a client obtains tokens. Credentials are stored unchanged, and omitted from the repr."""
+    """The OAuth settings with which a client obtains tokens.
+
+    Credentials are stored unchanged, and omitted from the repr.
+    """
 
     enable: bool = False
     provider: str = "sepa"
@@ -188,9 +191,7 @@ def _read_forced_bindings(value: JsonMembers, path: str) -> Mapping[str, ForcedB
     bindings = get_object(value, "forcedBindings", path)
     return MappingProxyType(
         {
-            name: _read_forced_binding(
-                get_object(bindings, name, bindings_path), join_dotted_path(bindings_path, name)
-            )
+            name: _read_forced_binding(get_object(bindings, name, bindings_path), join_dotted_path(bindings_path, name))
             for name in bindings
         }
     )

@@ -63,9 +63,7 @@ def bind(
         ProfileError: A value is missing, does not fit its type, or belongs to no forced binding; or the text assigns
             the variable itself.
     """
-    return replace_text_spans(
-        sparql, compute_binding_edits(sparql, forced_bindings, values, namespaces, path=path)
-    )
+    return replace_text_spans(sparql, compute_binding_edits(sparql, forced_bindings, values, namespaces, path=path))
 
 
 def check_variable_names(sparql: str, values: Mapping[str, object]) -> None:
@@ -125,7 +123,10 @@ def format_similar_or_all_names_hint(name: str, candidates: Iterable[str]) -> st
     if hint := format_did_you_mean_hint(name, names):
         return hint
     if len(names) > _MAX_NAMES_IN_ERROR_MESSAGE:
-        return f"; there are {', '.join(sorted(names)[:_MAX_NAMES_IN_ERROR_MESSAGE])} and {len(names) - _MAX_NAMES_IN_ERROR_MESSAGE} more"
+        return (
+            f"; there are {', '.join(sorted(names)[:_MAX_NAMES_IN_ERROR_MESSAGE])} "
+            f"and {len(names) - _MAX_NAMES_IN_ERROR_MESSAGE} more"
+        )
     return f"; there are {', '.join(sorted(names))}" if names else "; there are none"
 
 
@@ -157,11 +158,7 @@ def _reject_relative_iris(
     if any(token.is_keyword("BASE") for token in scan.tokens):
         return
     for name, term_text in terms.items():
-        if (
-            term_text.startswith("<")
-            and caller_values.get(name) is not None
-            and not _ABSOLUTE_IRI.match(term_text)
-        ):
+        if term_text.startswith("<") and caller_values.get(name) is not None and not _ABSOLUTE_IRI.match(term_text):
             raise ProfileError(
                 join_dotted_path(path, name),
                 f"{term_text} is not an absolute IRI, and the text has no BASE to complete it",
@@ -229,7 +226,8 @@ class _SingleValueVariableBinder:
         if not self.variable_scan.is_in_insert_or_construct_block(use.token_index):
             raise ProfileError(
                 binding_path,
-                f"SPARQL can't name a blank node: {term_text} would match any term; give the node an IRI, or find it by "
+                f"SPARQL can't name a blank node: {term_text} would match any term; give the node an IRI, "
+                "or find it by "
                 "its properties",
             )
 
@@ -256,13 +254,9 @@ class _SingleValueVariableBinder:
         """Build the edit that replaces the tokens from `first` to `last`, adding spaces to separate adjacent tokens."""
         tokens = self.variable_scan.tokens
         start, end = tokens[first].start_offset, tokens[last].end_offset
-        touches_before = (
-            first > 0 and tokens[first - 1].end_offset == start and tokens[first - 1].text not in "({,"
-        )
+        touches_before = first > 0 and tokens[first - 1].end_offset == start and tokens[first - 1].text not in "({,"
         touches_after = (
-            last + 1 < len(tokens)
-            and tokens[last + 1].start_offset == end
-            and tokens[last + 1].text not in ")},"
+            last + 1 < len(tokens) and tokens[last + 1].start_offset == end and tokens[last + 1].text not in ")},"
         )
         return start, end, " " * touches_before + replacement + " " * touches_after
 
@@ -301,7 +295,7 @@ class _MultiValueVariableBinder:
             yield from self._insert_values_block(self.variable_scan.scopes[scope], block)
 
     def _replace_variable_with_all_values(self, name: str, terms: str) -> Iterator[TextEdit]:
-        """Replace a variable by all its values where SPARQL allows a sequence of terms: in VALUES data and after DESCRIBE."""
+        """Replace a variable by all its values where SPARQL allows several terms: in VALUES data and after DESCRIBE."""
         for use in self.variable_scan.variable_uses:
             if use.name == name and (
                 use.role is VariableRole.IN_VALUES_DATA or self._is_describe_without_where(use.scope_index)
@@ -351,9 +345,7 @@ class _MultiValueVariableBinder:
             and not self._is_expanded_into_in_list(use)
         ]
         if any(use.role is VariableRole.LIMIT_OR_OFFSET for use in uses):
-            raise ProfileError(
-                join_dotted_path(self.path_for_error_messages, name), "LIMIT and OFFSET take one value"
-            )
+            raise ProfileError(join_dotted_path(self.path_for_error_messages, name), "LIMIT and OFFSET take one value")
         if any(use.role is VariableRole.AS_OR_VALUES_TARGET for use in uses):
             raise ProfileError(
                 join_dotted_path(self.path_for_error_messages, name),

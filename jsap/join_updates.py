@@ -41,9 +41,7 @@ def _make_update_self_contained(text: str, number: int) -> str:
             declaration := next(read_declarations(text, token.start_offset), None)
         ):
             if token.is_keyword("BASE"):
-                raise ProfileError(
-                    "", "an update with a BASE can't be combined with others: write its IRIs in full"
-                )
+                raise ProfileError("", "an update with a BASE can't be combined with others: write its IRIs in full")
             if declaration.prefix is not None and declaration.iri is not None:
                 prefixes[declaration.prefix] = declaration.iri[1:-1]
             declaration_end = end = declaration.end_offset

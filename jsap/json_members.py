@@ -21,9 +21,7 @@ _JSON_TYPE_NAMES = {
 
 def json_type_name(value: object) -> str:
     """Return the name of a value's JSON type, such as "an object", for error messages."""
-    return next(
-        (name for python_type, name in _JSON_TYPE_NAMES.items() if isinstance(value, python_type)), "a number"
-    )
+    return next((name for python_type, name in _JSON_TYPE_NAMES.items() if isinstance(value, python_type)), "a number")
 
 
 def get_object(document: JsonMembers, name: str, path: str = "") -> JsonMembers:
@@ -52,9 +50,7 @@ def get_boolean(document: JsonMembers, name: str, path: str = "", *, default: bo
     if isinstance(value, str) and value.lower() in {"true", "false"}:
         return value.lower() == "true"
     if not isinstance(value, bool):
-        raise ProfileError(
-            join_dotted_path(path, name), f"expected true or false, not {json_type_name(value)}"
-        )
+        raise ProfileError(join_dotted_path(path, name), f"expected true or false, not {json_type_name(value)}")
     return value
 
 

@@ -61,7 +61,10 @@ _PATTERN_BY_DATATYPE: Final = {
         "gMonth": f"--{_MONTH_PATTERN}{_TIME_ZONE_PATTERN}?",
         "gMonthDay": f"--{_MONTH_PATTERN}-{_DAY_PATTERN}{_TIME_ZONE_PATTERN}?",
         "gDay": f"---{_DAY_PATTERN}{_TIME_ZONE_PATTERN}?",
-        "duration": f"-?P(?:{_DURATION_YEARS_MONTHS_PATTERN}(?:{_DURATION_DAYS_PATTERN})?(?:{_DURATION_TIME_PATTERN})?|{_DURATION_DAYS_PATTERN}(?:{_DURATION_TIME_PATTERN})?|{_DURATION_TIME_PATTERN})",
+        "duration": (
+            f"-?P(?:{_DURATION_YEARS_MONTHS_PATTERN}(?:{_DURATION_DAYS_PATTERN})?(?:{_DURATION_TIME_PATTERN})?|"
+            f"{_DURATION_DAYS_PATTERN}(?:{_DURATION_TIME_PATTERN})?|{_DURATION_TIME_PATTERN})"
+        ),
         "dayTimeDuration": f"-?P(?:{_DURATION_DAYS_PATTERN}(?:{_DURATION_TIME_PATTERN})?|{_DURATION_TIME_PATTERN})",
         "yearMonthDuration": f"-?P{_DURATION_YEARS_MONTHS_PATTERN}",
         "hexBinary": "(?:[0-9a-fA-F]{2})*",
@@ -71,14 +74,8 @@ _PATTERN_BY_DATATYPE.update(dict.fromkeys(INTEGER_DATATYPES, re.compile(r"[+-]?\
 _YEAR_MONTH_DAY_PATTERN: Final = re.compile(r"-?(\d+)-(\d\d)-(\d\d)")
 _BIT_WIDTH_BY_XSD_INTEGER_TYPE: Final = {"long": 64, "int": 32, "short": 16, "byte": 8}
 _VALUE_RANGE_BY_INTEGER_DATATYPE: Final[dict[str, tuple[int | None, int | None]]] = {
-    **{
-        XSD + name: (-(2 ** (bits - 1)), 2 ** (bits - 1) - 1)
-        for name, bits in _BIT_WIDTH_BY_XSD_INTEGER_TYPE.items()
-    },
-    **{
-        f"{XSD}unsigned{name.title()}": (0, 2**bits - 1)
-        for name, bits in _BIT_WIDTH_BY_XSD_INTEGER_TYPE.items()
-    },
+    **{XSD + name: (-(2 ** (bits - 1)), 2 ** (bits - 1) - 1) for name, bits in _BIT_WIDTH_BY_XSD_INTEGER_TYPE.items()},
+    **{f"{XSD}unsigned{name.title()}": (0, 2**bits - 1) for name, bits in _BIT_WIDTH_BY_XSD_INTEGER_TYPE.items()},
     XSD + "nonNegativeInteger": (0, None),
     XSD + "positiveInteger": (1, None),
     XSD + "nonPositiveInteger": (None, 0),
@@ -112,10 +109,7 @@ def to_lexical_form(value: object, datatype: str | None) -> tuple[str, str]:
 
 def fits_oxigraph_decimal(value: Decimal) -> bool:
     """Return whether a finite decimal fits the range and 18 decimal places of Oxigraph's xsd:decimal arithmetic."""
-    return (
-        value.copy_abs() <= _MAX_DECIMAL
-        and _ROUNDING_CONTEXT.quantize(value, _DECIMAL_ROUNDING_QUANTUM) == value
-    )
+    return value.copy_abs() <= _MAX_DECIMAL and _ROUNDING_CONTEXT.quantize(value, _DECIMAL_ROUNDING_QUANTUM) == value
 
 
 def _format_number(value: Any, datatype: str) -> tuple[str, str]:

@@ -107,19 +107,15 @@ class Profile:
             ProfileError: An included file is missing or malformed, or a member has the wrong type.
         """
         folder = None if base_dir is None else Path(base_dir)
-        return cls._from_document(
-            resolve_includes(copy_to_plain_dicts_and_lists(document), folder), overrides
-        )
+        return cls._from_document(resolve_includes(copy_to_plain_dicts_and_lists(document), folder), overrides)
 
     @property
     def extended(self) -> Any:
         """A mutable copy of the profile's `extended` member, which holds application-specific data."""
         return copy_json_as_mutable(self._extended)
 
-    def update(
-        self, update_id: str, values: Mapping[str, object] | None = None, /, **bindings: object
-    ) -> Update:
-        """Build the profile's update named `update_id`, with the given values or the defaults in place of its variables.
+    def update(self, update_id: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> Update:
+        """Build the profile's update named `update_id`, with the given or default values in place of its variables.
 
         Args:
             update_id: The name of the update in the profile.
@@ -136,9 +132,7 @@ class Profile:
         sparql = self._substitute_forced_bindings(entry, {**(values or {}), **bindings})
         return Update(sparql, *entry.graphs.update_dataset(self.graphs))
 
-    def query(
-        self, query_id: str, values: Mapping[str, object] | None = None, /, **bindings: object
-    ) -> Query:
+    def query(self, query_id: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> Query:
         """Build the profile's query named `query_id`, with the given values or the defaults in place of its variables.
 
         Args:
@@ -176,9 +170,7 @@ class Profile:
         """Return the WebSocket URL for subscribing to the query with this ID."""
         entry = self._get_query_or_update("queries", query_id)
         return build_subscribe_endpoint(
-            *self._merge_protocol_settings(
-                entry, SUBSCRIBE_PROTOCOL_KEY, entry.se_protocol, self._se_protocol
-            )
+            *self._merge_protocol_settings(entry, SUBSCRIBE_PROTOCOL_KEY, entry.se_protocol, self._se_protocol)
         ).url
 
     @classmethod

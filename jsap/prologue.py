@@ -19,9 +19,7 @@ from .terms import validate_iri
 
 def prefixes_declared_at_start(text: str) -> frozenset[str]:
     """Return the prefixes that are declared at the start of a text."""
-    return frozenset(
-        declaration.prefix for declaration in read_declarations(text) if declaration.prefix is not None
-    )
+    return frozenset(declaration.prefix for declaration in read_declarations(text) if declaration.prefix is not None)
 
 
 def all_declared_prefixes(text: str) -> frozenset[str]:

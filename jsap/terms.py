@@ -128,9 +128,7 @@ def _format_string_as_term(value: str, binding: ForcedBinding, namespaces: Mappi
             raise ValueError("expected an IRI, not an empty string")
         case "bnode":
             return _format_blank_node(value)
-    raise ValueError(
-        f"{binding.type!r} is not a type; expected one of {', '.join(FORCED_BINDING_TYPE_NAMES)}"
-    )
+    raise ValueError(f"{binding.type!r} is not a type; expected one of {', '.join(FORCED_BINDING_TYPE_NAMES)}")
 
 
 def _is_oversized_decimal(text: str, binding: ForcedBinding, namespaces: Mapping[str, str]) -> bool:
@@ -155,9 +153,7 @@ def _format_python_value(value: object, binding: ForcedBinding, namespaces: Mapp
         raise ValueError(f"expected a string for the type {binding.type}, not {value!r}")
     datatype = _expand_datatype_iri(binding, namespaces)
     text, datatype = (
-        value.lexical(datatype)
-        if isinstance(value, ValueWithOriginalLiteral)
-        else to_lexical_form(value, datatype)
+        value.lexical(datatype) if isinstance(value, ValueWithOriginalLiteral) else to_lexical_form(value, datatype)
     )
     return _format_literal_of_declared_type(value, text, replace(binding, datatype=datatype), {})
 
@@ -169,9 +165,7 @@ def _format_oxigraph_literal(value: Literal) -> str:
     return _quote_literal(value.value, None if language else value.datatype.value, language)
 
 
-def _format_json_term(
-    json_term: Mapping[Any, Any], binding: ForcedBinding, namespaces: Mapping[str, str]
-) -> str:
+def _format_json_term(json_term: Mapping[Any, Any], binding: ForcedBinding, namespaces: Mapping[str, str]) -> str:
     value = json_term.get("value")
     if value is None or isinstance(value, Mapping):
         raise ValueError('expected a member "value" with a string, number or boolean')
@@ -245,9 +239,7 @@ def validate_iri(reference: str) -> str:
     """
     forbidden = _FORBIDDEN_IRI_CHARACTER.search(reference)
     if forbidden:
-        raise ValueError(
-            f"{reference!r} is not an IRI: it has {forbidden.group()!r}; write it percent-encoded"
-        )
+        raise ValueError(f"{reference!r} is not an IRI: it has {forbidden.group()!r}; write it percent-encoded")
     reference.encode()
     try:
         # A dummy query, because the reference may be relative and only the parser resolves relative IRIs.

@@ -49,20 +49,7 @@ class Text(str):
 
 
 Value: TypeAlias = (
-    bool
-    | int
-    | float
-    | Decimal
-    | datetime
-    | date
-    | time
-    | timedelta
-    | Iri
-    | Text
-    | str
-    | BlankNode
-    | Literal
-    | Triple
+    bool | int | float | Decimal | datetime | date | time | timedelta | Iri | Text | str | BlankNode | Literal | Triple
 )
 
 
@@ -124,9 +111,7 @@ def _convert_numpy_scalar(value: Any, numpy: Any) -> object:
     if isinstance(value, numpy.datetime64 | numpy.timedelta64):
         if numpy.isnat(value):
             raise ValueError("NaT cannot be bound to a variable")
-        in_microseconds = value.astype(
-            "datetime64[us]" if isinstance(value, numpy.datetime64) else "timedelta64[us]"
-        )
+        in_microseconds = value.astype("datetime64[us]" if isinstance(value, numpy.datetime64) else "timedelta64[us]")
         if in_microseconds != value:
             return _convert_numpy_nanoseconds(value, numpy)
         return value.item() if numpy.datetime_data(value.dtype)[0] == "D" else in_microseconds.item()
@@ -188,9 +173,7 @@ def _read_duration(text: str, term: Literal) -> timedelta:
 
 _SUB_MICROSECOND_DIGITS_PATTERN: Final = re.compile(r"\.\d{6}0*[1-9]")
 _TIME_ZONE_SUFFIX: Final = re.compile(r"(?:Z|[+-]\d\d:\d\d)$")
-_DAY_TIME_DURATION_PATTERN: Final = re.compile(
-    r"(-?)P(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:(\d+)(?:\.(\d+))?S)?)?"
-)
+_DAY_TIME_DURATION_PATTERN: Final = re.compile(r"(-?)P(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:(\d+)(?:\.(\d+))?S)?)?")
 _XSD_STRING: Final = XSD + "string"
 # Each reader takes a valid lexical form, and the literal that it belongs to.
 _LITERAL_PARSER_BY_DATATYPE: Final[dict[str, Callable[[str, Literal], Value]]] = {

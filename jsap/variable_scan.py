@@ -233,9 +233,7 @@ class _VariableScanner:
             elif scope.where_opening_token_index is None:
                 scope.where_opening_token_index = index
         outer_clause = (
-            self._current_clause
-            if self._current_clause is _SparqlClause.GROUP_OR_ORDER_BY
-            else _SparqlClause.OTHER
+            self._current_clause if self._current_clause is _SparqlClause.GROUP_OR_ORDER_BY else _SparqlClause.OTHER
         )
         self._states_saved_at_open_braces.append(
             _ScanStateOutsideBraces(index, outer_clause, self._parenthesis_depth, self._current_scope_index)

@@ -116,10 +116,7 @@ class TimestampDeadlineQueue:
         )
         if not bucket:
             del self._deadlines_by_second[deadline_ns // NS_PER_SECOND]
-            if (
-                len(self._deadline_seconds_heap)
-                > 2 * len(self._deadlines_by_second) + _MAX_STALE_HEAP_ENTRIES
-            ):
+            if len(self._deadline_seconds_heap) > 2 * len(self._deadlines_by_second) + _MAX_STALE_HEAP_ENTRIES:
                 self._deadline_seconds_heap = list(self._deadlines_by_second)
                 heapify(self._deadline_seconds_heap)
 
@@ -137,10 +134,7 @@ class TimestampDeadlineQueue:
     def earliest_deadline_ns(self) -> int | None:
         """The earliest deadline in the queue, or None if the queue is empty."""
         if not self._is_cached_deadline_valid:
-            while (
-                self._deadline_seconds_heap
-                and self._deadline_seconds_heap[0] not in self._deadlines_by_second
-            ):
+            while self._deadline_seconds_heap and self._deadline_seconds_heap[0] not in self._deadlines_by_second:
                 heappop(self._deadline_seconds_heap)
             self._cached_earliest_deadline_ns = (
                 min(self._deadlines_by_second[self._deadline_seconds_heap[0]].values())
@@ -151,7 +145,10 @@ class TimestampDeadlineQueue:
         return self._cached_earliest_deadline_ns
 
     def pop_due(self, now_ns: int) -> list[Term]:
-        """Remove and return the timestamps that are due. The caller adds them again, as they may have later deadlines."""
+        """Remove and return the timestamps that are due.
+
+        The caller adds them again, as they may have later deadlines.
+        """
         due_timestamps: list[Term] = []
         while (earliest_ns := self.earliest_deadline_ns) is not None and earliest_ns <= now_ns:
             second = self._deadline_seconds_heap[0]

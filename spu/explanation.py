@@ -32,7 +32,10 @@ def describe_evaluation_strategy(analysis: QueryAnalysis | None, unit: Spu | Non
 
 
 def describe_time_dependence(timing: QueryTimeDependence | None, poll_interval_s: float) -> str:
-    """Describe when time alone changes a query's results, as a suffix for its description. Return "" if it never does."""
+    """Describe when time alone changes a query's results, as a suffix for its description.
+
+    Return "" if it never does.
+    """
     if timing is None:
         return ""
     events = [
@@ -68,9 +71,7 @@ def describe_evaluation(
         return text
     instance = choice.spu.template_instance_for(analysis, shared=True)
     differences = [str(constant) for constant in instance.parameter_values]
-    differences += [
-        f"{variable} {operator} {number}" for variable, operator, number in instance.numeric_conditions
-    ]
+    differences += [f"{variable} {operator} {number}" for variable, operator, number in instance.numeric_conditions]
     return f"{text}; shared by queries that differ only in {', '.join(differences)}"
 
 

@@ -34,9 +34,7 @@ class QueryTemplateInstance:
     numeric_conditions: tuple[NumericCondition, ...] = ()
 
     def __post_init__(self) -> None:
-        self._hash = hash(
-            (self.parameter_values, self.column_sources, self.column_names, self.numeric_conditions)
-        )
+        self._hash = hash((self.parameter_values, self.column_sources, self.column_names, self.numeric_conditions))
 
     def __hash__(self) -> int:
         return self._hash
@@ -79,22 +77,14 @@ class TemplateInstanceIndex:
                 return
         del self._instances_by_parameter_values[instance.parameter_values]
 
-    def find_instances_for_row(
-        self, row: Row, column_indexes: Mapping[str, int]
-    ) -> Iterable[QueryTemplateInstance]:
+    def find_instances_for_row(self, row: Row, column_indexes: Mapping[str, int]) -> Iterable[QueryTemplateInstance]:
         """Return the indexed queries whose constants and numeric conditions match a result row."""
-        values = (
-            tuple([row[column_indexes[name]] for name in self._parameter_names])
-            if self._parameter_names
-            else ()
-        )
+        values = tuple([row[column_indexes[name]] for name in self._parameter_names]) if self._parameter_names else ()
         entry = self._instances_by_parameter_values.get(values)
         if entry is None:
             return ()
         return (
-            entry.find_instances_for_row(row, column_indexes)
-            if isinstance(entry, _SameParametersBucket)
-            else (entry,)
+            entry.find_instances_for_row(row, column_indexes) if isinstance(entry, _SameParametersBucket) else (entry,)
         )
 
 
@@ -125,9 +115,7 @@ class _SameParametersBucket:
         if not thresholds:
             del self._threshold_indexes_by_comparison[_first_condition_index_key(instance)]
 
-    def find_instances_for_row(
-        self, row: Row, column_indexes: Mapping[str, int]
-    ) -> Iterator[QueryTemplateInstance]:
+    def find_instances_for_row(self, row: Row, column_indexes: Mapping[str, int]) -> Iterator[QueryTemplateInstance]:
         yield from self._instances_without_conditions
         for (name, operator), thresholds in self._threshold_indexes_by_comparison.items():
             for instance in thresholds.find_satisfied_instances(row[column_indexes[name]], operator):
@@ -195,13 +183,9 @@ class _FilterThresholdIndex:
         if value is None:
             return
         if value.exact_value is not None:
-            yield from self._integer_and_decimal_thresholds.find_satisfied_by_exact_number(
-                value.exact_value, operator
-            )
+            yield from self._integer_and_decimal_thresholds.find_satisfied_by_exact_number(value.exact_value, operator)
         else:
-            yield from self._integer_and_decimal_thresholds.find_satisfied_by_double(
-                value.float_value, operator, term
-            )
+            yield from self._integer_and_decimal_thresholds.find_satisfied_by_double(value.float_value, operator, term)
         yield from self._floating_point_thresholds.find_satisfied_by_double(value.float_value, operator, term)
 
 

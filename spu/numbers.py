@@ -104,8 +104,6 @@ def compare_in_oxigraph(term: Term | None, comparison: str, threshold: Term) -> 
     """Let Oxigraph evaluate `term comparison threshold`."""
     if not isinstance(term, Literal):
         return False
-    solutions = _COMPARISON_STORE.query(
-        f"SELECT ?v {{ VALUES ?v {{ {term} }} FILTER(?v {comparison} {threshold}) }}"
-    )
+    solutions = _COMPARISON_STORE.query(f"SELECT ?v {{ VALUES ?v {{ {term} }} FILTER(?v {comparison} {threshold}) }}")
     assert isinstance(solutions, QuerySolutions), "the query is a SELECT"
     return next(solutions, None) is not None

@@ -34,13 +34,14 @@ GraphNameOrKind: TypeAlias = "NamedNode | BlankNode | str"
 _ConstantPositionLayout: TypeAlias = tuple[bool, bool, bool, str | None]
 # Which of a layout's constants (subject, predicate, object, graph name) a partial lookup can use.
 _KnownQuadPositions: TypeAlias = tuple[bool, bool, bool, bool]
-_QuadLookupKey: TypeAlias = (
-    "tuple[Term | None, Term | None, Term | None, GraphNameOrKind | DefaultGraph | None]"
-)
+_QuadLookupKey: TypeAlias = "tuple[Term | None, Term | None, Term | None, GraphNameOrKind | DefaultGraph | None]"
 
 
 class WildcardQuadPattern(NamedTuple):
-    """The constants of a triple pattern, with None as a wildcard. It equals a plain tuple, which lookups use for speed."""
+    """The constants of a triple pattern, with None as a wildcard.
+
+    It equals a plain tuple, which lookups use for speed.
+    """
 
     subject: Term | None
     predicate: Term | None
@@ -63,9 +64,7 @@ class QuadPatternIndex(Generic[KeyT]):
         # The layouts to try for a quad in the default graph, and for a quad in a named graph.
         self._default_graph_lookup_layouts: list[_ConstantPositionLayout] = []
         self._named_graph_lookup_layouts: list[_ConstantPositionLayout] = []
-        self._partial_indexes: dict[
-            _ConstantPositionLayout, dict[_KnownQuadPositions, _PartialPatternIndex[KeyT]]
-        ] = {}
+        self._partial_indexes: dict[_ConstantPositionLayout, dict[_KnownQuadPositions, _PartialPatternIndex[KeyT]]] = {}
 
     def add(self, key: KeyT, masks: Iterable[WildcardQuadPattern]) -> None:
         """Register `key`, so that lookups return it for quads that match any of the wildcard patterns `masks`."""
@@ -106,9 +105,7 @@ class QuadPatternIndex(Generic[KeyT]):
             if layout_in_use[3] in {GraphKind.DEFAULT, GraphKind.ANY}
         ]
         self._named_graph_lookup_layouts = [
-            layout_in_use
-            for layout_in_use in self._pattern_counts_by_layout
-            if layout_in_use[3] != GraphKind.DEFAULT
+            layout_in_use for layout_in_use in self._pattern_counts_by_layout if layout_in_use[3] != GraphKind.DEFAULT
         ]
 
     def iter_key_sets_for_quads(self, quads: Iterable[Quad]) -> Iterator[dict[KeyT, None]]:
@@ -135,7 +132,7 @@ class QuadPatternIndex(Generic[KeyT]):
                     yield keys
 
     def iter_key_sets_for_patterns(self, patterns: Iterable[QuadPattern]) -> Iterator[dict[KeyT, None]]:
-        """For each indexed pattern that can overlap one of `patterns`, yield the set of keys passed to `add` with it."""
+        """For each indexed pattern that can overlap one of `patterns`, yield the keys passed to `add` with it."""
         layouts = list(self._pattern_counts_by_layout)
         for pattern in patterns:
             for layout in layouts:
@@ -218,20 +215,14 @@ def _merge_key_sets(key_sets: Iterator[dict[KeyT, None]], total_keys: int = -1) 
     return merged
 
 
-def _find_known_quad_positions(
-    pattern: QuadPattern, layout: _ConstantPositionLayout
-) -> _KnownQuadPositions | None:
+def _find_known_quad_positions(pattern: QuadPattern, layout: _ConstantPositionLayout) -> _KnownQuadPositions | None:
     """Return which quad positions are constant both in `pattern` and in the indexed patterns with this `layout`.
 
     Return None if the two cannot be in the same graph.
     """
     subject, predicate, object_, graph = pattern
     kind = layout[3]
-    if (
-        graph is not None
-        and kind != GraphKind.ANY
-        and (kind == GraphKind.DEFAULT) != isinstance(graph, DefaultGraph)
-    ):
+    if graph is not None and kind != GraphKind.ANY and (kind == GraphKind.DEFAULT) != isinstance(graph, DefaultGraph):
         return None
     return (
         layout[0] and subject is not None,

@@ -9,7 +9,8 @@ Every evaluation of an SPU uses the group's own time as NOW(). That time advance
 involves the group, but never past a deadline that a tick has not processed yet.
 
 A new query reads the stored timestamps once. If it links their subjects to a constant, as in `?o :by :s1 ; :at ?t`, it
-reads only the timestamps of those subjects. The clock then also watches for new links, which can make an old timestamp relevant.
+reads only the timestamps of those subjects. The clock then also watches for new links, which can make an old timestamp
+relevant.
 """
 
 from __future__ import annotations
@@ -78,7 +79,7 @@ class QueryClock:
 
     @property
     def next_deadline_ns(self) -> int | None:
-        """The next time at which the results can change without a write, or None if there is none or the clock is paused."""
+        """The next time when the results can change without a write, or None if never or if the clock is paused."""
         if self._pause_count:
             return None
         return min(
@@ -128,9 +129,7 @@ class QueryClock:
         if force:
             self.scheduled_deadline_ns = None
         deadline_ns = self.next_deadline_ns
-        if deadline_ns is not None and (
-            self.scheduled_deadline_ns is None or deadline_ns < self.scheduled_deadline_ns
-        ):
+        if deadline_ns is not None and (self.scheduled_deadline_ns is None or deadline_ns < self.scheduled_deadline_ns):
             self.scheduled_deadline_ns = deadline_ns
             self._schedule_deadline(deadline_ns)
 
@@ -166,9 +165,7 @@ class QueryClock:
         """
         if not self.time_dependence.timestamp_sources:
             return ()
-        since = format_now_literal(
-            max(dataset.now_ns - max(self.time_dependence.offsets_from_timestamp_ns), 0)
-        )
+        since = format_now_literal(max(dataset.now_ns - max(self.time_dependence.offsets_from_timestamp_ns), 0))
         timestamps_found: dict[Term, None] = {}
         for source, link, constant in set(self._find_linked_sources(self._analyze_query(query))):
             pattern = _timestamp_pattern_in_any_graph(source)
@@ -191,9 +188,7 @@ class QueryClock:
             quads = () if source.subject is None else dataset.match_quads(*source, None, None)  # type: ignore[arg-type]  # the terms come from a valid pattern
             timestamps = dict.fromkeys(quad.object for quad in islice(quads, _MAX_TIMESTAMPS_READ_BY_LOOKUP))
             if source.subject is None or len(timestamps) == _MAX_TIMESTAMPS_READ_BY_LOOKUP:
-                self.add_deadlines_for_timestamps(
-                    self.read_dataset_timestamps(query, dataset), dataset.now_ns
-                )
+                self.add_deadlines_for_timestamps(self.read_dataset_timestamps(query, dataset), dataset.now_ns)
                 return
             all_timestamps.update(timestamps)
         self.add_deadlines_for_timestamps(all_timestamps, dataset.now_ns)
@@ -226,7 +221,10 @@ class QueryClock:
         self.schedule_next_deadline()
 
     def _find_newly_linked_timestamps(self, delta: QuadDelta, dataset: DatasetView) -> Iterator[Term]:
-        """Yield the timestamps of the subjects that a write has linked to a constant. They may be older than the write."""
+        """Yield the timestamps of the subjects that a write has linked to a constant.
+
+        They may be older than the write.
+        """
         for predicate, is_backwards in self._watched_links:
             for link in delta.inserted:
                 subject = link.object if is_backwards else link.subject
@@ -258,11 +256,7 @@ class QueryClock:
             return None
         quads = frozenset(
             islice(
-                (
-                    quad
-                    for timestamp in timestamps
-                    for quad in self._find_quads_with_timestamp(timestamp, dataset)
-                ),
+                (quad for timestamp in timestamps for quad in self._find_quads_with_timestamp(timestamp, dataset)),
                 _MAX_QUADS_DUE_AT_ONCE,
             )
         )
@@ -270,8 +264,7 @@ class QueryClock:
 
     def _next_full_evaluation_ns(self) -> int | None:
         deadlines = [
-            next_calendar_period_start_ns(self.now_ns, period)
-            for period in self.time_dependence.calendar_periods
+            next_calendar_period_start_ns(self.now_ns, period) for period in self.time_dependence.calendar_periods
         ]
         if not self.time_dependence.has_predictable_change_times:
             deadlines.append(self.now_ns + self._reevaluation_interval_ns)
@@ -303,7 +296,10 @@ def build_next_due_timestamp_queries(timing: QueryTimeDependence, now_ns: int) -
     """
     for offset_ns in timing.offsets_from_timestamp_ns:
         for source in timing.timestamp_sources:
-            pattern = f"{_timestamp_pattern_in_any_graph(source)} FILTER(?time >= {format_now_literal(max(now_ns - offset_ns, 0))})"
+            pattern = (
+                f"{_timestamp_pattern_in_any_graph(source)} "
+                f"FILTER(?time >= {format_now_literal(max(now_ns - offset_ns, 0))})"
+            )
             yield offset_ns, f"SELECT (MIN(?time) AS ?first) {{ {pattern} }}"
 
 
@@ -318,7 +314,4 @@ def _in_any_graph(pattern: str, graph_variable: str) -> str:
 def _build_timestamps_query(pattern: str, since: str) -> str:
     # The comparison fails for a timestamp without a zone, and for a term that is not a timestamp.
     datatypes = f"<{XSD}dateTime>, <{XSD}date>, <{XSD}string>"
-    return (
-        f"SELECT DISTINCT ?time {{ {pattern}"
-        f" FILTER(COALESCE(?time >= {since}, DATATYPE(?time) IN ({datatypes}))) }}"
-    )
+    return f"SELECT DISTINCT ?time {{ {pattern} FILTER(COALESCE(?time >= {since}, DATATYPE(?time) IN ({datatypes}))) }}"

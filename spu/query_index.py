@@ -1,9 +1,9 @@
 """An index that finds, among any number of analyzed queries, those that a write can affect.
 
 A quad finds the triple patterns that it matches by their constants (`pattern_index.py`). That does not tell apart the
-queries about different things: every new observation matches `?o :value ?v`, whichever sensor the query names elsewhere. So
-a pattern with an anchor (`spu/analysis/join_paths.py`) is indexed by its route instead. The route is followed once from the
-quad, however many queries have it, and only the queries whose constant it reaches are affected.
+queries about different things: every new observation matches `?o :value ?v`, whichever sensor the query names
+elsewhere. So a pattern with an anchor (`spu/analysis/join_paths.py`) is indexed by its route instead. The route is
+followed once from the quad, however many queries have it, and only the queries whose constant it reaches are affected.
 """
 
 from __future__ import annotations
@@ -152,9 +152,7 @@ class AffectedQueryIndex(Generic[KeyT]):
     def _find_by_anchors(self, delta: QuadDelta, dataset: DatasetView | None) -> Iterator[dict[KeyT, None]]:
         changed_quads = chain(delta.inserted, delta.deleted)
         if dataset is None or delta.is_large:
-            for queries in self._route_index.find_keys_matching_quads(
-                changed_quads, len(self._queries_by_route)
-            ):
+            for queries in self._route_index.find_keys_matching_quads(changed_quads, len(self._queries_by_route)):
                 yield from queries.keys_by_constant.values()
             return
         quads_by_route: dict[_AnchoredQueries[KeyT], list[Quad]] = {}
@@ -168,9 +166,7 @@ class AffectedQueryIndex(Generic[KeyT]):
     def _find_dependent_on_graph_existence(self, graphs: Iterable[NamedNode]) -> dict[KeyT, None]:
         affected_keys: dict[KeyT, None] = {}
         for key, occurrences in self._graph_existence_patterns_by_key.items():
-            if any(
-                occurrence.depends_on_existence_of(graph) for graph in graphs for occurrence in occurrences
-            ):
+            if any(occurrence.depends_on_existence_of(graph) for graph in graphs for occurrence in occurrences):
                 affected_keys[key] = None
         return affected_keys
 

@@ -13,7 +13,8 @@ from triplewire.broker.sparql.tree import VOLATILE_FUNCTIONS, Exists, Expression
 
 _EMPTY_STORE = Store()
 _ROWS_PER_QUERY = 1000
-# A row query runs on the core thread and cannot be stopped. With these functions, time or memory can grow exponentially.
+# A row query runs on the core thread and cannot be stopped. With these functions, time or memory can grow
+# exponentially.
 _UNBOUNDED_FUNCTIONS = frozenset({"REGEX", "REPLACE", "CONCAT", "ENCODE_FOR_URI", "TRIPLE"})
 _CONTEXT_DEPENDENT_FUNCTIONS = VOLATILE_FUNCTIONS | {"NOW", "IRI", "URI"}
 
@@ -51,9 +52,7 @@ class RowQuery:
             else:  # VALUES cannot hold blank nodes
                 pairs = zip(self._variables, row, strict=True)
                 patterns.append(
-                    " ".join(
-                        f"BIND({_to_expression(term)} AS {name})" for name, term in pairs if term is not None
-                    )
+                    " ".join(f"BIND({_to_expression(term)} AS {name})" for name, term in pairs if term is not None)
                 )
         for start in range(0, len(plain_rows), _ROWS_PER_QUERY):
             batch = " ".join(plain_rows[start : start + _ROWS_PER_QUERY])

@@ -52,9 +52,7 @@ def literal_kind_expression(name: str) -> str:
         f' IF(STR({value}) = "NaN", "NaN", STR({datatype})))'
     )
     other = f'CONCAT(STR({datatype}), COALESCE(IF(TZ({value}) = "", " local", " zoned"), " other"))'
-    return (
-        f'COALESCE(IF(isNumeric({value}), {number}, IF({datatype} IN ({texts}), "{TEXT_KIND}", {other})), "")'
-    )
+    return f'COALESCE(IF(isNumeric({value}), {number}, IF({datatype} IN ({texts}), "{TEXT_KIND}", {other})), "")'
 
 
 def to_order_key(term: Term | None) -> OrderKey:

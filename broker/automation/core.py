@@ -1,15 +1,15 @@
 """The core of a broker with triggers or retention, which makes its own updates between the requests of clients.
 
-Theory of operation. Each trigger subscribes to its WHERE clause under a negative subscriber ID. After every request, this
-core takes those subscribers' messages out of the outcome, and runs the triggers that have new solutions. So a trigger sees
-each state of the dataset, and its update comes before the next client's. Each run is an ordinary write with its own journal
-record and notifications, which are delivered together with the outcome of the request.
+Theory of operation. Each trigger subscribes to its WHERE clause under a negative subscriber ID. After every request,
+this core takes those subscribers' messages out of the outcome, and runs the triggers that have new solutions. So a
+trigger sees each state of the dataset, and its update comes before the next client's. Each run is an ordinary write
+with its own journal record and notifications, which are delivered together with the outcome of the request.
 
 The newest solutions run first. Triggers that cause each other thus reach their depth limit quickly, even if each run
 doubles the solutions, and a backlog does not delay the reaction to a new reading.
 
-Work that does not fit into a request waits for a `ClockTick`, as do retries and retention. The tick timer leaves at least
-half of the core's time to clients.
+Work that does not fit into a request waits for a `ClockTick`, as do retries and retention. The tick timer leaves at
+least half of the core's time to clients.
 
 All of this happens only during a *term*, while the broker is the writer.
 """
@@ -130,11 +130,7 @@ class AutomatedCore(Core):
         """Execute one request, and then the broker's own updates. A failure of those does not fail the request."""
         if isinstance(request, JournalReplayRequest):
             self._must_recompute = self._embedded_store.reasoner is not None
-        elif (
-            self._must_recompute
-            and not self._recompute_retry.error
-            and isinstance(request, Update | GraphStoreWrite)
-        ):
+        elif self._must_recompute and not self._recompute_retry.error and isinstance(request, Update | GraphStoreWrite):
             raise NotTheJournalWriter("this broker is not the writer at the moment; nothing has changed")
         first_serial_number = next(self._serial_numbers)
         outcome = super().execute_request(request, trace)
@@ -195,9 +191,7 @@ class AutomatedCore(Core):
             self._request_trace, self._request_time_ns = None, self._clock()
             return call_core_catching_errors(lambda _: action(), ClockTick())
 
-    def _write_quads(
-        self, deleted: Iterable[Quad], inserted: Iterable[Quad] = (), chain: TriggerChain = ()
-    ) -> None:
+    def _write_quads(self, deleted: Iterable[Quad], inserted: Iterable[Quad] = (), chain: TriggerChain = ()) -> None:
         self._write(partial(self._embedded_store.write_quads, deleted, inserted), chain)
 
     def _write(self, write: Callable[[BeforeWriteCallback], None], chain: TriggerChain = ()) -> None:
@@ -347,7 +341,10 @@ class AutomatedCore(Core):
         return report
 
     def health_problems(self) -> dict[str, str]:
-        """Return the names and errors of the failing triggers and policies, by component. An empty text is no problem."""
+        """Return the names and errors of the failing triggers and policies, by component.
+
+        An empty text is no problem.
+        """
         if self._announced_term is None:
             return {}
         return {"inference": self._recompute_retry.error} | {

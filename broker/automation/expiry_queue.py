@@ -45,9 +45,7 @@ class ExpiryQueue:
     def pop_due(self, now_s: int, max_quads: int) -> list[Quad]:
         """Remove and return up to `max_quads` quads whose second has begun, oldest first."""
         quads: list[Quad] = []
-        while (
-            len(quads) < max_quads and (second := self.find_earliest_second()) is not None and second <= now_s
-        ):
+        while len(quads) < max_quads and (second := self.find_earliest_second()) is not None and second <= now_s:
             quads.append(self._buckets[second].pop())
             self._record_removal(second)
         return quads

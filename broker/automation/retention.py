@@ -1,10 +1,10 @@
 """Retention: deleting the subjects whose time is older than a maximum age.
 
-Oxigraph has no index by value, so a query for old times reads all times. A policy therefore reads them once, and keeps its own
-queue current from the deltas. Finding out that nothing has expired then costs nothing, and a batch costs only its own quads.
-The size of a batch adapts to how long the last one took, which depends mostly on the subscriptions. On a busy broker,
-such batches alone would delete less than the clients insert. So during a backlog, each batch grows by the number of times that were
-inserted since the last one.
+Oxigraph has no index by value, so a query for old times reads all times. A policy therefore reads them once, and keeps
+its own queue current from the deltas. Finding out that nothing has expired then costs nothing, and a batch costs only
+its own quads. The size of a batch adapts to how long the last one took, which depends mostly on the subscriptions. On a
+busy broker, such batches alone would delete less than the clients insert. So during a backlog, each batch grows by the
+number of times that were inserted since the last one.
 """
 
 from __future__ import annotations
@@ -185,8 +185,7 @@ class RetentionPolicy:
 
     def _has_recent_time(self, subject: _SubjectInGraph, now_s: int) -> bool:
         return any(
-            (_find_expiry_second(quad.object, self._max_age_ns) or 0) > now_s
-            for quad in self._find_times(subject)
+            (_find_expiry_second(quad.object, self._max_age_ns) or 0) > now_s for quad in self._find_times(subject)
         )
 
     # --- what is deleted with a subject -------------------------------------------------------------------------
@@ -200,9 +199,7 @@ class RetentionPolicy:
             node = unvisited.pop()
             # A blank node with a time of its own expires by itself.
             if node not in quads_by_node and (node in subjects or not self._find_times(node)):
-                quads = [
-                    quad for quad in store.quads_for_pattern(node[0], None, None, node[1]) if quad in store
-                ]
+                quads = [quad for quad in store.quads_for_pattern(node[0], None, None, node[1]) if quad in store]
                 quads_by_node[node] = quads
                 unvisited += _find_blank_objects(quads)
         shared = [
@@ -242,9 +239,7 @@ def _parse_iri(setting: str, text: str, prologue: Prologue) -> NamedNode:
         if (expanded := prologue.expand_prefixed_name(text)) is not None:
             text = expanded[1:-1]
         elif prefix not in {"urn", "tag"} and ":" not in rest:
-            example = (
-                f' as {prefix} = "{WELL_KNOWN_PREFIXES[prefix]}"' if prefix in WELL_KNOWN_PREFIXES else ""
-            )
+            example = f' as {prefix} = "{WELL_KNOWN_PREFIXES[prefix]}"' if prefix in WELL_KNOWN_PREFIXES else ""
             raise InvalidSetting(
                 setting, f"write {text!r:.200} in full, or declare its prefix in [sparql.prefixes]{example}"
             )

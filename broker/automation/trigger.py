@@ -6,8 +6,8 @@ A solution enters as *pending*, and leaves whenever the subscription removes it.
        |------> failed -------> pending, after a back-off
        '------> unconfirmed --> pending, after a second
 
-Only a subscription that lags behind the dataset has unconfirmed solutions: it lists them, but they do not hold. They are
-checked again because they can come back before the subscription has noticed that they were gone.
+Only a subscription that lags behind the dataset has unconfirmed solutions: it lists them, but they do not hold. They
+are checked again because they can come back before the subscription has noticed that they were gone.
 
 None of this is stored. After a restart or a takeover, all solutions are pending.
 """

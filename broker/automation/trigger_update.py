@@ -44,7 +44,7 @@ def load_trigger_update(name: str, trigger: TriggerConfig, config: Config) -> Tr
     try:
         if not trigger.jsap:
             return TriggerUpdate(Update(trigger.update), config)
-        from triplewire.jsap.profile import Profile  # noqa: PLC0415 - most triggers do not come from a JSAP file
+        from triplewire.jsap.profile import Profile
 
         return TriggerUpdate(Profile.load(trigger.jsap).update(trigger.id, trigger.bindings), config)
     except ProfileError as error:
@@ -54,9 +54,7 @@ def load_trigger_update(name: str, trigger: TriggerConfig, config: Config) -> Tr
         if isinstance(error, SparqlSyntaxError):
             reason, line = error.reason or reason, error.line or 1
         if trigger.jsap:
-            raise InvalidSetting(
-                f"triggers.{name}.id", f"{trigger.id} in {trigger.jsap}: {reason}"
-            ) from error
+            raise InvalidSetting(f"triggers.{name}.id", f"{trigger.id} in {trigger.jsap}: {reason}") from error
         raise InvalidSetting(f"triggers.{name}.update", reason, line) from error
 
 
@@ -99,9 +97,7 @@ class TriggerUpdate:
         self._leading_variables = _find_leading_variables(where)
         self._pattern = rewriter.text_between(where.start_offset + 1, where.end_offset - 1)
         default_graphs = update.using_graphs or tuple(graph.value for graph in operation.using_graphs)
-        named_graphs = update.using_named_graphs or tuple(
-            graph.value for graph in operation.using_named_graphs
-        )
+        named_graphs = update.using_named_graphs or tuple(graph.value for graph in operation.using_named_graphs)
         if operation.with_graph is not None and not (default_graphs or named_graphs):
             # Unlike a dataset clause, WITH leaves the named graphs visible.
             if any(isinstance(node, tree.NamedGraphPattern) for node in tree.walk(where)):
@@ -128,9 +124,7 @@ class TriggerUpdate:
             return replace(self.query, sparql=self._format_select(columns))
         header = " ".join(f"?{name}" for name in names)
         rows = {f"({' '.join(str(solution[name]) for name in names)})" for solution in solutions}
-        return replace(
-            self.query, sparql=self._format_select(columns, f"VALUES ({header}) {{ {' '.join(rows)} }} ")
-        )
+        return replace(self.query, sparql=self._format_select(columns, f"VALUES ({header}) {{ {' '.join(rows)} }} "))
 
     def build_quads(self, solutions: Sequence[Solution]) -> tuple[list[Quad], list[Quad]]:
         """Return the quads to delete and to insert for these solutions. Raise `RequestError` for an illegal term."""
@@ -143,9 +137,7 @@ class TriggerUpdate:
         def fill(template: QuadTemplate | None) -> list[Quad]:
             if template is None:
                 return []
-            return [
-                quad for values in complete_solutions for quad in template.instantiate_quads(values, graph)
-            ]
+            return [quad for values in complete_solutions for quad in template.instantiate_quads(values, graph)]
 
         inserted = reject_quads_with_placeholders(fill(operation.insert_template))
         return fill(operation.delete_template), list(inserted)
@@ -154,9 +146,7 @@ class TriggerUpdate:
         """Extend each solution. Its values reach Oxigraph through a function, since text cannot name blank nodes."""
         row, outputs = f"?{self._row_variable}", self._deferred_outputs
         numbers = " ".join(map(str, range(len(solutions))))
-        inputs = " ".join(
-            f'BIND({_GET_VALUE_FUNCTION}({row}, "{name}") AS ?{name})' for name in self._deferred_inputs
-        )
+        inputs = " ".join(f'BIND({_GET_VALUE_FUNCTION}({row}, "{name}") AS ?{name})' for name in self._deferred_inputs)
         binds = translate_pattern_for_oxigraph(f"{{ {self._deferred_text} }}").strip().removeprefix("{")
         columns = " ".join(f"?{name}" for name in outputs)
         options: Mapping[str, Any] = {
@@ -167,20 +157,18 @@ class TriggerUpdate:
         }
         rows: Any = evaluate_select_query(
             pyoxigraph.Store(),
-            f"{self._operation.base_declaration} SELECT {row} {columns} {{ VALUES {row} {{ {numbers} }} {inputs} {binds}",
+            (
+                f"{self._operation.base_declaration} SELECT {row} {columns} {{ VALUES {row} {{ {numbers} }} "
+                f"{inputs} {binds}"
+            ),
             options,
         )
-        return [
-            {**solutions[int(number.value)], **dict(zip(outputs, values, strict=True))}
-            for number, *values in rows
-        ]
+        return [{**solutions[int(number.value)], **dict(zip(outputs, values, strict=True))} for number, *values in rows]
 
 
 def _find_deferred_binds(where: tree.GroupGraphPattern) -> list[tree.Bind]:
     """Return the BINDs after the last pattern whose values differ from one evaluation to the next."""
-    tail = list(
-        takewhile(lambda element: isinstance(element, tree.Bind | tree.Filter), reversed(where.elements))
-    )
+    tail = list(takewhile(lambda element: isinstance(element, tree.Bind | tree.Filter), reversed(where.elements)))
     deferred: list[tree.Bind] = []
     for element in reversed(tail):
         if (
@@ -195,9 +183,7 @@ def _find_deferred_binds(where: tree.GroupGraphPattern) -> list[tree.Bind]:
     return deferred
 
 
-def _check_where_clause(
-    parsed: ParsedSparql[object], where: tree.GroupGraphPattern, deferred: list[tree.Bind]
-) -> None:
+def _check_where_clause(parsed: ParsedSparql[object], where: tree.GroupGraphPattern, deferred: list[tree.Bind]) -> None:
     """Raise `SparqlSyntaxError` if the solutions without the `deferred` BINDs can change for no visible reason."""
     subscribed = tree.GroupGraphPattern([element for element in where.elements if element not in deferred])
     for node in tree.walk(subscribed):
@@ -209,16 +195,12 @@ def _check_where_clause(
             raise syntax_error(parsed.text, node.start_offset, reason)
         for expression in _list_assigned_expressions(node):
             if "NOW" in expression.called_function_names:
-                reason = (
-                    "move NOW() into a FILTER, or into a BIND without EXISTS at the end of the WHERE clause"
-                )
+                reason = "move NOW() into a FILTER, or into a BIND without EXISTS at the end of the WHERE clause"
                 raise syntax_error(parsed.text, expression.start_offset, reason)
         if isinstance(node, tree.Filter | tree.Bind):
             start, end = node.expression.start_offset, node.expression.end_offset
             for name in {bind.variable for bind in deferred}.intersection(parsed.variable_names(start, end)):
-                reason = (
-                    f"?{name} gets its value only when the trigger runs; write its expression here instead"
-                )
+                reason = f"?{name} gets its value only when the trigger runs; write its expression here instead"
                 raise syntax_error(parsed.text, start, reason)
 
 

@@ -1,4 +1,7 @@
-"""The settings of inference, triggers and retention. Their rules, updates and durations are checked where they are read."""
+"""The settings of inference, triggers and retention.
+
+Their rules, updates and durations are checked where they are read.
+"""
 
 from dataclasses import dataclass, field
 

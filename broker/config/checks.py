@@ -50,16 +50,10 @@ def check_config(config: Config) -> None:
 
 def _check_automation(config: Config) -> None:
     """Check that inference, triggers and retention have complete settings and a store that supports them."""
-    triggers = {
-        f"triggers.{name}": trigger for name, trigger in config.triggers.items() if trigger.is_enabled
-    }
+    triggers = {f"triggers.{name}": trigger for name, trigger in config.triggers.items() if trigger.is_enabled}
     policies = {f"retention.{name}": policy for name, policy in config.retention.items() if policy.is_enabled}
     for path, trigger in triggers.items():
-        if (
-            (trigger.jsap or trigger.id or trigger.bindings)
-            if trigger.update
-            else not (trigger.jsap and trigger.id)
-        ):
+        if (trigger.jsap or trigger.id or trigger.bindings) if trigger.update else not (trigger.jsap and trigger.id):
             raise InvalidSetting(path, "set either update, or jsap and id with optional bindings")
     for path, policy in policies.items():
         if not (policy.time_property and policy.max_age):
@@ -116,7 +110,8 @@ def _check_network_exposure(config: Config) -> None:
             continue
         if not security.enabled and not security.open_to_network:
             raise ConfigError(
-                f"{path} = {host!r} opens the broker to the network without authentication: set security.enabled (--secure), "
+                f"{path} = {host!r} opens the broker to the network without authentication: "
+                "set security.enabled (--secure), "
                 "or security.open_to_network if a firewall protects it"
             )
         if security.enabled and path in plaintext_hosts and not security.tokens_without_tls:
@@ -141,7 +136,8 @@ def _check_security(config: Config) -> None:
         raise ConfigError('security.registration = "pattern" needs security.identity_pattern')
     if config.store.query_endpoint and security.permissions:
         raise ConfigError(
-            "security.permissions needs an embedded store: the broker cannot see what an update changes at a remote endpoint"
+            "security.permissions needs an embedded store: the broker cannot see what an update changes at a "
+            "remote endpoint"
         )
 
 
@@ -163,9 +159,7 @@ def _check_tracker(tracker: TrackerConfig) -> None:
     if tracker.ticket_s < 4 * tracker.heartbeat_s:
         raise ConfigError("tracker.ticket_s must be at least four times tracker.heartbeat_s")
     if not 0 < tracker.same_region_ms <= tracker.other_region_ms:
-        raise ConfigError(
-            "tracker.same_region_ms must be more than 0, and not more than tracker.other_region_ms"
-        )
+        raise ConfigError("tracker.same_region_ms must be more than 0, and not more than tracker.other_region_ms")
     if bool(tracker.identity) and not tracker.registry:
         raise ConfigError("tracker.identity needs tracker.registry, the broker at which it logs in")
 
@@ -175,9 +169,7 @@ def _check_advertised_addresses(config: Config) -> None:
     relay = config.relay
     if not relay.trackers:
         return
-    stream_listener = (
-        ("tls.host", config.tls.host) if config.tls.certificate else ("stream.host", config.stream.host)
-    )
+    stream_listener = ("tls.host", config.tls.host) if config.tls.certificate else ("stream.host", config.stream.host)
     for (path, host), setting, advertised_url in (
         (("relay.host", relay.host), "relay.links_at", relay.links_at),
         (stream_listener, "relay.streams_at", relay.streams_at),
@@ -189,9 +181,7 @@ def _check_advertised_addresses(config: Config) -> None:
 def _check_relay(relay: RelayConfig) -> None:
     for url in relay.trackers:
         if not url.startswith(("http://", "https://")):
-            raise ConfigError(
-                f"relay.trackers must be URLs that start with http:// or https://, not {url!r:.200}"
-            )
+            raise ConfigError(f"relay.trackers must be URLs that start with http:// or https://, not {url!r:.200}")
     if not 0 < relay.ping_s < relay.silent_s:
         raise ConfigError("relay.ping_s must be more than 0, and less than relay.silent_s")
     if bool(relay.login) != bool(relay.identity):

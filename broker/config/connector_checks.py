@@ -70,9 +70,7 @@ def _check_output(path: str, output: OutputConfig) -> None:
         raise ConfigError(f"{path}: body, body_removed and headers apply only to webhooks")
     address = _parse_topic_url(path, output.url, ("http", "https", *TOPIC_URL_SCHEMES))
     if _MQTT_TOPIC_KEY_PLACEHOLDER in address.topic and not (address.is_mqtt and output.key):
-        raise ConfigError(
-            f"{path}.url has {_MQTT_TOPIC_KEY_PLACEHOLDER}, which needs an MQTT topic and {path}.key"
-        )
+        raise ConfigError(f"{path}.url has {_MQTT_TOPIC_KEY_PLACEHOLDER}, which needs an MQTT topic and {path}.key")
     if address.is_mqtt and re.search(r"[+#]", address.topic):
         raise ConfigError(f"{path}.url: cannot publish to a topic with the wildcards + or #")
     check_server_login_settings(path, address, output)
@@ -126,9 +124,7 @@ def _check_input(path: str, input_: InputConfig) -> None:
 
 def _parse_topic_url(path: str, url: str, schemes: tuple[str, ...]) -> TopicAddress:
     if url.partition("://")[0] not in schemes:
-        raise ConfigError(
-            f"{path}.url must begin with one of {', '.join(f'{scheme}://' for scheme in schemes)}"
-        )
+        raise ConfigError(f"{path}.url must begin with one of {', '.join(f'{scheme}://' for scheme in schemes)}")
     try:
         return TopicAddress.parse(url)
     except ConfigError as error:

@@ -64,7 +64,9 @@ _UNSUPPORTED_SECURITY_SETTINGS = {
     "gates.security.tls": "tls.certificate and tls.key",
     "acl.enabled": "security.permissions, a file with the rights of each client",
 }
-_DATA_PERSISTENCE_HINT_MESSAGE = "SEPA keeps its dataset in files, and this broker with --data DIR; `triplewire load` brings a dump into it"
+_DATA_PERSISTENCE_HINT_MESSAGE = (
+    "SEPA keeps its dataset in files, and this broker with --data DIR; `triplewire load` brings a dump into it"
+)
 
 
 def read_engine_jpar(path: Path) -> dict[str, dict[str, Any]]:
@@ -77,14 +79,10 @@ def read_engine_jpar(path: Path) -> dict[str, dict[str, Any]]:
     for name, value in _flatten_to_dotted_keys(_read_jpar(path)).items():
         if name in _UNSUPPORTED_SECURITY_SETTINGS:
             if _is_true(value):
-                raise ConfigError(
-                    f"{path}: {name} cannot be imported: set {_UNSUPPORTED_SECURITY_SETTINGS[name]}"
-                )
+                raise ConfigError(f"{path}: {name} cannot be imported: set {_UNSUPPORTED_SECURITY_SETTINGS[name]}")
         elif name in _CONFIG_KEYS_BY_SEPA_SETTING:
             section, key = _CONFIG_KEYS_BY_SEPA_SETTING[name]
-            table.setdefault(section, {})[key] = (
-                _to_seconds(value, f"{path}: {name}") if key.endswith("_s") else value
-            )
+            table.setdefault(section, {})[key] = _to_seconds(value, f"{path}: {name}") if key.endswith("_s") else value
         elif name in _SETTINGS_TO_WARN_IF_NOT_DEFAULT:
             usual_value, our_setting = _SETTINGS_TO_WARN_IF_NOT_DEFAULT[name]
             if value != usual_value:

@@ -18,17 +18,16 @@ def locate_invalid_setting(path: Path | None) -> Iterator[None]:
     try:
         yield
     except InvalidSetting as error:
-        if (
-            path is not None
-            and path.is_file()
-            and (line := _find_line(decode_text(path.read_bytes()), error))
-        ):
+        if path is not None and path.is_file() and (line := _find_line(decode_text(path.read_bytes()), error)):
             raise ConfigError(f"{path}, line {line}: {error}") from error
         raise
 
 
 def _find_line(text: str, error: InvalidSetting) -> int | None:
-    """Return the line of an error. `tomllib` reports no positions, so parse ever more lines until the setting appears."""
+    """Return the line of an error.
+
+    `tomllib` reports no positions, so parse ever more lines until the setting appears.
+    """
     lines, first_line = text.split("\n"), 1
     for last_line in range(1, len(lines) + 1):
         try:

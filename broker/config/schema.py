@@ -1,7 +1,7 @@
 """Build a settings dataclass from a table, and validate its values, using the types of its fields.
 
-A field's type holds every rule for that setting alone: `Annotated` adds a `SettingConstraint`, and no number may be negative.
-Rules that involve several settings are in `checks.py`.
+A field's type holds every rule for that setting alone: `Annotated` adds a `SettingConstraint`, and no number may be
+negative. Rules that involve several settings are in `checks.py`.
 """
 
 from __future__ import annotations
@@ -40,17 +40,13 @@ def between(minimum: int, maximum: int) -> SettingConstraint:
 def url_with_scheme(*schemes: str) -> SettingConstraint:
     """Return a constraint that allows a setting to be empty, or a URL with one of `schemes`."""
     prefixes = tuple(f"{scheme}://" for scheme in schemes)
-    return SettingConstraint(
-        f"start with {' or '.join(prefixes)}", lambda url: not url or url.startswith(prefixes)
-    )
+    return SettingConstraint(f"start with {' or '.join(prefixes)}", lambda url: not url or url.startswith(prefixes))
 
 
 AT_LEAST_ONE = SettingConstraint("be at least 1", lambda number: number >= 1)
 PositiveInt = Annotated[int, AT_LEAST_ONE]
 UrlPath = Annotated[str, SettingConstraint("start with /", lambda path: path.startswith("/"))]
-HttpUrl = Annotated[
-    str, url_with_scheme("http", "https")._replace(requirement_text="be an http or https URL")
-]
+HttpUrl = Annotated[str, url_with_scheme("http", "https")._replace(requirement_text="be an http or https URL")]
 
 
 def check_setting_constraints(path: str, section: Any) -> None:
@@ -122,9 +118,7 @@ def _convert_scalar(field_type: Any, value: Any, path: str) -> Any:
         return field_type(value)
     if isinstance(value, str):
         with contextlib.suppress(KeyError, ValueError):
-            return (
-                _BOOLEANS_BY_TEXT[value.strip().lower()] if field_type is bool else field_type(value.strip())
-            )
+            return _BOOLEANS_BY_TEXT[value.strip().lower()] if field_type is bool else field_type(value.strip())
     raise ConfigError(f"{path} must be {_TYPE_DESCRIPTIONS[field_type]}, not {value!r:.200}")
 
 
@@ -148,7 +142,4 @@ def _convert_string_table(value: Any, path: str) -> dict[str, str]:
 def _convert_subsections(section_type: Any, value: Any, path: str) -> dict[str, Any]:
     if not isinstance(value, dict):
         raise ConfigError(f"{path} must be a table of tables: [{path}.NAME]")
-    return {
-        name: build_section(section_type, table, _join_setting_path(path, name))
-        for name, table in value.items()
-    }
+    return {name: build_section(section_type, table, _join_setting_path(path, name)) for name, table in value.items()}

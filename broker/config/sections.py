@@ -320,9 +320,7 @@ class StreamConfig:
 
         The default is higher for a stream that relays replicate, because its consumers may switch to another relay.
         """
-        return self.history_items or (
-            _DEFAULT_OVERLAY_HISTORY_EVENTS if self.overlay else _DEFAULT_HISTORY_EVENTS
-        )
+        return self.history_items or (_DEFAULT_OVERLAY_HISTORY_EVENTS if self.overlay else _DEFAULT_HISTORY_EVENTS)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -72,9 +72,7 @@ def _merge_tables(lower: Mapping[str, Any], upper: Mapping[str, Any]) -> dict[st
     for key, value in upper.items():
         lower_value = result.get(key)
         result[key] = (
-            _merge_tables(lower_value, value)
-            if isinstance(lower_value, dict) and isinstance(value, dict)
-            else value
+            _merge_tables(lower_value, value) if isinstance(lower_value, dict) and isinstance(value, dict) else value
         )
     return result
 

@@ -40,9 +40,7 @@ def check_streams(config: Config) -> None:
     """Raise `ConfigError` if a stream's settings are invalid, or conflict with other settings."""
     active_names = {name for name, stream in config.streams.items() if stream.kind != "none"}
     if len(active_names) > config.stream.streams:
-        raise ConfigError(
-            f"streams: there are {len(active_names)}, and stream.streams = {config.stream.streams}"
-        )
+        raise ConfigError(f"streams: there are {len(active_names)}, and stream.streams = {config.stream.streams}")
     for name, stream in config.streams.items():
         check_stream(name, stream)
         check_stream_dependencies(name, stream, config, active_names)
@@ -53,9 +51,7 @@ def check_streams(config: Config) -> None:
     _check_stream_dependency_cycles(config.streams)
 
 
-def check_stream_dependencies(
-    name: str, stream: StreamConfig, config: Config, others: Collection[str]
-) -> None:
+def check_stream_dependencies(name: str, stream: StreamConfig, config: Config, others: Collection[str]) -> None:
     """Raise `ConfigError` if `stream` needs a stream that is not in `others`, or a setting that `config` lacks."""
     for other in stream.of:
         if other not in others:
@@ -73,7 +69,8 @@ def check_stream(name: str, stream: StreamConfig) -> None:
     path = f"streams.{name}"
     if not is_stream_name(name):
         raise ConfigError(
-            f"{path}: the name may contain only letters, digits, '_', '-' and '.', and must not be one of the broker's own paths"
+            f"{path}: the name may contain only letters, digits, '_', '-' and '.', and must not be one of the "
+            "broker's own paths"
         )
     check_setting_constraints(path, stream)
     _check_settings_match_stream_kind(path, stream)
@@ -100,9 +97,9 @@ def _check_settings_match_stream_kind(path: str, stream: StreamConfig) -> None:
         raise ConfigError(f"{path}: a {stream.kind} needs {' or '.join(needed)}")
     if stream.kind == "filter" and not stream.of:
         raise ConfigError(f"{path}: a filter needs `of`, the streams to filter")
-    inapplicable = {
-        setting for settings in _ALLOWED_SETTINGS_BY_STREAM_KIND.values() for setting in settings
-    } - {*_ALLOWED_SETTINGS_BY_STREAM_KIND.get(stream.kind, ())}
+    inapplicable = {setting for settings in _ALLOWED_SETTINGS_BY_STREAM_KIND.values() for setting in settings} - {
+        *_ALLOWED_SETTINGS_BY_STREAM_KIND.get(stream.kind, ())
+    }
     for setting in sorted(inapplicable):
         if getattr(stream, setting):
             raise ConfigError(f"{path}.{setting} does not apply to a stream of the kind {stream.kind}")

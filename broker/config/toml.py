@@ -27,13 +27,7 @@ def _format_table(settings: Any, defaults: Any, path: str) -> Iterator[str]:
         if is_dataclass(value) or (isinstance(value, dict) and any(map(is_dataclass, value.values()))):
             subtables.append((name, value, default))
             continue
-        comment = (
-            ""
-            if value == default
-            else f"  # default: {_format_value(default)}"
-            if default is not None
-            else ""
-        )
+        comment = "" if value == default else f"  # default: {_format_value(default)}" if default is not None else ""
         formatted = _format_value(value)
         if _REDACTED_CREDENTIALS in formatted:
             comment = f"{comment or '  #'} without its name and password"
@@ -62,11 +56,7 @@ def _format_key(name: str) -> str:
 def _format_value(value: Any) -> str:
     """Format a value as TOML, whose strings, numbers and booleans are written as in JSON."""
     if isinstance(value, dict):
-        return (
-            "{"
-            + ", ".join(f"{_format_key(name)} = {_format_value(entry)}" for name, entry in value.items())
-            + "}"
-        )
+        return "{" + ", ".join(f"{_format_key(name)} = {_format_value(entry)}" for name, entry in value.items()) + "}"
     if isinstance(value, tuple):
         return "[" + ", ".join(map(_format_value, value)) + "]"
     return json.dumps(redact_url_credentials(value) if isinstance(value, str) else value, ensure_ascii=False)

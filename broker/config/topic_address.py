@@ -52,9 +52,7 @@ class TopicAddress(NamedTuple):
             match = _HOST_AND_PORT.fullmatch(host_and_port)
             if match is None or int(match[2] or 1) not in range(1, 65_536):
                 raise ConfigError(f"has {host_and_port!r:.100} where a host and its port were expected")
-            addresses.append(
-                (match[1].strip("[]"), int(match[2] or _TLS_AND_DEFAULT_PORT_BY_SCHEME[scheme][1]))
-            )
+            addresses.append((match[1].strip("[]"), int(match[2] or _TLS_AND_DEFAULT_PORT_BY_SCHEME[scheme][1])))
         if scheme.startswith("mqtt") and len(addresses) > 1:
             raise ConfigError("has several hosts, but MQTT allows only one")
         return cls(scheme, user, tuple(addresses), topic)

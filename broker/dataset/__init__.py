@@ -1,9 +1,10 @@
 """The dataset of the embedded store: an Oxigraph store, its journal, and its maintenance.
 
-- `Dataset` (dataset.py) applies deltas, and is the entry point for other packages. `open_dataset` (opening.py) creates it.
+- `Dataset` (dataset.py) applies deltas, and is the entry point for other packages. `open_dataset` (opening.py) creates
+  it.
 - `OxigraphStoreHolder` (current_store.py) holds the Oxigraph store and its locks, for the parts below.
-- `DurableWriter` (persistence.py) writes the journal and the snapshots. `DiskStoreManager` (disk_engine.py) flushes the files of an
-  on-disk store, and reopens them after a failure.
+- `DurableWriter` (persistence.py) writes the journal and the snapshots. `DiskStoreManager` (disk_engine.py) flushes the
+  files of an on-disk store, and reopens them after a failure.
 - `MemoryStoreCompactor` (compaction.py) frees deleted quads when `DeletedQuadTracker` (churn.py) finds that worthwhile.
 - `DatasetMaintenance` (maintenance.py) decides when the slow tasks run.
 

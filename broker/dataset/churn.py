@@ -54,9 +54,7 @@ class DeletedQuadTracker:
             bucket = hash(quad.subject) % _SUBJECT_HASH_BUCKET_COUNT
             skipped_quads += dead_by_subject[bucket]
             dead_by_subject[bucket] += 1
-        self.wasted_lookup_time_s += (
-            skipped_quads * _SECONDS_TO_SKIP_DELETED_QUAD * _ESTIMATED_LOOKUPS_PER_CHANGE
-        )
+        self.wasted_lookup_time_s += skipped_quads * _SECONDS_TO_SKIP_DELETED_QUAD * _ESTIMATED_LOOKUPS_PER_CHANGE
 
     def record_compaction(self, removed_quads: int) -> None:
         """Subtract the deleted quads that a compaction has freed. Quads that were deleted meanwhile stay counted."""

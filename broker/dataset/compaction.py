@@ -33,8 +33,8 @@ class MemoryStoreCompactor:
     """A compactor that frees deleted quads by replacing the in-memory store with a fresh copy.
 
     Attributes:
-        deltas_written_during_copy: During a compaction, the queue to which writers append each delta while they hold `write_lock`.
-            None at other times.
+        deltas_written_during_copy: During a compaction, the queue to which writers append each delta while they hold
+            `write_lock`. None at other times.
         old_store: The replaced store, until it is freed.
     """
 

@@ -104,7 +104,10 @@ class _NQuadsLoader:
         """Do nothing, because `finish` loads the remaining bytes."""
 
     def finish(self, graphs: Iterable[NamedNode | BlankNode]) -> pyoxigraph.Store:
-        """Load the remaining bytes and return the store. `graphs` are created too, because N-Quads omits empty graphs."""
+        """Load the remaining bytes and return the store.
+
+        `graphs` are created too, because N-Quads omits empty graphs.
+        """
         self._load_complete_lines()
         for graph in graphs:
             self._store.add_graph(graph)

@@ -36,8 +36,8 @@ class OxigraphStoreHolder:
         store: The Oxigraph store, or None after a failure or after closing.
         store_lock: Held by the core thread for a whole request. Forks and store replacements wait for it.
         write_lock: Held while a delta is written. A thread that needs both locks takes `store_lock` first.
-        has_forked_reader_processes: Whether forks of this process read the store. A fork copies locks as they are, so no
-            background thread may then enter the store: whatever reads the whole store does so in a fork.
+        has_forked_reader_processes: Whether forks of this process read the store. A fork copies locks as they are, so
+            no background thread may then enter the store: whatever reads the whole store does so in a fork.
         is_closing: Whether the broker is shutting down, which aborts long copies.
         store_replaced_callbacks: Callbacks for the moment at which `store` is replaced.
     """
@@ -103,9 +103,7 @@ class OxigraphStoreHolder:
             # The file has no name, so nothing is left behind if this process is killed.
             with tempfile.TemporaryFile(dir=scratch_directory) as file:
                 job = partial(_dump_store_to_inherited_file, self.require_store())
-                pickled_graphs = run_job_in_forked_process(
-                    self.store_lock, job, self.raise_if_closing, file.fileno()
-                )
+                pickled_graphs = run_job_in_forked_process(self.store_lock, job, self.raise_if_closing, file.fileno())
                 file.seek(0)
                 return load_nquads_dump(file, pickle.loads(pickled_graphs), self.raise_if_closing)  # noqa: S301 - from our own fork
         except (OSError, StoreError) as error:

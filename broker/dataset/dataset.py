@@ -4,7 +4,8 @@ A delta is written in one of three ways:
 
 - Without a data directory, it goes only into the in-memory store.
 - With a data directory, it goes into the journal and then into the store (persistence.py).
-- If several brokers share a journal, it goes into the store and into a queue for that journal (shared_journal_queue.py).
+- If several brokers share a journal, it goes into the store and into a queue for that journal
+  (shared_journal_queue.py).
 
 The core calls `write_delta` with `store_lock` held, on the core thread or inline on the event loop. One maintenance
 thread calls `run_maintenance`, and any thread may call `sync`.
@@ -41,8 +42,10 @@ class Dataset:
         store_lock: Held by the core while it uses the store. Forks and store replacements wait for it.
         deleted_quad_tracker: The counts of live and dead quads.
         persistent_storage: The data directory and its journal, or None if the dataset is not persistent.
-        shared_journal_queue: The writes on their way to a journal that several brokers share, or None without such a journal.
-        last_sequence_number: The sequence number of the last record that the dataset has, in its own journal or the one it follows.
+        shared_journal_queue: The writes on their way to a journal that several brokers share, or None without such a
+            journal.
+        last_sequence_number: The sequence number of the last record that the dataset has, in its own journal or the one
+            it follows.
     """
 
     def __init__(
@@ -54,9 +57,7 @@ class Dataset:
     ) -> None:
         self._store_holder = OxigraphStoreHolder(store)
         self._durable_writer = None if storage is None else DurableWriter(self._store_holder, storage)
-        self._compactor = MemoryStoreCompactor(
-            self._store_holder, None if storage is None else storage.directory
-        )
+        self._compactor = MemoryStoreCompactor(self._store_holder, None if storage is None else storage.directory)
         self._maintenance_scheduler = DatasetMaintenance(churn, self._compactor, self._durable_writer)
         self._maintenance_lock = threading.Lock()
         self._write_listeners: list[Callable[[QuadDelta], None]] = [self._maintenance_scheduler.record_write]
@@ -234,9 +235,7 @@ class Dataset:
 
     def health_problems(self) -> dict[str, str]:
         """Return a description of each current problem, by its name in the health report."""
-        durability_problems = (
-            {} if self._durable_writer is None else self._durable_writer.list_health_problems()
-        )
+        durability_problems = {} if self._durable_writer is None else self._durable_writer.list_health_problems()
         return self._maintenance_scheduler.failure_reason_by_task | durability_problems
 
     def health(self) -> dict[str, Any]:

@@ -23,9 +23,7 @@ CustomSparqlFunctions: TypeAlias = dict[NamedNode, Callable[..., Any]]
 
 _GET_TERM_FUNCTION_IRI = NamedNode("urn:x-triplewire:term")
 _QUAD_POSITIONS = ("subject", "predicate", "object", "graph_name")
-_GET_QUAD_TERM_FUNCTION_IRIS = tuple(
-    NamedNode(f"urn:x-triplewire:{position}") for position in _QUAD_POSITIONS
-)
+_GET_QUAD_TERM_FUNCTION_IRIS = tuple(NamedNode(f"urn:x-triplewire:{position}") for position in _QUAD_POSITIONS)
 # Each variable adds a level to Oxigraph's plan: 16 are fast, and 5000 overflow its stack.
 _MAX_VARIABLES_PER_OPERATION = 16
 _QUADS_PER_INSERT_BATCH = 1000
@@ -36,9 +34,7 @@ def add_implicitly_created_graphs(store: pyoxigraph.Store, delta: QuadDelta) -> 
     """Return the delta with the list of graphs that its inserted quads create, so that it can be undone completely."""
     has_graph = store.contains_named_graph
     new_graphs = [
-        graph
-        for graph in named_graphs_of(delta.inserted)
-        if isinstance(graph, NamedNode) and not has_graph(graph)
+        graph for graph in named_graphs_of(delta.inserted) if isinstance(graph, NamedNode) and not has_graph(graph)
     ]
     return replace(delta, implicitly_created_graphs=frozenset(new_graphs)) if new_graphs else delta
 
@@ -108,13 +104,9 @@ def _write_as_sparql_update(store: pyoxigraph.Store, delta: QuadDelta) -> None:
     graph_operations += [f"CREATE SILENT GRAPH {graph}" for graph in delta.created_graphs]
     quad_operations, functions = _build_delete_insert_operations(remaining)
     try:
-        store.update(
-            " ; ".join(clear_operations + graph_operations + quad_operations), custom_functions=functions
-        )
+        store.update(" ; ".join(clear_operations + graph_operations + quad_operations), custom_functions=functions)
     except SyntaxError:  # a lenient parser admitted an IRI that SPARQL text can't express
-        quad_operations, functions = _build_updates_with_values_rows(
-            list(delta.deleted), list(delta.inserted)
-        )
+        quad_operations, functions = _build_updates_with_values_rows(list(delta.deleted), list(delta.inserted))
         store.update(" ; ".join(graph_operations + quad_operations), custom_functions=functions)
 
 
@@ -147,9 +139,7 @@ def _is_expressible_in_sparql(quad: Quad) -> bool:
 
 
 def _serialize_quads(quads: Iterable[Quad]) -> str:
-    return " ".join(
-        [_format_quad_pattern(str(quad.triple), quad.graph_name, str(quad.graph_name)) for quad in quads]
-    )
+    return " ".join([_format_quad_pattern(str(quad.triple), quad.graph_name, str(quad.graph_name)) for quad in quads])
 
 
 def _format_quad_pattern(triple: str, graph: object, graph_text: str) -> str:
@@ -188,10 +178,10 @@ def _build_update_with_term_variables(
             for quad in quads
         )
 
-    bind_clauses = " ".join(
-        f"BIND({_GET_TERM_FUNCTION_IRI}({number}) AS ?t{number})" for number in range(len(terms))
+    bind_clauses = " ".join(f"BIND({_GET_TERM_FUNCTION_IRI}({number}) AS ?t{number})" for number in range(len(terms)))
+    operation = (
+        f"DELETE {{ {format_template(deleted)} }} INSERT {{ {format_template(inserted)} }} WHERE {{ {bind_clauses} }}"
     )
-    operation = f"DELETE {{ {format_template(deleted)} }} INSERT {{ {format_template(inserted)} }} WHERE {{ {bind_clauses} }}"
     return [operation], {_GET_TERM_FUNCTION_IRI: lambda number: terms[int(number.value)]}
 
 
@@ -206,11 +196,7 @@ def _build_updates_with_values_rows(
     operations: list[str] = []
     for verb, changed_quads in (("DELETE", deleted), ("INSERT", inserted)):
         for in_default_graph in (True, False):
-            rows = [
-                quad
-                for quad in changed_quads
-                if isinstance(quad.graph_name, DefaultGraph) is in_default_graph
-            ]
+            rows = [quad for quad in changed_quads if isinstance(quad.graph_name, DefaultGraph) is in_default_graph]
             if rows:
                 numbers = " ".join(map(str, range(len(quads), len(quads) + len(rows))))
                 operations.append(_format_update_with_values_rows(verb, numbers, in_default=in_default_graph))
@@ -226,8 +212,7 @@ def _build_updates_with_values_rows(
 def _format_update_with_values_rows(verb: str, numbers: str, *, in_default: bool) -> str:
     names = ("?s", "?p", "?o") if in_default else ("?s", "?p", "?o", "?g")
     bind_clauses = " ".join(
-        f"BIND({function}(?i) AS {name})"
-        for function, name in zip(_GET_QUAD_TERM_FUNCTION_IRIS, names, strict=False)
+        f"BIND({function}(?i) AS {name})" for function, name in zip(_GET_QUAD_TERM_FUNCTION_IRIS, names, strict=False)
     )
     template = "?s ?p ?o" if in_default else "GRAPH ?g { ?s ?p ?o }"
     return f"{verb} {{ {template} }} WHERE {{ VALUES ?i {{ {numbers} }} {bind_clauses} }}"

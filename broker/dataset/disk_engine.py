@@ -1,10 +1,10 @@
 """The on-disk store while the broker runs: writes, flushes, and recovery from failures.
 
-After a failure such as a full disk, RocksDB accepts no write until its files are reopened. A write that RocksDB rejected
-may still be in its log, and become visible on reopening at the latest. Recovery therefore has three steps:
+After a failure such as a full disk, RocksDB accepts no write until its files are reopened. A write that RocksDB
+rejected may still be in its log, and become visible on reopening at the latest. Recovery therefore has three steps:
 
-1. Delete the position file, so that a restart rebuilds the store instead of trusting it. If the rejected delta is already
-   visible, stop serving reads.
+1. Delete the position file, so that a restart rebuilds the store instead of trusting it. If the rejected delta is
+   already visible, stop serving reads.
 2. Reopen the files, and replay the journal from the last position that was known to be flushed.
 3. Undo the rejected delta.
 """
@@ -135,9 +135,7 @@ class DiskStoreManager:
         if store is None:  # otherwise the replay stopped midway, and the files hold an outdated state
             self._store_holder.store = self._discard_store_with_failed_write(store_files.open_read_only(path))
         store = None  # closes the files
-        self._next_reopen_at = time.monotonic() + _REOPEN_DELAY_TO_DURATION_RATIO * (
-            time.monotonic() - started_at
-        )
+        self._next_reopen_at = time.monotonic() + _REOPEN_DELAY_TO_DURATION_RATIO * (time.monotonic() - started_at)
         raise StoreError(self._reopen_error_message)
 
     def flush(self) -> None:

@@ -35,9 +35,7 @@ class JournalEpochHistory:
         Raises:
             OSError: The file can't be written.
         """
-        entries = [*_read_epochs(directory / _EPOCHS_FILE), (secrets.token_hex(8), last_sequence)][
-            -_MAX_STORED_EPOCHS:
-        ]
+        entries = [*_read_epochs(directory / _EPOCHS_FILE), (secrets.token_hex(8), last_sequence)][-_MAX_STORED_EPOCHS:]
         write_atomically(directory / _EPOCHS_FILE, json.dumps(entries).encode())
         return cls(entries)
 
@@ -47,7 +45,7 @@ class JournalEpochHistory:
         return self._epoch_ids_and_start_sequences[-1][0]
 
     def contains_record(self, epoch: str, sequence: int) -> bool:
-        """Return whether the records up to `sequence`, as read during the journal's opening `epoch`, are still valid."""
+        """Return whether the records up to `sequence`, read during the journal's opening `epoch`, are still valid."""
         epoch_ids = [name for name, _ in self._epoch_ids_and_start_sequences]
         if epoch not in epoch_ids:
             return False

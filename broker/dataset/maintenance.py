@@ -1,4 +1,4 @@
-"""The slow background tasks of a dataset, and their schedule: recovery, flushes, snapshots, compaction, freeing memory."""
+"""The schedule of a dataset's slow background tasks: recovery, flushes, snapshots, compaction, freeing memory."""
 
 from __future__ import annotations
 
@@ -53,9 +53,7 @@ class DatasetMaintenance:
         self._durable_writer = persistence
         self.stats = MaintenanceStats()
         self.failure_reason_by_task: dict[str, str] = {}
-        self._next_flush_at = self._next_snapshot_at = self._next_compaction_at = (
-            self._next_write_recovery_at
-        ) = 0.0
+        self._next_flush_at = self._next_snapshot_at = self._next_compaction_at = self._next_write_recovery_at = 0.0
         self._last_write_at = 0.0
         self._quads_to_free: list[object] = []
         self._free_quads_at = 0.0
@@ -83,12 +81,11 @@ class DatasetMaintenance:
             del retained[-_QUADS_FREED_PER_STEP:]
 
     def is_due(self) -> bool:
-        """Return whether `run_due_tasks` may have work. This is cheaper than waking a thread; any thread may call it."""
-        if (
-            self._compactor.old_store is not None
-            or self._quads_to_free
-            or self._deleted_quad_tracker.is_compaction_due
-        ):
+        """Return whether `run_due_tasks` may have work.
+
+        This is cheaper than waking a thread; any thread may call it.
+        """
+        if self._compactor.old_store is not None or self._quads_to_free or self._deleted_quad_tracker.is_compaction_due:
             return True
         persistence, now = self._durable_writer, time.monotonic()
         return persistence is not None and (
@@ -122,9 +119,7 @@ class DatasetMaintenance:
         if storage.flush_interval_s is not None and now >= self._next_flush_at:
             succeeded = self._run_task("flushes", "flushing the store", persistence.flush_store)
             self._next_flush_at = (
-                now + storage.flush_interval_s
-                if succeeded
-                else _compute_next_run_time(now, _FAILED_TASK_RETRY_DELAY_S)
+                now + storage.flush_interval_s if succeeded else _compute_next_run_time(now, _FAILED_TASK_RETRY_DELAY_S)
             )
         if storage.journal.is_snapshot_due() and now >= self._next_snapshot_at:
             started_at = time.monotonic()
@@ -178,9 +173,7 @@ class DatasetMaintenance:
         self._deleted_quad_tracker.record_compaction(dead_quads)
         self.stats.compaction_count += 1
         self.stats.last_compaction_duration_s = time.monotonic() - started_at
-        log.info(
-            "compacted the store in %.1f s: %d dead quads", self.stats.last_compaction_duration_s, dead_quads
-        )
+        log.info("compacted the store in %.1f s: %d dead quads", self.stats.last_compaction_duration_s, dead_quads)
 
 
 def _compute_next_run_time(started_at: float, min_pause_s: float) -> float:

@@ -56,9 +56,7 @@ class OfflineRdfLoader:
         """
         to_graph = NamedNode(graph) if graph is not None else None
         if self._is_initial_load:
-            self._dataset.store.bulk_load(
-                source, format_, base_iri=base_iri, to_graph=to_graph, lenient=False
-            )
+            self._dataset.store.bulk_load(source, format_, base_iri=base_iri, to_graph=to_graph, lenient=False)
             self._needs_snapshot = True
             return
         with self._open_temporary_store() as staging:

@@ -55,9 +55,7 @@ def open_dataset(config: StoreConfig, journal_config: JournalConfig) -> Dataset:
     try:
         _remove_leftover_temp_files(directory)
         is_on_disk = config.engine == "disk"
-        store = (_restore_disk_store if is_on_disk else _restore_memory_store)(
-            directory, journal, journal_config
-        )
+        store = (_restore_disk_store if is_on_disk else _restore_memory_store)(directory, journal, journal_config)
         quad_count = len(store)
         epochs = JournalEpochHistory.start_new_epoch(directory, journal.last_sequence_number)
     except BaseException:
@@ -115,9 +113,7 @@ def _restore_memory_store(directory: Path, journal: Journal, config: JournalConf
 def _restore_disk_store(directory: Path, journal: Journal, config: JournalConfig) -> pyoxigraph.Store:
     path = directory / "store"
     position = read_journal_position(directory)
-    if not _has_journal_records_or_snapshots(directory, journal) and (
-        position is None or position.sequence == 0
-    ):
+    if not _has_journal_records_or_snapshots(directory, journal) and (position is None or position.sequence == 0):
         remove_journal_position_file(directory)
         store = open_store(path)
         if next(store.quads_for_pattern(None, None, None), None) or next(store.named_graphs(), None):

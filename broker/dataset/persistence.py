@@ -1,7 +1,7 @@
 """The durability of a dataset that has a data directory: journaled writes, snapshots, and recovery from disk failures.
 
-A delta goes into the journal first and into the store second. If the store rejects the delta, its record is removed from
-the journal again, so a write is all or nothing.
+A delta goes into the journal first and into the store second. If the store rejects the delta, its record is removed
+from the journal again, so a write is all or nothing.
 """
 
 from __future__ import annotations
@@ -61,9 +61,7 @@ class DurableWriter:
         self.storage = storage
         self._journal = storage.journal
         self.disk_store_manager = (
-            None
-            if storage.flush_interval_s is None
-            else DiskStoreManager(current, storage.directory, storage.journal)
+            None if storage.flush_interval_s is None else DiskStoreManager(current, storage.directory, storage.journal)
         )
         self._last_write_error_message = ""  # why the last update could not be written
 
@@ -146,9 +144,7 @@ class DurableWriter:
         problems = {}
         if self.has_write_failure:
             problems["updates"] = (
-                self._last_write_error_message
-                or journal.write_error_message
-                or "the store has to be reopened"
+                self._last_write_error_message or journal.write_error_message or "the store has to be reopened"
             )
         unsynced_s = journal.unsynced_duration_s
         if config.fsync != "never" and unsynced_s > config.fsync_s + _MAX_FSYNC_OVERDUE_S:

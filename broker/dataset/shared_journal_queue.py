@@ -7,8 +7,8 @@ must then undo the writes that the journal did not commit::
 
 Updates are applied only in the state IS_WRITER. Their responses wait for `sync`, which returns once the journal has
 committed them. That holds even for an update that fails or changes nothing: a writer learns only from a commit that it
-was replaced, and until then its dataset may be out of date. In the state ROLLING_BACK, `sync` raises, so no client is told
-of a success whose delta is then undone.
+was replaced, and until then its dataset may be out of date. In the state ROLLING_BACK, `sync` raises, so no client is
+told of a success whose delta is then undone.
 """
 
 from __future__ import annotations
@@ -81,7 +81,8 @@ class SharedJournalQueue:
         data = encode_record(JournalRecord.from_delta(delta, sequence, time_ms, client))
         if len(data) > self.max_record_bytes:
             raise RequestTooLarge(
-                f"the change has {len(data)} bytes, but the shared journal's limit is {self.max_record_bytes}: send it in parts"
+                f"the change has {len(data)} bytes, but the shared journal's limit is {self.max_record_bytes}: "
+                "send it in parts"
             )
         self._last_record_time_ms = time_ms
         return UncommittedWrite(sequence, delta, client, data)

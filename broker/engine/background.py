@@ -5,12 +5,13 @@ Either of two things can be slow:
 - Only the initial results, as for a simple query with a million rows. The subscription joins an ordinary query group
   immediately, and an `InitialResultsTask` evaluates a snapshot of that instant. Changes that the core computes in the
   meantime are deferred and merged in, so the subscriber receives results that are current when they arrive.
-- The changes as well. The subscriptions move to a `BackgroundQueryGroup`, and a `FullEvaluationTask` evaluates the whole query
-  whenever a write has affected it. No publisher waits for that, and the changes of several updates can arrive as one
-  notification. After a delay, which doubles each time, the subscriptions return to the core for another try.
+- The changes as well. The subscriptions move to a `BackgroundQueryGroup`, and a `FullEvaluationTask` evaluates the
+  whole query whenever a write has affected it. No publisher waits for that, and the changes of several updates can
+  arrive as one notification. After a delay, which doubles each time, the subscriptions return to the core for another
+  try.
 
-This module runs on the core thread and starts no threads. After each request the core calls `collect_messages_and_tasks`, and the
-write queue then delivers the messages and runs the new tasks.
+This module runs on the core thread and starts no threads. After each request the core calls
+`collect_messages_and_tasks`, and the write queue then delivers the messages and runs the new tasks.
 """
 
 from __future__ import annotations
@@ -141,9 +142,7 @@ class BackgroundQueryCoordinator:
     def _start_queued_subscription(self, request: SubscribeRequest) -> None:
         resume, query = request.resume_point, request.query
         try:
-            self._subscriptions.check_capacity(
-                request.subscriber, resume.spuid if resume is not None else None
-            )
+            self._subscriptions.check_capacity(request.subscriber, resume.spuid if resume is not None else None)
             group, instance = self._subscriptions.find_or_create_query_group(query)
             task = self._ensure_initial_results_task(group, instance, query)
         except BrokerError as error:
@@ -153,9 +152,9 @@ class BackgroundQueryCoordinator:
             subscription = self._subscriptions.add(group, instance, request)
             self._attach_subscription_to_task(subscription, task)
         else:
-            background_group = self._subscriptions.find_background_query_group(
-                query
-            ) or self._create_background_group(query, None)
+            background_group = self._subscriptions.find_background_query_group(query) or self._create_background_group(
+                query, None
+            )
             subscription = self._subscriptions.add(background_group, UNPARAMETERIZED_QUERY_INSTANCE, request)
             background_group.request_evaluation()
         self._pending_subscribe_requests[subscription.spuid] = request
@@ -175,15 +174,11 @@ class BackgroundQueryCoordinator:
     def cancel_unneeded_tasks(self) -> None:
         """Forget the subscriptions that have ended, and cancel the tasks that no subscription needs any longer."""
         for spuid in [
-            spuid
-            for spuid in self._pending_subscribe_requests
-            if not self._subscriptions.has_subscription(spuid)
+            spuid for spuid in self._pending_subscribe_requests if not self._subscriptions.has_subscription(spuid)
         ]:
             self._respond_to_subscribe(spuid, _connection_closed_error())
         for spuid in [
-            spuid
-            for spuid in self._loading_task_by_subscription
-            if not self._subscriptions.has_subscription(spuid)
+            spuid for spuid in self._loading_task_by_subscription if not self._subscriptions.has_subscription(spuid)
         ]:
             del self._loading_task_by_subscription[spuid]
             self._sent_results_by_subscription.pop(spuid, None)
@@ -301,18 +296,14 @@ class BackgroundQueryCoordinator:
                 self._send_initial_results(subscription, results)
             else:  # the subscription is returning to the core, and only needs the difference
                 del self._loading_task_by_subscription[subscription.spuid]
-                delivered = self._sent_results_by_subscription.pop(subscription.spuid).current_results(
-                    self._store
-                )
+                delivered = self._sent_results_by_subscription.pop(subscription.spuid).current_results(self._store)
                 self._notify_subscribers(
                     [subscription], BindingsDelta.between(delivered.vars, delivered.bag(), results.added)
                 )
 
     # --- slow changes -------------------------------------------------------------------------------------------
 
-    def move_group_to_background(
-        self, group: QueryGroup, undo: QuadDelta | None = None
-    ) -> list[BackgroundQueryGroup]:
+    def move_group_to_background(self, group: QueryGroup, undo: QuadDelta | None = None) -> list[BackgroundQueryGroup]:
         """Move subscriptions whose shared query is too slow for the core thread to background evaluation.
 
         Return the new background groups that hold them.
@@ -324,9 +315,7 @@ class BackgroundQueryCoordinator:
         new_groups = []
         for instance in list(group.subscriptions_by_instance):
             subscriptions = list(group.subscriptions_of_instance(instance))
-            new_groups += self._move_subscriptions_to_background(
-                subscriptions, group.spu.delivered_results(instance)
-            )
+            new_groups += self._move_subscriptions_to_background(subscriptions, group.spu.delivered_results(instance))
         groups_without_results = [new for new in new_groups if new.spu.stored_results is None]
         if groups_without_results:
             self._reconstruct_delivered_results(groups_without_results, undo)
@@ -363,9 +352,7 @@ class BackgroundQueryCoordinator:
         self._subscriptions.register_background_query_group(group)
         return group
 
-    def _reconstruct_delivered_results(
-        self, groups: list[BackgroundQueryGroup], undo: QuadDelta | None
-    ) -> None:
+    def _reconstruct_delivered_results(self, groups: list[BackgroundQueryGroup], undo: QuadDelta | None) -> None:
         """Evaluate again the results that the subscribers of `groups` already have, to compare later results with.
 
         The snapshot must be taken now, even if all evaluator threads are busy, and each snapshot occupies a process.
@@ -377,9 +364,7 @@ class BackgroundQueryCoordinator:
         elif waiting_count >= _MAX_WAITING_SNAPSHOTS:
             for group in groups:
                 self._fail_group_subscriptions(group, _overloaded_error())
-        elif task := self._start_full_evaluation(
-            groups, lambda check: self._store.take_snapshot(check, undo)
-        ):
+        elif task := self._start_full_evaluation(groups, lambda check: self._store.take_snapshot(check, undo)):
             self._new_tasks_by_snapshot[snapshot_key] = task
 
     def _start_full_evaluation(
@@ -425,9 +410,7 @@ class BackgroundQueryCoordinator:
         results: BindingsDelta | None = None
         for subscription in subscriptions:
             # A later subscriber must not receive results that are older than its request.
-            is_recent_enough = (
-                group.has_current_results or subscription.spuid in task.subscription_ids_at_snapshot
-            )
+            is_recent_enough = group.has_current_results or subscription.spuid in task.subscription_ids_at_snapshot
             if subscription.spuid in pending and is_recent_enough:
                 results = results or BindingsDelta.first(group.spu.current_results(self._store))
                 self._send_initial_results(subscription, results)
@@ -439,9 +422,7 @@ class BackgroundQueryCoordinator:
     def _return_group_to_core_thread(self, group: BackgroundQueryGroup) -> None:
         """Move a group's subscriptions from background evaluation back to the core thread, if it is fast enough."""
         try:
-            core_group, instance = self._subscriptions.find_or_create_query_group(
-                group.query, include_background=False
-            )
+            core_group, instance = self._subscriptions.find_or_create_query_group(group.query, include_background=False)
             task = self._ensure_initial_results_task(core_group, instance, group.query)
             results = core_group.initial_results(group.query, instance, self._store) if task is None else None
         except BrokerError:

@@ -1,7 +1,7 @@
 """Evaluations that run in the background, each on a snapshot of the dataset.
 
-The core thread creates a task, which takes the snapshot. An evaluator thread calls `run`. The task then returns to the core
-thread in an `OffloadedTaskDone` request, and `background.py` turns its results into messages.
+The core thread creates a task, which takes the snapshot. An evaluator thread calls `run`. The task then returns to the
+core thread in an `OffloadedTaskDone` request, and `background.py` turns its results into messages.
 """
 
 from __future__ import annotations
@@ -92,7 +92,8 @@ class BackgroundQueryTask(ABC):
             raise ShuttingDown("the evaluation was canceled")
         if self._deadline is not None and time.monotonic() > self._deadline:
             raise DeadlineExceeded(
-                f"the query ran longer than {self._timeout_s:g} s (limits.query_s): {_suggest_faster_query(self._query)}"
+                f"the query ran longer than {self._timeout_s:g} s (limits.query_s): "
+                f"{_suggest_faster_query(self._query)}"
             )
 
 
@@ -103,7 +104,7 @@ class InitialResultsTask(BackgroundQueryTask):
         waiting_subscriptions: The subscriptions that have waited for these results. Some may have ended since.
     """
 
-    def __init__(  # noqa: PLR0913, PLR0917 - four identify the results, and two are for the base class
+    def __init__(  # noqa: PLR0917 - four identify the results, and two are for the base class
         self,
         query: Query,
         spu: Spu,
@@ -130,13 +131,9 @@ class InitialResultsTask(BackgroundQueryTask):
         self._last_deferred_change: BindingsDelta | None = None
 
     def _evaluate(self, snapshot: DatasetSnapshot) -> None:
-        self._loaded_result_state = self._spu.load_initial_state(
-            self._query, self._template_instance, snapshot
-        )
+        self._loaded_result_state = self._spu.load_initial_state(self._query, self._template_instance, snapshot)
         if self._query_clock is not None:
-            self._timestamps_compared_with_now = self._query_clock.read_dataset_timestamps(
-                self._query, snapshot
-            )
+            self._timestamps_compared_with_now = self._query_clock.read_dataset_timestamps(self._query, snapshot)
 
     def evaluates_template_instance(self, spu: Spu, instance: QueryTemplateInstance) -> bool:
         """Check whether this task loads the initial results of the query `instance` for the evaluator `spu`."""
@@ -204,9 +201,7 @@ class FullEvaluationTask(BackgroundQueryTask):
         """Add further groups of subscriptions whose queries this task evaluates. The task must not have started."""
         self.query_groups += groups
         for group in groups:
-            self.subscription_ids_at_snapshot.update(
-                subscription.spuid for subscription in group.subscriptions
-            )
+            self.subscription_ids_at_snapshot.update(subscription.spuid for subscription in group.subscriptions)
             group.is_evaluation_scheduled = group.has_current_results = True
 
     def _evaluate(self, snapshot: DatasetSnapshot) -> None:

@@ -3,13 +3,16 @@
 An update has four steps:
 
 1. The store plans the update, and calls back with the delta before it writes.
-2. The core finds the query groups that the delta can affect, and their SPUs read the old state (`_prepare_affected_query_groups`).
+2. The core finds the query groups that the delta can affect, and their SPUs read the old state
+   (`_prepare_affected_query_groups`).
 3. The store writes the delta atomically.
-4. The SPUs read the new state, and each change of results becomes one notification per subscription (`_notify_query_group`).
+4. The SPUs read the new state, and each change of results becomes one notification per subscription
+   (`_notify_query_group`).
 
-Only then does the next request start, unless a remote endpoint is slow to write; the SEPA paper calls this point the end of processing. If the write fails, nothing has
-changed and only the sender gets an error. If an SPU fails, its own subscriptions end with an error and the others continue.
-If an SPU exceeds the core's time budget, its subscriptions move to background evaluation (`background.py`).
+Only then does the next request start, unless a remote endpoint is slow to write; the SEPA paper calls this point the
+end of processing. If the write fails, nothing has changed and only the sender gets an error. If an SPU fails, its own
+subscriptions end with an error and the others continue. If an SPU exceeds the core's time budget, its subscriptions
+move to background evaluation (`background.py`).
 
 The core sends nothing itself. It returns a `CoreRequestOutcome`, which the write queue delivers.
 """
@@ -138,9 +141,7 @@ class Core:
 
     def _apply_update_on_event_loop(self, update: Update, policy: InlineUpdatePolicy) -> CoreRequestOutcome:
         self._request_trace, self._request_time_ns = None, self._query_deadline_schedule.clock()
-        return self._attach_background_output(
-            self._write_and_notify(partial(self._apply_update, update), policy)
-        )
+        return self._attach_background_output(self._write_and_notify(partial(self._apply_update, update), policy))
 
     def _attach_background_output(self, outcome: CoreRequestOutcome) -> CoreRequestOutcome:
         results = (
@@ -183,9 +184,7 @@ class Core:
         self._store.apply_update(update, before_write)
         return False  # Only a Graph Store write reports that it created a graph.
 
-    def _apply_replicated_delta(
-        self, change: JournalReplayRequest, before_write: Callable[..., None]
-    ) -> bool:
+    def _apply_replicated_delta(self, change: JournalReplayRequest, before_write: Callable[..., None]) -> bool:
         self._store.apply_replicated_delta(change, before_write)
         return False
 
@@ -233,9 +232,7 @@ class Core:
             metrics.QUADS_INSERTED.inc(len(delta.inserted))
             metrics.QUADS_DELETED.inc(len(delta.deleted))
             sequence = self._store.last_sequence_number
-        return CoreRequestOutcome(
-            UpdateResult(len(messages), created_graph, delta, sequence), tuple(messages)
-        )
+        return CoreRequestOutcome(UpdateResult(len(messages), created_graph, delta, sequence), tuple(messages))
 
     def _prepare_affected_query_groups(
         self,
@@ -290,9 +287,7 @@ class Core:
         except TimeBudgetExceeded as error:
             if self._background_query_coordinator is None:
                 return self._fail_group_subscriptions(group, error)
-            for background_group in self._background_query_coordinator.move_group_to_background(
-                group, undo=delta
-            ):
+            for background_group in self._background_query_coordinator.move_group_to_background(group, undo=delta):
                 background_group.after_write(delta, self._store)
             return []
 
@@ -337,15 +332,11 @@ class Core:
     def _fail_group_subscriptions(self, group: QueryGroup, error: Exception) -> _AddressedMessages:
         """End all subscriptions that share a failed query, and return the error messages for their subscribers."""
         client_error = (
-            error
-            if isinstance(error, BrokerError)
-            else SubscriptionEvaluationFailed("the subscription's query failed")
+            error if isinstance(error, BrokerError) else SubscriptionEvaluationFailed("the subscription's query failed")
         )
         subscriptions = group.subscriptions
         if isinstance(client_error, EngineError):
-            log.error(
-                "%d subscriptions ended: %s", len(subscriptions), client_error.description, exc_info=error
-            )
+            log.error("%d subscriptions ended: %s", len(subscriptions), client_error.description, exc_info=error)
         messages: _AddressedMessages = [
             (subscription.subscriber, Failure.for_subscription(subscription, client_error))
             for subscription in subscriptions
@@ -368,8 +359,7 @@ class Core:
         deadline = time.perf_counter() + _MAX_CLOCK_TICK_DURATION_S
         while (
             time.perf_counter() < deadline
-            and (group := self._query_deadline_schedule.pop_due_query_group(self._request_time_ns))
-            is not None
+            and (group := self._query_deadline_schedule.pop_due_query_group(self._request_time_ns)) is not None
         ):
             assert group.query_clock is not None, "only groups that depend on the clock are scheduled"
             due_at = group.query_clock.next_deadline_ns
@@ -436,7 +426,10 @@ class Core:
         return CoreRequestOutcome(subscriber_messages=((request.subscriber, notification),))
 
     def _try_start_subscription(self, request: SubscribeRequest) -> tuple[Subscription, BindingsDelta] | None:
-        """Add a subscription, and return it with its initial results. Return None if those are too slow for the core."""
+        """Add a subscription, and return it with its initial results.
+
+        Return None if those are too slow for the core.
+        """
         cached = self._subscriptions.result_cache.find(request.query)
         if cached is not None:
             return self._subscriptions.add(cached.group, cached.instance, request), cached.results
@@ -455,9 +448,8 @@ class Core:
         self, group: QueryGroup, query: Query, instance: QueryTemplateInstance
     ) -> Bindings | None:
         """Return the current results of a query, or None if they must be evaluated in the background."""
-        if (
-            self._background_query_coordinator is not None
-            and self._background_query_coordinator.is_loading_results_for(group, instance)
+        if self._background_query_coordinator is not None and self._background_query_coordinator.is_loading_results_for(
+            group, instance
         ):
             return None
         try:

@@ -5,8 +5,8 @@
 Jobs run first in, first out. The exception is a bulk job, which yields to ordinary jobs for up to
 `scheduler.bulk_wait_s`.
 
-If the store must be durable before a response is sent, outcomes pass through a sync thread. That thread syncs once for all
-jobs that the core completed during the previous sync (group commit), so the core never waits for the disk.
+If the store must be durable before a response is sent, outcomes pass through a sync thread. That thread syncs once for
+all jobs that the core completed during the previous sync (group commit), so the core never waits for the disk.
 
 The threads share only deques and single-writer counters, so this module needs no lock.
 """
@@ -84,9 +84,7 @@ class CoreThread:
         finished_jobs: The jobs that are ready for delivery, each with its outcome or error, in the core's order.
     """
 
-    def __init__(
-        self, core: Core, store: Store, config: SchedulerConfig, on_finished: Callable[[], None]
-    ) -> None:
+    def __init__(self, core: Core, store: Store, config: SchedulerConfig, on_finished: Callable[[], None]) -> None:
         """Start the threads. `on_finished` is called on the event loop, and must empty `finished_jobs`."""
         self._core = core
         self._store = store
@@ -217,12 +215,8 @@ class CoreThread:
         except Overloaded as error:  # another broker became the writer, and the writes here are rolled back
             return strip_tracebacks(error)
         except Exception as error:  # the senders must get a response, and later jobs must still be synced
-            log.log(
-                logging.ERROR, "cannot sync the store: %s", error, exc_info=not isinstance(error, StoreError)
-            )
-            return strip_tracebacks(
-                StoreError(f"the update was applied, but may not survive a loss of power: {error}")
-            )
+            log.log(logging.ERROR, "cannot sync the store: %s", error, exc_info=not isinstance(error, StoreError))
+            return strip_tracebacks(StoreError(f"the update was applied, but may not survive a loss of power: {error}"))
         return None
 
     # --- back to the event loop ---------------------------------------------------------------------------------
@@ -239,9 +233,7 @@ class CoreThread:
         self._on_jobs_finished()
 
 
-def call_core_catching_errors(
-    handle: Callable[[_RequestT], _ResultT], request: _RequestT
-) -> _ResultT | BrokerError:
+def call_core_catching_errors(handle: Callable[[_RequestT], _ResultT], request: _RequestT) -> _ResultT | BrokerError:
     """Return `handle(request)`. If it raises, return the exception as a BrokerError for the request's sender."""
     try:
         return handle(request)

@@ -1,21 +1,23 @@
 """The inline fast path: applying a short update on the event loop instead of the core thread.
 
-Handing an update to the core thread and back costs more than applying a typical small update. So while the write queue is
-empty, the scheduler first tries the update inline. The same core code runs on both paths, and gives the same outcome.
+Handing an update to the core thread and back costs more than applying a typical small update. So while the write queue
+is empty, the scheduler first tries the update inline. The same core code runs on both paths, and gives the same
+outcome.
 
-The event loop should not block, and the cost of an update is not known in advance. An attempt is therefore optimistic, and
-is abandoned before anything changes if one of these conditions fails:
+The event loop should not block, and the cost of an update is not known in advance. An attempt is therefore optimistic,
+and is abandoned before anything changes if one of these conditions fails:
 
 1. The store is in memory and has no journal, because a disk can stall.
 2. The text is short, and updates of the same shape were not abandoned recently.
 3. No other thread holds the store's lock.
-4. The planner needs nothing that could be slow. In inline mode the store raises `CannotRunInline` instead of starting such work.
+4. The planner needs nothing that could be slow. In inline mode the store raises `CannotRunInline` instead of starting
+   such work.
 5. The update affects few query groups.
 6. The SPUs need no evaluation that could be slow before the write. Again the store raises `CannotRunInline`.
 
 After the last check inline mode ends, and the update runs to completion as it would on the core thread. An SPU may
-then still wait for a reader process, within the time budget; a query that exceeds it moves to the background. An abandoned
-update takes the general path from the beginning.
+then still wait for a reader process, within the time budget; a query that exceeds it moves to the background. An
+abandoned update takes the general path from the beginning.
 
 This is the only module of the engine that switches the store's inline mode or handles `CannotRunInline`.
 """
@@ -36,9 +38,7 @@ _MAX_AFFECTED_QUERY_GROUPS = 4
 class InlineUpdatePolicy:
     """The rules that decide whether an update may run on the event loop."""
 
-    def __init__(
-        self, store: Store, apply_update: Callable[[Update, InlineUpdatePolicy], CoreRequestOutcome]
-    ) -> None:
+    def __init__(self, store: Store, apply_update: Callable[[Update, InlineUpdatePolicy], CoreRequestOutcome]) -> None:
         """Create the policy. `apply_update` is the function that executes an update, with the store's lock held.
 
         Before it writes, it must call `check_affected_group_count` and `abort_if_evaluation_refused`.
@@ -56,9 +56,7 @@ class InlineUpdatePolicy:
         if not self._store_supports_inline or len(text) > _MAX_INLINE_UPDATE_CHARS:
             return None
         shape = query_fingerprint(text) if cooldowns else None
-        if (shape is not None and cooldowns.should_skip_attempt(shape)) or not self._store_lock.acquire(
-            timeout=0
-        ):
+        if (shape is not None and cooldowns.should_skip_attempt(shape)) or not self._store_lock.acquire(timeout=0):
             return None
         try:
             self._store.set_runs_on_event_loop(enabled=True)

@@ -1,8 +1,8 @@
 """Query groups: an SPU together with the subscriptions that share it.
 
-The core treats all groups alike. It calls `initial_results` for a new subscription, and `before_write` and `after_write`
-around each write that can affect the group. A `QueryGroup` passes these calls to its SPU. A `BackgroundQueryGroup` only notes
-that its results are stale, and leaves the evaluation to `background.py`.
+The core treats all groups alike. It calls `initial_results` for a new subscription, and `before_write` and
+`after_write` around each write that can affect the group. A `QueryGroup` passes these calls to its SPU. A
+`BackgroundQueryGroup` only notes that its results are stale, and leaves the evaluation to `background.py`.
 """
 
 from __future__ import annotations
@@ -21,9 +21,7 @@ from triplewire.spu.units.naive import NaiveSpu
 from triplewire.spu.units.unit import EvaluationStrategy, Spu
 
 # Each change of results, with the template instance and the subscriptions that it applies to.
-ResultChangesWithSubscriptions: TypeAlias = list[
-    tuple[QueryTemplateInstance, BindingsDelta, Collection[Subscription]]
-]
+ResultChangesWithSubscriptions: TypeAlias = list[tuple[QueryTemplateInstance, BindingsDelta, Collection[Subscription]]]
 
 
 @dataclass(slots=True, eq=False)
@@ -36,8 +34,9 @@ class QueryGroup:
         query_analysis: The analysis from which the SPU was built, or None if queries are not analyzed.
         creation_order: A number that is higher for newer groups.
         query_clock: The group's dependence on NOW(), or None if time cannot change its results.
-        subscriptions_by_instance: The subscriptions of each template instance, by spuid. Most instances have one subscription, which is
-            stored directly: with a million instances, a dictionary for each would take half of the memory.
+        subscriptions_by_instance: The subscriptions of each template instance, by spuid. Most instances have one
+            subscription, which is stored directly: with a million instances, a dictionary for each would take half of
+            the memory.
         counted_strategy: The strategy under which the registry counts the group. It follows the SPU's after each write.
         indexed_analysis: The analysis whose patterns are in the registry's index.
     """
@@ -55,16 +54,11 @@ class QueryGroup:
 
     # --- evaluation ---------------------------------------------------------------------------------------------
 
-    def initial_results(
-        self, query: Query, instance: QueryTemplateInstance, dataset: DatasetView
-    ) -> Bindings:
+    def initial_results(self, query: Query, instance: QueryTemplateInstance, dataset: DatasetView) -> Bindings:
         """Return the current results of `query` for a new subscriber. Raises BrokerError."""
         if self.query_clock is not None:
             dataset.now_ns = self.query_clock.now_ns
-            if (
-                instance not in self.subscriptions_by_instance
-                or not self.query_clock.has_loaded_dataset_timestamps
-            ):
+            if instance not in self.subscriptions_by_instance or not self.query_clock.has_loaded_dataset_timestamps:
                 self.query_clock.load_deadlines_from_dataset(query, dataset)
         return self.spu.initial_results(query, instance, dataset)
 
@@ -206,9 +200,9 @@ class BackgroundQueryGroup(QueryGroup):
 
     def initial_results(
         self,
-        query: Query,  # noqa: ARG002
-        instance: QueryTemplateInstance,  # noqa: ARG002
-        dataset: DatasetView,  # noqa: ARG002 - overrides
+        query: Query,
+        instance: QueryTemplateInstance,
+        dataset: DatasetView,
     ) -> Bindings:
         """Always raise TimeBudgetExceeded, which tells the caller to get the initial results in the background."""
         raise TimeBudgetExceeded("the query is evaluated in the background")

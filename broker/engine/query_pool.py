@@ -1,9 +1,9 @@
 """The query pool: reader threads that evaluate queries independently of the write queue.
 
 Queries do not change the dataset, so they need no place in the order of updates. Each query occupies one of
-`scheduler.readers` threads until its results are sent, and at most `scheduler.reader_queue_size` more queries wait for a
-thread. The thread asks the store, which usually forwards the query to a reader process. The serialized results return to
-the event loop through a `QueryResultStream`, which also enforces the limits on time and size.
+`scheduler.readers` threads until its results are sent, and at most `scheduler.reader_queue_size` more queries wait for
+a thread. The thread asks the store, which usually forwards the query to a reader process. The serialized results return
+to the event loop through a `QueryResultStream`, which also enforces the limits on time and size.
 """
 
 from __future__ import annotations
@@ -48,9 +48,7 @@ class QueryThreadPool:
         """The number of queries that are running or waiting for a reader thread."""
         return len(self._pending_result_streams)
 
-    async def run_query(
-        self, query: Query, choose_format: ResultFormatChooser, *, compress: bool
-    ) -> QueryResultStream:
+    async def run_query(self, query: Query, choose_format: ResultFormatChooser, *, compress: bool) -> QueryResultStream:
         """Evaluate a query on a reader thread, and return its result stream once the first bytes are ready."""
         stream = QueryResultStream(
             self._limits.query_s,
@@ -76,9 +74,7 @@ class QueryThreadPool:
         """Check on a reader thread whether a named graph exists."""
         results: list[bool] = []
         stream = QueryResultStream(self._limits.query_s, queue_timeout_s=self._config.timeout_s)
-        self._submit(
-            stream, lambda: results.append(self._store.has_graph(graph, stream.sink.raise_if_canceled))
-        )
+        self._submit(stream, lambda: results.append(self._store.has_graph(graph, stream.sink.raise_if_canceled)))
         await stream.wait_finished()
         return results[0]
 
@@ -92,9 +88,7 @@ class QueryThreadPool:
         """Queue `evaluate` for a reader thread, or raise TooManyRequests if the pool is full."""
         if self.pending_query_count >= self._config.readers + self._config.reader_queue_size:
             self._statistics.refused_request_count += 1
-            raise TooManyRequests(
-                f"Too many pending queries: {self.pending_query_count} (scheduler.reader_queue_size)"
-            )
+            raise TooManyRequests(f"Too many pending queries: {self.pending_query_count} (scheduler.reader_queue_size)")
         self._pending_result_streams.add(stream)
         self.drained_event.clear()
         started_at = time.monotonic()

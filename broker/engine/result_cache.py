@@ -88,9 +88,7 @@ class InitialResultCache:
             )
         return entry
 
-    def record_change(
-        self, group: QueryGroup, instance: QueryTemplateInstance, change: BindingsDelta
-    ) -> None:
+    def record_change(self, group: QueryGroup, instance: QueryTemplateInstance, change: BindingsDelta) -> None:
         """Record a change of results that the subscribers of a query receive."""
         entry = self._entries_by_instance.get((group, instance))
         if entry is None:

@@ -1,9 +1,9 @@
 """The serialized results of a query on their way from a reader thread to a connection.
 
-The reader thread writes to a `QueryResultSink`, and blocks if the connection is slow. The event loop reads chunks from the
-`QueryResultStream`. Closing the stream cancels the query. Results that fit into one chunk are marked as complete,
-so that the gate can send them with a Content-Length. They need neither the queue of chunks nor backpressure, so both are
-created with the first chunk of larger results.
+The reader thread writes to a `QueryResultSink`, and blocks if the connection is slow. The event loop reads chunks from
+the `QueryResultStream`. Closing the stream cancels the query. Results that fit into one chunk are marked as complete,
+so that the gate can send them with a Content-Length. They need neither the queue of chunks nor backpressure, so both
+are created with the first chunk of larger results.
 """
 
 from __future__ import annotations
@@ -203,9 +203,7 @@ class QueryResultSink:
         """Start the query's time limit, or raise DeadlineExceeded if the query has waited too long for a thread."""
         now = time.monotonic()
         if now > self._queue_wait_deadline:
-            raise DeadlineExceeded(
-                f"the query waited more than {self._queue_timeout_s} s (scheduler.timeout_s)"
-            )
+            raise DeadlineExceeded(f"the query waited more than {self._queue_timeout_s} s (scheduler.timeout_s)")
         self._run_deadline = now + self._run_timeout_s
         self.raise_if_canceled()
 
@@ -215,7 +213,10 @@ class QueryResultSink:
         self._stream.response_format = format_
 
     def write(self, data: bytes) -> int:
-        """Buffer serialized results and pass on full chunks. Raises QueryCanceled, DeadlineExceeded or RequestTooLarge."""
+        """Buffer serialized results and pass on full chunks.
+
+        Raises QueryCanceled, DeadlineExceeded or RequestTooLarge.
+        """
         self.raise_if_canceled()
         self._buffer.append(bytes(data))
         self._buffered_bytes += len(data)

@@ -111,15 +111,11 @@ class LostConnectionRegistry:
         for spuid in tuple(self._subscription_ids_by_subscriber.get(subscriber, ())):
             self.remove_subscription(spuid)
 
-    def retain_for_resume(
-        self, subscriber: SubscriberId, send_queue: SendQueue, spuids: frozenset[str]
-    ) -> None:
+    def retain_for_resume(self, subscriber: SubscriberId, send_queue: SendQueue, spuids: frozenset[str]) -> None:
         """Retain a lost connection's send queue, so that its client can resume `spuids`, which must not be empty."""
         for spuid in self._subscription_ids_by_subscriber[subscriber] - spuids:
             self.remove_subscription(spuid)
-        self._lost_connections[subscriber] = _LostConnection(
-            send_queue, self._loop.time() + self._limits.resume_s
-        )
+        self._lost_connections[subscriber] = _LostConnection(send_queue, self._loop.time() + self._limits.resume_s)
         self.subscription_count += len(spuids)
         for oldest in tuple(self._lost_connections):
             if self.subscription_count <= self._limits.resumable:
@@ -174,9 +170,7 @@ class LostConnectionRegistry:
                 break
             if subscriber in self._expiry_suspension_counts:
                 del self._lost_connections[subscriber]  # insert it again as the newest
-                self._lost_connections[subscriber] = _LostConnection(
-                    connection.send_queue, now + self._limits.resume_s
-                )
+                self._lost_connections[subscriber] = _LostConnection(connection.send_queue, now + self._limits.resume_s)
             else:
                 self._expire_connection(subscriber)
         self._start_expiry_timer()

@@ -45,20 +45,15 @@ def cancel_out_notifications(
         background = outcome.background_query_output or BackgroundQueryOutput()
         for subscriber, message in (*outcome.subscriber_messages, *background.subscriber_messages):
             if isinstance(message, Notification):
-                change = net_changes.setdefault(
-                    (subscriber, message.spuid), CoalescedDelta(message.delta.vars)
-                )
+                change = net_changes.setdefault((subscriber, message.spuid), CoalescedDelta(message.delta.vars))
                 change.add(message.delta)
     return [
-        outcome if isinstance(outcome, BrokerError) else _rewrite_outcome(outcome, net_changes)
-        for outcome in outcomes
+        outcome if isinstance(outcome, BrokerError) else _rewrite_outcome(outcome, net_changes) for outcome in outcomes
     ]
 
 
 def _rewrite_outcome(outcome: CoreRequestOutcome, net_changes: _NetChanges) -> CoreRequestOutcome:
-    def rewrite(
-        subscriber: SubscriberId, message: CoreOutputMessage
-    ) -> tuple[SubscriberId, CoreOutputMessage]:
+    def rewrite(subscriber: SubscriberId, message: CoreOutputMessage) -> tuple[SubscriberId, CoreOutputMessage]:
         if not isinstance(message, Notification):
             return subscriber, message
         change = net_changes.pop((subscriber, message.spuid), CoalescedDelta(message.delta.vars))
@@ -66,7 +61,5 @@ def _rewrite_outcome(outcome: CoreRequestOutcome, net_changes: _NetChanges) -> C
 
     messages = tuple(starmap(rewrite, outcome.subscriber_messages))  # these are delivered first
     if (background := outcome.background_query_output) is not None:
-        background = replace(
-            background, subscriber_messages=tuple(starmap(rewrite, background.subscriber_messages))
-        )
+        background = replace(background, subscriber_messages=tuple(starmap(rewrite, background.subscriber_messages)))
     return replace(outcome, subscriber_messages=messages, background_query_output=background)

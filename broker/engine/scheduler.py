@@ -6,7 +6,8 @@ An update takes this general path:
     gate <- response  <- WriteQueue <- CoreThread <- outcome
                          WriteQueue -> send queues of the subscribers
 
-`Scheduler` routes requests, and decides whether a subscription can resume. Each of its parts has a module that explains it:
+`Scheduler` routes requests, and decides whether a subscription can resume. Each of its parts has a module that explains
+it:
 
 - `write_queue.py` admits updates, subscribes and unsubscribes, and delivers their outcomes in order.
 - `core_thread.py` runs those requests one at a time.
@@ -73,9 +74,7 @@ class Scheduler:
     def __init__(self, core: Core, store: Store, config: SchedulerConfig, limits: LimitsConfig) -> None:
         self._core = core
         self.statistics = SchedulerStatistics()
-        self.lost_connections = LostConnectionRegistry(
-            limits, asyncio.get_running_loop(), self._end_expired_subscriber
-        )
+        self.lost_connections = LostConnectionRegistry(limits, asyncio.get_running_loop(), self._end_expired_subscriber)
         self._send_queues = SendQueueRegistry(limits.sockets, self.lost_connections)
         self._write_queue = WriteQueue(core, store, config, self._send_queues, self.statistics)
         self._query_pool = QueryThreadPool(store, config, limits, self.statistics)
@@ -135,9 +134,7 @@ class Scheduler:
             return None
         started_at = time.monotonic()
         outcome = call_core_catching_errors(self._core.try_update_inline, update)
-        return (
-            None if outcome is None else self._write_queue.deliver_inline_update_outcome(outcome, started_at)
-        )
+        return None if outcome is None else self._write_queue.deliver_inline_update_outcome(outcome, started_at)
 
     def enqueue_replicated_delta(self, change: JournalReplayRequest) -> asyncio.Future[UpdateResult | None]:
         """Queue a change replicated from another broker, without a timeout. The caller limits how many are pending."""
@@ -186,14 +183,10 @@ class Scheduler:
         if old_subscriber != request.subscriber:
             self.remove_subscriber(old_subscriber, lost=True)
             send_queue = self.lost_connections.get_send_queue(old_subscriber)
-            if send_queue is not None and send_queue.can_replay_from(
-                resume.spuid, resume.last_sequence_number
-            ):
+            if send_queue is not None and send_queue.can_replay_from(resume.spuid, resume.last_sequence_number):
                 return self._write_queue.enqueue(request, resumes_from=old_subscriber)
         # The missed changes are unknown, so a new subscription replaces the old one.
-        return self._write_queue.enqueue(
-            replace(request, resume_point=SubscriptionResumePoint(resume.spuid, None))
-        )
+        return self._write_queue.enqueue(replace(request, resume_point=SubscriptionResumePoint(resume.spuid, None)))
 
     # --- queries ------------------------------------------------------------------------------------------------
 

@@ -51,9 +51,7 @@ class SendQueueRegistry:
         """Unregister a subscriber and return its send queue, or None if it was not registered."""
         return self._queues_by_subscriber.pop(subscriber, None)
 
-    def enqueue_messages(
-        self, messages: Sequence[tuple[SubscriberId, CoreOutputMessage]], trace: Trace | None
-    ) -> None:
+    def enqueue_messages(self, messages: Sequence[tuple[SubscriberId, CoreOutputMessage]], trace: Trace | None) -> None:
         """Queue the messages that one request produced, and send them immediately if they are few."""
         if trace is not None:
             trace.restart_span_timer()
@@ -104,9 +102,7 @@ class SendQueueRegistry:
             return
         try:
             send_queue.start_resumable(response)
-            self.lost_connections.set_subscription_owner(
-                response.spuid, request.subscriber, request.client_id
-            )
+            self.lost_connections.set_subscription_owner(response.spuid, request.subscriber, request.client_id)
         except Exception:
             log.exception("cannot queue a message for subscriber %d", request.subscriber)
 

@@ -1,8 +1,8 @@
 """The registry of subscriptions: which client holds which query, and which query group serves it.
 
-Subscriptions with equal queries share a `QueryGroup`, and so do those whose queries are instances of one query template. A
-group is created for a subscribe, but enters the registry only with its first subscription, so a subscribe that fails leaves
-nothing behind. It is removed with its last subscription.
+Subscriptions with equal queries share a `QueryGroup`, and so do those whose queries are instances of one query
+template. A group is created for a subscribe, but enters the registry only with its first subscription, so a subscribe
+that fails leaves nothing behind. It is removed with its last subscription.
 
 While a group is registered, its triple patterns are in an index (`spu/query_index.py`), through which a delta finds the
 groups that it can affect.
@@ -66,7 +66,7 @@ class SubscriptionRegistry:
         work_clock: The clock by which SPUs find out whether full evaluation is cheaper. Without it, they never switch.
     """
 
-    def __init__(  # noqa: PLR0913 - each has a default
+    def __init__(
         self,
         limits: LimitsConfig,
         create_full_spu: Callable[[Query], Spu] = NaiveSpu,
@@ -92,9 +92,7 @@ class SubscriptionRegistry:
         # A query can have several background groups. New subscribers join the latest.
         self._background_groups_by_query: dict[Query, BackgroundQueryGroup] = {}
         self._gc_tuner = GcFreezePolicy()
-        self._subscription_counts_by_labels: Counter[tuple[str, str]] = (
-            Counter()
-        )  # by `QueryGroup.metric_labels`
+        self._subscription_counts_by_labels: Counter[tuple[str, str]] = Counter()  # by `QueryGroup.metric_labels`
         self._query_group_counts_by_labels: Counter[tuple[str, str]] = Counter()
 
     def __len__(self) -> int:
@@ -143,9 +141,7 @@ class SubscriptionRegistry:
         else:
             analysis = self._analyze_query(query)
             shared_group = (
-                self._query_groups_by_key.get(query_sharing_key(analysis))
-                if self._store_reports_exact_deltas
-                else None
+                self._query_groups_by_key.get(query_sharing_key(analysis)) if self._store_reports_exact_deltas else None
             )
             group = shared_group or self._query_groups_by_key.get(query) or self._choose_query_group(analysis)
             instance = group.template_instance_for(analysis)
@@ -195,15 +191,11 @@ class SubscriptionRegistry:
         if sharing_key in self._query_groups_by_key:
             return self._query_groups_by_key[sharing_key]
         # Matching the changed quads against one pattern never costs more than writing them.
-        if self._work_clock is not None and (
-            len(spu_analysis.triple_patterns) > 1 or spu.stores_current_results
-        ):
+        if self._work_clock is not None and (len(spu_analysis.triple_patterns) > 1 or spu.stores_current_results):
             spu = AdaptiveSpu(spu, self._work_clock)
         return self._initialize_query_group(QueryGroup(sharing_key, spu, spu_analysis), analysis)
 
-    def _initialize_query_group(
-        self, group: QueryGroup, first_query: QueryAnalysis | None = None
-    ) -> QueryGroup:
+    def _initialize_query_group(self, group: QueryGroup, first_query: QueryAnalysis | None = None) -> QueryGroup:
         """Give a new group of subscriptions its creation number, and a clock if its query uses NOW().
 
         `first_query` is the subscribed query, if the group's analysis is that of a template or a part of it.
@@ -218,8 +210,7 @@ class SubscriptionRegistry:
             if not self._store_reports_exact_deltas:
                 timing = QueryTimeDependence(
                     calendar_periods=timing.calendar_periods,
-                    has_predictable_change_times=timing.has_predictable_change_times
-                    and not timing.timestamp_sources,
+                    has_predictable_change_times=timing.has_predictable_change_times and not timing.timestamp_sources,
                 )
             schedule = partial(self._schedule_group_deadline, group)
             group.query_clock = QueryClock(
@@ -254,9 +245,7 @@ class SubscriptionRegistry:
                 "(limits.subscriptions_per_socket)"
             )
 
-    def add(
-        self, group: QueryGroup, instance: QueryTemplateInstance, request: SubscribeRequest
-    ) -> Subscription:
+    def add(self, group: QueryGroup, instance: QueryTemplateInstance, request: SubscribeRequest) -> Subscription:
         """Create a subscription with a random ID for a subscribe request, and add it to the `group` that serves it."""
         spuid = f"sepa://subscription/{uuid4()}"
         subscription = Subscription(
@@ -358,9 +347,7 @@ class SubscriptionRegistry:
         if self.has_subscription(spuid):
             self._end_subscription(spuid, self._get_subscription(spuid).subscriber)
 
-    def remove_subscriber(
-        self, subscriber: SubscriberId, retained_spuids: frozenset[str] = frozenset()
-    ) -> int:
+    def remove_subscriber(self, subscriber: SubscriberId, retained_spuids: frozenset[str] = frozenset()) -> int:
         """End all subscriptions of a subscriber except `retained_spuids`, and return how many ended."""
         spuids = self._subscription_ids_by_subscriber.get(subscriber, set()) - retained_spuids
         for spuid in spuids:
@@ -449,4 +436,6 @@ class SubscriptionRegistry:
             return group.describe_evaluation()
         due_at_ns = group.query_clock.scheduled_deadline_ns
         next_change = "" if due_at_ns is None else f", next at {format_now_literal(due_at_ns)[1:20]}Z"
-        return f"{group.describe_evaluation()}{describe_time_dependence(group.query_clock.time_dependence, self.query_deadline_schedule.reevaluation_interval_s)}{next_change}"
+        interval_s = self.query_deadline_schedule.reevaluation_interval_s
+        time_dependence = describe_time_dependence(group.query_clock.time_dependence, interval_s)
+        return f"{group.describe_evaluation()}{time_dependence}{next_change}"

@@ -49,15 +49,16 @@ class ClockTickTimer:
             self._timer.cancel()
 
     def _tick_or_sleep_until_deadline(self) -> None:
-        """Queue a `ClockTick` if the next deadline has passed or the clock was set back. Otherwise check again later."""
+        """Queue a `ClockTick` if the next deadline has passed or the clock was set back.
+
+        Otherwise check again later.
+        """
         if self._timer is not None:
             self._timer.cancel()
         deadline_ns = self._scheduled_for_ns = self._get_next_deadline_ns()
         now_ns = self._clock()
         was_set_back = now_ns < self._highest_clock_reading_ns - _MIN_CLOCK_SETBACK_NS
-        self._highest_clock_reading_ns = (
-            now_ns if was_set_back else max(now_ns, self._highest_clock_reading_ns)
-        )
+        self._highest_clock_reading_ns = now_ns if was_set_back else max(now_ns, self._highest_clock_reading_ns)
         if was_set_back or (deadline_ns is not None and deadline_ns <= now_ns):
             self._queue_tick(ClockTick(was_set_back))
             return

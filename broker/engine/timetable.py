@@ -43,8 +43,7 @@ class QueryDeadlineSchedule:
         heappush(self._deadline_heap, (due_ns, group.creation_order))
         if len(self._deadline_heap) > 2 * len(self._scheduled_query_groups) + _MAX_STALE_HEAP_ENTRIES:
             self._deadline_heap = [
-                (due_ns, creation_order)
-                for creation_order, (due_ns, _) in self._scheduled_query_groups.items()
+                (due_ns, creation_order) for creation_order, (due_ns, _) in self._scheduled_query_groups.items()
             ]
             heapify(self._deadline_heap)
         self.next_deadline_ns = self._deadline_heap[0][0]

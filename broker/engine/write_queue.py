@@ -12,8 +12,8 @@ Two kinds of jobs leave the core thread without a result, and are *parked* so th
 - A subscribe whose initial results are evaluated in the background. They arrive with the outcome of a later job.
 - A write that a remote endpoint is slow to execute. When the write ends, an `OffloadedTaskDone` job completes it.
 
-The queue also feeds the core with its own jobs: an `OffloadedTaskDone` for each finished background task, and a `ClockTick` when time alone
-can have changed results.
+The queue also feeds the core with its own jobs: an `OffloadedTaskDone` for each finished background task, and a
+`ClockTick` when time alone can have changed results.
 """
 
 from __future__ import annotations
@@ -135,14 +135,9 @@ class WriteQueue:
         finished_jobs = self.core_thread.finished_jobs
         while finished_jobs:
             job, outcome = finished_jobs.popleft()
-            if (
-                isinstance(job.request, OffloadedTaskDone)
-                and job.request.task in self._jobs_awaiting_remote_write
-            ):
+            if isinstance(job.request, OffloadedTaskDone) and job.request.task in self._jobs_awaiting_remote_write:
                 self._decrement_pending_jobs()
-                job = self._jobs_awaiting_remote_write.pop(
-                    job.request.task
-                )  # the outcome belongs to the parked write
+                job = self._jobs_awaiting_remote_write.pop(job.request.task)  # the outcome belongs to the parked write
             if job.resumed_subscriber_id is not None:
                 self._subscriber_send_queues.lost_connections.resume_expiry(job.resumed_subscriber_id)
                 job.resumed_subscriber_id = None
@@ -182,9 +177,7 @@ class WriteQueue:
         elif not job.result_future.cancelled():
             job.result_future.set_result(outcome.update_result)
 
-    def _complete_subscribe_request(
-        self, job: CoreJob, request: SubscribeRequest, response: CoreOutputMessage
-    ) -> None:
+    def _complete_subscribe_request(self, job: CoreJob, request: SubscribeRequest, response: CoreOutputMessage) -> None:
         """Send the response to a subscribe, or queue the request again if its subscription cannot be resumed."""
         self._decrement_pending_jobs()
         if self._subscriber_send_queues.enqueue_subscribe_response(request, response):
@@ -194,9 +187,7 @@ class WriteQueue:
                 job.result_future.set_result(None)
         else:
             assert request.resume_point is not None, "only resuming can fail"
-            job.request = replace(
-                request, resume_point=SubscriptionResumePoint(request.resume_point.spuid, None)
-            )
+            job.request = replace(request, resume_point=SubscriptionResumePoint(request.resume_point.spuid, None))
             self._submit_job_to_core_thread(job)
 
     def _fail_job_future(self, job: CoreJob, error: BrokerError) -> None:
@@ -265,11 +256,7 @@ class WriteQueue:
     @property
     def _queued_or_running_job_count(self) -> int:
         """The number of pending jobs that are waiting for the core or being executed by it."""
-        return (
-            self.pending_job_count
-            - len(self._jobs_awaiting_initial_results)
-            - len(self._jobs_awaiting_remote_write)
-        )
+        return self.pending_job_count - len(self._jobs_awaiting_initial_results) - len(self._jobs_awaiting_remote_write)
 
     @property
     def is_core_thread_idle(self) -> bool:

@@ -7,8 +7,8 @@ Theory of operation. The method is delete and rederive:
 2. Add the newly asserted triples. Put back each removed triple that one rule derives from what is left.
 3. Add the consequences of all triples of step 2, until nothing new follows.
 
-Rules create no terms, so step 3 ends. The computation only reads the store, and needs no counters or other state besides
-the dataset. There is therefore nothing to repair after a failed write, a crash, or a change of the writer.
+Rules create no terms, so step 3 ends. The computation only reads the store, and needs no counters or other state
+besides the dataset. There is therefore nothing to repair after a failed write, a crash, or a change of the writer.
 """
 
 from __future__ import annotations
@@ -130,11 +130,7 @@ class ClosureComputation:
             for join in self._index.find_joins(fact[1]).forward:
                 self._current_rule_location[0] = join.rule.location
                 for derived in join.derive(fact, self._graph):
-                    if (
-                        derived not in doubtful
-                        and derived not in asserted
-                        and self._stored.is_inferred(derived)
-                    ):
+                    if derived not in doubtful and derived not in asserted and self._stored.is_inferred(derived):
                         doubtful.add(derived)
                         unprocessed.append(derived)
         return doubtful

@@ -44,9 +44,7 @@ class StoredGraph:
     instances of a class to find the properties that have the class as their domain.
     """
 
-    def __init__(
-        self, get_store: Callable[[], pyoxigraph.Store], cached_predicates: AbstractSet[Term]
-    ) -> None:
+    def __init__(self, get_store: Callable[[], pyoxigraph.Store], cached_predicates: AbstractSet[Term]) -> None:
         self._get_store = get_store
         self._cached_predicates = cached_predicates
         self._cache: dict[Fact, list[Fact]] = {}
@@ -61,9 +59,7 @@ class StoredGraph:
 
     def read_inferred(self) -> set[Fact]:
         """Return all triples that are stored only because rules imply them."""
-        return {
-            to_fact(quad) for quad in self._get_store().quads_for_pattern(None, None, None, INFERRED_GRAPH)
-        }
+        return {to_fact(quad) for quad in self._get_store().quads_for_pattern(None, None, None, INFERRED_GRAPH)}
 
     def find(self, lookup: Fact) -> Iterable[Fact]:
         """Return the triples that match a lookup. The result is false if there are none."""

@@ -28,18 +28,14 @@ class _Step(NamedTuple):
     """One pattern of a join. Its terms are *slots*: indexes into a list of the rule's constants and variables."""
 
     build_lookup: Callable[[list[Any]], Fact]
-    assignments: tuple[
-        tuple[int, int], ...
-    ]  # the position and slot of each variable that gets its value here
+    assignments: tuple[tuple[int, int], ...]  # the position and slot of each variable that gets its value here
     comparisons: tuple[tuple[int, int], ...]  # the same for terms that no lookup has checked
 
     def bind(self, fact: Fact, values: list[Any]) -> bool:
         """Copy a triple's terms into `values`, and return whether the triple matches the pattern."""
         for position, slot in self.assignments:
             values[slot] = fact[position]
-        return not self.comparisons or all(
-            values[slot] == fact[position] for position, slot in self.comparisons
-        )
+        return not self.comparisons or all(values[slot] == fact[position] for position, slot in self.comparisons)
 
 
 class RuleJoin:

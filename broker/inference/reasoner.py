@@ -1,10 +1,10 @@
 """The reasoner, which extends the delta of each update by its consequences before the delta is written.
 
-Inferred triples are stored in the default graph, so queries, subscriptions, the journal and followers need to know nothing
-about rules. The graph `urn:triplewire:inferred` repeats those that are not also asserted.
+Inferred triples are stored in the default graph, so queries, subscriptions, the journal and followers need to know
+nothing about rules. The graph `urn:triplewire:inferred` repeats those that are not also asserted.
 
-The planners see the store through `AssertedQuads`, so their delta is the change of the *asserted* quads. The reasoner turns
-that into the change of the store.
+The planners see the store through `AssertedQuads`, so their delta is the change of the *asserted* quads. The reasoner
+turns that into the change of the store.
 """
 
 from __future__ import annotations
@@ -51,9 +51,7 @@ class AssertedQuads:
         graph, index = quad.graph_name, self._index
         if graph != DEFAULT_GRAPH:
             return graph != INFERRED_GRAPH
-        return not (
-            index.find_joins(quad.predicate).backward and index.stored_graph.is_inferred(to_fact(quad))
-        )
+        return not (index.find_joins(quad.predicate).backward and index.stored_graph.is_inferred(to_fact(quad)))
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._store, name)
@@ -136,9 +134,7 @@ class RuleReasoner:
                 is_concerned = is_concerned or any(self._index.find_joins(quad.predicate))
             elif graph == INFERRED_GRAPH:
                 if number <= inserted_count and not is_dataset_import:
-                    raise Forbidden(
-                        f"only the broker writes the graph {INFERRED_GRAPH}; insert into the default graph"
-                    )
+                    raise Forbidden(f"only the broker writes the graph {INFERRED_GRAPH}; insert into the default graph")
                 is_concerned = True
             if not number % _QUADS_PER_PAUSE and self._pause is not None:
                 self._pause()

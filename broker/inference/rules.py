@@ -34,7 +34,10 @@ _ANY_IRI = NamedNode("urn:any")
 
 
 class Rule(NamedTuple):
-    """A rule: each solution of the patterns in `body` implies the triples in `head`. `location` is its file and line."""
+    """A rule: each solution of the patterns in `body` implies the triples in `head`.
+
+    `location` is its file and line.
+    """
 
     location: str
     head: tuple[Pattern, ...]

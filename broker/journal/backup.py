@@ -93,9 +93,7 @@ def _copy_data_directory(directory: Path, out: Path) -> None:
 
 def _copy_idempotency_checkpoint(directory: Path, out: Path) -> None:
     if (directory / RECEIPT_CHECKPOINT_FILE_NAME).exists():
-        write_and_fsync(
-            out / RECEIPT_CHECKPOINT_FILE_NAME, (directory / RECEIPT_CHECKPOINT_FILE_NAME).read_bytes()
-        )
+        write_and_fsync(out / RECEIPT_CHECKPOINT_FILE_NAME, (directory / RECEIPT_CHECKPOINT_FILE_NAME).read_bytes())
 
 
 @dataclass(frozen=True, slots=True)

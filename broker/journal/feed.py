@@ -96,10 +96,7 @@ class JournalFeedParser:
         if len(data) - offset < RECORD_HEADER.size:
             return None
         _, flags, length, payload_crc, sequence, time_ms, header_crc = RECORD_HEADER.unpack_from(data, offset)
-        if (
-            zlib.crc32(data[offset : offset + RECORD_HEADER.size - 4]) != header_crc
-            or length > self._max_record_bytes
-        ):
+        if zlib.crc32(data[offset : offset + RECORD_HEADER.size - 4]) != header_crc or length > self._max_record_bytes:
             raise ValueError("corrupt record header")
         end = offset + RECORD_HEADER.size + length
         if len(data) < end:

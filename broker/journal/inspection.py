@@ -19,7 +19,8 @@ from .snapshot import Snapshot, list_snapshot_sequence_numbers, snapshot_path
 class SegmentVerificationReport:
     """The result of checking one segment file of the journal for damage.
 
-    `last_sequence_number` is less than `first_sequence_number` if the segment has no records. `problem` is empty if it is intact.
+    `last_sequence_number` is less than `first_sequence_number` if the segment has no records. `problem` is empty if it
+    is intact.
     """
 
     path: Path
@@ -66,15 +67,11 @@ def verify_data_directory(directory: Path) -> VerificationReport:
         report = _verify_segment(directory, first, expected_first, is_last=index == len(segment_starts) - 1)
         segments.append(report)
         expected_first = None if report.problem else report.last_sequence_number + 1
-    snapshots = [
-        _verify_snapshot(directory, sequence) for sequence in list_snapshot_sequence_numbers(directory)
-    ]
+    snapshots = [_verify_snapshot(directory, sequence) for sequence in list_snapshot_sequence_numbers(directory)]
     return VerificationReport(tuple(segments), tuple(snapshots))
 
 
-def iter_journal_records(
-    directory: Path, after: int = 0, up_to: int | None = None
-) -> Iterator[JournalRecord]:
+def iter_journal_records(directory: Path, after: int = 0, up_to: int | None = None) -> Iterator[JournalRecord]:
     """Yield the records with `after < sequence <= up_to`, oldest first.
 
     Raises:

@@ -1,9 +1,9 @@
 """The writing side of the journal.
 
 The writer's thread applies a change in three steps: `append` the record, write the change to the store, and call
-`commit_last_record`. If the store rejects the change, the writer calls `undo_last_record` instead, which removes the record.
-Readers and snapshots see only committed records. `sync`, `apply_retention`, reading and snapshots may run on other
-threads.
+`commit_last_record`. If the store rejects the change, the writer calls `undo_last_record` instead, which removes the
+record. Readers and snapshots see only committed records. `sync`, `apply_retention`, reading and snapshots may run on
+other threads.
 """
 
 from __future__ import annotations
@@ -53,9 +53,7 @@ class Journal:
         snapshots = list_snapshot_sequence_numbers(directory)
         self.incomplete_tail_bytes = end.incomplete_tail_bytes
         # If the segments were deleted but the snapshots were not, do not reuse the snapshots' sequence numbers.
-        self._last_sequence_number = self._committed_sequence_number = max(
-            [end.last_sequence_number, *snapshots]
-        )
+        self._last_sequence_number = self._committed_sequence_number = max([end.last_sequence_number, *snapshots])
         if self._last_sequence_number > end.last_sequence_number:
             self._segment_files.close()
         self._uncommitted_bytes = 0
@@ -85,9 +83,7 @@ class Journal:
             return cls(directory, config, lock)
         except OSError as error:
             lock.release()
-            raise StoreError(
-                f"{error.filename or directory} can't be written into: {error.strerror}"
-            ) from error
+            raise StoreError(f"{error.filename or directory} can't be written into: {error.strerror}") from error
         except (StoreError, JournalDamaged):
             lock.release()
             raise
@@ -157,9 +153,7 @@ class Journal:
         self._uncommitted_bytes = len(data)
         self._record_clock.remember_record_timestamp(time_ms, now_ms)
         if is_clock_corrected:
-            log.warning(
-                "the clock was ahead by %.0f s until record %d", (last_ms - now_ms) / 1000, sequence - 1
-            )
+            log.warning("the clock was ahead by %.0f s until record %d", (last_ms - now_ms) / 1000, sequence - 1)
         self._appended_record_count += 1
         self._appended_bytes += len(data)
         return sequence
@@ -233,11 +227,7 @@ class Journal:
     @property
     def unsynced_duration_s(self) -> float:
         """Seconds for which the journal has had records that are not yet durable, or 0 if all are synced."""
-        return (
-            0.0
-            if self._appended_bytes == self._synced_bytes
-            else time.monotonic() - self._all_records_durable_at
-        )
+        return 0.0 if self._appended_bytes == self._synced_bytes else time.monotonic() - self._all_records_durable_at
 
     def read(self, after: int = 0) -> JournalReader:
         """Return a reader of the committed records after sequence number `after`, usable from any thread."""
@@ -331,9 +321,7 @@ class DirectoryLock:
             holder_pid = os.pread(self._fd, 32, 0).decode("ascii", "replace").strip() or "unknown"
             if not _has_process_ended(holder_pid) or time.monotonic() > deadline:
                 os.close(self._fd)
-                raise StoreError(
-                    f"{directory} is in use by another broker (process {holder_pid})"
-                ) from lock_error
+                raise StoreError(f"{directory} is in use by another broker (process {holder_pid})") from lock_error
             time.sleep(0.02)
         os.ftruncate(self._fd, 0)
         os.pwrite(self._fd, f"{self._owner_pid}\n".encode(), 0)
@@ -369,8 +357,8 @@ class _RecordTimestampClock:
 
     Timestamps are used to find a point in time in the journal, so they should not decrease. A system clock that goes
     back has two possible causes that look alike. It may be wrong now, as after a boot without a clock battery; then
-    records reuse the last timestamp, `last_timestamp_ms`, until the clock has caught up. Or it was wrong before; then catching
-    up would take too long, and the new time is accepted.
+    records reuse the last timestamp, `last_timestamp_ms`, until the clock has caught up. Or it was wrong before; then
+    catching up would take too long, and the new time is accepted.
     """
 
     def __init__(self, last_ms: int) -> None:
@@ -389,18 +377,14 @@ class _RecordTimestampClock:
             return False
         is_jump_reverted = (
             self._boot_time_before_clock_jump_ms is not None
-            and abs(self._estimate_boot_time_ms(now_ms) - self._boot_time_before_clock_jump_ms)
-            < _MIN_CLOCK_JUMP_MS
+            and abs(self._estimate_boot_time_ms(now_ms) - self._boot_time_before_clock_jump_ms) < _MIN_CLOCK_JUMP_MS
         )
         return is_jump_reverted or (behind_ms > _MAX_CLOCK_SETBACK_MS and now_ms >= first_ms)
 
     def remember_record_timestamp(self, time_ms: int, now_ms: int) -> None:
         """Remember that a record was stamped `time_ms` while the system clock showed `now_ms`."""
         offset_ms = self._estimate_boot_time_ms(now_ms)
-        if (
-            self._estimated_boot_time_ms is not None
-            and offset_ms - self._estimated_boot_time_ms > _MIN_CLOCK_JUMP_MS
-        ):
+        if self._estimated_boot_time_ms is not None and offset_ms - self._estimated_boot_time_ms > _MIN_CLOCK_JUMP_MS:
             self._boot_time_before_clock_jump_ms = self._estimated_boot_time_ms
         self._estimated_boot_time_ms = offset_ms
         self.last_timestamp_ms = time_ms

@@ -57,7 +57,10 @@ def find_clock_anomaly(directory: Path, sequence: int) -> str:
     with JournalReader(directory, segment_starts[max(index - 1, 0)] - 1 if segment_starts else 0) as reader:
         for frame in reader.iter_record_frames():
             if frame.time_ms < time_ms:
-                return f"the clock was set back by {(time_ms - frame.time_ms) / 1000:.0f} s before record {frame.sequence_number}"
+                return (
+                    f"the clock was set back by {(time_ms - frame.time_ms) / 1000:.0f} "
+                    f"s before record {frame.sequence_number}"
+                )
             if frame.time_ms > time_ms:
                 time_ms, first_with_same_time = frame.time_ms, frame.sequence_number
             elif frame.sequence_number > max(sequence, first_with_same_time + _MAX_PLAUSIBLE_RECORDS_PER_MS):

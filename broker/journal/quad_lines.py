@@ -36,9 +36,7 @@ def serialize_quads(quads: Collection[Quad]) -> bytes:
     """
     if len(quads) > _QUADS_PER_SERIALIZE_BATCH:
         remaining = iter(quads)
-        return b"".join(
-            iter(lambda: serialize_quads(list(islice(remaining, _QUADS_PER_SERIALIZE_BATCH))), b"")
-        )
+        return b"".join(iter(lambda: serialize_quads(list(islice(remaining, _QUADS_PER_SERIALIZE_BATCH))), b""))
     if not quads:
         return b""
     quad_list = list(quads)

@@ -32,9 +32,7 @@ class JournalReader:
             Later records may still be undone, and are not read.
     """
 
-    def __init__(
-        self, directory: Path, after: int = 0, *, get_committed: Callable[[], int] | None = None
-    ) -> None:
+    def __init__(self, directory: Path, after: int = 0, *, get_committed: Callable[[], int] | None = None) -> None:
         self._directory = directory
         self._last_read_sequence_number = after
         self._get_committed_sequence_number = get_committed
@@ -87,9 +85,7 @@ class JournalReader:
                 return
             if next_first is None:
                 self.incomplete_tail_bytes = (
-                    segment.check_trailing_bytes(is_last=True)
-                    if self._get_committed_sequence_number is None
-                    else 0
+                    segment.check_trailing_bytes(is_last=True) if self._get_committed_sequence_number is None else 0
                 )
                 return
             segment.check_trailing_bytes(is_last=False)
@@ -144,9 +140,7 @@ class JournalReader:
     def _advance_to_next_segment(self, segment: SegmentReader, next_first: int, *, is_retained: bool) -> None:
         if next_first != segment.next_sequence_number:
             if not is_retained:
-                raise StoreError(
-                    f"record {segment.next_sequence_number} is not kept any more; it was read too late"
-                )
+                raise StoreError(f"record {segment.next_sequence_number} is not kept any more; it was read too late")
             path = str(self._directory / SEGMENTS_FOLDER)
             raise JournalDamaged(
                 path, 0, f"a segment that begins with record {segment.next_sequence_number}, not {next_first}"

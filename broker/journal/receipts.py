@@ -4,8 +4,8 @@ A receipt is part of the record of its change, so it is exactly as durable as th
 `DIR/repeats.json`, holds all receipts up to one record. A start reads the checkpoint and the records after it, and the
 journal retains those records. A directory in which no request ever had a key has no checkpoint.
 
-The checkpoint has one JSON value per line: `{"record": SEQUENCE}`, then arrays of receipts. In a checkpoint of an earlier
-version, the first line also has `"last": {"SENDER NAME": NUMBER}`, and no lines follow.
+The checkpoint has one JSON value per line: `{"record": SEQUENCE}`, then arrays of receipts. In a checkpoint of an
+earlier version, the first line also has `"last": {"SENDER NAME": NUMBER}`, and no lines follow.
 """
 
 from __future__ import annotations
@@ -34,11 +34,12 @@ def encode_receipt_for_record(receipt: IdempotencyReceipt) -> str:
     sender, key = receipt.sender_client_id, receipt.key
     if not NUMBERED_IDEMPOTENCY_KEY_REGEX.fullmatch(key):  # a colon marks a numbered key
         sender, key = quote(sender, safe=""), quote(key, safe="")
-    details = f"{receipt.request_digest},{receipt.has_changed_dataset:d},{receipt.was_graph_created:d},{quote(receipt.created_graph_iri, safe='')}"
+    details = (
+        f"{receipt.request_digest},{receipt.has_changed_dataset:d},{receipt.was_graph_created:d},"
+        f"{quote(receipt.created_graph_iri, safe='')}"
+    )
     return (
-        f"{details}{RECEIPT_CLIENT_SEPARATOR}{sender} {key}"
-        if sender
-        else f"{details}{RECEIPT_CLIENT_SEPARATOR}{key}"
+        f"{details}{RECEIPT_CLIENT_SEPARATOR}{sender} {key}" if sender else f"{details}{RECEIPT_CLIENT_SEPARATOR}{key}"
     )
 
 

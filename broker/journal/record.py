@@ -50,8 +50,8 @@ class RecordFrame(NamedTuple):
 class JournalRecord(NamedTuple):
     """One change to the dataset: its client, its timestamp, and the inserted and deleted quads as N-Quads.
 
-    `created_or_written_graphs` lists the named graphs that the change created or inserted quads into. `idempotency_receipt` has the details of a
-    request with an idempotency key (receipts.py).
+    `created_or_written_graphs` lists the named graphs that the change created or inserted quads into.
+    `idempotency_receipt` has the details of a request with an idempotency key (receipts.py).
     """
 
     sequence_number: int
@@ -139,9 +139,7 @@ def encode_record(record: JournalRecord) -> bytes:
 
 def encode_record_frame(sequence: int, time_ms: int, flags: int, payload: bytes) -> bytes:
     """Prefix an encoded payload with a checksummed header, and return the record as a journal file stores it."""
-    header = _HEADER_WITHOUT_CRC.pack(
-        RECORD_MAGIC, flags, len(payload), zlib.crc32(payload), sequence, time_ms
-    )
+    header = _HEADER_WITHOUT_CRC.pack(RECORD_MAGIC, flags, len(payload), zlib.crc32(payload), sequence, time_ms)
     return b"".join((header, zlib.crc32(header).to_bytes(4, "little"), payload))
 
 
@@ -172,9 +170,7 @@ def decode_record(frame: RecordFrame) -> JournalRecord:
     """
     try:
         body = (
-            zlib.decompress(frame.payload[:-1]) + _PAYLOAD_TERMINATOR
-            if frame.flags & _FLAG_DEFLATED
-            else frame.payload
+            zlib.decompress(frame.payload[:-1]) + _PAYLOAD_TERMINATOR if frame.flags & _FLAG_DEFLATED else frame.payload
         )
         origin_length, graphs_length, dropped_length, deleted_length = _FIELD_LENGTHS_STRUCT.unpack_from(body)
     except (zlib.error, struct.error) as error:

@@ -113,9 +113,7 @@ class RebuiltDataset:
             JournalDamaged: The snapshot is damaged.
         """
         if self.base_snapshot is not None:
-            yield from map(
-                self.net_change_from_snapshot.filter_out_changed_quads, self.base_snapshot.nquads_chunks()
-            )
+            yield from map(self.net_change_from_snapshot.filter_out_changed_quads, self.base_snapshot.nquads_chunks())
         present_lines = self.net_change_from_snapshot.list_present_nquads_lines()
         for start in range(0, len(present_lines), _NQUADS_LINES_PER_CHUNK):
             yield b"\n".join([*present_lines[start : start + _NQUADS_LINES_PER_CHUNK], b""])
@@ -148,9 +146,7 @@ def rebuild_dataset(directory: Path, up_to: PointInTime | None = None) -> Rebuil
             last_sequence = record.sequence_number
         _check_records_complete(reader, last_sequence, target, until)
         torn_bytes = reader.incomplete_tail_bytes
-    graphs = (
-        dict.fromkeys(snapshot.manifest.graphs if snapshot else (), True) | net_change.is_present_by_graph
-    )
+    graphs = dict.fromkeys(snapshot.manifest.graphs if snapshot else (), True) | net_change.is_present_by_graph
     named_graphs = tuple(graph for graph, is_present in graphs.items() if is_present)
     return RebuiltDataset(
         last_sequence if target is None else target,
@@ -162,9 +158,7 @@ def rebuild_dataset(directory: Path, up_to: PointInTime | None = None) -> Rebuil
     )
 
 
-def _check_records_complete(
-    reader: JournalReader, last_sequence: int, target: int | None, until: int
-) -> None:
+def _check_records_complete(reader: JournalReader, last_sequence: int, target: int | None, until: int) -> None:
     """Raise unless the journal was read up to record `target`, and up to the last one that the snapshot may hold."""
     if target is not None and last_sequence == target < until:
         raise StoreError(f"there is no journal that leads back to record {target}")
@@ -190,9 +184,7 @@ def _choose_base_snapshot(directory: Path, target: int | None) -> Snapshot | Non
     segment_starts = list_segment_start_sequences(directory)
     if 0 not in sequences and (not sequences or segment_starts[:1] == [1]):
         return None
-    reason = (
-        f"the journal begins with record {segment_starts[0]}" if segment_starts else "there is no journal"
-    )
+    reason = f"the journal begins with record {segment_starts[0]}" if segment_starts else "there is no journal"
     raise JournalDamaged(str(directory / SNAPSHOTS_FOLDER), 0, f"an intact snapshot: {reason}")
 
 
@@ -221,9 +213,7 @@ def recover(directory: Path, store: pyoxigraph.Store, up_to: PointInTime | None 
     """
     state = rebuild_dataset(directory, up_to)
     try:
-        for plain, labeled in _prefetch_chunks_on_thread(
-            map(partition_lines_by_blank_nodes, state.nquads_chunks())
-        ):
+        for plain, labeled in _prefetch_chunks_on_thread(map(partition_lines_by_blank_nodes, state.nquads_chunks())):
             load_without_blank_nodes(store, plain)
             load_with_blank_nodes(store, labeled)
         for graph in state.graphs:
@@ -232,9 +222,7 @@ def recover(directory: Path, store: pyoxigraph.Store, up_to: PointInTime | None 
         raise StoreError(f"the store could not be filled from the journal: {error}") from error
     return RecoveryResult(
         last_sequence_number=state.last_sequence_number,
-        snapshot_sequence_number=state.base_snapshot.manifest.sequence
-        if state.base_snapshot is not None
-        else None,
+        snapshot_sequence_number=state.base_snapshot.manifest.sequence if state.base_snapshot is not None else None,
         replayed_record_count=state.replayed_record_count,
         incomplete_tail_bytes=state.incomplete_tail_bytes,
     )

@@ -47,21 +47,15 @@ def repair(directory: Path) -> RepairResult:
         scan = _JournalCorruptionScan(directory, sequence)
         if scan.last_intact_sequence_number >= until:
             return RepairResult(
-                tuple(
-                    _quarantine_snapshots(directory, unusable_snapshots) + scan.quarantine_corrupt_records()
-                )
+                tuple(_quarantine_snapshots(directory, unusable_snapshots) + scan.quarantine_corrupt_records())
             )
         unusable_snapshots.append(sequence)
     segment_starts = list_segment_start_sequences(directory)
     if segment_starts[:1] not in ([], [1]) or (sequences and not segment_starts):
-        reason = (
-            f"the journal begins with record {segment_starts[0]}" if segment_starts else "there is no journal"
-        )
+        reason = f"the journal begins with record {segment_starts[0]}" if segment_starts else "there is no journal"
         raise JournalDamaged(str(directory / SEGMENTS_FOLDER), 0, f"an intact snapshot: {reason}")
     scan = _JournalCorruptionScan(directory, 0)
-    return RepairResult(
-        tuple(_quarantine_snapshots(directory, unusable_snapshots) + scan.quarantine_corrupt_records())
-    )
+    return RepairResult(tuple(_quarantine_snapshots(directory, unusable_snapshots) + scan.quarantine_corrupt_records()))
 
 
 class _JournalCorruptionScan:
@@ -85,9 +79,7 @@ class _JournalCorruptionScan:
                 return
             expected_first = self.last_intact_sequence_number + 1
 
-    def _scan_segment(
-        self, first: int, expected_first: int | None, *, is_last: bool
-    ) -> JournalDamaged | None:
+    def _scan_segment(self, first: int, expected_first: int | None, *, is_last: bool) -> JournalDamaged | None:
         path = segment_path(self._directory, first)
         if first > self.last_intact_sequence_number + 1 or expected_first not in {None, first}:
             return JournalDamaged(str(path), 0, f"record {self.last_intact_sequence_number + 1}")
@@ -102,9 +94,7 @@ class _JournalCorruptionScan:
         except JournalDamaged as error:
             return JournalDamaged(error.path, reader.offset, error.expected_content)
         finally:
-            self.last_intact_sequence_number = max(
-                self.last_intact_sequence_number, reader.next_sequence_number - 1
-            )
+            self.last_intact_sequence_number = max(self.last_intact_sequence_number, reader.next_sequence_number - 1)
             reader.close()
         return None
 
@@ -115,9 +105,7 @@ class _JournalCorruptionScan:
         first, problem = self._first_corruption
         findings = [
             str(problem),
-            *_split_damaged_segment(
-                self._directory, first, problem.byte_offset, self._segments_after_corruption
-            ),
+            *_split_damaged_segment(self._directory, first, problem.byte_offset, self._segments_after_corruption),
         ]
         return [*findings, f"the dataset is what it was after record {self.last_intact_sequence_number}"]
 

@@ -63,9 +63,7 @@ def list_segment_start_sequences(directory: Path) -> list[int]:
 
 def encode_segment_header(first: int, time_ms: int) -> bytes:
     """Encode the header of a new journal file whose first record has the number `first` and the time `time_ms`."""
-    body = _FILE_HEADER.pack(
-        _FILE_SIGNATURE, _FORMAT_VERSION, first, time_ms, OXIGRAPH_VERSION.encode()[:16], 0
-    )[:-4]
+    body = _FILE_HEADER.pack(_FILE_SIGNATURE, _FORMAT_VERSION, first, time_ms, OXIGRAPH_VERSION.encode()[:16], 0)[:-4]
     return body + zlib.crc32(body).to_bytes(4, "little")
 
 
@@ -78,9 +76,9 @@ def read_header(path: Path) -> SegmentHeader | None:
     with path.open("rb") as file:
         data = file.read(SEGMENT_HEADER_BYTES)
     written = data.rstrip(b"\0")
-    if (len(data) < SEGMENT_HEADER_BYTES or not written) and written[
-        : len(_FILE_SIGNATURE)
-    ] == _FILE_SIGNATURE[: len(written)]:
+    if (len(data) < SEGMENT_HEADER_BYTES or not written) and written[: len(_FILE_SIGNATURE)] == _FILE_SIGNATURE[
+        : len(written)
+    ]:
         return None
     if len(data) < SEGMENT_HEADER_BYTES or not data.startswith(_FILE_SIGNATURE):
         raise JournalDamaged(str(path), 0, "the beginning of a segment")
@@ -123,9 +121,7 @@ class SegmentReader:
             may_continue = yield from self._parse_frames(data, limit)
             # If a record is larger than the chunk, read the entire record next time.
             next_record_bytes = _declared_record_size(data, self.offset - start_offset)
-            read_size = (
-                max(_READ_CHUNK_BYTES, next_record_bytes) if may_continue and len(data) == read_size else 0
-            )
+            read_size = max(_READ_CHUNK_BYTES, next_record_bytes) if may_continue and len(data) == read_size else 0
 
     def _parse_frames(self, data: bytes, limit: int) -> Generator[RecordFrame, None, bool]:
         """Yield the undecoded records in `data` up to sequence number `limit`, and return whether more may follow."""
@@ -165,9 +161,7 @@ class SegmentReader:
         if not is_last and self.header is None:
             raise self._make_corruption_error("a segment's header: later segments follow")
         if tail_bytes and not is_last:
-            raise self._make_corruption_error(
-                f"record {self.next_sequence_number} in full: later segments follow"
-            )
+            raise self._make_corruption_error(f"record {self.next_sequence_number} in full: later segments follow")
         if tail_bytes:
             self._require_tail_is_partial_write("the beginning of a record")
         return tail_bytes
@@ -197,7 +191,7 @@ class SegmentReader:
 
 
 def _declared_record_size(data: bytes, offset: int) -> int:
-    """Return the size that the record at `offset` declares, or the header size if its header is incomplete or invalid."""
+    """Return the size that the record at `offset` declares, or the header size if that is incomplete or invalid."""
     header = data[offset : offset + RECORD_HEADER.size]
     if len(header) < RECORD_HEADER.size or zlib.crc32(header[:-4]) != int.from_bytes(header[-4:], "little"):
         return RECORD_HEADER.size

@@ -172,8 +172,7 @@ class SegmentFiles:
             raise StoreError(self._write_error_message)
         writer = self._writer
         if writer is None or (
-            writer.size > SEGMENT_HEADER_BYTES
-            and (new_segment or writer.size + len(data) > self._config.segment_bytes)
+            writer.size > SEGMENT_HEADER_BYTES and (new_segment or writer.size + len(data) > self._config.segment_bytes)
         ):
             writer = self._start_segment(sequence, time_ms)
         writer.append(data)
@@ -201,9 +200,7 @@ class SegmentFiles:
         try:
             self._writer.truncate_durably(self._writer.size - byte_count)
         except StoreError as error:
-            self._write_error_message = (
-                f"the journal holds a change that is not in the store: {error.description}"
-            )
+            self._write_error_message = f"the journal holds a change that is not in the store: {error.description}"
             raise
 
     def sync(self) -> None:

@@ -53,9 +53,7 @@ class SnapshotManifest:
     def encode(self) -> bytes:
         """Encode the manifest as JSON, with a checksum of its content."""
         content = {"format": _FORMAT_VERSION, **asdict(self)}
-        return json.dumps(
-            {"content": content, "sha256": _compute_manifest_checksum(content)}, indent=1
-        ).encode()
+        return json.dumps({"content": content, "sha256": _compute_manifest_checksum(content)}, indent=1).encode()
 
     @classmethod
     def decode(cls, data: bytes) -> SnapshotManifest:
@@ -101,9 +99,7 @@ class Snapshot:
         except (OSError, ValueError) as error:
             raise JournalDamaged(str(path / MANIFEST_NAME), 0, f"a manifest ({error})") from error
         if manifest.sequence != sequence:
-            raise JournalDamaged(
-                str(path / MANIFEST_NAME), 0, f"the sequence number of the folder's name, {sequence}"
-            )
+            raise JournalDamaged(str(path / MANIFEST_NAME), 0, f"the sequence number of the folder's name, {sequence}")
         return cls(path, manifest)
 
     @classmethod

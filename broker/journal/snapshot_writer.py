@@ -149,9 +149,7 @@ class _SnapshotPartFileWriter:
         data = b"".join(self._compressed_chunks)
         name = f"part-{len(self.written_parts):05}.nq.gz"
         write_and_fsync(self._folder / name, data)
-        self.written_parts.append(
-            SnapshotPartFile(name, len(data), hashlib.sha256(data).hexdigest(), self._quad_count)
-        )
+        self.written_parts.append(SnapshotPartFile(name, len(data), hashlib.sha256(data).hexdigest(), self._quad_count))
         self._compressed_chunks.clear()
         self._uncompressed_part_bytes = self._quad_count = 0
         self._compressor = zlib.compressobj(1, zlib.DEFLATED, GZIP_WBITS)
@@ -207,7 +205,8 @@ def _wait_for_last_record_in_snapshot(journal: Journal) -> int:
     while journal.committed_sequence_number < until <= journal.last_sequence_number:
         if time.monotonic() > deadline:
             raise StoreError(
-                f"record {until} of the journal was not committed within {_RECORD_COMMIT_TIMEOUT_S:.0f} s; no snapshot is made"
+                f"record {until} of the journal was not committed within {_RECORD_COMMIT_TIMEOUT_S:.0f} s; "
+                "no snapshot is made"
             )
         time.sleep(0.001)
     return min(until, journal.committed_sequence_number)

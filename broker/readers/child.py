@@ -118,9 +118,7 @@ class ReaderProcessLoop:
             if max_cpu_s:
                 signal.setitimer(signal.ITIMER_PROF, 0)
 
-    def _run_query(
-        self, text: str, options: dict[str, Any], expected_form: str, expected_format: bytes
-    ) -> None:
+    def _run_query(self, text: str, options: dict[str, Any], expected_form: str, expected_format: bytes) -> None:
         if not self._is_random_generator_reseeded and contains_any(text, *_RANDOMNESS_KEYWORDS):
             self._reseed_random_generator()
         writer = _QueryResultFrameWriter(self._parent_channel, expected_form, expected_format)
@@ -141,9 +139,7 @@ class ReaderProcessLoop:
             self._store = None
             time.sleep(_STORE_REOPEN_DELAY_S)
 
-    def _dry_run_update(
-        self, text: str, options: dict[str, Any], expected_form: str, expected_format: bytes
-    ) -> None:
+    def _dry_run_update(self, text: str, options: dict[str, Any], expected_form: str, expected_format: bytes) -> None:
         if not self._is_random_generator_reseeded:
             self._reseed_random_generator()
         writer = _QueryResultFrameWriter(self._parent_channel, expected_form, expected_format)
@@ -157,7 +153,7 @@ class ReaderProcessLoop:
             writer.send((wire.END_OF_RESULTS_FRAME, b""))
 
     def _reseed_random_generator(self) -> None:
-        """Make blank nodes, UUID() and RAND() differ from those in the broker and its other forks, by using up the seed."""
+        """Make blank nodes, UUID() and RAND() differ from those of the broker and other forks, by using up the seed."""
         for _ in range(_RANDOM_BYTES_BEFORE_RESEED // _RANDOM_BYTES_PER_BLANK_NODE + 1):
             BlankNode()
         self._is_random_generator_reseeded = True
@@ -239,7 +235,10 @@ class _QueryResultFrameWriter:
 
 
 def _is_stale_file_error(error: Exception) -> bool:
-    """Return whether an error means that the store's files have changed since opening. RocksDB opens some files lazily."""
+    """Return whether an error means that the store's files have changed since opening.
+
+    RocksDB opens some files lazily.
+    """
     return isinstance(error, OSError | RuntimeError) and any(
         message in str(error) for message in _STALE_FILE_ERROR_MESSAGES
     )

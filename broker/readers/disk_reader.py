@@ -59,9 +59,7 @@ def main(socket_fd: str, parent_pid: str, memory_bytes: str, private_path: str, 
                 return pyoxigraph.Store(private_path)
         return open_broker_store_read_only(Path(shared_path))
 
-    loop = ReaderProcessLoop(
-        channel, open_best_store, AddressSpaceLimit(int(memory_bytes)), _MAX_OPEN_ATTEMPTS
-    )
+    loop = ReaderProcessLoop(channel, open_best_store, AddressSpaceLimit(int(memory_bytes)), _MAX_OPEN_ATTEMPTS)
     threading.stack_size(THREAD_STACK_BYTES)  # as on the broker's own threads
     thread = threading.Thread(target=loop.serve)
     thread.start()

@@ -28,9 +28,7 @@ def translate_oxigraph_errors(
     try:
         yield
     except SyntaxError as error:
-        raise explain_oxigraph_syntax_error(
-            sparql, Prologue(base_iri, prefixes), str(error), update=update
-        ) from error
+        raise explain_oxigraph_syntax_error(sparql, Prologue(base_iri, prefixes), str(error), update=update) from error
     except MemoryError as error:
         if not update:
             raise
@@ -40,9 +38,7 @@ def translate_oxigraph_errors(
         # An I/O error is the broker's fault. Any other error is the request's, such as an unknown function or a
         # graph that already exists.
         if isinstance(error, OSError):
-            raise StoreError(
-                f"the {request_kind} failed in the store: {_shorten_message(str(error))}"
-            ) from error
+            raise StoreError(f"the {request_kind} failed in the store: {_shorten_message(str(error))}") from error
         raise RequestError(
             f"the {request_kind} failed: {_shorten_message(str(error))}", code=f"{request_kind}_failed"
         ) from error

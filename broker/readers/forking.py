@@ -1,4 +1,4 @@
-"""Forking the broker safely: with the store lock held, with only a socket inherited, and bound to the parent's lifetime.
+"""Forking the broker safely: under the store lock, with only a socket inherited, and bound to the parent's lifetime.
 
 A fork has only the thread that created it. Locks that other threads held stay locked, so the child's code
 takes no lock that they could have held, and it exits with `os._exit`.
@@ -115,7 +115,9 @@ def acquire_lock_cancelably(lock: FairLock, check_canceled: CancelCheck) -> Iter
 def fork_child(
     child_main: Callable[[FrameChannel], object], file_fd: int | None = None
 ) -> tuple[ForkedProcess, socket.socket]:
-    """Fork a child that runs `child_main` and exits. Return the child and a socket to it. The caller holds the store lock.
+    """Fork a child that runs `child_main` and exits.
+
+    Return the child and a socket to it. The caller holds the store lock.
 
     The calling thread must outlive the child, because the kernel kills the child when that thread ends. Of
     the parent's open files, the child keeps only `file_fd`, as `INHERITED_FILE_FD`.
@@ -165,7 +167,10 @@ def _run_child(
     child_main: Callable[[FrameChannel], object],
     file_fd: int | None,
 ) -> NoReturn:
-    """Run `child_main` in the child and exit. This never returns, because the callers on the stack belong to the parent."""
+    """Run `child_main` in the child and exit.
+
+    This never returns, because the callers on the stack belong to the parent.
+    """
     try:
         os.close(parent_fd)
         child_main(FrameChannel(detach_child_from_parent(child_fd, parent_pid, file_fd)))
@@ -192,8 +197,7 @@ def detach_child_from_parent(socket_fd: int, parent_pid: int, file_fd: int | Non
     if file_fd is not None:
         # Move both descriptors out of the way first, because each may have the number that the other is to get.
         socket_fd, file_fd = (
-            fcntl.fcntl(descriptor, fcntl.F_DUPFD, INHERITED_FILE_FD + 1)
-            for descriptor in (socket_fd, file_fd)
+            fcntl.fcntl(descriptor, fcntl.F_DUPFD, INHERITED_FILE_FD + 1) for descriptor in (socket_fd, file_fd)
         )
         os.dup2(file_fd, INHERITED_FILE_FD, inheritable=False)
     new_socket_fd = os.dup2(socket_fd, 3, inheritable=False) if socket_fd != 3 else socket_fd
@@ -210,7 +214,8 @@ def detach_child_from_parent(socket_fd: int, parent_pid: int, file_fd: int | Non
 def bind_lifetime_to_parent(parent_pid: int) -> None:
     """Lower this process's priority, and have the kernel kill it when the thread that forked it ends.
 
-    Only Linux can do that. Elsewhere, a thread watches the parent process. Exit immediately if the parent has already ended.
+    Only Linux can do that. Elsewhere, a thread watches the parent process. Exit immediately if the parent has already
+    ended.
     """
     os.nice(_CHILD_NICENESS)
     if _prctl is not None:
@@ -222,7 +227,10 @@ def bind_lifetime_to_parent(parent_pid: int) -> None:
 
 
 def _exit_when_orphaned(parent_pid: int) -> None:
-    """Exit the process when its parent has ended. This also works during a query, for which Oxigraph releases the GIL."""
+    """Exit the process when its parent has ended.
+
+    This also works during a query, for which Oxigraph releases the GIL.
+    """
     while os.getppid() == parent_pid:
         time.sleep(_PARENT_CHECK_INTERVAL_S)
     os._exit(0)
@@ -237,7 +245,10 @@ def _get_max_file_descriptor() -> int:
 
 
 def _disable_core_dumps() -> None:
-    """Disable core dumps, which would contain the whole store. A limit of 1 also stops dumps that are piped to a collector."""
+    """Disable core dumps, which would contain the whole store.
+
+    A limit of 1 also stops dumps that are piped to a collector.
+    """
     _, hard = resource.getrlimit(resource.RLIMIT_CORE)
     limit = 1 if hard == resource.RLIM_INFINITY else min(1, hard)
     resource.setrlimit(resource.RLIMIT_CORE, (limit, limit))

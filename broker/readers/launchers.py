@@ -1,4 +1,4 @@
-"""The two ways to start a reader process: forking the broker, or starting an interpreter that opens the store's files."""
+"""The two ways to start a reader process: a fork of the broker, or an interpreter that opens the store's files."""
 
 from __future__ import annotations
 
@@ -66,9 +66,7 @@ class ReaderProcessLauncher(Protocol):
             StoreError: No process can be started.
         """
 
-    def encode_missed_writes(
-        self, process: ReaderProcess, deltas: list[QuadDelta]
-    ) -> tuple[Frame, ...] | None:
+    def encode_missed_writes(self, process: ReaderProcess, deltas: list[QuadDelta]) -> tuple[Frame, ...] | None:
         """Encode the messages that apply `deltas` in a reader process, or return None if a new process is cheaper."""
 
 
@@ -106,9 +104,7 @@ class ForkedReaderProcessLauncher:
             self._last_fork_duration_s = max(_MIN_FORK_DURATION_S, time.perf_counter() - started_at)
             register(ReaderProcess(process, connection, UnsentDeltaBacklog(max_backlog_quads), memory_bytes))
 
-    def encode_missed_writes(
-        self, process: ReaderProcess, deltas: list[QuadDelta]
-    ) -> tuple[Frame, ...] | None:
+    def encode_missed_writes(self, process: ReaderProcess, deltas: list[QuadDelta]) -> tuple[Frame, ...] | None:
         """Encode the message that applies `deltas` in a reader process, or return None if a new fork is cheaper."""
         del process
         return _encode_deltas_within_time_budget(
@@ -214,15 +210,11 @@ class DiskStoreReaderProcessLauncher:
             return False
         return True
 
-    def encode_missed_writes(
-        self, process: ReaderProcess, deltas: list[QuadDelta]
-    ) -> tuple[Frame, ...] | None:
+    def encode_missed_writes(self, process: ReaderProcess, deltas: list[QuadDelta]) -> tuple[Frame, ...] | None:
         """Encode a message that makes a reader process apply `deltas`, or reopen the broker's files if it reads those.
 
         Return None if starting a new process is cheaper.
         """
         if process.private_store_folder is None:
             return ((REOPEN_STORE_FRAME, b""),) if deltas else ()
-        return _encode_deltas_within_time_budget(
-            deltas, _SECONDS_PER_DISK_READER_QUAD, _SECONDS_TO_START_DISK_READER
-        )
+        return _encode_deltas_within_time_budget(deltas, _SECONDS_PER_DISK_READER_QUAD, _SECONDS_TO_START_DISK_READER)

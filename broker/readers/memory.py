@@ -1,4 +1,4 @@
-"""Memory limits for queries: a cap on each reader process's address space, and a monitor of what all of them really use.
+"""Memory limits for queries: a cap on each reader process's address space, and a monitor of their real use.
 
 A forked process shares the broker's memory until it writes to it. Oxigraph updates reference counts in
 everything that it reads, so a query over the whole dataset copies most of it, which a cap on the address

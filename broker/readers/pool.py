@@ -33,7 +33,9 @@ _MAX_DISK_READER_AGE_S = 600.0
 
 @dataclass(frozen=True, slots=True)
 class ReaderPoolStats:
-    """The number of running reader processes, and counts since the start. The field names are keys of the health report.
+    """The number of running reader processes, and counts since the start.
+
+    The field names are keys of the health report.
 
     `killed` counts the processes that were killed during a query, and `deaths` those that died by themselves.
     """
@@ -155,8 +157,7 @@ class ReaderProcessPool:
         try:
             frozen_reader.pin_dataset_version(
                 undo,
-                has_own_store=self._launcher.shares_memory_with_parent
-                or process.private_store_folder is not None,
+                has_own_store=self._launcher.shares_memory_with_parent or process.private_store_folder is not None,
             )
         except BaseException:
             frozen_reader.close()
@@ -164,7 +165,10 @@ class ReaderProcessPool:
         return frozen_reader
 
     def run_ask_query(self, query: ValidatedQuery, check_canceled: CancelCheck) -> bool:
-        """Evaluate an ASK query and return its result. Raise `ValueError` for another form, and otherwise as `run_query`."""
+        """Evaluate an ASK query and return its result.
+
+        Raise `ValueError` for another form, and otherwise as `run_query`.
+        """
         sink = AskResultSink()
         self.run_query(query, sink.choose_format, sink, check_canceled)
         return sink.csv_bytes.strip() == b"true"
@@ -182,13 +186,14 @@ class ReaderProcessPool:
                 return process
 
     def _queue_backlog_or_stop_process(self, process: ReaderProcess, deltas: list[QuadDelta]) -> bool:
-        """Queue the writes that an idle process has missed. If it is dead or too far behind, stop it and return False."""
+        """Queue the writes that an idle process has missed.
+
+        If it is dead or too far behind, stop it and return False.
+        """
         catch_up_frames = None
         try:
             process.has_died = not process.is_alive
-            catch_up_frames = (
-                None if process.has_died else self._launcher.encode_missed_writes(process, deltas)
-            )
+            catch_up_frames = None if process.has_died else self._launcher.encode_missed_writes(process, deltas)
         finally:
             if catch_up_frames is None:
                 process.must_stop_after_query = True
@@ -198,14 +203,12 @@ class ReaderProcessPool:
         return catch_up_frames is not None
 
     def _abort_start_if_process_is_idle(self, check_canceled: CancelCheck) -> None:
-        """Abort the start of a process if another one has become idle, as happens while a large write holds the store lock."""
+        """Abort a process's start if another has become idle, as happens while a large write holds the store lock."""
         check_canceled()
         if self._idle_processes:
             raise _IdleProcessAvailableError
 
-    def _wait_for_idle_process(
-        self, check_canceled: CancelCheck
-    ) -> tuple[ReaderProcess | None, list[QuadDelta]]:
+    def _wait_for_idle_process(self, check_canceled: CancelCheck) -> tuple[ReaderProcess | None, list[QuadDelta]]:
         """Wait for an idle process, and return it with the deltas it has missed, or None if one may be started.
 
         The most recently used process is preferred.
@@ -317,7 +320,10 @@ class ReaderProcessPool:
                     self._retire_process(process)
 
     def retire_all_processes(self) -> None:
-        """Stop every reader process once it is idle, because the store was replaced. The caller holds the store lock."""
+        """Stop every reader process once it is idle, because the store was replaced.
+
+        The caller holds the store lock.
+        """
         with self._state_changed:
             for process in list(self._running_processes):
                 self._retire_process(process)
@@ -354,10 +360,7 @@ class ReaderProcessPool:
         with self._state_changed:
             for process in list(self._idle_processes):
                 # Its hard links keep files on the disk that the broker has since replaced.
-                is_old = (
-                    process.private_store_folder is not None
-                    and now - process.started_at > _MAX_DISK_READER_AGE_S
-                )
+                is_old = process.private_store_folder is not None and now - process.started_at > _MAX_DISK_READER_AGE_S
                 if (
                     is_old
                     or now - process.idle_since > self._idle_timeout_s
@@ -368,10 +371,7 @@ class ReaderProcessPool:
 
     def _retry_process_start(self) -> None:
         with self._state_changed:
-            if (
-                self._is_closed
-                or len(self._running_processes) + self._starting_process_count >= self._max_processes
-            ):
+            if self._is_closed or len(self._running_processes) + self._starting_process_count >= self._max_processes:
                 self.last_start_error = ""
                 return
             self._starting_process_count += 1

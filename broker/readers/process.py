@@ -62,7 +62,8 @@ def _try_choose_result_format(choose_format: ResultFormatChooser, form: QueryFor
 class ReaderProcess:
     """The broker's handle of one reader process. One thread at a time uses it, but any thread may call `kill`.
 
-    `private_store_folder` holds the process's own links to the store's files, and is deleted when the process is reaped.
+    `private_store_folder` holds the process's own links to the store's files, and is deleted when the process is
+    reaped.
     """
 
     def __init__(
@@ -136,8 +137,7 @@ class ReaderProcess:
         self.is_idle = self._has_responded_to_query = False
         check_canceled = wrap_with_resident_limit(self.pid, self._max_query_memory_bytes, check_canceled)
         needs_safe_sort = (
-            bool(_QUERIES_THAT_CRASHED_SORTING)
-            and query_fingerprint(query.text) in _QUERIES_THAT_CRASHED_SORTING
+            bool(_QUERIES_THAT_CRASHED_SORTING) and query_fingerprint(query.text) in _QUERIES_THAT_CRASHED_SORTING
         )
         if needs_safe_sort:
             query = query.with_text(rewrite_to_sort_by_type_first(query.text))
@@ -226,7 +226,10 @@ class ReaderProcess:
         sink: SerializedResultSink,
         check_canceled: CancelCheck,
     ) -> None:
-        """Send the format that the process is waiting for. If choosing it fails, cancel the query, so the process is idle."""
+        """Send the format that the process is waiting for.
+
+        If choosing it fails, cancel the query, so the process is idle.
+        """
         try:
             format_ = choose_format(form)
             sink.start(form, format_)
@@ -272,7 +275,10 @@ class ReaderProcess:
         return True
 
     def close(self) -> None:
-        """Close the socket to the process. Only the thread that uses the process may do so, or any thread if it is idle."""
+        """Close the socket to the process.
+
+        Only the thread that uses the process may do so, or any thread if it is idle.
+        """
         self._channel.close()
 
 

@@ -19,7 +19,10 @@ CancelCheck: TypeAlias = Callable[[], None]
 
 
 class SerializedResultSink(Protocol):
-    """A destination for serialized query results. It may block if the client is slow, and raise if the client is gone."""
+    """A destination for serialized query results.
+
+    It may block if the client is slow, and raise if the client is gone.
+    """
 
     def start(self, form: QueryForm, format_: ResponseFormat) -> None:
         """Receive the query's form and the chosen format, before the first bytes."""
@@ -56,7 +59,7 @@ class ValidatedQuery:
         return replace(self, variable_substitutions=given)
 
     def with_now_and_values_clause(self, values_clause: str = "") -> ValidatedQuery:
-        """Return the query with `now_ns` in place of NOW(), and with a VALUES block at the start of its WHERE clause."""
+        """Return the query with `now_ns` in place of NOW(), and a VALUES block at the start of its WHERE clause."""
         if self.oxigraph_translation is None or not (self.now_ns or values_clause):
             return self
         return self.with_text(self.oxigraph_translation.build_text(self.now_ns, values_clause))

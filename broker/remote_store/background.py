@@ -43,7 +43,10 @@ class EndpointSubscriptionUnit(NaiveSpu):
     """An evaluator of a subscription's query that is retried in the background if the endpoint is down."""
 
     def reevaluate(self, delta: QuadDelta | None, dataset: DatasetView) -> BindingsDelta:
-        """Evaluate the query after an update and return its delta. Raise `TimeBudgetExceeded` if the endpoint is unavailable."""
+        """Evaluate the query after an update and return its delta.
+
+        Raise `TimeBudgetExceeded` if the endpoint is unavailable.
+        """
         try:
             return super().reevaluate(delta, dataset)
         except EndpointUnavailable as error:
@@ -70,7 +73,7 @@ class RetryingEndpointView:
         self,
         query: Query,
         given: Sequence[VariableValues] | None = None,
-        as_values: bool = False,  # noqa: ARG002 - required by the interface
+        as_values: bool = False,
     ) -> Bindings:
         """Evaluate a query, retrying with exponential back-off, and return its rows.
 
@@ -103,7 +106,9 @@ class RetryingEndpointView:
 
 
 class EndpointWriter:
-    """A runner of writes on worker threads, so that a slow endpoint does not block the core. Only the core thread uses it.
+    """A runner of writes on worker threads, so that a slow endpoint does not block the core.
+
+    Only the core thread uses it.
 
     Args:
         max_concurrent: The number of worker threads.
@@ -140,9 +145,7 @@ class EndpointWriter:
             future.exception(self._max_blocking_wait_s / 2**self._background_write_count)
         except TimeoutError:
             self._background_write_count += 1
-            raise RemoteWritePending(
-                future, partial(self._finish_background_write, future, possible_changes)
-            ) from None
+            raise RemoteWritePending(future, partial(self._finish_background_write, future, possible_changes)) from None
         return self._get_write_result(future, possible_changes)
 
     def close(self) -> None:
@@ -166,9 +169,7 @@ class EndpointWriter:
         before_write(possible_changes)
         return result
 
-    def _get_write_result(
-        self, future: Future[bool], possible_changes: PossibleDatasetChanges | None
-    ) -> bool:
+    def _get_write_result(self, future: Future[bool], possible_changes: PossibleDatasetChanges | None) -> bool:
         if future.exception() is not None:
             self._on_write_failure(possible_changes)
         return future.result()

@@ -73,9 +73,7 @@ class EndpointConnection:
             EndpointUnavailable: The endpoint can't respond at the moment.
             EndpointError: The endpoint rejects the query for another reason, or returns only partial results.
         """
-        request = self._build_request(
-            self._query_url, self.query_method, ("query", text), dataset_parameters, accept
-        )
+        request = self._build_request(self._query_url, self.query_method, ("query", text), dataset_parameters, accept)
         if timeout_s is not None:
             request.extensions["timeout"] = httpx.Timeout(timeout_s).as_dict()
         return self._send_with_retries(request, self._query_auth, once=timeout_s is not None)
@@ -93,9 +91,7 @@ class EndpointConnection:
             except EndpointError:
                 self.query_method = "POST"
                 return
-            log.warning(
-                "the endpoint answers only form-encoded queries: set store.query_method to URL_ENCODED_POST"
-            )
+            log.warning("the endpoint answers only form-encoded queries: set store.query_method to URL_ENCODED_POST")
         self._is_http_method_known_to_work = True
 
     def send_update(self, text: str, dataset_parameters: list[tuple[str, str]]) -> None:
@@ -199,16 +195,15 @@ def _reject_partial_results(response: httpx.Response) -> httpx.Response:
     if max_rows is None and response.status_code != httpx.codes.PARTIAL_CONTENT:
         return response
     response.close()
-    reason = (
-        "206, its time ran out"
-        if max_rows is None
-        else f"it gives {max_rows} rows at most: see ResultSetMaxRows"
-    )
+    reason = "206, its time ran out" if max_rows is None else f"it gives {max_rows} rows at most: see ResultSetMaxRows"
     raise EndpointError(f"the SPARQL endpoint answered with a part of the results only ({reason})")
 
 
 def _parse_retry_delay(response: httpx.Response, body: str) -> float | None:
-    """Return the seconds to wait before a retry, or None if the endpoint does not ask for one. The default is one second."""
+    """Return the seconds to wait before a retry, or None if the endpoint does not ask for one.
+
+    The default is one second.
+    """
     retry_after = response.headers.get("retry-after")
     if retry_after is not None:
         return float(retry_after) if retry_after.isdecimal() else 1.0
@@ -223,7 +218,7 @@ def _add_query_parameters(url: httpx.URL, parameters: list[tuple[str, str]]) -> 
 
 
 class _FileCredentials(httpx.Auth):
-    """An httpx authentication that reads the broker's credentials from a file, and uses the scheme that the endpoint asks for.
+    """An httpx authentication that reads credentials from a file, and uses the scheme that the endpoint asks for.
 
     The file holds `name:password` for Basic or Digest (RFC 7617, RFC 7616), or `Bearer` and a token (RFC
     6750). A password is sent only after the endpoint has asked for one. The file is read again whenever the

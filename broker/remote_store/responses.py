@@ -83,9 +83,7 @@ def _read_body(response: httpx.Response, max_bytes: int, timeout_s: float | None
         for chunk in response.iter_bytes(_CHUNK_BYTES):
             content += chunk
             if len(content) > max_bytes:
-                raise RequestTooLarge(
-                    f"the answer has more than {max_bytes} bytes (limits.subscription_bytes)"
-                )
+                raise RequestTooLarge(f"the answer has more than {max_bytes} bytes (limits.subscription_bytes)")
             if deadline is not None and time.monotonic() > deadline:
                 raise EndpointUnavailable("the SPARQL endpoint's response takes too long")
     except httpx.HTTPError as error:
@@ -171,9 +169,7 @@ class _ResponseStream:
         tail = self._last_bytes_read.rstrip()
         if tail.endswith(b"##") and _FUSEKI_TRUNCATION_MARKER in tail:
             return False
-        return format_ not in _EXPECTED_LAST_BYTE_BY_FORMAT or tail.endswith(
-            _EXPECTED_LAST_BYTE_BY_FORMAT[format_]
-        )
+        return format_ not in _EXPECTED_LAST_BYTE_BY_FORMAT or tail.endswith(_EXPECTED_LAST_BYTE_BY_FORMAT[format_])
 
 
 def _convert_result_format(
@@ -202,7 +198,10 @@ def _is_media_type(content_type: str | None, format_: ResponseFormat) -> bool:
 
 
 def _detect_graph_format(content_type: str | None) -> RdfFormat:
-    """Return the RDF format of a content type. This also accepts the old media type of N-Triples, which was requested."""
+    """Return the RDF format of a content type.
+
+    This also accepts the old media type of N-Triples, which was requested.
+    """
     if _is_media_type(content_type, N_TRIPLES):
         return RdfFormat.N_TRIPLES
     try:

@@ -130,9 +130,7 @@ class EndpointStore:
         details = {"program": connection.server_name, "query_method": connection.query_method}
         return {"endpoint": {**details, "keeps_blank_nodes": self._has_stable_blank_node_labels}}
 
-    def set_affected_query_finder(
-        self, find_affected_queries: Callable[[PossibleDatasetChanges], Sized]
-    ) -> None:
+    def set_affected_query_finder(self, find_affected_queries: Callable[[PossibleDatasetChanges], Sized]) -> None:
         """Set the function that lists the subscribed queries that an update's possible changes affect.
 
         If those queries are many, the store first queries the endpoint to narrow down what the update changes.
@@ -144,7 +142,7 @@ class EndpointStore:
         """Unsupported attribute: an endpoint evaluates only queries, not quad patterns."""
         raise AssertionError("an endpoint evaluates only queries")
 
-    def set_runs_on_event_loop(self, *, enabled: bool) -> bool:  # noqa: ARG002 - required by the interface
+    def set_runs_on_event_loop(self, *, enabled: bool) -> bool:
         """Return False, because a request over the network can never run on the event loop."""
         return False
 
@@ -152,7 +150,7 @@ class EndpointStore:
         self,
         query: Query,
         given: Sequence[VariableValues] | None = None,
-        as_values: bool = False,  # noqa: ARG002 - required by the interface
+        as_values: bool = False,
     ) -> Bindings:
         """Evaluate a query at the endpoint, and return its rows. Substitutions are not supported.
 
@@ -169,9 +167,7 @@ class EndpointStore:
                 raise
             raise TimeBudgetExceeded("the SPARQL endpoint takes too long") from error
 
-    def take_snapshot(
-        self, check_canceled: CancelCheck, undo: QuadDelta | None = None
-    ) -> RetryingEndpointView:
+    def take_snapshot(self, check_canceled: CancelCheck, undo: QuadDelta | None = None) -> RetryingEndpointView:
         """Return a view of the endpoint for background evaluation. `check_canceled` raises to stop its retries.
 
         An endpoint can't show an earlier state. Its SPUs keep their last results, so they never pass `undo`.
@@ -186,13 +182,11 @@ class EndpointStore:
         )
         return read_bindings(response, form, self._limits, timeout_s)
 
-    def answer_query_by_index_lookup(self, query: Query) -> Bindings | None:  # noqa: ARG002 - required by the interface
+    def answer_query_by_index_lookup(self, query: Query) -> Bindings | None:
         """Return None, because a remote store has no local index to look quads up in."""
         return None
 
-    def write_query_results(
-        self, query: Query, choose_format: ResultFormatChooser, sink: CancelableResultSink
-    ) -> None:
+    def write_query_results(self, query: Query, choose_format: ResultFormatChooser, sink: CancelableResultSink) -> None:
         """Evaluate a query at the endpoint, and stream its results into `sink`. Exceptions of the sink propagate.
 
         Raises:
@@ -222,9 +216,7 @@ class EndpointStore:
         """
         _require_unrestricted_rights(update.rights)
         check_update_limits(update.sparql, self._limits)
-        dataset_parameters = [
-            ("using-graph-uri", parse_absolute_iri(graph).value) for graph in update.using_graphs
-        ]
+        dataset_parameters = [("using-graph-uri", parse_absolute_iri(graph).value) for graph in update.using_graphs]
         dataset_parameters += [
             ("using-named-graph-uri", parse_absolute_iri(graph).value) for graph in update.using_named_graphs
         ]
@@ -235,9 +227,7 @@ class EndpointStore:
         possible_changes = self._predict_changes(text, update) if self._config.endpoint_routing else None
         self._run_write(possible_changes, before_write, partial(self._send_update, text, dataset_parameters))
 
-    def write_graph(
-        self, write: GraphStoreWrite, before_write: BeforeWriteCallback = ignore_before_write
-    ) -> bool:
+    def write_graph(self, write: GraphStoreWrite, before_write: BeforeWriteCallback = ignore_before_write) -> bool:
         """Send a Graph Store write to the endpoint as an update, and return whether it created its graph.
 
         Raises:
@@ -277,9 +267,7 @@ class EndpointStore:
             return False
         return len(self._find_affected_queries(possible_changes)) > self._config.endpoint_evaluations
 
-    def _narrow_changes_by_querying(
-        self, prediction: ChangePrediction, update: Update
-    ) -> PossibleDatasetChanges:
+    def _narrow_changes_by_querying(self, prediction: ChangePrediction, update: Update) -> PossibleDatasetChanges:
         max_solutions = self._config.endpoint_solutions
         query = self._change_predictor.build_where_solutions_query(prediction, update, max_solutions + 1)
         if query is None:
@@ -310,7 +298,7 @@ class EndpointStore:
         is_small = merged is not None and len(merged.quad_patterns) <= self._config.endpoint_unsettled
         self._possible_failed_write_changes = merged if is_small else None
 
-    def has_graph(self, graph: str, check_canceled: CancelCheck = never_cancel) -> bool:  # noqa: ARG002 - the HTTP client has its own timeout
+    def has_graph(self, graph: str, check_canceled: CancelCheck = never_cancel) -> bool:
         """Return whether the endpoint has a named graph. An empty graph counts if the endpoint keeps empty graphs."""
         name = parse_absolute_iri(graph).value
         empty_graph_pattern = f"GRAPH <{name}> {{}} FILTER NOT EXISTS {{ GRAPH <{_NONEXISTENT_GRAPH}> {{}} }}"
@@ -334,7 +322,7 @@ class EndpointStore:
     def apply_replicated_delta(
         self,
         change: JournalReplayRequest,
-        before_write: BeforeWriteCallback = ignore_before_write,  # noqa: ARG002 - required by the interface
+        before_write: BeforeWriteCallback = ignore_before_write,
     ) -> None:
         """Raise `UnsupportedOperation`, because a broker with a remote store can't follow a journal."""
         raise UnsupportedOperation(f"record {change.sequence_number} can't be replayed into an endpoint")
@@ -393,12 +381,8 @@ class EndpointStore:
         """Return the text and the dataset parameters to send to the endpoint for a query."""
         if query.readable_graphs is not None:
             raise _make_graph_rights_error()
-        dataset_parameters = [
-            ("default-graph-uri", parse_absolute_iri(graph).value) for graph in query.default_graphs
-        ]
-        dataset_parameters += [
-            ("named-graph-uri", parse_absolute_iri(graph).value) for graph in query.named_graphs
-        ]
+        dataset_parameters = [("default-graph-uri", parse_absolute_iri(graph).value) for graph in query.default_graphs]
+        dataset_parameters += [("named-graph-uri", parse_absolute_iri(graph).value) for graph in query.named_graphs]
         text = restrict_remote_access(query.sparql, self._sparql_config)
         return self._prologue + text, dataset_parameters or self._default_dataset_parameters(text)
 
@@ -444,9 +428,7 @@ def translate_graph_write_to_sparql(write: GraphStoreWrite, *, graph_exists: boo
         if not graph_exists:
             raise GraphNotFound(f"there is no graph <{write.graph}>")
         return drop
-    return (
-        f"{drop} ; {create} {data}" if write.operation is GraphStoreOperation.REPLACE else f"{create} {data}"
-    )
+    return f"{drop} ; {create} {data}" if write.operation is GraphStoreOperation.REPLACE else f"{create} {data}"
 
 
 def _convert_nquads_to_data_block(nquads: str) -> str:
@@ -464,8 +446,8 @@ def _convert_nquads_to_data_block(nquads: str) -> str:
 def build_default_dataset_parameters(sparql: str, default_graph: str) -> list[tuple[str, str]]:
     """Build the protocol parameters that make `default_graph` the default graph of a query or an update.
 
-    Once a dataset is given, Virtuoso finds no named graph outside it, so the graphs that the text names are listed too. There
-    are no parameters if the text has its own dataset, or if it uses both `GRAPH <iri>` and `GRAPH ?variable`.
+    Once a dataset is given, Virtuoso finds no named graph outside it, so the graphs that the text names are listed too.
+    There are no parameters if the text has its own dataset, or if it uses both `GRAPH <iri>` and `GRAPH ?variable`.
     """
     try:
         has_dataset, names = _find_dataset_and_graph_clauses(sparql)

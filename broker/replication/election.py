@@ -1,9 +1,9 @@
 """Election of the one broker that writes to the shared Kafka journal.
 
-All brokers join one consumer group, and the broker that is assigned the journal's only partition is elected. Kafka detects
-failed members and asks a remaining member to assign the partition, which stays with its owner if possible. The assignment
-tells every broker the writer's URL, and the latest record that any member has. The group's offset holds the writer's
-progress. Both reveal a topic that has lost its end (integrity.py).
+All brokers join one consumer group, and the broker that is assigned the journal's only partition is elected. Kafka
+detects failed members and asks a remaining member to assign the partition, which stays with its owner if possible. The
+assignment tells every broker the writer's URL, and the latest record that any member has. The group's offset holds the
+writer's progress. Both reveal a topic that has lost its end (integrity.py).
 """
 
 from __future__ import annotations
@@ -140,7 +140,7 @@ class WriterElection:
         return ConsumerProtocolMemberMetadata(0, sorted(topics), json.dumps(candidacy).encode())
 
     def assign(self, _: object, members: Mapping[str, Any]) -> dict[str, Any]:
-        """Elect the writer by assigning it the journal's Kafka partition: the last writer if present, else any member."""
+        """Elect the writer by assigning the journal's Kafka partition: the last writer if present, else any member."""
         candidacies = {member: json.loads(metadata.user_data) for member, metadata in members.items()}
         elected = max(
             candidacies,

@@ -124,9 +124,7 @@ class Follower:
         self._dataset = dataset
         self._leader_journal_epoch_id = ""
         self.auth = create_leader_auth(config, paths)
-        self._http = create_leader_client(
-            config, httpx.Timeout(config.timeout_s, read=config.silence_s), self.auth
-        )
+        self._http = create_leader_client(config, httpx.Timeout(config.timeout_s, read=config.silence_s), self.auth)
         self.applied_record_tracker = AppliedRecordTracker()
 
     async def load_initial_dataset(self) -> None:
@@ -240,9 +238,7 @@ class Follower:
                     self.replication_state.leader_sequence_number = max(
                         self.replication_state.leader_sequence_number, message.sequence_number
                     )
-                    self.replication_state.leader_time_ms = max(
-                        self.replication_state.leader_time_ms, message.time_ms
-                    )
+                    self.replication_state.leader_time_ms = max(self.replication_state.leader_time_ms, message.time_ms)
                     pending.append((message, scheduler.enqueue_replicated_delta(change)))
                     if len(pending) > self._config.waiting:
                         await self._wait_for_pending_records(pending, self._config.waiting // 2)
@@ -304,9 +300,7 @@ class Follower:
             async for data in response.aiter_raw():
                 messages = parser.feed(data)
                 frames = [message for message in messages if not isinstance(message, JournalHeartbeat)]
-                deltas = [
-                    decode_and_normalize_record(frame, oxigraph_version).to_quad_delta() for frame in frames
-                ]
+                deltas = [decode_and_normalize_record(frame, oxigraph_version).to_quad_delta() for frame in frames]
                 fetched.quad_count += await asyncio.to_thread(apply_deltas, store, deltas)
                 if frames:
                     fetched.last_sequence_number = frames[-1].sequence_number
@@ -361,9 +355,7 @@ async def _raise_for_status(response: httpx.Response) -> None:
 
 
 def _translate_auth_token_error(error: ClientError) -> LeaderUnavailable:
-    error_class = (
-        LeaderRefused if isinstance(error, BrokerRefused) and error.status < 500 else LeaderUnavailable
-    )
+    error_class = LeaderRefused if isinstance(error, BrokerRefused) and error.status < 500 else LeaderUnavailable
     return error_class(f"there is no token for the leader: {error}")
 
 

@@ -68,9 +68,7 @@ class AppliedRecordTracker:
         """Treat all journal records up to `sequence` as applied, and wake the requests that wait for any of them."""
         self._last_applied_sequence_number = sequence
         for awaited_sequence in [
-            awaited_sequence
-            for awaited_sequence in self._waiter_futures_by_sequence
-            if awaited_sequence <= sequence
+            awaited_sequence for awaited_sequence in self._waiter_futures_by_sequence if awaited_sequence <= sequence
         ]:
             future = self._waiter_futures_by_sequence.pop(awaited_sequence)
             if not future.done():
@@ -84,9 +82,7 @@ class AppliedRecordTracker:
         """
         if sequence <= self._last_applied_sequence_number:
             return self._update_results_by_sequence.get(sequence)
-        future = self._waiter_futures_by_sequence.setdefault(
-            sequence, asyncio.get_running_loop().create_future()
-        )
+        future = self._waiter_futures_by_sequence.setdefault(sequence, asyncio.get_running_loop().create_future())
         async with asyncio.timeout(timeout_s):
             return await asyncio.shield(future)
 
@@ -127,14 +123,10 @@ class UpdateForwarder:
             BrokerError: The leader rejected the write or is unreachable, or the change was not replicated in time.
         """
         if self._config.updates == "refuse":
-            raise UnsupportedOperation(
-                f"this broker follows {self._leader_url}: updates go there (follow.updates)"
-            )
+            raise UnsupportedOperation(f"this broker follows {self._leader_url}: updates go there (follow.updates)")
         assert isinstance(request, Update | GraphStoreWrite)
         headers = (
-            build_traceparent_headers()
-            | build_forwarding_headers(request)
-            | ({"Priority": "u=6"} if bulk else {})
+            build_traceparent_headers() | build_forwarding_headers(request) | ({"Priority": "u=6"} if bulk else {})
         )
         response = await _await_response(self._send_request(request, headers))
         trace = CURRENT_TRACE.get()
@@ -160,13 +152,9 @@ class UpdateForwarder:
             else UpdateResult(local_result.notification_count, created, local_result.delta)
         )
 
-    async def compare_and_set(
-        self, namespace: str, expected: StateChanges, changes: StateChanges
-    ) -> tuple[bool, int]:
+    async def compare_and_set(self, namespace: str, expected: StateChanges, changes: StateChanges) -> tuple[bool, int]:
         """Ask the writer of a Kafka journal to change the shared state. Return whether it did, and its next offset."""
-        response = await _await_response(
-            self._http.post(self._state_url, json=[namespace, expected, changes])
-        )
+        response = await _await_response(self._http.post(self._state_url, json=[namespace, expected, changes]))
         try:
             document = response.json()
             return bool(document["set"]), int(document["offset"])
@@ -182,9 +170,7 @@ class UpdateForwarder:
                 f"{self._config.timeout_s} s"
             ) from None
 
-    async def _send_request(
-        self, request: Update | GraphStoreWrite, headers: dict[str, str]
-    ) -> httpx.Response:
+    async def _send_request(self, request: Update | GraphStoreWrite, headers: dict[str, str]) -> httpx.Response:
         if restricted_writes.is_restricted(request.rights):
             body = restricted_writes.encode_restricted_write(request)
             return await self._http.post(self._restricted_write_url, content=body, headers=headers)
@@ -206,9 +192,7 @@ class UpdateForwarder:
             parameters = {}
         content = None if write.operation is GraphStoreOperation.DROP else write.triples.encode()
         if content is not None:
-            headers |= {
-                "Content-Type": "application/n-quads" if write.is_whole_dataset else "application/n-triples"
-            }
+            headers |= {"Content-Type": "application/n-quads" if write.is_whole_dataset else "application/n-triples"}
         return await self._http.request(
             write.operation.value, self._graph_store_url, params=parameters, content=content, headers=headers
         )
@@ -240,9 +224,7 @@ def _error_from_response(response: httpx.Response) -> BrokerError:
         code, description = str(document["error"]), str(document["error_description"])
     except (ValueError, KeyError, TypeError):
         return EndpointError(f"the leader answered {response.status_code} {response.text[:200]}")
-    if (
-        code == GraphNotFound.code
-    ):  # the Graph Store hides this error from clients that may not read the graph
+    if code == GraphNotFound.code:  # the Graph Store hides this error from clients that may not read the graph
         return GraphNotFound(description)
     if response.status_code == httpx.codes.UNAUTHORIZED:
         description = f"the leader refuses this broker (follow.identity, security.cluster_key): {description}"

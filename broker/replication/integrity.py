@@ -5,10 +5,11 @@ The topics are intact if a new broker could load from them everything that any b
 1. The newest snapshot is complete, and the journal topic retains all messages after it.
 2. The journal topic still has the last message that this broker has applied. Offsets alone do not show that, because a
    truncated or recreated topic grows again.
-3. No broker has a later record than the topic. Brokers state their last record at each election, and the writer stores it
-   in its consumer group, for brokers that start when no other is running (election.py).
+3. No broker has a later record than the topic. Brokers state their last record at each election, and the writer stores
+   it in its consumer group, for brokers that start when no other is running (election.py).
 
-Republishing repairs the damage: one broker writes its dataset as the snapshot of a new generation, and all others load it.
+Republishing repairs the damage: one broker writes its dataset as the snapshot of a new generation, and all others load
+it.
 """
 
 from __future__ import annotations
@@ -50,9 +51,7 @@ class TopicSurvey(NamedTuple):
                 "and no snapshot covers them"
             )
         if self.journal_range.stop < start:
-            raise JournalTopicDamaged(
-                f"the topic {name} was truncated or recreated: it ends before its snapshot"
-            )
+            raise JournalTopicDamaged(f"the topic {name} was truncated or recreated: it ends before its snapshot")
         if manifest is not None and not (
             manifest.first in self.snapshot_range and manifest.end - 1 in self.snapshot_range
         ):
@@ -85,9 +84,7 @@ class TopicInspector:
             self._manifest_range = None
             return await self._survey(connections)
 
-    async def check(
-        self, position: TopicPosition, known_sequence: int, *, thorough: bool = False
-    ) -> TopicSurvey:
+    async def check(self, position: TopicPosition, known_sequence: int, *, thorough: bool = False) -> TopicSurvey:
         """Check the topics for damage, and return what they hold.
 
         Args:
@@ -171,9 +168,7 @@ class TopicInspector:
             self._manifest,
         )
 
-    async def _has_last_message(
-        self, connections: _Connections, survey: TopicSurvey, position: TopicPosition
-    ) -> bool:
+    async def _has_last_message(self, connections: _Connections, survey: TopicSurvey, position: TopicPosition) -> bool:
         """Read the broker's last message again, after a reconnect and whenever new messages have stopped arriving."""
         previous, self._previous_position = self._previous_position, position
         is_idle = previous is not None and previous.last_offset == position.last_offset

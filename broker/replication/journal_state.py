@@ -1,7 +1,8 @@
 """Storage of the shared state (`broker/runtime/shared_state.py`) in the journal's topic.
 
-Changes are lines of JSON, `[NAMESPACE, {KEY: VALUE}]`, which are cut into messages without regard to their ends. They are
-committed in the same transactions as the records, so they have the same order, fencing and snapshots as the dataset.
+Changes are lines of JSON, `[NAMESPACE, {KEY: VALUE}]`, which are cut into messages without regard to their ends. They
+are committed in the same transactions as the records, so they have the same order, fencing and snapshots as the
+dataset.
 """
 
 from __future__ import annotations
@@ -57,17 +58,13 @@ class JournalState:
     def replace_with(self, other: JournalState) -> None:
         """Take over the entries of `other`, and notify the watchers."""
         for namespace in self._namespaces.keys() | other._namespaces.keys():
-            self._apply(
-                namespace, {**dict.fromkeys(self.get_entries(namespace)), **other.get_entries(namespace)}
-            )
+            self._apply(namespace, {**dict.fromkeys(self.get_entries(namespace)), **other.get_entries(namespace)})
         self._incomplete_line = other._incomplete_line
 
     def export(self) -> Iterator[bytes]:
         """Return the current entries as lines that are encoded on demand. Later changes do not affect them."""
         copies = {namespace: dict(entries) for namespace, entries in self._namespaces.items()}
-        return (
-            line for namespace, entries in copies.items() for line in encode_state_changes(namespace, entries)
-        )
+        return (line for namespace, entries in copies.items() for line in encode_state_changes(namespace, entries))
 
     def _apply(self, namespace: str, changes: StateChanges) -> None:
         entries = self._namespaces.setdefault(namespace, {})

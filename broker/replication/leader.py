@@ -25,7 +25,7 @@ def create_leader_auth(config: FollowConfig, paths: PathsConfig) -> BearerAuth |
 
 
 class ChangingLeaderAuth(httpx.Auth):
-    """Authentication for `follow.identity` at whichever broker a request goes to, for clusters without a cluster key."""
+    """Authentication for `follow.identity` at the broker that a request goes to, in clusters without a cluster key."""
 
     def __init__(self, config: FollowConfig, paths: PathsConfig) -> None:
         self._journal_path = paths.journal
@@ -38,14 +38,10 @@ class ChangingLeaderAuth(httpx.Auth):
         return auth.async_auth_flow(request)
 
 
-def create_leader_client(
-    config: FollowConfig, timeout: httpx.Timeout, auth: httpx.Auth | None
-) -> httpx.AsyncClient:
+def create_leader_client(config: FollowConfig, timeout: httpx.Timeout, auth: httpx.Auth | None) -> httpx.AsyncClient:
     """Create an HTTP client for the leader that trusts the certificate authority in `follow.ca`."""
     return httpx.AsyncClient(timeout=timeout, verify=client_context(config.ca), auth=auth)
 
 
 def _client_settings(config: FollowConfig) -> ClientSettings:
-    return ClientSettings(
-        timeout_s=config.timeout_s, retries=_TOKEN_REQUEST_RETRIES, ca_file=config.ca or None
-    )
+    return ClientSettings(timeout_s=config.timeout_s, retries=_TOKEN_REQUEST_RETRIES, ca_file=config.ca or None)

@@ -106,8 +106,7 @@ class LocalCopy:
         """
         writes = await asyncio.to_thread(self.store.dataset.give_up_writer_role)
         futures = [
-            self._enqueue_undo(write.delta.inverse(), write.sequence_number - 1, write.client)
-            for write in writes
+            self._enqueue_undo(write.delta.inverse(), write.sequence_number - 1, write.client) for write in writes
         ]
         end_of_rollback = JournalReplayRequest(_EMPTY_DELTA, self.position.sequence, allows_sequence_gap=True)
         outcomes = await asyncio.gather(*futures, self._enqueue(end_of_rollback), return_exceptions=True)
@@ -119,11 +118,7 @@ class LocalCopy:
         self.applied_records.skip_to_sequence_number(self.position.sequence)
         return len(writes)
 
-    def _enqueue_undo(
-        self, delta: QuadDelta, sequence: int, client: str
-    ) -> asyncio.Future[UpdateResult | None]:
+    def _enqueue_undo(self, delta: QuadDelta, sequence: int, client: str) -> asyncio.Future[UpdateResult | None]:
         return self._enqueue(
-            JournalReplayRequest(
-                delta, sequence, allows_sequence_gap=True, origin_client_id=client, is_rollback=True
-            )
+            JournalReplayRequest(delta, sequence, allows_sequence_gap=True, origin_client_id=client, is_rollback=True)
         )

@@ -7,8 +7,8 @@ other brokers apply the messages from the topic (local_copy.py), and forward the
     writing --not elected, a commit failed, or damage--> rollback --> reading
     reading --the next message is gone, or the journal was republished--> reload --> reading
 
-One task makes these transitions. A second task checks the topics (integrity.py), and a third takes part in the election,
-so that a request that hangs in one of them never delays a rollback.
+One task makes these transitions. A second task checks the topics (integrity.py), and a third takes part in the
+election, so that a request that hangs in one of them never delays a rollback.
 
 Safety does not depend on the election. A new writer fences its predecessor, commits a mark, and reads the topic up to
 that mark, so it has everything that was ever committed.
@@ -67,9 +67,7 @@ class KafkaReplica:
         skips_damage: Whether to start with what is readable of damaged topics, so that it can be republished.
     """
 
-    def __init__(
-        self, config: Config, store: EmbeddedStore, scheduler: Scheduler, auth: httpx.Auth | None
-    ) -> None:
+    def __init__(self, config: Config, store: EmbeddedStore, scheduler: Scheduler, auth: httpx.Auth | None) -> None:
         self._config = config.journal
         self._topics = KafkaJournalTopics(config.journal, KAFKA_TIMEOUT_S)
         self.copy = LocalCopy(store, scheduler)
@@ -107,9 +105,7 @@ class KafkaReplica:
             except JournalTopicDamaged as error:
                 damage_count += 1
                 if damage_count == _CHECKS_TO_CONFIRM_DAMAGE:
-                    raise StoreError(
-                        f"{error.description}: {_RECOVERY_HINT}, or else start with --repair"
-                    ) from error
+                    raise StoreError(f"{error.description}: {_RECOVERY_HINT}, or else start with --repair") from error
                 await asyncio.sleep(_CHECK_INTERVAL_S)
             except (KafkaError, OSError, JournalRepublished) as error:
                 self._report_error(f"waiting for Kafka: {describe_error(error)}")
@@ -127,10 +123,7 @@ class KafkaReplica:
         content = await self._load_topics(skips_damage=self.skips_damage)
         loaded = content.position
         if (loaded.generation, loaded.sequence) < (progress.generation, progress.sequence):
-            if (
-                loaded.next_offset < progress.next_offset <= self._survey.journal_range.stop
-                and not self.skips_damage
-            ):
+            if loaded.next_offset < progress.next_offset <= self._survey.journal_range.stop and not self.skips_damage:
                 raise KafkaError("the last transaction is not complete yet")
             with content.handle_damage():
                 raise describe_lost_records(self._survey, progress.sequence)
@@ -205,9 +198,7 @@ class KafkaReplica:
             self._consumer.assign([partition])
             self._consumer.seek(partition, copy.position.next_offset)
         try:
-            batches = await self._consumer.getmany(
-                timeout_ms=_READ_TIMEOUT_MS, max_records=_MAX_MESSAGES_PER_READ
-            )
+            batches = await self._consumer.getmany(timeout_ms=_READ_TIMEOUT_MS, max_records=_MAX_MESSAGES_PER_READ)
         except OffsetOutOfRangeError:
             survey = await self._check_topics(thorough=True)
             copy.needs_reload = copy.position.next_offset < survey.journal_range.start
@@ -240,9 +231,7 @@ class KafkaReplica:
             raise
         writer = self.writer = JournalWriter(self._config, self._topics, producer, copy)
         loop = asyncio.get_running_loop()
-        copy.journal_queue.wait_for_commit = lambda: asyncio.run_coroutine_threadsafe(
-            writer.commit(), loop
-        ).result()
+        copy.journal_queue.wait_for_commit = lambda: asyncio.run_coroutine_threadsafe(writer.commit(), loop).result()
         copy.journal_queue.take_writer_role(copy.progress.last_applied_record_time_ms)
         self.writer_role.start_term()
         log.info("this broker writes from record %d on", copy.position.sequence + 1)
@@ -261,9 +250,7 @@ class KafkaReplica:
         self.writer_role.end_term()
         try:
             await writer.stop()
-            log.warning(
-                "this broker is no longer the writer; %d updates were undone", await self.copy.roll_back()
-            )
+            log.warning("this broker is no longer the writer; %d updates were undone", await self.copy.roll_back())
         finally:
             await writer.producer.close()
 
@@ -299,9 +286,7 @@ class KafkaReplica:
                 self.replication_state.connected = False
 
     async def _check_topics(self, *, thorough: bool = False) -> TopicSurvey:
-        survey = await self._inspector.check(
-            self.copy.position, self.election.known_sequence, thorough=thorough
-        )
+        survey = await self._inspector.check(self.copy.position, self.election.known_sequence, thorough=thorough)
         self._record_survey(survey)
         return survey
 
@@ -358,9 +343,7 @@ class KafkaReplica:
             if self.writer is None and not (self._skipped_damage or self._read_damage):
                 raise Conflict("this broker has found no damage, and is not the writer")
         progress, own = await read_writer_progress(admin), self.copy.position
-        latest = max(
-            self.election.known_sequence, progress.sequence if progress.generation == own.generation else 0
-        )
+        latest = max(self.election.known_sequence, progress.sequence if progress.generation == own.generation else 0)
         if own.sequence < latest:
             raise Conflict(
                 f"this broker has only the records up to {own.sequence} of {latest}: choose another broker, "
@@ -389,10 +372,7 @@ class KafkaReplica:
         """Return a description of each current problem, by its name in the health report."""
         topics = self._survey.journal_topic, self._survey.snapshot_topic
         problems = {
-            "updates": self.damage
-            or self._transition_error
-            or self.election.last_error
-            or self.writer_role.last_error,
+            "updates": self.damage or self._transition_error or self.election.last_error or self.writer_role.last_error,
             "syncing": "; ".join(filter(None, (topic.describe_retention_problem() for topic in topics))),
             "snapshots": "" if self.writer is None else self.writer.snapshot_error,
         }

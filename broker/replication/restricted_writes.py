@@ -1,7 +1,7 @@
 """Forwarding of writes whose clients have rights to only some graphs.
 
-Only the broker that plans a write knows which graphs it touches, so the client's rights travel with the write. They have
-a route of their own, because a broker of an earlier version would ignore a header and apply the write with the
+Only the broker that plans a write knows which graphs it touches, so the client's rights travel with the write. They
+have a route of their own, because a broker of an earlier version would ignore a header and apply the write with the
 forwarder's rights. The body is one line of JSON, followed by the text of the update or by the triples.
 """
 

@@ -71,9 +71,7 @@ class ElectedWriterRouter:
             return await self._submit_with_key(request, bulk=bulk)
         keys = self._idle_key_generators.pop() if self._idle_key_generators else _IdempotencyKeyGenerator()
         try:
-            request = replace(
-                request, idempotency_key=keys.next_key(), request_digest=BROKER_REQUEST_FINGERPRINT
-            )
+            request = replace(request, idempotency_key=keys.next_key(), request_digest=BROKER_REQUEST_FINGERPRINT)
             result = await self._submit_with_key(request, bulk=bulk)
             # The client sent its request only once, however often this broker retried.
             return result and replace(result, was_already_applied=False)
@@ -85,9 +83,7 @@ class ElectedWriterRouter:
             lambda _: self._scheduler.submit(request, bulk=bulk),
             lambda forwarder: forwarder.submit(request, bulk=bulk),
         )
-        if (
-            result is not None and result.was_already_applied
-        ):  # an old receipt may not name the record to wait for
+        if result is not None and result.was_already_applied:  # an old receipt may not name the record to wait for
             await self._member.wait_until_caught_up(self._timeout_s)
         return result
 
@@ -96,7 +92,9 @@ class ElectedWriterRouter:
         apply: Callable[[JournalWriter], Awaitable[_T]],
         forward: Callable[[UpdateForwarder], Awaitable[_T]],
     ) -> _T:
-        """Call `apply` if this broker is the writer, and else `forward`, until a writer responds. Both must be idempotent.
+        """Call `apply` if this broker is the writer, and else `forward`, until a writer responds.
+
+        Both must be idempotent.
 
         Raises:
             UpdateOutcomeUnknown: An attempt may have succeeded, and no writer has told within `follow.timeout_s`.
@@ -117,9 +115,7 @@ class ElectedWriterRouter:
                         f"the update may or may not have been applied: {error.description}"
                     ) from error
                 elif is_retryable:
-                    raise NotTheJournalWriter(
-                        f"no broker writes at this moment: {error.description}"
-                    ) from error
+                    raise NotTheJournalWriter(f"no broker writes at this moment: {error.description}") from error
                 else:
                     raise
 

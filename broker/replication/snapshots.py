@@ -1,7 +1,7 @@
 """Snapshots in the second Kafka topic, and the loading of a dataset from a snapshot and the messages after it.
 
-The key of a snapshot's message is its name for the quads, `NAME/receipts` for the idempotency keys, and `NAME/state` for
-the shared state. A snapshot counts once its manifest is committed, which only the writer's producer can do.
+The key of a snapshot's message is its name for the quads, `NAME/receipts` for the idempotency keys, and `NAME/state`
+for the shared state. A snapshot counts once its manifest is committed, which only the writer's producer can do.
 """
 
 from __future__ import annotations
@@ -90,9 +90,7 @@ async def write_snapshot(
         for key, value in chain(
             (TopicMessage(receipts_key, line) for line in _encode_receipts_within(receipts, max_bytes)),
             chain.from_iterable(split_into_messages(state_key, line, max_bytes) for line in state_lines),
-            chain.from_iterable(
-                split_into_messages(quads_key, chunk, max_bytes) for chunk in stream.chunks()
-            ),
+            chain.from_iterable(split_into_messages(quads_key, chunk, max_bytes) for chunk in stream.chunks()),
         ):
             async with asyncio.timeout(3 * KAFKA_TIMEOUT_S):  # an idempotent producer would retry forever
                 delivery = await producer.send_and_wait(topics.snapshot_chunks_partition.topic, value, key, 0)
@@ -172,9 +170,7 @@ class TopicContent:
         self.receipts += convert_legacy_key_counters(manifest.known)
         try:
             with tempfile.SpooledTemporaryFile(max_size=_MAX_IN_MEMORY_SNAPSHOT_BYTES) as file:
-                async for messages in read_message_batches(
-                    consumer, topics.snapshot_chunks_partition, first, end
-                ):
+                async for messages in read_message_batches(consumer, topics.snapshot_chunks_partition, first, end):
                     for message in messages:
                         if message.key == quads_key:
                             file.write(message.value)
@@ -194,9 +190,7 @@ class TopicContent:
             if (record := self._read_message(message)) is not None:
                 records.append(record)
                 sequence, self.last_record_time_ms = max(sequence, record.sequence_number), record.time_ms
-                self.receipts.append(
-                    decode_receipt_from_record(record.receipt_and_client, sequence, record.time_ms)
-                )
+                self.receipts.append(decode_receipt_from_record(record.receipt_and_client, sequence, record.time_ms))
             self.position = self.position.advance(message.offset, message.value or b"", sequence)
         apply_deltas(self.store, (record.to_quad_delta() for record in records))
 

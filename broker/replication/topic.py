@@ -85,9 +85,7 @@ class TopicPosition(NamedTuple):
         return TopicPosition(self.generation, sequence, offset + 1, offset, zlib.crc32(value), total_bytes)
 
 
-def read_next_record(
-    message: Any, position: TopicPosition, *, allow_repeat: bool = False
-) -> JournalRecord | None:
+def read_next_record(message: Any, position: TopicPosition, *, allow_repeat: bool = False) -> JournalRecord | None:
     """Return the record in the message that follows `position`, or None for another kind of message.
 
     `allow_repeat` accepts a sequence number that was used before, as earlier versions did when they loaded a topic.
@@ -113,7 +111,10 @@ def read_next_record(
 
 
 class JournalProducer:
-    """The transactional producer of one term. After any error, the outcome is unknown and the producer must be closed."""
+    """The transactional producer of one term.
+
+    After any error, the outcome is unknown and the producer must be closed.
+    """
 
     def __init__(self, topics: KafkaJournalTopics, max_value_bytes: int) -> None:
         self._producer = AIOKafkaProducer(

@@ -70,9 +70,7 @@ class TopicDescription:
     def describe_retention_problem(self) -> str:
         """Name the settings that the topic lacks to retain its messages, or return an empty string."""
         missing = ", ".join(
-            f"{key}={value}"
-            for key, value in _REQUIRED_RETENTION.items()
-            if self.settings.get(key, value) != value
+            f"{key}={value}" for key, value in _REQUIRED_RETENTION.items() if self.settings.get(key, value) != value
         )
         return f"the topic {self.name} would forget the dataset: give it {missing}" if missing else ""
 

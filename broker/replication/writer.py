@@ -112,8 +112,7 @@ class JournalWriter:
         async with self._compare_lock:
             entries = self._copy.state.get_entries(namespace)
             is_match = any(
-                all(entries.get(key) == value for key, value in values.items())
-                for values in (expected, changes)
+                all(entries.get(key) == value for key, value in values.items()) for values in (expected, changes)
             )
             if is_match:
                 self.queue_state_changes(namespace, changes)
@@ -137,15 +136,11 @@ class JournalWriter:
             except Exception as error:
                 self._end_term()
                 log.warning("Kafka did not confirm a commit: %s", describe_error(error))
-                raise UpdateOutcomeUnknown(
-                    f"Kafka did not confirm the commit: {describe_error(error)}"
-                ) from error
+                raise UpdateOutcomeUnknown(f"Kafka did not confirm the commit: {describe_error(error)}") from error
             position = self._copy.position
             for offset, (key, value) in zip(offsets, messages, strict=True):
                 position = position.advance(offset, value, position.sequence + (key is None))
-            if manifest is not None and not (
-                writes or state
-            ):  # its own mark must not make the next snapshot due
+            if manifest is not None and not (writes or state):  # its own mark must not make the next snapshot due
                 position = position._replace(total_bytes=self._copy.position.total_bytes)
             self._copy.move_to(position)
             self._queue.confirm_commit()
@@ -160,9 +155,7 @@ class JournalWriter:
             offsets = await self.producer.send(self._topics.journal_records_partition, messages)
             if offsets[0] < self._copy.position.next_offset:
                 raise KafkaError("the topic has become shorter")
-            manifest_offset = (
-                0 if manifest is None else await _send_manifest(self._topics, self.producer, manifest)
-            )
+            manifest_offset = 0 if manifest is None else await _send_manifest(self._topics, self.producer, manifest)
             await self.producer.commit()
         return offsets, manifest_offset
 
@@ -183,9 +176,7 @@ class JournalWriter:
                 await _delete_obsolete_messages(self._topics, manifest, manifest_offset, retained_offset)
             self.snapshot_error = ""
         except (KafkaError, BrokerError, OSError) as error:
-            self.snapshot_error = (
-                f"cannot write a snapshot, or delete what it covers: {describe_error(error)}"
-            )
+            self.snapshot_error = f"cannot write a snapshot, or delete what it covers: {describe_error(error)}"
             await asyncio.sleep(_SNAPSHOT_RETRY_DELAY_S)
 
     def _wait_for_write_in_progress(self) -> None:
@@ -227,9 +218,7 @@ async def publish_new_generation(topics: KafkaJournalTopics, copy: LocalCopy, su
     """
     generation = max(copy.position.generation + 1, int(time.time() * 1000))
     position = copy.position._replace(generation=generation)
-    manifest = await write_snapshot(
-        topics, copy.store, copy.state, position, survey.snapshot_topic.max_value_bytes
-    )
+    manifest = await write_snapshot(topics, copy.store, copy.state, position, survey.snapshot_topic.max_value_bytes)
     first_message = TopicMessage(REPUBLISHED_KEY, b"%d" % generation)
     producer = JournalProducer(topics, survey.journal_topic.max_value_bytes)
     try:
@@ -247,12 +236,8 @@ async def publish_new_generation(topics: KafkaJournalTopics, copy: LocalCopy, su
         log.warning("cannot delete the damaged messages: %s", describe_error(error))
 
 
-async def _send_manifest(
-    topics: KafkaJournalTopics, producer: JournalProducer, manifest: KafkaSnapshotManifest
-) -> int:
-    (offset,) = await producer.send(
-        topics.snapshot_manifests_partition, [TopicMessage(None, manifest.encode())]
-    )
+async def _send_manifest(topics: KafkaJournalTopics, producer: JournalProducer, manifest: KafkaSnapshotManifest) -> int:
+    (offset,) = await producer.send(topics.snapshot_manifests_partition, [TopicMessage(None, manifest.encode())])
     return offset
 
 

@@ -1,7 +1,7 @@
 """Services that run only while this broker is the writer, so that a cluster runs each of them once.
 
-A broker on its own is always the writer, and a follower never is. Brokers that share a journal in Kafka gain and lose the
-role at any time. A broker learns late that it has lost the role, so a service must submit its updates to the local
+A broker on its own is always the writer, and a follower never is. Brokers that share a journal in Kafka gain and lose
+the role at any time. A broker learns late that it has lost the role, so a service must submit its updates to the local
 scheduler, which then refuses them, and not to the forwarder, which would pass them on to the next writer.
 """
 
@@ -31,7 +31,7 @@ class WriterRole:
 
     @contextlib.asynccontextmanager
     async def run_while_writer(self, service: Service) -> AsyncIterator[None]:
-        """For the duration of the block, enter `service()` when this broker becomes the writer, and exit it afterwards."""
+        """Within the block, enter `service()` when this broker becomes the writer, and exit it afterwards."""
         async with service() if self.is_writer else contextlib.nullcontext():
             yield
 

@@ -18,9 +18,7 @@ def seconds_since_boot() -> float:
 class ClockJumpDetector:
     """A detector for jumps of the system clock, which would silently falsify journal times and token lifetimes."""
 
-    def __init__(
-        self, wall: Callable[[], float] = time.time, steady: Callable[[], float] = seconds_since_boot
-    ) -> None:
+    def __init__(self, wall: Callable[[], float] = time.time, steady: Callable[[], float] = seconds_since_boot) -> None:
         self._wall_clock, self._monotonic_clock = wall, steady
         self._accepted_wall_clock_offset_s = self._last_wall_clock_offset_s = wall() - steady()
         self._jumped_at = 0.0

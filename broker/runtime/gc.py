@@ -32,15 +32,12 @@ class GcFreezePolicy:
         self._subscription_count_at_last_freeze = 0
 
     def adjust_to_subscription_count(self, subscriptions: int) -> None:
-        """Call `gc.freeze` if many subscriptions were added since the last freeze, or `gc.unfreeze` if half have ended."""
+        """Call `gc.freeze` after many new subscriptions, or `gc.unfreeze` if half have ended."""
         if subscriptions >= self._subscription_count_at_last_freeze + self._new_subscriptions_per_freeze:
             gc.collect()
             gc.freeze()
             self._subscription_count_at_last_freeze = subscriptions
-        elif (
-            self._subscription_count_at_last_freeze
-            and subscriptions < self._subscription_count_at_last_freeze // 2
-        ):
+        elif self._subscription_count_at_last_freeze and subscriptions < self._subscription_count_at_last_freeze // 2:
             gc.unfreeze()
             self._subscription_count_at_last_freeze = 0
 

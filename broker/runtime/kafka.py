@@ -22,9 +22,7 @@ _CLOSE_TIMEOUT_S = 2.0
 _MAX_SENDER_TASK_CANCEL_ATTEMPTS = 10
 
 
-def client_options(
-    path: str, config: ServerLogin, address: TopicAddress, timeout_s: float = 120.0
-) -> dict[str, Any]:
+def client_options(path: str, config: ServerLogin, address: TopicAddress, timeout_s: float = 120.0) -> dict[str, Any]:
     """Return the keyword arguments that all aiokafka clients take.
 
     Args:
@@ -45,7 +43,7 @@ def client_options(
     if address.is_tls:
         options["ssl_context"] = load_tls_context(path, config)
     if config.sasl == "OAUTHBEARER":
-        from .kafka_oauth import KafkaTokenProvider  # noqa: PLC0415 - httpx is slow to import
+        from .kafka_oauth import KafkaTokenProvider
 
         read_password(path, config)  # reports a missing file at the start
         options |= {
@@ -72,7 +70,7 @@ def describe_error(error: BaseException) -> str:
 
 
 async def raise_connection_failure(address: TopicAddress, options: dict[str, Any]) -> None:
-    """Connect once more after a failed start, and raise the reason that aiokafka has dropped, such as a refused login."""
+    """Reconnect after a failed start, and raise the reason that aiokafka dropped, such as a refused login."""
     options = {name: value for name, value in options.items() if name != "bootstrap_servers"}
     for host, port in address.hosts:
         try:

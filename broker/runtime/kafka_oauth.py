@@ -20,7 +20,7 @@ _REFUSAL_STATUSES = frozenset({400, 401, 403})
 
 
 class KafkaTokenProvider(AbstractTokenProvider):  # type: ignore[misc]  # aiokafka has no types
-    """A source of tokens: the OAuth server at `token_url`, or else the file `secret`, which another program keeps current."""
+    """A token source: the OAuth server at `token_url`, or else the file `secret`, which another program updates."""
 
     def __init__(self, path: str, config: ServerLogin, client_id: str) -> None:
         self._path = path
@@ -54,9 +54,7 @@ class KafkaTokenProvider(AbstractTokenProvider):  # type: ignore[misc]  # aiokaf
         async with httpx.AsyncClient(verify=client_context(config.ca)) as http:
             response = await http.post(config.token_url, data=form, auth=credentials)
         if response.status_code in _REFUSAL_STATUSES:
-            raise AuthenticationFailedError(
-                f"{self._path}.token_url refuses the client: {response.text:.200}"
-            )
+            raise AuthenticationFailedError(f"{self._path}.token_url refuses the client: {response.text:.200}")
         document = response.raise_for_status().json()
         self._token = str(document["access_token"])
         self._renew_at = time.monotonic() + float(document.get("expires_in", _DEFAULT_TOKEN_LIFETIME_S)) / 2

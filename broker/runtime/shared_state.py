@@ -19,7 +19,10 @@ class StateSession(Protocol):
     initial_entries: Mapping[str, str]
 
     def put(self, changes: StateChanges) -> None:
-        """Queue changes, which are committed atomically and no later than any later update. Any thread may call this."""
+        """Queue changes, which are committed atomically and no later than any later update.
+
+        Any thread may call this.
+        """
 
     async def flush(self) -> None:
         """Wait until the queued changes are committed. Raise `Overloaded` if this broker is no longer the writer."""

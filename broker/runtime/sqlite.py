@@ -16,9 +16,7 @@ def connect_exclusively(path: str, owner: object) -> sqlite3.Connection:
     """
     # A cached statement keeps the file locked after `close` until it is freed. Without the GIL, only the thread
     # that created it can free it.
-    connection = sqlite3.connect(
-        path, isolation_level=None, check_same_thread=False, timeout=0.2, cached_statements=0
-    )
+    connection = sqlite3.connect(path, isolation_level=None, check_same_thread=False, timeout=0.2, cached_statements=0)
     weakref.finalize(owner, connection.close).atexit = False  # A thread may still use it at exit.
     connection.execute("PRAGMA locking_mode = EXCLUSIVE")
     connection.execute("PRAGMA journal_mode = WAL")

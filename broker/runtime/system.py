@@ -40,7 +40,7 @@ def read_boot_time() -> str:
 @cache
 def _import_psutil() -> Any:
     try:
-        import psutil  # noqa: PLC0415 - not a dependency on Linux
+        import psutil
     except ImportError:
         return None
     return psutil

@@ -26,7 +26,10 @@ class FairLock:
         self._lock = threading.Lock()
 
     def acquire(self, timeout: float = -1) -> bool:
-        """Acquire the lock, waiting at most `timeout` seconds unless that is negative. Return whether it was acquired."""
+        """Acquire the lock, waiting at most `timeout` seconds unless that is negative.
+
+        Return whether it was acquired.
+        """
         if not timeout:
             return not self._next_waiter_lock.locked() and self._lock.acquire(blocking=False)
         started_at = time.monotonic()
@@ -67,8 +70,7 @@ class WorkerThreads:
         previous = threading.stack_size(THREAD_STACK_BYTES)
         try:
             self._threads = [
-                threading.Thread(target=self._run, name=f"{name}-{number}", daemon=True)
-                for number in range(count)
+                threading.Thread(target=self._run, name=f"{name}-{number}", daemon=True) for number in range(count)
             ]
             for thread in self._threads:
                 thread.start()

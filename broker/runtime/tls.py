@@ -26,9 +26,7 @@ def client_context(ca_file: str | None, *, verify: bool = True) -> ssl.SSLContex
         modified_ns = Path(ca_file).stat().st_mtime_ns if ca_file else 0
         return _create_context(ca_file or None, modified_ns, verify=verify)
     except OSError as error:  # Includes ssl.SSLError, whose message does not name the file.
-        raise ClientError(
-            f"{ca_file}: expected a PEM file of certificates ({error.strerror or error})"
-        ) from error
+        raise ClientError(f"{ca_file}: expected a PEM file of certificates ({error.strerror or error})") from error
 
 
 @lru_cache(maxsize=16)

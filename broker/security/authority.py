@@ -59,11 +59,11 @@ class RevocationList(Protocol):
 class AllowAllAuthority:
     """The token checker used when security is disabled, which grants full access to every client."""
 
-    def get_cached_token_access(self, token: str) -> Access | None:  # noqa: ARG002 - clients may send tokens anyway
+    def get_cached_token_access(self, token: str) -> Access | None:
         """Return full access for any token."""
         return UNRESTRICTED_ACCESS
 
-    async def verify_token(self, token: str | None) -> Access:  # noqa: ARG002 - clients may send tokens anyway
+    async def verify_token(self, token: str | None) -> Access:
         """Return full access, with or without a token."""
         return UNRESTRICTED_ACCESS
 
@@ -71,6 +71,6 @@ class AllowAllAuthority:
         """Return `access` unchanged, because open access never expires."""
         return access
 
-    def add_permission_change_listener(self, changed: Callable[[], None]) -> Callable[[], None]:  # noqa: ARG002 - nothing ever changes
+    def add_permission_change_listener(self, changed: Callable[[], None]) -> Callable[[], None]:
         """Ignore the callback, because open access never changes."""
         return lambda: None

@@ -120,13 +120,9 @@ class OAuthClientDatabase:
     def _load_revocations(self) -> None:
         rows = self._database.execute("SELECT client_id FROM clients WHERE revoked_at IS NOT NULL")
         self._revoked_clients = {client_id for (client_id,) in rows}
-        self._revoked_token_expiry_by_id = dict(
-            self._database.execute("SELECT jti, expires FROM revoked_tokens")
-        )
+        self._revoked_token_expiry_by_id = dict(self._database.execute("SELECT jti, expires FROM revoked_tokens"))
         rows = self._database.execute("SELECT client_id, before, expires FROM revoked_before")
-        self._token_revocation_cutoff_by_client = {
-            client_id: (before, expires) for client_id, before, expires in rows
-        }
+        self._token_revocation_cutoff_by_client = {client_id: (before, expires) for client_id, before, expires in rows}
 
     def close(self) -> None:
         """Close the database and release its lock."""
@@ -153,9 +149,7 @@ class OAuthClientDatabase:
             Unauthorized: The identity is already registered, or was revoked.
         """
         with self._lock:
-            check_may_register(
-                _select_client(self._database, identity), allow_reregistration=allow_reregistration
-            )
+            check_may_register(_select_client(self._database, identity), allow_reregistration=allow_reregistration)
 
     def register_client(self, identity: str, secret_hash: str, *, allow_reregistration: bool = False) -> None:
         """Store a new client with the ID `identity`. With `allow_reregistration`, replace an existing client's secret.
@@ -232,9 +226,7 @@ class OAuthClientDatabase:
         else:
             self._token_revocation_cutoff_by_client[client_id] = (now, now + self._revocation_retention_s)
 
-    def _store_token_revocation_cutoff(
-        self, database: sqlite3.Connection, client_id: str, now: float
-    ) -> None:
+    def _store_token_revocation_cutoff(self, database: sqlite3.Connection, client_id: str, now: float) -> None:
         database.execute(
             "INSERT OR REPLACE INTO revoked_before VALUES (?, ?, ?)",
             (client_id, now, now + self._revocation_retention_s),
@@ -250,9 +242,7 @@ class OAuthClientDatabase:
             jti: expires for jti, expires in self._revoked_token_expiry_by_id.items() if expires > now
         }
         self._token_revocation_cutoff_by_client = {
-            client: entry
-            for client, entry in self._token_revocation_cutoff_by_client.items()
-            if entry[1] > now
+            client: entry for client, entry in self._token_revocation_cutoff_by_client.items() if entry[1] > now
         }
 
     @contextmanager

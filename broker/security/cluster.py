@@ -1,8 +1,8 @@
 """Security across the brokers that share a journal in Kafka.
 
-Every broker has a copy of the clients, revocations and signing keys, so it logs clients in and verifies tokens by itself,
-also while Kafka is down. Changes go through the writer. A copy can lag by a moment, so a broker catches up before it
-checks a client's secret, and before it refuses a token for its unknown key.
+Every broker has a copy of the clients, revocations and signing keys, so it logs clients in and verifies tokens by
+itself, also while Kafka is down. Changes go through the writer. A copy can lag by a moment, so a broker catches up
+before it checks a client's secret, and before it refuses a token for its unknown key.
 """
 
 from __future__ import annotations
@@ -93,9 +93,7 @@ class ClusterSecurity:
                     await self.signing_keys.maintain()
                     if time.monotonic() >= purge_at:
                         # The margin is for brokers whose clocks are behind.
-                        await self.entries.change(
-                            partial(self.clients.plan_purge, time.time() - _PURGE_INTERVAL_S)
-                        )
+                        await self.entries.change(partial(self.clients.plan_purge, time.time() - _PURGE_INTERVAL_S))
                         purge_at = time.monotonic() + _PURGE_INTERVAL_S
             except BrokerError as error:
                 log.warning("cannot update the shared clients and keys: %s", error)
@@ -114,9 +112,7 @@ class ClusterSecurity:
         if digest not in self.entries.get_view(EntryKind.IMPORT):
             items.append(((EntryKind.IMPORT, digest), True))
             for start in range(0, len(items), _ENTRIES_PER_IMPORT):
-                await self.entries.change(
-                    partial(self._plan_import, items[start : start + _ENTRIES_PER_IMPORT])
-                )
+                await self.entries.change(partial(self._plan_import, items[start : start + _ENTRIES_PER_IMPORT]))
             log.info("shared the %d clients of security.directory with the cluster", len(clients))
         self._local_entries = {}
 
@@ -132,9 +128,7 @@ class ClusterSecurity:
             ):
                 changes[kind, name] = value
             elif kind is EntryKind.CLIENT and value != shared_value:
-                log.warning(
-                    "the client %r also registered at another broker, whose secret is the valid one", name
-                )
+                log.warning("the client %r also registered at another broker, whose secret is the valid one", name)
         return changes
 
 

@@ -1,4 +1,7 @@
-"""The secret that the brokers of a cluster share. It encrypts their security state, and authenticates them to each other."""
+"""The secret that the brokers of a cluster share.
+
+It encrypts their security state, and authenticates them to each other.
+"""
 
 from __future__ import annotations
 
@@ -59,9 +62,7 @@ class ClusterKey:
         try:
             self._peer_cipher.decrypt(token.removeprefix(PEER_TOKEN_PREFIX), _PEER_TOKEN_LIFETIME_S)
         except (InvalidToken, ValueError):
-            raise invalid_token_error(
-                "the brokers differ in security.cluster_key, or in their clocks"
-            ) from None
+            raise invalid_token_error("the brokers differ in security.cluster_key, or in their clocks") from None
 
 
 def _derive_cipher(secret: bytes, purpose: str) -> Fernet:

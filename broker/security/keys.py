@@ -57,7 +57,10 @@ _KEY_FILE_PATTERN = re.compile(r"([0-9]{1,15})-([A-Za-z0-9_-]{43})\.pem")
 
 @dataclass(frozen=True, slots=True)
 class SigningKey:
-    """A key pair for signing tokens. `kid` is its thumbprint (RFC 7638), and `created_at` is in seconds since the epoch."""
+    """A key pair for signing tokens.
+
+    `kid` is its thumbprint (RFC 7638), and `created_at` is in seconds since the epoch.
+    """
 
     kid: str
     algorithm: str
@@ -70,9 +73,7 @@ class SigningKey:
         """Generate a key for RS256 or ES256. An RSA key takes about a tenth of a second."""
         if algorithm == "ES256":
             return cls._from_private_key(ec.generate_private_key(ec.SECP256R1()), created)
-        return cls._from_private_key(
-            rsa.generate_private_key(public_exponent=65537, key_size=_RSA_BITS), created
-        )
+        return cls._from_private_key(rsa.generate_private_key(public_exponent=65537, key_size=_RSA_BITS), created)
 
     @classmethod
     def from_pem(cls, pem: bytes, created: float) -> SigningKey:
@@ -144,11 +145,7 @@ class SigningKeys(ABC):
 
     def public_jwk_for_registration(self) -> dict[str, str]:
         """Return the current public key as in SEPA's registration response: kty, kid, and e and n or crv, x and y."""
-        return {
-            name: value
-            for name, value in self.current_signing_key.jwk().items()
-            if name not in {"use", "alg"}
-        }
+        return {name: value for name, value in self.current_signing_key.jwk().items() if name not in {"use", "alg"}}
 
     def find(self, kid: str) -> SigningKey | None:
         """Return the key with ID `kid`, or None if it is unknown or all its tokens have expired."""

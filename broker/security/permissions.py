@@ -44,9 +44,7 @@ class _PermissionTable:
     default_permissions: ScopesAndRights = _PERMISSIONS_IF_NO_FILE_CONFIGURED
     permissions_by_group: Mapping[str, ScopesAndRights] = field(default_factory=dict)
     entries_by_client_id: Mapping[str, _ClientPermissionEntry] = field(default_factory=dict)
-    merged_permissions_cache: dict[tuple[str | None, frozenset[str]], ScopesAndRights] = field(
-        default_factory=dict
-    )
+    merged_permissions_cache: dict[tuple[str | None, frozenset[str]], ScopesAndRights] = field(default_factory=dict)
 
 
 class Permissions:
@@ -138,9 +136,7 @@ def _parse_permissions_document(document: dict[str, Any]) -> _PermissionTable:
         name: _parse_permissions(table, f"groups.{name}", _PERMISSION_TOML_KEYS)
         for name, table in _get_toml_subtables(document, "groups")
     }
-    clients = {
-        name: _parse_client(table, name, groups) for name, table in _get_toml_subtables(document, "clients")
-    }
+    clients = {name: _parse_client(table, name, groups) for name, table in _get_toml_subtables(document, "clients")}
     default = document.get("default", {})
     return _PermissionTable(_parse_permissions(default, "default", _PERMISSION_TOML_KEYS), groups, clients)
 
@@ -174,9 +170,7 @@ def _parse_permissions(table: Any, path: str, keys: Collection[str]) -> ScopesAn
     scopes = _parse_string_list(table, "scopes", path)
     for scope in scopes:
         if scope not in _SCOPES_BY_NAME:
-            raise ConfigError(
-                f"{path}.scopes: {scope!r} is not a scope; expected one of {', '.join(_SCOPES_BY_NAME)}"
-            )
+            raise ConfigError(f"{path}.scopes: {scope!r} is not a scope; expected one of {', '.join(_SCOPES_BY_NAME)}")
     rights = Rights(
         _parse_permitted_graphs(table, "read", path),
         _parse_permitted_graphs(table, "append", path),

@@ -80,9 +80,7 @@ class IdentityProvider:
         if str(jws.header.get("typ", "")).lower() not in _ACCEPTED_TOKEN_TYPES:
             raise invalid_token_error("the token is not an access token")
         if jws.algorithm not in self._config.provider_algorithms:
-            raise invalid_token_error(
-                "the token is signed by an algorithm that is not accepted from the provider"
-            )
+            raise invalid_token_error("the token is signed by an algorithm that is not accepted from the provider")
         self._validate_claims(jws.claims)  # reject most invalid tokens before fetching a key
         key = await self._public_key_cache.find(jws.kid, jws.algorithm)
         if key is None:
@@ -224,9 +222,7 @@ class IdentityProviderKeyCache:
 
     def _find_cached(self, kid: str | None, algorithm: str) -> PyJWK | None:
         candidates = [
-            jwk
-            for jwk in self._keys
-            if kid in {None, jwk.get("kid")} and _is_key_for_algorithm(jwk, algorithm)
+            jwk for jwk in self._keys if kid in {None, jwk.get("kid")} and _is_key_for_algorithm(jwk, algorithm)
         ]
         if len(candidates) != 1:  # an ambiguous key ID matches no key
             return None
@@ -261,9 +257,7 @@ class IdentityProviderKeyCache:
             async with asyncio.timeout(self._config.provider_timeout_s):
                 keys = await self._download_keys()
         except (httpx.HTTPError, httpx.InvalidURL, OSError, _InvalidProviderResponse) as error:
-            _log.warning(
-                "the identity provider's keys could not be fetched: %s", str(error) or type(error).__name__
-            )
+            _log.warning("the identity provider's keys could not be fetched: %s", str(error) or type(error).__name__)
             self._last_fetch_attempt_at = self._clock()
         else:
             self._keys = keys
@@ -273,9 +267,7 @@ class IdentityProviderKeyCache:
 
     async def _download_keys(self) -> list[dict[str, Any]]:
         # Use a new client for each fetch, since a connection would not survive the minutes between fetches.
-        async with httpx.AsyncClient(
-            verify=self._ssl_context, timeout=self._config.provider_timeout_s
-        ) as http:
+        async with httpx.AsyncClient(verify=self._ssl_context, timeout=self._config.provider_timeout_s) as http:
             url = self._config.provider_jwks or await self._discover_jwks_url(http)
             keys = (await _fetch_json(http, url)).get("keys")
         if not isinstance(keys, list) or not all(isinstance(key, dict) for key in keys):
@@ -304,9 +296,7 @@ def _metadata_urls(issuer: str) -> list[str]:
     base_url = issuer.rstrip("/")
     parts = urlsplit(base_url)
     rfc8414_url = parts._replace(path=_OAUTH_METADATA_PATH + parts.path).geturl()
-    return list(
-        dict.fromkeys((base_url + _OPENID_METADATA_PATH, rfc8414_url, base_url + _OAUTH_METADATA_PATH))
-    )
+    return list(dict.fromkeys((base_url + _OPENID_METADATA_PATH, rfc8414_url, base_url + _OAUTH_METADATA_PATH)))
 
 
 async def _fetch_json(http: httpx.AsyncClient, url: str, *, optional: bool = False) -> dict[str, Any]:
@@ -350,9 +340,7 @@ def _is_secure_url(url_text: str) -> bool:
         url = httpx.URL(url_text)
     except httpx.InvalidURL:
         return False
-    return (url.scheme == "https" and bool(url.host)) or (
-        url.scheme == "http" and url.host in _LOOPBACK_HOSTS
-    )
+    return (url.scheme == "https" and bool(url.host)) or (url.scheme == "http" and url.host in _LOOPBACK_HOSTS)
 
 
 def _is_key_for_algorithm(jwk: dict[str, Any], algorithm: str) -> bool:

@@ -61,9 +61,7 @@ class RegistrationPolicy:
                 f"client_identity must be 1 to {MAX_IDENTITY_CHARS} characters that can be printed",
                 code="invalid_client_metadata",
             )
-        allowed = self._mode_allows_identity(identity) and (
-            local or Scope.ADMIN not in self.allowed_scopes(identity)
-        )
+        allowed = self._mode_allows_identity(identity) and (local or Scope.ADMIN not in self.allowed_scopes(identity))
         if not self.is_test_client(identity) and not allowed:
             raise Unauthorized("the identity may not register", code="not_authorized_identity")
 

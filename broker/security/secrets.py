@@ -35,9 +35,7 @@ _MAX_TRACKED_ADDRESSES = 10_000
 class SecretHasher:
     """Thread-safe generator, hasher and verifier of client secrets. Keep `hash` and `matches` off the event loop."""
 
-    def __init__(
-        self, memory_kib: int, rounds: int, cache_size: int = _DEFAULT_VERIFIED_SECRET_CACHE_SIZE
-    ) -> None:
+    def __init__(self, memory_kib: int, rounds: int, cache_size: int = _DEFAULT_VERIFIED_SECRET_CACHE_SIZE) -> None:
         """Set the Argon2 cost of one verification, and the number of clients whose verified secret is cached.
 
         Raises:
@@ -58,7 +56,7 @@ class SecretHasher:
 
     @staticmethod
     def generate_secret() -> str:
-        """Generate a random 256-bit secret without `:`, `%` and `+`, which Basic authentication or forms could garble."""
+        """Generate a random 256-bit secret without `:`, `%` and `+`, which Basic logins or forms could garble."""
         return secrets.token_urlsafe(_SECRET_BYTES)
 
     def hash(self, secret: str) -> str:
@@ -68,9 +66,7 @@ class SecretHasher:
     def matches(self, hashed: str | None, secret: str) -> bool:
         """Return whether `secret` matches the hash. For an unknown client, pass None, which takes the same time."""
         try:
-            is_match = self._argon2.verify(
-                hashed or self._dummy_hash, secret.encode("utf-8", "surrogatepass")
-            )
+            is_match = self._argon2.verify(hashed or self._dummy_hash, secret.encode("utf-8", "surrogatepass"))
         except (Argon2Error, InvalidHashError):
             return False
         return is_match and hashed is not None
@@ -139,9 +135,7 @@ class FailedAttemptLimiter:
         if not self._max_failures_per_minute:
             return
         site = rate_limit_key(address)
-        failures = self._failure_times_by_address.setdefault(
-            site, deque(maxlen=self._max_failures_per_minute)
-        )
+        failures = self._failure_times_by_address.setdefault(site, deque(maxlen=self._max_failures_per_minute))
         failures.append(self._clock())
         self._failure_times_by_address.move_to_end(site)
         while len(self._failure_times_by_address) > _MAX_TRACKED_ADDRESSES:

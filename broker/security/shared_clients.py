@@ -77,9 +77,7 @@ class SharedClientRegistry:
 
         self._entries.change_blocking(plan)
         if readmit:  # a second step, whose cutoff covers the tokens that were issued during the first
-            self._entries.change_blocking(
-                lambda: {(EntryKind.CLIENT, client_id): None, **self._plan_cutoff(client_id)}
-            )
+            self._entries.change_blocking(lambda: {(EntryKind.CLIENT, client_id): None, **self._plan_cutoff(client_id)})
 
     def revoke_token(self, client_id: str, jti: str, expires: float) -> None:
         """Revoke one token of a client. The revocation is retained until the token `expires`."""
@@ -95,12 +93,8 @@ class SharedClientRegistry:
 
     def plan_purge(self, now: float) -> EntryChanges:
         """Return the deletions of the revocations whose tokens had all expired at `now`."""
-        tokens = [
-            (EntryKind.REVOKED_TOKEN, jti) for jti, expires in self._revoked_tokens.items() if expires <= now
-        ]
-        cutoffs = [
-            (EntryKind.CUTOFF, client) for client, (_, expires) in self._cutoffs.items() if expires <= now
-        ]
+        tokens = [(EntryKind.REVOKED_TOKEN, jti) for jti, expires in self._revoked_tokens.items() if expires <= now]
+        cutoffs = [(EntryKind.CUTOFF, client) for client, (_, expires) in self._cutoffs.items() if expires <= now]
         return dict.fromkeys(tokens + cutoffs)
 
     def _plan_cutoff(self, client_id: str) -> EntryChanges:

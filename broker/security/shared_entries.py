@@ -68,8 +68,7 @@ class SharedEntries:
         while values := {f"{kind}/{name}": value for (kind, name), value in plan().items()}:
             expected = {key: self._ciphertexts.get(key) for key in values}
             changes = {
-                key: None if value is None else self._cluster_key.encrypt(key, value)
-                for key, value in values.items()
+                key: None if value is None else self._cluster_key.encrypt(key, value) for key, value in values.items()
             }
             if await self._state.compare_and_set(_NAMESPACE, expected, changes):
                 return

@@ -56,9 +56,7 @@ class SharedSigningKeys(SigningKeys):
         expired_ids = self._stored_keys.keys() - {key.kid for key in keys}
         changes: EntryChanges = {(EntryKind.SIGNING_KEY, kid): None for kid in expired_ids}
         is_due = (
-            not keys
-            or keys[-1].algorithm != config.algorithm
-            or 0 < config.key_s <= time.time() - keys[-1].created_at
+            not keys or keys[-1].algorithm != config.algorithm or 0 < config.key_s <= time.time() - keys[-1].created_at
         )
         if is_due and len(keys) < MAX_ACTIVE_KEYS:
             changes |= plan_key_entry(await asyncio.to_thread(self._generate_key))

@@ -55,7 +55,7 @@ class TokenAuthority:
     A provider's tokens are cached for as long as its keys. If `tokens` is None, only the provider's tokens are valid.
     """
 
-    def __init__(  # noqa: PLR0913 - one argument for each collaborator
+    def __init__(
         self,
         tokens: TokenIssuer | None,
         permissions: Permissions,
@@ -95,9 +95,7 @@ class TokenAuthority:
         if entry.valid_until <= self._wall_clock():
             del self._token_cache[key]
             return None
-        if entry.permissions_version != self._permissions_version and not self._recompute_cached_access(
-            key, entry
-        ):
+        if entry.permissions_version != self._permissions_version and not self._recompute_cached_access(key, entry):
             return None
         self._token_cache.move_to_end(key)
         return entry.granted_access
@@ -118,9 +116,7 @@ class TokenAuthority:
         # The unverified claim only selects the verifier, and each verifier checks the issuer itself.
         if self._identity_provider is not None and jws.claims.get("iss") == self._identity_provider.issuer:
             claims = await self._identity_provider.verify_jws(jws)
-            valid_until = min(
-                claims.expires_at, self._wall_clock() + self._identity_provider.cache_lifetime_s
-            )
+            valid_until = min(claims.expires_at, self._wall_clock() + self._identity_provider.cache_lifetime_s)
         elif self._local_token_issuer is not None:
             claims = self._local_token_issuer.verify_jws(jws)
             valid_until = claims.expires_at
@@ -170,9 +166,7 @@ class TokenAuthority:
             raise invalid_token_error("the token was revoked")
         access = self._compute_access(claims)
         if self._max_cached_tokens:
-            self._token_cache[hash_token(token)] = _CachedToken(
-                access, claims, valid_until, self._permissions_version
-            )
+            self._token_cache[hash_token(token)] = _CachedToken(access, claims, valid_until, self._permissions_version)
             if len(self._token_cache) > self._max_cached_tokens:
                 self._token_cache.popitem(last=False)
         return access
@@ -181,13 +175,9 @@ class TokenAuthority:
         return self._revocations.is_revoked(claims.client_id, claims.jti, claims.issued_at)
 
     def _compute_access(self, claims: TokenClaims) -> TokenAccess:
-        is_from_provider = (
-            self._local_token_issuer is None or claims.issuer != self._local_token_issuer.issuer
-        )
+        is_from_provider = self._local_token_issuer is None or claims.issuer != self._local_token_issuer.issuer
         allowed_scopes, rights = self._permissions.get_client_scopes_and_rights(
             claims.client_id, claims.groups, provider=is_from_provider
         )
         scopes = allowed_scopes if claims.scopes is None else allowed_scopes & claims.scopes
-        return TokenAccess(
-            claims.client_id, scopes, rights, claims.expires_at, claims.issuer, claims.jti, claims
-        )
+        return TokenAccess(claims.client_id, scopes, rights, claims.expires_at, claims.issuer, claims.jti, claims)

@@ -40,9 +40,7 @@ class IssuedToken:
 class TokenIssuer:
     """Issuer and verifier of this broker's tokens. `issuer` is the broker's URL, and `audience` the `aud` claim."""
 
-    def __init__(
-        self, keys: SigningKeys, issuer: str, audience: str, now: Callable[[], float] = time.time
-    ) -> None:
+    def __init__(self, keys: SigningKeys, issuer: str, audience: str, now: Callable[[], float] = time.time) -> None:
         self.issuer = issuer
         self._signing_key_store = keys
         self._audience = audience
@@ -67,9 +65,7 @@ class TokenIssuer:
             "scope": " ".join(sorted(scope.value for scope in scopes)),
         }
         key = self._signing_key_store.current_signing_key
-        token = jwt.encode(
-            claims, key.private_key, algorithm=key.algorithm, headers={"kid": key.kid, "typ": "at+jwt"}
-        )
+        token = jwt.encode(claims, key.private_key, algorithm=key.algorithm, headers={"kid": key.kid, "typ": "at+jwt"})
         return IssuedToken(token, jti, expires, lifetime_s, scopes)
 
     def verify(self, token: str) -> TokenClaims:
@@ -178,9 +174,7 @@ class TokenGranter:
         scopes = permitted if requested_scopes is None else permitted & requested_scopes
         if not scopes:
             raise RequestError("the client may have none of these scopes", code="invalid_scope")
-        last_token = (
-            None if self._reissue_policy == "new" else self._find_still_valid_previous_token(client_id)
-        )
+        last_token = None if self._reissue_policy == "new" else self._find_still_valid_previous_token(client_id)
         if last_token is not None:
             if self._reissue_policy == "refuse":
                 raise RequestError(

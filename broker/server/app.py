@@ -53,7 +53,7 @@ def open_store(config: Config) -> EmbeddedStore | EndpointStore:
         StoreError: The store cannot be opened.
     """
     if config.store.query_endpoint:
-        from triplewire.broker.remote_store.store import EndpointStore  # noqa: PLC0415 - avoids loading an HTTP client
+        from triplewire.broker.remote_store.store import EndpointStore
 
         return EndpointStore(config.store, config.sparql, config.limits, _MAX_REMOTE_ENDPOINT_WAIT_S)
     dataset = open_dataset(config.store, config.journal)
@@ -76,8 +76,8 @@ def open_store(config: Config) -> EmbeddedStore | EndpointStore:
 
 def _start_inference(store: EmbeddedStore, config: Config) -> None:
     """Make the stored inferred triples agree with the rules, which removes them all if there are no rules any more."""
-    from triplewire.broker.inference.reasoner import RuleReasoner  # noqa: PLC0415 - needed only with inference
-    from triplewire.broker.inference.rules import load_rules  # noqa: PLC0415 - needed only with inference
+    from triplewire.broker.inference.reasoner import RuleReasoner
+    from triplewire.broker.inference.rules import load_rules
 
     rules = load_rules(config.inference.rules, config.sparql, config.limits)
     if config.follow.url:  # the leader's records include the inferred triples
@@ -115,9 +115,7 @@ def _create_query_process_pool(
         source = DiskStoreReaderProcessLauncher(
             dataset.persistent_storage.directory / "store", dataset.store_lock, lambda: dataset.store
         )
-    processes = ReaderProcessPool(
-        source, count, limits.query_bytes, config.reader_idle_s, config.reader_pending_quads
-    )
+    processes = ReaderProcessPool(source, count, limits.query_bytes, config.reader_idle_s, config.reader_pending_quads)
     dataset.add_change_listener(processes.add_delta_to_backlogs, processes.retire_all_processes)
     return processes
 
@@ -203,9 +201,7 @@ async def serve_broker(
 
 
 @contextlib.asynccontextmanager
-async def run_periodic_tasks(
-    store: Store, fsync_s: float, check_health: Callable[[], object]
-) -> AsyncIterator[None]:
+async def run_periodic_tasks(store: Store, fsync_s: float, check_health: Callable[[], object]) -> AsyncIterator[None]:
     """Periodically flush `store` to disk, run its maintenance and call `check_health`, while the block runs.
 
     `check_health` is called on the event loop.
@@ -218,9 +214,7 @@ async def run_periodic_tasks(
         # Half the interval, because a write that arrives as one sync starts must wait for the next.
         asyncio.create_task(_repeat_periodically(fsync_s / 2, store.sync, store.is_sync_due, pool)),
         asyncio.create_task(
-            _repeat_periodically(
-                _STORE_MAINTENANCE_INTERVAL_S, store.run_maintenance, store.is_maintenance_due, pool
-            )
+            _repeat_periodically(_STORE_MAINTENANCE_INTERVAL_S, store.run_maintenance, store.is_maintenance_due, pool)
         ),
         asyncio.create_task(_repeat_periodically(_HEALTH_CHECK_INTERVAL_S, check_health)),
     ]
@@ -268,6 +262,4 @@ def run(config: Config, *, repair: bool = False) -> None:
     if repair and config.store.data:
         for finding in repair_journal(Path(config.store.data)).findings:
             log.warning("repair: %s", finding)
-    programs.run(
-        serve_broker(config, repair=repair), lambda broker: format_startup_banner(config, broker.addresses)
-    )
+    programs.run(serve_broker(config, repair=repair), lambda broker: format_startup_banner(config, broker.addresses))

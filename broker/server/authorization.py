@@ -40,9 +40,7 @@ def open_token_access_control(config: Config) -> Iterator[AccessControl]:
         yield _build_access_control(config, stack)
 
 
-def _open_local_clients_and_keys(
-    config: Config, stack: contextlib.ExitStack
-) -> tuple[ClientRegistry, SigningKeys]:
+def _open_local_clients_and_keys(config: Config, stack: contextlib.ExitStack) -> tuple[ClientRegistry, SigningKeys]:
     security = config.security
     # With only an external provider, no clients or tokens are created here, so a temporary directory is enough.
     directory = Path(
@@ -50,9 +48,7 @@ def _open_local_clients_and_keys(
         or config.store.data
         or stack.enter_context(tempfile.TemporaryDirectory(prefix="triplewire-"))
     )
-    clients = OAuthClientDatabase(
-        directory, max_token_lifetime_s=security.token_s, max_clients=security.clients
-    )
+    clients = OAuthClientDatabase(directory, max_token_lifetime_s=security.token_s, max_clients=security.clients)
     stack.callback(clients.close)
     return clients, SigningKeyStore(directory, security)
 
@@ -69,9 +65,7 @@ def _build_access_control(config: Config, stack: contextlib.ExitStack) -> Access
         keys, security.issuer or f"https://localhost:{config.tls.https_port}", security.audience
     )
     provider = IdentityProvider(security) if security.provider else None
-    authority = TokenAuthority(
-        tokens, permissions, clients, provider, max_cached_tokens=security.tokens_known
-    )
+    authority = TokenAuthority(tokens, permissions, clients, provider, max_cached_tokens=security.tokens_known)
     access_control = AccessControl(authority, reload_permissions=authority.reload_permissions)
     if cluster is not None:
         cluster.entries.on_revocation = authority.notify_permissions_changed
@@ -111,6 +105,5 @@ def _collect_unauthenticated_paths(config: Config, routes: APIRouter) -> frozens
     paths = config.paths
     endpoint_paths = {paths.register, paths.token, paths.revoke, paths.keys}
     return frozenset(
-        endpoint_paths
-        | {path for route in routes.routes if _WELL_KNOWN_PREFIX in (path := getattr(route, "path", ""))}
+        endpoint_paths | {path for route in routes.routes if _WELL_KNOWN_PREFIX in (path := getattr(route, "path", ""))}
     )

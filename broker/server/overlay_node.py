@@ -44,8 +44,8 @@ class MonitoredRelayNode:
     ) -> None:
         """Create the node. Raise ConfigError if relay.ca is not a file of certificates."""
         # Imported here, so that a process without trackers does not load the relay code.
-        from triplewire.gates.relay.node.node import RelayNode  # noqa: PLC0415
-        from triplewire.gates.web.metrics import BrokerMetrics  # noqa: PLC0415
+        from triplewire.gates.relay.node.node import RelayNode
+        from triplewire.gates.web.metrics import BrokerMetrics
 
         self._token_authority = authority
         self._get_health = get_health
@@ -76,9 +76,7 @@ class MonitoredRelayNode:
             access: Access | None = await self._authenticate(authorization)
         except BrokerError:
             access = None
-        visible_health = (
-            health if access is not None and Scope.ADMIN in access.scopes else {"status": health["status"]}
-        )
+        visible_health = health if access is not None and Scope.ADMIN in access.scopes else {"status": health["status"]}
         return _JSON_MEDIA_TYPE, json.dumps(visible_health).encode()
 
     async def _serve_metrics(self, authorization: str | None) -> tuple[str, bytes]:

@@ -89,9 +89,7 @@ async def _close_websocket_server(server: Server, timeout_s: float) -> None:
 
 
 @contextlib.asynccontextmanager
-async def bind_http_sockets(
-    config: Config, tls: ServerCertificate | None
-) -> AsyncIterator[list[socket.socket]]:
+async def bind_http_sockets(config: Config, tls: ServerCertificate | None) -> AsyncIterator[list[socket.socket]]:
     """Bind the HTTP port, and the HTTPS port if `tls` is given, for the duration of the block.
 
     Raises:
@@ -105,7 +103,7 @@ async def bind_http_sockets(
 
 
 @contextlib.asynccontextmanager
-async def open_http_ports(  # noqa: PLR0913 - one argument for each dependency
+async def open_http_ports(
     config: Config,
     router: Router,
     websockets: list[Server],
@@ -152,9 +150,7 @@ def _create_http_server(
 ) -> HttpServer:
     if tls is None or tls_socket is None:
         return HttpServer(settings)
-    return HttpServer(
-        settings, lambda create_connection: _listen_with_tls(create_connection, tls_socket, tls)
-    )
+    return HttpServer(settings, lambda create_connection: _listen_with_tls(create_connection, tls_socket, tls))
 
 
 def _build_uvicorn_config(

@@ -46,9 +46,7 @@ def configure_server_process(log: LogConfig) -> None:
     raise_open_file_limit()
 
 
-def run(
-    program: AbstractAsyncContextManager[_Program], format_banner: Callable[[_Program], Iterable[str]]
-) -> None:
+def run(program: AbstractAsyncContextManager[_Program], format_banner: Callable[[_Program], Iterable[str]]) -> None:
     """Run a server until SIGTERM or SIGINT. SIGHUP makes it reload its certificate and permissions.
 
     It runs on uvloop if that is available.
@@ -91,7 +89,7 @@ async def _run_until_stopped(
 
 def _get_loop_factory() -> Any:
     try:
-        import uvloop  # noqa: PLC0415 - not available on every platform
+        import uvloop
     except ImportError:
         return None
     return uvloop.new_event_loop

@@ -29,10 +29,11 @@ class QueryExplainer:
     Use it only on the event loop.
     """
 
-    def __init__(
-        self, config: Config, scheduler: Scheduler, analyze: Callable[[Query], QueryAnalysis] | None
-    ) -> None:
-        """Use `analyze` to analyze queries. If it is None, every query is explained as fully evaluated after each update."""
+    def __init__(self, config: Config, scheduler: Scheduler, analyze: Callable[[Query], QueryAnalysis] | None) -> None:
+        """Use `analyze` to analyze queries.
+
+        If it is None, every query is explained as fully evaluated after each update.
+        """
         self._config = config
         self._scheduler = scheduler
         self._analyze_query = analyze
@@ -54,15 +55,13 @@ class QueryExplainer:
             else await self._find_next_time_driven_change_ns(query, self._analyze_query)
         )
         return (
-            description
-            if next_change is None
-            else {**description, "next": f"{format_now_literal(next_change)[1:20]}Z"}
+            description if next_change is None else {**description, "next": f"{format_now_literal(next_change)[1:20]}Z"}
         )
 
     async def _find_next_time_driven_change_ns(
         self, query: Query, analyze: Callable[[Query], QueryAnalysis]
     ) -> int | None:
-        """Return the next time, in nanoseconds, at which the results may change without an update, or None if unknown."""
+        """Return the next time, in nanoseconds, when results may change without an update, or None if unknown."""
         timing = analyze(query).time_dependence
         if timing is None:
             return None

@@ -95,11 +95,7 @@ class RelayServer:
                     "not_carried": feed.unsent_event_count,
                     **asdict(feed.event_counts),
                 }
-                | (
-                    {"not_kept": history_error}
-                    if (history_error := feed.history.last_persistence_error)
-                    else {}
-                )
+                | ({"not_kept": history_error} if (history_error := feed.history.last_persistence_error) else {})
                 for name, feed in self._replicated_feeds_by_stream.items()
             },
         }

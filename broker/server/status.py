@@ -97,7 +97,7 @@ class BrokerStatus:
 
     def create_metrics(self) -> BrokerMetrics:
         """Create the Prometheus metrics: the counters of `health`, and histograms of durations."""
-        from triplewire.gates.web.metrics import BrokerMetrics  # noqa: PLC0415 - the Prometheus client is slow to import
+        from triplewire.gates.web.metrics import BrokerMetrics
 
         scheduler = self._broker.scheduler
         return BrokerMetrics(
@@ -127,13 +127,9 @@ class BrokerStatus:
         else:
             problems["endpoint"] = broker.store.last_error
         if scheduler.current_request_seconds() > timeout_s:
-            problems["core"] = (
-                f"one request has occupied the core for {scheduler.current_request_seconds():.0f} s"
-            )
+            problems["core"] = f"one request has occupied the core for {scheduler.current_request_seconds():.0f} s"
         elif scheduler.write_queue_stalled_seconds() > timeout_s:
-            problems["core"] = (
-                f"nothing has been answered for {scheduler.write_queue_stalled_seconds():.0f} s"
-            )
+            problems["core"] = f"nothing has been answered for {scheduler.write_queue_stalled_seconds():.0f} s"
         if (
             broker.follower is not None
             and (lag_s := broker.follower.replication_state.lag_s) > _MAX_HEALTHY_REPLICATION_LAG_S
@@ -163,9 +159,7 @@ def format_startup_banner(config: Config, addresses: ListeningAddresses) -> list
     if len(names) > _MAX_STREAMS_IN_BANNER:
         names[_MAX_STREAMS_IN_BANNER:] = [f"and {len(names) - _MAX_STREAMS_IN_BANNER} more"]
     tls_suffix = f" and https://{addresses.stream_tls}/" if addresses.stream_tls else ""
-    lines.append(
-        f"streams    http://{addresses.stream}/{tls_suffix}   ({', '.join(names) or 'there are none'})"
-    )
+    lines.append(f"streams    http://{addresses.stream}/{tls_suffix}   ({', '.join(names) or 'there are none'})")
     if addresses.links:
         lines.append(f"links      {addresses.links}   (trackers: {', '.join(config.relay.trackers)})")
     lines.append(f"data       {_describe_data_location(config)}")

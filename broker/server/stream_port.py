@@ -136,10 +136,6 @@ class EventStreamPort:
             "replaced": workers.replaced_worker_count if workers is not None else 0,
         }
 
-    def _render_stream_listing(
-        self, host: str, scheme: str, accept: str, access: Access
-    ) -> tuple[bytes, str]:
+    def _render_stream_listing(self, host: str, scheme: str, accept: str, access: Access) -> tuple[bytes, str]:
         """Return the body and media type of the response that lists the available streams."""
-        return self.stream_directory.render(
-            self.get_url_origin(urlsplit(f"//{host}").hostname, scheme), accept, access
-        )
+        return self.stream_directory.render(self.get_url_origin(urlsplit(f"//{host}").hostname, scheme), accept, access)

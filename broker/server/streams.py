@@ -28,7 +28,7 @@ class BrokerEventStreams:
 
     STREAM_LISTING_URL_PATH: Final = STREAM_LIST_URL_PATH  # the directory checks the client's rights itself
 
-    def __init__(  # noqa: PLR0913 - one argument for each dependency
+    def __init__(
         self,
         config: Config,
         scheduler: Scheduler,
@@ -104,7 +104,7 @@ class BrokerEventStreams:
 
     def create_routes(self) -> APIRouter:
         """Create the FastAPI routes for listing and administering streams on the HTTP port."""
-        from triplewire.gates.stream.administration import StreamAdministration  # noqa: PLC0415 - avoids loading FastAPI at the start
+        from triplewire.gates.stream.administration import StreamAdministration
 
         return StreamAdministration(
             self._stream_hub,
@@ -118,7 +118,10 @@ class BrokerEventStreams:
         return self._stream_port_server.get_url_origin(hostname, scheme)
 
     def health(self) -> dict[str, Any]:
-        """Return the counters of streams and consumers, for /health. Those from worker processes may be a second old."""
+        """Return the counters of streams and consumers, for /health.
+
+        Those from worker processes may be a second old.
+        """
         return self._stream_hub.health() | self._stream_port_server.health()
 
     def describe_first_stream_error(self) -> str:
@@ -128,9 +131,7 @@ class BrokerEventStreams:
     def _get_health_for_relay_port(self) -> dict[str, Any]:
         """Return the /health content for the port to which other relays connect: only streams and relaying."""
         relay_health = self.relay_health()
-        is_healthy = not (
-            self.describe_first_stream_error() or (relay_health and relay_health["tracker_trouble"])
-        )
+        is_healthy = not (self.describe_first_stream_error() or (relay_health and relay_health["tracker_trouble"]))
         return {"status": "ok" if is_healthy else "degraded", "streams": self.health(), "relay": relay_health}
 
     def relay_health(self) -> dict[str, Any] | None:

@@ -28,9 +28,7 @@ def explain_patterns(config: Config, query: Query) -> dict[str, Any]:
     """
     _check_length(query.sparql)
     check_query_limits(query.sparql, config.limits)
-    return asdict(
-        outline_query(parse_query(query.sparql, Prologue(config.sparql.base_iri, config.sparql.prefixes)))
-    )
+    return asdict(outline_query(parse_query(query.sparql, Prologue(config.sparql.base_iri, config.sparql.prefixes))))
 
 
 def explain_removals(config: Config, update: Update) -> dict[str, Any]:

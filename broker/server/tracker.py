@@ -55,9 +55,7 @@ async def serve_tracker(
 
     async with registry.keep_subscribed():
         # The initial period, in which nodes only report their existing links, starts now that they can connect.
-        tracking = TrackerState(
-            settings, key, now=clock(), policy=access, get_degree=registry.get_neighbors_per_node
-        )
+        tracking = TrackerState(settings, key, now=clock(), policy=access, get_degree=registry.get_neighbors_per_node)
         tracker = TrackerApp(
             config,
             tracking,

@@ -72,7 +72,7 @@ def open_access_control(config: Config) -> Iterator[AccessControl]:
     if not config.security.enabled:
         yield AccessControl()
         return
-    from .authorization import open_token_access_control  # noqa: PLC0415 - needed only if security is enabled
+    from .authorization import open_token_access_control
 
     with open_token_access_control(config) as access_control:
         yield access_control
@@ -81,9 +81,7 @@ def open_access_control(config: Config) -> Iterator[AccessControl]:
 class Broker:
     """All parts of one broker, connected to each other. Create it on the event loop."""
 
-    def __init__(
-        self, config: Config, store: EmbeddedStore | EndpointStore, access_control: AccessControl
-    ) -> None:
+    def __init__(self, config: Config, store: EmbeddedStore | EndpointStore, access_control: AccessControl) -> None:
         self.config = config
         self.store = store
         self.access_control = access_control
@@ -96,16 +94,14 @@ class Broker:
                 config.limits,
                 analyze=self._choose_query_analyzer(),
                 timetable=timetable,
-                work_clock=time.thread_time
-                if store.query_evaluator is None
-                else store.query_evaluator.read_work_clock,
+                work_clock=time.thread_time if store.query_evaluator is None else store.query_evaluator.read_work_clock,
             )
             if store.query_evaluator is not None:
                 background = BackgroundQueryCoordinator(
                     store, self.subscriptions, config.limits.query_s, max_concurrent
                 )
         else:
-            from triplewire.broker.remote_store.background import EndpointSubscriptionUnit  # noqa: PLC0415 - avoids loading an HTTP client
+            from triplewire.broker.remote_store.background import EndpointSubscriptionUnit
 
             self.subscriptions = SubscriptionRegistry(
                 config.limits,
@@ -120,7 +116,7 @@ class Broker:
             )
         self.automated_core: AutomatedCore | None = None
         if isinstance(store, EmbeddedStore) and _needs_automation(config):
-            from triplewire.broker.automation.core import AutomatedCore  # noqa: PLC0415 - needed only for triggers and retention
+            from triplewire.broker.automation.core import AutomatedCore
 
             self.automated_core = AutomatedCore(store, self.subscriptions, background, config)
         core = self.automated_core or Core(store, self.subscriptions, background)
@@ -134,8 +130,8 @@ class Broker:
         self.cluster: KafkaCluster | None = None  # set if brokers share a journal in Kafka
         self.writer_role = WriterRole(is_writer=not config.follow.url)
         if config.follow.url and isinstance(store, EmbeddedStore):
-            from triplewire.broker.replication.follower import Follower  # noqa: PLC0415 - needed only by followers
-            from triplewire.broker.replication.forwarder import UpdateForwarder  # noqa: PLC0415 - needed only by followers
+            from triplewire.broker.replication.follower import Follower
+            from triplewire.broker.replication.forwarder import UpdateForwarder
 
             self.follower = Follower(config.follow, config.paths, store.dataset)
             self.update_forwarder = UpdateForwarder(
@@ -196,7 +192,7 @@ class Broker:
         )
 
     def create_in_process_gates(self) -> HostedGates:
-        """Create the query, update and subscribe gates for code in this process, at the default paths and without tokens."""
+        """Create the query, update and subscribe gates for in-process use, at the default paths and without tokens."""
         config, paths, authority = self.config, PathsConfig(), AllowAllAuthority()
         router = Router(config.http, config.limits, authority, LazyApplication(self._create_web_application))
         router.add_route(paths.query, query.QueryGate(self.scheduler, config.limits), query.METHODS, None)
@@ -219,9 +215,7 @@ class Broker:
         access_control, authority = self.access_control, self.access_control.token_authority
         # The stream directory is not only for administrators, and checks the client's rights itself.
         unprotected_paths = (
-            public_paths()
-            | access_control.unauthenticated_paths
-            | {BrokerEventStreams.STREAM_LISTING_URL_PATH}
+            public_paths() | access_control.unauthenticated_paths | {BrokerEventStreams.STREAM_LISTING_URL_PATH}
         )
         pages = LazyApplication(self._create_web_application)
         router = Router(config.http, config.limits, authority, pages, unprotected_paths, self.quotas)
@@ -244,14 +238,10 @@ class Broker:
         )
         # A scope of None means that the gate checks the scope of each operation.
         traced = self._wrap_with_tracing
-        router.add_route(
-            paths.graph_store, traced(graph_store_gate), graph_store.METHODS, None, with_subpaths=True
-        )
+        router.add_route(paths.graph_store, traced(graph_store_gate), graph_store.METHODS, None, with_subpaths=True)
         router.add_route(paths.subscribe, events_gate, sse.METHODS, Scope.SUBSCRIBE)
         if isinstance(self.store, EmbeddedStore):
-            self.journal_replication_gate = JournalReplicationGate(
-                self.store.dataset, config.journal, authority
-            )
+            self.journal_replication_gate = JournalReplicationGate(self.store.dataset, config.journal, authority)
             router.add_route(paths.journal, self.journal_replication_gate, journal_feed.METHODS, Scope.ADMIN)
             router.add_route(
                 f"{paths.journal}/snapshot", self.journal_replication_gate, journal_feed.METHODS, Scope.ADMIN
@@ -283,12 +273,13 @@ class Broker:
         return router
 
     def _create_web_application(self) -> AsgiApplication:
-        """Create the FastAPI application. This happens at its first request, because it would double the startup time."""
-        from triplewire.gates.web.app import create_application, create_monitoring_routes  # noqa: PLC0415 - FastAPI is slow to import
+        """Create the FastAPI application.
 
-        operations = create_monitoring_routes(
-            self.operations_monitor, self.subscriptions.count_for_subscriber
-        )
+        This happens at its first request, because it would double the startup time.
+        """
+        from triplewire.gates.web.app import create_application, create_monitoring_routes
+
+        operations = create_monitoring_routes(self.operations_monitor, self.subscriptions.count_for_subscriber)
         return create_application(
             self.config.paths,
             self.status_reporter.health,
@@ -341,9 +332,7 @@ class Broker:
             await self.follower.load_initial_dataset()
             task = asyncio.create_task(self.follower.run(self.scheduler))
             try:
-                async with (
-                    contextlib.nullcontext() if self.cluster is None else self.cluster.share_security()
-                ):
+                async with contextlib.nullcontext() if self.cluster is None else self.cluster.share_security():
                     yield
             finally:
                 task.cancel()
@@ -365,7 +354,7 @@ def _create_kafka_cluster(
     config: Config, store: EmbeddedStore, scheduler: Scheduler, access_control: AccessControl
 ) -> KafkaCluster:
     try:
-        from .cluster import KafkaCluster  # noqa: PLC0415 - needs the optional Kafka client
+        from .cluster import KafkaCluster
     except ModuleNotFoundError as error:
         raise ConfigError(describe_missing_extra("journal.kafka", "kafka")) from error
     return KafkaCluster(config, store, scheduler, access_control)
@@ -375,7 +364,7 @@ def _create_tracer(config: TracingConfig) -> Tracer | None:
     if not config.endpoint:
         return None
     try:
-        from triplewire.broker.telemetry.trace_export import Tracer  # noqa: PLC0415 - needs the optional OpenTelemetry packages
+        from triplewire.broker.telemetry.trace_export import Tracer
     except ModuleNotFoundError as error:
         raise ConfigError(describe_missing_extra("tracing.endpoint", "tracing")) from error
     return Tracer(config)

@@ -34,7 +34,10 @@ class _QueryTiming(NamedTuple):
 
 
 class QueryTimeBudget:
-    """A record of recent query durations that predicts which queries are fast enough for the core thread. Not thread-safe."""
+    """A record of recent query durations that predicts which queries are fast enough for the core thread.
+
+    Not thread-safe.
+    """
 
     def __init__(self, seconds: float) -> None:
         """Create a budget that allows one evaluation to occupy the core thread for `seconds`."""
@@ -47,9 +50,7 @@ class QueryTimeBudget:
         """Add to the count of quads written to the store. Recorded query durations expire as that count grows."""
         self._written_quad_count += quads
 
-    def is_query_known_fast(
-        self, fingerprint: Hashable, sparql: str, key_count: int | None, quad_count: int
-    ) -> bool:
+    def is_query_known_fast(self, fingerprint: Hashable, sparql: str, key_count: int | None, quad_count: int) -> bool:
         """Return whether a query is known to be fast, because a similar one recently was or the dataset is small.
 
         `key_count` is the number of rows that the query is restricted to, or None if it is unrestricted.
@@ -60,8 +61,7 @@ class QueryTimeBudget:
         if timing is not None and self._written_quad_count <= timing.expires_at_written_quad_count:
             return timing.seconds * (key_count or 1) <= self.limit_s * _FAST_QUERY_BUDGET_FRACTION
         return (
-            quad_count <= 1
-            or sum(map(sparql.count, "{.;,/*+[")) * math.log(quad_count) <= _LOGARITHM_OF_MAX_JOIN_STEPS
+            quad_count <= 1 or sum(map(sparql.count, "{.;,/*+[")) * math.log(quad_count) <= _LOGARITHM_OF_MAX_JOIN_STEPS
         )
 
     def choose_timing_clock(self, fingerprint: Hashable) -> Callable[[], float]:
@@ -81,7 +81,10 @@ class QueryTimeBudget:
         *,
         certain: bool = True,
     ) -> None:
-        """Record the duration of a query. Unless `certain` is set, the duration may include waiting for the processor."""
+        """Record the duration of a query.
+
+        Unless `certain` is set, the duration may include waiting for the processor.
+        """
         if not certain and seconds > self.limit_s * _FAST_QUERY_BUDGET_FRACTION * (key_count or 1):
             if len(self._possibly_slow_queries) >= _MAX_STORED_QUERY_TIMINGS:
                 self._possibly_slow_queries.clear()
@@ -127,9 +130,7 @@ class SlowQueryCooldowns:
         if len(self._remaining_skips_by_query) >= self._MAX_TRACKED_QUERIES:
             self._remaining_skips_by_query.clear()
         self._remaining_skips_by_query[fingerprint] = (
-            self._SKIPPED_ATTEMPTS_PER_COOLDOWN
-            if certain or fingerprint in self._remaining_skips_by_query
-            else 0
+            self._SKIPPED_ATTEMPTS_PER_COOLDOWN if certain or fingerprint in self._remaining_skips_by_query else 0
         )
 
     def clear(self, fingerprint: Hashable) -> None:
@@ -138,7 +139,10 @@ class SlowQueryCooldowns:
 
 
 def query_fingerprint(sparql: str) -> str:
-    """Return a key that is equal for queries that differ only in constants. For a long query, return the start of its text."""
+    """Return a key that is equal for queries that differ only in constants.
+
+    For a long query, return the start of its text.
+    """
     split = split_without_lexer_check(sparql)
     return (
         sparql[:_MAX_FINGERPRINT_CHARS]

@@ -23,9 +23,7 @@ def select_star_columns(parsed: ParsedSparql[Select]) -> list[str]:
     """List the variables that `*` stands for in the outermost query, in order of first appearance."""
     in_scope = variables_in_scope(parsed.syntax_tree.where)
     return [
-        name
-        for name in parsed.variable_names(parsed.syntax_tree.form_keyword_and_template_span[1])
-        if name in in_scope
+        name for name in parsed.variable_names(parsed.syntax_tree.form_keyword_and_template_span[1]) if name in in_scope
     ]
 
 
@@ -48,8 +46,8 @@ class SelectAliasInliner:
     """A rewriter that substitutes the expression of an earlier SELECT column where a later column uses its name.
 
     The standard allows `SELECT (COUNT(*) AS ?n) (?n + 1 AS ?m)`, but Oxigraph refuses it in a query with
-    aggregates. Call `replace_alias_with_expression` for each expression in the order of `tree.walk`, so that a column is complete before it
-    is copied.
+    aggregates. Call `replace_alias_with_expression` for each expression in the order of `tree.walk`, so that a column
+    is complete before it is copied.
     """
 
     def __init__(self, parsed: ParsedSparql[Select], rewriter: SparqlTextRewriter) -> None:

@@ -1,7 +1,7 @@
 """Messages for syntax errors: where the mistake is, and what to write instead.
 
-The parser knows what it expected. That is seldom what a person got wrong, so the usual mistakes are looked for first. All
-clients show these messages as they are.
+The parser knows what it expected. That is seldom what a person got wrong, so the usual mistakes are looked for first.
+All clients show these messages as they are.
 """
 
 from __future__ import annotations
@@ -48,9 +48,7 @@ def syntax_error(text: str, offset: int, reason: str) -> SparqlSyntaxError:
 def raise_if_text_is_file_name(text: str) -> None:
     """Raise SparqlSyntaxError if the text is the name of a file instead of its content."""
     if len(text) < _MAX_FILE_NAME_CHARS and (match := _QUERY_FILE_NAME_PATTERN.fullmatch(text)):
-        reason = (
-            f"{match[1]} looks like a file name; send the file's content (on the command line: -f {match[1]})"
-        )
+        reason = f"{match[1]} looks like a file name; send the file's content (on the command line: -f {match[1]})"
         raise syntax_error(text, match.start(1), reason)
 
 
@@ -77,10 +75,11 @@ def unexpected_token_error(text: str, token: Token, expected: str) -> SparqlSynt
 
 
 def _find_enclosing_word(text: str, token: Token) -> tuple[int, str]:
-    """Find the word that a token is part of, and its offset. The lexer splits `total` into the keyword TO and a rest."""
-    before = _WORD_START_PATTERN.search(
-        text, max(0, token.start_offset - _ERROR_EXCERPT_CHARS), token.start_offset
-    )
+    """Find the word that a token is part of, and its offset.
+
+    The lexer splits `total` into the keyword TO and a rest.
+    """
+    before = _WORD_START_PATTERN.search(text, max(0, token.start_offset - _ERROR_EXCERPT_CHARS), token.start_offset)
     after = _WORD_END_PATTERN.match(text, token.start_offset, token.start_offset + _ERROR_EXCERPT_CHARS)
     assert before is not None
     assert after is not None
@@ -91,10 +90,7 @@ def _find_enclosing_word(text: str, token: Token) -> tuple[int, str]:
 def _explain_non_sparql_operator(text: str, token: Token) -> tuple[int, str] | None:
     if token.kind == "word":
         start, spelling = _find_enclosing_word(text, token)
-    elif (
-        token.text in {"=", ">"}
-        and text[token.start_offset - 1 : token.end_offset] in _OPERATORS_OF_OTHER_LANGUAGES
-    ):
+    elif token.text in {"=", ">"} and text[token.start_offset - 1 : token.end_offset] in _OPERATORS_OF_OTHER_LANGUAGES:
         start, spelling = token.start_offset - 1, text[token.start_offset - 1 : token.end_offset]
     else:
         start, spelling = token.start_offset, token.text if token.kind == "symbol" else ""

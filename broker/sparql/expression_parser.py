@@ -48,9 +48,7 @@ _FUNCTIONS_BY_ARITY = {
 }
 # The least and the greatest number of arguments of each built-in function.
 _ARITY_BY_FUNCTION = {name: arity for arity, names in _FUNCTIONS_BY_ARITY.items() for name in names.split()}
-_EXPECTED_EXPRESSION_MESSAGE = (
-    "an expression: a variable, an IRI, a literal, or a function with its arguments"
-)
+_EXPECTED_EXPRESSION_MESSAGE = "an expression: a variable, an IRI, a literal, or a function with its arguments"
 CONSTRAINT_START_TOKENS = IRI_START_TOKENS | _ARITY_BY_FUNCTION.keys() | AGGREGATES | {"(", "EXISTS", "NOT"}
 
 
@@ -79,9 +77,7 @@ class ExpressionParser(TripleParser, ABC):
             operands = [left]
             while _PRECEDENCE_BY_OPERATOR.get(self.lookahead) == precedence:
                 if operators and precedence == _COMPARISON_PRECEDENCE:
-                    self.raise_syntax_error(
-                        self.token.start_offset, "comparisons cannot be chained; join them with &&"
-                    )
+                    self.raise_syntax_error(self.token.start_offset, "comparisons cannot be chained; join them with &&")
                 operators.append(self.consume().text)
                 operands.append(self.read_expression(precedence + 1))
             left = BinaryOperationChain(
@@ -111,9 +107,7 @@ class ExpressionParser(TripleParser, ABC):
         operator = self.consume()
         is_nested = operator.text == "!" and self._at_unary_operator()
         operand = self._read_unary() if is_nested else self._read_primary_expression()
-        return UnaryOperation(
-            operator.text, operand, start_offset=operator.start_offset, end_offset=operand.end_offset
-        )
+        return UnaryOperation(operator.text, operand, start_offset=operator.start_offset, end_offset=operand.end_offset)
 
     def _at_unary_operator(self) -> bool:
         return self.lookahead in {"!", "+", "-"} and not self.at_signed_number()
@@ -129,9 +123,7 @@ class ExpressionParser(TripleParser, ABC):
             self.expect(")", "an operator or )")
         elif key in IRI_START_TOKENS:
             iri = self.read_iri()
-            expression = (
-                FunctionCall(iri.text, self._read_arguments()) if self.lookahead == "(" else Term(iri)
-            )
+            expression = FunctionCall(iri.text, self._read_arguments()) if self.lookahead == "(" else Term(iri)
         elif key in _ARITY_BY_FUNCTION:
             self._read_function_name()
             # Oxigraph refuses a space after CONCAT and COALESCE.
@@ -174,16 +166,10 @@ class ExpressionParser(TripleParser, ABC):
         self.expect(")", "an operator, a comma or )")
         return tuple(arguments)
 
-    def _build_validated_function_call(
-        self, name: str, arguments: tuple[Expression, ...], start: int
-    ) -> FunctionCall:
+    def _build_validated_function_call(self, name: str, arguments: tuple[Expression, ...], start: int) -> FunctionCall:
         min_arguments, max_arguments = _ARITY_BY_FUNCTION[name]
         if not min_arguments <= len(arguments) <= max_arguments:
-            count = (
-                str(min_arguments)
-                if min_arguments == max_arguments
-                else f"{min_arguments} or {max_arguments}"
-            )
+            count = str(min_arguments) if min_arguments == max_arguments else f"{min_arguments} or {max_arguments}"
             self.raise_syntax_error(
                 start, f"{name} takes {count} argument{'s' * (max_arguments != 1)}, not {len(arguments)}"
             )
@@ -213,11 +199,7 @@ class ExpressionParser(TripleParser, ABC):
             if self.accept("a"):
                 part: Expression = Term(Constant(TermKind.IRI, RDF_TYPE))
             else:
-                part = (
-                    Term(self.read_iri())
-                    if self.lookahead in IRI_START_TOKENS
-                    else self._read_primary_expression()
-                )
+                part = Term(self.read_iri()) if self.lookahead in IRI_START_TOKENS else self._read_primary_expression()
             part.start_offset, part.end_offset = token.start_offset, self.previous_token.end_offset
             parts.append(part)
         self.expect(")>>")

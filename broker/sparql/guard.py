@@ -118,10 +118,7 @@ class _JoinScopeCounters:
             return 0
         joins, terms = (
             self.join_and_optional_count**2 * self.pattern_and_operator_count**2,
-            self.join_and_optional_count**2
-            * (self.join_and_optional_count + 16)
-            * self.values_and_path_cost
-            // 16,
+            self.join_and_optional_count**2 * (self.join_and_optional_count + 16) * self.values_and_path_cost // 16,
         )
         return (joins + terms + 64) << self.sub_select_depth
 
@@ -140,7 +137,7 @@ class _OpenBracket:
 
 @dataclass(slots=True)
 class ComplexityMeter:
-    """An estimator of the cost of parsing and planning a text, in one pass over its tokens that stops at the first exceeded limit.
+    """A one-pass estimator of the cost of parsing and planning a text, which stops at the first exceeded limit.
 
     A *scope* is the set of patterns that the planner reorders together: a group with its plain groups and GRAPH groups.
     OPTIONAL, UNION, MINUS, EXISTS and sub-SELECT start new scopes. The count of triple separators, path steps, list
@@ -156,9 +153,7 @@ class ComplexityMeter:
     filter_token_count: int = 0
     union_count: int = 0
     planning_cost: int = 0
-    open_brackets: list[_OpenBracket] = field(
-        default_factory=lambda: [_OpenBracket("", _JoinScopeCounters())]
-    )
+    open_brackets: list[_OpenBracket] = field(default_factory=lambda: [_OpenBracket("", _JoinScopeCounters())])
     pending_scope_keyword: str = ""  # the keyword that makes the next group a new scope
     next_braces_hold_data: bool = False  # the next group holds data
     # In SELECT, GROUP BY, HAVING or ORDER BY: round brackets are expressions.
@@ -239,9 +234,7 @@ class ComplexityMeter:
             bracket.is_expression = bool(
                 outer.is_expression or self.current_clause_keyword or self.is_after_filter_or_bind or is_call
             )
-            bracket.is_copied_into_union_branches = (
-                outer.is_copied_into_union_branches or bracket.is_expression
-            )
+            bracket.is_copied_into_union_branches = outer.is_copied_into_union_branches or bracket.is_expression
             if self.current_clause_keyword not in {"", "SELECT"} and not outer.is_expression:
                 self._count_operator()
             self.property_path_has_branches = self.property_path_has_branches or not bracket.is_expression
@@ -250,13 +243,9 @@ class ComplexityMeter:
             self._finish_property_path()
         self.open_brackets.append(bracket)
         if not bracket.is_expression and not outer.is_expression:
-            self._count_joins(
-                _JOINS_PER_RDF_LIST_ELEMENT if outer.symbol == "(" or symbol in {"{|", "<<"} else 1
-            )
+            self._count_joins(_JOINS_PER_RDF_LIST_ELEMENT if outer.symbol == "(" or symbol in {"{|", "<<"} else 1)
         if len(self.open_brackets) > self.limits.nesting:
-            raise QueryTooComplex(
-                f"brackets are nested more than {self.limits.nesting} deep (limits.nesting)"
-            )
+            raise QueryTooComplex(f"brackets are nested more than {self.limits.nesting} deep (limits.nesting)")
 
     def _close_bracket(self, symbol: str) -> None:
         if symbol != ")":
@@ -317,11 +306,7 @@ class ComplexityMeter:
                 ")",
             }:  # triples after a FILTER or an OPTIONAL need no dot before them
                 self._count_joins(1)
-        elif (
-            kind in _IRI_TOKEN_KINDS
-            and self.previous_kind in _IRI_TOKEN_KINDS
-            and len(self.open_brackets) == 1
-        ):
+        elif kind in _IRI_TOKEN_KINDS and self.previous_kind in _IRI_TOKEN_KINDS and len(self.open_brackets) == 1:
             if not self.in_prefix_declaration:
                 self._count_operator()  # DESCRIBE <a> <b>: one join each
             self.in_prefix_declaration = False
@@ -337,15 +322,11 @@ class ComplexityMeter:
             level = self.last_path_repetition_depth + 1 if self.previous_text == ")" else 1
             top.path_repetition_depth = max(top.path_repetition_depth, level)
             if level > _MAX_PATH_REPETITION_DEPTH:
-                raise QueryTooComplex(
-                    f"the * and + of a path are nested more than {_MAX_PATH_REPETITION_DEPTH} deep"
-                )
+                raise QueryTooComplex(f"the * and + of a path are nested more than {_MAX_PATH_REPETITION_DEPTH} deep")
 
     def _finish_property_path(self) -> None:
         if self.property_path_has_branches and self.property_path_step_count:
-            self.open_brackets[-1].join_scope.values_and_path_cost += 8 << min(
-                self.property_path_step_count, 64
-            )
+            self.open_brackets[-1].join_scope.values_and_path_cost += 8 << min(self.property_path_step_count, 64)
         self.property_path_step_count, self.property_path_has_branches = 0, False
 
     def _finish_query_or_operation(self) -> None:
@@ -362,10 +343,7 @@ class ComplexityMeter:
 
     def _add_planning_cost(self, scope: _JoinScopeCounters) -> None:
         self.planning_cost += scope.planning_cost()
-        if (
-            self.planning_cost
-            > _MAX_PLANNING_COST_FACTOR * max(self.limits.joins, _MIN_JOINS_FOR_COST_LIMIT) ** 4
-        ):
+        if self.planning_cost > _MAX_PLANNING_COST_FACTOR * max(self.limits.joins, _MIN_JOINS_FOR_COST_LIMIT) ** 4:
             raise QueryTooComplex(
                 "planning it would take too long: too many joins in or around each other (limits.joins)"
             )
@@ -386,9 +364,7 @@ class ComplexityMeter:
         scope.join_and_optional_count += count
         scope.pattern_and_operator_count += count
         if scope.join_count > self.limits.joins:
-            raise QueryTooComplex(
-                f"one group joins more than about {self.limits.joins} triple patterns (limits.joins)"
-            )
+            raise QueryTooComplex(f"one group joins more than about {self.limits.joins} triple patterns (limits.joins)")
 
 
 def reject_jena_extensions(sparql: str) -> None:

@@ -1,13 +1,13 @@
 """The lexer: SPARQL text as a stream of tokens (SPARQL 1.1 Query, 19.8).
 
-The lexer accepts any text. A character that begins no terminal becomes a token of kind "other", which the parser reports.
-Its time is linear in the length of the text: what could begin a long terminal but does not is consumed whole.
+The lexer accepts any text. A character that begins no terminal becomes a token of kind "other", which the parser
+reports. Its time is linear in the length of the text: what could begin a long terminal but does not is consumed whole.
 
 It departs from the standard's longest match in two ways, both as Oxigraph does:
 
 - Keywords need no space between them, so `SELECTDISTINCT` is two tokens.
-- In an expression, `<` after an operand is a comparison, so `?t<NOW()&&?n>0` contains no IRI. To know where an expression
-  is, the lexer follows the brackets and a few keywords.
+- In an expression, `<` after an operand is a comparison, so `?t<NOW()&&?n>0` contains no IRI. To know where an
+  expression is, the lexer follows the brackets and a few keywords.
 
 Code point escapes are left alone. Oxigraph honors them in strings and IRIs only, where they cannot end the token.
 """
@@ -34,9 +34,7 @@ def _character_class(members: str) -> str:
     `re.compile` visits every code point that a class lists, and names allow most of Unicode. The negated form compiles
     several times faster, which shortens start-up.
     """
-    ranges = sorted(
-        (ord(first), ord(last or first)) for first, last in re.findall(r"\\?(.)(?:-(.))?", members)
-    )
+    ranges = sorted((ord(first), ord(last or first)) for first, last in re.findall(r"\\?(.)(?:-(.))?", members))
     excluded, start = "", 0
     for first, last in ranges:
         if start < first:
@@ -46,9 +44,7 @@ def _character_class(members: str) -> str:
 
 
 _LABEL_START = _character_class(f"{_PN_CHARS_U}0-9")
-_LABEL_REST = (
-    f"(?:{_character_class(_PN_CHARS + '.')}*{_character_class(_PN_CHARS)}|)"  # `|)` is `)?`, and faster
-)
+_LABEL_REST = f"(?:{_character_class(_PN_CHARS + '.')}*{_character_class(_PN_CHARS)}|)"  # `|)` is `)?`, and faster
 _VARNAME = _LABEL_START + _character_class(f"{_PN_CHARS_U}0-9\u00b7\u0300-\u036f\u203f-\u2040") + "*"
 _LOCAL_NAME_ESCAPE_REGEX = r"%[0-9A-Fa-f]{2}|\\[_~.\-!$&'()*+,;=/?#@%]"
 _PN_PREFIX = _character_class(_PN_BASE) + _LABEL_REST
@@ -76,8 +72,7 @@ STRING_REGEX_BY_QUOTES = {
 STRING_REGEX = "|".join(STRING_REGEX_BY_QUOTES.values())
 # A regular expression holds the GIL until it returns, so a long string is scanned in chunks.
 _STRING_CHUNK_PATTERNS = {
-    quotes: re.compile(f"(?:{inner}){{0,64}}+", re.DOTALL)
-    for quotes, inner in _STRING_CONTENT_REGEX_BY_QUOTES.items()
+    quotes: re.compile(f"(?:{inner}){{0,64}}+", re.DOTALL) for quotes, inner in _STRING_CONTENT_REGEX_BY_QUOTES.items()
 }
 _SHORT_STRING_REGEX = "|".join(
     f"{quote}(?!{quote * 2}){_STRING_CHUNK_PATTERNS[quote].pattern}{quote}" for quote in "\"'"
@@ -122,7 +117,8 @@ _KEYWORD_TEXT = """
 KEYWORDS = frozenset(_KEYWORD_TEXT.split())
 # Splits a word that turned out not to be a prefix. Keywords come first, longer ones before shorter ones.
 _JOINED_KEYWORDS_PATTERN = re.compile(
-    f"(?P<word>(?=[A-Za-z_][A-Za-z0-9_])(?ai:{'|'.join(sorted(KEYWORDS, key=len, reverse=True))})|[A-Za-z_][A-Za-z0-9_]*)"
+    f"(?P<word>(?=[A-Za-z_][A-Za-z0-9_])(?ai:{'|'.join(sorted(KEYWORDS, key=len, reverse=True))})|"
+    "[A-Za-z_][A-Za-z0-9_]*)"
     f"|(?P<number>{_NUMBER_REGEX})|(?P<symbol>[.-])|(?P<other>.)"
 )
 # An empty group after each terminal identifies its kind. With a group around the terminal, Python would enter each
@@ -142,7 +138,8 @@ PREFIXED_NAME_SEARCH_PATTERN = re.compile(
 )
 _VARIABLE_NAME_PATTERN = re.compile(_VARNAME)
 
-# What a round bracket would open at the current position. Plain integers, because an enum is slower in the lexer's loop.
+# What a round bracket would open at the current position. Plain integers, because an enum is slower in the lexer's
+# loop.
 _CONTEXT_GRAPH_PATTERN = 0  # a collection, a path or a row of VALUES
 _CONTEXT_FILTER_OR_BIND = 1  # one expression: after FILTER or BIND
 _CONTEXT_SELECT_OR_MODIFIER = 2  # any number of expressions: in SELECT, GROUP BY, HAVING or ORDER BY
@@ -187,9 +184,7 @@ def tokens(text: str, start: int = 0) -> Iterator[Token]:
             elif kind == "word":
                 context = _CONTEXT_AFTER_KEYWORD.get(lexeme.upper(), context)
             elif lexeme in _OPENING_BRACKETS:
-                outer_contexts.append(
-                    _CONTEXT_GRAPH_PATTERN if context == _CONTEXT_FILTER_OR_BIND else context
-                )
+                outer_contexts.append(_CONTEXT_GRAPH_PATTERN if context == _CONTEXT_FILTER_OR_BIND else context)
                 context = (
                     _CONTEXT_EXPRESSION
                     if lexeme == "(" and context != _CONTEXT_GRAPH_PATTERN
@@ -234,7 +229,10 @@ def _iter_longest_match_tokens(text: str, start: int) -> Iterator[Token]:
 
 
 def _scan_string(text: str, start: int) -> Token:
-    """Scan the string at `start`. An unterminated string takes the rest of the text, so that nothing is scanned twice."""
+    """Scan the string at `start`.
+
+    An unterminated string takes the rest of the text, so that nothing is scanned twice.
+    """
     for quotes, chunk_pattern in _STRING_CHUNK_PATTERNS.items():
         if text.startswith(quotes, start):
             end = start + len(quotes)

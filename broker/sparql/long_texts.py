@@ -14,7 +14,7 @@ _CHUNK_OVERLAP_CHARS = 64  # longer than any search word
 
 
 def iter_chunks(text: str, overlap: int = _CHUNK_OVERLAP_CHARS) -> Iterable[str]:
-    """Split a text into overlapping chunks, so that any substring of up to `overlap` characters lies within one chunk."""
+    """Split a text into chunks, so that any substring of up to `overlap` characters lies within one chunk."""
     if len(text) <= CHUNK_CHARS:
         return (text,)
     return (text[start : start + CHUNK_CHARS + overlap] for start in range(0, len(text), CHUNK_CHARS))
@@ -34,9 +34,7 @@ def count_occurrences(text: str, *substrings: str) -> int:
     """Return the total number of occurrences of the substrings in a text."""
     if len(text) <= CHUNK_CHARS:
         return sum(map(text.count, substrings))
-    return sum(
-        chunk.count(substring) for substring in substrings for chunk in iter_chunks(text, len(substring) - 1)
-    )
+    return sum(chunk.count(substring) for substring in substrings for chunk in iter_chunks(text, len(substring) - 1))
 
 
 def join_in_chunks(texts: Iterable[str]) -> str:
@@ -73,13 +71,11 @@ def slice_in_chunks(text: str, start: int, end: int) -> str:
     """Return `text[start:end]`, copying a long slice in chunks. The offsets must not be negative."""
     if end - start <= CHUNK_CHARS or end - start == len(text):
         return text[start:end]
-    return join_in_chunks(
-        text[offset : min(offset + CHUNK_CHARS, end)] for offset in range(start, end, CHUNK_CHARS)
-    )
+    return join_in_chunks(text[offset : min(offset + CHUNK_CHARS, end)] for offset in range(start, end, CHUNK_CHARS))
 
 
 class Utf8TextStream(io.RawIOBase):
-    """A binary file that yields a sequence of texts as UTF-8, so that Oxigraph can read them without a complete copy."""
+    """A binary file that yields a sequence of texts as UTF-8, so that Oxigraph reads them without a full copy."""
 
     def __init__(self, texts: Iterable[str]) -> None:
         self._chunks = (chunk for text in texts for chunk in iter_chunks(text, 0))
@@ -87,10 +83,6 @@ class Utf8TextStream(io.RawIOBase):
 
     def read(self, size: int = -1) -> bytes:
         """Read at most `size` bytes. Return empty bytes at the end of the stream."""
-        while (
-            not (data := self._current_chunk.read(size))
-            and size
-            and (chunk := next(self._chunks, None)) is not None
-        ):
+        while not (data := self._current_chunk.read(size)) and size and (chunk := next(self._chunks, None)) is not None:
             self._current_chunk = io.BytesIO(chunk.encode())
         return data

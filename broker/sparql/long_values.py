@@ -20,7 +20,10 @@ from .prologue import end_of_declarations
 _MIN_UPDATE_CHARS_FOR_BATCHING = 256 * 1024  # shorter texts are parsed unchanged
 _ROWS_PER_BATCH = 5_000
 _WHITESPACE_REGEX = r"[ \t\r\n]*+"
-_VALUES_ROW_REGEX = rf"(?:\({_WHITESPACE_REGEX}(?:{CONSTANT_TERM_REGEX}{_WHITESPACE_REGEX})++\)|{CONSTANT_TERM_REGEX}){_WHITESPACE_REGEX}"
+_VALUES_ROW_REGEX = (
+    rf"(?:\({_WHITESPACE_REGEX}(?:{CONSTANT_TERM_REGEX}{_WHITESPACE_REGEX})++\)|{CONSTANT_TERM_REGEX})"
+    rf"{_WHITESPACE_REGEX}"
+)
 _VALUES_KEYWORD = re.compile("(?ai:VALUES)")
 _VALUES_HEADER_PATTERN = re.compile(
     rf"{_WHITESPACE_REGEX}(?:\([^(){{}}]*+\)|[?$]\w++){_WHITESPACE_REGEX}\{{{_WHITESPACE_REGEX}"
@@ -76,20 +79,19 @@ def extract_large_values_block(sparql: str) -> tuple[str, LargeValuesBlock] | No
     assert first_row is not None, "there are rows"
     placeholder = _ROWS_PLACEHOLDER
     if first_row.group().startswith("("):
-        placeholder = f"( {_ROWS_PLACEHOLDER}{' UNDEF' * (len(_compile(CONSTANT_TERM_REGEX).findall(first_row.group())) - 1)} )"  # in normal spelling
+        # In normal spelling.
+        placeholder = (
+            f"( {_ROWS_PLACEHOLDER}{' UNDEF' * (len(_compile(CONSTANT_TERM_REGEX).findall(first_row.group())) - 1)} )"
+        )
     text = f"{sparql[:start]}{placeholder}{sparql[end:]}"
-    return (
-        (text, LargeValuesBlock(sparql[start:end], placeholder)) if _can_evaluate_in_batches(text) else None
-    )
+    return (text, LargeValuesBlock(sparql[start:end], placeholder)) if _can_evaluate_in_batches(text) else None
 
 
 def _find_row_spans(sparql: str) -> Iterator[tuple[int, int]]:
-    """Yield the start and end offsets of the rows of each VALUES block, scanning in chunks so that other threads can run."""
+    """Yield the span of the rows of each VALUES block, scanning in chunks so that other threads can run."""
     end = 0
     for offset in range(0, len(sparql), CHUNK_CHARS):
-        for keyword in _VALUES_KEYWORD.finditer(
-            sparql, max(offset, end), offset + CHUNK_CHARS + len("VALUES") - 1
-        ):
+        for keyword in _VALUES_KEYWORD.finditer(sparql, max(offset, end), offset + CHUNK_CHARS + len("VALUES") - 1):
             if keyword.start() >= end and (header := _VALUES_HEADER_PATTERN.match(sparql, keyword.end())):
                 end = header.end()
                 while rows := _compile(_SEVERAL_ROWS_REGEX).match(sparql, end):

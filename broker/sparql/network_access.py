@@ -46,9 +46,7 @@ def restrict_remote_access(sparql: str, config: SparqlConfig) -> str:
         elif token.kind == "pname":
             if _is_service_keyword_without_space(all_tokens, index):
                 _check_service_host(token, config.service_hosts)
-            elif _is_load_keyword_without_space(all_tokens, index) and not _is_host_allowed(
-                token, config.load_hosts
-            ):
+            elif _is_load_keyword_without_space(all_tokens, index) and not _is_host_allowed(token, config.load_hosts):
                 raise _build_forbidden_load_error(token)
     return replace_text_spans(sparql, changes)
 
@@ -68,7 +66,7 @@ def _find_service_or_load_target(all_tokens: list[Token], index: int) -> Token |
 
 
 def _is_service_keyword_without_space(all_tokens: list[Token], index: int) -> bool:
-    """Return whether Oxigraph could read a prefixed name as SERVICE plus a name: it precedes a brace and does not follow GRAPH."""
+    """Return whether Oxigraph could read a prefixed name as SERVICE plus a name: before a brace, not after GRAPH."""
     return (
         _SERVICE_WITHOUT_SPACE_PATTERN.match(all_tokens[index].text) is not None
         and index + 1 < len(all_tokens)
@@ -78,7 +76,7 @@ def _is_service_keyword_without_space(all_tokens: list[Token], index: int) -> bo
 
 
 def _is_load_keyword_without_space(all_tokens: list[Token], index: int) -> bool:
-    """Return whether Oxigraph could read a prefixed name as LOAD plus a name, because it is at the start of an operation."""
+    """Return whether Oxigraph could read a prefixed name as LOAD plus a name, because it starts an operation."""
     if _LOAD_WITHOUT_SPACE_PATTERN.match(all_tokens[index].text) is None:
         return False
     if index == 0 or all_tokens[index - 1].text == ";" or all_tokens[index - 1].kind == "string":
@@ -103,9 +101,7 @@ def _check_load_host(all_tokens: list[Token], index: int, hosts: Iterable[str]) 
 
 
 def _build_forbidden_load_error(target: Token | None) -> UnsupportedOperation:
-    return UnsupportedOperation(
-        f"LOAD {target.text if target else ''} is not allowed here (sparql.load_hosts)"
-    )
+    return UnsupportedOperation(f"LOAD {target.text if target else ''} is not allowed here (sparql.load_hosts)")
 
 
 def _is_host_allowed(target: Token | None, hosts: Iterable[str]) -> bool:
@@ -119,6 +115,4 @@ def _is_host_allowed(target: Token | None, hosts: Iterable[str]) -> bool:
         return False
     parts = urlsplit(target.text[1:-1])
     host = (parts.hostname or "").lower()
-    return parts.scheme in {"http", "https"} and (
-        host in allowed_hosts or parts.netloc.lower() in allowed_hosts
-    )
+    return parts.scheme in {"http", "https"} and (host in allowed_hosts or parts.netloc.lower() in allowed_hosts)

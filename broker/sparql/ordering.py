@@ -1,18 +1,19 @@
 """Rewrites that fix the order in which Oxigraph joins patterns.
 
-Oxigraph plans no joins inside EXISTS: for each row it joins `{ ?o :by ?s ; :at ?t }` from the left, whatever the row has
-bound. Its planner also ignores substitutions. But its LATERAL evaluates a pattern for each solution before it, with that
-solution's terms filled in, and is never reordered. So patterns are chained by LATERAL, the most selective first:
+Oxigraph plans no joins inside EXISTS: for each row it joins `{ ?o :by ?s ; :at ?t }` from the left, whatever the row
+has bound. Its planner also ignores substitutions. But its LATERAL evaluates a pattern for each solution before it, with
+that solution's terms filled in, and is never reordered. So patterns are chained by LATERAL, the most selective first:
 
     FILTER NOT EXISTS { ?o :by ?s ; :at ?t FILTER(?t > ?now) }
     FILTER NOT EXISTS { LATERAL { ?o :by ?s } LATERAL { ?o :at ?t } FILTER(?t > ?now) }
 
-This is exact, because the solutions of a triple pattern that agree with a row are those found with the row's terms filled
-in. Two kinds of path are exceptions, and keep their place: a path of length zero whose ends may not be nodes of the graph,
-and a path whose number of matches depends on whether its ends are bound (`tree.match_count_depends_on_bindings`).
+This is exact, because the solutions of a triple pattern that agree with a row are those found with the row's terms
+filled in. Two kinds of path are exceptions, and keep their place: a path of length zero whose ends may not be nodes of
+the graph, and a path whose number of matches depends on whether its ends are bound
+(`tree.match_count_depends_on_bindings`).
 
-`OPTIONAL { P } FILTER(!BOUND(?x))`, the negation of SPARQL 1.0, becomes `FILTER NOT EXISTS { P }` where that means the same.
-Oxigraph would otherwise compute all solutions of P for each row, only to drop the row.
+`OPTIONAL { P } FILTER(!BOUND(?x))`, the negation of SPARQL 1.0, becomes `FILTER NOT EXISTS { P }` where that means the
+same. Oxigraph would otherwise compute all solutions of P for each row, only to drop the row.
 """
 
 from __future__ import annotations
@@ -59,8 +60,8 @@ _MAX_PATTERNS_IN_LATERAL_CHAIN = 24
 class JoinOrderedQuery(NamedTuple):
     """A query rewritten so that its joins start from the variables whose values the caller will supply.
 
-    `accepts_values_block` says that their values can be given by a VALUES block at the start of the WHERE clause. Otherwise the
-    query has VALUES of its own for one of them, and they must be given as substitutions.
+    `accepts_values_block` says that their values can be given by a VALUES block at the start of the WHERE clause.
+    Otherwise the query has VALUES of its own for one of them, and they must be given as substitutions.
     """
 
     sparql: str
@@ -72,9 +73,7 @@ def order_exists_patterns(parsed: ParsedSparql[Select], rewriter: SparqlTextRewr
     _reorder_joins(parsed, rewriter, None)
 
 
-def rewrite_for_given_variables(
-    parsed: ParsedSparql[Select], given: Collection[str]
-) -> JoinOrderedQuery | None:
+def rewrite_for_given_variables(parsed: ParsedSparql[Select], given: Collection[str]) -> JoinOrderedQuery | None:
     """Reorder a query's joins to start from the `given` variables, whose values the caller will supply.
 
     Return None if the query must stay as it is.
@@ -211,15 +210,11 @@ class _JoinPlanner:
         match element:
             case OptionalPattern(group):
                 # Outside EXISTS, Oxigraph evaluates it for each solution before it, where that is exact.
-                self._plan_group_pattern(
-                    group, given if exists or given is None else frozenset(bound), exists=exists
-                )
+                self._plan_group_pattern(group, given if exists or given is None else frozenset(bound), exists=exists)
             case Minus(group):
                 self._plan_group_pattern(group, given, exists=exists)
             case UnionPattern(groups):
-                return set.intersection(
-                    *[self._plan_group_pattern(group, given, exists=exists) for group in groups]
-                )
+                return set.intersection(*[self._plan_group_pattern(group, given, exists=exists) for group in groups])
             case NamedGraphPattern(name, group):
                 # With a variable, Oxigraph would go through all graphs for each LATERAL inside.
                 outer, self._is_inside_graph_with_variable = (
@@ -289,9 +284,7 @@ class _JoinPlanner:
         return f"?{node}"
 
 
-def _can_reorder_patterns(
-    patterns: Sequence[_ReorderablePattern], bound_elsewhere: set[str], *, exists: bool
-) -> bool:
+def _can_reorder_patterns(patterns: Sequence[_ReorderablePattern], bound_elsewhere: set[str], *, exists: bool) -> bool:
     """Check that reordering these patterns as a chain of LATERAL joins leaves the results unchanged.
 
     `bound_elsewhere` are the variables that other elements of the group bind.
@@ -302,10 +295,7 @@ def _can_reorder_patterns(
     return not any(
         isinstance(pattern.subject, TripleTerm)
         or isinstance(pattern.object, TripleTerm)
-        or (
-            not path_always_matches_quad(pattern.property_path)
-            and pattern.variable_names & bound_elsewhere - nodes
-        )
+        or (not path_always_matches_quad(pattern.property_path) and pattern.variable_names & bound_elsewhere - nodes)
         or (not exists and match_count_depends_on_bindings(pattern.property_path))
         for pattern in patterns
     )
@@ -318,9 +308,7 @@ def _connected_components(
     components: list[list[_ReorderablePattern]] = []
     for pattern in patterns:
         names = pattern.variable_names - given
-        connected = [
-            component for component in components if any(names & other.variable_names for other in component)
-        ]
+        connected = [component for component in components if any(names & other.variable_names for other in component)]
         components = [component for component in components if component not in connected]
         components.append([*(other for component in connected for other in component), pattern])
     return components
@@ -368,7 +356,7 @@ def _is_equivalent_to_not_exists(
     bound_before: set[str],
     parsed: ParsedSparql[Select],
 ) -> bool:
-    """Check that `OPTIONAL { P } FILTER(!BOUND(?name))` is equivalent to `FILTER NOT EXISTS { P }` at the end of the group.
+    """Check that `OPTIONAL { P } FILTER(!BOUND(?name))` equals `FILTER NOT EXISTS { P }` at the group's end.
 
     Each variable of P, those of its filters included, must be bound by triples before P, or occur nowhere else.
     """

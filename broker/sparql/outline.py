@@ -84,9 +84,7 @@ def split_triples(block: tree.TriplesBlock) -> list[list[Fragment]] | None:
     for (subject, _, object_), verb in zip(block.triple_patterns, block.predicate_texts, strict=True):
         if isinstance(subject, tree.TripleTerm) or isinstance(object_, tree.TripleTerm):
             return None
-        triples.append(
-            [_to_fragment(subject), Fragment(tree.RDF_TYPE if verb == "a" else verb), _to_fragment(object_)]
-        )
+        triples.append([_to_fragment(subject), Fragment(tree.RDF_TYPE if verb == "a" else verb), _to_fragment(object_)])
     return triples
 
 
@@ -163,9 +161,7 @@ class _StepFinder:
             case _:
                 yield whole
 
-    def _find_nested(
-        self, opening: str, group: tree.GroupGraphPattern, graph: Fragment | None
-    ) -> Iterator[Step]:
+    def _find_nested(self, opening: str, group: tree.GroupGraphPattern, graph: Fragment | None) -> Iterator[Step]:
         for step in self.find_in_group(group, graph):
             yield replace(step, so_far=f"{opening} {{ {step.so_far} }}")
 

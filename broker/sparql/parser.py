@@ -3,12 +3,12 @@
 It is a recursive descent parser in layers, each a subclass of the one before: terms (`term_parser`), triples and paths
 (`triple_parser`), expressions (`expression_parser`), patterns and queries (`query_parser`), updates (`update_parser`).
 
-Besides the tree, parsing yields the *normal spelling* of every token: absolute IRIs instead of prefixed names, `?` for `$`,
-keywords in upper case, no comments, and one space between tokens. `SparqlTextRewriter` edits and joins these. Oxigraph reads a few
-valid spellings wrongly and refuses others, so it is only given the normal one.
+Besides the tree, parsing yields the *normal spelling* of every token: absolute IRIs instead of prefixed names, `?` for
+`$`, keywords in upper case, no comments, and one space between tokens. `SparqlTextRewriter` edits and joins these.
+Oxigraph reads a few valid spellings wrongly and refuses others, so it is only given the normal one.
 
-The parser checks the grammar. Oxigraph checks the rest, such as the scopes of variables and the insides of IRIs and strings;
-`validation` explains its refusals.
+The parser checks the grammar. Oxigraph checks the rest, such as the scopes of variables and the insides of IRIs and
+strings; `validation` explains its refusals.
 """
 
 from __future__ import annotations
@@ -50,9 +50,7 @@ class ParsedSparql(Generic[_TreeRootT_co]):
         """List the variables between two offsets, in order of first appearance."""
         end = len(self.text) if end is None else end
         return list(
-            dict.fromkeys(
-                token.text[1:] for token in self.variable_tokens if start <= token.start_offset < end
-            )
+            dict.fromkeys(token.text[1:] for token in self.variable_tokens if start <= token.start_offset < end)
         )
 
 
@@ -69,8 +67,8 @@ def parse_query(
 
     Args:
         text: The query. Check its limits with `guard` first.
-        defaults: The base IRI and the prefixes that need no declaration. None means that they are unknown: then prefixed
-            names with an undeclared prefix are accepted and keep their spelling.
+        defaults: The base IRI and the prefixes that need no declaration. None means that they are unknown: then
+            prefixed names with an undeclared prefix are accepted and keep their spelling.
         slots: If the text is the example of a shape, its `SparqlTextShape.constant_indexes_by_offset`.
 
     Raises:
@@ -99,9 +97,7 @@ def parse_query_or_where_clauses(
     if not update:
         return [parse_query(text, defaults).syntax_tree]
     return [
-        operation.where
-        for operation in parse_update(text, defaults).syntax_tree
-        if isinstance(operation, ModifyUpdate)
+        operation.where for operation in parse_update(text, defaults).syntax_tree if isinstance(operation, ModifyUpdate)
     ]
 
 
@@ -131,9 +127,7 @@ def _parse(
 
     raise_if_text_is_file_name(text)
     try:
-        return try_parse(
-            UndeclaredPrefixPolicy.KEEP_UNEXPANDED if defaults is None else UndeclaredPrefixPolicy.REFUSE
-        )
+        return try_parse(UndeclaredPrefixPolicy.KEEP_UNEXPANDED if defaults is None else UndeclaredPrefixPolicy.REFUSE)
     except SparqlSyntaxError as error:
         if len(text) > _MAX_CHARS_FOR_PARSE_RETRY:
             raise
@@ -149,7 +143,8 @@ class SparqlTextRewriter:
 
     All offsets refer to the original text.
 
-    An edit that covers earlier edits replaces them. To keep them, build its text with `text_between`, and edit from the inside out.
+    An edit that covers earlier edits replaces them. To keep them, build its text with `text_between`, and edit from the
+    inside out.
     """
 
     def __init__(self, parsed: ParsedSparql[object]) -> None:
@@ -160,9 +155,7 @@ class SparqlTextRewriter:
     def text_between(self, start: int, end: int) -> str:
         """Return the current text of the tokens between two offsets."""
         return " ".join(
-            filter(
-                None, self._token_texts[self._token_index_at_offset(start) : self._token_index_at_offset(end)]
-            )
+            filter(None, self._token_texts[self._token_index_at_offset(start) : self._token_index_at_offset(end)])
         )
 
     def replace(self, start: int, end: int, text: str) -> None:

@@ -33,7 +33,10 @@ _DECLARATION_PATTERN = re.compile(
     f"{_SPACE_OR_COMMENTS}({_DECLARATION_REGEX_TEMPLATE.format('', '', '', iri=IRI_REGEX)})"
 )
 # A regular expression without groups for all declarations at the start of a text, and the space around them.
-LEADING_DECLARATIONS_REGEX = f"(?:{_SPACE_OR_COMMENTS}(?:{_DECLARATION_REGEX_TEMPLATE.format('?:', '?:', '?:', iri=IRI_REGEX)}))*+{_SPACE_OR_COMMENTS}"
+LEADING_DECLARATIONS_REGEX = (
+    f"(?:{_SPACE_OR_COMMENTS}(?:{_DECLARATION_REGEX_TEMPLATE.format('?:', '?:', '?:', iri=IRI_REGEX)}))*+"
+    f"{_SPACE_OR_COMMENTS}"
+)
 _ASCII_PREFIX_PATTERN = re.compile(r"(?:[A-Za-z][A-Za-z0-9_-]*)?")
 _IRI_SCHEME_PATTERN = re.compile(r"<[A-Za-z][A-Za-z0-9+.-]*:")
 
@@ -51,9 +54,7 @@ class Declaration(NamedTuple):
 
 def read_declarations(text: str, start: int = 0) -> Iterator[Declaration]:
     """Yield the consecutive well-formed PREFIX, BASE and VERSION declarations from the offset `start` on."""
-    while (match := _DECLARATION_PATTERN.match(text, start)) and (
-        match[2] is None or _is_valid_prefix_name(match[2])
-    ):
+    while (match := _DECLARATION_PATTERN.match(text, start)) and (match[2] is None or _is_valid_prefix_name(match[2])):
         start = match.end()
         yield Declaration(match[2], match[3] or match[4], start)
 
@@ -80,9 +81,7 @@ def is_iri_reference(iri: str) -> bool:
 def _resolve_relative_iri(iri: str, base_iri: str) -> str | None:
     # Python's urljoin loses an empty fragment, but <r#> must stay a namespace.
     try:
-        (quad,) = pyoxigraph.parse(
-            f"<urn:s> <urn:p> {iri} .", format=pyoxigraph.RdfFormat.TURTLE, base_iri=base_iri
-        )
+        (quad,) = pyoxigraph.parse(f"<urn:s> <urn:p> {iri} .", format=pyoxigraph.RdfFormat.TURTLE, base_iri=base_iri)
     except (SyntaxError, ValueError):
         return None
     return str(quad.object)
@@ -97,7 +96,8 @@ def _is_valid_prefix_name(name: str) -> bool:
 class Prologue:
     """The base IRI and the prefixes that are in force at some point of a text.
 
-    Prologues are compared by identity. Use `Prologue.get_cached` for one that is a key of caches, and `copy` before changing it.
+    Prologues are compared by identity. Use `Prologue.get_cached` for one that is a key of caches, and `copy` before
+    changing it.
     """
 
     def __init__(self, base_iri: str | None = None, prefixes: Mapping[str, str] | None = None) -> None:

@@ -30,9 +30,7 @@ from .tree import (
 from .triple_parser import SUBJECT_OR_OBJECT_START_TOKENS
 
 QUERY_KEYWORDS = frozenset({"SELECT", "ASK", "CONSTRUCT", "DESCRIBE"})
-UPDATE_KEYWORDS = frozenset(
-    {"INSERT", "DELETE", "LOAD", "CLEAR", "DROP", "CREATE", "COPY", "MOVE", "ADD", "WITH"}
-)
+UPDATE_KEYWORDS = frozenset({"INSERT", "DELETE", "LOAD", "CLEAR", "DROP", "CREATE", "COPY", "MOVE", "ADD", "WITH"})
 _GROUP_OR_ORDER_KEY_START_TOKENS = CONSTRAINT_START_TOKENS | {"variable"}
 _SOLUTION_MODIFIER_KEYWORDS = frozenset({"GROUP", "HAVING", "ORDER", "LIMIT", "OFFSET"})
 
@@ -98,9 +96,7 @@ class QueryParser(ExpressionParser):
 
     def _read_union(self) -> UnionPattern:
         if self.lookahead == "SELECT":
-            self.raise_syntax_error(
-                self.token.start_offset, "a nested SELECT needs braces of its own: { SELECT … }"
-            )
+            self.raise_syntax_error(self.token.start_offset, "a nested SELECT needs braces of its own: { SELECT … }")
         if self.lookahead in _SOLUTION_MODIFIER_KEYWORDS and self.token.text.isupper():
             self.raise_syntax_error(self.token.start_offset, f"{self.lookahead} belongs after the closing }}")
         if self.lookahead != "{":
@@ -112,9 +108,7 @@ class QueryParser(ExpressionParser):
 
     def _read_filter(self, group: GroupGraphPattern) -> Filter:
         after_triples = (
-            bool(group.elements)
-            and isinstance(group.elements[-1], TriplesBlock)
-            and self.previous_token.text != "."
+            bool(group.elements) and isinstance(group.elements[-1], TriplesBlock) and self.previous_token.text != "."
         )
         start = self.consume().start_offset
         expression = self.read_constraint()
@@ -169,9 +163,7 @@ class QueryParser(ExpressionParser):
                 rows.append(row)
             if has_rows:
                 self.expect(")", f") after the row's {len(names)} value{'s' * (len(names) != 1)}")
-        return Values(
-            frozenset(names), frozenset(always_bound), rows if len(rows) <= MAX_STORED_VALUES_ROWS else None
-        )
+        return Values(frozenset(names), frozenset(always_bound), rows if len(rows) <= MAX_STORED_VALUES_ROWS else None)
 
     def _read_values_block_entry(self) -> SubjectOrObject:
         if self.lookahead in IRI_START_TOKENS:
@@ -253,12 +245,8 @@ class QueryParser(ExpressionParser):
         if self.accept("*"):
             select.star_text_span = (self.previous_token.start_offset, self.previous_token.end_offset)
             return
-        while (
-            not select.describe_targets or self.lookahead == "variable" or self.lookahead in IRI_START_TOKENS
-        ):
-            select.describe_targets.append(
-                self.read_variable() if self.lookahead == "variable" else self.read_iri()
-            )
+        while not select.describe_targets or self.lookahead == "variable" or self.lookahead in IRI_START_TOKENS:
+            select.describe_targets.append(self.read_variable() if self.lookahead == "variable" else self.read_iri())
 
     def _read_construct_template(self) -> GroupGraphPattern:
         template = GroupGraphPattern(start_offset=self.expect("{").start_offset)

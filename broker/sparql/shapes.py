@@ -1,11 +1,11 @@
 """Shapes: SPARQL texts without their constants, which serve as cache keys.
 
-One regular expression splits a text into its constants (strings, numbers, IRIs and comments) and the rest, at a tenth of the
-lexer's cost. Work that depends only on the rest is then cached by shape.
+One regular expression splits a text into its constants (strings, numbers, IRIs and comments) and the rest, at a tenth
+of the lexer's cost. Work that depends only on the rest is then cached by shape.
 
-The regular expression knows no grammar, and can be wrong: in `?t<NOW()&&?n>0` it sees an IRI, and in `"5"^^ <iri>` it takes a
-datatype for a constant. So each new shape is checked once against the lexer. A text whose shape fails the check has no shape,
-and callers take their general path with the original text.
+The regular expression knows no grammar, and can be wrong: in `?t<NOW()&&?n>0` it sees an IRI, and in `"5"^^ <iri>` it
+takes a datatype for a constant. So each new shape is checked once against the lexer. A text whose shape fails the check
+has no shape, and callers take their general path with the original text.
 """
 
 from __future__ import annotations
@@ -23,8 +23,8 @@ from .tree import RDF_TYPE
 # Longer texts are rarely sent again, and caches must stay small.
 MAX_CACHEABLE_TEXT_CHARS = 4096
 _LEADING_DECLARATIONS_PATTERN = re.compile(LEADING_DECLARATIONS_REGEX)
-# The leading character class lets Python skip ahead quickly; each alternative then looks back at the character it found.
-# A number counts only where nothing else can be meant: after a space, a comma or a bracket, and before the like.
+# The leading character class lets Python skip ahead quickly; each alternative then looks back at the character it
+# found. A number counts only where nothing else can be meant: after a space, a comma or a bracket, and before the like.
 _CONSTANT_TERM_PATTERN = re.compile(
     r"""(["'<#^\-.0-9](?:"""
     + "|".join(
@@ -51,8 +51,9 @@ _first_character = itemgetter(0)
 class SparqlTextShape(NamedTuple):
     """A SPARQL text without its constants. The leading declarations are preserved.
 
-    `text_without_constants` is the rest of the text, with a NUL for each constant. `constant_kinds` has one item for each:
-    `"`, `<`, `0`, `-` (a negative number) or `#`. A datatype is not a constant: its item is its own text, `^^<iri>`.
+    `text_without_constants` is the rest of the text, with a NUL for each constant. `constant_kinds` has one item for
+    each: `"`, `<`, `0`, `-` (a negative number) or `#`. A datatype is not a constant: its item is its own text,
+    `^^<iri>`.
     """
 
     prologue_text: str
@@ -74,9 +75,7 @@ class SparqlTextShape(NamedTuple):
 
     def build_example_text(self) -> str:
         """Build a SPARQL text with dummy constants, to parse in place of all texts that differ only in constants."""
-        return self.fill_in_constants(
-            _EXAMPLE_CONSTANT_BY_KIND.get(kind, kind) for kind in self.constant_kinds
-        )
+        return self.fill_in_constants(_EXAMPLE_CONSTANT_BY_KIND.get(kind, kind) for kind in self.constant_kinds)
 
     def constant_spans(self) -> Iterator[tuple[int, int, int]]:
         """Yield the start offset, end offset and index of each constant in the text from `build_example_text`."""
@@ -92,9 +91,7 @@ class SparqlTextShape(NamedTuple):
     def constant_indexes_by_offset(self) -> dict[int, int]:
         """Map the offset of each IRI, string and number in the text from `build_example_text` to its index."""
         return {
-            start: number
-            for start, _, number in self.constant_spans()
-            if self.constant_kinds[number][0] not in "#^"
+            start: number for start, _, number in self.constant_spans() if self.constant_kinds[number][0] not in "#^"
         }
 
 
@@ -146,11 +143,7 @@ def _split_constants(text: str) -> tuple[SparqlTextShape, tuple[str, ...]] | Non
 @lru_cache(maxsize=2048)
 def _constants_match_lexer_tokens(candidate: SparqlTextShape) -> bool:
     """Check that each constant cut out of a SPARQL text is a whole token, and no datatype or declaration."""
-    ends = {
-        start: end
-        for start, end, number in candidate.constant_spans()
-        if candidate.constant_kinds[number] != "#"
-    }
+    ends = {start: end for start, end, number in candidate.constant_spans() if candidate.constant_kinds[number] != "#"}
     example = candidate.build_example_text()
     previous = ""
     expected_end = None

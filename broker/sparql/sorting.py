@@ -1,9 +1,9 @@
 """The workaround for ORDER BY over values that cannot be compared with each other, which aborts Oxigraph's process.
 
-Oxigraph compares such values by their text, so 9 < 10 < "5" < 9, and Rust's sort aborts when it notices the cycle. Numbers
-among strings cause this, and so do times with a zone among times without one. So queries that sort run in a reader process,
-and if that process aborts, the query is repeated with its values sorted by kind first. This is not the default because it is
-slower, and because it separates dates from the times between them.
+Oxigraph compares such values by their text, so 9 < 10 < "5" < 9, and Rust's sort aborts when it notices the cycle.
+Numbers among strings cause this, and so do times with a zone among times without one. So queries that sort run in a
+reader process, and if that process aborts, the query is repeated with its values sorted by kind first. This is not the
+default because it is slower, and because it separates dates from the times between them.
 """
 
 from __future__ import annotations

@@ -48,9 +48,7 @@ class TermParser:
         self.text = text
         self.prologue = defaults.copy()
         self.token_start_offsets: list[int] = []  # the offset of each token that was taken
-        self.normalized_token_texts: list[
-            str
-        ] = []  # its normal spelling; empty if it was merged into an earlier piece
+        self.normalized_token_texts: list[str] = []  # its normal spelling; empty if it was merged into an earlier piece
         self.variable_tokens: list[Token] = []  # every occurrence, outside the quad blocks of updates
         self.graph_names: dict[str, str | Constant] = {}  # what follows the keyword GRAPH
         self.syntax_extensions: set[SyntaxExtension] = set()
@@ -58,9 +56,7 @@ class TermParser:
         self.lookahead = "end"  # of `token`: a keyword in upper case, a symbol, or else the token's kind
         self._constant_indexes_by_offset = slots
         self._undeclared_prefix_policy = undeclared
-        self._remaining_prefix_expansion_chars = (
-            _MAX_PREFIX_EXPANSION_FACTOR * len(text) + _BASE_PREFIX_EXPANSION_CHARS
-        )
+        self._remaining_prefix_expansion_chars = _MAX_PREFIX_EXPANSION_FACTOR * len(text) + _BASE_PREFIX_EXPANSION_CHARS
         self._token_stream: Iterator[Token] = iter(())
         self._pushed_back_tokens: list[Token] = []  # the next one last
         self.read_prologue()
@@ -73,18 +69,14 @@ class TermParser:
             self._check_declared_iris()
         self.seek(self.prologue.apply_declarations(self.text, self.token.start_offset))
         if self.lookahead in {"PREFIX", "BASE", "VERSION"}:
-            form = {"PREFIX": "PREFIX name: <IRI>", "BASE": "BASE <IRI>", "VERSION": 'VERSION "1.2"'}[
-                self.lookahead
-            ]
+            form = {"PREFIX": "PREFIX name: <IRI>", "BASE": "BASE <IRI>", "VERSION": 'VERSION "1.2"'}[self.lookahead]
             self.raise_syntax_error(self.token.start_offset, f"this declaration is malformed; write {form}")
 
     def _check_declared_iris(self) -> None:
         # Oxigraph does not see these. After an invalid BASE, relative IRIs would silently get the default base.
         for declaration in read_declarations(self.text, self.token.start_offset):
             if declaration.iri is not None and not is_iri_reference(declaration.iri):
-                self.raise_syntax_error(
-                    declaration.end_offset - len(declaration.iri), "this IRI is not valid"
-                )
+                self.raise_syntax_error(declaration.end_offset - len(declaration.iri), "this IRI is not valid")
 
     def seek(self, offset: int) -> None:
         """Continue with the token at `offset`, which must lie outside any expression."""
@@ -120,9 +112,7 @@ class TermParser:
             return False
         for length in range(1, min(len(prefix), _MAX_KEYWORD_CHARS_BEFORE_PREFIX) + 1):
             words = list(tokens(prefix[:length]))
-            if prefix[length:] in self.prologue.prefixes and all(
-                word.text.upper() in KEYWORDS for word in words
-            ):
+            if prefix[length:] in self.prologue.prefixes and all(word.text.upper() in KEYWORDS for word in words):
                 moved = [
                     word._replace(
                         start_offset=token.start_offset + word.start_offset,
@@ -148,9 +138,7 @@ class TermParser:
             and token.kind == "number"
             and token.start_offset - 1 in self._constant_indexes_by_offset
         ):
-            self.normalized_token_texts.append(
-                ""
-            )  # the placeholder of the minus sign stands for the whole number
+            self.normalized_token_texts.append("")  # the placeholder of the minus sign stands for the whole number
         else:
             self.normalized_token_texts.append(self.lookahead if token.kind == "word" else token.text)
         self._advance()
@@ -218,9 +206,7 @@ class TermParser:
             self._remaining_prefix_expansion_chars -= len(self.normalized_token_texts[-1])
             if self._remaining_prefix_expansion_chars < 0:
                 raise QueryTooComplex("the text is too long when its prefixed names are written in full")
-        return Constant(
-            TermKind.IRI, self.normalized_token_texts[-1], token.start_offset, token.end_offset, slot
-        )
+        return Constant(TermKind.IRI, self.normalized_token_texts[-1], token.start_offset, token.end_offset, slot)
 
     def read_graph_name(self) -> str | Constant:
         """Read the variable or the IRI after GRAPH."""
@@ -233,8 +219,7 @@ class TermParser:
     def at_signed_number(self) -> bool:
         """Check whether the current token is a sign that belongs to the number after it."""
         return (
-            self.lookahead in {"+", "-"}
-            and _NUMBER_START_PATTERN.match(self.text, self.token.end_offset) is not None
+            self.lookahead in {"+", "-"} and _NUMBER_START_PATTERN.match(self.text, self.token.end_offset) is not None
         )
 
     def read_literal(self) -> Constant:
@@ -253,12 +238,8 @@ class TermParser:
             )
         if self.lookahead in {"TRUE", "FALSE"}:
             self.consume()
-            self.normalized_token_texts[-1] = self.normalized_token_texts[
-                -1
-            ].lower()  # Oxigraph refuses upper case
-            return Constant(
-                TermKind.BOOLEAN, self.normalized_token_texts[-1], start, self.previous_token.end_offset
-            )
+            self.normalized_token_texts[-1] = self.normalized_token_texts[-1].lower()  # Oxigraph refuses upper case
+            return Constant(TermKind.BOOLEAN, self.normalized_token_texts[-1], start, self.previous_token.end_offset)
         if self.at_signed_number():
             self.consume()
             self.consume()

@@ -1,7 +1,7 @@
 """The workaround for Oxigraph's reordering of sums.
 
-Oxigraph's optimizer treats `+` as commutative and sorts its operands by a hash. Its evaluator can add a duration to a time,
-but not a time to a duration. So whether `?seen + ?ttl` has a value depends on the names of the variables.
+Oxigraph's optimizer treats `+` as commutative and sorts its operands by a hash. Its evaluator can add a duration to a
+time, but not a time to a duration. So whether `?seen + ?ttl` has a value depends on the names of the variables.
 
 Subtraction keeps its order, so a sum that may involve a time is written without `+`:
 
@@ -9,9 +9,9 @@ Subtraction keeps its order, so a sum that may involve a time is written without
     duration + time      time - -(duration)
     ?a + ?b              IF(isNumeric(?a), ?a + ?b, COALESCE(?a - -(?b), ?b - -(?a)))
 
-The last form repeats its operands, which would grow exponentially in a long sum. So repetition stops at `_MAX_OPERAND_COPIES`, and the
-rest of the sum assumes that the time comes first. Only a sum that has more than three stored durations before its time is
-affected; it has no value.
+The last form repeats its operands, which would grow exponentially in a long sum. So repetition stops at
+`_MAX_OPERAND_COPIES`, and the rest of the sum assumes that the time comes first. Only a sum that has more than three
+stored durations before its time is affected; it has no value.
 """
 
 from __future__ import annotations
@@ -47,10 +47,7 @@ class _StaticType(Enum):
 
 _TYPE_BY_FUNCTION_OR_DATATYPE = {
     **{f"<{XSD}{name}>": _StaticType.TIME for name in ("dateTime", "dateTimeStamp", "date", "time")},
-    **{
-        f"<{XSD}{name}>": _StaticType.DURATION
-        for name in ("duration", "dayTimeDuration", "yearMonthDuration")
-    },
+    **{f"<{XSD}{name}>": _StaticType.DURATION for name in ("duration", "dayTimeDuration", "yearMonthDuration")},
     **dict.fromkeys(("NOW", "ADJUST"), _StaticType.TIME),
     "TIMEZONE": _StaticType.DURATION,
     **dict.fromkeys(("STRDT", "OBJECT"), _StaticType.UNKNOWN),
@@ -78,9 +75,7 @@ class DateTimeSumRewriter:
 
     def rewrite_if_time_sum(self, expression: Expression) -> None:
         """If an expression may add a duration to a time, rewrite it as a subtraction, which Oxigraph cannot reorder."""
-        copies = max(
-            (self._duplication_counts_by_expression[child] for child in expression.children), default=1
-        )
+        copies = max((self._duplication_counts_by_expression[child] for child in expression.children), default=1)
         if isinstance(expression, Exists) or (
             isinstance(expression, FunctionCall) and expression.name in VOLATILE_FUNCTIONS
         ):

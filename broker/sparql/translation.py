@@ -1,7 +1,7 @@
 """The translation of a query into the text that Oxigraph evaluates.
 
-Every query and every WHERE clause passes through here once on its way to Oxigraph. The result is the normal spelling (see
-`parser`) with all rewrites applied. Each rewrite preserves the meaning that the standard gives the text:
+Every query and every WHERE clause passes through here once on its way to Oxigraph. The result is the normal spelling
+(see `parser`) with all rewrites applied. Each rewrite preserves the meaning that the standard gives the text:
 
 - `ordering` joins the patterns inside EXISTS from what is bound.
 - `columns` fixes the order of `SELECT *`, and lets a column use an earlier one.
@@ -71,11 +71,7 @@ def translate_query_for_oxigraph(sparql: str, defaults: Prologue) -> TranslatedQ
 
 def translate_pattern_for_oxigraph(pattern: str) -> str:
     """Rewrite a group graph pattern with full IRIs, such as an update's WHERE clause, to avoid Oxigraph's bugs."""
-    return (
-        translate_query_for_oxigraph(f"ASK {pattern}", Prologue.get_cached())
-        .build_text()
-        .removeprefix("ASK ")
-    )
+    return translate_query_for_oxigraph(f"ASK {pattern}", Prologue.get_cached()).build_text().removeprefix("ASK ")
 
 
 @lru_cache(maxsize=1024)
@@ -89,9 +85,7 @@ def _translate_query_shape(
     try:
         return placeholders.split_at_constants(
             _apply_oxigraph_workarounds(
-                parse_query(
-                    query_shape.build_example_text(), defaults, query_shape.constant_indexes_by_offset()
-                )
+                parse_query(query_shape.build_example_text(), defaults, query_shape.constant_indexes_by_offset())
             )
         )
     except SparqlSyntaxError:
@@ -106,9 +100,7 @@ def _apply_oxigraph_workarounds(parsed: ParsedSparql[Select]) -> str:
         if isinstance(node, FunctionCall) and node.name == "NOW":
             rewriter.replace(node.start_offset, node.end_offset, f"( {_NOW_PLACEHOLDER} )")
     columns, sums = SelectAliasInliner(parsed, rewriter), DateTimeSumRewriter(rewriter)
-    for node in walk(
-        parsed.syntax_tree, services=False
-    ):  # another endpoint evaluates those, and needs no workarounds
+    for node in walk(parsed.syntax_tree, services=False):  # another endpoint evaluates those, and needs no workarounds
         if isinstance(node, Expression):
             columns.replace_alias_with_expression(node)
             sums.rewrite_if_time_sum(node)

@@ -48,8 +48,8 @@ class TermKind(Enum):
 class Constant:
     """An RDF term in a SPARQL text. `text` is its normalized spelling, with absolute IRIs.
 
-    If a shape was parsed and the term is one of its constants, `placeholder_index` is the constant's number, and `text` has a placeholder.
-    Terms that the syntax implies, such as the `rdf:first` of a collection, have the offsets -1.
+    If a shape was parsed and the term is one of its constants, `placeholder_index` is the constant's number, and `text`
+    has a placeholder. Terms that the syntax implies, such as the `rdf:first` of a collection, have the offsets -1.
     """
 
     kind: TermKind
@@ -341,7 +341,10 @@ class TriplesBlock:
 
 @dataclass(slots=True)
 class Filter:
-    """A FILTER, with the dot that may follow it. `follows_triples_without_dot` says that no dot ends the triples before it."""
+    """A FILTER, with the dot that may follow it.
+
+    `follows_triples_without_dot` says that no dot ends the triples before it.
+    """
 
     expression: Expression
     start_offset: int = 0
@@ -502,10 +505,7 @@ class Select:
     @property
     def is_construct_where(self) -> bool:
         """Whether the query is the short form of CONSTRUCT, whose pattern is also its template."""
-        return (
-            self.construct_template is not None
-            and self.construct_template.end_offset == self.where_end_offset
-        )
+        return self.construct_template is not None and self.construct_template.end_offset == self.where_end_offset
 
     @property
     def has_limit_or_offset(self) -> bool:
@@ -523,9 +523,7 @@ class Select:
     @property
     def functions_outside_where(self) -> set[str]:
         """The functions and aggregates that the query calls outside the WHERE clause."""
-        return set().union(
-            *(expression.called_function_names for expression in self.expressions_outside_where)
-        )
+        return set().union(*(expression.called_function_names for expression in self.expressions_outside_where))
 
     @property
     def is_aggregate(self) -> bool:
@@ -642,11 +640,7 @@ def variables_in_scope(node: TreeNode) -> set[str]:
         case NamedGraphPattern(str(name), group):
             return {name} | variables_in_scope(group)
         case Select():
-            return (
-                variables_in_scope(node.where)
-                if node.star_text_span
-                else {item.variable for item in node.columns}
-            )
+            return variables_in_scope(node.where) if node.star_text_span else {item.variable for item in node.columns}
         case Filter() | Minus():
             return set()
     return set().union(*map(variables_in_scope, children_of(node)))

@@ -23,9 +23,7 @@ from .tree import (
     variables_of_triple,
 )
 
-SUBJECT_OR_OBJECT_START_TOKENS = (
-    IRI_START_TOKENS | LITERAL_START_TOKENS | {"variable", "bnode", "[", "(", "<<", "<<("}
-)
+SUBJECT_OR_OBJECT_START_TOKENS = IRI_START_TOKENS | LITERAL_START_TOKENS | {"variable", "bnode", "[", "(", "<<", "<<("}
 _PREDICATE_START_TOKENS = IRI_START_TOKENS | {"variable", "a"}
 _PATH_START_TOKENS = _PREDICATE_START_TOKENS | {"^", "!", "("}
 _ERROR_EXCERPT_CHARS = 40
@@ -39,7 +37,7 @@ _RDF_FIRST, _RDF_REST, _RDF_NIL, _RDF_REIFIES = map(_rdf_vocabulary_iri, ("first
 
 
 class TripleParser(TermParser):
-    """The parser layer that reads triples, expanding collections, bracketed blank nodes and reifiers into plain triples."""
+    """The parser layer for triples, which expands collections, `[ ]` and reifiers into plain triples."""
 
     is_in_template_or_data = False  # templates and data have no property paths
     _blank_node_count = 0
@@ -82,7 +80,7 @@ class TripleParser(TermParser):
         """Append a parsed triple pattern to the block `into`. `verb` is the text of its predicate or path."""
         into.add(subject, path, object_, verb)
 
-    def name_blank_node(self, label: str | None, offset: int) -> str:  # noqa: ARG002 - for subclasses, which refuse some
+    def name_blank_node(self, label: str | None, offset: int) -> str:
         """Return the name of a blank node at `offset`: its label, or a new name."""
         self._blank_node_count += 1
         return label or f"_:[{self._blank_node_count}]"
@@ -123,9 +121,7 @@ class TripleParser(TermParser):
                 head = cell
             else:
                 self.add_triple(into, last, PredicatePath(_RDF_REST), cell, _RDF_REST.text)
-            self.add_triple(
-                into, cell, PredicatePath(_RDF_FIRST), self.read_subject_or_object(into), _RDF_FIRST.text
-            )
+            self.add_triple(into, cell, PredicatePath(_RDF_FIRST), self.read_subject_or_object(into), _RDF_FIRST.text)
             last = cell
         if last is not None:
             self.add_triple(into, last, PredicatePath(_RDF_REST), _RDF_NIL, _RDF_REST.text)
@@ -141,16 +137,12 @@ class TripleParser(TermParser):
             start <= offset < self.previous_token.end_offset for offset in self._constant_indexes_by_offset
         ):
             return term
-        return Constant(
-            TermKind.TRIPLE, self.normalized_text_since(first_piece), start, self.previous_token.end_offset
-        )
+        return Constant(TermKind.TRIPLE, self.normalized_text_since(first_piece), start, self.previous_token.end_offset)
 
     def _read_quoted_triple_content(self, into: TriplesBlock) -> TripleTerm:
         subject = self.read_subject_or_object(into)
         predicate = self._read_predicate()
-        return TripleTerm(
-            frozenset(variables_of_triple((subject, predicate, self.read_subject_or_object(into))))
-        )
+        return TripleTerm(frozenset(variables_of_triple((subject, predicate, self.read_subject_or_object(into)))))
 
     def _read_reifier(self, triple: TripleTerm, into: TriplesBlock) -> SubjectOrObject:
         """Read an optional `~ name`, and return the node that reifies `triple`."""
@@ -187,25 +179,19 @@ class TripleParser(TermParser):
             if not self._is_at_predicate():
                 return
 
-    def _read_object(
-        self, subject: SubjectOrObject, path: PropertyPath, verb: str, into: TriplesBlock
-    ) -> None:
+    def _read_object(self, subject: SubjectOrObject, path: PropertyPath, verb: str, into: TriplesBlock) -> None:
         if self.lookahead not in SUBJECT_OR_OBJECT_START_TOKENS:
             self.raise_expected("an object: a variable, an IRI or a literal")
         object_ = self.read_subject_or_object(into)
         self.add_triple(into, subject, path, object_, verb)
         while self.lookahead in {"~", "{|"}:
-            reifier = self._read_reifier(
-                TripleTerm(frozenset(variables_of_triple((subject, path, object_)))), into
-            )
+            reifier = self._read_reifier(TripleTerm(frozenset(variables_of_triple((subject, path, object_)))), into)
             if self.accept("{|"):
                 self._read_property_list(reifier, into)
                 self.expect("|}")
 
     def _is_at_predicate(self) -> bool:
-        return self.lookahead in (
-            _PREDICATE_START_TOKENS if self.is_in_template_or_data else _PATH_START_TOKENS
-        )
+        return self.lookahead in (_PREDICATE_START_TOKENS if self.is_in_template_or_data else _PATH_START_TOKENS)
 
     def _read_predicate(self) -> PredicatePath:
         if self.lookahead == "variable":
@@ -256,6 +242,4 @@ class TripleParser(TermParser):
             self._read_predicate_iri()
         if is_bracketed:
             self.expect(")", "| or )")
-        return NegatedPropertySet(
-            has_forward_predicates=not all(inverted), has_inverse_predicates=any(inverted)
-        )
+        return NegatedPropertySet(has_forward_predicates=not all(inverted), has_inverse_predicates=any(inverted))

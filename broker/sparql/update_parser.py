@@ -47,9 +47,7 @@ class UpdateParser(QueryParser):
         """Read a whole SPARQL update and return its operations. Declarations may stand between them."""
         operations: list[UpdateOperation] = []
         self._earlier_blank_node_labels = set()
-        if (
-            self.accept(";") and self.lookahead != "end"
-        ):  # Oxigraph accepts a request that is only a semicolon
+        if self.accept(";") and self.lookahead != "end":  # Oxigraph accepts a request that is only a semicolon
             self.raise_syntax_error(self.previous_token.start_offset, "there is no operation before this ;")
         while self.lookahead != "end":
             operations.append(self._read_operation())
@@ -79,9 +77,7 @@ class UpdateParser(QueryParser):
             self.raise_expected("DATA or a template in braces")
         return self._read_delete_insert_where(keyword, start, None)
 
-    def _read_delete_insert_where(
-        self, keyword: str, start: int, with_graph: Constant | None
-    ) -> ModifyUpdate:
+    def _read_delete_insert_where(self, keyword: str, start: int, with_graph: Constant | None) -> ModifyUpdate:
         base = self.prologue.base_declaration
         if keyword == "DELETE" and self.accept("WHERE"):
             pattern_start = self.token.start_offset
@@ -97,9 +93,7 @@ class UpdateParser(QueryParser):
             graphs.append(self.read_iri())
         if self.lookahead in {"end", ";"}:
             alternative = "" if delete and insert else f", or write {keyword} DATA"
-            self.raise_syntax_error(
-                start, f"{keyword} {{ … }} needs a pattern: add WHERE {{ … }}{alternative}"
-            )
+            self.raise_syntax_error(start, f"{keyword} {{ … }} needs a pattern: add WHERE {{ … }}{alternative}")
         self.expect("WHERE")
         return ModifyUpdate(delete, insert, self.read_group_pattern(), base, with_graph, using, using_named)
 
@@ -116,9 +110,7 @@ class UpdateParser(QueryParser):
         if keyword == "CREATE":
             return GraphUpdate(keyword, silent, self._read_graph_reference("GRAPH"))
         if keyword in {"CLEAR", "DROP"}:
-            return GraphUpdate(
-                keyword, silent, self._read_graph_reference("GRAPH", "DEFAULT", "NAMED", "ALL")
-            )
+            return GraphUpdate(keyword, silent, self._read_graph_reference("GRAPH", "DEFAULT", "NAMED", "ALL"))
         origin = (
             self._read_graph_reference("GRAPH", "DEFAULT")
             if self.lookahead in {"GRAPH", "DEFAULT"}
@@ -174,9 +166,7 @@ class UpdateParser(QueryParser):
     def _read_quad_block_triples(self) -> None:
         while self.lookahead in SUBJECT_OR_OBJECT_START_TOKENS:
             if self.lookahead in LITERAL_START_TOKENS:
-                self.raise_syntax_error(
-                    self.token.start_offset, "a literal cannot be the subject of a triple"
-                )
+                self.raise_syntax_error(self.token.start_offset, "a literal cannot be the subject of a triple")
             self.read_subject_triples(TriplesBlock())
             if not self.accept("."):
                 if self.lookahead in SUBJECT_OR_OBJECT_START_TOKENS:
@@ -202,10 +192,7 @@ class UpdateParser(QueryParser):
         """Append a triple pattern of a WHERE clause to `into`. In data or a template, collect TriG text instead."""
         if self._open_quad_block is None:
             super().add_triple(into, subject, path, object_, verb)
-        elif (
-            len(self.normalized_token_texts) - self._open_quad_block.first_token_index
-            >= _TOKENS_PER_TRIG_CHUNK
-        ):
+        elif len(self.normalized_token_texts) - self._open_quad_block.first_token_index >= _TOKENS_PER_TRIG_CHUNK:
             self._flush_tokens_to_trig_chunk(self._open_quad_block)
 
     def read_variable(self) -> str:
@@ -214,10 +201,10 @@ class UpdateParser(QueryParser):
             return super().read_variable()
         if self._open_quad_block.clause_keywords.endswith("DATA"):
             keyword = self._open_quad_block.clause_keywords.split()[0]
-            reason = f"{self._open_quad_block.clause_keywords} cannot have variables; write {keyword} {{ … }} WHERE {{ … }}"
-            self.raise_syntax_error(
-                self.token.start_offset, f"{reason}, or give {self.token.text:.40} a value"
+            reason = (
+                f"{self._open_quad_block.clause_keywords} cannot have variables; write {keyword} {{ … }} WHERE {{ … }}"
             )
+            self.raise_syntax_error(self.token.start_offset, f"{reason}, or give {self.token.text:.40} a value")
         name = self.consume().text[1:]
         self.normalized_token_texts[-1] = placeholders.for_variable(name)
         return name
@@ -228,17 +215,13 @@ class UpdateParser(QueryParser):
         See notes 8 and 9 of the SPARQL 1.1 grammar.
         """
         if self._open_quad_block is not None and self._open_quad_block.clause_keywords.startswith("DELETE"):
-            self.raise_syntax_error(
-                offset, "DELETE cannot name a blank node; match it with a variable in WHERE"
-            )
+            self.raise_syntax_error(offset, "DELETE cannot name a blank node; match it with a variable in WHERE")
         if (
             self._open_quad_block is not None
             and self._open_quad_block.clause_keywords == "INSERT DATA"
             and label is not None
         ):
             if label in self._earlier_blank_node_labels:
-                self.raise_syntax_error(
-                    offset, f"the blank node {label:.40} is already used in an earlier operation"
-                )
+                self.raise_syntax_error(offset, f"the blank node {label:.40} is already used in an earlier operation")
             self._open_quad_block.blank_node_labels.add(label)
         return super().name_blank_node(label, offset)

@@ -1,7 +1,7 @@
 """The mistakes that the parser accepts and Oxigraph refuses: invalid terms, and misused variables.
 
-Oxigraph's positions refer to the translated text, and its messages list grammar rules. So the cause is looked for again in the
-client's own text. This happens only after a refusal, so a valid text costs nothing.
+Oxigraph's positions refer to the translated text, and its messages list grammar rules. So the cause is looked for again
+in the client's own text. This happens only after a refusal, so a valid text costs nothing.
 """
 
 from __future__ import annotations
@@ -40,9 +40,7 @@ from .tree import (
 )
 
 # Among the things that Oxigraph "expected" are a few whole sentences, such as "Duplicated variable name in SELECT".
-_OXIGRAPH_ERROR_SENTENCE_PATTERN = re.compile(
-    r"(?:expected |of |, )([A-Z\\][A-Za-z]*(?: [A-Za-z\\*()]+){2,})(?=, |$)"
-)
+_OXIGRAPH_ERROR_SENTENCE_PATTERN = re.compile(r"(?:expected |of |, )([A-Z\\][A-Za-z]*(?: [A-Za-z\\*()]+){2,})(?=, |$)")
 _OXIGRAPH_ERROR_POSITION_PATTERN = re.compile(r"^Parser error[^:]*: | \(line \d+\)$")
 _PLACEHOLDER_IRI_PATTERN = re.compile(f"{placeholders.IRI_NAMESPACE}(?:variable:)?")
 _MAX_ERROR_REASON_CHARS = 200
@@ -60,9 +58,7 @@ def check_syntax(sparql: str, defaults: Prologue, *, update: bool) -> None:
         if update:
             _check_update_syntax(sparql, defaults)
         else:
-            _check_syntax_in_oxigraph(
-                translate_query_for_oxigraph(sparql, defaults).build_text(), defaults.base_iri
-            )
+            _check_syntax_in_oxigraph(translate_query_for_oxigraph(sparql, defaults).build_text(), defaults.base_iri)
     except SyntaxError as error:
         raise explain_oxigraph_syntax_error(sparql, defaults, str(error), update=update) from error
 
@@ -81,7 +77,8 @@ def _check_update_syntax(sparql: str, defaults: Prologue) -> None:
 
 
 def _check_syntax_in_oxigraph(query: str, base_iri: str | None) -> None:
-    # Oxigraph refuses a substitution for an unknown variable after it has parsed the query, and before it evaluates any of it.
+    # Oxigraph refuses a substitution for an unknown variable after it has parsed the query, and before it evaluates any
+    # of it.
     unknown = {pyoxigraph.Variable(uuid4().hex): pyoxigraph.Literal(0)}
     with suppress(RuntimeError, ValueError, OSError):
         pyoxigraph.Store().query(query, base_iri=base_iri, substitutions=unknown)  # type: ignore[arg-type]
@@ -116,24 +113,21 @@ def _find_invalid_terms(sparql: str, defaults: Prologue) -> Iterator[tuple[int, 
     body_start = prologue.apply_declarations(sparql)
     for token in tokens(sparql):
         term = (
-            _token_to_term_text(token, prologue)
-            if token.kind != "pname" or token.start_offset >= body_start
-            else None
+            _token_to_term_text(token, prologue) if token.kind != "pname" or token.start_offset >= body_start else None
         )
         if term is None or term in checked:
             continue
         checked.add(term)
         try:
-            list(
-                pyoxigraph.parse(
-                    f"<urn:s> <urn:p> {term} .", pyoxigraph.RdfFormat.TURTLE, base_iri="http://base/"
-                )
-            )
+            list(pyoxigraph.parse(f"<urn:s> <urn:p> {term} .", pyoxigraph.RdfFormat.TURTLE, base_iri="http://base/"))
         except SyntaxError as error:
             term_kind = {"string": "string", "lang": "language tag"}.get(token.kind, "IRI")
             yield (
                 token.start_offset,
-                f"this {term_kind} is not valid: {_OXIGRAPH_ERROR_POSITION_PATTERN.sub('', error.msg):.{_MAX_ERROR_REASON_CHARS}}",
+                (
+                    f"this {term_kind} is not valid: "
+                    f"{_OXIGRAPH_ERROR_POSITION_PATTERN.sub('', error.msg):.{_MAX_ERROR_REASON_CHARS}}"
+                ),
             )
 
 
@@ -156,9 +150,7 @@ def _find_reused_blank_nodes(root: TreeNode) -> Iterator[tuple[int, str]]:
 
     See SPARQL 1.1 Query, 4.1.4. A FILTER does not end a basic graph pattern.
     """
-    uses: list[
-        tuple[int, int, str]
-    ] = []  # the offset of the triples, that of their basic graph pattern, and the label
+    uses: list[tuple[int, int, str]] = []  # the offset of the triples, that of their basic graph pattern, and the label
     for node in walk(root):
         pattern_start = None
         for element in node.elements if isinstance(node, GroupGraphPattern) else ():
@@ -213,13 +205,9 @@ def _find_invalid_select_columns(select: Select) -> Iterator[tuple[int, str]]:
             if isinstance(key, Column | Variable)
         }
         for item in select.columns:
-            used = (
-                [item.variable] if item.expression is None else _variables_outside_aggregates(item.expression)
-            )
+            used = [item.variable] if item.expression is None else _variables_outside_aggregates(item.expression)
             for name in used:
-                if name not in visible and all(
-                    name != other.variable for other in select.columns if other.expression
-                ):
+                if name not in visible and all(name != other.variable for other in select.columns if other.expression):
                     yield (
                         item.start_offset,
                         f"?{name} is neither grouped nor aggregated; add it to GROUP BY, or use SAMPLE(?{name})",

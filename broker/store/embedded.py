@@ -80,7 +80,7 @@ class EmbeddedStore:
     Without `readers` or `evaluators`, the calling thread evaluates those queries, and nothing can stop them.
     """
 
-    def __init__(  # noqa: PLR0913 - one argument for each section of the settings
+    def __init__(
         self,
         dataset: Dataset,
         sparql: SparqlConfig,
@@ -105,7 +105,10 @@ class EmbeddedStore:
 
     @property
     def store_lock(self) -> FairLock:
-        """The lock that the core holds while it uses the store. The core releases it while it waits for a reader process."""
+        """The lock that the core holds while it uses the store.
+
+        The core releases it while it waits for a reader process.
+        """
         return self.dataset.store_lock
 
     def set_runs_on_event_loop(self, *, enabled: bool) -> bool:
@@ -138,7 +141,10 @@ class EmbeddedStore:
         return evaluate_with_variable_values(validated, given, as_values, self._evaluate_on_this_thread)
 
     def evaluate_within_update_limits(self, query: Query) -> list[Row]:
-        """Evaluate a SELECT for the core, with the limits of an update's WHERE clause. Raise `BrokerError` if it fails."""
+        """Evaluate a SELECT for the core, with the limits of an update's WHERE clause.
+
+        Raise `BrokerError` if it fails.
+        """
         assert self.query_evaluator is not None
         validated = self._validate_query(query)
         solve = self.query_evaluator.make_where_clause_solver(validated.text)
@@ -150,9 +156,7 @@ class EmbeddedStore:
             result = self.dataset.store.query(validated.text, **validated.build_oxigraph_options())
             return collect_bindings(result, self._limits.answer_rows)
 
-    def take_snapshot(
-        self, check_canceled: CancelCheck, undo: QuadDelta | None = None
-    ) -> PointInTimeDatasetView:
+    def take_snapshot(self, check_canceled: CancelCheck, undo: QuadDelta | None = None) -> PointInTimeDatasetView:
         """Return a read-only view of the current dataset, which later updates do not change.
 
         The view is for background evaluation. Call this on the core thread.
@@ -176,9 +180,7 @@ class EmbeddedStore:
 
     def _validate_query_with_now(self, now_ns: int, query: Query) -> ValidatedQuery:
         validated = self._get_or_validate_query(query)
-        reads_clock = (
-            validated.oxigraph_translation is not None and validated.oxigraph_translation.calls_now_function
-        )
+        reads_clock = validated.oxigraph_translation is not None and validated.oxigraph_translation.calls_now_function
         return replace(validated, now_ns=now_ns) if reads_clock else validated
 
     @property
@@ -186,9 +188,7 @@ class EmbeddedStore:
         """A function that returns the quads that match a subject, predicate, object and graph."""
         return self.dataset.store.quads_for_pattern
 
-    def write_query_results(
-        self, query: Query, choose_format: ResultFormatChooser, sink: CancelableResultSink
-    ) -> None:
+    def write_query_results(self, query: Query, choose_format: ResultFormatChooser, sink: CancelableResultSink) -> None:
         """Evaluate a query, and write its serialized results into `sink`. Exceptions of the sink propagate.
 
         Raises:
@@ -213,12 +213,7 @@ class EmbeddedStore:
 
         Also return None if the store is busy or on disk. Any thread may call this.
         """
-        if (
-            query.default_graphs
-            or query.named_graphs
-            or query.readable_graphs is not None
-            or self.dataset.is_on_disk
-        ):
+        if query.default_graphs or query.named_graphs or query.readable_graphs is not None or self.dataset.is_on_disk:
             return None
         if not self.store_lock.acquire(timeout=0):
             return None
@@ -227,9 +222,7 @@ class EmbeddedStore:
         finally:
             self.store_lock.release()
 
-    def apply_update(
-        self, update: Update, before_write: BeforeWriteCallback = ignore_before_write
-    ) -> QuadDelta:
+    def apply_update(self, update: Update, before_write: BeforeWriteCallback = ignore_before_write) -> QuadDelta:
         """Apply a SPARQL update, and return exactly the quads that it inserted and deleted.
 
         Raises:
@@ -255,18 +248,17 @@ class EmbeddedStore:
         """Return the Oxigraph store, or with inference a view of it for which `in` is false of inferred quads."""
         return self.dataset.store if self.reasoner is None else self.reasoner.view_asserted_quads()
 
-    def write_quads(
-        self, deleted: Iterable[Quad], inserted: Iterable[Quad], before_write: BeforeWriteCallback
-    ) -> None:
-        """Delete and then insert quads, as one update of the broker itself. After a `BrokerError`, nothing has changed."""
+    def write_quads(self, deleted: Iterable[Quad], inserted: Iterable[Quad], before_write: BeforeWriteCallback) -> None:
+        """Delete and then insert quads, as one update of the broker itself.
+
+        After a `BrokerError`, nothing has changed.
+        """
         self.dataset.ensure_writable()
         staged = PendingQuadChanges(self.view_asserted_quads())
         staged.delete(deleted)
         staged.insert(inserted)
         delta = staged.build_delta()
-        self._write_delta(
-            delta if self.reasoner is None else self.reasoner.add_consequences(delta), before_write
-        )
+        self._write_delta(delta if self.reasoner is None else self.reasoner.add_consequences(delta), before_write)
 
     def recompute_inferred_triples(self, before_write: BeforeWriteCallback = ignore_before_write) -> None:
         """Make the inferred triples agree with the rules, as one update. After a `BrokerError`, nothing has changed."""
@@ -274,9 +266,7 @@ class EmbeddedStore:
         self.dataset.ensure_writable()
         self._write_delta(self.reasoner.recompute(), before_write)
 
-    def write_graph(
-        self, write: GraphStoreWrite, before_write: BeforeWriteCallback = ignore_before_write
-    ) -> bool:
+    def write_graph(self, write: GraphStoreWrite, before_write: BeforeWriteCallback = ignore_before_write) -> bool:
         """Apply a Graph Store write and return whether it created its graph.
 
         Raises:
@@ -293,9 +283,7 @@ class EmbeddedStore:
             and not self._contains_named_graph(write.graph)
         )
         pause = None if self.query_evaluator is None else self.query_evaluator.release_store_lock_briefly
-        delta = compute_graph_write_delta(
-            self.view_asserted_quads(), write, self._sparql_config.base_iri, pause
-        )
+        delta = compute_graph_write_delta(self.view_asserted_quads(), write, self._sparql_config.base_iri, pause)
         if self.reasoner is not None:
             delta = self.reasoner.add_consequences(delta, is_dataset_import=write.is_whole_dataset)
         self._write_delta(delta, before_write, write, write.graph if creates_graph else None)
@@ -308,9 +296,7 @@ class EmbeddedStore:
         # A record does not list the graphs that its first quads created.
         delta = add_implicitly_created_graphs(self.dataset.store, change.delta)
         self._call_before_write_hook(delta, before_write)
-        self.dataset.apply_replicated_delta(
-            delta, change.sequence_number, allow_gap=change.allows_sequence_gap
-        )
+        self.dataset.apply_replicated_delta(delta, change.sequence_number, allow_gap=change.allows_sequence_gap)
         if change.origin_client_id:
             self.idempotency_tracker.apply_replicated_receipt(change)
 
@@ -348,10 +334,7 @@ class EmbeddedStore:
         ):
             raise Forbidden(f"the graph {INFERRED_GRAPH} is reserved; leave it out, or set inference.rules")
         self._call_before_write_hook(delta, before_write)
-        if (
-            self.reader_pool is not None
-            and len(delta.inserted) + len(delta.deleted) > _LARGE_DELTA_MIN_QUAD_COUNT
-        ):
+        if self.reader_pool is not None and len(delta.inserted) + len(delta.deleted) > _LARGE_DELTA_MIN_QUAD_COUNT:
             with contextlib.suppress(StoreError):
                 self.reader_pool.ensure_one_process()
         if request is not None and request.idempotency_key:
@@ -447,7 +430,7 @@ class EmbeddedStore:
     def _resolve_query_dataset(
         self, query: Query
     ) -> tuple[tuple[NamedNode | DefaultGraph, ...] | None, tuple[NamedNode, ...] | None]:
-        """Return the default and named graphs that a query may see, or two Nones if only its FROM clauses restrict it."""
+        """Return the default and named graphs that a query may see, or two Nones if only FROM restricts it."""
         requested = [
             [parse_absolute_iri(graph).value for graph in graphs]
             for graphs in (query.default_graphs, query.named_graphs)

@@ -45,9 +45,7 @@ class TimeLimitedQueryEvaluator:
         budget_s: The time that one evaluation may take on the core thread.
     """
 
-    def __init__(
-        self, dataset: Dataset, pool: ReaderProcessPool, limits: LimitsConfig, budget_s: float
-    ) -> None:
+    def __init__(self, dataset: Dataset, pool: ReaderProcessPool, limits: LimitsConfig, budget_s: float) -> None:
         self.reader_pool = pool
         self._dataset = dataset
         self._limits = limits
@@ -60,9 +58,7 @@ class TimeLimitedQueryEvaluator:
         self._reader_wait_s = 0.0
         dataset.add_change_listener(lambda delta: self._time_budget.count_written_quads(len(delta.inserted)))
 
-    def evaluate(
-        self, query: ValidatedQuery, given: Sequence[VariableValues] | None, as_values: bool
-    ) -> Bindings:
+    def evaluate(self, query: ValidatedQuery, given: Sequence[VariableValues] | None, as_values: bool) -> Bindings:
         """Evaluate a subscription's query, and return its rows.
 
         Raises:
@@ -73,9 +69,7 @@ class TimeLimitedQueryEvaluator:
         budget, live_quads = self._time_budget, self._dataset.deleted_quad_tracker.current_quad_count
         value_count = None if given is None else len(given)
         cost_key = (
-            query.query_fingerprint
-            if given is None
-            else (query.query_fingerprint, self.are_changed_quads_in_store)
+            query.query_fingerprint if given is None else (query.query_fingerprint, self.are_changed_quads_in_store)
         )
         is_short = budget.is_query_known_fast(cost_key, query.text, value_count, live_quads)
         if self.is_on_event_loop and not is_short:
@@ -98,7 +92,7 @@ class TimeLimitedQueryEvaluator:
             budget.record_duration(cost_key, value_count, live_quads, clock() - started_at, certain=is_exact)
 
     def read_work_clock(self) -> float:
-        """Return the seconds that the calling thread has run, plus those that the core has waited for reader processes."""
+        """Return the seconds that the calling thread has run, plus those that the core waited for reader processes."""
         return time.thread_time() + self._reader_wait_s
 
     @contextlib.contextmanager
@@ -154,9 +148,7 @@ class TimeLimitedQueryEvaluator:
                 if is_dry_run:
                     return execute_dry_run(self._dataset.store, sparql, options)
                 return list(
-                    limit_cpu_time(
-                        evaluate_select_query(self._dataset.store, sparql, options), deadline - started_at
-                    )
+                    limit_cpu_time(evaluate_select_query(self._dataset.store, sparql, options), deadline - started_at)
                 )
             collector = ResultRowCollector(self._limits.answer_bytes, "limits.answer_bytes")
             self._run_in_reader_process(
@@ -164,12 +156,11 @@ class TimeLimitedQueryEvaluator:
                 collector,
                 deadline,
             )
-            return (
-                collector.parse_dry_run_rows() if is_dry_run else collector.parse_bindings(sys.maxsize).rows
-            )
+            return collector.parse_dry_run_rows() if is_dry_run else collector.parse_bindings(sys.maxsize).rows
         except TimeBudgetExceeded as error:
             raise DeadlineExceeded(
-                f"the update's WHERE took longer than {self._limits.update_s:g} s (limits.update_s): nothing has changed"
+                f"the update's WHERE took longer than {self._limits.update_s:g} s (limits.update_s): "
+                "nothing has changed"
             ) from error
         finally:
             budget.record_duration(cost_key, None, live_quads, time.perf_counter() - started_at)
@@ -191,9 +182,7 @@ class TimeLimitedQueryEvaluator:
             self._reader_wait_s += time.perf_counter() - started_at
         return collector.parse_bindings(self._limits.answer_rows)
 
-    def _run_in_reader_process(
-        self, query: ValidatedQuery, collector: ResultRowCollector, deadline: float
-    ) -> None:
+    def _run_in_reader_process(self, query: ValidatedQuery, collector: ResultRowCollector, deadline: float) -> None:
         """Run a query in a reader process, and wait for it with the store lock released."""
 
         def check_deadline() -> None:
@@ -245,7 +234,5 @@ class PointInTimeDatasetView:
     def _run_in_reader_process(self, validated: ValidatedQuery) -> Bindings:
         collector = ResultRowCollector(self._limits.subscription_bytes)
         with translate_query_errors(validated):
-            self._reader_process.run_query(
-                validated, collector.choose_format, collector, self._check_canceled
-            )
+            self._reader_process.run_query(validated, collector.choose_format, collector, self._check_canceled)
         return collector.parse_bindings(self._limits.answer_rows)

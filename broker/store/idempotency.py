@@ -1,9 +1,10 @@
 """Idempotency keys: a request with a key is applied once, however often its sender repeats it.
 
 The core thread handles one request at a time. Before it plans a request, it looks the key up among the receipts
-(`receipt_table.py`), so a retry that overlaps the first attempt waits in the queue and then finds the receipt. A request
-that fails leaves no receipt, and may be sent again. The receipt of a successful request goes into the journal record of
-its change (`broker/journal/receipts.py`); a request that changes nothing gets an empty record for that purpose.
+(`receipt_table.py`), so a retry that overlaps the first attempt waits in the queue and then finds the receipt. A
+request that fails leaves no receipt, and may be sent again. The receipt of a successful request goes into the journal
+record of its change (`broker/journal/receipts.py`); a request that changes nothing gets an empty record for that
+purpose.
 """
 
 from __future__ import annotations
@@ -69,9 +70,7 @@ class IdempotencyTracker:
             UpdateAlreadyApplied: The same request was applied before.
             IdempotencyKeyReused, IdempotencyKeyOutOfOrder: The request must not be applied under this key.
         """
-        receipt = self._receipts.find(
-            request.sender_client_id, request.idempotency_key, request.request_digest
-        )
+        receipt = self._receipts.find(request.sender_client_id, request.idempotency_key, request.request_digest)
         if receipt is not None:
             raise UpdateAlreadyApplied(
                 receipt.journal_sequence_number if receipt.has_changed_dataset else None,
@@ -96,9 +95,7 @@ class IdempotencyTracker:
             int(time.time() * 1000),
             has_changed_dataset=bool(delta),
             was_graph_created=created_graph is not None,
-            created_graph_iri=created_graph
-            if created_graph and len(created_graph) <= _MAX_GRAPH_NAME_CHARS
-            else "",
+            created_graph_iri=created_graph if created_graph and len(created_graph) <= _MAX_GRAPH_NAME_CHARS else "",
         )
         if dataset.persistent_storage is None and dataset.shared_journal_queue is None:
             if delta:
@@ -112,9 +109,7 @@ class IdempotencyTracker:
 
     def apply_replicated_receipt(self, change: JournalReplayRequest) -> None:
         """Remember the idempotency key of a change that another broker made, or forget it if the change is undone."""
-        receipt = decode_receipt_from_record(
-            change.origin_client_id, change.sequence_number, int(time.time() * 1000)
-        )
+        receipt = decode_receipt_from_record(change.origin_client_id, change.sequence_number, int(time.time() * 1000))
         if receipt is not None:
             (self._receipts.remove if change.is_rollback else self._receipts.add)(receipt)
 
@@ -146,10 +141,8 @@ class IdempotencyTracker:
             return False
         # The journal retains the records after the checkpoint, so the checkpoint must keep up with its segments
         return (
-            self._dataset.last_sequence_number - self._checkpoint_sequence_number
-            >= MAX_RECORDS_BETWEEN_CHECKPOINTS
-            or storage.journal.appended_bytes - self._journal_bytes_at_checkpoint
-            >= storage.config.segment_bytes
+            self._dataset.last_sequence_number - self._checkpoint_sequence_number >= MAX_RECORDS_BETWEEN_CHECKPOINTS
+            or storage.journal.appended_bytes - self._journal_bytes_at_checkpoint >= storage.config.segment_bytes
         )
 
     def checkpoint_if_due(self) -> None:
@@ -169,9 +162,7 @@ class IdempotencyTracker:
             log.warning("saving the idempotency keys failed: %s", error.description)
             self._next_checkpoint_retry_at = time.monotonic() + _CHECKPOINT_RETRY_S
 
-    def _write_checkpoint(
-        self, storage: PersistentStorage, sequence: int, receipts: list[IdempotencyReceipt]
-    ) -> None:
+    def _write_checkpoint(self, storage: PersistentStorage, sequence: int, receipts: list[IdempotencyReceipt]) -> None:
         try:
             write_receipt_checkpoint(storage.directory, sequence, receipts)
         except OSError as error:
@@ -215,13 +206,7 @@ class IdempotencyTracker:
     def _read_receipts_from_journal(self, storage: PersistentStorage, after: int) -> None:
         with storage.journal.read(after) as reader:
             for frame in reader.iter_record_frames():
-                self._journal_bytes_at_checkpoint -= len(
-                    frame.payload
-                )  # `appended_bytes` starts at 0 in each run
+                self._journal_bytes_at_checkpoint -= len(frame.payload)  # `appended_bytes` starts at 0 in each run
                 self.restore_receipts(
-                    [
-                        decode_receipt_from_record(
-                            read_receipt_and_client(frame), frame.sequence_number, frame.time_ms
-                        )
-                    ]
+                    [decode_receipt_from_record(read_receipt_and_client(frame), frame.sequence_number, frame.time_ms)]
                 )

@@ -1,12 +1,12 @@
 """Fast path for small SELECT queries that clients repeat with other constants.
 
 Theory of operation. A query qualifies if it selects from a few plain triple patterns of one graph, and has no modifier
-except one ORDER BY key. Its shape is compiled to slots once (`broker/update/slots.py`), with the patterns in an order in
-which each has a known subject or object. Each text of that shape is then evaluated as nested index lookups, without
+except one ORDER BY key. Its shape is compiled to slots once (`broker/update/slots.py`), with the patterns in an order
+in which each has a known subject or object. Each text of that shape is then evaluated as nested index lookups, without
 Oxigraph's parser and without a reader process.
 
-This runs on the event loop, so the work is bounded. A query that exceeds the bound takes the general path, and so do the
-next queries of its shape for a while.
+This runs on the event loop, so the work is bounded. A query that exceeds the bound takes the general path, and so do
+the next queries of its shape for a while.
 """
 
 from __future__ import annotations
@@ -88,14 +88,8 @@ class PreparedQueryCache:
             return None
         if any(marker in "".join(parsed.normalized_token_texts) for marker in JENA_EXTENSION_IRI_SUBSTRINGS):
             return None  # the guard may reject it
-        columns = (
-            select_star_columns(parsed)
-            if select.star_text_span
-            else [item.variable for item in select.columns]
-        )
-        sort_keys = [
-            key.expression.name for key in select.order_by if isinstance(key.expression, tree.Variable)
-        ]
+        columns = select_star_columns(parsed) if select.star_text_span else [item.variable for item in select.columns]
+        sort_keys = [key.expression.name for key in select.order_by if isinstance(key.expression, tree.Variable)]
         if not columns or len(set(columns)) < len(columns):
             return None
         return PreparedQuery.compile(template, columns, sort_keys[0] if sort_keys else None)
@@ -126,9 +120,7 @@ class PreparedQuery:
     sort_key_term_index: int | None
 
     @classmethod
-    def compile(
-        cls, where: QuadTemplate, columns: Sequence[str], sort_key: str | None
-    ) -> PreparedQuery | None:
+    def compile(cls, where: QuadTemplate, columns: Sequence[str], sort_key: str | None) -> PreparedQuery | None:
         """Compile a query's triple patterns, whose constants are placeholders, into a sequence of index lookups.
 
         Return None if a pattern is unsupported, or would have to be looked up without a subject and an object.
@@ -151,9 +143,7 @@ class PreparedQuery:
             return None
         column_slots = [allocator.assign_term_index(TemplateVariable(name)) for name in columns]
         sort_slot = allocator.assign_term_index(TemplateVariable(sort_key)) if sort_key else None
-        return cls(
-            allocator.build_term_table(), tuple(patterns), tuple(columns), tuple(column_slots), sort_slot
-        )
+        return cls(allocator.build_term_table(), tuple(patterns), tuple(columns), tuple(column_slots), sort_slot)
 
     def evaluate(self, store: pyoxigraph.Store, constants: Sequence[str]) -> Bindings | None:
         """Run the query with `constants` filled in. Return its rows, or None if it needs Oxigraph's query engine.
@@ -207,9 +197,7 @@ class PreparedQuery:
         return quad_budget
 
 
-def _score_pattern_for_join_order(
-    quad: Sequence[TemplateTerm], bound_variables: Collection[TemplateTerm]
-) -> int:
+def _score_pattern_for_join_order(quad: Sequence[TemplateTerm], bound_variables: Collection[TemplateTerm]) -> int:
     """Score a triple pattern so that more selective ones are looked up first.
 
     Return 0 if neither its subject nor its object is known.

@@ -21,8 +21,8 @@ from triplewire.broker.model import (
 from triplewire.broker.readers.query import CancelCheck, ResultFormatChooser, SerializedResultSink
 from triplewire.broker.runtime.threads import FairLock
 
-# Called just before a write with its delta, with an upper bound of the delta, or with None if nothing is known about it.
-# It is not called if the request fails earlier.
+# Called just before a write with its delta, with an upper bound of the delta, or with None if nothing is known about
+# it. It is not called if the request fails earlier.
 BeforeWriteCallback: TypeAlias = Callable[[QuadDelta | PossibleDatasetChanges | None], None]
 
 
@@ -71,22 +71,16 @@ class Store(Protocol):
     ) -> Bindings:
         """Evaluate a query on the core thread, and return its rows. The arguments are described in `broker.model`."""
 
-    def write_query_results(
-        self, query: Query, choose_format: ResultFormatChooser, sink: CancelableResultSink
-    ) -> None:
+    def write_query_results(self, query: Query, choose_format: ResultFormatChooser, sink: CancelableResultSink) -> None:
         """Evaluate a query, and write its results into `sink` in the format that is chosen for the query's form."""
 
     def answer_query_by_index_lookup(self, query: Query) -> Bindings | None:
         """Return the results of a query that needs only a few index lookups. Return None otherwise, or if busy."""
 
-    def apply_update(
-        self, update: Update, before_write: BeforeWriteCallback = ignore_before_write
-    ) -> QuadDelta | None:
+    def apply_update(self, update: Update, before_write: BeforeWriteCallback = ignore_before_write) -> QuadDelta | None:
         """Apply an update atomically. Return its delta, or None if the store does not know the exact delta."""
 
-    def write_graph(
-        self, write: GraphStoreWrite, before_write: BeforeWriteCallback = ignore_before_write
-    ) -> bool:
+    def write_graph(self, write: GraphStoreWrite, before_write: BeforeWriteCallback = ignore_before_write) -> bool:
         """Apply a Graph Store write atomically, and return whether it created its graph."""
 
     def apply_replicated_delta(
@@ -103,7 +97,10 @@ class Store(Protocol):
 
     @property
     def store_lock(self) -> FairLock:
-        """The lock that the core holds while it uses the store. The core releases it while it waits for a reader process."""
+        """The lock that the core holds while it uses the store.
+
+        The core releases it while it waits for a reader process.
+        """
 
     def set_runs_on_event_loop(self, *, enabled: bool) -> bool:
         """Set whether updates run directly on the event loop (inline mode), and return whether that is supported.

@@ -4,7 +4,8 @@ There are two kinds of keys:
 
 - An opaque key, such as a UUID, has one receipt, which expires after `idempotency.keep_s`.
 - A numbered key, `NAME:NUMBER`, comes from a sender that counts up. A name needs only its latest receipts, because no
-  request with a lower number may be applied any more. So a fast sender takes constant space, and its receipts never expire.
+  request with a lower number may be applied any more. So a fast sender takes constant space, and its receipts never
+  expire.
 """
 
 from __future__ import annotations
@@ -109,8 +110,8 @@ class IdempotencyReceiptTable:
     def find(self, sender: str, key: str, fingerprint: str) -> IdempotencyReceipt | None:
         """Return the stored outcome of the request with this sender and idempotency key, or None if it is new.
 
-        An empty fingerprint marks a key that the broker has made itself, as for a message of an input. Inputs repeat whole
-        runs of such keys in order, so any number below the highest counts as applied.
+        An empty fingerprint marks a key that the broker has made itself, as for a message of an input. Inputs repeat
+        whole runs of such keys in order, so any number below the highest counts as applied.
 
         Raises:
             IdempotencyKeyReused: The sender used the key for a different request.
@@ -160,9 +161,7 @@ class IdempotencyReceiptTable:
 
     def list_receipts(self) -> list[IdempotencyReceipt]:
         """Return the outcomes of all remembered requests, ordered so that passing each to `add` rebuilds the table."""
-        numbered = (
-            receipt for receipts in self._receipts_by_key_prefix.values() for receipt in receipts.values()
-        )
+        numbered = (receipt for receipts in self._receipts_by_key_prefix.values() for receipt in receipts.values())
         return [*numbered, *self._receipts_by_opaque_key.values()]
 
     def _find_by_numbered_key(self, sender: str, name: str, number: int) -> IdempotencyReceipt | None:

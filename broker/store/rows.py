@@ -84,15 +84,11 @@ def collect_bindings(
         return Bindings(("boolean",), ((Literal(bool(result)),),))
     if isinstance(result, QuerySolutions):
         variables = tuple(variable.value for variable in result.variables)
-        return Bindings(
-            variables, tuple(_enforce_row_and_cpu_limits(map(tuple, result), max_rows, max_cpu_s))
-        )
+        return Bindings(variables, tuple(_enforce_row_and_cpu_limits(map(tuple, result), max_rows, max_cpu_s)))
     return _collect_triples(result, max_rows, max_cpu_s)
 
 
-def _collect_triples(
-    triples: Iterable[Triple | Quad], max_rows: int, max_cpu_s: float | None = None
-) -> Bindings:
+def _collect_triples(triples: Iterable[Triple | Quad], max_rows: int, max_cpu_s: float | None = None) -> Bindings:
     rows = _enforce_row_and_cpu_limits(
         ((triple.subject, triple.predicate, triple.object) for triple in triples), max_rows, max_cpu_s
     )
@@ -132,7 +128,7 @@ class ResultRowCollector:
         """Return a format that preserves every term, including the labels of blank nodes."""
         return N_TRIPLES if form.returns_triples else JSON_RESULTS_FORMAT
 
-    def start(self, form: QueryForm, format_: ResponseFormat) -> None:  # noqa: ARG002 - the format is the one from `choose_format`
+    def start(self, form: QueryForm, format_: ResponseFormat) -> None:
         """Record whether the results are triples or rows."""
         self._is_graph_result = form.returns_triples
 
@@ -141,9 +137,7 @@ class ResultRowCollector:
         self._chunks.append(data)
         self._received_bytes += len(data)
         if self._received_bytes > self._max_bytes:
-            raise RequestTooLarge(
-                f"the answer has more than {self._max_bytes} bytes ({self._limit_setting_name})"
-            )
+            raise RequestTooLarge(f"the answer has more than {self._max_bytes} bytes ({self._limit_setting_name})")
         return len(data)
 
     def parse_dry_run_rows(self) -> list[Row]:
@@ -156,6 +150,4 @@ class ResultRowCollector:
         self._chunks = []
         if self._is_graph_result:
             return _collect_triples(pyoxigraph.parse(data, format=RdfFormat.N_TRIPLES), max_rows)
-        return collect_bindings(
-            pyoxigraph.parse_query_results(data, format=QueryResultsFormat.JSON), max_rows
-        )
+        return collect_bindings(pyoxigraph.parse_query_results(data, format=QueryResultsFormat.JSON), max_rows)

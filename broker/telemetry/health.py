@@ -76,14 +76,10 @@ class HealthMonitor:
         return self._failures_by_component
 
     def report(self) -> dict[str, Any]:
-        """Return the overall `status` (ok, degraded or stuck) and the failing components, as they appear in `/health`."""
+        """Return the overall `status` (ok, degraded or stuck) and the failing components, as in `/health`."""
         problems = self.poll_component_failures()
         return {
-            "status": "stuck"
-            if _COMPONENT_REQUIRING_RESTART in problems
-            else "degraded"
-            if problems
-            else "ok",
+            "status": "stuck" if _COMPONENT_REQUIRING_RESTART in problems else "degraded" if problems else "ok",
             "problems": {
                 component: {
                     "since": datetime.fromtimestamp(problem.failing_since, UTC).isoformat(timespec="seconds"),

@@ -41,7 +41,7 @@ def configure_logging(level: str, log_format: str) -> None:
 
 
 def log_buffered(logger: logging.Logger, message: str, arguments: tuple[object, ...]) -> bool:
-    """Log like `logger.info`, but much cheaper, by buffering text lines until `flush_buffered_log_lines` or any other log line.
+    """Log like `logger.info`, but cheaply: buffer lines until `flush_buffered_log_lines` or another log line.
 
     Return whether the line is the first in the buffer.
     """
@@ -61,7 +61,8 @@ def flush_buffered_log_lines(_: logging.LogRecord | None = None) -> bool:
         while True:
             timestamp, name, message, arguments = _buffered_lines.popleft()
             lines.append(
-                f"{_format_timestamp_to_second(int(timestamp))},{int(timestamp % 1 * 1000):03d} INFO {name} {message % arguments}\n"
+                f"{_format_timestamp_to_second(int(timestamp))},{int(timestamp % 1 * 1000):03d} INFO {name} "
+                f"{message % arguments}\n"
             )
     if lines and _write_log_text is not None:
         with contextlib.suppress(OSError, ValueError):  # standard error is closed
@@ -75,7 +76,7 @@ def _format_timestamp_to_second(timestamp: int) -> str:
 
 
 class JsonLinesFormatter(logging.Formatter):
-    """Log formatter that writes JSON with `time` (RFC 3339), `level`, `logger`, `message`, `trace_id` and `exception`."""
+    """A JSON log formatter with `time` (RFC 3339), `level`, `logger`, `message`, `trace_id` and `exception`."""
 
     def format(self, record: logging.LogRecord) -> str:
         """Format a log record as one line of JSON, omitting `trace_id` and `exception` if there are none."""

@@ -75,7 +75,7 @@ class Counter(Collector):
 
     def collect(self) -> list[Metric]:
         """Return the counter as a Prometheus metric family."""
-        from prometheus_client.core import CounterMetricFamily  # noqa: PLC0415 - imported lazily
+        from prometheus_client.core import CounterMetricFamily
 
         return [CounterMetricFamily(self._name.removesuffix("_total"), self._description, value=self.value)]
 
@@ -100,11 +100,9 @@ class LabeledCounter(Collector):
 
     def collect(self) -> list[Metric]:
         """Return all counters of the family as one Prometheus metric family."""
-        from prometheus_client.core import CounterMetricFamily  # noqa: PLC0415 - imported lazily
+        from prometheus_client.core import CounterMetricFamily
 
-        family = CounterMetricFamily(
-            self._name.removesuffix("_total"), self._description, labels=self._labels
-        )
+        family = CounterMetricFamily(self._name.removesuffix("_total"), self._description, labels=self._labels)
         for values, counter in self._counters.items():
             family.add_metric(values, counter.value)
         return [family]
@@ -141,8 +139,8 @@ class Histogram(Collector):
 
     def collect(self) -> list[Metric]:
         """Return the histogram as a Prometheus metric family."""
-        from prometheus_client.core import HistogramMetricFamily  # noqa: PLC0415 - imported lazily
-        from prometheus_client.utils import floatToGoString  # noqa: PLC0415 - imported lazily
+        from prometheus_client.core import HistogramMetricFamily
+        from prometheus_client.utils import floatToGoString
 
         self._add_pending_values_to_buckets()
         with self._lock:
@@ -172,9 +170,7 @@ def _labeled_counter(name: str, description: str, *labels: str) -> LabeledCounte
     return LabeledCounter(f"triplewire_{name}", description, labels)
 
 
-def duration_histogram(
-    name: str, description: str, bounds: tuple[float, ...] = DURATION_BUCKETS_S
-) -> Histogram:
+def duration_histogram(name: str, description: str, bounds: tuple[float, ...] = DURATION_BUCKETS_S) -> Histogram:
     """Create a histogram of durations in seconds. The prefix `triplewire_` is added to `name`."""
     return Histogram(f"triplewire_{name}", description, bounds)
 
@@ -190,23 +186,15 @@ _CHANGED_QUADS = _labeled_counter("quads_total", "Quads that updates inserted an
 _NOTIFICATION_ROWS = _labeled_counter(
     "notification_rows_total", "Rows in notifications, counted for each subscriber", "change"
 )
-_ERROR_RESPONSES = _labeled_counter(
-    "errors_total", "Requests that received an error response", "gate", "status"
-)
-_ACCESS_TOKEN_COUNTERS = _labeled_counter(
-    "tokens_total", "Tokens that were issued, were renewed or expired", "event"
-)
+_ERROR_RESPONSES = _labeled_counter("errors_total", "Requests that received an error response", "gate", "status")
+_ACCESS_TOKEN_COUNTERS = _labeled_counter("tokens_total", "Tokens that were issued, were renewed or expired", "event")
 _SLOW_SUBSCRIBERS = _labeled_counter("slow_subscribers_total", "Subscribers that read too slowly", "outcome")
 STREAM_EVENT_BYTES_ACCEPTED = Counter(
     "triplewire_stream_items_bytes_total", "Stored size of the events that streams have accepted"
 )
-_TRACE_SPANS = _labeled_counter(
-    "trace_spans_total", "Trace spans that were sent, failed or were dropped", "outcome"
-)
+_TRACE_SPANS = _labeled_counter("trace_spans_total", "Trace spans that were sent, failed or were dropped", "outcome")
 
-JOURNAL_APPEND_FAILURES, JOURNAL_FSYNC_FAILURES = (
-    _JOURNAL_FAILURES.labels(label) for label in ("append", "sync")
-)
+JOURNAL_APPEND_FAILURES, JOURNAL_FSYNC_FAILURES = (_JOURNAL_FAILURES.labels(label) for label in ("append", "sync"))
 QUADS_INSERTED, QUADS_DELETED = (_CHANGED_QUADS.labels(label) for label in ("inserted", "deleted"))
 INITIAL_RESULT_ROWS_NOTIFIED, ADDED_ROWS_NOTIFIED, REMOVED_ROWS_NOTIFIED = (
     _NOTIFICATION_ROWS.labels(label) for label in ("first", "added", "removed")
@@ -218,9 +206,7 @@ TOKENS_ISSUED, TOKENS_RENEWED, TOKENS_EXPIRED = (
 SLOW_SUBSCRIBERS_COALESCED, SLOW_SUBSCRIBERS_DISCONNECTED = (
     _SLOW_SUBSCRIBERS.labels(label) for label in ("composed", "closed")
 )
-SPANS_SENT, SPANS_FAILED, SPANS_DROPPED = (
-    _TRACE_SPANS.labels(label) for label in ("sent", "failed", "dropped")
-)
+SPANS_SENT, SPANS_FAILED, SPANS_DROPPED = (_TRACE_SPANS.labels(label) for label in ("sent", "failed", "dropped"))
 _ERROR_COUNTERS = {
     (gate, status): _ERROR_RESPONSES.labels(gate, status)
     for gate in PROTOCOL_LABEL_VALUES

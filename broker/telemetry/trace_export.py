@@ -136,8 +136,7 @@ class SpanSender(SpanProcessor):
     def _export_queued_spans(self) -> None:
         while self._queued_spans:
             batch = [
-                self._queued_spans.popleft()
-                for _ in range(min(_MAX_SPANS_PER_EXPORT_BATCH, len(self._queued_spans)))
+                self._queued_spans.popleft() for _ in range(min(_MAX_SPANS_PER_EXPORT_BATCH, len(self._queued_spans)))
             ]
             try:
                 sent = self._exporter.export(batch) is SpanExportResult.SUCCESS

@@ -47,9 +47,7 @@ def authorize_operation(operation: Operation, rights: Rights) -> Operation:
             return (
                 operation
                 if rights.readable_graphs is None
-                else replace(
-                    operation, visible_graphs=_compute_visible_graphs(operation, rights.readable_graphs)
-                )
+                else replace(operation, visible_graphs=_compute_visible_graphs(operation, rights.readable_graphs))
             )
         case ClearOperation(target_graph=target):
             if isinstance(target, GraphWildcard):
@@ -57,9 +55,7 @@ def authorize_operation(operation: Operation, rights: Rights) -> Operation:
                     raise Forbidden(f"{target.value} is more graphs than this client may write")
                 return operation
             check_graph_permission(target, rights.may_write, "emptied")
-            return replace(
-                operation, silent=operation.silent or not rights.may_read(graph_name_for_rights(target))
-            )
+            return replace(operation, silent=operation.silent or not rights.may_read(graph_name_for_rights(target)))
         case CreateOperation(graph=graph):
             check_graph_permission(graph, rights.may_append, "created")
             return replace(operation, silent=operation.silent or not rights.may_read(graph.value))
@@ -67,9 +63,7 @@ def authorize_operation(operation: Operation, rights: Rights) -> Operation:
             check_graph_permission(target, rights.may_append, "added to")
         case GraphTransferOperation(kind, source, target):
             check_graph_permission(source, rights.may_read, "read")
-            check_graph_permission(
-                target, rights.may_append if kind == "ADD" else rights.may_write, "written"
-            )
+            check_graph_permission(target, rights.may_append if kind == "ADD" else rights.may_write, "written")
             if kind == "MOVE":
                 check_graph_permission(source, rights.may_write, "emptied")
     return operation
@@ -79,16 +73,12 @@ def check_graph_permission(graph: GraphRef, is_permitted: Callable[[str], bool],
     """Raise `Forbidden` unless `is_permitted` accepts the graph. `action` is a participle for the message."""
     name = graph_name_for_rights(graph)
     if not is_permitted(name):
-        raise Forbidden(
-            f"{f'the graph <{name}>' if name else 'the default graph'} may not be {action} by this client"
-        )
+        raise Forbidden(f"{f'the graph <{name}>' if name else 'the default graph'} may not be {action} by this client")
 
 
 def _compute_visible_graphs(operation: ModifyOperation, readable_graphs: frozenset[str]) -> VisibleGraphs:
     """Return the readable part of the dataset that the operation's WHERE clause uses (SPARQL 1.1 Update, 3.1.3)."""
-    named_graphs: Iterable[NamedNode] = [
-        NamedNode(name) for name in sorted(readable_graphs) if name != DEFAULT_GRAPH
-    ]
+    named_graphs: Iterable[NamedNode] = [NamedNode(name) for name in sorted(readable_graphs) if name != DEFAULT_GRAPH]
     default_graphs: Iterable[GraphRef]
     if operation.using_graphs or operation.using_named_graphs:
         default_graphs, named_graphs = operation.using_graphs, operation.using_named_graphs
@@ -103,7 +93,8 @@ def _compute_visible_graphs(operation: ModifyOperation, readable_graphs: frozens
 def restrict_named_graphs(where: str, named: Iterable[NamedNode]) -> str:
     """Rewrite the normalized text of a WHERE clause so that its GRAPH patterns see only the `named` graphs.
 
-    `VALUES ?g { .. } GRAPH ?g { P }` equals `GRAPH ?g { P }` over those graphs in any position, because joins are associative.
+    `VALUES ?g { .. } GRAPH ?g { P }` equals `GRAPH ?g { P }` over those graphs in any position, because joins are
+    associative.
 
     Raises:
         SyntaxError: The name of a graph is not a valid IRI.

@@ -21,9 +21,7 @@ from triplewire.broker.sparql.long_texts import iter_chunks
 _XSD_STRING = NamedNode(f"{XSD}string")
 # These patterns match only canonical forms, though not all of them: no redundant sign, zero or fraction, no hour
 # 24, no February 31.
-_MONTH_AND_DAY_PATTERN = (
-    "(?:0[1-9]|1[0-2])-(?:0[1-9]|1[0-9]|2[0-8])|(?:0[13-9]|1[0-2])-(?:29|30)|(?:0[13578]|1[02])-31"
-)
+_MONTH_AND_DAY_PATTERN = "(?:0[1-9]|1[0-2])-(?:0[1-9]|1[0-9]|2[0-8])|(?:0[13-9]|1[0-2])-(?:29|30)|(?:0[13578]|1[02])-31"
 _CANONICAL_LITERAL_PATTERNS = {
     "boolean": "true|false",
     "integer": "0|-?[1-9][0-9]{0,17}",
@@ -31,7 +29,9 @@ _CANONICAL_LITERAL_PATTERNS = {
     # At most 15 and 6 digits, which doubles and floats preserve for every number.
     "double": r"0|-?[1-9][0-9]{0,8}|-?(?:0|[1-9][0-9]{0,8})\.[0-9]{0,5}[1-9]",
     "float": r"0|-?[1-9][0-9]{0,5}|-?(?:0|[1-9][0-9]{0,3})\.[0-9]?[1-9]",
-    "dateTime": rf"[1-9][0-9]{{3}}-(?:{_MONTH_AND_DAY_PATTERN})T(?:[01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9](?:\.[0-9]{{0,8}}[1-9])?"
+    "dateTime": rf"[1-9][0-9]{{3}}-(?:{_MONTH_AND_DAY_PATTERN})T(?:[01][0-9]|"
+    rf"2[0-3]):[0-5][0-9]:[0-5][0-9](?:\.[0-9]{{0,"
+    rf"8}}[1-9])?"
     "(?:Z|[+-](?:0[1-9]|1[0-3]):[03]0)?",
 }
 _CANONICAL_REGEX_BY_DATATYPE = {
@@ -41,9 +41,7 @@ _CANONICAL_REGEX_BY_DATATYPE = {
 _NONCANONICAL_LITERAL_REGEX = re.compile(
     (
         '> "(?!'
-        + "|".join(
-            rf'(?:{form})"\^\^<{re.escape(XSD)}{name}>' for name, form in _CANONICAL_LITERAL_PATTERNS.items()
-        )
+        + "|".join(rf'(?:{form})"\^\^<{re.escape(XSD)}{name}>' for name, form in _CANONICAL_LITERAL_PATTERNS.items())
         + rf')[^"\\]*+(?:\\.[^"\\]*+)*+"\^\^<{re.escape(XSD)}'
     ).encode()
 )

@@ -100,12 +100,8 @@ class GeneralUpdatePlanner:
             )
         prologue = ""
         if long_values is not None:  # the rows were not parsed, so their prefixed names need the declarations
-            prologue = (
-                f"{self._default_prefix_declarations} {update.sparql[: end_of_declarations(update.sparql)]}"
-            )
-        return UpdateDeltaBuilder(
-            store, prologue, resolved, self._base_iri, update.rights, solvers
-        ).compute_delta()
+            prologue = f"{self._default_prefix_declarations} {update.sparql[: end_of_declarations(update.sparql)]}"
+        return UpdateDeltaBuilder(store, prologue, resolved, self._base_iri, update.rights, solvers).compute_delta()
 
     def _convert_load_to_insert_data(self, operation: Operation) -> Operation:
         """Replace a LOAD with an INSERT DATA of its document. Return other operations unchanged."""

@@ -1,4 +1,7 @@
-"""Fetching the documents that LOAD names. Unlike Oxigraph's own loader, this limits size and time, and follows no redirects."""
+"""Fetching the documents that LOAD names.
+
+Unlike Oxigraph's own loader, this limits size and time, and follows no redirects.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +27,7 @@ def load_document(url: str, limits: LimitsConfig) -> list[Quad]:
         RequestError: The document can't be fetched or parsed, is redirected, takes too long, or exceeds
             `limits.body_bytes`.
     """
-    import httpx  # noqa: PLC0415 - a slow import that most brokers never need
+    import httpx
 
     try:
         content_type, data = _download(url, limits.body_bytes)
@@ -37,16 +40,14 @@ def load_document(url: str, limits: LimitsConfig) -> list[Quad]:
 
 def _download(url: str, max_bytes: int) -> tuple[str | None, bytes]:
     """Return the content type and the body of a URL."""
-    import httpx  # noqa: PLC0415
+    import httpx
 
     accept = ", ".join(format_.media_type for format_ in GRAPH_FORMATS)
     chunks: list[bytes] = []
     size, deadline = 0, time.monotonic() + _LOAD_TIMEOUT_S / 2
     with httpx.stream("GET", url, headers={"Accept": accept}, timeout=_LOAD_TIMEOUT_S / 2) as response:
         if not response.is_success:
-            raise RequestError(
-                f"LOAD <{url:.200}> was answered by {response.status_code}", code="update_failed"
-            )
+            raise RequestError(f"LOAD <{url:.200}> was answered by {response.status_code}", code="update_failed")
         for chunk in response.iter_bytes():
             chunks.append(chunk)
             size += len(chunk)

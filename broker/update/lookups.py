@@ -70,9 +70,7 @@ class SingleTripleWhereClause:
         if matches is None:
             return None
         # A blank node in the pattern is unrelated to the blank nodes in the templates.
-        object_variable = (
-            object_.name if isinstance(object_, TemplateVariable) and object_.name[0] != "\0" else None
-        )
+        object_variable = object_.name if isinstance(object_, TemplateVariable) and object_.name[0] != "\0" else None
         solutions: list[Mapping[str, Term | None]] = []
         for quad in matches:
             solution: dict[str, Term | None] = {}

@@ -1,7 +1,7 @@
 """The operations of an update (SPARQL 1.1 Update, 3), built from the parser's tree.
 
-Applications send the same update again and again with other constants. `UpdateOperationParser` parses their shape once, with
-placeholders for the constants, and caches the operations. For each text it then only puts in the constants.
+Applications send the same update again and again with other constants. `UpdateOperationParser` parses their shape once,
+with placeholders for the constants, and caches the operations. For each text it then only puts in the constants.
 """
 
 from __future__ import annotations
@@ -139,9 +139,7 @@ def parse_operations(sparql: str, prefixes: Mapping[str, str], base_iri: str) ->
     return _build_operations(parse_update(sparql, Prologue(base_iri, prefixes)), base_iri)
 
 
-def _build_operations(
-    parsed: ParsedSparql[list[tree.UpdateOperation]], base_iri: str
-) -> tuple[Operation, ...]:
+def _build_operations(parsed: ParsedSparql[list[tree.UpdateOperation]], base_iri: str) -> tuple[Operation, ...]:
     rewriter = SparqlTextRewriter(parsed)
     return tuple([_build_operation(node, rewriter, base_iri) for node in parsed.syntax_tree])
 
@@ -152,12 +150,8 @@ def _build_operation(node: tree.UpdateOperation, rewriter: SparqlTextRewriter, b
     if isinstance(node, tree.GraphUpdate):
         return _build_graph_operation(node)
     return ModifyOperation(
-        None
-        if node.delete_template is None
-        else QuadTemplate.from_quad_block(node.delete_template, base_iri),
-        None
-        if node.insert_template is None
-        else QuadTemplate.from_quad_block(node.insert_template, base_iri),
+        None if node.delete_template is None else QuadTemplate.from_quad_block(node.delete_template, base_iri),
+        None if node.insert_template is None else QuadTemplate.from_quad_block(node.insert_template, base_iri),
         rewriter.text_between(node.where.start_offset, node.where.end_offset),
         None if node.with_graph is None else parse_named_node(node.with_graph.text),
         tuple([parse_named_node(graph.text) for graph in node.using_graphs]),
@@ -199,9 +193,7 @@ class UpdateOperationParser:
     def __init__(self, prefixes: Mapping[str, str], base_iri: str) -> None:
         self._default_prologue = Prologue.get_cached(base_iri, prefixes)
         self._base_iri = base_iri
-        self._parsed_updates_by_shape: OrderedDict[SparqlTextShape, _ParameterizedUpdate | None] = (
-            OrderedDict()
-        )
+        self._parsed_updates_by_shape: OrderedDict[SparqlTextShape, _ParameterizedUpdate | None] = OrderedDict()
 
     def parse(self, sparql: str) -> tuple[Operation, ...]:
         """Parse an update into operations. Raise `SparqlSyntaxError` or Oxigraph's `SyntaxError` if it is invalid."""
@@ -246,9 +238,7 @@ class UpdateOperationParser:
             operations = _build_operations(parsed, self._base_iri)
         except (SparqlSyntaxError, SyntaxError):
             return None
-        parts: list[
-            tuple[InsertOrDeleteDataOperation | ModifyOperation, placeholders.TextsAndConstantIndexes]
-        ] = []
+        parts: list[tuple[InsertOrDeleteDataOperation | ModifyOperation, placeholders.TextsAndConstantIndexes]] = []
         for node, operation in zip(parsed.syntax_tree, operations, strict=True):
             if isinstance(operation, InsertOrDeleteDataOperation):
                 parts.append((operation, ()))
@@ -262,9 +252,7 @@ class UpdateOperationParser:
                 )
             else:
                 return None
-        return _ParameterizedUpdate(
-            tuple(parts), _compile_to_prepared_update(parts[0][0]) if len(parts) == 1 else None
-        )
+        return _ParameterizedUpdate(tuple(parts), _compile_to_prepared_update(parts[0][0]) if len(parts) == 1 else None)
 
 
 @dataclass(frozen=True, slots=True)
@@ -323,9 +311,7 @@ def _bind_operation_constants(
     constants: Sequence[str],
 ) -> Operation:
     if isinstance(operation, InsertOrDeleteDataOperation):
-        return InsertOrDeleteDataOperation(
-            operation.is_insert, operation.quad_template.bind_constants(constants)
-        )
+        return InsertOrDeleteDataOperation(operation.is_insert, operation.quad_template.bind_constants(constants))
     delete, insert = operation.delete_template, operation.insert_template
     return ModifyOperation(
         delete.bind_constants(constants) if delete is not None else None,

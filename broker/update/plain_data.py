@@ -1,9 +1,9 @@
 """Fast planner for an update that is one INSERT DATA or DELETE DATA block of any size.
 
-Theory of operation. The body of such a block is a TriG document if it has no directive, and either no braces or one GRAPH
-block around everything. It then goes straight to Oxigraph's TriG parser, and Python never tokenizes it. The quads are
-staged in batches as they are parsed, so other threads keep running. If the TriG parser rejects the body, this planner
-declines, and the general planner locates the error in the client's text.
+Theory of operation. The body of such a block is a TriG document if it has no directive, and either no braces or one
+GRAPH block around everything. It then goes straight to Oxigraph's TriG parser, and Python never tokenizes it. The quads
+are staged in batches as they are parsed, so other threads keep running. If the TriG parser rejects the body, this
+planner declines, and the general planner locates the error in the client's text.
 """
 
 from __future__ import annotations
@@ -60,9 +60,7 @@ class InsertOrDeleteDataPlanner:
         pause: Called between batches of quads, to let other threads use the store.
     """
 
-    def __init__(
-        self, config: SparqlConfig, limits: LimitsConfig, pause: Callable[[], None] | None = None
-    ) -> None:
+    def __init__(self, config: SparqlConfig, limits: LimitsConfig, pause: Callable[[], None] | None = None) -> None:
         self._config = config
         self._limits = limits
         self._yield_to_other_threads = pause
@@ -76,9 +74,7 @@ class InsertOrDeleteDataPlanner:
             StoreError: Oxigraph failed.
         """
         config = self._config
-        data_block = _start_parsing_data_block(
-            update.sparql, self._default_prefix_declarations, config.base_iri
-        )
+        data_block = _start_parsing_data_block(update.sparql, self._default_prefix_declarations, config.base_iri)
         if data_block is None:
             return None
         is_insert, quads = data_block
@@ -94,9 +90,7 @@ class InsertOrDeleteDataPlanner:
             return staged.build_delta()
 
 
-def parse_single_data_block(
-    sparql: str, default_declarations: str, base_iri: str
-) -> tuple[bool, list[Quad]] | None:
+def parse_single_data_block(sparql: str, default_declarations: str, base_iri: str) -> tuple[bool, list[Quad]] | None:
     """Parse a single INSERT DATA or DELETE DATA, and return whether it inserts, and its quads.
 
     Return None for any other update.
@@ -122,9 +116,7 @@ def _start_parsing_data_block(
     if match is None or body is None:
         return None
     # Parsing the default declarations takes as long as parsing two triples, so they are left out if they are unused.
-    needs_defaults = len(body) > CHUNK_CHARS or any(
-        map(body.__contains__, _list_prefixes(default_declarations))
-    )
+    needs_defaults = len(body) > CHUNK_CHARS or any(map(body.__contains__, _list_prefixes(default_declarations)))
     prologue = f"{default_declarations if needs_defaults else ''} {match['prologue']}\n"
     quads = parse_trig((prologue, body), base_iri)
     is_insert = match["kind"].upper() == "INSERT"
@@ -140,11 +132,7 @@ def convert_body_to_trig(body: str) -> str | None:
     brace_counts = count_occurrences(body, "{"), count_occurrences(body, "}")
     if brace_counts == (0, 0):
         return _add_final_dot(body)
-    if (
-        brace_counts == (1, 1)
-        and _LEADING_GRAPH_BLOCK_REGEX.match(body)
-        and _last_nonspace_character(body) == "}"
-    ):
+    if brace_counts == (1, 1) and _LEADING_GRAPH_BLOCK_REGEX.match(body) and _last_nonspace_character(body) == "}":
         return body
     return None
 

@@ -100,7 +100,7 @@ class UpdateDeltaBuilder:
         solvers: Evaluate the WHERE clauses. By default the calling thread does, without a time limit.
     """
 
-    def __init__(  # noqa: PLR0913, PLR0917 - these are all its dependencies
+    def __init__(  # noqa: PLR0917 - these are all its dependencies
         self,
         store: pyoxigraph.Store,
         prologue: str,
@@ -114,9 +114,7 @@ class UpdateDeltaBuilder:
             self._dry_run_update,
             self._yield_to_other_threads,
             self._large_values_block,
-        ) = solvers or WhereClauseSolvers(
-            partial(evaluate_select_query, store), partial(execute_dry_run, store)
-        )
+        ) = solvers or WhereClauseSolvers(partial(evaluate_select_query, store), partial(execute_dry_run, store))
         self._store = store
         self._prologue = prologue
         self._operations = operations
@@ -140,16 +138,12 @@ class UpdateDeltaBuilder:
                     "a VALUES block of this size must be in the first operation that has a WHERE"
                 ) from None
             self._dry_run_solutions = self._record_solutions_by_dry_run()
-            self._pending_changes = PendingQuadChanges(
-                self._store, self._client_rights, self._yield_to_other_threads
-            )
+            self._pending_changes = PendingQuadChanges(self._store, self._client_rights, self._yield_to_other_threads)
             return self._simulate_operations()
 
     def _record_solutions_by_dry_run(self) -> dict[int, list[Solution]]:
-        """Run the update and roll it back, and return the WHERE solutions of each operation by the operation's index."""
-        operation_texts = [
-            _serialize_for_dry_run(index, operation) for index, operation in enumerate(self._operations)
-        ]
+        """Run the update, roll it back, and return the WHERE solutions of each operation by the operation's index."""
+        operation_texts = [_serialize_for_dry_run(index, operation) for index, operation in enumerate(self._operations)]
         base = next(
             (
                 operation.base_declaration
@@ -213,9 +207,7 @@ class UpdateDeltaBuilder:
         if insert is not None:
             self._pending_changes.insert(
                 reject_quads_with_placeholders(
-                    quad
-                    for solution in solutions
-                    for quad in insert.instantiate_quads(solution, default_graph)
+                    quad for solution in solutions for quad in insert.instantiate_quads(solution, default_graph)
                 )
             )
 
@@ -292,8 +284,7 @@ class UpdateDeltaBuilder:
         if source == target:
             return
         quads = [
-            Quad(quad.subject, quad.predicate, quad.object, target)
-            for quad in self._pending_changes.list_quads(source)
+            Quad(quad.subject, quad.predicate, quad.object, target) for quad in self._pending_changes.list_quads(source)
         ]
         if operation.sparql_keyword != "ADD":
             self._pending_changes.drop_graph(target)
@@ -320,9 +311,7 @@ def _serialize_for_dry_run(index: int, operation: Operation) -> str:
     match operation:
         case ModifyOperation():
             return _serialize_to_record_solutions(index, operation)
-        case InsertOrDeleteDataOperation(is_insert=True, quad_template=template) if (
-            template.blank_node_variables
-        ):
+        case InsertOrDeleteDataOperation(is_insert=True, quad_template=template) if template.blank_node_variables:
             return _serialize_to_record_solutions(index, ModifyOperation(None, template, "{}"))
         case InsertOrDeleteDataOperation(insert, template):
             return f"{'INSERT' if insert else 'DELETE'} DATA {{ {template.to_sparql('')} }}"
@@ -331,7 +320,10 @@ def _serialize_for_dry_run(index: int, operation: Operation) -> str:
         case CreateOperation(graph, silent):
             return f"CREATE {_format_silent_keyword(silent)} {_format_graph_reference(graph)}"
         case GraphTransferOperation(kind, source, target, silent):
-            return f"{kind} {_format_silent_keyword(silent)} {_format_graph_reference(source)} TO {_format_graph_reference(target)}"
+            return (
+                f"{kind} {_format_silent_keyword(silent)} {_format_graph_reference(source)} "
+                f"TO {_format_graph_reference(target)}"
+            )
         case LoadOperation():
             raise AssertionError("documents are fetched before a plan is made")
 
@@ -343,14 +335,10 @@ def _serialize_to_record_solutions(index: int, operation: ModifyOperation) -> st
         f"BIND({NEW_BLANK_NODE_FUNCTION_IRI}({position}) AS ?{_BLANK_NODE_VARIABLE_PREFIX}{name[1:]})"
         for position, name in enumerate(blanks)
     ]
-    values = [
-        f"COALESCE(?{name}, <{_UNBOUND_VARIABLE_MARKER.value}>)" for name in operation.template_variables
-    ]
+    values = [f"COALESCE(?{name}, <{_UNBOUND_VARIABLE_MARKER.value}>)" for name in operation.template_variables]
     values += [f"?{_BLANK_NODE_VARIABLE_PREFIX}{name[1:]}" for name in blanks]
     arguments = ", ".join([str(index), *values])
-    projection = (
-        " ".join(f"?{name}" for name in operation.template_variables) or "(1 AS ?triplewire_solution)"
-    )
+    projection = " ".join(f"?{name}" for name in operation.template_variables) or "(1 AS ?triplewire_solution)"
     record_call = f"BIND({RECORD_SOLUTION_FUNCTION_IRI}({arguments}) AS ?triplewire_noted)"
     parts = [f"WITH {operation.with_graph}"] if operation.with_graph is not None else []
     if operation.delete_template is not None:
@@ -360,14 +348,12 @@ def _serialize_to_record_solutions(index: int, operation: ModifyOperation) -> st
     using, where = _build_using_clauses(operation)
     where = translate_pattern_for_oxigraph(where)
     parts += using
-    parts.append(
-        f"WHERE {{ {{ SELECT {projection} WHERE {where} }} {' '.join(blank_bindings)} {record_call} }}"
-    )
+    parts.append(f"WHERE {{ {{ SELECT {projection} WHERE {where} }} {' '.join(blank_bindings)} {record_call} }}")
     return " ".join(parts)
 
 
 def _build_using_clauses(operation: ModifyOperation) -> tuple[list[str], str]:
-    """Return the USING and USING NAMED clauses of an operation, and its WHERE clause restricted to the visible graphs."""
+    """Return an operation's USING and USING NAMED clauses, and its WHERE clause restricted to visible graphs."""
     default_graphs, named_graphs = operation.using_graphs, operation.using_named_graphs
     if operation.visible_graphs is not None:
         if DefaultGraph() in operation.visible_graphs.default_graphs:  # USING can't name the default graph
@@ -379,9 +365,7 @@ def _build_using_clauses(operation: ModifyOperation) -> tuple[list[str], str]:
             default_graphs or (UNREADABLE_GRAPH_PLACEHOLDER,),
             operation.visible_graphs.named_graphs,
         )
-    using = [f"USING {graph}" for graph in default_graphs] + [
-        f"USING NAMED {graph}" for graph in named_graphs
-    ]
+    using = [f"USING {graph}" for graph in default_graphs] + [f"USING NAMED {graph}" for graph in named_graphs]
     return using, operation.where_text
 
 

@@ -9,8 +9,8 @@ planner                    handles
 `ValidatingUpdatePlanner`    every update; it parses the text, and reports its errors
 =========================  ============================================================================
 
-The first three are fast paths. Each returns the delta that the general planner would return, or None if it has any doubt.
-The general planner has one fast path inside, for single-pattern WHERE clauses (lookups.py).
+The first three are fast paths. Each returns the delta that the general planner would return, or None if it has any
+doubt. The general planner has one fast path inside, for single-pattern WHERE clauses (lookups.py).
 """
 
 from __future__ import annotations
@@ -51,15 +51,11 @@ def build_update_planners(
     config: SparqlConfig, limits: LimitsConfig, evaluator: WhereClauseEvaluator | None = None
 ) -> tuple[UpdatePlanner, ...]:
     """Build the strategies that compute an update's changes, fastest first. The last one accepts every update."""
-    general = GeneralUpdatePlanner(
-        config.base_iri, config.prefixes, partial(load_document, limits=limits), evaluator
-    )
+    general = GeneralUpdatePlanner(config.base_iri, config.prefixes, partial(load_document, limits=limits), evaluator)
     return (
         ShortInsertDataPlanner(config, limits.nesting),
         PreparedUpdatePlanner(general.parser.find_prepared_update),
-        InsertOrDeleteDataPlanner(
-            config, limits, None if evaluator is None else evaluator.release_store_lock_briefly
-        ),
+        InsertOrDeleteDataPlanner(config, limits, None if evaluator is None else evaluator.release_store_lock_briefly),
         ValidatingUpdatePlanner(general, config, limits),
     )
 

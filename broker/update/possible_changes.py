@@ -71,7 +71,8 @@ _NONDETERMINISTIC_FUNCTIONS = VOLATILE_FUNCTIONS | {"NOW", "SAMPLE", "GROUP_CONC
 class ChangePrediction:
     """The possible changes of an update, as far as its text shows them.
 
-    If `first_modify_operation` is set, its solutions can narrow the prediction. `later_operation_changes` covers the other operations.
+    If `first_modify_operation` is set, its solutions can narrow the prediction. `later_operation_changes` covers the
+    other operations.
     """
 
     possible_changes: PossibleDatasetChanges
@@ -85,9 +86,7 @@ class ChangePredictor:
     It caches the parsed form of short updates, and is not thread-safe.
     """
 
-    def __init__(
-        self, prefixes: Mapping[str, str], base_iri: str, *, is_default_graph_separate: bool
-    ) -> None:
+    def __init__(self, prefixes: Mapping[str, str], base_iri: str, *, is_default_graph_separate: bool) -> None:
         self._is_default_graph_separate = is_default_graph_separate
         self._base_iri = base_iri
         self._default_prefix_declarations = format_prefix_declarations(prefixes)
@@ -145,12 +144,13 @@ class ChangePredictor:
                 return None
             default_graphs = (first_operation.with_graph.value,)
         projection = " ".join(f"?{name}" for name in first_operation.template_variables)
-        text = f"{first_operation.base_declaration} SELECT DISTINCT {projection} WHERE {first_operation.where_text} LIMIT {max_solutions}"
+        text = (
+            f"{first_operation.base_declaration} SELECT DISTINCT {projection} WHERE {first_operation.where_text} "
+            f"LIMIT {max_solutions}"
+        )
         return Query(text, default_graphs, named_graphs)
 
-    def narrow_with_where_solutions(
-        self, prediction: ChangePrediction, results: Bindings
-    ) -> PossibleDatasetChanges:
+    def narrow_with_where_solutions(self, prediction: ChangePrediction, results: Bindings) -> PossibleDatasetChanges:
         """Return tighter patterns for the quads that an update may change, by filling its templates with `results`.
 
         `results` must hold all solutions of the update's first WHERE clause.
@@ -184,18 +184,12 @@ class ChangePredictor:
         One operation creates a graph by inserting into it, and a later one may delete those quads. The new graph is
         then a change, although no quad has changed.
         """
-        last_deletion = max(
-            (index for index, operation in enumerate(operations) if _may_delete(operation)), default=0
-        )
+        last_deletion = max((index for index, operation in enumerate(operations) if _may_delete(operation)), default=0)
         graphs: set[NamedNode] = set()
         for operation in operations[:last_deletion]:
             if not isinstance(operation, InsertOrDeleteDataOperation | ModifyOperation):
                 continue
-            template = (
-                operation.insert_template
-                if isinstance(operation, ModifyOperation)
-                else operation.quad_template
-            )
+            template = operation.insert_template if isinstance(operation, ModifyOperation) else operation.quad_template
             target_graphs = [] if template is None else [quad[3] for quad in template.quads]
             if isinstance(operation, ModifyOperation) and operation.with_graph is not None:
                 graphs.add(operation.with_graph)
@@ -207,9 +201,7 @@ class ChangePredictor:
     def _predict_operation(self, operation: Operation) -> PossibleDatasetChanges:
         match operation:
             case InsertOrDeleteDataOperation():
-                return self._quads_to_possible_changes(
-                    operation.quad_template.instantiate_quads({}, DefaultGraph())
-                )
+                return self._quads_to_possible_changes(operation.quad_template.instantiate_quads({}, DefaultGraph()))
             case ModifyOperation():
                 return PossibleDatasetChanges(frozenset(self._templates_to_quad_patterns(operation)))
             case ClearOperation():
@@ -228,9 +220,7 @@ class ChangePredictor:
         default_graph = operation.with_graph or DefaultGraph()
         for template in operation.templates:
             for subject, predicate, object_, graph in template.quads:
-                graph_name = (
-                    default_graph if isinstance(graph, DefaultGraph) else _term_to_constant_or_wildcard(graph)
-                )
+                graph_name = default_graph if isinstance(graph, DefaultGraph) else _term_to_constant_or_wildcard(graph)
                 s, p, o = map(_term_to_constant_or_wildcard, (subject, predicate, object_))
                 yield QuadPattern(s, p, o, self._wildcard_if_default_ambiguous(graph_name))  # type: ignore[arg-type]  # only IRIs are in the positions that need them
 
@@ -280,9 +270,6 @@ def _is_deterministic(where: GroupGraphPattern) -> bool:
     return not any(
         isinstance(node, Service)
         or (isinstance(node, Select) and node.has_limit_or_offset)
-        or (
-            isinstance(node, FunctionCall)
-            and (node.name in _NONDETERMINISTIC_FUNCTIONS or node.is_extension_function)
-        )
+        or (isinstance(node, FunctionCall) and (node.name in _NONDETERMINISTIC_FUNCTIONS or node.is_extension_function))
         for node in walk(where)
     )

@@ -2,12 +2,12 @@
 
 Theory of operation. When the general planner parses a new shape that is one DELETE/INSERT with a single-pattern WHERE
 clause (lookups.py), it also compiles the shape to slots (slots.py). A later text of that shape is not parsed: its
-constants go into their slots, one lookup in the store yields the solutions, and each quad of the templates is built from
-four slots.
+constants go into their slots, one lookup in the store yields the solutions, and each quad of the templates is built
+from four slots.
 
-The guard has accepted the first text of the shape, and so would accept the others. This planner declines an update if the
-client has restricted rights, the request names a dataset, a literal may not be canonical, a target graph does not exist
-yet, or there are many solutions.
+The guard has accepted the first text of the shape, and so would accept the others. This planner declines an update if
+the client has restricted rights, the request names a dataset, a literal may not be canonical, a target graph does not
+exist yet, or there are many solutions.
 """
 
 from __future__ import annotations
@@ -89,10 +89,11 @@ class PreparedUpdate:
         insert: QuadTemplate | None,
         with_graph: NamedNode | None,
     ) -> PreparedUpdate | None:
-        """Compile an operation that was parsed with placeholders for its constants. Return None if it is unsupported."""
-        allocator = TermIndexAllocator(
-            DEFAULT_GRAPH if with_graph is None else decode_constant_placeholder(with_graph)
-        )
+        """Compile an operation that was parsed with placeholders for its constants.
+
+        Return None if it is unsupported.
+        """
+        allocator = TermIndexAllocator(DEFAULT_GRAPH if with_graph is None else decode_constant_placeholder(with_graph))
         try:
             where = CompiledQuadPattern.compile(lookup.triple_pattern.quads[0], allocator)
             delete_slots, insert_slots = (
@@ -122,9 +123,7 @@ class PreparedUpdate:
                 return None
         deleted: set[Quad] = set()
         inserted: set[Quad] = set()
-        max_solutions = _MAX_FAST_PATH_CHANGED_QUADS // max(
-            1, len(self.delete_template) + len(self.insert_template)
-        )
+        max_solutions = _MAX_FAST_PATH_CHANGED_QUADS // max(1, len(self.delete_template) + len(self.insert_template))
         matches = self.where_pattern.find_quads(store, slots, max_solutions)
         if matches is None:
             return None
@@ -135,14 +134,12 @@ class PreparedUpdate:
         if self.is_where_optional and not matches:
             self._fill_templates(slots, None, deleted, inserted)
         is_stored = store.__contains__
-        return QuadDelta(
-            frozenset(filterfalse(is_stored, inserted)), frozenset(filter(is_stored, deleted - inserted))
-        )
+        return QuadDelta(frozenset(filterfalse(is_stored, inserted)), frozenset(filter(is_stored, deleted - inserted)))
 
     def _fill_templates(
         self, slots: Sequence[Any], matched_quad: Quad | None, deleted: set[Quad], inserted: set[Quad]
     ) -> None:
-        """Fill the DELETE and INSERT templates with one WHERE solution, and add the quads to `deleted` and `inserted`."""
+        """Fill the DELETE and INSERT templates with one solution, and add the quads to `deleted` and `inserted`."""
         for quad_slots in self.delete_template:
             if matched_quad is None or not _is_same_quad(quad_slots, self.where_pattern.term_indexes, slots):
                 deleted.update(_build_quad(quad_slots, slots))

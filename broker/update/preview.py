@@ -83,9 +83,7 @@ def preview_removals(operations: Sequence[Operation]) -> RemovalPreview | None:
     deletions = [str(index) for index, write in enumerate(writes) if not write.is_insert]
     if not deletions:
         return None
-    union = " UNION ".join(
-        f"{{ {{ {write.pattern} }} BIND({index} AS ?write) }}" for index, write in enumerate(writes)
-    )
+    union = " UNION ".join(f"{{ {{ {write.pattern} }} BIND({index} AS ?write) }}" for index, write in enumerate(writes))
     deleted = f"SELECT DISTINCT {_QUAD} {{ {union} }}"
     if len(deletions) < len(writes):
         deleted += f" GROUP BY {_QUAD} HAVING(MAX(?write) IN ({', '.join(deletions)}))"
@@ -110,9 +108,7 @@ def _list_templates(operation: Operation) -> list[tuple[bool, QuadTemplate]]:
         case InsertOrDeleteDataOperation(is_insert, data):
             return [(is_insert, data)]
         case ModifyOperation(delete, insert):
-            return [
-                (inserts, template) for inserts, template in ((False, delete), (True, insert)) if template
-            ]
+            return [(inserts, template) for inserts, template in ((False, delete), (True, insert)) if template]
     return []
 
 
@@ -121,9 +117,7 @@ def _find_writes(operation: Operation) -> Iterator[_Write]:
         case InsertOrDeleteDataOperation(is_insert, data):
             rows = (" ".join(_serialize_quad(quad, None)) for quad in data.quads)
             # A quad with a new blank node can't restore a deleted one.
-            values = " ".join(
-                f"({row})" for row in rows if not (is_insert and f"?{_BLANK_NODE_PREFIX}" in row)
-            )
+            values = " ".join(f"({row})" for row in rows if not (is_insert and f"?{_BLANK_NODE_PREFIX}" in row))
             yield _Write(is_insert, f"VALUES ({_QUAD}) {{ {values} }}")
         case ModifyOperation():
             yield from _find_template_writes(operation)
@@ -153,9 +147,7 @@ def _find_template_writes(operation: ModifyOperation) -> Iterator[_Write]:
 
 def _serialize_quad(quad: Sequence[TemplateTerm], with_graph: NamedNode | None) -> list[str]:
     return [
-        str(with_graph or '""')
-        if isinstance(term, DefaultGraph)
-        else serialize_template_term(term, _BLANK_NODE_PREFIX)
+        str(with_graph or '""') if isinstance(term, DefaultGraph) else serialize_template_term(term, _BLANK_NODE_PREFIX)
         for term in quad
     ]
 
@@ -187,8 +179,7 @@ def _rewrite_for_whole_dataset(operation: ModifyOperation) -> str:
             patterns = patterns or [rewriter.text_between(*span)]
             if needs_graph:
                 patterns = [
-                    " UNION ".join(f"{{ GRAPH {graph} {{ {pattern} }} }}" for graph in graphs)
-                    or "VALUES ?_none { }"
+                    " UNION ".join(f"{{ GRAPH {graph} {{ {pattern} }} }}" for graph in graphs) or "VALUES ?_none { }"
                     for pattern in patterns
                 ]
             rewriter.replace(*span, " ".join(patterns))

@@ -17,7 +17,10 @@ _SHARD_COUNT = 251
 
 
 class _LargeQuadSet(AbstractSet[Quad]):
-    """Base class of the sets for very large deltas. A single built-in set would hold the GIL while it grows or is freed."""
+    """Base class of the sets for very large deltas.
+
+    A single built-in set would hold the GIL while it grows or is freed.
+    """
 
     @classmethod
     def _from_iterable(cls, items: Iterable[_T]) -> frozenset[_T]:
@@ -26,7 +29,10 @@ class _LargeQuadSet(AbstractSet[Quad]):
 
 
 class ShardedQuadSet(_LargeQuadSet):
-    """A set of deleted quads, split into many small sets. It holds objects, because some stored quads can't be serialized."""
+    """A set of deleted quads, split into many small sets.
+
+    It holds objects, because some stored quads can't be serialized.
+    """
 
     def __init__(self) -> None:
         self._shards: list[set[Quad]] = [set() for _ in range(_SHARD_COUNT)]
@@ -133,9 +139,7 @@ class _AmendedQuadSet(_LargeQuadSet):
         return len(self._base) - len(self._removed) + len(self._added)
 
 
-def amend_quad_set(
-    base: AbstractSet[Quad], removed: AbstractSet[Quad], added: AbstractSet[Quad]
-) -> AbstractSet[Quad]:
+def amend_quad_set(base: AbstractSet[Quad], removed: AbstractSet[Quad], added: AbstractSet[Quad]) -> AbstractSet[Quad]:
     """Return `(base - removed) | added`, without copying a large set.
 
     `removed` must be a subset of `base`, and `added` must have no quad of `base - removed`.

@@ -62,14 +62,10 @@ class ShortInsertDataPlanner:
             return None
         # Parsing the default declarations takes as long as parsing two triples, so they are left out if they are
         # unused.
-        defaults = (
-            self._default_prefix_declarations if any(map(block.__contains__, self._default_prefixes)) else ""
-        )
+        defaults = self._default_prefix_declarations if any(map(block.__contains__, self._default_prefixes)) else ""
         try:
             document = f"{defaults}{prologue}{block}".encode()
-            quads = list(
-                pyoxigraph.parse(document, _TRIG_FORMAT, base_iri=self._base_iri, rename_blank_nodes=True)
-            )
+            quads = list(pyoxigraph.parse(document, _TRIG_FORMAT, base_iri=self._base_iri, rename_blank_nodes=True))
         except (SyntaxError, ValueError):
             return None
         if not quads:

@@ -1,7 +1,7 @@
 """Quad patterns compiled to indexes into a list of terms, for prepared updates and prepared queries.
 
-Every term, constant and variable of a shape has one *slot*: an index into a list. A quad pattern is then four indexes. To
-run a text of that shape, its constants are put into their slots, and each lookup in the store fills the slots of its
+Every term, constant and variable of a shape has one *slot*: an index into a list. A quad pattern is then four indexes.
+To run a text of that shape, its constants are put into their slots, and each lookup in the store fills the slots of its
 variables. An empty slot holds None, which is also Oxigraph's wildcard.
 """
 
@@ -101,12 +101,9 @@ class TermIndexAllocator:
         """Build the table of all terms that have been assigned an index."""
         slot_by_term = self._index_by_term
         fixed_terms = [
-            None if isinstance(term, ConstantPlaceholder | TemplateVariable) else term
-            for term in slot_by_term
+            None if isinstance(term, ConstantPlaceholder | TemplateVariable) else term for term in slot_by_term
         ]
-        constant_slots = [
-            (slot, term) for term, slot in slot_by_term.items() if isinstance(term, ConstantPlaceholder)
-        ]
+        constant_slots = [(slot, term) for term, slot in slot_by_term.items() if isinstance(term, ConstantPlaceholder)]
         return PreparedTermTable(
             tuple(fixed_terms),  # type: ignore[arg-type]
             tuple(constant_slots),

@@ -47,9 +47,7 @@ class PendingQuadChanges:
     @property
     def is_empty(self) -> bool:
         """Whether the staged changes leave the store as it is."""
-        return not (
-            self._inserted_quads or self._deleted_quads or self._created_graphs or self._dropped_graphs
-        )
+        return not (self._inserted_quads or self._deleted_quads or self._created_graphs or self._dropped_graphs)
 
     def insert(self, quads: Iterable[Quad]) -> None:
         """Stage the insertion of quads, and the creation of their graphs."""
@@ -65,10 +63,7 @@ class PendingQuadChanges:
             for graph in graphs:
                 if isinstance(graph, NamedNode):
                     self.create_graph(graph)
-            if (
-                isinstance(self._inserted_quads, set)
-                and len(self._inserted_quads) > _MAX_QUADS_IN_BUILTIN_SET
-            ):
+            if isinstance(self._inserted_quads, set) and len(self._inserted_quads) > _MAX_QUADS_IN_BUILTIN_SET:
                 plain_set, self._inserted_quads = self._inserted_quads, CompressedQuadSet()
                 for packed_batch in self._split_into_batches(plain_set.pop() for _ in range(len(plain_set))):
                     self._inserted_quads.update(packed_batch)
@@ -91,9 +86,7 @@ class PendingQuadChanges:
                 _check_quad_permissions(batch, self._client_rights.may_write, "taken from")
             self._mark_deleted(batch)
         if self._inserted_quads:
-            self._inserted_quads.difference_update(
-                [quad for quad in self._inserted_quads if quad.graph_name == graph]
-            )
+            self._inserted_quads.difference_update([quad for quad in self._inserted_quads if quad.graph_name == graph])
         if not isinstance(graph, BlankNode):
             self._emptied_graphs.add(graph)
 
@@ -107,9 +100,7 @@ class PendingQuadChanges:
         """Return the quads that a graph has after the staged changes."""
         matches: list[Quad] = []
         for batch in self._split_into_batches(self._store.quads_for_pattern(None, None, None, graph)):
-            matches += (
-                [quad for quad in batch if quad not in self._deleted_quads] if self._deleted_quads else batch
-            )
+            matches += [quad for quad in batch if quad not in self._deleted_quads] if self._deleted_quads else batch
         return matches + [quad for quad in self._inserted_quads if quad.graph_name == graph]
 
     def find_quads(
@@ -121,9 +112,7 @@ class PendingQuadChanges:
         """
         if len(self._inserted_quads) > max_quads:
             return None
-        matches = list(
-            islice(self._store.quads_for_pattern(subject, predicate, object_, graph), max_quads + 1)
-        )
+        matches = list(islice(self._store.quads_for_pattern(subject, predicate, object_, graph), max_quads + 1))
         if len(matches) > max_quads:
             return None
         if self._deleted_quads:
@@ -144,7 +133,10 @@ class PendingQuadChanges:
         return matches
 
     def _split_into_batches(self, quads: Iterable[Quad]) -> Iterator[list[Quad]]:
-        """Yield the quads in batches. The inner generator lets other threads take the GIL, which `list` alone would not."""
+        """Yield the quads in batches.
+
+        The inner generator lets other threads take the GIL, which `list` alone would not.
+        """
         remaining = (quad for quad in quads)
         while batch := list(islice(remaining, _QUADS_PER_BATCH)):
             yield batch
@@ -182,7 +174,9 @@ class PendingQuadChanges:
         return stored_graphs + list(self._created_graphs)
 
     def build_delta(self) -> QuadDelta:
-        """Return the net changes as a `QuadDelta`. Make no more changes afterwards: the delta shares this object's sets.
+        """Return the net changes as a `QuadDelta`.
+
+        Make no more changes afterwards: the delta shares this object's sets.
 
         A graph that is created by its first quad is listed as implied, not as created.
         """

@@ -36,7 +36,10 @@ _ESCAPED_CHARACTERS = {"t": "\t", "b": "\b", "n": "\n", "r": "\r", "f": "\f", '"
 
 @dataclass(frozen=True, slots=True)
 class TemplateVariable:
-    """A variable in a template. A blank node is a variable too, with a name that starts with NUL and a new value per solution."""
+    """A variable in a template.
+
+    A blank node is a variable too, with a name that starts with NUL and a new value per solution.
+    """
 
     name: str
 
@@ -131,7 +134,10 @@ class QuadTemplate:
 
     @classmethod
     def from_pattern_group(cls, group: tree.GroupGraphPattern, base_iri: str) -> QuadTemplate | None:
-        """Build a template from a group of plain triple patterns, possibly inside one GRAPH. Return None for other groups."""
+        """Build a template from a group of plain triple patterns, possibly inside one GRAPH.
+
+        Return None for other groups.
+        """
         opening = closing = ""
         match group.elements:
             case [tree.NamedGraphPattern(name, inner)]:
@@ -182,9 +188,7 @@ class QuadTemplate:
         ]
         return QuadTemplate(tuple(quads), self.variables, self.blank_node_variables)  # type: ignore[arg-type]
 
-    def instantiate_quads(
-        self, solution: Mapping[str, Term | None], default_graph: GraphName
-    ) -> Iterator[Quad]:
+    def instantiate_quads(self, solution: Mapping[str, Term | None], default_graph: GraphName) -> Iterator[Quad]:
         """Yield the quads for one solution, omitting those with an unbound or illegal term (SPARQL 1.1 Update, 3.1.3).
 
         Blank nodes are created fresh, unless `solution` has values for them.
@@ -211,9 +215,7 @@ class QuadTemplate:
         """Serialize the template as SPARQL, with its blank nodes as variables whose names start with `blank_prefix`."""
         parts = []
         for subject, predicate, object_, graph in self.quads:
-            triple = " ".join(
-                serialize_template_term(term, blank_prefix) for term in (subject, predicate, object_)
-            )
+            triple = " ".join(serialize_template_term(term, blank_prefix) for term in (subject, predicate, object_))
             parts.append(
                 triple + " ."
                 if isinstance(graph, DefaultGraph)
@@ -272,12 +274,9 @@ def _convert_to_template_term(
         return TemplateVariable(names.setdefault(term.value, f"\0{len(names)}"))
     if isinstance(term, Triple):
         parts = [
-            _convert_to_template_term(part, names, variables)
-            for part in (term.subject, term.predicate, term.object)
+            _convert_to_template_term(part, names, variables) for part in (term.subject, term.predicate, term.object)
         ]
-        if any(
-            isinstance(part, TemplateVariable | ConstantPlaceholder | _TripleTermTemplate) for part in parts
-        ):
+        if any(isinstance(part, TemplateVariable | ConstantPlaceholder | _TripleTermTemplate) for part in parts):
             return _TripleTermTemplate(*parts)
     return term
 
@@ -326,15 +325,11 @@ def _bind_constants(term: TemplateTerm, constants: Sequence[str]) -> TemplateTer
     return term
 
 
-def _substitute_variables(
-    term: TemplateTerm, solution: Mapping[str, Term | None]
-) -> Term | DefaultGraph | None:
+def _substitute_variables(term: TemplateTerm, solution: Mapping[str, Term | None]) -> Term | DefaultGraph | None:
     if isinstance(term, TemplateVariable):
         return solution.get(term.name)
     if isinstance(term, _TripleTermTemplate):
-        parts = [
-            _substitute_variables(part, solution) for part in (term.subject, term.predicate, term.object)
-        ]
+        parts = [_substitute_variables(part, solution) for part in (term.subject, term.predicate, term.object)]
         try:
             return Triple(*parts)  # type: ignore[arg-type]  # its constructor checks
         except TypeError:
@@ -348,8 +343,7 @@ def serialize_template_term(term: TemplateTerm, blank_prefix: str) -> str:
         return f"?{blank_prefix}{term.name[1:]}" if term.name.startswith("\0") else f"?{term.name}"
     if isinstance(term, _TripleTermTemplate):
         inner = " ".join(
-            serialize_template_term(part, blank_prefix)
-            for part in (term.subject, term.predicate, term.object)
+            serialize_template_term(part, blank_prefix) for part in (term.subject, term.predicate, term.object)
         )
         return f"<<( {inner} )>>"
     return str(term)

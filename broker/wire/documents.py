@@ -80,9 +80,7 @@ def _decode_transfer_encoding(data: bytes, headers: Mapping[str, str]) -> bytes:
         try:
             return base64.b64decode(data)
         except ValueError as error:
-            raise MalformedRequest(
-                f"a part of the form declares base64 but is not valid base64: {error}"
-            ) from error
+            raise MalformedRequest(f"a part of the form declares base64 but is not valid base64: {error}") from error
     return quopri.decodestring(data) if encoding == "quoted-printable" else data
 
 

@@ -41,9 +41,7 @@ from .media import bare_media_type
 _COMPACT_JSON_SEPARATORS: Final = (",", ":")
 # Headers whose JSON value is a plain string. Body-Length does not appear in JSON.
 _EVENT_FIELD_BY_STRING_HEADER: Final = {
-    name: field
-    for name, field in EVENT_FIELD_BY_HEADER_NAME.items()
-    if name not in {"Aggregator-Ids", "Body-Length"}
+    name: field for name, field in EVENT_FIELD_BY_HEADER_NAME.items() if name not in {"Aggregator-Ids", "Body-Length"}
 }
 
 
@@ -158,9 +156,7 @@ def _decode_event(document: Any, limits: EventSizeLimits) -> Item:
     body_value = headers.pop("Body")
     aggregators = _decode_aggregator_ids_header(headers.pop("Aggregator-Ids", []))
     values = {name: _decode_header_value(name, value) for name, value in headers.items()}
-    fields = {
-        field: values.pop(name) for name, field in _EVENT_FIELD_BY_STRING_HEADER.items() if name in values
-    }
+    fields = {field: values.pop(name) for name, field in _EVENT_FIELD_BY_STRING_HEADER.items() if name in values}
     event = Item(
         body=_decode_body(fields["syntax"], body_value),
         aggregator_ids=aggregators,

@@ -150,9 +150,7 @@ class EventReader(IncrementalEventReader):
         if self._current_event_headers is not None:
             missing_bytes = self._current_event_headers.body_length - len(self._partial_body)
             self._record_error(
-                ItemError(
-                    f"{missing_bytes} bytes of {self._current_event_headers.body_length} are missing", "body"
-                )
+                ItemError(f"{missing_bytes} bytes of {self._current_event_headers.body_length} are missing", "body")
             )
         elif self._partial_header_bytes:
             self._record_error(ItemError("the empty line after them is missing", "headers"))
@@ -189,7 +187,7 @@ class EventReader(IncrementalEventReader):
             self._complete_event(head, data[end:position], events)
 
     def _append_to_partial_body(self, data: bytes, head: ParsedEventHeaders, events: list[Item]) -> int:
-        """Add `data` to the body of the event in progress, and return the offset in `data` where the next event starts."""
+        """Add `data` to the current event's body, and return the offset in `data` where the next event starts."""
         missing_bytes = head.body_length - len(self._partial_body)
         self._partial_body += data[:missing_bytes]
         if len(data) >= missing_bytes:

@@ -65,7 +65,10 @@ _MEDIA_TYPE_NAME_PATTERN: Final = r"[A-Za-z0-9][A-Za-z0-9!#$&^_.+-]*+"
 _MEDIA_PARAMETER_WORD_PATTERN: Final = r"[A-Za-z0-9!#$%&'*+.^_`|~-]++"
 _QUOTED_STRING_PATTERN: Final = r'"[^"\\]*+(?:\\.[^"\\]*+)*+"'
 _MEDIA_TYPE_PATTERN: Final = re.compile(
-    rf"{_MEDIA_TYPE_NAME_PATTERN}/{_MEDIA_TYPE_NAME_PATTERN}(?:[ \t]*+;[ \t]*+{_MEDIA_PARAMETER_WORD_PATTERN}=(?:{_MEDIA_PARAMETER_WORD_PATTERN}|{_QUOTED_STRING_PATTERN}))*+",
+    (
+        rf"{_MEDIA_TYPE_NAME_PATTERN}/{_MEDIA_TYPE_NAME_PATTERN}(?:[ \t]*+;[ \t]*+{_MEDIA_PARAMETER_WORD_PATTERN}=(?:"
+        rf"{_MEDIA_PARAMETER_WORD_PATTERN}|{_QUOTED_STRING_PATTERN}))*+"
+    ),
     re.ASCII,
 )
 
@@ -185,13 +188,16 @@ class Item:
             raise ItemError("must not be empty, except in commands", "Source-Id")
         elif self.syntax != ZTREAMY_TEST_EVENT_SYNTAX:
             raise ItemError(
-                f"must be a media type, {COMMAND_EVENT_SYNTAX} or {ZTREAMY_TEST_EVENT_SYNTAX}; it is {_quote_truncated(self.syntax)}",
+                (
+                    f"must be a media type, {COMMAND_EVENT_SYNTAX} or {ZTREAMY_TEST_EVENT_SYNTAX}; "
+                    f"it is {_quote_truncated(self.syntax)}"
+                ),
                 "Syntax",
             )
 
     @property
     def command(self) -> str | None:
-        """The name of the control command that this event carries, such as `Test-Connection`, or None for other events."""
+        """The control command that this event carries, such as `Test-Connection`, or None for other events."""
         return _COMMAND_NAME_BY_EVENT_BODY[self.body] if self.syntax == COMMAND_EVENT_SYNTAX else None
 
     def lines(self) -> list[tuple[str, str]]:

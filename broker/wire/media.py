@@ -61,9 +61,7 @@ RESULTS_FORMATS: ResponseFormats = (
 
 TURTLE = ResponseFormat("text/turtle", ("application/turtle", "application/x-turtle"), RdfFormat.TURTLE)
 N_TRIPLES = ResponseFormat("application/n-triples", ("text/plain",), RdfFormat.N_TRIPLES)
-RDF_XML = ResponseFormat(
-    "application/rdf+xml", ("application/xml", "text/xml"), RdfFormat.RDF_XML, has_charset=False
-)
+RDF_XML = ResponseFormat("application/rdf+xml", ("application/xml", "text/xml"), RdfFormat.RDF_XML, has_charset=False)
 JSON_LD = ResponseFormat("application/ld+json", ("application/json",), RdfFormat.JSON_LD, has_charset=False)
 N3 = ResponseFormat("text/n3", ("text/rdf+n3",), RdfFormat.N3)
 TRIG = ResponseFormat("application/trig", ("application/x-trig",), RdfFormat.TRIG)
@@ -92,9 +90,7 @@ def negotiate_response_format(accept: str | None, formats: ResponseFormats) -> R
             best, best_rank = format_, rank
     if best is None:
         offered = ", ".join(format_.media_type for format_ in formats)
-        raise NotAcceptable(
-            f"none of the media types in Accept is available for these results; choose from {offered}"
-        )
+        raise NotAcceptable(f"none of the media types in Accept is available for these results; choose from {offered}")
     return best
 
 

@@ -23,7 +23,7 @@ _DEFAULT_GRAPH = NamedNode("urn:x-arq:DefaultGraphNode")
 
 
 def encode_term(term: Term) -> str:
-    """Encode an RDF term as a Results JSON object (section 3.2.2; triple terms and base directions as in version 1.2)."""
+    """Encode an RDF term as a Results JSON object (section 3.2.2; triple terms and directions as in 1.2)."""
     if isinstance(term, NamedNode):
         return f'{{"type":"uri","value":{_quote_json(term.value)}}}'
     if isinstance(term, Literal):

@@ -128,9 +128,7 @@ def _decode_subscribe(document: dict[str, Any]) -> SubscribeMessage:
     body = document["subscribe"]
     alias = _find_subscription_alias(body, document)
     if not isinstance(body, dict):
-        raise InvalidClientMessageError(
-            "Exception", "subscribe must be an object with the member sparql", alias
-        )
+        raise InvalidClientMessageError("Exception", "subscribe must be an object with the member sparql", alias)
     sparql = body.get("sparql")
     if not isinstance(sparql, str):
         raise InvalidClientMessageError(
@@ -139,9 +137,7 @@ def _decode_subscribe(document: dict[str, Any]) -> SubscribeMessage:
     default_graphs = _decode_graph_iris(body, "default-graph-uri", alias)
     # In SEPA's engine GRAPH also matches the default graphs, and SEPA applications rely on that.
     named_graphs = (
-        default_graphs
-        if body.get("named-graph-uri") is None
-        else _decode_graph_iris(body, "named-graph-uri", alias)
+        default_graphs if body.get("named-graph-uri") is None else _decode_graph_iris(body, "named-graph-uri", alias)
     )
     query = Query(sparql, default_graphs, named_graphs)
     resume = body.get("resume")
@@ -181,9 +177,7 @@ def _decode_token_renewal_request(document: dict[str, Any]) -> RenewTokenMessage
     body = document["renew"]
     alias = _find_subscription_alias(body, document)
     if not isinstance(body, dict):
-        raise InvalidClientMessageError(
-            "Exception", "renew must be an object with the member authorization", alias
-        )
+        raise InvalidClientMessageError("Exception", "renew must be an object with the member authorization", alias)
     return RenewTokenMessage(_find_bearer_token(document, body), alias)
 
 
@@ -201,9 +195,7 @@ def _decode_graph_iris(body: dict[str, Any], field_name: str, alias: str | None)
         return (value,)
     if isinstance(value, list) and all(isinstance(graph, str) for graph in value):
         return tuple(value)
-    raise InvalidClientMessageError(
-        "Exception", f"subscribe.{field_name} must be an IRI or an array of IRIs", alias
-    )
+    raise InvalidClientMessageError("Exception", f"subscribe.{field_name} must be an IRI or an array of IRIs", alias)
 
 
 def _find_bearer_token(document: dict[str, Any], body: dict[str, Any]) -> str | None:
@@ -223,9 +215,7 @@ def encode_broker_message_bytes(message: BrokerMessage) -> bytes:
     """Encode a message from the broker as UTF-8. The rows of a notification are encoded once for all subscribers."""
     if isinstance(message, Notification):
         alias = "" if message.alias is None else f',"alias":{quoted(message.alias)}'
-        subscriber_prefix = (
-            f'{{"notification":{{"spuid":{quoted(message.spuid)}{alias},"sequence":{message.sequence},'
-        )
+        subscriber_prefix = f'{{"notification":{{"spuid":{quoted(message.spuid)}{alias},"sequence":{message.sequence},'
         return b"%b%b}}" % (json_to_utf8(subscriber_prefix), encode_added_and_removed_rows(message.delta))
     if isinstance(message, Unsubscribed):
         return json_to_utf8(f'{{"unsubscribed":{{"spuid":{quoted(message.spuid)}}}}}')
@@ -262,9 +252,7 @@ def encode_client_message(message: ClientMessage) -> str:
     """Encode a client's message as JSON text."""
     if isinstance(message, UnsubscribeMessage):
         body: dict[str, Any] = {"spuid": message.spuid}
-        return json.dumps(
-            {"unsubscribe": body | _alias_and_authorization_fields(message)}, ensure_ascii=False
-        )
+        return json.dumps({"unsubscribe": body | _alias_and_authorization_fields(message)}, ensure_ascii=False)
     if isinstance(message, RenewTokenMessage):
         return json.dumps({"renew": _alias_and_authorization_fields(message)}, ensure_ascii=False)
     body = {"sparql": message.query.sparql}

@@ -116,12 +116,8 @@ class CredentialsFile:
             document = json.loads(text) if len(text) <= _MAX_CREDENTIALS_FILE_BYTES else None
         except (ValueError, RecursionError):
             document = None
-        if not isinstance(document, dict) or not all(
-            isinstance(entries, dict) for entries in document.values()
-        ):
-            raise ClientError(
-                f"{self.path}: expected a JSON object of token URLs; this is not a credentials file"
-            )
+        if not isinstance(document, dict) or not all(isinstance(entries, dict) for entries in document.values()):
+            raise ClientError(f"{self.path}: expected a JSON object of token URLs; this is not a credentials file")
         return document
 
     @contextmanager

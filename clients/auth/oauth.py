@@ -99,9 +99,7 @@ def request_oauth2_token(
     return _parse_token_response(document, url)
 
 
-def revoke_token(
-    url: str, secret: ClientSecret, access_token: str, settings: ClientSettings
-) -> HttpFlow[None]:
+def revoke_token(url: str, secret: ClientSecret, access_token: str, settings: ClientSettings) -> HttpFlow[None]:
     """Revoke a token (RFC 7009, 2.1). Raises `BrokerRefused` or `ConnectionLost`."""
     form = {"token": access_token, "token_type_hint": "access_token"}
     call = _build_form_post_request(url, secret, form)
@@ -116,9 +114,7 @@ def discover_provider_endpoints(issuer: str, settings: ClientSettings) -> HttpFl
         BrokerMisbehaved: The metadata belongs to another issuer, or has no token endpoint.
     """
     try:
-        document = yield from _fetch_provider_metadata(
-            _openid_metadata_url(issuer, "openid-configuration"), settings
-        )
+        document = yield from _fetch_provider_metadata(_openid_metadata_url(issuer, "openid-configuration"), settings)
     except BrokerRefused:
         document = yield from _fetch_provider_metadata(
             _oauth_metadata_url(issuer, "oauth-authorization-server"), settings
@@ -148,9 +144,7 @@ def _fetch_provider_metadata(url: str, settings: ClientSettings) -> HttpFlow[dic
 def _build_form_post_request(url: str, secret: ClientSecret, form: dict[str, str]) -> HttpRequestStep:
     # RFC 6749, 2.3.1: the ID and the secret are form-encoded before they are joined.
     basic = _basic_auth_header(quote_plus(secret.client_id), quote_plus(secret.secret))
-    return HttpRequestStep(
-        "POST", url, (), {**_FORM_HEADERS, "authorization": basic}, urlencode(form).encode()
-    )
+    return HttpRequestStep("POST", url, (), {**_FORM_HEADERS, "authorization": basic}, urlencode(form).encode())
 
 
 def _basic_auth_header(name: str, secret: str) -> str:
@@ -174,9 +168,7 @@ def _parse_token_response(document: dict[str, Any], url: str) -> TokenGrant:
     return TokenGrant(access_token, lifetime_s if lifetime_s == lifetime_s else math.inf)  # noqa: PLR0124 - false only for NaN
 
 
-def _request_json(
-    call: HttpRequestStep, settings: ClientSettings, error_context: str
-) -> HttpFlow[dict[str, Any]]:
+def _request_json(call: HttpRequestStep, settings: ClientSettings, error_context: str) -> HttpFlow[dict[str, Any]]:
     reply = yield from _request_with_retries(call, settings, error_context)
     try:
         document = json.loads(reply.body)
@@ -188,9 +180,7 @@ def _request_json(
     return document
 
 
-def _request_with_retries(
-    call: HttpRequestStep, settings: ClientSettings, error_context: str
-) -> HttpFlow[HttpReply]:
+def _request_with_retries(call: HttpRequestStep, settings: ClientSettings, error_context: str) -> HttpFlow[HttpReply]:
     """Send a request, and return its successful response. Retry while the server is unreachable or busy."""
     retries, backoff = 0, create_retry_backoff(settings)
     while True:

@@ -90,7 +90,7 @@ class CredentialAndTlsOptions:
         )
 
     def create_token_source(self, addresses: EndpointUrls) -> Authorization | None:
-        """Return a supplier of bearer tokens from `--token`, or else from `--identity`, or None if neither was given."""
+        """Return a supplier of bearer tokens from `--token`, or else from `--identity`, or None without either."""
         if self.token is not None or self.client_id is None:
             return self.create_static_token_source()
         return self.create_oauth_credentials(addresses)

@@ -31,15 +31,13 @@ class LazyGroup(click.Group):
     def __init__(self, *, sections: Mapping[str, Mapping[str, LazyCommand]], **attributes: object) -> None:
         super().__init__(**attributes)  # type: ignore[arg-type]  # click types them individually
         self._commands_by_help_section = sections
-        self._commands_by_name = {
-            name: lazy for commands in sections.values() for name, lazy in commands.items()
-        }
+        self._commands_by_name = {name: lazy for commands in sections.values() for name, lazy in commands.items()}
 
-    def list_commands(self, ctx: click.Context) -> list[str]:  # noqa: ARG002 - click's signature
+    def list_commands(self, ctx: click.Context) -> list[str]:
         """Return the names of the commands, in the order of the help."""
         return list(self._commands_by_name)
 
-    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:  # noqa: ARG002
+    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         """Import and return the command `cmd_name`, or None if it does not exist."""
         lazy = self._commands_by_name.get(cmd_name)
         if lazy is None:
@@ -53,13 +51,13 @@ class LazyGroup(click.Group):
     ) -> tuple[str | None, click.Command | None, list[str]]:
         """Find the command that `args` names. If there is none, fail and suggest the most similar name."""
         if args and args[0] not in self._commands_by_name and not args[0].startswith("-"):
-            import difflib  # noqa: PLC0415
+            import difflib
 
             similar = difflib.get_close_matches(args[0], self._commands_by_name, 1)
             ctx.fail(f"No such command {args[0]!r}." + (f" Did you mean {similar[0]!r}?" if similar else ""))
         return super().resolve_command(ctx, args)
 
-    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:  # noqa: ARG002
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """Write the list of commands, grouped by section."""
         width = max(map(len, self._commands_by_name))
         for heading, commands in self._commands_by_help_section.items():

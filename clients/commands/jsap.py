@@ -14,9 +14,7 @@ def jsap() -> None:
     """Check JSON SPARQL Application Profiles (JSAP)."""
 
 
-@jsap.command(
-    short_help="List the problems of a profile", epilog=format_examples("triplewire jsap check rooms.jsap")
-)
+@jsap.command(short_help="List the problems of a profile", epilog=format_examples("triplewire jsap check rooms.jsap"))
 @click.argument("file", type=click.Path(exists=True, dir_okay=False))
 def check(file: str) -> int:
     """List the problems of a profile. The exit code is 1 if one of them is an error rather than a warning."""

@@ -49,9 +49,7 @@ DEFAULT_BATCH_BYTES = 1_000_000
     type=click.Choice(["memory", "disk"]),
     help="With --data: store.engine of the broker.  [the directory's current engine; memory for a new one]",
 )
-@click.option(
-    "--graph", metavar="IRI", help="Put triples that name no graph into this one, not the default graph."
-)
+@click.option("--graph", metavar="IRI", help="Put triples that name no graph into this one, not the default graph.")
 @click.option(
     "--batch-bytes",
     default=DEFAULT_BATCH_BYTES,
@@ -65,10 +63,8 @@ DEFAULT_BATCH_BYTES = 1_000_000
     type=click.Choice(list(RDF_FORMATS)),
     help="Format of all files.  [by extension or content]",
 )
-@click.argument(
-    "files", nargs=-1, required=True, type=click.Path(exists=True, dir_okay=False, path_type=Path)
-)
-def load(  # noqa: PLR0913, PLR0917 - one for each option
+@click.argument("files", nargs=-1, required=True, type=click.Path(exists=True, dir_okay=False, path_type=Path))
+def load(  # noqa: PLR0917 - one for each option
     url: str,
     data: Path | None,
     engine: str | None,
@@ -140,7 +136,7 @@ def _load_into_directory(
     advance: Callable[[int], None],
 ) -> None:
     # Imported here, so that loading into a running broker does not import the store.
-    from triplewire.broker.dataset.offline import OfflineRdfLoader  # noqa: PLC0415
+    from triplewire.broker.dataset.offline import OfflineRdfLoader
 
     with OfflineRdfLoader(data, engine) as loader:
         for file, format_ in formats.items():
@@ -160,7 +156,8 @@ def _choose_rdf_format(file: Path, format_name: str | None) -> RdfFormat:
     format_ = RDF_FORMATS[format_name] if format_name is not None else detect_format(file)
     if format_ is None:
         raise click.UsageError(
-            f"{file}: cannot detect the format from the extension or the content: give --format; extensions are {SUPPORTED_EXTENSIONS}"
+            f"{file}: cannot detect the format from the extension or the content: give --format; "
+            f"extensions are {SUPPORTED_EXTENSIONS}"
         )
     return format_
 
@@ -303,6 +300,4 @@ def _target_graph(quad: Quad, into: GraphIri) -> GraphIri:
         return into
     if isinstance(name, NamedNode):
         return name.value
-    raise BlankGraphNameError(
-        f"the graph {name} has a blank node as its name, which no request to a broker can name"
-    )
+    raise BlankGraphNameError(f"the graph {name} has a blank node as its name, which no request to a broker can name")

@@ -66,9 +66,7 @@ def get(url: str, access: CredentialAndTlsOptions) -> None:
 @click.command(cls=SectionedCommand, epilog=format_examples("triplewire logout --identity ann"))
 @url_option
 @login_options
-@click.option(
-    "--forget", is_flag=True, help="Delete the secret and the token here, without asking the broker."
-)
+@click.option("--forget", is_flag=True, help="Delete the secret and the token here, without asking the broker.")
 def logout(url: str, access: CredentialAndTlsOptions, *, forget: bool) -> None:
     """Revoke the token. The secret is kept, so that you can log in again."""
     addresses = EndpointUrls.from_url(url)

@@ -24,14 +24,10 @@ if TYPE_CHECKING:
     from triplewire.clients.mcp.server import BrokerMcpServer
 
 
-_OPTIONAL_MCP_DEPENDENCIES = frozenset(
-    {"mcp", "mcp_types", "jsonschema"}
-)  # The packages of the extra `agents`.
+_OPTIONAL_MCP_DEPENDENCIES = frozenset({"mcp", "mcp_types", "jsonschema"})  # The packages of the extra `agents`.
 
 
-@click.command(
-    cls=SectionedCommand, epilog=format_examples("triplewire mcp --url http://localhost:8000 --read-only")
-)
+@click.command(cls=SectionedCommand, epilog=format_examples("triplewire mcp --url http://localhost:8000 --read-only"))
 @url_option
 @credential_and_tls_options
 @click.option(
@@ -69,9 +65,7 @@ _OPTIONAL_MCP_DEPENDENCIES = frozenset(
     show_default=True,
     help="With http: the port; 0 takes any free one.",
 )
-@click.option(
-    "--allow-host", "hosts", metavar="HOST", multiple=True, help="With http: accept this Host header, too."
-)
+@click.option("--allow-host", "hosts", metavar="HOST", multiple=True, help="With http: accept this Host header, too.")
 @click.option(
     "--allow-origin",
     "origins",
@@ -81,7 +75,7 @@ _OPTIONAL_MCP_DEPENDENCIES = frozenset(
 )
 @click.option("--set", "limits", metavar="NAME=VALUE", multiple=True, help="Set a limit, as rows=500.")
 @click.pass_context
-def mcp(  # noqa: PLR0913 - one for each option
+def mcp(
     context: click.Context,
     /,
     *,
@@ -100,11 +94,11 @@ def mcp(  # noqa: PLR0913 - one for each option
     """Serve a broker to language models by the Model Context Protocol.
 
     The command needs the extra `agents`. With stdio, the model's program starts the command, which uses the credentials
-    given here.  With http, each request uses its own bearer token; a request without one uses the credentials given here,
-    which is allowed at a loopback address only.
+    given here.  With http, each request uses its own bearer token; a request without one uses the credentials given
+    here, which is allowed at a loopback address only.
     """
     try:
-        from triplewire.clients.mcp.serving import McpListenAddress, serve_http, serve_stdio  # noqa: PLC0415 - it needs the extra
+        from triplewire.clients.mcp.serving import McpListenAddress, serve_http, serve_stdio
     except ModuleNotFoundError as error:
         missing = (error.name or "").partition(".")[0]
         if missing not in _OPTIONAL_MCP_DEPENDENCIES:
@@ -117,7 +111,8 @@ def mcp(  # noqa: PLR0913 - one for each option
     )
     if transport == "http" and not listener.is_local and broker.has_default_credentials:
         raise click.UsageError(
-            f"anyone who can reach {host} would act with your token: give no credentials, or listen at a loopback address"
+            f"anyone who can reach {host} would act with your token: give no credentials, "
+            "or listen at a loopback address"
         )
     if transport == "stdio":
         serve_stdio(broker)
@@ -125,7 +120,7 @@ def mcp(  # noqa: PLR0913 - one for each option
         serve_http(broker, listener, _print_ready)
 
 
-def _create_server(  # noqa: PLR0913 - one for each option
+def _create_server(
     url: str | None,
     profile: str | None,
     streams_url: str | None,
@@ -134,9 +129,9 @@ def _create_server(  # noqa: PLR0913 - one for each option
     *,
     read_only: bool,
 ) -> BrokerMcpServer:
-    from triplewire.clients.mcp.broker_client import BrokerRequestBuilder, default_streams_url  # noqa: PLC0415 - it needs the extra
-    from triplewire.clients.mcp.limits import McpLimits  # noqa: PLC0415 - it needs the extra
-    from triplewire.clients.mcp.server import BrokerMcpServer  # noqa: PLC0415 - it needs the extra
+    from triplewire.clients.mcp.broker_client import BrokerRequestBuilder, default_streams_url
+    from triplewire.clients.mcp.limits import McpLimits
+    from triplewire.clients.mcp.server import BrokerMcpServer
 
     limits = McpLimits.from_overrides(limit_options)
     if profile is None:
@@ -152,13 +147,12 @@ def _create_server(  # noqa: PLR0913 - one for each option
         )
         base = url or application.build_query("ASK {}", {}).url
     settings = replace(settings, timeout_s=limits.time_s)
-    addressing = BrokerRequestBuilder(
-        url, application, (streams_url or default_streams_url(base)).rstrip("/")
-    )
+    addressing = BrokerRequestBuilder(url, application, (streams_url or default_streams_url(base)).rstrip("/"))
     broker = BrokerMcpServer(addressing, settings, authorization, limits, read_only=read_only)
     if len(broker.tools.definitions) > limits.tools:
         raise click.UsageError(
-            f"the profile makes {len(broker.tools.definitions)} tools, more than {limits.tools}: --set tools=N allows more"
+            f"the profile makes {len(broker.tools.definitions)} tools, more than {limits.tools}: "
+            "--set tools=N allows more"
         )
     return broker
 

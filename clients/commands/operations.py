@@ -1,4 +1,4 @@
-"""The options with which `query`, `update` and `subscribe` take their SPARQL: as text, from a file, or from a JSAP profile."""
+"""The options that give `query`, `update` and `subscribe` their SPARQL: as text, a file, or a JSAP profile."""
 
 from __future__ import annotations
 
@@ -126,9 +126,7 @@ def operation_options(kind: str) -> Callable[[C], C]:
                 return command(source=SparqlText(read_sparql(sparql, file)), **other_options)
             if name is None or sparql is not None or file is not None:
                 raise click.UsageError(f"with --jsap, name the {kind} with --id, and give no SPARQL")
-            is_url_given = (
-                click.get_current_context().get_parameter_source("url") is not ParameterSource.DEFAULT
-            )
+            is_url_given = click.get_current_context().get_parameter_source("url") is not ParameterSource.DEFAULT
             entry = ProfileEntry(JsapRequestBuilder(profile), name, values, is_url_given)
             return command(source=entry, **other_options)
 
@@ -138,9 +136,7 @@ def operation_options(kind: str) -> Callable[[C], C]:
     return decorate
 
 
-def override_query_dataset(
-    query: Query, default_graphs: tuple[str, ...], named_graphs: tuple[str, ...]
-) -> Query:
+def override_query_dataset(query: Query, default_graphs: tuple[str, ...], named_graphs: tuple[str, ...]) -> Query:
     """Replace the query's dataset with that of `--default-graph` and `--named-graph`, if either was given."""
     if not default_graphs and not named_graphs:
         return query

@@ -60,7 +60,7 @@ _FULL_EVALUATION_EXPLAIN_PREFIX = "full: "  # Starts the explanation of a query 
 @operation_options("query")
 @click.option("--format", "format_", type=click.Choice(list(RESULT_FORMATS)), help="Format of the results.")
 @query_dataset_options
-def query(  # noqa: PLR0913, PLR0917 - one for each option
+def query(  # noqa: PLR0917 - one for each option
     url: str,
     format_: str | None,
     default_graphs: tuple[str, ...],
@@ -91,9 +91,9 @@ def query(  # noqa: PLR0913, PLR0917 - one for each option
 
 
 def _print_table(results: QueryResults, prefixes: TermFormatter) -> None:
-    from rich.console import Console  # noqa: PLC0415 - for terminals only
-    from rich.table import Table  # noqa: PLC0415 - for terminals only
-    from rich.text import Text  # noqa: PLC0415 - for terminals only
+    from rich.console import Console
+    from rich.table import Table
+    from rich.text import Text
 
     if isinstance(results, Bindings):
         names, rows = results.vars, results.rows
@@ -152,9 +152,7 @@ def update(
         http_request = replace(http_request, query_params=(*http_request.query_params, ("quads", "count")))
     options = source.resolve_client_options(url, access)
     with closing(HttpDriver(options["settings"])) as driver:
-        reply = driver.run_flow(
-            HttpRequestFlows(**options).request_or_raise(http_request, "application/json")
-        )
+        reply = driver.run_flow(HttpRequestFlows(**options).request_or_raise(http_request, "application/json"))
     if shows_counts:
         print(_describe_update_response(reply.body))
 
@@ -169,9 +167,7 @@ def _describe_update_response(body: bytes) -> str:
 
 
 @click.command(
-    epilog=format_examples(
-        "triplewire explain 'SELECT ?room ?t { ?room <http://example.org/temperature> ?t }'"
-    )
+    epilog=format_examples("triplewire explain 'SELECT ?room ?t { ?room <http://example.org/temperature> ?t }'")
 )
 @sparql_arguments
 def explain(sparql: str | None, file: IO[bytes] | None) -> None:
@@ -179,9 +175,9 @@ def explain(sparql: str | None, file: IO[bytes] | None) -> None:
 
     The command does not contact a broker. It knows the query's own prefixes and the default ones.
     """
-    from triplewire.broker.config import SparqlConfig  # noqa: PLC0415 - the other commands load no engine
-    from triplewire.spu.analysis.analysis import analyze_query  # noqa: PLC0415 - the other commands load no engine
-    from triplewire.spu.explanation import explain_query  # noqa: PLC0415 - the other commands load no engine
+    from triplewire.broker.config import SparqlConfig
+    from triplewire.spu.analysis.analysis import analyze_query
+    from triplewire.spu.explanation import explain_query
 
     config = SparqlConfig()
     analyzer = partial(analyze_query, base_iri=config.base_iri, prefixes=config.prefixes)

@@ -29,9 +29,7 @@ _AMBIGUOUS_EXTENSIONS: Final = ("rdf", "xml", "txt")
 # RFC 1952, 2.3.1.
 _GZIP_MAGIC: Final = b"\x1f\x8b"
 _SNIFF_BYTES: Final = 64 << 10
-_XML_ENCODING_DECLARATION: Final = re.compile(
-    rb"""^\s*<\?xml\s[^>]*?encoding\s*=\s*["']([A-Za-z0-9._-]+)["']"""
-)
+_XML_ENCODING_DECLARATION: Final = re.compile(rb"""^\s*<\?xml\s[^>]*?encoding\s*=\s*["']([A-Za-z0-9._-]+)["']""")
 _NTRIPLES_TERM_PATTERN: Final = r'(?:<[^>\s]*>|_:\S+|"(?:[^"\\\n]|\\.)*"(?:\^\^<[^>\s]*>|@[\w-]+)?)'
 # Tried in this order. TriG includes Turtle and N-Triples.
 _FORMAT_DETECTION_PATTERNS: Final = (
@@ -63,15 +61,15 @@ def detect_format(path: Path) -> RdfFormat | None:
         except (EOFError, OSError):
             return by_extension
     text = text[_LEADING_COMMENTS_REGEX.match(text).end() :]  # type: ignore[union-attr]  # the pattern always matches
-    return (
-        next((format_ for start, format_ in _FORMAT_DETECTION_PATTERNS if start.match(text)), None)
-        or by_extension
-    )
+    return next((format_ for start, format_ in _FORMAT_DETECTION_PATTERNS if start.match(text)), None) or by_extension
 
 
 @contextmanager
 def open_rdf_file(path: Path, advance: Callable[[int], None] = lambda _: None) -> Iterator[IO[bytes]]:
-    """Open a file as uncompressed UTF-8 without a byte order mark. `advance` is called with the size of each raw read."""
+    """Open a file as uncompressed UTF-8 without a byte order mark.
+
+    `advance` is called with the size of each raw read.
+    """
     with path.open("rb") as raw:
         is_gzipped = raw.read(2) == _GZIP_MAGIC or path.suffix.lower() == ".gz"
         raw.seek(0)

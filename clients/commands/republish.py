@@ -27,7 +27,7 @@ from .help import SectionedCommand, format_examples
 @credential_and_tls_options
 def republish(url: str, path: str, access: CredentialAndTlsOptions, *, force: bool) -> None:
     """Replace the content of the Kafka topics with the dataset of a running broker. The other brokers then load it."""
-    import httpx  # noqa: PLC0415 - slow to import
+    import httpx
 
     token = as_token_source(access.create_token_source(EndpointUrls.from_url(url))).token().text
     settings = access.apply_tls_options()

@@ -131,9 +131,7 @@ def _to_http_url(url: str) -> str:
 
 @click.command(
     cls=SectionedCommand,
-    epilog=format_examples(
-        "triplewire subscribe 'SELECT ?room ?t { ?room <http://example.org/temperature> ?t }'"
-    ),
+    epilog=format_examples("triplewire subscribe 'SELECT ?room ?t { ?room <http://example.org/temperature> ?t }'"),
 )
 @broker_url_option("The broker, or the WebSocket URL to subscribe at.", check=to_websocket_url)
 @credential_and_tls_options
@@ -147,7 +145,7 @@ def _to_http_url(url: str) -> str:
     help="End after N notifications; the initial results do not count.",
 )
 @query_dataset_options
-def subscribe(  # noqa: PLR0913 - one for each option
+def subscribe(
     *,
     url: str,
     access: CredentialAndTlsOptions,

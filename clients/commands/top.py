@@ -39,19 +39,17 @@ def format_screen(interval: MetricsInterval, url: str) -> Iterator[str]:
     now = interval.end_snapshot
     yield _format_title(now, url)
     yield ""
-    yield f"{'':<20}{'per second':>10}" + "".join(
-        f"{f'p{part * 100:g}':>10}" for part in _DISPLAYED_LATENCY_QUANTILES
-    )
+    yield f"{'':<20}{'per second':>10}" + "".join(f"{f'p{part * 100:g}':>10}" for part in _DISPLAYED_LATENCY_QUANTILES)
     for label, counter, histogram in _RATE_TABLE_ROWS:
         times = [
-            interval.histogram_quantile(part, histogram) if histogram else None
-            for part in _DISPLAYED_LATENCY_QUANTILES
+            interval.histogram_quantile(part, histogram) if histogram else None for part in _DISPLAYED_LATENCY_QUANTILES
         ]
-        quantile_cells = "".join(
-            f"{format_duration(seconds) if seconds is not None else '':>10}" for seconds in times
-        )
+        quantile_cells = "".join(f"{format_duration(seconds) if seconds is not None else '':>10}" for seconds in times)
         yield f"{label:<20}{format_number(interval.counter_rate(counter)):>10}{quantile_cells}".rstrip()
-    yield f"{'errors':<20}{format_number(interval.counter_rate('triplewire_errors_total')):>10}{_format_error_rates(interval)}"
+    yield (
+        f"{'errors':<20}{format_number(interval.counter_rate('triplewire_errors_total')):>10}"
+        f"{_format_error_rates(interval)}"
+    )
     yield ""
     yield from _format_gauges(interval)
 
@@ -60,7 +58,10 @@ def _format_title(now: MetricsSnapshot, url: str) -> str:
     releases = now.sum_by_labels("triplewire_build_info", "version")
     release = next(iter(releases), ("",))[0]
     uptime = format_duration(now.sum_matching_samples("triplewire_uptime_seconds") or 0.0)
-    return f"triplewire {escape_control_characters(release)} at {escape_control_characters(url)}: {_format_health(now)}, up for {uptime}"
+    return (
+        f"triplewire {escape_control_characters(release)} at {escape_control_characters(url)}: {_format_health(now)}, "
+        f"up for {uptime}"
+    )
 
 
 def _format_health(now: MetricsSnapshot) -> str:
@@ -76,9 +77,7 @@ def _format_health(now: MetricsSnapshot) -> str:
 
 def _format_error_rates(interval: MetricsInterval) -> str:
     by_status = sorted(interval.counter_rates_by_label("triplewire_errors_total", "status").items())
-    return "".join(
-        f"   {escape_control_characters(status)}: {format_number(rate)}" for status, rate in by_status
-    )
+    return "".join(f"   {escape_control_characters(status)}: {format_number(rate)}" for status, rate in by_status)
 
 
 def _format_gauges(interval: MetricsInterval) -> Iterator[str]:
@@ -102,11 +101,15 @@ def _format_gauges(interval: MetricsInterval) -> Iterator[str]:
         yield _format_journal_metrics(now)
     if now.sum_matching_samples("triplewire_following_connected") is not None:
         state = "connected" if now.sum_matching_samples("triplewire_following_connected") else "NOT CONNECTED"
-        yield f"leader         {state}, {format_duration(now.sum_matching_samples('triplewire_following_lag_seconds') or 0.0)} behind"
+        yield (
+            f"leader         {state}, "
+            f"{format_duration(now.sum_matching_samples('triplewire_following_lag_seconds') or 0.0)} behind"
+        )
     consumers, encodings = count("stream_consumers"), count("stream_lanes")
     yield (
         f"streams        {count('streams')}, {consumers} consumers in {encodings} encodings, "
-        f"{count('stream_workers')} workers, {format_size(interval.counter_rate('triplewire_stream_items_bytes_total'))}/s"
+        f"{count('stream_workers')} workers, "
+        f"{format_size(interval.counter_rate('triplewire_stream_items_bytes_total'))}/s"
     )
     yield _format_process_metrics(interval)
 
@@ -140,7 +143,10 @@ def _format_process_metrics(interval: MetricsInterval) -> str:
         format_number(now.sum_matching_samples("process_open_fds")),
         format_number(now.sum_matching_samples("process_max_fds")),
     )
-    return f"process        {cpu} of a core, {format_size(now.sum_matching_samples('process_resident_memory_bytes'))}, {files} of {max_files} files"
+    return (
+        f"process        {cpu} of a core, {format_size(now.sum_matching_samples('process_resident_memory_bytes'))}, "
+        f"{files} of {max_files} files"
+    )
 
 
 def format_number(value: float | None) -> str:

@@ -49,9 +49,7 @@ class MetricsSnapshot:
         """Return the sum of the samples of metric `name` that have `labels`, or None if there are none."""
         required_labels = labels.items()
         values = [
-            value
-            for sample_labels, value in self.samples.get(name, {}).items()
-            if required_labels <= sample_labels
+            value for sample_labels, value in self.samples.get(name, {}).items() if required_labels <= sample_labels
         ]
         return sum(values) if values else None
 
@@ -91,8 +89,7 @@ class MetricsInterval:
         """Return a counter's increase per second for each value of `label`, omitting those that did not increase."""
         before = self.start_snapshot.sum_by_labels(name, label)
         increases = {
-            key: value - before.get(key, 0.0)
-            for key, value in self.end_snapshot.sum_by_labels(name, label).items()
+            key: value - before.get(key, 0.0) for key, value in self.end_snapshot.sum_by_labels(name, label).items()
         }
         return {key[0]: increase / self.duration_s for key, increase in increases.items() if increase > 0}
 
@@ -144,9 +141,7 @@ class MetricsClient:
             BrokerMisbehaved: The response is not a broker's metrics.
         """
         call = HttpRequestStep("GET", self._url, is_safe_to_retry=True)
-        reply = self._http_driver.run_flow(
-            self._http_request_flows.request_or_raise(call, "text/plain; version=0.0.4")
-        )
+        reply = self._http_driver.run_flow(self._http_request_flows.request_or_raise(call, "text/plain; version=0.0.4"))
         return MetricsSnapshot.parse(reply.body.decode("utf-8", "replace"), time.monotonic())
 
     def close(self) -> None:

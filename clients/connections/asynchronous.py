@@ -53,12 +53,8 @@ class Batch:
             ProfileError: A value is missing or invalid, or the update has another URL or other graphs than the rest.
         """
         request = self._request_builder.build_update(update, {**(values or {}), **bindings})
-        if self._updates and _get_update_url_and_graphs(request) != _get_update_url_and_graphs(
-            self._updates[0]
-        ):
-            raise ProfileError(
-                "", f"{update!r:.100} has another URL or other graphs than the updates before it"
-            )
+        if self._updates and _get_update_url_and_graphs(request) != _get_update_url_and_graphs(self._updates[0]):
+            raise ProfileError("", f"{update!r:.100} has another URL or other graphs than the updates before it")
         self._updates.append(request)
 
     def whole(self) -> OperationWithEndpoint[Update] | None:
@@ -93,9 +89,7 @@ class _InProcessSubscriber(AsyncSubscriber):
     async def _open_websocket(self) -> MessageSocket:
         if self._transport.is_broker_stopped:  # it will not return, so end the subscriptions
             error = ClientError("the broker has stopped")
-            await self._session_runner.deliver_events_to_callbacks(
-                self._protocol_session.fail_all_subscriptions(error)
-            )
+            await self._session_runner.deliver_events_to_callbacks(self._protocol_session.fail_all_subscriptions(error))
         return await self._transport.open_websocket(self.url)
 
 
@@ -105,7 +99,7 @@ class AsyncConnection(AsyncClosing):
     The arguments and the exceptions are those of `connect`.
     """
 
-    def __init__(  # noqa: PLR0913 - all but the first are keyword-only
+    def __init__(
         self,
         broker: Profile | str | PathLike[str] = "http://localhost:8000",
         *,
@@ -127,9 +121,7 @@ class AsyncConnection(AsyncClosing):
             identity, broker = None, create_profile_for_url(broker)
         self._request_builder = JsapRequestBuilder(broker)
         self._settings = self._request_builder.resolve_settings(settings)
-        self._authorization = self._request_builder.resolve_authorization(
-            authorization, identity, self._settings
-        )
+        self._authorization = self._request_builder.resolve_authorization(authorization, identity, self._settings)
         self._request_flows = SparqlRequestFlows(self._settings, self._authorization)
         self._http_driver = AsyncHttpDriver(self._settings, transport=in_process)
         self._create_subscriber: Callable[..., AsyncSubscriber] = (
@@ -162,13 +154,12 @@ class AsyncConnection(AsyncClosing):
         """Raise ClientError in a forked child, which must not use the sockets and the outbox of its parent."""
         if self.is_inherited:
             raise ClientError(
-                f"this connection belongs to process {self._owner_pid} and can't be used after a fork; call connect() in "
+                f"this connection belongs to process {self._owner_pid} and can't be used after a fork; "
+                "call connect() in "
                 "the child process, with an outbox file of its own if it needs one"
             )
 
-    async def query(
-        self, query: str, values: Mapping[str, object] | None = None, /, **bindings: object
-    ) -> list[Row]:
+    async def query(self, query: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> list[Row]:
         """Run a query, and return its rows with Python values. See `Connection.query`."""
         self.check_process()
         request = self._request_builder.build_query(query, {**(values or {}), **bindings})
@@ -188,9 +179,7 @@ class AsyncConnection(AsyncClosing):
         request = self._request_builder.build_subscription(query, {**(values or {}), **bindings})
         return self._iter_subscription_changes(request, (key,) if isinstance(key, str) else tuple(key))
 
-    async def update(
-        self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object
-    ) -> None:
+    async def update(self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
         """Send an update, and wait until the broker has applied it. See `Connection.update`."""
         self.check_process()
         await self._update_sender.send_update_and_wait(
@@ -200,9 +189,7 @@ class AsyncConnection(AsyncClosing):
     def send(self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
         """Queue an update to be sent in the background, without waiting for the broker. See `Connection.send`."""
         self.check_process()
-        self._update_sender.enqueue_update(
-            self._request_builder.build_update(update, {**(values or {}), **bindings})
-        )
+        self._update_sender.enqueue_update(self._request_builder.build_update(update, {**(values or {}), **bindings}))
 
     @asynccontextmanager
     async def batch(self) -> AsyncIterator[Batch]:

@@ -37,9 +37,7 @@ class Connection(Closing):
     ) -> None:
         if (transport := options.get("in_process")) is not None:
             transport.check_may_block()
-        async_options: dict[str, Any] = {
-            name: option for name, option in options.items() if option is not None
-        }
+        async_options: dict[str, Any] = {name: option for name, option in options.items() if option is not None}
         for name in async_options.keys() & _CALLBACK_OPTION_NAMES:
             async_options[name] = _wrap_to_run_on_thread(async_options[name])
         self._async_connection = AsyncConnection(broker, **async_options)
@@ -49,9 +47,7 @@ class Connection(Closing):
         """The application profile (JSAP), which holds the broker's URLs and the named queries and updates."""
         return self._async_connection.profile
 
-    def query(
-        self, query: str, values: Mapping[str, object] | None = None, /, **bindings: object
-    ) -> list[Row]:
+    def query(self, query: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> list[Row]:
         """Run a query, and return its rows with Python values.
 
         Args:
@@ -127,9 +123,7 @@ class Connection(Closing):
             ProfileError: A value is missing or invalid.
             OutboxFull: The waiting updates would exceed `outbox_bytes`.
         """
-        SHARED_EVENT_LOOP_THREAD.run(
-            _enqueue_update(self._async_connection, update, {**(values or {}), **bindings})
-        )
+        SHARED_EVENT_LOOP_THREAD.run(_enqueue_update(self._async_connection, update, {**(values or {}), **bindings}))
 
     @contextmanager
     def batch(self) -> Iterator[Batch]:
@@ -150,7 +144,10 @@ class Connection(Closing):
         SHARED_EVENT_LOOP_THREAD.run(self._async_connection.sent())
 
     def close(self) -> None:
-        """Close all connections. Unsent updates stay in the outbox file for the next run, or are lost without a file."""
+        """Close all connections.
+
+        Unsent updates stay in the outbox file for the next run, or are lost without a file.
+        """
         SHARED_EVENT_LOOP_THREAD.run(self._async_connection.close())
 
     def __enter__(self) -> Self:
@@ -166,9 +163,7 @@ def _wrap_to_run_on_thread(function: Callable[..., object]) -> Callable[..., obj
     return lambda *arguments: asyncio.to_thread(function, *arguments)
 
 
-def _iter_result_changes_blocking(
-    connection: AsyncConnection, changes: AsyncGenerator[Change]
-) -> Generator[Change]:
+def _iter_result_changes_blocking(connection: AsyncConnection, changes: AsyncGenerator[Change]) -> Generator[Change]:
     try:
         connection.check_process()
         while (change := SHARED_EVENT_LOOP_THREAD.run(_await_next_result_change(changes))) is not None:

@@ -1,7 +1,7 @@
 """The queue of updates that wait for their broker, in a file or in memory.
 
-Each update has an idempotency key, `NAME:NUMBER`, by which the broker recognizes a retry. The name belongs to the run of
-the program, not to the file: if an older copy of the file were restored, numbers would otherwise be used twice.
+Each update has an idempotency key, `NAME:NUMBER`, by which the broker recognizes a retry. The name belongs to the run
+of the program, not to the file: if an older copy of the file were restored, numbers would otherwise be used twice.
 """
 
 from __future__ import annotations
@@ -62,9 +62,7 @@ class UpdateOutbox:
                 "CREATE TABLE IF NOT EXISTS updates (place INTEGER PRIMARY KEY AUTOINCREMENT, key TEXT, url TEXT, "
                 "method TEXT, sparql TEXT, graphs TEXT)"
             )
-            totals = self._database.execute(
-                "SELECT COUNT(*), TOTAL(LENGTH(CAST(sparql AS BLOB))) FROM updates"
-            )
+            totals = self._database.execute("SELECT COUNT(*), TOTAL(LENGTH(CAST(sparql AS BLOB))) FROM updates")
             count, size = totals.fetchone()
             self._update_count, self._size_bytes = int(count), int(size)
         if self.is_stored_in_file:
@@ -84,7 +82,8 @@ class UpdateOutbox:
         size = len(update.sparql.encode())
         if self._update_count and self._size_bytes + size > self._max_bytes:
             raise OutboxFull(
-                f"the outbox is full: {self._update_count} updates of {self._size_bytes:,} bytes are waiting for the broker "
+                f"the outbox is full: {self._update_count} updates of {self._size_bytes:,} "
+                "bytes are waiting for the broker "
                 "(outbox_bytes)"
             )
         graphs = json.dumps([update.using_graphs, update.using_named_graphs])
@@ -111,9 +110,7 @@ class UpdateOutbox:
             for (old_url,) in self._database.execute("SELECT DISTINCT url FROM updates").fetchall():
                 if old_url in urls:
                     continue
-                matches = [
-                    url for url in urls if len(urls) == 1 or urlsplit(url).path == urlsplit(old_url).path
-                ]
+                matches = [url for url in urls if len(urls) == 1 or urlsplit(url).path == urlsplit(old_url).path]
                 if len(matches) != 1:
                     raise ClientError(
                         f"the outbox {self.path} has updates for {old_url}, and it is not clear which of the profile's "
@@ -133,9 +130,7 @@ class UpdateOutbox:
             return None
         number, run_id, url, method, sparql, graphs = row
         using_graphs, using_named_graphs = json.loads(graphs)
-        update = Update(
-            sparql, tuple(using_graphs), tuple(using_named_graphs), idempotency_key=f"{run_id}:{number}"
-        )
+        update = Update(sparql, tuple(using_graphs), tuple(using_named_graphs), idempotency_key=f"{run_id}:{number}")
         return QueuedUpdate(number, OperationWithEndpoint(update, url, Method(method)))
 
     def remove(self, number: int) -> None:
@@ -160,8 +155,8 @@ class UpdateOutbox:
 def _leak_outbox_files_after_fork() -> None:
     """Keep a forked child from ever closing the outbox files of its parent.
 
-    Closing makes SQLite delete the write-ahead log that the parent still writes to. Only a leaked reference also prevents
-    this when the child's interpreter exits.
+    Closing makes SQLite delete the write-ahead log that the parent still writes to. Only a leaked reference also
+    prevents this when the child's interpreter exits.
     """
     for outbox in _open_file_outboxes:
         ctypes.pythonapi.Py_IncRef(ctypes.py_object(outbox))

@@ -47,7 +47,7 @@ class UpdateOutboxSender:
     Closing the sender closes the outbox.
     """
 
-    def __init__(  # noqa: PLR0913, PLR0917 - the parts of the connection that owns the sender
+    def __init__(  # noqa: PLR0917 - the parts of the connection that owns the sender
         self,
         outbox: UpdateOutbox,
         driver: AsyncHttpDriver,
@@ -136,9 +136,7 @@ class UpdateOutboxSender:
             await asyncio.wait({self._sending_task})
         for _, result in self._waiting_callers_by_update_number.values():
             if not result.done():
-                result.set_exception(
-                    ConnectionLost("this connection was closed before the update was applied")
-                )
+                result.set_exception(ConnectionLost("this connection was closed before the update was applied"))
         if len(self._outbox):
             logger.warning("%d updates were not sent: %s", len(self._outbox), self._outbox.path)
         self._outbox.close()
@@ -226,13 +224,11 @@ class UpdateOutboxSender:
                 if is_other_server:
                     self._is_triplewire_broker_by_url[url] = False
         return (
-            verdict
-            if self._is_triplewire_broker_by_url.get(url, True)
-            else classify_update_http_status(reply.status)
+            verdict if self._is_triplewire_broker_by_url.get(url, True) else classify_update_http_status(reply.status)
         )
 
     def _fail_awaited_updates_for_url(self, url: str, error: Exception) -> None:
-        """Remove from the queue each update for `url` that a caller is waiting for, and make that caller raise `error`."""
+        """Remove each queued update for `url` that a caller is waiting for, and make that caller raise `error`."""
         for number, (update_url, result) in self._waiting_callers_by_update_number.items():
             if update_url == url and not result.done():
                 self._outbox.remove(number)

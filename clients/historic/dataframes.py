@@ -17,7 +17,7 @@ from typing import Final, Self
 
 from pyoxigraph import BlankNode, RdfFormat, parse
 from pyspark.sql import DataFrame, SparkSession
-from pyspark.sql import functions as F  # noqa: N812
+from pyspark.sql import functions as F
 
 from triplewire.clients.historic.execution.compiled import CompiledMapping
 from triplewire.clients.historic.execution.records import QUADS_COLUMN, SUBJECT_COLUMN
@@ -45,8 +45,8 @@ _UNSUPPORTED_SETTINGS: Final = {
 class MappedQuads:
     """The result of `map_to_quads`. Both DataFrames are lazy: each action on them reads the sources again.
 
-    Files that were unpacked from spreadsheets and zip files stay until the process ends. To remove them earlier, use the
-    result as a context manager.
+    Files that were unpacked from spreadsheets and zip files stay until the process ends. To remove them earlier, use
+    the result as a context manager.
 
     Attributes:
         compiled: The opened sources and compiled rules, from which the commands write parts.
@@ -79,9 +79,7 @@ class MappedQuads:
     def rejected(self) -> DataFrame:
         """The rejected rows, with the columns `file`, `line`, `source`, `reasons`, `why` and `raw`."""
         rejections = self._records.where(F.col(SUBJECT_COLUMN).startswith("{"))
-        return locate_rejected_rows(
-            merge_rejections(rejections, SUBJECT_COLUMN), list(self.compiled.tables.values())
-        )
+        return locate_rejected_rows(merge_rejections(rejections, SUBJECT_COLUMN), list(self.compiled.tables.values()))
 
     @cached_property
     def _records(self) -> DataFrame:
@@ -120,17 +118,13 @@ def map_to_quads(
         return MappedQuads(compiled, unpacked_files.pop_all())
 
 
-def _name_dataframes(
-    plan: MappingPlan, data: DataFrame | Mapping[str, DataFrame] | None
-) -> Mapping[str, DataFrame]:
+def _name_dataframes(plan: MappingPlan, data: DataFrame | Mapping[str, DataFrame] | None) -> Mapping[str, DataFrame]:
     names = [source.name for source in plan.sources]
     if data is None:
         return {}
     if not isinstance(data, Mapping):
         if len(names) != 1:
-            raise SourceError(
-                f"the mapping has the sources {', '.join(names)}: pass a dict of DataFrames by name"
-            )
+            raise SourceError(f"the mapping has the sources {', '.join(names)}: pass a dict of DataFrames by name")
         data = {names[0]: data}
     for name, frame in data.items():
         if name not in names:
@@ -146,9 +140,7 @@ def _split_into_terms(records: DataFrame) -> DataFrame:
     # A literal cannot end like a graph name, because an IRI has no quotes, spaces or angle brackets.
     ending = r'(?: (<[^ <>"]*>))? \.\z'
     graph = F.nullif(F.regexp_extract(pieces[2], ending, 1), F.lit(""))
-    return lines.select(pieces[0], pieces[1], F.regexp_replace(pieces[2], ending, ""), graph).toDF(
-        *_TERM_COLUMNS
-    )
+    return lines.select(pieces[0], pieces[1], F.regexp_replace(pieces[2], ending, ""), graph).toDF(*_TERM_COLUMNS)
 
 
 def load_quads(
@@ -156,8 +148,8 @@ def load_quads(
 ) -> int:
     """Load a DataFrame of quads into a running broker, and return the number of quads sent.
 
-    The quads are first checked and written to a temporary file on this machine, so a failed Spark job loads nothing. They
-    are then sent in small chunks, between which other clients' updates run. Repeating a load adds no duplicates.
+    The quads are first checked and written to a temporary file on this machine, so a failed Spark job loads nothing.
+    They are then sent in small chunks, between which other clients' updates run. Repeating a load adds no duplicates.
 
     Args:
         quads: N-Triples terms in the columns `subject`, `predicate`, `object`, and optionally `graph`.
@@ -172,11 +164,7 @@ def load_quads(
     if missing := [name for name in _TERM_COLUMNS[:3] if name not in columns]:
         raise SourceError(f"the quads have no column {', '.join(missing)}")
     # In this order, subscribers usually get all quads of a subject in one update.
-    rows = (
-        quads.select(*[name for name in _TERM_COLUMNS if name in columns])
-        .orderBy("subject")
-        .toLocalIterator()
-    )
+    rows = quads.select(*[name for name in _TERM_COLUMNS if name in columns]).orderBy("subject").toLocalIterator()
     with (
         tempfile.TemporaryDirectory(prefix="triplewire-") as folder,
         SparqlClient(broker, settings=ClientSettings(urgency=BULK_LOAD_HTTP_URGENCY))

@@ -10,7 +10,7 @@ from triplewire.broker.errors import ClientError
 
 
 class HistoryError(ClientError):
-    """Base class of import and archive errors that the user can fix, such as a bad file, a bad setting or a missing part."""
+    """Base class of import and archive errors that the user can fix, such as a bad file or a missing part."""
 
 
 class JavaNotFound(HistoryError):
@@ -26,7 +26,10 @@ class MappingError(HistoryError):
 
 
 class MappingProblem(Exception):
-    """One mistake in a mapping. A `MappingProblemCollector` catches this exception, so it never leaves the mapping parsers."""
+    """One mistake in a mapping.
+
+    A `MappingProblemCollector` catches this exception, so it never leaves the mapping parsers.
+    """
 
 
 class MappingProblemCollector:

@@ -54,7 +54,9 @@ ROW_CORRUPTERS_BY_NAME: dict[str, Callable[[list[str]], list[str]]] = {
 
 
 def generate_sensor_csv_rows(count: int, seed: int = 1, broken: float = 0.0) -> Iterator[str]:
-    """Yield the header and `count` lines of CSV. `broken` is the share of rows with an error; the kinds of error alternate.
+    """Yield the header and `count` lines of CSV.
+
+    `broken` is the share of rows with an error; the kinds of error alternate.
 
     Raises:
         ValueError: `broken` is not between 0 and 1.

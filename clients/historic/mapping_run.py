@@ -146,9 +146,7 @@ class MappingPreview:
             f"  {'; '.join(row['why']) or ', '.join(row['reasons'])}: {row['raw'][:80]}"
             for row in self.rejected_rows[:_MAX_PREVIEW_REJECTIONS]
         ]
-        heading = [
-            f"rejected rows: {len(self.rejected_rows):,} (checked up to {_PREVIEW_ROWS:,} rows per source)"
-        ]
+        heading = [f"rejected rows: {len(self.rejected_rows):,} (checked up to {_PREVIEW_ROWS:,} rows per source)"]
         return [*self.warnings, *heading, *lines]
 
 
@@ -167,16 +165,12 @@ def preview_mapping(
         for table in compiled.tables.values():
             record_frame = compiled.build_records_without_joins(table.filter_rows().limit(_PREVIEW_ROWS))
             lines_by_subject: dict[str, list[str]] = {}
-            for subject, lines in (
-                record_frame.select(SUBJECT_COLUMN, QUADS_COLUMN).limit(50 * _PREVIEW_ROWS).collect()
-            ):
+            for subject, lines in record_frame.select(SUBJECT_COLUMN, QUADS_COLUMN).limit(50 * _PREVIEW_ROWS).collect():
                 if subject is not None and subject.startswith("{"):
                     _merge_rejection(rejected, json.loads(subject))
                 elif lines and (subject in lines_by_subject or len(lines_by_subject) < subjects):
                     lines_by_subject.setdefault(subject, []).extend(lines.split("\n"))
-            quads += [
-                line for subject_lines in lines_by_subject.values() for line in dict.fromkeys(subject_lines)
-            ]
+            quads += [line for subject_lines in lines_by_subject.values() for line in dict.fromkeys(subject_lines)]
     return MappingPreview(tuple(quads), tuple(rejected.values()), compiled.notes)
 
 

@@ -1,6 +1,7 @@
 """Reads the output of a mapping: a directory of N-Quads files (parts), and `manifest.json`, which lists them in order.
 
-The directory may be anywhere that Spark can write. A `DownloadFileFunction` function downloads remote parts one at a time.
+The directory may be anywhere that Spark can write. A `DownloadFileFunction` function downloads remote parts one at a
+time.
 """
 
 from __future__ import annotations
@@ -80,9 +81,7 @@ class NQuadsPartFiles:
             with self._ensure_local_copy(part.name) as path, _open_decompressed(path) as lines:
                 yield lines
         except (FileNotFoundError, EOFError, gzip.BadGzipFile) as error:
-            raise PartFilesError(
-                f"{self.directory}/{part.name} does not match its manifest: {error}"
-            ) from error
+            raise PartFilesError(f"{self.directory}/{part.name} does not match its manifest: {error}") from error
 
     def open_concatenated(self, on_read: Callable[[int], None]) -> IO[bytes]:
         """Return all N-Quads files as one readable binary file. `on_read` receives the size of each read."""

@@ -76,7 +76,10 @@ class SourceFieldReference:
 
 @dataclass(frozen=True, slots=True)
 class StringTemplate:
-    """An expression that concatenates texts and values. Values in IRIs are percent-encoded (R2RML 7.3). Any null gives null."""
+    """An expression that concatenates texts and values.
+
+    Values in IRIs are percent-encoded (R2RML 7.3). Any null gives null.
+    """
 
     parts: tuple[str | SourceFieldReference | LookupTableExpression, ...]
 
@@ -104,11 +107,13 @@ def list_field_references(expression: MappingExpression | str | None) -> list[So
 
 @dataclass(frozen=True, slots=True)
 class NumberFormat:
-    r"""Instruction to parse a text as a number and write it in its datatype's canonical form. An invalid number rejects the row.
+    r"""Instruction to parse a text as a number and write it in its datatype's canonical form.
+
+    An invalid number rejects the row.
 
     Surrounding spaces, tabs, CR and LF are ignored. `thousands_separator` must separate groups of exactly three digits
-    or be absent, so `1,5` is invalid if `thousands_separator` is a comma. After the `decimal_separator` separator is replaced by a
-    point, XSD 1.1 part 2, E.1 applies:
+    or be absent, so `1,5` is invalid if `thousands_separator` is a comma. After the `decimal_separator` separator is
+    replaced by a point, XSD 1.1 part 2, E.1 applies:
 
     - xsd:integer and its subtypes: `[+-]?[0-9]+(\.0*)?`, of any length. "-007.0" becomes "-7", and "-0" becomes "0".
     - xsd:decimal: `[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)`, of any length and without an exponent. "020.50" becomes
@@ -134,7 +139,9 @@ class NumberFormat:
 
 @dataclass(frozen=True, slots=True)
 class TimeFormat:
-    r"""Instruction to parse a text as a time and write it as xsd:dateTime in UTC. An invalid or nonexistent time rejects the row.
+    r"""Instruction to parse a text as a time and write it as xsd:dateTime in UTC.
+
+    An invalid or nonexistent time rejects the row.
 
     `formats` are Spark datetime patterns, which are tried in order, or `epoch_s` and `epoch_ms`, which count
     from 1970. No formats means ISO 8601.
@@ -251,7 +258,9 @@ class MappingSource:
 
 @dataclass(frozen=True, slots=True)
 class QuadMappingRule:
-    """A rule that produces one quad from each row. A null term gives no quad, and rejects the row if the rule is `rejects_row_on_null_term`.
+    """A rule that produces one quad from each row.
+
+    A null term gives no quad, and rejects the row if the rule is `rejects_row_on_null_term`.
 
     If any of `skip_if_null_fields` is null, the rule is skipped for that row without being evaluated. Otherwise all
     terms are evaluated, and an invalid term rejects the row even if another term is null.

@@ -8,9 +8,7 @@ from collections.abc import Callable
 from .errors import MappingProblem
 from .plan import ConstantTerm, SourceFieldReference, StringTemplate
 
-_TEMPLATE_TOKEN_REGEX = re.compile(
-    r"\\(?P<escaped>[{}\\])|\{(?P<reference>(?:[^{}\\]|\\[{}\\])*)\}|(?P<text>[^{}\\]+)"
-)
+_TEMPLATE_TOKEN_REGEX = re.compile(r"\\(?P<escaped>[{}\\])|\{(?P<reference>(?:[^{}\\]|\\[{}\\])*)\}|(?P<text>[^{}\\]+)")
 _TEMPLATE_ESCAPE_REGEX = re.compile(r"\\([{}\\])")
 _JSON_PATH_STEP_REGEX = re.compile(
     r"""\.(?P<name>[^.\[\]'"*\s$][^.\[\]'"*]*)"""
@@ -22,9 +20,7 @@ _JSON_PATH_STEP_REGEX = re.compile(
 JsonPathSteps = tuple[str | int | None, ...]
 
 
-def parse_template(
-    text: str, parse_reference: Callable[[str], SourceFieldReference]
-) -> StringTemplate | ConstantTerm:
+def parse_template(text: str, parse_reference: Callable[[str], SourceFieldReference]) -> StringTemplate | ConstantTerm:
     r"""Parse a template such as `http://example.com/{ID}/{Name}` into its constant texts and field references.
 
     A template without references gives a `ConstantTerm`.
@@ -80,11 +76,7 @@ def parse_json_path(text: str) -> JsonPathSteps:
     """
     remaining = text.strip()
     remaining = (
-        remaining[1:]
-        if remaining.startswith("$")
-        else remaining
-        if remaining.startswith("[")
-        else f".{remaining}"
+        remaining[1:] if remaining.startswith("$") else remaining if remaining.startswith("[") else f".{remaining}"
     )
     steps: list[str | int | None] = []
     while remaining:

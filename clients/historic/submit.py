@@ -18,7 +18,7 @@ def main(arguments: list[str]) -> int:
     if arguments == ["--path"]:
         print(Path(__file__).resolve())  # noqa: T201 - the command's output
         return 0
-    from triplewire.clients.cli import run  # noqa: PLC0415 - only after sys.path is fixed
+    from triplewire.clients.cli import run
 
     return run(["history", *arguments])
 

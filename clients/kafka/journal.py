@@ -1,7 +1,7 @@
 """Reads the two Kafka topics of a shared dataset, for replicas and for the archive.
 
-The journal topic has one partition, with one record in each message that has no key. In the snapshot topic, partition 0 holds
-the snapshots' bytes (see `broker/journal/feed.py`), and partition 1 holds a `KafkaSnapshotManifest` for each
+The journal topic has one partition, with one record in each message that has no key. In the snapshot topic, partition 0
+holds the snapshots' bytes (see `broker/journal/feed.py`), and partition 1 holds a `KafkaSnapshotManifest` for each
 complete snapshot.
 """
 
@@ -104,9 +104,7 @@ class KafkaJournalTopics:
             last_message = messages[-1]
         return None if last_message is None else KafkaSnapshotManifest(**json.loads(last_message.value))
 
-    async def read_snapshot_chunks(
-        self, consumer: Any, manifest: KafkaSnapshotManifest
-    ) -> AsyncGenerator[bytes, None]:
+    async def read_snapshot_chunks(self, consumer: Any, manifest: KafkaSnapshotManifest) -> AsyncGenerator[bytes, None]:
         """Yield the bytes of the dataset snapshot that `manifest` locates, one Kafka message at a time.
 
         Raises:

@@ -37,17 +37,15 @@ _STREAM_EVENTS_MEDIA_TYPE = "application/ztreamy-stream"
 class BrokerRequestBuilder:
     """A builder of the SPARQL requests that the MCP server sends to a broker URL, or to a JSAP file's endpoints.
 
-    At least one of `broker_url` and `jsap_request_builder` is set. `streams_url` is the base URL of the stream port, such as
-    `http://localhost:8001`.
+    At least one of `broker_url` and `jsap_request_builder` is set. `streams_url` is the base URL of the stream port,
+    such as `http://localhost:8001`.
     """
 
     broker_url: str | None
     jsap_request_builder: JsapRequestBuilder | None
     streams_url: str
 
-    def build_query(
-        self, text: str, values: Mapping[str, object] | None = None
-    ) -> OperationWithEndpoint[Query]:
+    def build_query(self, text: str, values: Mapping[str, object] | None = None) -> OperationWithEndpoint[Query]:
         """Return the request for a query, given as SPARQL or as a name in the profile. Raises `ProfileError`."""
         if self.jsap_request_builder is None:
             return OperationWithEndpoint(Query(text), self._endpoint_urls.query)
@@ -58,9 +56,7 @@ class BrokerRequestBuilder:
             else replace(request, url=self._endpoint_urls.query, http_method=Method.POST)
         )
 
-    def build_update(
-        self, text: str, values: Mapping[str, object] | None = None
-    ) -> OperationWithEndpoint[Update]:
+    def build_update(self, text: str, values: Mapping[str, object] | None = None) -> OperationWithEndpoint[Update]:
         """Return the request for an update, given as SPARQL or as a name in the profile. Raises `ProfileError`."""
         if self.jsap_request_builder is None:
             return OperationWithEndpoint(Update(text), self._endpoint_urls.update)
@@ -71,9 +67,7 @@ class BrokerRequestBuilder:
             else replace(request, url=self._endpoint_urls.update, http_method=Method.POST)
         )
 
-    def build_subscription(
-        self, text: str, values: Mapping[str, object] | None = None
-    ) -> OperationWithEndpoint[Query]:
+    def build_subscription(self, text: str, values: Mapping[str, object] | None = None) -> OperationWithEndpoint[Query]:
         """Return the request for a subscription, given as SPARQL or as a name in the profile. Raises `ProfileError`."""
         if self.jsap_request_builder is None:
             return OperationWithEndpoint(Query(text), self._endpoint_urls.subscribe)
@@ -96,9 +90,7 @@ def default_streams_url(url: str) -> str:
 class McpBrokerClient:
     """A client that queries, updates and subscribes at the broker with the token of one MCP caller."""
 
-    def __init__(
-        self, settings: ClientSettings, authorization: Authorization | None, limits: McpLimits
-    ) -> None:
+    def __init__(self, settings: ClientSettings, authorization: Authorization | None, limits: McpLimits) -> None:
         self._settings = settings
         self._authorization = authorization
         self._limits = limits
@@ -118,12 +110,8 @@ class McpBrokerClient:
         media_type = bare_media_type(reply.headers.get("content-type"))
         if media_type not in {TSV_RESULTS_FORMAT.media_type, N_TRIPLES.media_type}:
             await reply.streamed_response.aclose()
-            raise BrokerMisbehaved(
-                f"the response is neither TSV nor N-Triples, but {media_type or 'untyped'}"
-            )
-        results = TruncatingResultsParser(
-            self._limits, max_rows, is_triples=media_type == N_TRIPLES.media_type
-        )
+            raise BrokerMisbehaved(f"the response is neither TSV nor N-Triples, but {media_type or 'untyped'}")
+        results = TruncatingResultsParser(self._limits, max_rows, is_triples=media_type == N_TRIPLES.media_type)
         is_complete = await self._pass_body_chunks_to_consumer(reply, results.feed)
         return results.build_results_json(is_complete=is_complete)
 
@@ -182,9 +170,7 @@ class McpBrokerClient:
             await subscriber.close()
         await self._http_driver.close()
 
-    async def _fetch_response_body(
-        self, url: str, accept: str, params: tuple[tuple[str, str], ...] = ()
-    ) -> bytes:
+    async def _fetch_response_body(self, url: str, accept: str, params: tuple[tuple[str, str], ...] = ()) -> bytes:
         call = HttpRequestStep("GET", url, params, is_safe_to_retry=True, is_response_streamed=True)
         reply = await self._http_driver.run_flow(self._request_flows.request_or_raise(call, accept))
         data = bytearray()
@@ -200,7 +186,10 @@ class McpBrokerClient:
         return bytes(data)
 
     async def _pass_body_chunks_to_consumer(self, reply: HttpReply, consume: Callable[[bytes], bool]) -> bool:
-        """Pass the chunks of a response body to `consume` until it returns False. Return whether the body was complete."""
+        """Pass the chunks of a response body to `consume` until it returns False.
+
+        Return whether the body was complete.
+        """
         chunks = self._http_driver.iter_response_body(reply)
         try:
             async for chunk in chunks:

@@ -1,4 +1,7 @@
-"""The callers of the MCP server. Each token is a caller, with connections and subscriptions that no other caller sees."""
+"""The callers of the MCP server.
+
+Each token is a caller, with connections and subscriptions that no other caller sees.
+"""
 
 from __future__ import annotations
 
@@ -88,17 +91,21 @@ class McpCaller:
         return subscription
 
     def get_subscription(self, subscription_id: str) -> McpSubscription:
-        """Return a subscription by its ID or resource URI, and mark it as used. Raise `ToolRefused` if it is unknown."""
+        """Return a subscription by its ID or resource URI, and mark it as used.
+
+        Raise `ToolRefused` if it is unknown.
+        """
         subscription_id = subscription_id.removeprefix(RESOURCE_URI_PREFIX)
         if subscription_id not in self._subscriptions_by_id:
             raise ToolRefused(
-                f"there is no subscription {subscription_id[:100]!r} of this caller; create one with the tool `subscribe`"
+                f"there is no subscription {subscription_id[:100]!r} of this caller; "
+                "create one with the tool `subscribe`"
             )
         self._last_used_at_by_subscription[subscription_id] = time.monotonic()
         return self._subscriptions_by_id[subscription_id]
 
     def adjust_resource_listener_count(self, subscription_id: str, difference: int) -> None:
-        """Add `difference` to the number of clients waiting for a subscription's changes, which keep it from expiring."""
+        """Add `difference` to the number of clients waiting for a subscription, which keep it from expiring."""
         self._listener_count_by_subscription[subscription_id] = (
             self._listener_count_by_subscription.get(subscription_id, 0) + difference
         )
@@ -131,9 +138,7 @@ class McpCaller:
             task.cancel()
         await self.broker_client.close()
 
-    async def _subscribe_at_broker(
-        self, request: OperationWithEndpoint[Query], subscription: McpSubscription
-    ) -> None:
+    async def _subscribe_at_broker(self, request: OperationWithEndpoint[Query], subscription: McpSubscription) -> None:
         try:
             subscription.broker_subscription = await self.broker_client.subscribe(request, subscription)
         except BaseException:
@@ -144,9 +149,7 @@ class McpCaller:
         if subscription.broker_subscription is None:
             return
         try:
-            await self.broker_client.unsubscribe(
-                subscription.broker_websocket_url, subscription.broker_subscription
-            )
+            await self.broker_client.unsubscribe(subscription.broker_websocket_url, subscription.broker_subscription)
         except ClientError as error:
             # The subscription ends with its connection at the latest.
             logger.info("the broker did not confirm an unsubscribe: %s", error)
@@ -158,7 +161,7 @@ class McpCaller:
         self._schedule_resource_notification(subscription_id)
 
     async def _evict_subscription_if_at_limit(self) -> None:
-        """Make room for a new subscription if the maximum is reached: remove the ended ones, or else the longest idle."""
+        """Make room for a new subscription if there are too many: remove the ended ones, or else the longest idle."""
         if len(self._subscriptions_by_id) < self._limits.subscriptions:
             return
         ended = [subscription for subscription in self.subscriptions if subscription.end_reason is not None]
@@ -166,15 +169,11 @@ class McpCaller:
             self._remove_subscription(subscription.id)
         cutoff = time.monotonic() - self._limits.abandoned_s
         idle = [
-            subscription
-            for subscription in self.subscriptions
-            if self._is_subscription_idle(subscription.id, cutoff)
+            subscription for subscription in self.subscriptions if self._is_subscription_idle(subscription.id, cutoff)
         ]
         if not ended and idle:
             oldest = min(idle, key=lambda subscription: self._last_used_at_by_subscription[subscription.id])
-            await self._end_subscription(
-                oldest, "the subscription was not being read, and a new one needed its place"
-            )
+            await self._end_subscription(oldest, "the subscription was not being read, and a new one needed its place")
 
     def _is_subscription_idle(self, subscription_id: str, cutoff: float) -> bool:
         return (
@@ -229,7 +228,10 @@ class McpCallerRegistry:
         self._caller_closing_tasks: set[asyncio.Task[None]] = set()
 
     def get_or_create(self, token: str | None) -> McpCaller:
-        """Return the `McpCaller` for a bearer token, creating it if needed. Raise `ToolRefused` if there are too many."""
+        """Return the `McpCaller` for a bearer token, creating it if needed.
+
+        Raise `ToolRefused` if there are too many.
+        """
         key = b"" if token is None else hashlib.sha256(token.encode()).digest()
         if key not in self._callers_by_token_hash:
             self._evict_caller_if_at_limit()
@@ -272,11 +274,7 @@ class McpCallerRegistry:
             for key, caller in tuple(self._callers_by_token_hash.items()):
                 try:
                     await caller.end_idle_subscriptions(cutoff)
-                    if (
-                        not caller.subscriptions
-                        and not caller.active_tool_call_count
-                        and caller.last_used_at < cutoff
-                    ):
+                    if not caller.subscriptions and not caller.active_tool_call_count and caller.last_used_at < cutoff:
                         del self._callers_by_token_hash[key]
                         await caller.close()
                 except Exception:

@@ -26,7 +26,10 @@ def describe_error(error: Exception) -> str | None:
         case BrokerMisbehaved():
             return f"The broker's response is invalid: {error}"
         case TimeoutError():
-            return "There was no response in time. An update may still have been applied: check with a query before repeating it."
+            return (
+                "There was no response in time. An update may still have been applied: check with a query before "
+                "repeating it."
+            )
         case _:
             return None
 

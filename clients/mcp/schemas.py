@@ -23,7 +23,9 @@ from .limits import McpLimits
 
 _READ_ONLY_TOOL_ANNOTATIONS = ToolAnnotations(read_only_hint=True, open_world_hint=False)
 
-_RDF_TERM_NOTATION_HELP = 'Terms are in SPARQL notation: <iri>, "text", "text"@en, 42, "2026-01-01"^^<datatype>, _:blank; null is unbound.'
+_RDF_TERM_NOTATION_HELP = (
+    'Terms are in SPARQL notation: <iri>, "text", "text"@en, 42, "2026-01-01"^^<datatype>, _:blank; null is unbound.'
+)
 _SUBSCRIPTION_ID_HELP = "The ID that `subscribe` returned, or its resource URI."
 OperationKind = Literal["query", "update", "subscribe"]
 
@@ -44,9 +46,7 @@ def _string_schema(description: str, **constraints: Any) -> dict[str, Any]:
     return {"type": "string", "description": description, **constraints}
 
 
-def _define_read_only_tool(
-    name: str, title: str, description: str, properties: dict[str, Any], *required: str
-) -> Tool:
+def _define_read_only_tool(name: str, title: str, description: str, properties: dict[str, Any], *required: str) -> Tool:
     """Define a tool that does not change the dataset."""
     return Tool(
         name=name,
@@ -94,7 +94,8 @@ def _define_query_tool(limits: McpLimits) -> Tool:
         "query",
         "Run a SPARQL query",
         "Run a SPARQL 1.1 query on the broker's RDF dataset: SELECT, ASK, CONSTRUCT or DESCRIBE. To explore it, "
-        "try SELECT ?type (COUNT(?s) AS ?n) WHERE { ?s a ?type } GROUP BY ?type, and the same with GRAPH ?g { ... } for "
+        "try SELECT ?type (COUNT(?s) AS ?n) WHERE { ?s a ?type } GROUP BY ?type, and the same with "
+        "GRAPH ?g { ... } for "
         f"named graphs. {_RDF_TERM_NOTATION_HELP}",
         {
             "sparql": _string_schema("The whole query, with its PREFIX declarations."),
@@ -125,7 +126,8 @@ def _define_subscription_tools(limits: McpLimits) -> list[Tool]:
         _define_read_only_tool(
             "subscribe",
             "Subscribe to a query",
-            "Subscribe to a SPARQL query. Returns the current results, an ID and a resource URI. When an update changes "
+            "Subscribe to a SPARQL query. Returns the current results, an ID and a resource URI. "
+            "When an update changes "
             "the results, the resource is updated. Read it, or call `read_subscription`, to see which rows were "
             f"added and removed. {_RDF_TERM_NOTATION_HELP}",
             {
@@ -171,8 +173,10 @@ def _define_explain_query_tool() -> Tool:
     return _define_read_only_tool(
         "explain",
         "Explain the cost of a subscription",
-        "Explain how the broker would keep a query's results up to date for a subscriber, how costly that is, and which "
-        "changes would affect them. The broker is not contacted. A query that cannot be analyzed is fully re-evaluated.",
+        "Explain how the broker would keep a query's results up to date for a subscriber, how costly that is, "
+        "and which "
+        "changes would affect them. The broker is not contacted. A query that cannot be analyzed is fully "
+        "re-evaluated.",
         {"sparql": _string_schema("A SPARQL query.")},
         "sparql",
     )
@@ -183,7 +187,10 @@ def _define_event_stream_tools(limits: McpLimits) -> list[Tool]:
         _define_read_only_tool(
             "list_streams",
             "List the event streams",
-            "List the broker's event streams, with their names, their events per second, and the number of events kept.",
+            (
+                "List the broker's event streams, with their names, their events per second, "
+                "and the number of events kept."
+            ),
             {},
         ),
         _define_read_only_tool(
@@ -230,8 +237,7 @@ def define_jsap_operation_tools(
         tools.append(_define_jsap_operation_tool("subscribe", entry, profile, limits, names))
     if not read_only:
         tools += [
-            _define_jsap_operation_tool("update", entry, profile, limits, names)
-            for entry in profile.updates.values()
+            _define_jsap_operation_tool("update", entry, profile, limits, names) for entry in profile.updates.values()
         ]
     return tools
 
@@ -241,8 +247,7 @@ def _define_jsap_operation_tool(
 ) -> JsapOperationTool:
     name = _reserve_unique_tool_name(f"{kind}_{entry.id}", names)
     properties = {
-        variable: _variable_argument_schema(binding, profile)
-        for variable, binding in entry.forced_bindings.items()
+        variable: _variable_argument_schema(binding, profile) for variable, binding in entry.forced_bindings.items()
     }
     required = tuple(name for name, binding in entry.forced_bindings.items() if binding.is_required)
     if kind != "update" and "limit" not in properties:

@@ -131,9 +131,7 @@ class BrokerMcpServer:
             return CallToolResult(content=[TextContent(text=_describe_or_log_error(error))], is_error=True)
         return CallToolResult(content=[TextContent(text=to_json_text(document))], structured_content=document)
 
-    async def _list_resources(
-        self, ctx: McpRequestContext, _: PaginatedRequestParams | None
-    ) -> ListResourcesResult:
+    async def _list_resources(self, ctx: McpRequestContext, _: PaginatedRequestParams | None) -> ListResourcesResult:
         return ListResourcesResult(
             resources=[
                 Resource(
@@ -159,9 +157,7 @@ class BrokerMcpServer:
         )
         return ListResourceTemplatesResult(resource_templates=[template])
 
-    async def _read_resource(
-        self, ctx: McpRequestContext, params: ReadResourceRequestParams
-    ) -> ReadResourceResult:
+    async def _read_resource(self, ctx: McpRequestContext, params: ReadResourceRequestParams) -> ReadResourceResult:
         try:
             name, since = _parse_resource_uri(params.uri)
             document = (
@@ -171,14 +167,10 @@ class BrokerMcpServer:
             )
         except ToolRefused as error:
             raise MCPError(INVALID_PARAMS, str(error), {"uri": params.uri}) from error
-        contents = TextResourceContents(
-            uri=params.uri, mime_type=_JSON_MEDIA_TYPE, text=to_json_text(document)
-        )
+        contents = TextResourceContents(uri=params.uri, mime_type=_JSON_MEDIA_TYPE, text=to_json_text(document))
         return ReadResourceResult(contents=[contents])
 
-    async def _subscribe_resource(
-        self, ctx: McpRequestContext, params: SubscribeRequestParams
-    ) -> EmptyResult:
+    async def _subscribe_resource(self, ctx: McpRequestContext, params: SubscribeRequestParams) -> EmptyResult:
         caller = self._identify_caller_or_raise_mcp_error(ctx)
         try:
             subscription = caller.get_subscription(params.uri)
@@ -191,9 +183,7 @@ class BrokerMcpServer:
             caller.exempt_from_idle_expiry(subscription.id)
         return EmptyResult()
 
-    async def _unsubscribe_resource(
-        self, ctx: McpRequestContext, params: UnsubscribeRequestParams
-    ) -> EmptyResult:
+    async def _unsubscribe_resource(self, ctx: McpRequestContext, params: UnsubscribeRequestParams) -> EmptyResult:
         if any(
             subscription.resource_uri == params.uri
             for subscription in self._identify_caller_or_raise_mcp_error(ctx).subscriptions
@@ -223,12 +213,7 @@ def _parse_bearer_token(header: str) -> str:
     """Return the token in an Authorization header (RFC 6750, 2.1)."""
     scheme, _, token = header.partition(" ")
     token = token.strip()
-    if (
-        scheme.lower() != "bearer"
-        or not token
-        or not (token.isascii() and token.isprintable())
-        or " " in token
-    ):
+    if scheme.lower() != "bearer" or not token or not (token.isascii() and token.isprintable()) or " " in token:
         raise ToolRefused("the Authorization header must be `Bearer` and a token of the broker")
     return token
 
@@ -293,9 +278,7 @@ class ResourceUpdateListeners:
         with ExitStack() as stack:
             for uri in owned_uris:
                 stack.enter_context(_count_as_subscription_listener(caller, ids_by_uri[uri]))
-            return await self._update_stream_handler(
-                ctx, params.model_copy(update={"notifications": allowed})
-            )
+            return await self._update_stream_handler(ctx, params.model_copy(update={"notifications": allowed}))
 
     def add_session(self, uri: str, session: ServerSession) -> None:
         """Register the client session to notify when the resource `uri` changes (MCP versions before 2026-07-28)."""

@@ -97,9 +97,7 @@ async def _shut_down_and_exit(mcp_server: BrokerMcpServer) -> None:
         os._exit(0)
 
 
-def serve_http(
-    mcp_server: BrokerMcpServer, address: McpListenAddress, on_ready: Callable[[str], None]
-) -> None:
+def serve_http(mcp_server: BrokerMcpServer, address: McpListenAddress, on_ready: Callable[[str], None]) -> None:
     """Serve Streamable HTTP until SIGINT or SIGTERM. `on_ready` is called with the URL.
 
     Raises:
@@ -125,9 +123,7 @@ def serve_http(
     )
     listener = _create_listening_socket(address)
     try:
-        on_ready(
-            f"http://{_format_host_for_url(address.host)}:{listener.getsockname()[1]}{MCP_ENDPOINT_PATH}"
-        )
+        on_ready(f"http://{_format_host_for_url(address.host)}:{listener.getsockname()[1]}{MCP_ENDPOINT_PATH}")
         _GracefulUvicornServer(config, mcp_server.close_resource_update_streams).run(sockets=[listener])
     finally:
         listener.close()

@@ -64,14 +64,12 @@ class ResultsChangeHistory:
         self.last_sequence_number = 0
 
     def add(self, change: FormattedResultsChange) -> None:
-        """Append a change, which must have the next sequence number, and drop the oldest ones beyond the size limits."""
+        """Append a change, which must have the next sequence number, and drop the oldest beyond the size limits."""
         assert change.sequence_number == self.last_sequence_number + 1
         self.last_sequence_number = change.sequence_number
         self._changes.append(change)
         self._stored_row_count += change.row_count
-        while self._changes and (
-            len(self._changes) > self._max_changes or self._stored_row_count > self._max_rows
-        ):
+        while self._changes and (len(self._changes) > self._max_changes or self._stored_row_count > self._max_rows):
             self._stored_row_count -= self._changes.popleft().row_count
 
     def skip_oversized_change(self) -> None:
@@ -88,7 +86,7 @@ class ResultsChangeHistory:
         return (change for change in self._changes if change.sequence_number > number)
 
     def describe_dropped_changes(self, number: int) -> dict[str, Any] | None:
-        """Return a JSON object with the range of dropped changes after sequence number `number`, or None if none were."""
+        """Return a JSON object with the range of dropped changes after sequence number `number`, or None."""
         first_stored = next(
             (change.sequence_number for change in self.changes_after(number)), self.last_sequence_number + 1
         )
@@ -238,9 +236,7 @@ class McpSubscription(Callbacks):
         if gap is not None:
             document["gap"] = gap
         if last_included < self._change_history.last_sequence_number:
-            document["more"] = (
-                f"Changes up to {self._change_history.last_sequence_number} are waiting: read again."
-            )
+            document["more"] = f"Changes up to {self._change_history.last_sequence_number} are waiting: read again."
         if self.end_reason is not None:
             document["ended"] = self.end_reason
         return {
@@ -267,25 +263,17 @@ class McpSubscription(Callbacks):
     def _build_current_results_json(self, max_rows: int, max_bytes: int) -> dict[str, Any]:
         count = self._count_result_rows()
         row_limit = min(max_rows, self._limits.rows)
-        all_rows = (
-            () if self.broker_subscription is None else self.broker_subscription.results.rows.elements()
-        )
+        all_rows = () if self.broker_subscription is None else self.broker_subscription.results.rows.elements()
         included_rows, _ = take_rows_within_limits(map(format_row, all_rows), row_limit, max_bytes)
         document: dict[str, Any] = {"rows": included_rows, "count": count}
         if len(included_rows) < count:
-            document["note"] = (
-                f"Cut: {len(included_rows)} of the {count} rows of the current results are given."
-            )
+            document["note"] = f"Cut: {len(included_rows)} of the {count} rows of the current results are given."
         return document
 
     def _describe_state(self) -> str:
         if self.end_reason is not None:
             return "ended"
-        return (
-            "live"
-            if self._disconnected_at is None
-            else f"connection lost at {self._disconnected_at}, reconnecting"
-        )
+        return "live" if self._disconnected_at is None else f"connection lost at {self._disconnected_at}, reconnecting"
 
     def _result_variables(self) -> tuple[str, ...]:
         return () if self.broker_subscription is None else self.broker_subscription.results.vars
@@ -320,9 +308,7 @@ def _build_change_json_object(
         change.removed_rows, max_rows - len(document["added"]), max_bytes - used_bytes
     )
     if len(document["added"]) + len(document["removed"]) < change.row_count:
-        document["note"] = (
-            f"Cut: {len(change.added_rows)} rows were added and {len(change.removed_rows)} removed."
-        )
+        document["note"] = f"Cut: {len(change.added_rows)} rows were added and {len(change.removed_rows)} removed."
     return document, json_size_bytes(document) + 1
 
 

@@ -1,4 +1,4 @@
-"""Executes the MCP tools: validates the arguments, calls the broker on the caller's behalf, and returns a JSON object."""
+"""The MCP tools, which validate their arguments, call the broker for the caller, and return a JSON object."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _MAX_VALIDATION_ERROR_CHARS = 300
 
 
 def explain_query_as_dict(query: Query) -> dict[str, Any]:
-    """Return how a subscription to a query is evaluated (`followed`), and which quad patterns affect it (`touched_by`)."""
+    """Return how a subscription is evaluated (`followed`), and which quad patterns affect it (`touched_by`)."""
     config = SparqlConfig()
     analyze = partial(analyze_query, base_iri=config.base_iri, prefixes=config.prefixes)
     return asdict(explain_query(query, analyze))
@@ -45,17 +45,13 @@ class McpTools:
         profile = routing.jsap_request_builder.profile if routing.jsap_request_builder is not None else None
         names = [tool.name for tool in base]
         generated = (
-            define_jsap_operation_tools(profile, limits, names, read_only=read_only)
-            if profile is not None
-            else []
+            define_jsap_operation_tools(profile, limits, names, read_only=read_only) if profile is not None else []
         )
         self.definitions: list[Tool] = [
             *base,
             *(generated_tool.tool_definition for generated_tool in generated),
         ]
-        self._jsap_tools_by_name = {
-            generated_tool.tool_definition.name: generated_tool for generated_tool in generated
-        }
+        self._jsap_tools_by_name = {generated_tool.tool_definition.name: generated_tool for generated_tool in generated}
         self._argument_validators_by_tool = {
             tool.name: jsonschema.Draft202012Validator(tool.input_schema) for tool in self.definitions
         }
@@ -71,7 +67,7 @@ class McpTools:
         }
 
     async def call_tool(self, caller: McpCaller, name: str, arguments: Mapping[str, Any]) -> dict[str, Any]:
-        """Validate the arguments, run the MCP tool `name` on behalf of `caller`, and return its result as a JSON object.
+        """Validate the arguments, run the MCP tool `name` on behalf of `caller`, and return its JSON result.
 
         Raises:
             ToolRefused: The tool is unknown, or the arguments are invalid.
@@ -95,9 +91,7 @@ class McpTools:
             )
 
     def _validate_arguments(self, name: str, arguments: dict[str, Any]) -> None:
-        error = jsonschema.exceptions.best_match(
-            self._argument_validators_by_tool[name].iter_errors(arguments)
-        )
+        error = jsonschema.exceptions.best_match(self._argument_validators_by_tool[name].iter_errors(arguments))
         if error is not None:
             path = ".".join(map(str, error.absolute_path))
             raise ToolRefused(f"{name}: {path and f'{path}: '}{error.message[:_MAX_VALIDATION_ERROR_CHARS]}")
@@ -152,9 +146,7 @@ class McpTools:
     async def _run_jsap_operation_tool(
         self, caller: McpCaller, profile_tool: JsapOperationTool, arguments: dict[str, Any]
     ) -> dict[str, Any]:
-        values = {
-            name: arguments[name] for name in profile_tool.jsap_entry.forced_bindings if name in arguments
-        }
+        values = {name: arguments[name] for name in profile_tool.jsap_entry.forced_bindings if name in arguments}
         limit = (
             self._limits.rows
             if "limit" in profile_tool.jsap_entry.forced_bindings

@@ -37,7 +37,8 @@ def describe_truncation(included: int, total: int, *, at_least: bool = False) ->
     """Return the note that tells the caller how many rows were left out, and how to get them."""
     total_text = f"at least {total}" if at_least else f"{total}"
     return (
-        f"Cut: {included} of {total_text} rows are given. Select fewer columns, filter, aggregate, or use ORDER BY with "
+        f"Cut: {included} of {total_text} rows are given. Select fewer columns, filter, aggregate, or use "
+        "ORDER BY with "
         "LIMIT and OFFSET to see the rest."
     )
 

@@ -1,7 +1,8 @@
 """One connection to an MQTT server, in MQTT 5 or 3.1.1.
 
-aiomqtt acknowledges a message on arrival, hides the contents of CONNACK and PUBACK, and does not notice a connection that
-closes while it waits for either. `MqttClient` adds these, and is the only class that uses aiomqtt's private attributes.
+aiomqtt acknowledges a message on arrival, hides the contents of CONNACK and PUBACK, and does not notice a connection
+that closes while it waits for either. `MqttClient` adds these, and is the only class that uses aiomqtt's private
+attributes.
 """
 
 from __future__ import annotations
@@ -139,7 +140,7 @@ class MqttClient(aiomqtt.Client):
             self._disconnected.exception()  # otherwise asyncio logs that the exception was never retrieved
 
     def _read_available_packets(self, max_packets: int = 1) -> MQTTErrorCode:
-        """Read a batch of the MQTT packets waiting on the socket, because paho alone reads one per event loop iteration."""
+        """Read a batch of the MQTT packets waiting on the socket, because paho reads one per event loop iteration."""
         for _ in range(_MAX_PACKETS_PER_READ):
             previous_count = self._received_message_count
             result = self._original_paho_loop_read(max_packets)
@@ -159,24 +160,22 @@ class MqttClient(aiomqtt.Client):
     ) -> None:
         self.disconnect_reason = reason_code
         if self._is_connecting and not self._connected.done():
-            self._connected.set_exception(
-                MissingConnackError("the server closed the connection after CONNECT")
-            )
+            self._connected.set_exception(MissingConnackError("the server closed the connection after CONNECT"))
         elif not self._connected.cancelled():
             super()._on_disconnect(client, userdata, flags, reason_code, properties)
 
-    def _on_message(self, client: Any, userdata: Any, message: MQTTMessage) -> None:  # noqa: ARG002
+    def _on_message(self, client: Any, userdata: Any, message: MQTTMessage) -> None:
         self._received_message_count += 1
         if self._message_handler is not None:
             self._message_handler(self, message)
 
     def _on_publish(
         self,
-        client: Any,  # noqa: ARG002
-        userdata: Any,  # noqa: ARG002
+        client: Any,
+        userdata: Any,
         mid: int,
         reason_code: ReasonCode,
-        properties: Any,  # noqa: ARG002
+        properties: Any,
     ) -> None:
         acknowledgement = self._puback_futures_by_packet_id.pop(mid, None)
         if acknowledgement is not None and not acknowledgement.done():
@@ -186,9 +185,7 @@ class MqttClient(aiomqtt.Client):
 class MqttConnectionFactory:
     """A factory of connections to one server, which falls back from MQTT 5 to 3.1.1."""
 
-    def __init__(
-        self, settings: MqttSettings, timeout_s: float, on_message: MqttMessageCallback | None = None
-    ) -> None:
+    def __init__(self, settings: MqttSettings, timeout_s: float, on_message: MqttMessageCallback | None = None) -> None:
         self._settings = settings
         self._timeout_s = timeout_s
         self._on_message = on_message
@@ -205,18 +202,14 @@ class MqttConnectionFactory:
         if version != "auto":
             return await self._connect_with_protocol_version(self._timeout_s, is_v5=version == "5")
         timeout_s = (
-            self._timeout_s
-            if self._has_connected_with_mqtt5
-            else min(self._timeout_s, _MQTT5_CONNECT_PROBE_TIMEOUT_S)
+            self._timeout_s if self._has_connected_with_mqtt5 else min(self._timeout_s, _MQTT5_CONNECT_PROBE_TIMEOUT_S)
         )
         try:
             client = await self._connect_with_protocol_version(timeout_s, is_v5=True)
         except aiomqtt.MqttError as error:
             if not self._error_suggests_no_mqtt5_support(error):
                 raise
-            logger.info(
-                "MQTT 5 failed at %s:%s (%s); trying 3.1.1", self._settings.host, self._settings.port, error
-            )
+            logger.info("MQTT 5 failed at %s:%s (%s); trying 3.1.1", self._settings.host, self._settings.port, error)
             return await self._connect_with_protocol_version(self._timeout_s, is_v5=False)
         self._has_connected_with_mqtt5 = True
         return client

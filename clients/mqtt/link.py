@@ -112,9 +112,7 @@ class ReconnectingMqttSubscriber:
             except aiomqtt.MqttError as error:
                 # Log a string: a stored log record would keep the error's frames alive, and the socket in them.
                 reason = self.last_connection_error = str(error)
-                logger.warning(
-                    "no connection to MQTT at %s:%s: %s", self._settings.host, self._settings.port, reason
-                )
+                logger.warning("no connection to MQTT at %s:%s: %s", self._settings.host, self._settings.port, reason)
             # Only a lasting connection resets the delay, because another client may be using the same session.
             if loop.time() - started_at >= self._reconnect_backoff.max_s:
                 self._reconnect_backoff.reset()
@@ -198,9 +196,7 @@ class ReconnectingMqttSubscriber:
         if not any(topic_matches_sub(topic_filter, topic) for topic_filter in self._topic_filters):
             if not self._has_logged_unexpected_topic:
                 self._has_logged_unexpected_topic = True
-                logger.warning(
-                    "dropping messages of topics that the settings do not name, such as %.200r", topic
-                )
+                logger.warning("dropping messages of topics that the settings do not name, such as %.200r", topic)
             client.acknowledge(message.mid, message.qos)
             return
         if message.qos == 0:
@@ -223,7 +219,10 @@ class ReconnectingMqttSubscriber:
         self.received_message_queue.put_nowait(received)
 
     def _handle_if_duplicate_message(self, topic: str, message: MQTTMessage) -> bool:
-        """Return whether a message repeats one already received. Acknowledge the repeat if the original was processed."""
+        """Return whether a message repeats one already received.
+
+        Acknowledge the repeat if the original was processed.
+        """
         original = self._messages_by_packet_id.get(message.mid)
         if original is None or (original.topic, original.payload) != (topic, message.payload):
             return False

@@ -19,7 +19,10 @@ _DEFAULT_CLIENT_ID = "triplewire-monitoring"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MqttTlsFiles:
-    """The paths of the certificate authority, the client certificate and its key. The default authorities are the system's."""
+    """The paths of the certificate authority, the client certificate and its key.
+
+    The default authorities are the system's.
+    """
 
     authority: str | None = None
     certificate: str | None = None

@@ -27,7 +27,10 @@ _CHART_STOP_POLL_INTERVAL_S = 0.5  # how often an idle chart checks whether it w
 
 
 class NotebookCellChartOutput:
-    """The output area of the notebook cell that first shows a chart. Any thread can update it, through its display ID."""
+    """The output area of the notebook cell that first shows a chart.
+
+    Any thread can update it, through its display ID.
+    """
 
     def __init__(self) -> None:
         self._ipython_display_id = uuid.uuid4().hex
@@ -35,7 +38,7 @@ class NotebookCellChartOutput:
 
     def show(self, png: bytes, alt_text: str) -> None:
         """Show a PNG image in place of the previous one."""
-        from IPython.display import display, update_display  # noqa: PLC0415 - only available in a notebook
+        from IPython.display import display, update_display
 
         data = {"image/png": base64.b64encode(png).decode("ascii"), "text/plain": alt_text}
         metadata = {"image/png": {"alt": alt_text}}
@@ -50,7 +53,7 @@ class PngFileChartOutput:
     def __init__(self, path: str | os.PathLike[str]) -> None:
         self._path = Path(path)
 
-    def show(self, png: bytes, alt_text: str) -> None:  # noqa: ARG002 - the file has no alternative text
+    def show(self, png: bytes, alt_text: str) -> None:
         """Replace the file with a PNG image. Raise `OSError` if it cannot be written."""
         write_atomically(self._path, png, sync=False)
 
@@ -62,7 +65,7 @@ def in_notebook() -> bool:
     return getattr(shell, "kernel", None) is not None
 
 
-def chart(  # noqa: PLR0913 - all but the live query are keyword-only
+def chart(
     live: Live,
     *,
     y: str | Sequence[str],
@@ -115,7 +118,7 @@ class Chart:
     `chart` creates it.
     """
 
-    def __init__(  # noqa: PLR0913 - only called by `chart`
+    def __init__(
         self,
         live: Live,
         choice: ChartDataSelection,
@@ -187,7 +190,10 @@ class Chart:
         return f"<Chart of {', '.join(self._plotted_variables.y_variables)}: {state}>"
 
     def _redraw_on_result_changes(self, version: int) -> None:
-        """Redraw the chart whenever the results change, until it is stopped. Changes in quick succession share a redraw."""
+        """Redraw the chart whenever the results change, until it is stopped.
+
+        Changes in quick succession share a redraw.
+        """
         while not self._stop_event.is_set():
             was_closed = self._live_query.closed  # read first, so that the last changes are still drawn
             latest_version = self._live_query.changed(version, _CHART_STOP_POLL_INTERVAL_S)
@@ -230,8 +236,6 @@ class Chart:
     def _alt_text(self) -> str:
         title = f"{self._title}: " if self._title else ""
         x_name = (
-            "the time of arrival"
-            if self._plotted_variables.x_variable is None
-            else self._plotted_variables.x_variable
+            "the time of arrival" if self._plotted_variables.x_variable is None else self._plotted_variables.x_variable
         )
         return f"{title}{', '.join(self._plotted_variables.y_variables)} over {x_name}"

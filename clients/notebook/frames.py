@@ -1,4 +1,4 @@
-"""Converts query results to DataFrames, with one column for each variable and one row for each row, including duplicates.
+"""Query results as DataFrames, with one column for each variable and one row for each row, including duplicates.
 
 A column has a specific type if all its terms are of one kind, and holds text otherwise:
 
@@ -128,10 +128,7 @@ def rows_to_frame(variables: tuple[str, ...], rows: Sequence[Row]) -> pd.DataFra
     index = pd.RangeIndex(len(rows))
     columns: Iterable[Any] = zip(*rows, strict=True) if rows else ([] for _ in variables)
     return pd.DataFrame(
-        {
-            name: pd.Series(build_dataframe_column(terms), index)
-            for name, terms in zip(variables, columns, strict=True)
-        },
+        {name: pd.Series(build_dataframe_column(terms), index) for name, terms in zip(variables, columns, strict=True)},
         index=index,
         columns=pd.Index(variables, dtype=object),
     )
@@ -166,7 +163,10 @@ class ParsedTimestamp:
 
     @classmethod
     def parse(cls, text: str) -> ParsedTimestamp | None:
-        """Parse a dateTime, or a date as its midnight. Return None if the text is invalid or cannot be represented exactly."""
+        """Parse a dateTime, or a date as its midnight.
+
+        Return None if the text is invalid or cannot be represented exactly.
+        """
         match = _DATE_TIME_PATTERN.fullmatch(text)
         if match is None:
             return None
@@ -175,12 +175,7 @@ class ParsedTimestamp:
         offset_s = int(zone_hour or 0) * 3600 + int(zone_minute or 0) * 60
         fraction_digits = (fraction or "").rstrip("0")
         # 24:00:00 is the end of a day, and the largest time zone offset is 14:00.
-        if (
-            seconds > 86400
-            or (seconds == 86400 and fraction_digits)
-            or offset_s > 50400
-            or len(fraction_digits) > 9
-        ):
+        if seconds > 86400 or (seconds == 86400 and fraction_digits) or offset_s > 50400 or len(fraction_digits) > 9:
             return None
         try:
             days = date(int(year), int(month), int(day)).toordinal() - _UNIX_EPOCH_DATE_ORDINAL
@@ -197,8 +192,7 @@ def build_dataframe_column(terms: ColumnTerms) -> Any:
     """Convert the terms of one variable to a pandas or NumPy array of the most specific type."""
     cells = [None if term is None else _term_to_datatype_and_text(term) for term in terms]
     builders = {
-        _COLUMN_BUILDERS_BY_DATATYPE.get(datatype)
-        for datatype in {cell[0] for cell in cells if cell is not None}
+        _COLUMN_BUILDERS_BY_DATATYPE.get(datatype) for datatype in {cell[0] for cell in cells if cell is not None}
     }
     if len(builders) == 1:
         (build,) = builders
@@ -223,9 +217,7 @@ def _build_number_column(cells: Sequence[DatatypeAndText]) -> Any:
     missing_mask = np.array([value is None for value in values], dtype=np.bool_)
     if all(isinstance(value, int) for value in present):
         if all(-_INT64_BOUND <= value < _INT64_BOUND for value in present):
-            return pd.arrays.IntegerArray(
-                np.array([value or 0 for value in values], dtype=np.int64), missing_mask
-            )
+            return pd.arrays.IntegerArray(np.array([value or 0 for value in values], dtype=np.int64), missing_mask)
     elif all(map(_fits_double, present)):
         return pd.arrays.FloatingArray(np.array([float(value or 0) for value in values]), missing_mask)
     return _build_object_column(values)
@@ -253,9 +245,7 @@ def _fits_double(value: Number) -> bool:
     if len(digits) <= _MAX_EXACT_DOUBLE_DIGITS:
         return int(exponent) >= -_MAX_EXACT_DOUBLE_EXPONENT
     significant = "".join(map(str, digits)).strip("0")  # `normalize` would round
-    return (
-        len(significant) <= _MAX_EXACT_DOUBLE_DIGITS and abs(value.adjusted()) <= _MAX_EXACT_DOUBLE_EXPONENT
-    )
+    return len(significant) <= _MAX_EXACT_DOUBLE_DIGITS and abs(value.adjusted()) <= _MAX_EXACT_DOUBLE_EXPONENT
 
 
 def _build_object_column(values: Sequence[Any]) -> Any:
@@ -276,23 +266,17 @@ def _build_boolean_column(cells: Sequence[DatatypeAndText]) -> Any:
 def _build_timestamp_column(cells: Sequence[DatatypeAndText]) -> Any:
     timestamps = [None if cell is None else ParsedTimestamp.parse(cell[1]) for cell in cells]
     present = [timestamp for timestamp in timestamps if timestamp is not None]
-    has_invalid = any(
-        timestamp is None and cell is not None for timestamp, cell in zip(timestamps, cells, strict=True)
-    )
+    has_invalid = any(timestamp is None and cell is not None for timestamp, cell in zip(timestamps, cells, strict=True))
     if has_invalid:
         return None
     unit, step = (
-        ("us", 1000)
-        if all(timestamp.nanoseconds_since_epoch % 1000 == 0 for timestamp in present)
-        else ("ns", 1)
+        ("us", 1000) if all(timestamp.nanoseconds_since_epoch % 1000 == 0 for timestamp in present) else ("ns", 1)
     )
     counts = [
         _NUMPY_NAT_AS_INT64 if timestamp is None else timestamp.nanoseconds_since_epoch // step
         for timestamp in timestamps
     ]
-    if any(
-        not -_INT64_BOUND < timestamp.nanoseconds_since_epoch // step < _INT64_BOUND for timestamp in present
-    ):
+    if any(not -_INT64_BOUND < timestamp.nanoseconds_since_epoch // step < _INT64_BOUND for timestamp in present):
         return None  # nanosecond timestamps only cover the years 1677 to 2262
     index = pd.DatetimeIndex(np.array(counts, dtype=np.int64).view(f"datetime64[{unit}]"))
     zoned_count = sum(timestamp.has_time_zone for timestamp in present)

@@ -52,7 +52,7 @@ class Live(Closing):
         ClientError: The initial results have more than `rows_limit` rows.
     """
 
-    def __init__(  # noqa: PLR0913 - all but the URL and the query are keyword-only
+    def __init__(
         self,
         url: str,
         sparql: str | Query,

@@ -75,9 +75,7 @@ def changes_to_frame(variables: tuple[str, ...], changes: Iterable[LoggedResults
     result.index = pd.MultiIndex.from_arrays(
         [
             pd.Index([number for number, *_ in signed_rows], dtype="int64"),
-            pd.DatetimeIndex(
-                [received_at for _, received_at, *_ in signed_rows], dtype="datetime64[us, UTC]"
-            ),
+            pd.DatetimeIndex([received_at for _, received_at, *_ in signed_rows], dtype="datetime64[us, UTC]"),
             pd.Index([sign for *_, sign, _ in signed_rows], dtype=object),
         ],
         names=CHANGES_DATAFRAME_INDEX_NAMES,
@@ -151,17 +149,16 @@ class NotebookSubscriptionState:
             if self.error is not None:
                 raise ClientError(f"the live query has ended: {self.error}") from self.error
             if self.is_closed:
-                raise ClientError(
-                    f"the live query is closed, and {received} of {changes} changes arrived before that"
-                )
+                raise ClientError(f"the live query is closed, and {received} of {changes} changes arrived before that")
             raise TimeoutError(f"{received} of {changes} changes arrived within {timeout_s:g} s")
 
     def wait_for_new_state_version(self, since: int, timeout_s: float) -> int:
-        """Wait until `state_version` differs from `since`, the subscription ends, or the timeout passes. Return `state_version`."""
+        """Wait until `state_version` differs from `since`, the subscription ends, or the timeout passes.
+
+        Return `state_version`.
+        """
         with self._state_change_condition:
-            self._state_change_condition.wait_for(
-                lambda: self.state_version != since or self.is_closed, timeout_s
-            )
+            self._state_change_condition.wait_for(lambda: self.state_version != since or self.is_closed, timeout_s)
             return self.state_version
 
     def _on_initial_results(self, rows: list[Solution]) -> None:
@@ -169,18 +166,14 @@ class NotebookSubscriptionState:
 
     def _on_notification(self, notification: Notification) -> None:
         delta = notification.delta
-        added, removed = (
-            rows_to_solutions(delta.vars, bag.elements()) for bag in (delta.added, delta.removed)
-        )
+        added, removed = (rows_to_solutions(delta.vars, bag.elements()) for bag in (delta.added, delta.removed))
         self._record_results_change(1, added, removed)
 
     def _record_results_change(self, changes: int, added: list[Solution], removed: list[Solution]) -> None:
         with self._state_change_condition:
             self._received_change_count += changes
             self._result_row_count += len(added) - len(removed)
-            self._change_log.add(
-                LoggedResultsChange(self._received_change_count, datetime.now(UTC), added, removed)
-            )
+            self._change_log.add(LoggedResultsChange(self._received_change_count, datetime.now(UTC), added, removed))
             exceeds_limit = self._result_row_count > self._max_result_rows
             if exceeds_limit:
                 self._record_error(

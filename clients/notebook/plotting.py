@@ -43,8 +43,8 @@ class PlotSeries:
 class ChartDataSelection:
     """The variables that a chart shows, named without question marks.
 
-    Without `x_variable`, added rows are plotted at their time of arrival. `group_by_variable` gives one series for each of its
-    values. Each series shows its last `max_points_per_series` points.
+    Without `x_variable`, added rows are plotted at their time of arrival. `group_by_variable` gives one series for each
+    of its values. Each series shows its last `max_points_per_series` points.
     """
 
     x_variable: str | None
@@ -61,10 +61,8 @@ class ChartDataSelection:
         return changes.assign(**{ARRIVAL_TIME_COLUMN: changes.index.get_level_values("at")})
 
     def validate_variables(self, data: pd.DataFrame) -> None:
-        """Raise `ValueError` if a variable to plot is not a column of `data`, or one of `y_variables` is not numeric."""
-        required = [
-            name for name in (self.x_variable, *self.y_variables, self.group_by_variable) if name is not None
-        ]
+        """Raise `ValueError` if a variable to plot is not a column of `data`, or a y variable is not numeric."""
+        required = [name for name in (self.x_variable, *self.y_variables, self.group_by_variable) if name is not None]
         unknown = [name for name in required if name not in data.columns]
         if unknown:
             available = ", ".join(name for name in data.columns if name != ARRIVAL_TIME_COLUMN) or "none"
@@ -73,7 +71,10 @@ class ChartDataSelection:
             _to_float_array(name, data[name])
 
     def build_series(self, data: pd.DataFrame) -> list[PlotSeries]:
-        """Return the series to plot, each sorted by x and without incomplete points. Raises like `validate_variables`."""
+        """Return the series to plot, each sorted by x and without incomplete points.
+
+        Raises like `validate_variables`.
+        """
         self.validate_variables(data)
         x = ARRIVAL_TIME_COLUMN if self.x_variable is None else self.x_variable
         series = []
@@ -110,9 +111,7 @@ def _to_float_array(name: str, cells: pd.Series[Any]) -> np.ndarray[Any, np.dtyp
             if not isinstance(cell, Number):
                 text = str(cell)[:60]
                 raise ValueError(f"{name} is not a number everywhere: {text!r}")  # noqa: TRY004 - the value is wrong, not the argument's type
-    return np.array(
-        [np.nan if cell is pd.NA or cell is None else float(cell) for cell in cells], dtype=np.float64
-    )
+    return np.array([np.nan if cell is pd.NA or cell is None else float(cell) for cell in cells], dtype=np.float64)
 
 
 def _sort_by_x(points: pd.DataFrame) -> pd.DataFrame:
@@ -142,9 +141,7 @@ def create_figure(size: tuple[float, float]) -> Figure:
     return figure
 
 
-def plot_series(
-    figure: Figure, series: Sequence[PlotSeries], labels: tuple[str, str], title: str, note: str
-) -> None:
+def plot_series(figure: Figure, series: Sequence[PlotSeries], labels: tuple[str, str], title: str, note: str) -> None:
     """Draw `series` on a figure: as lines if x holds numbers or timestamps, or as bars if it holds text.
 
     `note` is a status line in small print.
@@ -161,15 +158,11 @@ def plot_series(
     axes.set_title(title)
     axes.grid(visible=True, alpha=0.3)
     if len(visible) > 1 or (visible and visible[0].name != labels[1]):
-        axes.legend(
-            *(part[:_MAX_LEGEND_ENTRIES] for part in axes.get_legend_handles_labels()), fontsize="small"
-        )
+        axes.legend(*(part[:_MAX_LEGEND_ENTRIES] for part in axes.get_legend_handles_labels()), fontsize="small")
     if not visible:
         axes.text(0.5, 0.5, "no points yet", transform=axes.transAxes, ha="center", va="center", alpha=0.6)
     hidden_count = len([line for line in series if len(line.y)]) - len(visible)
-    notes = [
-        text for text in (note, f"{hidden_count} more series are not shown" if hidden_count else "") if text
-    ]
+    notes = [text for text in (note, f"{hidden_count} more series are not shown" if hidden_count else "") if text]
     if notes:
         figure.supxlabel("; ".join(notes), fontsize="small", x=0.01, ha="left")
 
@@ -183,9 +176,7 @@ def draw_message_instead_of_plot(figure: Figure, text: str) -> None:
 def strip_common_namespace(names: Sequence[str]) -> list[str]:
     """Remove the common prefix of IRIs, up to a `/`, `#` or `:`. Other names are returned unchanged."""
     namespace = re.match(r".*[/#:]", os.path.commonprefix(names))  # noqa: RUF071 - compares characters on purpose
-    if namespace is None or not all(
-        _IRI_PATTERN.match(name) and len(name) > namespace.end() for name in names
-    ):
+    if namespace is None or not all(_IRI_PATTERN.match(name) and len(name) > namespace.end() for name in names):
         return list(names)
     return [name[namespace.end() :] for name in names]
 

@@ -40,9 +40,7 @@ class EndpointUrls:
         host = f"{parts.scheme}://{parts.netloc}"
         if parts.path.endswith("/") or not parts.path:
             base = host + parts.path.rstrip("/")
-            return cls(
-                f"{base}/query", f"{base}/update", to_websocket_url(url), *_graph_store_and_oauth_urls(base)
-            )
+            return cls(f"{base}/query", f"{base}/update", to_websocket_url(url), *_graph_store_and_oauth_urls(base))
         return cls(url, url, to_websocket_url(host), *_graph_store_and_oauth_urls(host))
 
 
@@ -84,7 +82,10 @@ class BrokerFailover:
         self.urls = deque(_URL_LIST_SEPARATOR_PATTERN.split(urls.strip()))
 
     def __iter__(self) -> Iterator[str]:
-        """Yield each broker's URL once, starting with the one in use. Leaving the loop early keeps that broker in use."""
+        """Yield each broker's URL once, starting with the one in use.
+
+        Leaving the loop early keeps that broker in use.
+        """
         for _ in range(len(self.urls)):
             yield self.urls[0]
             self.switch_to_next_broker()
@@ -99,11 +100,7 @@ class BrokerFailover:
 
     def urls_at_all_brokers(self, url: str) -> str:
         """Return a comma-separated list of copies of `url`, each with the host and port of one of the brokers."""
-        return (
-            ",".join(_replace_host(broker_url, url) for broker_url in self.urls)
-            if len(self.urls) > 1
-            else url
-        )
+        return ",".join(_replace_host(broker_url, url) for broker_url in self.urls) if len(self.urls) > 1 else url
 
 
 def _replace_host(broker_url: str, url: str) -> str:

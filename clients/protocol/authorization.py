@@ -42,15 +42,15 @@ class FunctionTokenSource:
     def __init__(self, function: Callable[[], str | None]) -> None:
         self._token_function = function
 
-    def known(self, refused: str | None = None) -> BearerToken | None:  # noqa: ARG002 - the function takes no arguments
+    def known(self, refused: str | None = None) -> BearerToken | None:
         """Call the user's function, and return its result as a `BearerToken`. Nothing is cached."""
         return BearerToken(self._token_function())
 
-    def token(self, refused: str | None = None) -> BearerToken:  # noqa: ARG002 - the function takes no arguments
+    def token(self, refused: str | None = None) -> BearerToken:
         """Call the user's function, and return its result as a `BearerToken`."""
         return BearerToken(self._token_function())
 
-    async def token_async(self, refused: str | None = None) -> BearerToken:  # noqa: ARG002 - the function takes no arguments
+    async def token_async(self, refused: str | None = None) -> BearerToken:
         """Call the user's function directly on the event loop, and return its result as a `BearerToken`."""
         return BearerToken(self._token_function())
 
@@ -151,7 +151,10 @@ class SessionTokenState:
         return not was_refused
 
     def mark_token_refused(self, text: str | None) -> bool:
-        """Record that the broker refused the token `text`. Return False if none was sent, so that a retry is pointless."""
+        """Record that the broker refused the token `text`.
+
+        Return False if none was sent, so that a retry is pointless.
+        """
         if text is None:
             return False
         if self._sent_token is None or self._sent_token.text == text:
@@ -178,7 +181,10 @@ class SessionTokenState:
         self._refused_renewal_count = 0
 
     def handle_refused_renewal(self) -> bool:
-        """Record that the broker refused the token sent to replace an older one. Return whether to try another token."""
+        """Record that the broker refused the token sent to replace an older one.
+
+        Return whether to try another token.
+        """
         self.is_renewing = self.expects_renewal_response = False
         self._refused_renewal_count += 1
         return self._refused_renewal_count < _MAX_REFUSED_TOKEN_RENEWALS and self.mark_token_refused(

@@ -79,7 +79,10 @@ class HttpRequestStep:
 
 @dataclass(frozen=True, slots=True)
 class HttpReply:
-    """An HTTP response, with header names in lowercase. For a streamed call, `streamed_response` is the driver's response object."""
+    """An HTTP response, with header names in lowercase.
+
+    For a streamed call, `streamed_response` is the driver's response object.
+    """
 
     status: int
     headers: Mapping[str, str] = field(default_factory=dict)
@@ -103,9 +106,7 @@ class HttpRequestFlows:
     It holds no connection.
     """
 
-    def __init__(
-        self, settings: ClientSettings | None = None, authorization: Authorization | None = None
-    ) -> None:
+    def __init__(self, settings: ClientSettings | None = None, authorization: Authorization | None = None) -> None:
         self._settings = settings or ClientSettings()
         self._token_source = as_token_source(authorization)
 
@@ -123,8 +124,8 @@ class HttpRequestFlows:
     def request(self, call: HttpRequestStep, accept: str) -> HttpFlow[HttpReply]:
         """Send a request with a token, and return the last response, whatever its status.
 
-        The request is retried if the broker is busy, once if it is a query and its connection broke, and once with a new
-        token after a 401.
+        The request is retried if the broker is busy, once if it is a query and its connection broke, and once with a
+        new token after a 401.
         """
         retries, refused_token = 0, None
         backoff = create_retry_backoff(self._settings)
@@ -171,14 +172,10 @@ class SparqlRequestFlows(HttpRequestFlows):
 
     def query(self, url: str, query: Query, method: Method = Method.POST) -> HttpFlow[QueryResults]:
         """Run a query. Return `Bindings` for SELECT and ASK, or triples for CONSTRUCT and DESCRIBE."""
-        reply = yield from self.request_or_raise(
-            build_query_request(url, query, method), RESULTS_ACCEPT_HEADER
-        )
+        reply = yield from self.request_or_raise(build_query_request(url, query, method), RESULTS_ACCEPT_HEADER)
         return parse_query_response(reply)
 
-    def download(
-        self, url: str, query: Query, accept: str, method: Method = Method.POST
-    ) -> HttpFlow[HttpReply]:
+    def download(self, url: str, query: Query, accept: str, method: Method = Method.POST) -> HttpFlow[HttpReply]:
         """Run a query, and return the response with its body unread, for streaming."""
         call = build_query_request(url, query, method, streamed=True)
         return (yield from self.request_or_raise(call, accept))
@@ -274,16 +271,11 @@ def parse_query_response(reply: HttpReply) -> QueryResults:
     try:
         if media_type == N_TRIPLES.media_type:
             return [quad.triple for quad in parse(reply.body, RdfFormat.N_TRIPLES)]
-        if (
-            media_type == JSON_RESULTS_FORMAT.media_type
-            or media_type in JSON_RESULTS_FORMAT.media_type_aliases
-        ):
+        if media_type == JSON_RESULTS_FORMAT.media_type or media_type in JSON_RESULTS_FORMAT.media_type_aliases:
             return parse_results(reply.body)
     except (ProtocolError, SyntaxError) as error:
         raise BrokerMisbehaved(f"the response is not valid {media_type}: {error}") from error
-    raise BrokerMisbehaved(
-        f"the response is neither Results JSON nor N-Triples, but {media_type or 'untyped'}"
-    )
+    raise BrokerMisbehaved(f"the response is neither Results JSON nor N-Triples, but {media_type or 'untyped'}")
 
 
 def parse_error_response(reply: HttpReply) -> BrokerRefused:

@@ -72,9 +72,7 @@ class HttpDriver:
         """Close every pooled connection."""
         self._httpx_client.close()
 
-    def _perform_io_step(
-        self, step: HttpRequestStep | SleepStep | FetchTokenStep
-    ) -> HttpReply | BearerToken | None:
+    def _perform_io_step(self, step: HttpRequestStep | SleepStep | FetchTokenStep) -> HttpReply | BearerToken | None:
         if isinstance(step, SleepStep):
             self._sleep_function(step.seconds)
             return None
@@ -155,9 +153,7 @@ class AsyncHttpDriver:
         if isinstance(step, FetchTokenStep):
             return await step.token_source.token_async(step.refused_token)
         try:
-            response = await self._httpx_client.send(
-                build_httpx_request(self._httpx_client, step), stream=True
-            )
+            response = await self._httpx_client.send(build_httpx_request(self._httpx_client, step), stream=True)
             if step.is_response_streamed and response.is_success:
                 return convert_httpx_response(response, streamed=True)
             try:
@@ -182,9 +178,7 @@ def build_httpx_request(http: httpx.Client | httpx.AsyncClient, call: HttpReques
     )
 
 
-def convert_httpx_response(
-    response: httpx.Response, body: bytes = b"", *, streamed: bool = False
-) -> HttpReply:
+def convert_httpx_response(response: httpx.Response, body: bytes = b"", *, streamed: bool = False) -> HttpReply:
     """Convert an httpx response to an `HttpReply`. If `streamed`, the reply keeps the response for reading its body."""
     headers = {name.lower(): value for name, value in response.headers.items()}
     return HttpReply(response.status_code, headers, body, streamed_response=response if streamed else None)

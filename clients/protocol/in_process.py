@@ -52,9 +52,7 @@ class InProcessTransport(httpx.AsyncBaseTransport):
     def check_may_block(self) -> None:
         """Raise `ClientError` on the broker's event loop, where waiting for the broker would never end."""
         if threading.get_ident() == self._loop_thread_id:
-            raise ClientError(
-                "a blocking connection would stop the broker's event loop: use `async with` here"
-            )
+            raise ClientError("a blocking connection would stop the broker's event loop: use `async with` here")
 
     async def _serve_request(self, request: httpx.Request, body: bytes) -> httpx.Response:
         headers = [(name.lower(), value) for name, value in request.headers.raw]

@@ -46,9 +46,7 @@ class EventLoopThread:
         with self._lock:
             if self._loop is None:
                 self._loop = asyncio.new_event_loop()
-                self._loop.set_default_executor(
-                    _ShutdownTolerantExecutor(thread_name_prefix="triplewire-worker")
-                )
+                self._loop.set_default_executor(_ShutdownTolerantExecutor(thread_name_prefix="triplewire-worker"))
                 threading.Thread(target=self._loop.run_forever, name="triplewire-loop", daemon=True).start()
             loop = self._loop
         return asyncio.run_coroutine_threadsafe(coroutine, loop)
@@ -57,8 +55,8 @@ class EventLoopThread:
 class _ShutdownTolerantExecutor(ThreadPoolExecutor):
     """A thread pool that still accepts work after the main thread has ended.
 
-    Python shuts all pools down at that point, but other threads of the program may still use their clients, and the loop
-    needs its executor to resolve host names and to fetch tokens.
+    Python shuts all pools down at that point, but other threads of the program may still use their clients, and the
+    loop needs its executor to resolve host names and to fetch tokens.
     """
 
     def submit(self, function: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future[T]:

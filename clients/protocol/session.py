@@ -165,9 +165,7 @@ class SubscriberSession:
                 events.append(self._end_subscription(subscription))
             elif self.should_reconnect:
                 if subscription.state is SubscriptionState.LIVE and subscription.spuid is not None:
-                    subscription.resume_point = SubscriptionResumePoint(
-                        subscription.spuid, subscription.sequence
-                    )
+                    subscription.resume_point = SubscriptionResumePoint(subscription.spuid, subscription.sequence)
                 if not self._can_resume_subscriptions:
                     subscription.resume_point = None
                 subscription.state = SubscriptionState.WAITING
@@ -246,9 +244,7 @@ class SubscriberSession:
                 *self._queued_subscribes.values(),
                 *self._queued_unsubscribes.values(),
             ]
-            return self._fail_subscriptions_without_token(
-                affected, failure_to_exception(self._last_token_refusal)
-            )
+            return self._fail_subscriptions_without_token(affected, failure_to_exception(self._last_token_refusal))
         if self.is_connected:
             self._send_token_renewal()
             self._unsubscribe_old_subscription_ids()
@@ -337,9 +333,7 @@ class SubscriberSession:
         if not subscription.has_initial_results:
             subscription.has_initial_results = True
             change = subscription.results.apply_delta(message.delta)
-            return [
-                InitialResultsReceived(subscription, replace(message, alias=subscription.alias, delta=change))
-            ]
+            return [InitialResultsReceived(subscription, replace(message, alias=subscription.alias, delta=change))]
         # Sequence 0 means new initial results: the broker could not resume the subscription.
         change = (
             subscription.results.apply_delta(message.delta)
@@ -347,16 +341,12 @@ class SubscriberSession:
             else subscription.results.replace_all_rows(message.delta)
         )
         return (
-            [ResultsChanged(subscription, replace(message, alias=subscription.alias, delta=change))]
-            if change
-            else []
+            [ResultsChanged(subscription, replace(message, alias=subscription.alias, delta=change))] if change else []
         )
 
     def _handle_error_message(self, failure: Failure) -> list[SubscriptionEvent]:
         has_no_id = failure.alias is None and failure.spuid is None
-        if failure.alias == RENEWAL_REQUEST_ALIAS or (
-            self._token_state.expects_renewal_response and has_no_id
-        ):
+        if failure.alias == RENEWAL_REQUEST_ALIAS or (self._token_state.expects_renewal_response and has_no_id):
             return self._handle_token_renewal_failure(failure)
         subscription = self._find_failed_subscription(failure)
         if subscription is None:
@@ -386,20 +376,15 @@ class SubscriberSession:
             return True  # the response to the unsubscribe request is still to come
         if subscription.state is SubscriptionState.UNSUBSCRIBING and subscription.spuid is None:
             return False  # the broker never had this subscription
-        sent_token = self._subscribes_in_flight.get(
-            subscription.wire_alias, self._token_state.sent_token_text
-        )
-        if (
-            subscription.wire_alias in self._aliases_retried_with_new_token
-            or not self._token_state.mark_token_refused(sent_token)
+        sent_token = self._subscribes_in_flight.get(subscription.wire_alias, self._token_state.sent_token_text)
+        if subscription.wire_alias in self._aliases_retried_with_new_token or not self._token_state.mark_token_refused(
+            sent_token
         ):
             return False
         self._aliases_retried_with_new_token.add(subscription.wire_alias)
-        (
-            self._queued_subscribes
-            if subscription.state is SubscriptionState.WAITING
-            else self._queued_unsubscribes
-        )[subscription.wire_alias] = subscription
+        (self._queued_subscribes if subscription.state is SubscriptionState.WAITING else self._queued_unsubscribes)[
+            subscription.wire_alias
+        ] = subscription
         self._finish_subscribe_and_send_next(subscription)
         return True
 
@@ -457,9 +442,7 @@ class SubscriberSession:
                 return
             self._outgoing_messages.append(
                 encode_client_message(
-                    UnsubscribeMessage(
-                        self._old_ids_to_unsubscribe.pop(), STALE_UNSUBSCRIBE_REQUEST_ALIAS, token.text
-                    )
+                    UnsubscribeMessage(self._old_ids_to_unsubscribe.pop(), STALE_UNSUBSCRIBE_REQUEST_ALIAS, token.text)
                 )
             )
 
@@ -522,9 +505,7 @@ class SubscriberSession:
             self._queued_unsubscribes[subscription.wire_alias] = subscription
         else:
             self._outgoing_messages.append(
-                encode_client_message(
-                    UnsubscribeMessage(subscription.spuid, subscription.wire_alias, token.text)
-                )
+                encode_client_message(UnsubscribeMessage(subscription.spuid, subscription.wire_alias, token.text))
             )
 
     def _fail_subscriptions_without_token(

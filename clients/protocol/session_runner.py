@@ -1,7 +1,7 @@
 """Runs a subscriber's session over one WebSocket after another.
 
-`SubscriberSession` decides what to send and what a message means, but does no I/O and has no clock. `SubscriberSessionRunner` supplies
-both. Its `run` method is the only reader of the WebSocket, and repeats these steps:
+`SubscriberSession` decides what to send and what a message means, but does no I/O and has no clock.
+`SubscriberSessionRunner` supplies both. Its `run` method is the only reader of the WebSocket, and repeats these steps:
 
 1. Fetch a token if the session needs one, and send the session's outgoing messages.
 2. Wait for the next message or for the earliest timer, whichever comes first.
@@ -65,7 +65,7 @@ class SubscriberSessionRunner:
         now: Returns the monotonic time in seconds.
     """
 
-    def __init__(  # noqa: PLR0913 - most are keyword-only
+    def __init__(
         self,
         session: SubscriberSession,
         backoff: Backoff,
@@ -146,7 +146,7 @@ class SubscriberSessionRunner:
             await socket.send(text)
 
     async def deliver_events_to_callbacks(self, events: Iterable[SubscriptionEvent]) -> None:
-        """Call the callbacks of each subscription event in order, then wake any waiting `subscribe` or `unsubscribe`."""
+        """Call the callbacks of each event in order, then wake any waiting `subscribe` or `unsubscribe`."""
         for event in events:
             subscription = event.subscription
             if self.is_closed:
@@ -195,10 +195,7 @@ class SubscriberSessionRunner:
         try:
             self._session.handle_connected()
             while not self.is_closed:
-                if (
-                    self._session.needs_token
-                    and _SessionTimerKind.RETRY_TOKEN_FETCH not in self._deadlines_by_timer
-                ):
+                if self._session.needs_token and _SessionTimerKind.RETRY_TOKEN_FETCH not in self._deadlines_by_timer:
                     await self._fetch_token()
                 await self.send_outgoing_messages()
                 await self._handle_next_message_or_timer(socket)
@@ -216,9 +213,7 @@ class SubscriberSessionRunner:
         self._update_timer_deadlines()
         timer = min(self._deadlines_by_timer, key=self._deadlines_by_timer.__getitem__)
         deadline = self._deadlines_by_timer[timer]
-        text = await socket.receive(
-            None if deadline == math.inf else max(0.0, deadline - self._monotonic_clock())
-        )
+        text = await socket.receive(None if deadline == math.inf else max(0.0, deadline - self._monotonic_clock()))
         if text is None:
             self._handle_expired_timer(timer)
             return
@@ -254,16 +249,12 @@ class SubscriberSessionRunner:
         if not session.needs_token:
             deadlines.pop(_SessionTimerKind.RETRY_TOKEN_FETCH, None)
         if session.has_subscribes_to_retry and _SessionTimerKind.RETRY_SUBSCRIBES not in deadlines:
-            deadlines[_SessionTimerKind.RETRY_SUBSCRIBES] = (
-                self._monotonic_clock() + self._retry_backoff.next_delay_s()
-            )
+            deadlines[_SessionTimerKind.RETRY_SUBSCRIBES] = self._monotonic_clock() + self._retry_backoff.next_delay_s()
         deadlines[_SessionTimerKind.RENEW_TOKEN] = (
             math.inf if session.renew_token_at is None else session.renew_token_at
         )
         if session.is_renewing_token:
-            deadlines.setdefault(
-                _SessionTimerKind.RENEWAL_TIMEOUT, self._monotonic_clock() + _TOKEN_RENEWAL_TIMEOUT_S
-            )
+            deadlines.setdefault(_SessionTimerKind.RENEWAL_TIMEOUT, self._monotonic_clock() + _TOKEN_RENEWAL_TIMEOUT_S)
         else:
             deadlines.pop(_SessionTimerKind.RENEWAL_TIMEOUT, None)
 

@@ -89,7 +89,5 @@ def _translate_connect_error(url: str, error: Exception) -> ConnectionLost:
 
 def _translate_closed_error(error: ConnectionClosed) -> ConnectionLost:
     close_frame = error.rcvd or error.sent
-    reason = (
-        f"{close_frame.code} {close_frame.reason}".strip() if close_frame is not None else "no close frame"
-    )
+    reason = f"{close_frame.code} {close_frame.reason}".strip() if close_frame is not None else "no close frame"
     return ConnectionLost(f"the connection was closed ({reason})")

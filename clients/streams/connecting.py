@@ -44,7 +44,7 @@ class StreamConnector:
     `resume_parameters` maps a server's URL to the query parameters with which the consumer resumes there.
     """
 
-    def __init__(  # noqa: PLR0913 - all but two are keywords
+    def __init__(
         self,
         servers: StreamServerSelector,
         settings: StreamSettings,
@@ -136,7 +136,7 @@ class StreamConnector:
                 return reply, None if 200 <= reply.status < 300 else self._build_refusal_error(reply, route)
 
     def _might_other_relay_accept(self, reply: HttpReply, route: RequestRedirectChain) -> bool:
-        """Return whether a refusal may be specific to the server that sent it, so that another relay is worth trying."""
+        """Return whether a refusal may be specific to its server, so that another relay is worth trying."""
         status = reply.status
         if status == 404 and route.was_redirected and self.has_connected:
             return True  # The relay has left the stream.
@@ -144,9 +144,7 @@ class StreamConnector:
             return False
         if status == 401 and not route.may_send_token:
             return False  # No other relay would receive the token either.
-        relay, was_chosen_by_tracker = self._first_refusing_relay_by_status.get(
-            status, (route.relay_id, False)
-        )
+        relay, was_chosen_by_tracker = self._first_refusing_relay_by_status.get(status, (route.relay_id, False))
         if relay != route.relay_id or (was_chosen_by_tracker and route.was_redirected):
             return False
         self._first_refusing_relay_by_status[status] = (relay, was_chosen_by_tracker or route.was_redirected)

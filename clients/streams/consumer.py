@@ -24,7 +24,7 @@ from .urls import consume_url
 class _BaseStreamConsumer:
     """Constructor and state shared by the blocking and the asyncio consumer."""
 
-    def __init__(  # noqa: PLR0913 - all but one are keywords
+    def __init__(
         self,
         url: str,
         *others: str,

@@ -73,10 +73,7 @@ class UnacknowledgedEventBuffer:
     @property
     def is_current_post_full(self) -> bool:
         """Whether the current POST has reached its size limit and must end."""
-        return (
-            len(self._posted_events) >= self._max_events_per_post
-            or self._posted_bytes >= self._max_bytes_per_post
-        )
+        return len(self._posted_events) >= self._max_events_per_post or self._posted_bytes >= self._max_bytes_per_post
 
     @property
     def has_posted_all_events_to_flush(self) -> bool:
@@ -258,9 +255,7 @@ class AsyncContinuousPublisher(AsyncClosing):
         if reply.status == 401 and token.text is not None and refused_token is None:
             self._token_rejected_by_server = token.text
             return None
-        if reply.status < 200 or (
-            300 <= reply.status < 500 and reply.status not in SERVER_BUSY_HTTP_STATUSES
-        ):
+        if reply.status < 200 or (300 <= reply.status < 500 and reply.status not in SERVER_BUSY_HTTP_STATUSES):
             raise parse_error_response(reply)
         return reply
 
@@ -312,7 +307,10 @@ class ContinuousPublisher(Closing):
         return self._async_publisher.unanswered
 
     def publish(self, *items: Item) -> None:
-        """Queue events for sending in order, blocking while the queue is full. See `AsyncContinuousPublisher.publish`."""
+        """Queue events for sending in order, blocking while the queue is full.
+
+        See `AsyncContinuousPublisher.publish`.
+        """
         _SHARED_EVENT_LOOP_THREAD.run(self._async_publisher.publish(*items))
 
     def flush(self, timeout_s: float | None = None) -> None:

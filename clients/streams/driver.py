@@ -205,11 +205,7 @@ class AsyncConsumerHttpDriver:
         if isinstance(step, FetchTokenStep):
             return await step.token_source.token_async(step.refused_token)
         try:
-            return (
-                await self._open_response(step)
-                if isinstance(step, HttpRequestStep)
-                else await self._read_chunk()
-            )
+            return await self._open_response(step) if isinstance(step, HttpRequestStep) else await self._read_chunk()
         except httpx.HTTPError as error:
             raise translate_httpx_error(error, _get_io_step_url(step)) from error
 
@@ -252,11 +248,7 @@ class _ErrorResponseReadLimit:
 
     def should_read_more(self, body: bytes) -> bool:
         """Return whether the response is an error, and the `body` read so far is within the size and time limits."""
-        return (
-            self._is_error_response
-            and len(body) < _MAX_ERROR_BODY_BYTES
-            and time.monotonic() < self._deadline
-        )
+        return self._is_error_response and len(body) < _MAX_ERROR_BODY_BYTES and time.monotonic() < self._deadline
 
 
 def _error_body_timeout_s(call: HttpRequestStep, settings: StreamSettings) -> float:
@@ -273,9 +265,7 @@ def _set_body_read_timeout(
     heartbeat_header = response.headers.get(_HEARTBEAT_INTERVAL_HEADER, "")
     idle_timeout_s = settings.silence_s
     if _SECONDS_PATTERN.fullmatch(heartbeat_header):
-        idle_timeout_s = min(
-            idle_timeout_s, max(_MAX_MISSED_HEARTBEATS * float(heartbeat_header), _MIN_IDLE_TIMEOUT_S)
-        )
+        idle_timeout_s = min(idle_timeout_s, max(_MAX_MISSED_HEARTBEATS * float(heartbeat_header), _MIN_IDLE_TIMEOUT_S))
     request.extensions["timeout"]["read"] = idle_timeout_s
 
 

@@ -52,9 +52,7 @@ def make_event_type_filter(*event_types: str) -> EventPredicate:
 
 def make_iri_prefix_filter(*prefixes: str) -> EventPredicate:
     """Return a filter for events whose RDF has an IRI, or datatype IRI, that starts with one of `prefixes`."""
-    return lambda event: any(
-        iri.startswith(prefixes) for quad in event_quads(event) for iri in iter_iris(quad)
-    )
+    return lambda event: any(iri.startswith(prefixes) for quad in event_quads(event) for iri in iter_iris(quad))
 
 
 def make_triple_pattern_filter(pattern: str) -> EventPredicate:

@@ -6,8 +6,8 @@ after one that was processed (`last-seen`), and events that were already process
 **Detecting gaps.** A server that does not know the `last-seen` ID sends its whole history. The
 consumer therefore requests the events after the *second to last* one. If the history reaches back far enough, the
 last event arrives again first, and is dropped. If another event arrives first, the history is too short or the server
-has restarted, and `on_gap` is called. If only one event was ever received, or only one ID was given, the consumer relies
-on the header `Triplewire-Gap`, which Ztreamy's server does not send.
+has restarted, and `on_gap` is called. If only one event was ever received, or only one ID was given, the consumer
+relies on the header `Triplewire-Gap`, which Ztreamy's server does not send.
 
 **Streams with several relays** (`servers.py`). Relays order the events of different publishers differently, so a new
 connection starts some time before the last event (`seen_events.py`). A Triplewire server that has the requested event
@@ -84,9 +84,7 @@ class Gap:
 
 
 EventBatch: TypeAlias = tuple[Item, ...]
-ConsumerIoStepOrBatch: TypeAlias = (
-    HttpRequestStep | SleepStep | FetchTokenStep | ReadResponseChunkStep | EventBatch
-)
+ConsumerIoStepOrBatch: TypeAlias = HttpRequestStep | SleepStep | FetchTokenStep | ReadResponseChunkStep | EventBatch
 ConsumerStepGenerator: TypeAlias = Generator[ConsumerIoStepOrBatch, Any, None]
 
 
@@ -108,7 +106,7 @@ class ConsumerHooks:
 class ConsumerSession:
     """The logic of a stream consumer without I/O: it reconnects, resumes, drops duplicates and reports lost events."""
 
-    def __init__(  # noqa: PLR0913 - all but two are keywords
+    def __init__(
         self,
         urls: Sequence[str],
         settings: StreamSettings,
@@ -204,7 +202,7 @@ class ConsumerSession:
         self._event_being_processed = event
 
     def mark_delivered_events_processed(self) -> None:
-        """Advance the resume position to the event that was last given to the application, which has finished with it."""
+        """Advance the resume position to the last event that the application has finished with."""
         delivered, self._event_being_processed = self._event_being_processed, None
         while delivered is not None and self._unprocessed_events:
             event = self._unprocessed_events.popleft()

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from triplewire.broker.wire.items import Item
 
 
-def new_item(  # noqa: PLR0913 - the event's fields, mostly keyword-only
+def new_item(
     source_id: str,
     syntax: str,
     body: bytes,

@@ -42,7 +42,7 @@ class ConsumerProgress:
     monotonic time, and `wall_clock` Unix time.
     """
 
-    def __init__(  # noqa: PLR0913 - all but three are keywords
+    def __init__(
         self,
         settings: StreamSettings,
         servers: StreamServerSelector,
@@ -60,9 +60,7 @@ class ConsumerProgress:
         previous_ids = (
             filter(None, (position.previous_event_id, position.last_event_id)) if position is not None else ()
         )
-        self._seen_events = SeenEvents(
-            settings.remembered_ids, clock, previous_ids, self._saved_position_age_s()
-        )
+        self._seen_events = SeenEvents(settings.remembered_ids, clock, previous_ids, self._saved_position_age_s())
         self._chunk_received_at = math.inf  # Unix time of the current chunk
         self._publisher_clock_skew_s = 0.0  # lower bound of how far a publisher's clock is ahead
         self._resume_after_event_id: str | None = None  # `last-seen` of the current connection
@@ -71,7 +69,7 @@ class ConsumerProgress:
         self._origin_streams_with_possible_gap: set[str] = set()  # Their first event may also follow a gap.
 
     def __contains__(self, event_id: str) -> bool:
-        """Return whether `event_id` is among the remembered IDs of the events that the consumer has already processed."""
+        """Return whether `event_id` is among the remembered IDs of events that the consumer has processed."""
         return event_id in self._seen_events
 
     @property
@@ -96,15 +94,11 @@ class ConsumerProgress:
         )
         self._resume_point = resume_point
         self._resume_after_event_id = (
-            resume_point.event_id
-            if resume_point is not None
-            else position.previous_event_id or position.last_event_id
+            resume_point.event_id if resume_point is not None else position.previous_event_id or position.last_event_id
         )
         if resume_point is None and not is_other_relay:
             return (("last-seen", self._resume_after_event_id),)
-        overlap_s = (
-            self._resume_replay_overlap_s if resume_point is None else resume_point.replay_before_event_s
-        )
+        overlap_s = self._resume_replay_overlap_s if resume_point is None else resume_point.replay_before_event_s
         age_s = self._seen_events.max_resume_event_age_s(resume_point)
         # The same relay has evicted an event that it does not know, so its whole history is newer and is needed.
         should_send_away = is_other_relay and age_s <= _MAX_LAST_SEEN_AGE_S
@@ -127,22 +121,14 @@ class ConsumerProgress:
             and self._resume_after_event_id != last_position.last_event_id
             and overlap_header is None
         )
-        if (
-            last_position is not None
-            and _GAP_HEADER in reply.headers
-            and not self._servers.has_several_servers
-        ):
+        if last_position is not None and _GAP_HEADER in reply.headers and not self._servers.has_several_servers:
             # Nothing is missing if the history starts right after the last event, as is usual with a narrow filter.
             history_start = unquote(reply.headers.get(_HISTORY_START_HEADER, ""))
             # Programs start with a made-up ID to get all events. That is no gap if the server has dropped none.
             if history_start or last_position is not self._initial_position:
                 self._first_event_may_follow_gap = history_start != last_position.last_event_id
         self._origin_streams_with_possible_gap.clear()
-        if (
-            resume_point is not None
-            and overlap_header is not None
-            and _SECONDS_PATTERN.fullmatch(overlap_header)
-        ):
+        if resume_point is not None and overlap_header is not None and _SECONDS_PATTERN.fullmatch(overlap_header):
             covered_s = float(overlap_header) + _OVERLAP_HEADER_PRECISION_S
             if covered_s < resume_point.replay_before_event_s:
                 self._origin_streams_with_possible_gap = self._seen_events.origin_streams_idle_since(
@@ -187,7 +173,7 @@ class ConsumerProgress:
             self._last_seen_position = LastSeen(event.event_id, self.last_seen_event_id, relay)
 
     def save_position(self) -> None:
-        """Write the ID of the last processed event to the consumer's state file, if there is one and the ID has changed."""
+        """Write the ID of the last processed event to the state file, if there is one and the ID has changed."""
         position = self._last_seen_position
         if self._state_file is not None and position is not None and position != self._saved_position:
             age_s = self._seen_events.max_resume_event_age_s() if position.relay_url is not None else math.inf

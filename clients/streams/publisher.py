@@ -101,7 +101,7 @@ class StreamPublisher(Closing):
         transport: httpx transport, for tests.
     """
 
-    def __init__(  # noqa: PLR0913 - all but one are keywords
+    def __init__(
         self,
         url: str,
         *,
@@ -141,7 +141,7 @@ class StreamPublisher(Closing):
 class AsyncStreamPublisher(AsyncClosing):
     """The asyncio version of `StreamPublisher`. It takes the same arguments."""
 
-    def __init__(  # noqa: PLR0913 - all but one are keywords
+    def __init__(
         self,
         url: str,
         *,

@@ -114,9 +114,7 @@ class SeenEvents:
             self._no_events_remembered_until = now
         if self._last_event_received_at is not None:
             delay_s = (
-                now
-                - self._last_event_received_at
-                + self._delay_caused_by_reconnect_s(self._last_event_received_at)
+                now - self._last_event_received_at + self._delay_caused_by_reconnect_s(self._last_event_received_at)
             )
         else:
             delay_s = age_s if age_s is not None and math.isfinite(age_s) else 0.0
@@ -192,9 +190,7 @@ class SeenEvents:
             - self._all_events_remembered_since
             - min(MAX_RELAY_ARRIVAL_SKEW_S, remembered_s / 2)
         )
-        steps = math.ceil(
-            max(received_at - self._most_idle_origin_last_event_at(), 0.0) / _REPLAY_OVERLAP_INCREMENT_S
-        )
+        steps = math.ceil(max(received_at - self._most_idle_origin_last_event_at(), 0.0) / _REPLAY_OVERLAP_INCREMENT_S)
         desired_overlap_s = max(
             overlap_s, min(overlap_s + steps * _REPLAY_OVERLAP_INCREMENT_S, _ORIGIN_STREAM_IDLE_TIMEOUT_S)
         )
@@ -240,11 +236,7 @@ class SeenEvents:
 
         An event's origin is the stream to which it was first published.
         """
-        return {
-            origin
-            for origin, received_at in self._last_arrival_by_origin_stream.items()
-            if received_at < since
-        }
+        return {origin for origin, received_at in self._last_arrival_by_origin_stream.items() if received_at < since}
 
     def _most_idle_origin_last_event_at(self) -> float:
         """Return when the last event arrived from the longest-silent of the streams that events are first published to.
@@ -253,9 +245,7 @@ class SeenEvents:
         """
         assert self._last_event_received_at is not None  # checked by the caller
         while (
-            received_at := next(
-                iter(self._last_arrival_by_origin_stream.values()), self._last_event_received_at
-            )
+            received_at := next(iter(self._last_arrival_by_origin_stream.values()), self._last_event_received_at)
         ) < self._last_event_received_at - _ORIGIN_STREAM_IDLE_TIMEOUT_S:
             self._last_arrival_by_origin_stream.popitem(last=False)
         return received_at

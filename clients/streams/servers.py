@@ -71,9 +71,7 @@ class TokenForwardingPolicy:
         """Return whether the token may be sent to `url` after a redirect from `redirecting_url`."""
         if Origin.from_url(url) in self._trusted_origins:
             return True
-        return (
-            is_tracker_url(redirecting_url) and Origin.from_url(redirecting_url) in self._configured_origins
-        )
+        return is_tracker_url(redirecting_url) and Origin.from_url(redirecting_url) in self._configured_origins
 
 
 class RequestRedirectChain:
@@ -175,9 +173,7 @@ class StreamServerSelector:
         self._configured_urls = tuple(dict.fromkeys(urls))
         self._preferred_relay_region = settings.region
         self._tracker_timeout_s = settings.tracker_s
-        self._token_forwarding_policy = TokenForwardingPolicy(
-            self._configured_urls, settings.trusted_redirects
-        )
+        self._token_forwarding_policy = TokenForwardingPolicy(self._configured_urls, settings.trusted_redirects)
         self._last_successful_redirect_chain: RequestRedirectChain | None = None
         self._failed_relays_to_avoid: dict[str, None] = {}
         self.current_relay_url = relay_url

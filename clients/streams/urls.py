@@ -44,9 +44,5 @@ def _build_stream_endpoint_url(url: str, endpoint: str, accepted_endpoints: tupl
     # A single segment is always the stream's name, because a stream may be called `stream`.
     if stream_path and last_segment in accepted_endpoints:
         return url
-    path = (
-        stream_path
-        if stream_path and last_segment in _ALL_STREAM_ENDPOINTS
-        else f"{stream_path}/{last_segment}"
-    )
+    path = stream_path if stream_path and last_segment in _ALL_STREAM_ENDPOINTS else f"{stream_path}/{last_segment}"
     return urlunsplit((parts.scheme, parts.netloc, f"{path}/{endpoint}", parts.query, ""))

@@ -29,16 +29,16 @@ from .client import ChatClient
 from .messages import ChatListener, ChatMessage
 
 BUNDLED_JSAP_PATH = Path(__file__).with_name("chat.jsap")
-USAGE_HINT = "write `name: text` to send, /users to see who is there, /leave to unregister; Ctrl-D ends and stays registered"
+USAGE_HINT = (
+    "write `name: text` to send, /users to see who is there, /leave to unregister; Ctrl-D ends and stays registered"
+)
 
 
 @click.command(context_settings={"help_option_names": ["-h", "--help"]})
 @add_broker_options
 @click.option("--name", help="Chat as this user; lines like `bob: hello` are read from standard input.")
 @click.option("--clients", type=click.IntRange(2), help="Number of users; each writes to every other user.")
-@click.option(
-    "--messages", type=click.IntRange(1), help="Number of messages from each user to each other user."
-)
+@click.option("--messages", type=click.IntRange(1), help="Number of messages from each user to each other user.")
 @click.option(
     "--patience",
     type=float,
@@ -46,9 +46,7 @@ USAGE_HINT = "write `name: text` to send, /users to see who is there, /leave to 
     show_default=True,
     help="Give up after this many seconds without an event.",
 )
-def chat(
-    name: str | None, clients: int | None, messages: int | None, patience: float, **broker: str | None
-) -> int:
+def chat(name: str | None, clients: int | None, messages: int | None, patience: float, **broker: str | None) -> int:
     """Run the chat example of the SEPA paper, in which events drive the delivery and removal of messages.
 
     Without --name, the exit code is 1 if a message or an event is missing or duplicated.

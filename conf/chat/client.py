@@ -75,8 +75,7 @@ class ChatClient(AsyncClosing):
         results = await self._user_registry_client.query("USERS")
         assert isinstance(results, Bindings)  # USERS is a SELECT
         return {
-            require_literal_text(row, "userName"): require_iri_binding(row, "user")
-            for row in solutions_of(results)
+            require_literal_text(row, "userName"): require_iri_binding(row, "user") for row in solutions_of(results)
         }
 
     async def send_message(self, receiver: NamedNode, message_text: str) -> None:
@@ -167,9 +166,7 @@ class _MessageReactingAgent(AsyncAggregator):
 class MessageReceiver(_MessageReactingAgent):
     """Agent that subscribes to its user's incoming messages and marks them as received."""
 
-    def __init__(
-        self, profile: Profile, listener: ChatListener, settings: ClientSettings | None = None
-    ) -> None:
+    def __init__(self, profile: Profile, listener: ChatListener, settings: ClientSettings | None = None) -> None:
         super().__init__(profile, "SENT", "SET_RECEIVED", listener, settings)
 
     def on_message_entered_results(self, row: Solution) -> None:
@@ -184,9 +181,7 @@ class MessageReceiver(_MessageReactingAgent):
 class DeliveredMessageRemover(_MessageReactingAgent):
     """Agent that deletes its user's outgoing messages once they have been received."""
 
-    def __init__(
-        self, profile: Profile, listener: ChatListener, settings: ClientSettings | None = None
-    ) -> None:
+    def __init__(self, profile: Profile, listener: ChatListener, settings: ClientSettings | None = None) -> None:
         super().__init__(profile, "RECEIVED", "REMOVE", listener, settings)
 
     def on_message_entered_results(self, row: Solution) -> None:

@@ -14,8 +14,8 @@ the current value of each observation; the second endpoint stores every past val
 `monitoring.jsap` follows listing 18 of the paper, with these corrections:
 
 - Every message causes a change. The listing's UPDATE_VALUE only replaces the number, so a repeated number would notify
-  no subscriber and be missing from the history. Here UPDATE_VALUE also sets `sosa:resultTime` to a unique arrival time chosen
-  by the adapter, and OBSERVATIONS_VALUES returns it as ?time. Retrying an update after a lost response is still
+  no subscriber and be missing from the history. Here UPDATE_VALUE also sets `sosa:resultTime` to a unique arrival time
+  chosen by the adapter, and OBSERVATIONS_VALUES returns it as ?time. Retrying an update after a lost response is still
   harmless.
 - STORE_OBSERVATION derives its IRIs from the observation and the time instead of STRUUID(), which makes it idempotent.
   It records when the value was read, not when it was stored.

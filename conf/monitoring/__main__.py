@@ -37,9 +37,7 @@ def _add_agent_cli_options(command: Callable[..., int]) -> Callable[..., int]:
     command = click.option(
         "--store-url", metavar="URL", help="Update URL of the history endpoint; overrides the profile."
     )(command)
-    command = click.option("--mqtt", metavar="HOST[:PORT]", help="MQTT broker; overrides the profile.")(
-        command
-    )
+    command = click.option("--mqtt", metavar="HOST[:PORT]", help="MQTT broker; overrides the profile.")(command)
     return add_broker_options(command)
 
 
@@ -51,18 +49,14 @@ def _load_profile(
         parts = urlsplit(f"//{mqtt}")
         members["extended.mqtt"] = {"host": parts.hostname, **({"port": parts.port} if parts.port else {})}
     if store_url is not None:
-        members["updates.STORE_OBSERVATION.sparql11protocol"] = build_jsap_endpoint_settings(
-            store_url, "update"
-        )
+        members["updates.STORE_OBSERVATION.sparql11protocol"] = build_jsap_endpoint_settings(store_url, "update")
     return Profile.load(jsap or BUNDLED_JSAP_PATH, overrides=members)
 
 
 @monitoring.command()
 @add_broker_options
 @click.option("--topic", help="Add only this topic's mapping. Requires --observation, --unit and --location.")
-@click.option(
-    "--observation", metavar="IRI", help="Observation that the topic maps to. IRIs may be prefixed names."
-)
+@click.option("--observation", metavar="IRI", help="Observation that the topic maps to. IRIs may be prefixed names.")
 @click.option("--unit", metavar="IRI")
 @click.option("--location", metavar="IRI")
 @click.option("--label")
@@ -78,9 +72,7 @@ def topics(
 ) -> int:
     """Add the profile's topic mappings to the broker, or add or remove a single mapping."""
     profile = _load_profile(jsap, url, ws)
-    mapping = (
-        TopicToObservationMapping.from_jsap_entry(topic, entry, "the options") if topic is not None else None
-    )
+    mapping = TopicToObservationMapping.from_jsap_entry(topic, entry, "the options") if topic is not None else None
 
     async def update_mappings() -> None:
         async with TopicMappingManager(profile) as manager:
@@ -112,9 +104,7 @@ def values(**options: str | None) -> int:
 @_add_agent_cli_options
 def silence(**options: str | None) -> int:
     """Report observations that have had no new value for five minutes, and their recovery."""
-    return run_until_done_or_signal(
-        StaleObservationReporter(_load_profile(**options), sys.stdout).stay_subscribed()
-    )
+    return run_until_done_or_signal(StaleObservationReporter(_load_profile(**options), sys.stdout).stay_subscribed())
 
 
 @monitoring.command()
@@ -149,7 +139,7 @@ def everything(**options: str | None) -> int:
 
 
 async def _run_mqtt_adapter(profile: Profile) -> None:
-    from .adapter import MqttAdapter  # noqa: PLC0415 - only this agent needs the MQTT library
+    from .adapter import MqttAdapter
 
     agent = MqttAdapter(profile)
     try:
@@ -169,9 +159,7 @@ async def _run_history_writer(agent: ObservationHistoryWriter) -> None:
     try:
         await agent.run()
     finally:
-        _print_agent_counters(
-            "store", {"stored": agent.stored_value_count, "refused": agent.rejected_value_count}
-        )
+        _print_agent_counters("store", {"stored": agent.stored_value_count, "refused": agent.rejected_value_count})
 
 
 def _print_agent_counters(name: str, counts: dict[str, Any]) -> None:

@@ -100,15 +100,11 @@ class MqttAdapter:
                 await self._update_observation(observation, reading, message)
         self.mqtt_connection.mark_message_processed(message)
 
-    async def _update_observation(
-        self, observation: NamedNode, reading: SensorReading, message: MqttMessage
-    ) -> None:
+    async def _update_observation(self, observation: NamedNode, reading: SensorReading, message: MqttMessage) -> None:
         values = {
             "observation": observation,
             "value": reading.value,
-            "time": self._timestamp_generator.next_timestamp(message.received_at).isoformat(
-                timespec="microseconds"
-            ),
+            "time": self._timestamp_generator.next_timestamp(message.received_at).isoformat(timespec="microseconds"),
         }
         try:
             await retry_update(lambda: self._sparql_update_producer.update(values), self._settings)

@@ -70,10 +70,7 @@ class PayloadFormats:
         if not isinstance(entries, list) or not all(isinstance(item, dict) for item in entries):
             raise ProfileError(FORMATS_JSAP_KEY_PATH, "expected an array of objects")
         return cls(
-            [
-                PayloadFormat.from_json(item, f"{FORMATS_JSAP_KEY_PATH}[{index}]")
-                for index, item in enumerate(entries)
-            ]
+            [PayloadFormat.from_json(item, f"{FORMATS_JSAP_KEY_PATH}[{index}]") for index, item in enumerate(entries)]
         )
 
     def extract_readings(self, topic: str, payload: bytes) -> list[SensorReading]:
@@ -85,16 +82,14 @@ class PayloadFormats:
         except UnicodeDecodeError:
             return []
         return next(
-            filter(
-                None, (payload_format.extract_readings(topic, content) for payload_format in self._formats)
-            ),
+            filter(None, (payload_format.extract_readings(topic, content) for payload_format in self._formats)),
             [],
         )
 
 
 @dataclass(frozen=True, slots=True)
 class PayloadFormat:
-    """Rule that locates numbers in an MQTT payload, by a regular expression (`value_pattern`) or by JSON paths (`json_paths_by_reading_name`)."""
+    """A rule that locates numbers in an MQTT payload, by `value_pattern` or by `json_paths_by_reading_name`."""
 
     topic_pattern: re.Pattern[str]
     reading_name_template: str = "{topic}"
@@ -148,9 +143,7 @@ class PayloadFormat:
         assert self.value_pattern is not None
         for value_match in self.value_pattern.finditer(content):
             yield (
-                _fill_reading_name_template(
-                    self.reading_name_template, {**groups, **_named_groups(value_match)}
-                ),
+                _fill_reading_name_template(self.reading_name_template, {**groups, **_named_groups(value_match)}),
                 parse_numeric_literal(value_match["value"] or ""),
             )
 
@@ -182,9 +175,7 @@ def parse_numeric_literal(number_text: str) -> Literal | None:
     whole, _, fraction = fixed_point.lstrip("+-").partition(".")
     if fixed_point and "e" not in number_text.lower() and len(fraction) <= _MAX_DECIMAL_DIGITS >= len(whole):
         return Literal(fixed_point, datatype=_XSD_DECIMAL)
-    return (
-        Literal(repr(float(value)), datatype=_XSD_DOUBLE) if value.adjusted() < _MAX_DOUBLE_EXPONENT else None
-    )
+    return Literal(repr(float(value)), datatype=_XSD_DOUBLE) if value.adjusted() < _MAX_DOUBLE_EXPONENT else None
 
 
 def _compile_pattern(pattern: str, path: str) -> re.Pattern[str]:

@@ -1,4 +1,4 @@
-"""Mappings from reading names to observations: `TopicMappingManager` writes them to the broker, and `TopicToObservationIndex` reads them."""
+"""Mappings from reading names to observations, written by `TopicMappingManager`, read by `TopicToObservationIndex`."""
 
 from __future__ import annotations
 
@@ -35,9 +35,7 @@ class TopicToObservationMapping:
     comment: str = ""
 
     @classmethod
-    def from_jsap_entry(
-        cls, topic: str, entry: AbstractMapping[str, Any], path: str
-    ) -> TopicToObservationMapping:
+    def from_jsap_entry(cls, topic: str, entry: AbstractMapping[str, Any], path: str) -> TopicToObservationMapping:
         """Parse an entry of `semantic-mappings`. The label defaults to the topic.
 
         Raises:

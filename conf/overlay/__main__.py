@@ -26,9 +26,7 @@ _CONNECTIVITY_PROBE_INTERVAL_S = 0.05
 
 @click.command(context_settings={"help_option_names": ["-h", "--help"]})
 @click.option("--relays", type=click.IntRange(1, 64), default=16, show_default=True, help="Number of relays.")
-@click.option(
-    "--degree", type=click.IntRange(2, 32), default=4, show_default=True, help="Neighbors per relay."
-)
+@click.option("--degree", type=click.IntRange(2, 32), default=4, show_default=True, help="Neighbors per relay.")
 @click.option("--port", type=int, default=8003, show_default=True, help="Tracker port; 0 picks a free port.")
 @click.option("--items", type=int, default=0, help="Stop after this many items; 0 runs until Ctrl-C.")
 @click.option("--pause", type=float, default=1.0, show_default=True, help="Seconds between two items.")
@@ -41,7 +39,10 @@ def overlay(relays: int, degree: int, port: int, items: int, pause: float) -> in
 
 
 class ExampleRelayNetwork:
-    """Local tracker at `port`, with relays on free ports. `tracker_url` and `stream_urls` are set once the network runs."""
+    """Local tracker at `port`, with relays on free ports.
+
+    `tracker_url` and `stream_urls` are set once the network runs.
+    """
 
     def __init__(self, relays: int, degree: int, port: int) -> None:
         self.tracker_url = ""
@@ -131,7 +132,8 @@ async def _publish_and_measure_latency(
                 await arrivals.wait_until_event_reaches_relays(item.event_id, relay_count)
             except TimeoutError:
                 print(
-                    f"item {number:<5} at {len(arrivals.arrival_times_by_event_id[item.event_id])} of {relay_count} relays only"
+                    f"item {number:<5} at {len(arrivals.arrival_times_by_event_id[item.event_id])} "
+                    f"of {relay_count} relays only"
                 )
                 return 1
             arrival_times = sorted(arrivals.arrival_times_by_event_id.pop(item.event_id).values())

@@ -46,11 +46,7 @@ def rewrite_links(markdown: str, source_path: str, page_path: str) -> str:
         target = _PAGES_BY_DOCUMENT.get(target, target)
         is_in_site = target.startswith("docs/") and not target.startswith(("docs/examples", "docs/hooks"))
         if not is_in_site and (ROOT / target).exists():
-            return (
-                link["label"]
-                if target in link["label"]
-                else f"{link['label']} (`{target}` in the repository)"
-            )
+            return link["label"] if target in link["label"] else f"{link['label']} (`{target}` in the repository)"
         return f"[{link['label']}]({posixpath.relpath(target, posixpath.dirname(page_path))}{link['anchor'] or ''})"
 
     return _CODE_OR_RELATIVE_LINK.sub(rewrite, markdown)

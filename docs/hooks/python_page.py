@@ -138,11 +138,7 @@ def _render_name(path: str) -> Iterator[str]:
     for member in members.values():
         if member.name.startswith("_") or member.name in _INTERNAL_METHODS or not member.docstring:
             continue
-        signature = (
-            _format_function(member)
-            if member.is_function
-            else _format_variable(member.name, member.annotation)
-        )
+        signature = _format_function(member) if member.is_function else _format_variable(member.name, member.annotation)
         yield f"#### `{name}.{member.name}`"
         yield f"```python\n{signature}\n```"
         yield from _render_docstring(member)
@@ -179,9 +175,7 @@ def _format_parameters(function: griffe.Function) -> list[str]:
 
     def of_kind(kind: str, stars: str = "") -> list[str]:
         return [
-            _format_variable(
-                stars + parameter.name, parameter.annotation, None if stars else parameter.default
-            )
+            _format_variable(stars + parameter.name, parameter.annotation, None if stars else parameter.default)
             for parameter in parameters
             if parameter.kind is griffe.ParameterKind[kind]
         ]
@@ -226,9 +220,7 @@ def _render_docstring(definition: Any) -> Iterator[str]:
                 rows = [(f"`{entry.name}`", escape_markdown(entry.description)) for entry in section.value]
                 yield render_table((kind.removesuffix("s"), "meaning"), rows)
             case "raises":
-                rows = [
-                    (f"`{entry.annotation}`", escape_markdown(entry.description)) for entry in section.value
-                ]
+                rows = [(f"`{entry.annotation}`", escape_markdown(entry.description)) for entry in section.value]
                 yield render_table(("raises", "when"), rows)
             case "returns" | "yields":
                 yield f"**{kind.capitalize()}:** {escape_markdown(section.value[0].description)}"

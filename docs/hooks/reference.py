@@ -22,9 +22,7 @@ def render_page(path: str) -> str:
     """Render the generated page at `path`, with a note for editors below its title."""
     render, source = GENERATED_PAGES[path]
     title, _, body = render().partition("\n")
-    return (
-        f"{title}\n\n<!-- Generated. To change this page, edit {source} and run `make reference`. -->\n{body}"
-    )
+    return f"{title}\n\n<!-- Generated. To change this page, edit {source} and run `make reference`. -->\n{body}"
 
 
 if __name__ == "__main__":

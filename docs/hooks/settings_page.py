@@ -30,7 +30,8 @@ _INTRODUCTION = """# Settings
 4. the environment: `TRIPLEWIRE_SCHEDULER__QUEUE_SIZE=10`
 5. the command line: `--set scheduler.queue_size=10`
 
-`triplewire config --config FILE --effective` prints the values in effect. An unknown setting or an invalid value prevents startup.
+`triplewire config --config FILE --effective` prints the values in effect.
+An unknown setting or an invalid value prevents startup.
 Names end with their unit: `_s` for seconds, `_bytes` for bytes."""
 
 
@@ -105,11 +106,7 @@ def _describe_type(annotation: Any) -> str:
 
 
 def _capitalize(text: str) -> str:
-    return (
-        text[:1].upper() + text[1:]
-        if text and not text.startswith(("http", "`", "true:", "false:"))
-        else text
-    )
+    return text[:1].upper() + text[1:] if text and not text.startswith(("http", "`", "true:", "false:")) else text
 
 
 def all_settings() -> set[str]:

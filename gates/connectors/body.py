@@ -1,7 +1,7 @@
 """Templates for the body of a webhook request, which is filled with the values of one row.
 
-A placeholder is `$name` or `${name}`, and `$$` is a dollar sign. Values are escaped for the content type, so that no value
-can alter the structure of the body.
+A placeholder is `$name` or `${name}`, and `$$` is a dollar sign. Values are escaped for the content type, so that no
+value can alter the structure of the body.
 """
 
 from __future__ import annotations
@@ -54,9 +54,7 @@ class WebhookBodyTemplate:
             literal += template[position : match.start()]
             position = match.end()
             if match["invalid"] is not None:
-                raise ConfigError(
-                    f"{path}: the $ at character {position} starts no variable; write $$ for a $"
-                )
+                raise ConfigError(f"{path}: the $ at character {position} starts no variable; write $$ for a $")
             if match["escaped"] is not None:
                 literal += "$"
                 continue
@@ -65,9 +63,7 @@ class WebhookBodyTemplate:
                     raise ConfigError(f"{path}: a backslash cannot precede {match[0]}")
                 is_in_string ^= _JSON_ESCAPE.sub("", literal).count('"') % 2 == 1
             name = match["named"] or match["braced"]
-            self._text_and_placeholder_parts.append(
-                (literal, name, _encode_in_json_string if is_in_string else encode)
-            )
+            self._text_and_placeholder_parts.append((literal, name, _encode_in_json_string if is_in_string else encode))
             literal = ""
         self._trailing_text = literal + template[position:]
         self.variables = frozenset(name for _, name, _ in self._text_and_placeholder_parts)
@@ -79,9 +75,7 @@ class WebhookBodyTemplate:
 
     def render(self, row: Mapping[str, SparqlJsonTerm]) -> bytes:
         """Fill the template with the values of a query result row. An unbound variable is empty, or `null` in JSON."""
-        filled = "".join(
-            literal + encode(row.get(name)) for literal, name, encode in self._text_and_placeholder_parts
-        )
+        filled = "".join(literal + encode(row.get(name)) for literal, name, encode in self._text_and_placeholder_parts)
         return (filled + self._trailing_text).encode()
 
 

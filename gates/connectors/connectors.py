@@ -72,9 +72,7 @@ class Connectors:
             self._create_connectors(self._locate_state)
             # The names under which the connectors log in must survive a takeover.
             await self._flush_sessions()
-            tasks += [
-                asyncio.create_task(_run_with_restarts(connector)) for connector in self._all_connectors()
-            ]
+            tasks += [asyncio.create_task(_run_with_restarts(connector)) for connector in self._all_connectors()]
             yield
         finally:
             for task in tasks:
@@ -99,9 +97,7 @@ class Connectors:
                 )
         for name, input_ in self._config.inputs.items():
             if input_.url:
-                self._input_connectors[name] = self._create_input(
-                    name, input_, *locate_state("inputs", name, input_)
-                )
+                self._input_connectors[name] = self._create_input(name, input_, *locate_state("inputs", name, input_))
 
     async def _close_connectors(self) -> None:
         connectors = self._all_connectors()
@@ -124,25 +120,19 @@ class Connectors:
         return self._prepare_state_file_path(section, name, config), session
 
     def health(self) -> dict[str, Any]:
-        """Return the message counters and current error of each connector by name, with totals for outputs and inputs."""
+        """Return the counters and current error of each connector by name, with totals for outputs and inputs."""
         outputs = {name: connector.health() for name, connector in self._output_connectors.items()}
         inputs = {name: connector.health() for name, connector in self._input_connectors.items()}
         return {
             "outputs": _add_counter_totals_to_health(outputs, "sent", "waiting", "set_aside"),
-            "inputs": _add_counter_totals_to_health(
-                inputs, "taken", "refused", "unchanged", "skipped", "lost"
-            ),
+            "inputs": _add_counter_totals_to_health(inputs, "taken", "refused", "unchanged", "skipped", "lost"),
         }
 
     def describe_failing_connectors(self) -> dict[str, str]:
-        """Return the name and error of the first failing connector under "outputs" and "inputs", or "" if none fails."""
+        """Return the name and error of the first failing connector under "outputs" and "inputs", or "" if none."""
         return {
             section: next(
-                (
-                    f"{name}: {state['trouble']}"
-                    for name, state in section_health["of"].items()
-                    if state["trouble"]
-                ),
+                (f"{name}: {state['trouble']}" for name, state in section_health["of"].items() if state["trouble"]),
                 "",
             )
             for section, section_health in self.health().items()
@@ -154,13 +144,13 @@ class Connectors:
     def _create_output(
         self, name: str, config: OutputConfig, state_path: Path | None, session: StateSession | None
     ) -> OutputConnector:
-        from .event_queue import UndeliveredEventQueue  # noqa: PLC0415 - few brokers have outputs
+        from .event_queue import UndeliveredEventQueue
 
         path, source = f"outputs.{name}", f"/outputs/{name}"
         query = load_configured_query(path, config)
         sink: OutputSink
         if config.url.startswith("http"):
-            from .webhook import WebhookSink  # noqa: PLC0415 - httpx is slow to import
+            from .webhook import WebhookSink
 
             sink = webhook = WebhookSink(path, source, config)
             _check_template_variables(path, webhook.template_variable_names, query.sparql)
@@ -175,8 +165,8 @@ class Connectors:
     def _create_input(
         self, name: str, config: InputConfig, state_path: Path | None, session: StateSession | None
     ) -> InputConnector:
-        from .input import InputConnector  # noqa: PLC0415 - few brokers have inputs
-        from .template import MessageToUpdateConverter  # noqa: PLC0415 - few brokers have inputs
+        from .input import InputConnector
+        from .template import MessageToUpdateConverter
 
         path = f"inputs.{name}"
         template = MessageToUpdateConverter(path, config)
@@ -189,10 +179,11 @@ class Connectors:
             config.batch,
         )
 
-    def _prepare_state_file_path(
-        self, section: str, name: str, config: OutputConfig | InputConfig
-    ) -> Path | None:
-        """Return the path of a connector's state file, creating its folder. Return None if the broker is not persistent."""
+    def _prepare_state_file_path(self, section: str, name: str, config: OutputConfig | InputConfig) -> Path | None:
+        """Return the path of a connector's state file, creating its folder.
+
+        Return None if the broker is not persistent.
+        """
         folder = config.directory or self._config.store.data
         if not folder:
             return None
@@ -210,12 +201,8 @@ class _WriterInputExecutor:
     async def submit(self, request: CoreRequest, *, bulk: bool = False) -> UpdateResult | None:
         assert isinstance(request, Update)
         try:
-            return await self._scheduler.submit(
-                replace(request, request_digest=BROKER_REQUEST_FINGERPRINT), bulk=bulk
-            )
-        except (
-            IdempotencyKeyOutOfOrder
-        ):  # a later message of the same partition was applied, so this one was too
+            return await self._scheduler.submit(replace(request, request_digest=BROKER_REQUEST_FINGERPRINT), bulk=bulk)
+        except IdempotencyKeyOutOfOrder:  # a later message of the same partition was applied, so this one was too
             return UpdateResult(was_already_applied=True)
 
 
@@ -225,40 +212,34 @@ def _add_counter_totals_to_health(connectors: dict[str, dict[str, Any]], *counte
 
 
 def _check_template_variables(path: str, variables: set[str], sparql: str) -> None:
-    from triplewire.jsap.forced_bindings import check_variable_names  # noqa: PLC0415 - few brokers have outputs
+    from triplewire.jsap.forced_bindings import check_variable_names
 
     try:
         check_variable_names(sparql, dict.fromkeys(sorted(variables)))
     except ProfileError as error:
-        raise ConfigError(
-            f"{path}: a body uses ${error.path}, but in the query {error.description}"
-        ) from error
+        raise ConfigError(f"{path}: a body uses ${error.path}, but in the query {error.description}") from error
 
 
-def _create_mqtt_or_kafka_sink(
-    path: str, source: str, config: OutputConfig, transactional_id: str
-) -> OutputSink:
+def _create_mqtt_or_kafka_sink(path: str, source: str, config: OutputConfig, transactional_id: str) -> OutputSink:
     address = TopicAddress.parse(config.url)
     with _explain_missing_dependency(path, address):
         if address.is_mqtt:
-            from .mqtt import MqttSink  # noqa: PLC0415 - an optional extra
+            from .mqtt import MqttSink
 
             return MqttSink(path, source, config, address)
-        from .kafka import KafkaSink  # noqa: PLC0415 - an optional extra
+        from .kafka import KafkaSink
 
         return KafkaSink(path, source, config, address, transactional_id)
 
 
-def _create_mqtt_or_kafka_source(
-    path: str, config: InputConfig, state: InputConnectorStateFile
-) -> MessageSource:
+def _create_mqtt_or_kafka_source(path: str, config: InputConfig, state: InputConnectorStateFile) -> MessageSource:
     address = TopicAddress.parse(config.url)
     with _explain_missing_dependency(path, address):
         if address.is_mqtt:
-            from .mqtt import MqttSource  # noqa: PLC0415 - an optional extra
+            from .mqtt import MqttSource
 
             return MqttSource(path, config, address, state)
-        from .kafka import KafkaSource  # noqa: PLC0415 - an optional extra
+        from .kafka import KafkaSource
 
         return KafkaSource(path, config, address, state.mqtt_or_kafka_client_name)
 

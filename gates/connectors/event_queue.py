@@ -27,7 +27,8 @@ from .state import ConnectorStateFile
 _SQLITE_SCHEMA = """
     CREATE TABLE IF NOT EXISTS output (spuid TEXT, sequence INTEGER, vars TEXT);
     CREATE TABLE IF NOT EXISTS answer (row TEXT PRIMARY KEY, count INTEGER) WITHOUT ROWID;
-    CREATE TABLE IF NOT EXISTS events (sequence INTEGER PRIMARY KEY, id TEXT, type TEXT, time TEXT, key TEXT, body BLOB);
+    CREATE TABLE IF NOT EXISTS events
+        (sequence INTEGER PRIMARY KEY, id TEXT, type TEXT, time TEXT, key TEXT, body BLOB);
     CREATE TABLE IF NOT EXISTS splits (shift INTEGER);
 """
 _MAX_BATCH_BYTES = 4 * 1024 * 1024
@@ -120,16 +121,12 @@ class UndeliveredEventQueue(ConnectorStateFile):
                         body = part.encode_body(delta.vars, self.subscription_id, sequence)
                         event_id = f"{self._event_id_prefix}-{sequence}"
                         events.append(
-                            OutputEvent(
-                                sequence, event_id, part.cloud_event_type, now, part.partition_key, body
-                            )
+                            OutputEvent(sequence, event_id, part.cloud_event_type, now, part.partition_key, body)
                         )
                 variables = change.vars
             self._database.executemany("INSERT INTO events VALUES (?, ?, ?, ?, ?, ?)", events)
             last_sequence = self._last_event_sequence_number + len(events)
-            self._database.execute(
-                "UPDATE output SET sequence = ?, vars = ?", (last_sequence, json.dumps(variables))
-            )
+            self._database.execute("UPDATE output SET sequence = ?, vars = ?", (last_sequence, json.dumps(variables)))
         self._result_variables, self._last_event_sequence_number = variables, last_sequence
         self.event_count += len(events)
         self.queued_bytes += total_body_bytes(events)
@@ -143,9 +140,7 @@ class UndeliveredEventQueue(ConnectorStateFile):
         events: list[OutputEvent] = []
         size = 0
         with self._translate_sqlite_errors():
-            for row in self._database.execute(
-                "SELECT * FROM events ORDER BY sequence LIMIT ?", (max_events,)
-            ):
+            for row in self._database.execute("SELECT * FROM events ORDER BY sequence LIMIT ?", (max_events,)):
                 event = OutputEvent(*row)
                 if self._sequence_offset_from_splits:
                     event = event.with_sequence_number(event.sequence + self._sequence_offset_from_splits)
@@ -180,9 +175,7 @@ class UndeliveredEventQueue(ConnectorStateFile):
         )
         if must_shrink:
             max_bytes = min(max_bytes, sum(len(row.encode()) for row in (*removed, *added)) // 2)
-        new_parts = list(
-            split_rows_by_size(OutputMessageRows(event.partition_key, removed, added), max_bytes)
-        )
+        new_parts = list(split_rows_by_size(OutputMessageRows(event.partition_key, removed, added), max_bytes))
         extra_count = len(new_parts) - 1
         if not extra_count:
             return False

@@ -18,7 +18,9 @@ _JSON_SEQUENCE_FIELD_PATTERN = re.compile(rb'"sequence":-?[0-9]+')
 
 @dataclass(frozen=True, slots=True)
 class QueryResultsChange:
-    """The rows added to and removed from a query's results. If `is_initial_results` is set, `added` holds the complete results.
+    """The rows added to and removed from a query's results.
+
+    If `is_initial_results` is set, `added` holds the complete results.
 
     Each row is the text of its object in SPARQL Results JSON, so that it can be compared, stored and sent
     without parsing.
@@ -84,9 +86,7 @@ class OutputMessageRows:
         ).encode()
 
 
-def split_change_by_key_and_size(
-    change: QueryResultsChange, key: str, max_bytes: int
-) -> Iterator[OutputMessageRows]:
+def split_change_by_key_and_size(change: QueryResultsChange, key: str, max_bytes: int) -> Iterator[OutputMessageRows]:
     """Split changed result rows into messages, by the value of the variable `key` and to about `max_bytes` each.
 
     Removed rows come before added rows. An empty change yields one empty part.
@@ -145,9 +145,7 @@ class OutputEvent(NamedTuple):
             "type": self.type,
             "time": self.time,
         }
-        return (
-            attributes if self.partition_key is None else {**attributes, "partitionkey": self.partition_key}
-        )
+        return attributes if self.partition_key is None else {**attributes, "partitionkey": self.partition_key}
 
     def parse_added_and_removed_rows(
         self,

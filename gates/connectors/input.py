@@ -1,12 +1,12 @@
 """An input: each message of a topic becomes an update, and is acknowledged after that update was applied.
 
-An update is retried for as long as the broker is overloaded or cannot write. A message that can never become an update is
-refused: the input counts it, logs the reason, and continues with the next message.
+An update is retried for as long as the broker is overloaded or cannot write. A message that can never become an update
+is refused: the input counts it, logs the reason, and continues with the next message.
 
 The messages that are waiting are prepared together, and one transaction persists their idempotency keys.
 Their updates are submitted strictly one after the other, because the store takes a key's number as
-proof that all lower numbers were applied. With the setting `batch`, several messages form one update under the key of the
-last one.
+proof that all lower numbers were applied. With the setting `batch`, several messages form one update under the key of
+the last one.
 """
 
 from __future__ import annotations
@@ -114,9 +114,7 @@ class InputConnector:
 
     async def _process_messages(self, messages: Sequence[InputMessage]) -> None:
         acknowledged_count = 0
-        for batch in _group_messages_into_batches(
-            await self._convert_messages_to_updates(messages), self._batch_size
-        ):
+        for batch in _group_messages_into_batches(await self._convert_messages_to_updates(messages), self._batch_size):
             await self._apply_update_batch(batch)
             if self._message_source.acknowledges_without_round_trip:
                 end = batch[-1].index_in_received_batch + 1
@@ -124,9 +122,7 @@ class InputConnector:
                 acknowledged_count = end
         await self._message_source.acknowledge(messages[acknowledged_count:])
 
-    async def _convert_messages_to_updates(
-        self, messages: Sequence[InputMessage]
-    ) -> list[_MessageWithPendingUpdates]:
+    async def _convert_messages_to_updates(self, messages: Sequence[InputMessage]) -> list[_MessageWithPendingUpdates]:
         """Convert messages to SPARQL updates with idempotency keys. Messages that yield no update are only counted."""
         loop = asyncio.get_running_loop()
         while True:
@@ -183,9 +179,7 @@ class InputConnector:
 
     async def _submit_with_retries(self, batch: Sequence[_MessageWithPendingUpdates]) -> UpdateResult | None:
         """Submit the updates of several messages as one, and retry until it is applied or fails permanently."""
-        key = next(
-            (pending.idempotency_key.text for pending in reversed(batch) if pending.idempotency_key.text), ""
-        )
+        key = next((pending.idempotency_key.text for pending in reversed(batch) if pending.idempotency_key.text), "")
         update = replace(
             combine_updates([update for pending in batch for update in pending.updates]), idempotency_key=key
         )
@@ -283,9 +277,5 @@ def _rename_blank_nodes(text: str, number: int) -> str:
         return text
     return replace_text_spans(
         text,
-        [
-            (token.end_offset, token.end_offset, f"_{number}")
-            for token in tokens(text)
-            if token.kind == "bnode"
-        ],
+        [(token.end_offset, token.end_offset, f"_{number}") for token in tokens(text) if token.kind == "bnode"],
     )

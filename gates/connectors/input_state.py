@@ -49,9 +49,7 @@ class InputConnectorStateFile(ConnectorStateFile):
         self._idempotency_key_prefix = uuid.uuid4().hex
         with self._transaction("FULL"):
             if self._database.execute("SELECT COUNT(*) FROM input").fetchone() == (0,):
-                self._database.execute(
-                    "INSERT INTO input VALUES (?)", (f"triplewire-{uuid.uuid4().hex[:16]}",)
-                )
+                self._database.execute("INSERT INTO input VALUES (?)", (f"triplewire-{uuid.uuid4().hex[:16]}",))
             (name,) = self._database.execute("SELECT name FROM input").fetchone()
         self.mqtt_or_kafka_client_name: str = name  # the input's MQTT client ID or Kafka consumer group
 
@@ -98,14 +96,10 @@ class InputConnectorStateFile(ConnectorStateFile):
         if not message.delivery_id:
             return IdempotencyKey("")
         if not message.is_first_delivery:
-            row = self._database.execute(
-                "SELECT key FROM taken WHERE mark = ?", (message.delivery_id,)
-            ).fetchone()
+            row = self._database.execute("SELECT key FROM taken WHERE mark = ?", (message.delivery_id,)).fetchone()
             if row is not None:
                 return IdempotencyKey(row[0], is_from_earlier_delivery=True)
-        cursor = self._database.execute(
-            "INSERT OR REPLACE INTO taken (mark) VALUES (?)", (message.delivery_id,)
-        )
+        cursor = self._database.execute("INSERT OR REPLACE INTO taken (mark) VALUES (?)", (message.delivery_id,))
         # A key stands for all lower numbers with its name, and only one partition is redelivered in order.
         key = f"{self._idempotency_key_prefix}-{message.partition}:{cursor.lastrowid}"
         self._database.execute("UPDATE taken SET key = ? WHERE place = ?", (key, cursor.lastrowid))

@@ -73,9 +73,7 @@ class KafkaSink:
             await self.send(events[len(events) // 2 :])
         except (KafkaError, TimeoutError, OSError) as error:
             await self.close()
-            raise EventDeliveryError(
-                f"{self._address.display_url}: {str(error) or 'no answer in time'}"
-            ) from error
+            raise EventDeliveryError(f"{self._address.display_url}: {str(error) or 'no answer in time'}") from error
 
     async def close(self) -> None:
         """Stop the Kafka producer."""
@@ -102,15 +100,16 @@ class KafkaSink:
                 self._transactional_id, partitions=[self._offset_commit_partition]
             )
             self._last_committed_event_id = (
-                offsets[self._offset_commit_partition].metadata
-                if self._offset_commit_partition in offsets
-                else ""
+                offsets[self._offset_commit_partition].metadata if self._offset_commit_partition in offsets else ""
             )
         finally:
             await admin.close()
 
     async def _send_transaction(self, producer: AIOKafkaProducer, events: Sequence[OutputEvent]) -> None:
-        """Send events in one transaction. A failed transaction is left for the next producer to abort, as aborting can hang too."""
+        """Send events in one transaction.
+
+        A failed transaction is left for the next producer to abort, as aborting can hang too.
+        """
         await producer.begin_transaction()
         deliveries = []
         for event in events:
@@ -121,15 +120,12 @@ class KafkaSink:
         for delivery in deliveries:
             await delivery
         checkpoint = OffsetAndMetadata(events[-1].sequence, events[-1].id)
-        await producer.send_offsets_to_transaction(
-            {self._offset_commit_partition: checkpoint}, self._transactional_id
-        )
+        await producer.send_offsets_to_transaction({self._offset_commit_partition: checkpoint}, self._transactional_id)
         await producer.commit_transaction()
 
     async def _enqueue_record(self, producer: AIOKafkaProducer, event: OutputEvent) -> asyncio.Future[Any]:
         cloud_event_headers = {
-            f"ce_{name}": value
-            for name, value in event.build_cloud_event_attributes(self._cloud_event_source).items()
+            f"ce_{name}": value for name, value in event.build_cloud_event_attributes(self._cloud_event_source).items()
         }
         headers = [
             (name, value.encode())
@@ -141,7 +137,7 @@ class KafkaSink:
 
 
 class KafkaSource:
-    """A source that reads a Kafka topic from its oldest record, and stores its position as the offset of a consumer group.
+    """A source that reads a Kafka topic from its oldest record, and stores its position as a consumer group's offset.
 
     The input has a group of its own, so other consumers can read the same records.
     """
@@ -176,16 +172,13 @@ class KafkaSource:
             raise await self._close_after_error(error) from error
         self.last_error = ""
         return [
-            _convert_record_to_input_message(record)
-            for records in records_by_partition.values()
-            for record in records
+            _convert_record_to_input_message(record) for records in records_by_partition.values() for record in records
         ]
 
     async def acknowledge(self, messages: Sequence[InputMessage]) -> None:
         """Commit the consumer group's offsets past `messages`, so that Kafka does not deliver them again."""
         next_offsets = {
-            TopicPartition(message.topic, message.ack_handle[0]): message.ack_handle[1] + 1
-            for message in messages
+            TopicPartition(message.topic, message.ack_handle[0]): message.ack_handle[1] + 1 for message in messages
         }
         try:
             assert self._consumer is not None
@@ -218,7 +211,10 @@ class KafkaSource:
 
 
 def _convert_record_to_input_message(record: Any) -> InputMessage:
-    """Convert a Kafka record to a message. Its delivery ID includes the timestamp, because a recreated topic reuses offsets."""
+    """Convert a Kafka record to a message.
+
+    Its delivery ID includes the timestamp, because a recreated topic reuses offsets.
+    """
     time = None
     if record.timestamp is not None and record.timestamp >= 0:
         with contextlib.suppress(ValueError, OverflowError, OSError):

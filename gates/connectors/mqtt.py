@@ -38,7 +38,8 @@ _MAX_STRING_BYTES = 65_535
 _PUBLISH_HEADER_BYTES = 9  # the fixed header, the length of the topic and the packet identifier
 # Reason codes (2.4) that object to one message: topic name invalid, packet too large, payload format invalid.
 _MESSAGE_REJECTED_REASON_CODES = {0x90, 0x95, 0x99}
-# Unspecified error, which is also paho's code for a closed socket; malformed packet; protocol error; implementation specific.
+# Unspecified error, which is also paho's code for a closed socket; malformed packet; protocol error; implementation
+# specific.
 _GENERIC_ERROR_REASON_CODES = {0x80, 0x81, 0x82, 0x83}
 _ALWAYS_ACCEPTED_PAYLOAD_BYTES = 4096  # a smaller message is not rejected for its size
 _MAX_MESSAGES_PER_RECEIVE = 256
@@ -106,24 +107,18 @@ class MqttSink:
                     acknowledgement,
                     client.closed_future,
                 }
-                await asyncio.wait(
-                    ack_or_close, timeout=self._config.timeout_s, return_when=asyncio.FIRST_COMPLETED
-                )
+                await asyncio.wait(ack_or_close, timeout=self._config.timeout_s, return_when=asyncio.FIRST_COMPLETED)
             if not acknowledgement.done() or acknowledgement.result().is_failure:
                 failure = self._build_delivery_error(
                     client, event, acknowledgement, was_sent_alone=len(acknowledgements) == 1
                 )
-                self._send_singly_through_sequence = max(
-                    self._send_singly_through_sequence, events[-1].sequence
-                )
+                self._send_singly_through_sequence = max(self._send_singly_through_sequence, events[-1].sequence)
                 await self.close()
                 raise failure
         if rejection is not None:
             raise rejection
 
-    def _build_topic_and_properties(
-        self, client: MqttClient, event: OutputEvent
-    ) -> tuple[str, Properties | None]:
+    def _build_topic_and_properties(self, client: MqttClient, event: OutputEvent) -> tuple[str, Properties | None]:
         """Return the MQTT topic to which an event is published, and its MQTT 5 properties (None for older versions).
 
         Raises:
@@ -140,9 +135,7 @@ class MqttSink:
             for name, value in event.build_cloud_event_attributes(self._cloud_event_source).items()
         }
         if not topic or any(len(text.encode()) > _MAX_STRING_BYTES for text in (topic, *attributes.values())):
-            raise EventRejectedError(
-                f"{self._address.display_url}: the key is empty or too long for MQTT", event=event
-            )
+            raise EventRejectedError(f"{self._address.display_url}: the key is empty or too long for MQTT", event=event)
         properties = None
         overhead = _PUBLISH_HEADER_BYTES + len(topic.encode())
         if client.is_v5:
@@ -195,9 +188,7 @@ class MqttSource:
 
     acknowledges_without_round_trip = True
 
-    def __init__(
-        self, path: str, config: InputConfig, address: TopicAddress, state: InputConnectorStateFile
-    ) -> None:
+    def __init__(self, path: str, config: InputConfig, address: TopicAddress, state: InputConnectorStateFile) -> None:
         """Configure the MQTT subscriber without connecting. `path` names the settings section in error messages.
 
         Raises:
@@ -211,9 +202,7 @@ class MqttSource:
             in_flight=config.in_flight,
             max_queued_qos0_messages=config.in_flight,
             # Without a state file, the next process has another name and cannot resume the session.
-            session_expiry_s=_PERSISTENT_SESSION_EXPIRY_S
-            if state.is_persistent
-            else _TRANSIENT_SESSION_EXPIRY_S,
+            session_expiry_s=_PERSISTENT_SESSION_EXPIRY_S if state.is_persistent else _TRANSIENT_SESSION_EXPIRY_S,
             clean_session=not state.is_persistent,
         )
         self._address = address

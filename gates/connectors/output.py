@@ -107,7 +107,8 @@ class OutputConnector(InternalSubscription):
         if self._undelivered_events.is_full:
             self._queue_has_room_signal.clear()
             raise Overloaded(
-                f"{self._undelivered_events.queued_bytes:,} bytes are queued; changes are coalesced until half of them are sent"
+                f"{self._undelivered_events.queued_bytes:,} bytes are queued; changes are coalesced until half of "
+                "them are sent"
             )
 
     async def _run_delivery_loop(self) -> None:
@@ -136,14 +137,10 @@ class OutputConnector(InternalSubscription):
     async def _share_next_events(self) -> None:
         """Wait until the next writer on Kafka would repeat the oldest events with the same IDs.
 
-        One commit covers many requests to a webhook. A sink that takes batches gets a commit before each, because the Kafka
-        sink recognizes only a repetition of its last batch.
+        One commit covers many requests to a webhook. A sink that takes batches gets a commit before each, because the
+        Kafka sink recognizes only a repetition of its last batch.
         """
-        if (
-            self._sink.max_batch_size > 1
-            or not self._shared_event_count
-            or time.monotonic() >= self._share_again_at
-        ):
+        if self._sink.max_batch_size > 1 or not self._shared_event_count or time.monotonic() >= self._share_again_at:
             event_count, started_at = self._undelivered_events.event_count, time.monotonic()
             await self._undelivered_events.wait_until_shared()
             self._shared_event_count, self._share_again_at = event_count, started_at + _SHARING_INTERVAL_S
@@ -154,9 +151,7 @@ class OutputConnector(InternalSubscription):
             await self._sink.send(events)
         except EventDeliveryError as error:
             self._shared_event_count = 0  # the event may be split into new ones
-            if error.first_unconfirmed_event is not None and (
-                count := events.index(error.first_unconfirmed_event)
-            ):
+            if error.first_unconfirmed_event is not None and (count := events.index(error.first_unconfirmed_event)):
                 await self._record_delivery(events[:count])
             self._consecutive_rejection_count = (
                 self._consecutive_rejection_count + 1 if isinstance(error, EventRejectedError) else 0
@@ -175,10 +170,7 @@ class OutputConnector(InternalSubscription):
         Return whether the queue changed.
         """
         config = self._undelivered_events.config
-        is_final = (
-            isinstance(error, EventTooLargeError)
-            or 0 < config.rejections <= self._consecutive_rejection_count
-        )
+        is_final = isinstance(error, EventTooLargeError) or 0 < config.rejections <= self._consecutive_rejection_count
         if error.event_may_be_too_large:
             # The event may have been queued before `message_bytes` was lowered.
             max_bytes = config.message_bytes

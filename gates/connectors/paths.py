@@ -57,9 +57,7 @@ _MESSAGE_METADATA_GETTERS: dict[str, Callable[[MessagePathContext], Any]] = {
 }
 
 
-def compile_variable_value_path(
-    path: str, address: TopicAddress | None, *, has_elements: bool
-) -> MessageValuePath:
+def compile_variable_value_path(path: str, address: TopicAddress | None, *, has_elements: bool) -> MessageValuePath:
     """Compile a path such as `$topic.1` or `sensor.temp` into a getter that reads that value from a message.
 
     `address` is the topic that the messages come from.
@@ -80,16 +78,10 @@ def compile_variable_value_path(
         is_jsonpath = subpath.startswith("[") or (
             subpath.startswith(".") and _INVALID_DOTTED_PATH_PATTERN.search(subpath[1:])
         )
-        find_in_document = _compile_json_value_getter(
-            f"${subpath}" if is_jsonpath else subpath.removeprefix(".")
-        )
-        return MessageValuePath(
-            lambda context: find_in_document(context.json_document), needs_parsed_json_body=True
-        )
+        find_in_document = _compile_json_value_getter(f"${subpath}" if is_jsonpath else subpath.removeprefix("."))
+        return MessageValuePath(lambda context: find_in_document(context.json_document), needs_parsed_json_body=True)
     find_in_element = _compile_json_value_getter(path)
-    return MessageValuePath(
-        lambda context: find_in_element(context.current_json_element), needs_parsed_json_body=True
-    )
+    return MessageValuePath(lambda context: find_in_element(context.current_json_element), needs_parsed_json_body=True)
 
 
 def compile_json_elements_path(path: str) -> Callable[[Any], list[tuple[str | int, Any]]]:
@@ -103,9 +95,7 @@ def compile_json_elements_path(path: str) -> Callable[[Any], list[tuple[str | in
         ValueError: If the path is malformed.
     """
     if _is_jsonpath(path) and not (query := _parse_jsonpath(path)).singular_query():
-        return lambda document: [
-            (match.parts[-1], match.obj) for match in _find_jsonpath_matches(query, document)
-        ]
+        return lambda document: [(match.parts[-1], match.obj) for match in _find_jsonpath_matches(query, document)]
     find = _compile_json_value_getter("$" if path == "$body" else path)
 
     def elements(document: Any) -> list[tuple[str | int, Any]]:
@@ -140,7 +130,8 @@ def _compile_json_value_getter(path: str) -> Callable[[Any], Any]:
         return lambda value: _find_single_jsonpath_match(query, value, path)
     if path.startswith("$"):
         raise ValueError(
-            f"expected one of {', '.join(_MESSAGE_METADATA_GETTERS)}, $topic.1, $message.NAME, or a JSONPath such as $.NAME"
+            f"expected one of {', '.join(_MESSAGE_METADATA_GETTERS)}, $topic.1, $message.NAME, or a "
+            "JSONPath such as $.NAME"
         )
     names = path.split(".")
     if path.startswith("/"):

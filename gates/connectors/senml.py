@@ -52,9 +52,7 @@ def resolve_senml_records(pack: Iterable[Any], received_at: datetime | None) -> 
             "bn": base.get("bn"),
             "n": base.get("bn", "") + record.get("n", "") or None,
             "u": record.get("u", base.get("bu")),
-            "t": format_unix_time_as_xsd_datetime(
-                Decimal(time) if time >= _MIN_ABSOLUTE_TIMESTAMP_S else now + time
-            ),
+            "t": format_unix_time_as_xsd_datetime(Decimal(time) if time >= _MIN_ABSOLUTE_TIMESTAMP_S else now + time),
         }
         for name, base_name in (("v", "bv"), ("s", "bs")):
             if name in record and base_name in base:

@@ -1,7 +1,7 @@
 """Mirroring of a connector's SQLite tables in the state that brokers on Kafka share.
 
-Each row is one entry. Its key is the JSON array of the table's name and the row's primary key, and its value is the JSON
-object of the other columns. Temporary triggers note the rows that a transaction changes.
+Each row is one entry. Its key is the JSON array of the table's name and the row's primary key, and its value is the
+JSON object of the other columns. Temporary triggers note the rows that a transaction changes.
 """
 # ruff: noqa: S608 - the names of tables and columns come from the connectors' own schemas
 
@@ -52,9 +52,7 @@ class SharedTables:
             )
             for row_key, is_deleted, *values in rows:
                 row = dict(zip(columns, values, strict=True))
-                changes[json.dumps([table, row_key])] = (
-                    None if is_deleted else json.dumps(row, default=_encode_blob)
-                )
+                changes[json.dumps([table, row_key])] = None if is_deleted else json.dumps(row, default=_encode_blob)
         self._database.execute("DELETE FROM changed")
         return changes
 

@@ -14,9 +14,12 @@ from .shared_tables import SharedTables
 
 
 class ConnectorStateFile:
-    """A connector's SQLite file, locked for one process and used by one thread at a time. Without a path, it is in memory.
+    """A connector's SQLite file, locked for one process and used by one thread at a time.
 
-    With a `session`, the state that brokers on Kafka share replaces the content of the file, and receives each transaction.
+    Without a path, it is in memory.
+
+    With a `session`, the state that brokers on Kafka share replaces the content of the file, and receives each
+    transaction.
     """
 
     def __init__(self, path: Path | None, schema: str, session: StateSession | None = None) -> None:
@@ -31,7 +34,10 @@ class ConnectorStateFile:
                 self._shared_tables = SharedTables(self._database, session.initial_entries)
 
     async def wait_until_shared(self) -> None:
-        """Wait until a later writer would find all transactions so far. Raise `Overloaded` if the writer has changed."""
+        """Wait until a later writer would find all transactions so far.
+
+        Raise `Overloaded` if the writer has changed.
+        """
         if self._session is not None:
             await self._session.flush()
 

@@ -76,11 +76,10 @@ class MessageToUpdateConverter:
             compiled.needs_parsed_json_body for compiled in self._value_paths_by_variable.values()
         )
         self._timestamp_parser = MessageTimestampParser(path, config)
-        if (config.times or config.zone) and _DATETIME_XSD_DATATYPES.isdisjoint(
-            self._datatypes_by_variable.values()
-        ):
+        if (config.times or config.zone) and _DATETIME_XSD_DATATYPES.isdisjoint(self._datatypes_by_variable.values()):
             raise ConfigError(
-                f"{path}: times and zone apply to forced bindings of the datatype xsd:dateTime, and {config.id} has none"
+                f"{path}: times and zone apply to forced bindings of the datatype xsd:dateTime, "
+                f"and {config.id} has none"
             )
 
     def convert(self, message: InputMessage) -> MessageConversionResult:
@@ -104,9 +103,7 @@ class MessageToUpdateConverter:
         source = self._config.bindings.get(name, name)
         address = TopicAddress.parse(self._config.url) if self._config.url else None
         try:
-            return compile_variable_value_path(
-                source, address, has_elements=self._find_json_elements is not None
-            )
+            return compile_variable_value_path(source, address, has_elements=self._find_json_elements is not None)
         except ValueError as error:
             raise ConfigError(f"{path}.bindings.{name} = {source!r}: {error}") from error
 
@@ -168,13 +165,15 @@ def _load_jsap_profile(path: str, config: InputConfig) -> Profile:
     updates = profile.updates
     if config.id not in updates:
         raise ConfigError(
-            f"{path}.id: there is no {config.id!r} among the updates{format_similar_or_all_names_hint(config.id, updates)}"
+            f"{path}.id: there is no {config.id!r} "
+            f"among the updates{format_similar_or_all_names_hint(config.id, updates)}"
         )
     variables = updates[config.id].forced_bindings
     for name in config.bindings:
         if name not in variables:
             raise ConfigError(
-                f"{path}.bindings: {config.id} has no forced binding {name!r}{format_similar_or_all_names_hint(name, variables)}"
+                f"{path}.bindings: {config.id} "
+                f"has no forced binding {name!r}{format_similar_or_all_names_hint(name, variables)}"
             )
     return profile
 

@@ -101,9 +101,7 @@ class MessageTimestampParser:
 
     def _convert_unix_time(self, number: Decimal) -> str:
         plausible = [
-            unit
-            for unit, scale in _UNITS_PER_SECOND.items()
-            if 0 <= number < _MAX_PLAUSIBLE_UNIX_TIME_S * scale
+            unit for unit, scale in _UNITS_PER_SECOND.items() if 0 <= number < _MAX_PLAUSIBLE_UNIX_TIME_S * scale
         ]
         for unit in self._accepted_unix_time_units:
             if unit in plausible:
@@ -125,9 +123,7 @@ class MessageTimestampParser:
                     self._config_section_name,
                 )
             return local
-        first, second = (
-            local.replace(tzinfo=self._default_time_zone, fold=fold).astimezone(UTC) for fold in (0, 1)
-        )
+        first, second = (local.replace(tzinfo=self._default_time_zone, fold=fold).astimezone(UTC) for fold in (0, 1))
         if first > second:
             raise ValueError(f"{local.isoformat()} does not exist in {self._default_time_zone.key}")
         # When summer time ends, one hour occurs twice.

@@ -1,4 +1,7 @@
-"""The webhook sink: each event is sent as a POST request, signed according to Standard Webhooks 1.0. Any 2xx confirms it."""
+"""The webhook sink: each event is sent as a POST request, signed according to Standard Webhooks 1.0.
+
+Any 2xx confirms it.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +37,10 @@ _UNESCAPED_HEADER_CHARACTERS = "!#$&'()*+,-./:;<=>?@[\\]^_`{|}~"
 
 
 class WebhookSink:
-    """A sink that posts events to one URL, one at a time. `template_variable_names` has the names that its body templates use."""
+    """A sink that posts events to one URL, one at a time.
+
+    `template_variable_names` has the names that its body templates use.
+    """
 
     max_batch_size = 1
 
@@ -113,9 +119,7 @@ def _build_response_error(response: httpx.Response, reason: str, event: OutputEv
     # With Retry-After, 413 is temporary (RFC 9110, 15.5.14).
     if response.status_code == HTTPStatus.REQUEST_ENTITY_TOO_LARGE and not retry_after_s:
         return EventTooLargeError(reason, event)
-    error_class = (
-        EventRejectedError if response.status_code in _EVENT_REJECTED_HTTP_STATUSES else EventDeliveryError
-    )
+    error_class = EventRejectedError if response.status_code in _EVENT_REJECTED_HTTP_STATUSES else EventDeliveryError
     return error_class(reason, retry_after_s, event=event, may_be_too_large=True)
 
 
@@ -132,7 +136,8 @@ def read_signing_key(path: str, file: str) -> bytes:
         raise ConfigError(f"{path} = {file!r}: {error}") from error
     if len(key) < _MIN_SIGNING_KEY_BYTES:
         raise ConfigError(
-            f"{path} = {file!r}: expected {_SIGNING_KEY_PREFIX} and {_MIN_SIGNING_KEY_BYTES} bytes or more in base64, as "
+            f"{path} = {file!r}: expected {_SIGNING_KEY_PREFIX} and {_MIN_SIGNING_KEY_BYTES} "
+            "bytes or more in base64, as "
             "`openssl rand -base64 32` makes them"
         )
     return key

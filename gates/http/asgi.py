@@ -25,7 +25,8 @@ because it may run under another ASGI server, for example in a test.
     Send the next `size` bytes of the response body without chunked encoding. Present only for HTTP/1.0, which has no
     chunks; the application calls it before every ASGI event.
 
-Two more keys are set directly in the scope: `RATE_LIMIT_COUNTED_SCOPE_KEY` by the fast path, and `router.CLIENT_ACCESS_ASGI_KEY` by the router.
+Two more keys are set directly in the scope: `RATE_LIMIT_COUNTED_SCOPE_KEY` by the fast path, and
+`router.CLIENT_ACCESS_ASGI_KEY` by the router.
 """
 
 from __future__ import annotations

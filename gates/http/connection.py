@@ -8,7 +8,8 @@ A request takes these steps, and the methods of `HttpConnection` are in the same
    and `on_message_complete`.
 3. When the head is complete, uvicorn runs the ASGI application in a task. The application finds the extensions that
    `asgi.py` describes in its scope.
-4. `on_response_complete` releases the request body, and uvicorn starts the next pipelined request or the keep-alive timer.
+4. `on_response_complete` releases the request body, and uvicorn starts the next pipelined request or the keep-alive
+   timer.
 
 uvicorn itself has no limit on the size of a head or on the time that it takes to arrive, cannot abort a response, and
 sends chunks to HTTP/1.0 clients. Adding these takes attributes that uvicorn does not document. This is the only module
@@ -108,9 +109,7 @@ class HttpConnection(HttpToolsProtocol):
         super().connection_made(transport)
         self._client_address = self.client[0] if self.client else None
         if len(self.connections) > self._limits.max_connections:
-            self._reject_with_error_response(
-                503, TooManyRequests.code, "too many connections (limits.sockets)"
-            )
+            self._reject_with_error_response(503, TooManyRequests.code, "too many connections (limits.sockets)")
             transport.close()
             return
         try:
@@ -193,9 +192,7 @@ class HttpConnection(HttpToolsProtocol):
             self._handle_upgrade(data[upgrade.args[0] :])
         except httptools.HttpParserCallbackError as error:
             if isinstance(error.__context__, _MissingHostError):
-                self._reject_with_error_response(
-                    400, "bad_request", "an HTTP/1.1 request needs a Host header"
-                )
+                self._reject_with_error_response(400, "bad_request", "an HTTP/1.1 request needs a Host header")
             elif len(self.url) > _MAX_URL_BYTES:
                 description = f"the URL is over {_MAX_URL_BYTES} bytes; send a long query by POST"
                 self._reject_with_error_response(414, "too_large", description)
@@ -254,9 +251,7 @@ class HttpConnection(HttpToolsProtocol):
         self._start_header_timer()
         self._received_header_bytes += received_bytes
         if self._received_header_bytes > MAX_REQUEST_HEAD_BYTES:
-            self._reject_with_error_response(
-                431, "too_large", f"the headers are over {MAX_REQUEST_HEAD_BYTES} bytes"
-            )
+            self._reject_with_error_response(431, "too_large", f"the headers are over {MAX_REQUEST_HEAD_BYTES} bytes")
 
     def _on_partial_body(self) -> None:
         """Limit how long the client may keep sending a body after the application has responded."""
@@ -301,9 +296,7 @@ class HttpConnection(HttpToolsProtocol):
         head += f"Content-Length: {len(body)}\r\n" + ("Retry-After: 1\r\n" if status in {429, 503} else "")
         rejection = STATUS_LINE[status] + head.encode() + b"\r\n" + body
         # Responses keep the order of their requests (RFC 9112, 9.3.2).
-        if self.pipeline or (
-            self.cycle is not None and not (self.cycle.more_body or self.cycle.response_complete)
-        ):
+        if self.pipeline or (self.cycle is not None and not (self.cycle.more_body or self.cycle.response_complete)):
             if self.cycle.more_body:
                 self.pipeline.popleft()  # the rejected request itself, whose body is malformed
             self._cancel_header_timer()
@@ -321,9 +314,7 @@ class HttpConnection(HttpToolsProtocol):
 
     def _start_header_timer(self) -> None:
         if self._header_timeout_timer is None:
-            self._header_timeout_timer = self.loop.call_later(
-                self._limits.header_timeout_s, self.transport.abort
-            )
+            self._header_timeout_timer = self.loop.call_later(self._limits.header_timeout_s, self.transport.abort)
 
     def _cancel_header_timer(self) -> None:
         if self._header_timeout_timer is not None:
@@ -487,9 +478,7 @@ def _disable_chunking(cycle: RequestResponseCycle, size: int) -> None:
 def _serialize_response(response: EncodedResponse, server_headers: Iterable[tuple[bytes, bytes]]) -> bytes:
     """Return a response as the bytes to send: status line, `server_headers`, its own headers, and body."""
     server_lines = map(b"%s: %s\r\n".__mod__, server_headers)
-    return b"".join(
-        (STATUS_LINE[response.status], *server_lines, response.header_lines, b"\r\n", response.body)
-    )
+    return b"".join((STATUS_LINE[response.status], *server_lines, response.header_lines, b"\r\n", response.body))
 
 
 class HttpServer(uvicorn.Server):

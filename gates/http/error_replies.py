@@ -14,9 +14,7 @@ from .response import UnencodedHttpReply, build_error_reply
 log = logging.getLogger("triplewire.gates.http")
 
 
-def log_and_build_error_reply(
-    error: Exception, request: HttpRequest, sender: str | None
-) -> UnencodedHttpReply:
+def log_and_build_error_reply(error: Exception, request: HttpRequest, sender: str | None) -> UnencodedHttpReply:
     """Log and count an exception, and return the error reply for the client.
 
     The details of an unexpected exception appear only in the log. `sender` is the client's ID or address.

@@ -79,9 +79,7 @@ class FastPathConnection(HttpConnection):
     Give uvicorn `partial(FastPathConnection, fast_path, limits)` as its `http` setting.
     """
 
-    def __init__(
-        self, fast_path: HttpFastPathState, limits: ConnectionLimits, **uvicorn_arguments: Any
-    ) -> None:
+    def __init__(self, fast_path: HttpFastPathState, limits: ConnectionLimits, **uvicorn_arguments: Any) -> None:
         super().__init__(limits, **uvicorn_arguments)
         self._shared_fast_path_state = fast_path
         # An unparsed head that waits for its body, and the timer that ends the wait.
@@ -181,9 +179,7 @@ class FastPathConnection(HttpConnection):
         if self.transport.is_closing():
             return
         if self._is_shutting_down:
-            self._write_response(
-                response._replace(header_lines=response.header_lines + b"connection: close\r\n")
-            )
+            self._write_response(response._replace(header_lines=response.header_lines + b"connection: close\r\n"))
             self.transport.close()
             return
         self._write_response(response)
@@ -235,9 +231,7 @@ class FastPathConnection(HttpConnection):
         """Create and cache a handler for the request line and headers just parsed, and call it with `body`."""
         scope = self._build_fast_path_asgi_scope() if len(body) <= _MAX_BODY_BYTES else None
         handler = (
-            None
-            if scope is None
-            else self._shared_fast_path_state.asgi_application.create_fast_path_handler(scope)
+            None if scope is None else self._shared_fast_path_state.asgi_application.create_fast_path_handler(scope)
         )
         if handler is None:
             return FastPathRefusal.NOT_COUNTED_AGAINST_RATE_LIMIT
@@ -277,7 +271,7 @@ class FastPathConnection(HttpConnection):
     # Closing: a response that is due is written first
 
     def eof_received(self) -> bool:  # type: ignore[override]
-        """Write any response that is ready but not yet sent, because the client has closed its side of the connection."""
+        """Write any response that is ready but unsent, because the client has closed its side of the connection."""
         self._write_deferred_response()
         return super().eof_received()
 

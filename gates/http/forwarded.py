@@ -24,7 +24,7 @@ _ALLOWED_URL_SCHEMES = frozenset({"http", "https"})
 
 
 class ProxyHeadersMiddleware:
-    """ASGI middleware that replaces the client, scheme and host of a request with those that a trusted proxy reports."""
+    """ASGI middleware that replaces a request's client, scheme and host with those that a trusted proxy reports."""
 
     def __init__(self, application: Router, trusted_proxies: Iterable[str]) -> None:
         """Wrap `application`. `trusted_proxies` are IP addresses or networks."""
@@ -71,9 +71,7 @@ class ProxyHeadersMiddleware:
         prefix = _join_header_values(headers, b"x-forwarded-prefix").strip().rstrip("/")
         if _VALID_PATH_PREFIX_PATTERN.fullmatch(prefix) is not None:
             scope["root_path"] = prefix
-        hops = _parse_forwarded_hops(_join_header_values(headers, b"forwarded")) or _parse_x_forwarded_hops(
-            headers
-        )
+        hops = _parse_forwarded_hops(_join_header_values(headers, b"forwarded")) or _parse_x_forwarded_hops(headers)
         for hop in reversed(hops):
             if hop.get("proto", "").lower() in _ALLOWED_URL_SCHEMES:
                 scope["scheme"] = hop["proto"].lower()

@@ -37,11 +37,7 @@ class UrlParameters:
         try:
             text = data.decode("utf-8")
             return cls(
-                tuple(
-                    parse_qsl(
-                        text, keep_blank_values=True, errors="strict", max_num_fields=_MAX_PARAMETER_COUNT
-                    )
-                )
+                tuple(parse_qsl(text, keep_blank_values=True, errors="strict", max_num_fields=_MAX_PARAMETER_COUNT))
             )
         except UnicodeDecodeError as error:
             raise MalformedRequest(f"the parameters of {source} are not UTF-8") from error
@@ -61,9 +57,7 @@ class UrlParameters:
         pairs = []
         try:
             for name, _, value in (field.partition(b"=") for field in fields if field):
-                pairs.append(
-                    ((await unquote_in_chunks(name)).decode(), (await unquote_in_chunks(value)).decode())
-                )
+                pairs.append(((await unquote_in_chunks(name)).decode(), (await unquote_in_chunks(value)).decode()))
         except UnicodeDecodeError as error:
             raise MalformedRequest(f"the parameters of {source} are not UTF-8") from error
         return cls(tuple(pairs))
@@ -80,9 +74,7 @@ class UrlParameters:
         """
         values = self.get_all(name)
         if len(values) > 1:
-            raise MalformedRequest(
-                f"the parameter {name} is given {len(values)} times; it is allowed only once"
-            )
+            raise MalformedRequest(f"the parameter {name} is given {len(values)} times; it is allowed only once")
         return values[0] if values else None
 
     def __contains__(self, name: str) -> bool:

@@ -26,7 +26,10 @@ _T = TypeVar("_T")
 
 
 class PendingHttpResponse(NamedTuple, Generic[_T]):
-    """A response that is not ready yet. When `future` is done, `get_response` returns the response or raises an error."""
+    """A response that is not ready yet.
+
+    When `future` is done, `get_response` returns the response or raises an error.
+    """
 
     future: asyncio.Future[Any]
     get_response: Callable[[], _T]
@@ -49,9 +52,9 @@ class FastPathOperation(NamedTuple):
 
     Attributes:
         required_token_scope: The scope that the client needs.
-        execute_request_body: Takes the request body, the client's access, and whether the request may be queued for the core
-            thread. Returns the reply, or None, without having changed any data, if the request needs the general path.
-            Exceptions become error responses.
+        execute_request_body: Takes the request body, the client's access, and whether the request may be queued for the
+            core thread. Returns the reply, or None, without having changed any data, if the request needs the general
+            path. Exceptions become error responses.
     """
 
     required_token_scope: Scope
@@ -61,7 +64,9 @@ class FastPathOperation(NamedTuple):
 
 
 # Takes the request body, the client's address, and whether the request may be queued for the core thread.
-FastPathRequestHandler: TypeAlias = "Callable[[bytes, str | None, bool], EncodedResponse | PendingHttpResponse[EncodedResponse] | FastPathRefusal]"
+FastPathRequestHandler: TypeAlias = (
+    "Callable[[bytes, str | None, bool], EncodedResponse | PendingHttpResponse[EncodedResponse] | FastPathRefusal]"
+)
 
 
 class FastPathApplication(Protocol):

@@ -21,7 +21,10 @@ NOSNIFF_HEADER = ("X-Content-Type-Options", "nosniff")
 JOURNAL_SEQUENCE_HEADER = "Triplewire-Sequence"  # the sequence number of an update's journal record
 IDEMPOTENT_REPLAYED_HEADER = "Idempotent-Replayed"  # marks the response to a repeated request
 _JOURNAL_SEQUENCE_HEADER_FORMAT = f"{JOURNAL_SEQUENCE_HEADER.lower()}: %d\r\n".encode()
-_CORS_EXPOSED_HEADERS = f"Location, Retry-After, Content-Encoding, WWW-Authenticate, {JOURNAL_SEQUENCE_HEADER}, {IDEMPOTENT_REPLAYED_HEADER}"
+_CORS_EXPOSED_HEADERS = (
+    f"Location, Retry-After, Content-Encoding, WWW-Authenticate, {JOURNAL_SEQUENCE_HEADER}, "
+    f"{IDEMPOTENT_REPLAYED_HEADER}"
+)
 JSON_CONTENT_TYPE = "application/json; charset=utf-8"
 _ACCEPT_ENCODING_GZIP_PATTERN = re.compile(
     r"(?:^|,)\s*(?:x-)?(gzip|\*)\s*(?:;\s*q\s*=\s*([0-9.]+))?\s*(?=,|$)", re.IGNORECASE
@@ -78,9 +81,7 @@ def encode_response(request: HttpRequest, reply: UnencodedHttpReply) -> EncodedR
 def _encode_headers(origin: str | None, content_type: str | None, *headers: tuple[str, str]) -> bytes:
     """Encode the header lines of a response. Raise RuntimeError if a value contains a control character."""
     type_header = [("Content-Type", content_type)] if content_type else []
-    return b"".join(
-        map(_encode_header_line, (*type_header, *headers, NOSNIFF_HEADER, *build_cors_headers(origin)))
-    )
+    return b"".join(map(_encode_header_line, (*type_header, *headers, NOSNIFF_HEADER, *build_cors_headers(origin))))
 
 
 def _encode_header_line(header: tuple[str, str]) -> bytes:
@@ -172,7 +173,10 @@ def build_error_headers(error: BrokerError) -> list[tuple[str, str]]:
 
 
 def build_cors_headers(origin: str | None) -> list[tuple[str, str]]:
-    """Return the CORS headers that let a page from `origin` read the response. `origin_check.py` refuses others earlier."""
+    """Return the CORS headers that let a page from `origin` read the response.
+
+    `origin_check.py` refuses others earlier.
+    """
     if origin is None:
         return []
     return [

@@ -140,7 +140,7 @@ class Router:
         quotas: The quotas shared with the other ports. By default, the router has its own.
     """
 
-    def __init__(  # noqa: PLR0913, PLR0917 - one argument for each dependency
+    def __init__(  # noqa: PLR0917 - one argument for each dependency
         self,
         http: HttpConfig,
         limits: LimitsConfig,
@@ -176,9 +176,7 @@ class Router:
             scope: The scope that clients need. If None, any valid token is accepted, and the gate checks the scope.
             with_subpaths: Whether to route all paths below `path` too.
         """
-        route = self._routes[path] = _Route(
-            gate, methods, scope, getattr(gate, "create_fast_path_operation", None)
-        )
+        route = self._routes[path] = _Route(gate, methods, scope, getattr(gate, "create_fast_path_operation", None))
         if with_subpaths:
             self._prefix_routes.append((f"{path}/", route))
 
@@ -196,9 +194,7 @@ class Router:
         )
         try:
             operation = (
-                route.create_fast_path_operation(request)
-                if request.header("content-encoding") is None
-                else None
+                route.create_fast_path_operation(request) if request.header("content-encoding") is None else None
             )
             if operation is None:
                 return None
@@ -319,9 +315,7 @@ async def _fail_on_unexpected_asgi_call(*_: object) -> Any:
 
 async def _send_error(request: HttpRequest, response: HttpResponse, error: Exception) -> None:
     """Send the error response for `error`, or abort the connection if the response has already started."""
-    reply = log_and_build_error_reply(
-        error, request, request.client_access.client_id or request.client_address
-    )
+    reply = log_and_build_error_reply(error, request, request.client_access.client_id or request.client_address)
     if response.has_started:
         request.abort()
     else:

@@ -81,9 +81,7 @@ class OAuthEndpoints:
         # SEPA's Python client confuses the two paths if its first call is a query.
         document = _parse_body_if_registration(body)
         return await (
-            self._issue_token_for_sepa_client(request)
-            if document is None
-            else self._register_client(request, document)
+            self._issue_token_for_sepa_client(request) if document is None else self._register_client(request, document)
         )
 
     async def _issue_rfc6749_token(self, request: Request, form: UrlParameters) -> Response:
@@ -97,18 +95,14 @@ class OAuthEndpoints:
                 f"grant_type must be {CLIENT_CREDENTIALS_GRANT_TYPE}: there is no other",
                 code="unsupported_grant_type",
             )
-        return build_token_response(
-            await self._authorization_server.issue_token(login, requested_scopes), 200
-        )
+        return build_token_response(await self._authorization_server.issue_token(login, requested_scopes), 200)
 
     async def _issue_token_for_sepa_client(self, request: Request) -> Response:
         login = await self._authorization_server.authenticate(
             parse_basic_credentials(request), _get_client_address(request)
         )
         if login is None:
-            raise RequestError(
-                "the client is not registered, or its secret is wrong", code="unauthorized_client"
-            )
+            raise RequestError("the client is not registered, or its secret is wrong", code="unauthorized_client")
         return build_token_response(await self._authorization_server.issue_token(login), 201)
 
     async def revoke(self, request: Request) -> Response:
@@ -208,9 +202,7 @@ def has_form_body(request: Request) -> bool:
     """
     accept = request.headers.get("accept", "*/*").lower()
     if not any(media_range in accept for media_range in ("json", "*/*", "application/*")) and accept.strip():
-        raise RequestError(
-            "the response is application/json, which Accept does not name", code="accept_error"
-        )
+        raise RequestError("the response is application/json, which Accept does not name", code="accept_error")
     media_type = bare_media_type(request.headers.get("content-type"))
     if media_type == FORM_MEDIA_TYPE:
         return True
@@ -237,9 +229,7 @@ def _decode_json(body: bytes) -> Any:
         return json.loads(body.decode("utf-8-sig"))
     # Python's parser raises RecursionError after some hundred levels of nesting.
     except (ValueError, RecursionError) as error:
-        raise RequestError(
-            "the body is not JSON, or nested too deep", code="invalid_client_metadata"
-        ) from error
+        raise RequestError("the body is not JSON, or nested too deep", code="invalid_client_metadata") from error
 
 
 def parse_form_body(body: bytes) -> UrlParameters:
@@ -292,9 +282,7 @@ def parse_basic_credentials(request: Request) -> list[tuple[str, str]]:
         raise _unauthorized_error("the credentials are not UTF-8 in base64", "invalid_request") from error
     client_id, colon, secret = text.rpartition(":")
     if not colon:
-        raise _unauthorized_error(
-            "the credentials have no colon between client_id and secret", "invalid_client"
-        )
+        raise _unauthorized_error("the credentials have no colon between client_id and secret", "invalid_client")
     candidates = [(client_id, secret)]
     if "%" in text or "+" in text:
         candidates.append((unquote_plus(client_id), unquote_plus(secret)))

@@ -32,7 +32,7 @@ def build_json_response(
 
 
 def build_token_response(grant: TokenGrantResult, status: int) -> Response:
-    """Build a response that has the token both at the top level (RFC 6749, 5.1) and under `token`, for SEPA's clients."""
+    """Build a response with the token both at the top level (RFC 6749, 5.1) and under `token`, for SEPA's clients."""
     token_fields = {
         "access_token": grant.issued_token.token,
         "token_type": "bearer",

@@ -80,9 +80,7 @@ class OAuthAdministration:
             self._server_components.client_database.list_clients, after, _CLIENTS_PER_PAGE
         )
         next_cursor = clients[-1].client_id if len(clients) == _CLIENTS_PER_PAGE else None
-        return build_json_response(
-            {"clients": [_describe_client(client) for client in clients], "next": next_cursor}
-        )
+        return build_json_response({"clients": [_describe_client(client) for client in clients], "next": next_cursor})
 
     async def revoke(self, request: Request) -> Response:
         """Revoke a client and its tokens, or only the token `jti`. With `readmit=true`, it may register again."""
@@ -103,9 +101,7 @@ class OAuthAdministration:
     async def rotate(self, request: Request) -> Response:
         """Start signing with a new key. The old keys remain valid until the tokens that they signed have expired."""
         administrator = require_token_scope(request.scope, Scope.ADMIN).client_id
-        key = await self._authorization_server.change_thread_pool.run(
-            self._server_components.signing_key_store.rotate
-        )
+        key = await self._authorization_server.change_thread_pool.run(self._server_components.signing_key_store.rotate)
         log.info("%r rotated the signing key: %s", administrator, key.kid)
         return build_json_response({"kid": key.kid}, 201)
 
@@ -198,15 +194,11 @@ def create_oauth_routes(server: AuthorizationServer, paths: PathsConfig) -> APIR
         endpoints.token,
         _OPENAPI_FORM_REQUEST_BODY | _OPENAPI_ANY_JSON_REQUEST_BODY,
     )
-    _add_route_also_under_secure_path(
-        router, paths.revoke, "POST", endpoints.revoke, _OPENAPI_FORM_REQUEST_BODY
-    )
+    _add_route_also_under_secure_path(router, paths.revoke, "POST", endpoints.revoke, _OPENAPI_FORM_REQUEST_BODY)
     _add_route_also_under_secure_path(router, paths.keys, "GET", metadata.keys)
     _add_route_also_under_secure_path(router, f"{paths.keys}/rotate", "POST", administration.rotate)
     _add_route_also_under_secure_path(router, paths.clients, "GET", administration.list)
-    _add_route_also_under_secure_path(
-        router, f"{paths.clients}/{{client_id:path}}", "DELETE", administration.revoke
-    )
+    _add_route_also_under_secure_path(router, f"{paths.clients}/{{client_id:path}}", "DELETE", administration.revoke)
     issuer_path = urlsplit(server.components.issuer).path.rstrip("/")
     for path in sorted(
         {
@@ -232,7 +224,7 @@ def _add_route_also_under_secure_path(
     _add_route(router, _SECURE_URL_PATH_PREFIX + path, method, handler, is_documented=False)
 
 
-def _add_route(  # noqa: PLR0913 - one argument for each property of a route
+def _add_route(
     router: APIRouter,
     path: str,
     method: str,

@@ -1,4 +1,4 @@
-"""The logic of the authorization server: it registers and authenticates clients, and issues and revokes their tokens."""
+"""The authorization server, which registers and authenticates clients, and issues and revokes their tokens."""
 
 from __future__ import annotations
 
@@ -23,7 +23,8 @@ P = ParamSpec("P")
 R = TypeVar("R")
 log = logging.getLogger("triplewire.gates.oauth")
 
-# Hashing a secret takes 20 MiB and 30 ms. Two threads leave capacity for other work, and a full queue takes two seconds.
+# Hashing a secret takes 20 MiB and 30 ms. Two threads leave capacity for other work, and a full queue takes two
+# seconds.
 _SECRET_HASHING_THREAD_COUNT = 2
 _MAX_QUEUED_SECRET_HASHES = 100
 _MAX_WAITING_DATABASE_CALLS = 1000
@@ -211,9 +212,7 @@ class AuthorizationServer:
         log.info("client %r registered from %s", identity, address)
         return identity, secret
 
-    async def authenticate(
-        self, candidates: list[tuple[str, str]], address: str
-    ) -> AuthenticatedClient | None:
+    async def authenticate(self, candidates: list[tuple[str, str]], address: str) -> AuthenticatedClient | None:
         """Verify a client's ID and secret, and return the client, or None if they are wrong.
 
         `candidates` are the possible decodings of the credentials, as pairs of client_id and secret.
@@ -256,9 +255,7 @@ class AuthorizationServer:
         Choosing one pair means that only one secret has to be hashed.
         """
         for client_id, secret in candidates:
-            client = await self.database_thread_pool.run(
-                self.components.client_database.find_active_client, client_id
-            )
+            client = await self.database_thread_pool.run(self.components.client_database.find_active_client, client_id)
             if client is not None or self.components.registration_policy.is_test_client(client_id):
                 return client, client_id, secret
         return None, *candidates[0]
@@ -306,9 +303,7 @@ class AuthorizationServer:
 
     async def revoke_token_by_id(self, client_id: str, jti: str, expires: float) -> None:
         """Revoke the token with the ID `jti`, which would otherwise be valid until `expires`."""
-        await self.change_thread_pool.run(
-            self.components.client_database.revoke_token, client_id, jti, expires
-        )
+        await self.change_thread_pool.run(self.components.client_database.revoke_token, client_id, jti, expires)
         log.info("token %.100r of client %r is revoked", jti, client_id)
         self.components.on_revocation()
 
@@ -318,9 +313,7 @@ class AuthorizationServer:
         Raises:
             NotFound: The client does not exist.
         """
-        await self.change_thread_pool.run(
-            self.components.client_database.revoke_client, client_id, readmit=readmit
-        )
+        await self.change_thread_pool.run(self.components.client_database.revoke_client, client_id, readmit=readmit)
         self.components.secret_hasher.evict_cached_verification(client_id)
         log.info("client %r is revoked", client_id)
         self.components.on_revocation()

@@ -45,9 +45,7 @@ _EVENT_STORAGE_TIMEOUT_S = 5.0  # for storing received events, before the stream
 class Replicator(Protocol):
     """Interface of the node that exchanges a stream's events with other nodes. All calls run on the event loop."""
 
-    def add_stream(
-        self, stream: str, sink: EventSink, checkpoints: PublisherChainCheckpoints | None = None
-    ) -> None:
+    def add_stream(self, stream: str, sink: EventSink, checkpoints: PublisherChainCheckpoints | None = None) -> None:
         """Register a local stream. Other nodes' events go to `sink`; a persistent stream passes its `checkpoints`."""
 
     async def remove_stream(self, stream: str) -> None:
@@ -65,7 +63,7 @@ class Replicator(Protocol):
         """
 
     def is_stream_available(self, stream: str) -> bool:
-        """Return whether the stream is replicated here, and not cut off from the other relays for over `relay.dial_s`."""
+        """Return whether the stream is replicated here, and not cut off from other relays for over `relay.dial_s`."""
 
     async def publish_events(self, stream: str, events: Sequence[Item]) -> None:
         """Send events to the other relays that carry the stream, and return once they have been sent.
@@ -89,7 +87,10 @@ class ReplicatedEventCounts:
 
 @dataclass(slots=True)
 class _PendingPublish:
-    """The numbers of locally published events that are still to be sent. `send_result_future` resolves to an error or None."""
+    """The numbers of locally published events that are still to be sent.
+
+    `send_result_future` resolves to an error or None.
+    """
 
     first_event_number: int
     last_event_number: int
@@ -206,7 +207,7 @@ class ReplicatedStreamFeed(FeedWrapper):
             self._checkpoints.stop_updating()  # It is unknown whether the events were stored.
 
     async def close(self) -> None:
-        """Stop accepting events, wait briefly for the accepted ones to be sent, and leave the stream's relay network."""
+        """Stop accepting events, wait briefly for the accepted ones to be sent, and leave the relay network."""
         if self._is_closing:
             return
         self._is_closing = True
@@ -239,9 +240,7 @@ class ReplicatedStreamFeed(FeedWrapper):
         if events:
             self._start_send_task(events, sent_futures)
 
-    def _start_send_task(
-        self, events: list[Item], sent_futures: list[asyncio.Future[BrokerError | None]]
-    ) -> None:
+    def _start_send_task(self, events: list[Item], sent_futures: list[asyncio.Future[BrokerError | None]]) -> None:
         """Send events in a task of their own, so that they are sent even if the publisher's request is cancelled."""
         task = asyncio.get_running_loop().create_task(self._send_or_schedule_retry(events, sent_futures))
         self._send_tasks.add(task)
@@ -294,12 +293,10 @@ class ReplicatedStreamFeed(FeedWrapper):
 
     def _raise_if_events_unsent(self) -> None:
         if self._unsent_events:
-            raise Overloaded(
-                f"{len(self._unsent_events)} events of {self.name} have not been sent to the overlay yet"
-            )
+            raise Overloaded(f"{len(self._unsent_events)} events of {self.name} have not been sent to the overlay yet")
 
     def _find_entries_from_before_restart(self, events: Sequence[Item]) -> list[StreamEntry]:
-        """Return the stored copies of those `events` that the stream accepted before a restart and may never have sent."""
+        """Return the stored copies of those `events` that were accepted before a restart and perhaps never sent."""
         if not self._last_event_number_before_restart:
             return []
         history = self._wrapped_feed.history
@@ -338,11 +335,7 @@ def replicate_stream(
     checkpoints = None
     if folder is not None:
         path = folder / f"{stream.name}.places"
-        checkpoints = PublisherChainCheckpoints(
-            path, stream.source_id, stream.history.last_event_number, config.chains
-        )
-    overlay_feed = ReplicatedStreamFeed(
-        feed, replicator, checkpoints=checkpoints, store_timeout_s=config.dial_s
-    )
+        checkpoints = PublisherChainCheckpoints(path, stream.source_id, stream.history.last_event_number, config.chains)
+    overlay_feed = ReplicatedStreamFeed(feed, replicator, checkpoints=checkpoints, store_timeout_s=config.dial_s)
     stream.are_other_relays_reachable = overlay_feed.is_available
     return overlay_feed

@@ -48,11 +48,7 @@ class QueryAndUpdateGate:
             return self._update_gate.create_fast_path_operation(request)
         if request.method == "POST" and request.media_type == FORM_MEDIA_TYPE:
             return None
-        return (
-            None
-            if "update" in request.url_parameters()
-            else self._query_gate.create_fast_path_operation(request)
-        )
+        return None if "update" in request.url_parameters() else self._query_gate.create_fast_path_operation(request)
 
     async def _serve_form_post(self, request: HttpRequest, response: HttpResponse) -> None:
         form = await request.read_form()
@@ -61,6 +57,4 @@ class QueryAndUpdateGate:
         if "update" in form:
             await self._update_gate.serve_form_post(form, request, response)
         else:
-            await self._query_gate.serve_query(
-                request, response, query_from_parameters(form, request.client_access)
-            )
+            await self._query_gate.serve_query(request, response, query_from_parameters(form, request.client_access))

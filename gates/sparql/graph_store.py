@@ -72,12 +72,8 @@ class GraphStoreGate:
             BrokerError: The request failed before the response started. No data has changed.
         """
         if request.method not in METHODS:
-            raise MethodNotAllowed(
-                f"{request.method} is not a method of the Graph Store Protocol", allow=METHODS
-            )
-        request.client_access.require_scope(
-            Scope.QUERY if request.method in {"GET", "HEAD"} else Scope.UPDATE
-        )
+            raise MethodNotAllowed(f"{request.method} is not a method of the Graph Store Protocol", allow=METHODS)
+        request.client_access.require_scope(Scope.QUERY if request.method in {"GET", "HEAD"} else Scope.UPDATE)
         names_graph, graph = self._identify_target_graph(request)
         if request.method in {"GET", "HEAD"}:
             if names_graph:
@@ -99,7 +95,7 @@ class GraphStoreGate:
             await self._store_uploaded_rdf(request, response, graph, names_graph=names_graph)
 
     def _identify_target_graph(self, request: HttpRequest) -> tuple[bool, str | None]:
-        """Return whether the request names a graph, and its IRI or None for the default graph (Graph Store Protocol, 4)."""
+        """Return whether the request names a graph, and its IRI or None for the default (Graph Store Protocol, 4)."""
         parameters = request.url_parameters()
         graph, is_default = parameters.get_single("graph"), "default" in parameters
         if graph is not None and is_default:
@@ -123,9 +119,7 @@ class GraphStoreGate:
             if not await self._scheduler.check_graph_exists(graph):
                 raise GraphNotFound(f"there is no graph <{graph:.200}>")
             sparql = f"CONSTRUCT {{ ?s ?p ?o }} WHERE {{ GRAPH <{graph}> {{ ?s ?p ?o }} }}"
-        await self._query_gate.serve_query(
-            request, response, Query(sparql, readable_graphs=rights.readable_graphs)
-        )
+        await self._query_gate.serve_query(request, response, Query(sparql, readable_graphs=rights.readable_graphs))
 
     async def _store_uploaded_rdf(
         self, request: HttpRequest, response: HttpResponse, graph: str | None, *, names_graph: bool
@@ -133,9 +127,7 @@ class GraphStoreGate:
         edit, rights = GraphStoreOperation(request.method), request.client_access.rights
         target = f"graph {graph or ''}" if names_graph else "store"
         if not names_graph and request.media_type in _DATASET_MEDIA_TYPES:
-            quads, fingerprint = await self._read_rdf_body_and_fingerprint(
-                request, target, request.url, to_nquads
-            )
+            quads, fingerprint = await self._read_rdf_body_and_fingerprint(request, target, request.url, to_nquads)
             await self._apply_write(
                 GraphStoreWrite(edit, None, quads, rights, is_whole_dataset=True),
                 fingerprint,
@@ -154,9 +146,7 @@ class GraphStoreGate:
             request, target, graph or request.url, to_ntriples
         )
         write = GraphStoreWrite(edit, graph, triples, rights)
-        await self._apply_write(
-            write, fingerprint, request, response, location=None if names_graph else graph
-        )
+        await self._apply_write(write, fingerprint, request, response, location=None if names_graph else graph)
 
     async def _drop_graph(self, request: HttpRequest, response: HttpResponse, graph: str | None) -> None:
         rights = request.client_access.rights

@@ -68,7 +68,8 @@ def read_idempotency_key(request: HttpRequest) -> RequestIdempotencyKey | None:
         text = _BACKSLASH_ESCAPE_PATTERN.sub(r"\1", string[1])
     if not (0 < len(text) <= MAX_KEY_CHARS and text.isascii() and text.isprintable()):
         raise MalformedRequest(
-            f"the {KEY_HEADER} must have 1 to {MAX_KEY_CHARS} printable ASCII characters, as a UUID has, not {value!r:.100}"
+            f"the {KEY_HEADER} must have 1 to {MAX_KEY_CHARS} printable ASCII characters, as a UUID has, "
+            f"not {value!r:.100}"
         )
     forwarded = request.header("triplewire-forwarded-key")
     if forwarded is None:

@@ -167,16 +167,12 @@ class QueryGate:
             request, self._scheduler.query(query, choose_format, compress=compress)
         )
         try:
-            await self._send_results(
-                request, response, results if convert_tsv is None else convert_tsv(results)
-            )
+            await self._send_results(request, response, results if convert_tsv is None else convert_tsv(results))
         finally:
             results.close()
         log_request(_SUCCESS_LOG_FORMAT, (time.perf_counter() - started_at) * 1e3)
 
-    async def _send_results(
-        self, request: HttpRequest, response: HttpResponse, results: QueryResponseBody
-    ) -> None:
+    async def _send_results(self, request: HttpRequest, response: HttpResponse, results: QueryResponseBody) -> None:
         assert results.response_format is not None
         content_type = results.response_format.content_type
         complete_body = results.body_if_complete
@@ -292,7 +288,8 @@ async def read_query(request: HttpRequest) -> Query:
     if request.media_type == FORM_MEDIA_TYPE:
         return query_from_parameters(await request.read_form(), request.client_access)
     raise UnsupportedMediaType(
-        f"a query is posted as {SPARQL_QUERY_MEDIA_TYPE} or {FORM_MEDIA_TYPE}, not as {request.media_type or 'nothing'!s:.100}"
+        f"a query is posted as {SPARQL_QUERY_MEDIA_TYPE} or {FORM_MEDIA_TYPE}, "
+        f"not as {request.media_type or 'nothing'!s:.100}"
     )
 
 
@@ -339,9 +336,7 @@ def build_service_description(endpoint: str, languages: tuple[str, ...]) -> list
         Triple(service, _service_description_iri("supportedLanguage"), _service_description_iri(language))
         for language in languages
     ]
-    triples.append(
-        Triple(service, _service_description_iri("feature"), _service_description_iri("EmptyGraphs"))
-    )
+    triples.append(Triple(service, _service_description_iri("feature"), _service_description_iri("EmptyGraphs")))
     for name in _ADVERTISED_RESULT_FORMATS:
         format_ = NamedNode(_SERVICE_DESCRIPTION_PREFIXES["formats"] + name)
         triples.append(Triple(service, _service_description_iri("resultFormat"), format_))
@@ -355,9 +350,7 @@ def asks_for_service_description(request: HttpRequest) -> bool:
     return request.method in {"GET", "HEAD"} and not request.url_parameters().pairs
 
 
-async def send_service_description(
-    request: HttpRequest, response: HttpResponse, *, accepts_updates: bool
-) -> None:
+async def send_service_description(request: HttpRequest, response: HttpResponse, *, accepts_updates: bool) -> None:
     """Send the service description as RDF. `accepts_updates` says whether this path also accepts updates.
 
     Raises:

@@ -1,4 +1,7 @@
-"""The log line of each query and update. Lines are buffered briefly and written together, which saves processor time."""
+"""The log line of each query and update.
+
+Lines are buffered briefly and written together, which saves processor time.
+"""
 
 from __future__ import annotations
 

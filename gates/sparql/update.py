@@ -30,9 +30,7 @@ METHODS = ("POST", "OPTIONS")
 # `isJson` is spelled as in SEPA's engine. SEPA's clients only check the status.
 _SUCCESS_RESPONSE_BODY = b'{"response": {"body": "Update done", "isJson": false}}'
 _REPEATED_REQUEST_RESPONSE_BODY = b'{"response": {"body": "Update done", "isJson": false}, "replayed": true}'
-_SUCCESS_BODY_WITH_NOTIFIED_COUNT = (
-    b'{"response": {"body": "Update done, %d notifications", "isJson": false}}'
-)
+_SUCCESS_BODY_WITH_NOTIFIED_COUNT = b'{"response": {"body": "Update done, %d notifications", "isJson": false}}'
 
 
 class WriteExecutor(Protocol):
@@ -56,9 +54,7 @@ class UpdateGate:
         """
         await self._apply_update(await read_update(request), request, response)
 
-    async def serve_form_post(
-        self, form: UrlParameters, request: HttpRequest, response: HttpResponse
-    ) -> None:
+    async def serve_form_post(self, form: UrlParameters, request: HttpRequest, response: HttpResponse) -> None:
         """Apply the update in a form that has already been read, and respond like `serve`."""
         await self._apply_update(update_from_form(form, request.client_access), request, response)
 
@@ -102,9 +98,7 @@ class UpdateGate:
             outcome = scheduler.enqueue_update(update)
             return PendingHttpResponse(
                 outcome,
-                lambda: _build_response(
-                    outcome.result(), access.rights.readable_graphs, encode_quads, started_at
-                ),
+                lambda: _build_response(outcome.result(), access.rights.readable_graphs, encode_quads, started_at),
             )
 
         return FastPathOperation(Scope.UPDATE, execute)

@@ -81,9 +81,7 @@ class ServerSentEventsGate:
             raise MethodNotAllowed(f"{request.method} is not allowed for a subscription", allow=METHODS)
         accept = request.header("accept") or ""
         if not any(bare_media_type(part) == EVENT_STREAM_MEDIA_TYPE for part in accept.split(",")):
-            raise NotAcceptable(
-                "subscribe here with a WebSocket, or with Accept: text/event-stream and ?query=..."
-            )
+            raise NotAcceptable("subscribe here with a WebSocket, or with Accept: text/event-stream and ?query=...")
         request.client_access.require_scope(Scope.SUBSCRIBE)
         query = await read_query(request)
         with request.reserve_client_quota("subscriptions"):
@@ -104,9 +102,7 @@ class ServerSentEventsGate:
             if not await self._await_initial_results(subscribe, request):
                 return
             log.info("subscriber %d opened", subscriber)
-            await response.start_streaming(
-                200, f"{EVENT_STREAM_MEDIA_TYPE}; charset=utf-8", _NO_BUFFERING_HEADERS
-            )
+            await response.start_streaming(200, f"{EVENT_STREAM_MEDIA_TYPE}; charset=utf-8", _NO_BUFFERING_HEADERS)
             registry_entry = SubscriberConnection(
                 subscriber,
                 "events",
@@ -128,7 +124,10 @@ class ServerSentEventsGate:
             log.info("subscriber %d closed", subscriber)
 
     async def _await_initial_results(self, subscribe: SubscribeRequest, request: HttpRequest) -> bool:
-        """Submit the subscribe request and wait for its initial results. Return False if the client disconnects first."""
+        """Submit the subscribe request and wait for its initial results.
+
+        Return False if the client disconnects first.
+        """
         subscribe_task = asyncio.ensure_future(self._scheduler.submit(subscribe))
         disconnect_task = asyncio.create_task(request.wait_for_disconnect())
         try:

@@ -111,9 +111,7 @@ class RemoteQuotaAccounts(QuotaAccounts):
 
     def acquire_resource(self, key: QuotaUsageKey) -> Awaitable[None] | None:
         """Ask the main process to count one open socket or subscription."""
-        return (
-            self._main_process_calls.call(AcquireQuotaCall(*key)) if self.has_limits_for(*key[1:]) else None
-        )
+        return self._main_process_calls.call(AcquireQuotaCall(*key)) if self.has_limits_for(*key[1:]) else None
 
     def release_resource(self, key: QuotaUsageKey) -> None:
         """Report a closed socket or subscription to the main process."""

@@ -96,7 +96,10 @@ class StreamAdministration:
         )
 
     async def add(self, request: Request) -> Response:
-        """Create a stream that exists until the broker stops. The body has `name` and the settings of [streams.NAME]."""
+        """Create a stream that exists until the broker stops.
+
+        The body has `name` and the settings of [streams.NAME].
+        """
         access = require_token_scope(request.scope, Scope.ADMIN)
         body = await read_starlette_body(request, _MAX_STREAM_DEFINITION_BYTES, self._body_timeout_s)
         name, config = _parse_stream_definition(body.decode("utf-8", "replace"))

@@ -230,7 +230,7 @@ class WorkerChannel(asyncio.Protocol):
         """Store the transport of the new connection."""
         self._transport = cast("asyncio.Transport", transport)
 
-    def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - the cause does not matter
+    def connection_lost(self, exc: Exception | None) -> None:
         """Report that the connection was closed by either end."""
         self._transport = None
         self._on_connection_lost()

@@ -47,7 +47,10 @@ _WEBSOCKET_DCAT_DISTRIBUTIONS = (
     ("stream", "application/x-ldjson", "WebSocket text messages with one JSON object per line"),
     ("stream", _ZTREAMY_MEDIA_TYPE, "binary WebSocket messages, with the subprotocol ztreamy-stream"),
 )
-_PAGE_CSS = "body{font:1rem/1.5 system-ui;margin:2rem auto;max-width:60rem;padding:0 1rem}table{border-collapse:collapse}td,th{text-align:left;padding:.2rem 1rem .2rem 0}"
+_PAGE_CSS = (
+    "body{font:1rem/1.5 system-ui;margin:2rem auto;max-width:60rem;padding:0 1rem}table{border-collapse:collapse}td,"
+    "th{text-align:left;padding:.2rem 1rem .2rem 0}"
+)
 # Allows the page's own style sheet and nothing else.
 _CONTENT_SECURITY_POLICY = (
     "default-src 'none'; base-uri 'none'; form-action 'none'; style-src 'sha256-"
@@ -97,9 +100,7 @@ class StreamListRenderer:
                 for summary in summaries
             ],
         }
-        return json.dumps(document, ensure_ascii=False, indent=1).encode(
-            "utf-8", "replace"
-        ), JSON_LD_MEDIA_TYPE
+        return json.dumps(document, ensure_ascii=False, indent=1).encode("utf-8", "replace"), JSON_LD_MEDIA_TYPE
 
     def _build_tracker_url_property(self, name: str) -> dict[str, Any]:
         """Return the JSON-LD property with a stream's URL at each tracker (a server that redirects clients to relays).
@@ -108,11 +109,7 @@ class StreamListRenderer:
         """
         if not (self._tracker_urls and self._feeds_by_stream_name[name].config.overlay):
             return {}
-        return {
-            "tw:tracker": [
-                {"@id": f"{url.rstrip('/')}/#{quote(name, safe='')}"} for url in self._tracker_urls
-            ]
-        }
+        return {"tw:tracker": [{"@id": f"{url.rstrip('/')}/#{quote(name, safe='')}"} for url in self._tracker_urls]}
 
     def _get_stream_summary(self, feed: Feed) -> dict[str, Any]:
         now = self._clock()
@@ -157,15 +154,10 @@ def _build_dcat_dataset(base_url: str, summary: dict[str, Any]) -> dict[str, Any
         "tw:itemsPerSecond": summary["rate"],
         "tw:itemsKept": summary["kept"],
         "tw:window": {"tw:leastSeconds": summary["window_s"][0], "tw:mostSeconds": summary["window_s"][1]},
-        "sosa:madeBySensor": [
-            {"@type": "sosa:Sensor", "dct:identifier": source} for source in summary["sources"]
-        ],
+        "sosa:madeBySensor": [{"@type": "sosa:Sensor", "dct:identifier": source} for source in summary["sources"]],
         "tw:sensorsNotListed": summary["more_sources"],
         "dcat:distribution": [
-            *(
-                _build_dcat_distribution(stream_url, *distribution)
-                for distribution in _HTTP_DCAT_DISTRIBUTIONS
-            ),
+            *(_build_dcat_distribution(stream_url, *distribution) for distribution in _HTTP_DCAT_DISTRIBUTIONS),
             # ws: for http:, and wss: for https:
             *(
                 _build_dcat_distribution(f"ws{stream_url.removeprefix('http')}", *distribution)
@@ -221,5 +213,6 @@ def _render_stream_table_row(base_url: str, summary: dict[str, Any]) -> str:
     link = f"{escape(base_url)}/{quote(summary['name'])}/long-polling?past-events-limit=25&amp;non-blocking=1"
     return (
         f"<tr><td><a href='{link}'>{escape(summary['title'])}</a><td>{escape(summary['kind'])}<td>{summary['rate']}"
-        f"<td>{summary['kept']}<td>{newest}<td>{sources}{f' and {unlisted_count} more' if unlisted_count > 0 else ''}</tr>"
+        f"<td>{summary['kept']}<td>{newest}<td>{sources}"
+        f"{f' and {unlisted_count} more' if unlisted_count > 0 else ''}</tr>"
     )

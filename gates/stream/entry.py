@@ -44,7 +44,7 @@ class StreamEntryBatch:
 
     @cached_property
     def ztreamy_format_bytes(self) -> bytes:
-        """The events in the native format of the Ztreamy protocol (headers and body), concatenated without separators."""
+        """The events in Ztreamy's native format (headers and body), concatenated without separators."""
         return b"".join([encode_event(entry.event) for entry in self.entries])
 
     @cached_property
@@ -58,7 +58,10 @@ class StreamEntryBatch:
         return {}
 
     def slice_after_event_number(self, number: int) -> StreamEntryBatch:
-        """Return a batch of the events whose number is greater than `number`. It may be empty, or be this same batch."""
+        """Return a batch of the events whose number is greater than `number`.
+
+        It may be empty, or be this same batch.
+        """
         if not self.entries or self.first_event_number > number:
             return self
         return StreamEntryBatch(

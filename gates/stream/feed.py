@@ -3,9 +3,9 @@
 A feed is a stream in this process, a worker's copy of one, or a filtered view of one.
 
 **A consumer joins without gaps or duplicates** within one iteration of the event loop. It is sent
-`history.replay` up to `last_sent_event_number`, and then the part of each batch beyond that (`StreamFanout.add_consumer`). A
-consumer without a `last-seen` ID or a limit receives only whole batches. A consumer that has already seen a pending
-event on /priority receives one partial batch.
+`history.replay` up to `last_sent_event_number`, and then the part of each batch beyond that
+(`StreamFanout.add_consumer`). A consumer without a `last-seen` ID or a limit receives only whole batches. A consumer
+that has already seen a pending event on /priority receives one partial batch.
 
 An implementation must add an entry to `history` when it is accepted, not when it is sent, and must keep
 `last_sent_event_number` at the end of the last batch.
@@ -63,7 +63,7 @@ class Feed(Protocol):
 
     @property
     def is_cut_off_from_relays(self) -> bool:
-        """Whether the other brokers that relay the stream have been unreachable for so long that consumers should leave."""
+        """Whether the stream's other relays have been unreachable for so long that consumers should leave."""
 
     @property
     def closed(self) -> bool:
@@ -129,7 +129,10 @@ class FeedWrapper:
         return self._wrapped_feed.closed
 
     def add_batch_listener(self, on_batch: Callable[[StreamEntryBatch], None]) -> Callable[[], None]:
-        """Call `on_batch` with each batch of the wrapped stream's events. Return a function that removes the listener."""
+        """Call `on_batch` with each batch of the wrapped stream's events.
+
+        Return a function that removes the listener.
+        """
         return self._wrapped_feed.add_batch_listener(on_batch)
 
     def add_event_listener(self, on_entries: Callable[[StreamEntryBatch], None]) -> Callable[[], None]:
@@ -145,7 +148,7 @@ class FeedWrapper:
         self._wrapped_feed.adjust_consumer_count(delta)
 
     def record_batch_send_duration(self, seconds: float) -> None:
-        """Tell the wrapped stream how long writing a batch to consumers took, so that it can adapt its batching delay."""
+        """Tell the wrapped stream how long writing a batch to consumers took, so that it adapts its batching delay."""
         self._wrapped_feed.record_batch_send_duration(seconds)
 
     async def publish(self, events: Sequence[Item], publisher: str) -> PublishEventsResult:
@@ -156,7 +159,7 @@ class FeedWrapper:
 class ReadOnlyDerivedFeed(FeedWrapper):
     """A read-only stream whose events come from a source such as a join, a filter, a relay or a subscription."""
 
-    async def publish(self, events: Sequence[Item], publisher: str) -> PublishEventsResult:  # noqa: ARG002 - signature of `Feed.publish`
+    async def publish(self, events: Sequence[Item], publisher: str) -> PublishEventsResult:
         """Reject the events, because clients cannot publish to a derived stream.
 
         Raises:

@@ -47,9 +47,7 @@ def _encode_sse_event(event: Item) -> bytes:
     return b"id: %b\ndata: %b\n\n" % (event.event_id.encode(), encode_event_as_json(event))
 
 
-ZTREAMY_WIRE_FORMAT: Final = StreamFormat(
-    "application/ztreamy-stream", lambda batch: batch.ztreamy_format_bytes
-)
+ZTREAMY_WIRE_FORMAT: Final = StreamFormat("application/ztreamy-stream", lambda batch: batch.ztreamy_format_bytes)
 LDJSON_FORMAT: Final = StreamFormat("application/x-ldjson", lambda batch: batch.ldjson_bytes)
 # Browsers always accept deflate.
 SSE_FORMAT: Final = StreamFormat("text/event-stream", _encode_sse_batch, ignores_accept_encoding=True)
@@ -99,9 +97,7 @@ def _encode_websocket_batch(
         return heartbeat_frame
     data = encode_batch(batch if not heartbeat_frame else StreamEntryBatch(batch.stream_name, entries))
     messages = (
-        [data]
-        if len(data) <= MAX_WEBSOCKET_MESSAGE_BYTES
-        else _pack_events_into_messages(map(encode_entry, entries))
+        [data] if len(data) <= MAX_WEBSOCKET_MESSAGE_BYTES else _pack_events_into_messages(map(encode_entry, entries))
     )
     return b"".join([*(encode_websocket_frame(opcode, message) for message in messages), heartbeat_frame])
 

@@ -152,19 +152,14 @@ class StreamHub:
         self._is_closed = True
         streams, self._streams_by_name = self._streams_by_name, {}
         for managed in streams.values():  # Derived streams come later, so they receive the last events.
-            if (
-                isinstance(managed.event_source, MergedStreamsSource)
-                and managed.event_source_task is not None
-            ):
+            if isinstance(managed.event_source, MergedStreamsSource) and managed.event_source_task is not None:
                 await asyncio.wait([managed.event_source_task], timeout=_SHUTDOWN_DRAIN_TIMEOUT_S)
             await _close_stream(managed)
         self.feeds_by_stream_name.clear()
 
     def health(self) -> dict[str, Any]:
         """Return the metrics for /health, in total and for each stream."""
-        stream_health = {
-            name: _build_stream_health_metrics(managed) for name, managed in self._streams_by_name.items()
-        }
+        stream_health = {name: _build_stream_health_metrics(managed) for name, managed in self._streams_by_name.items()}
         return {
             **sum_stream_counts([managed.stream for managed in self._streams_by_name.values()]),
             **{
@@ -172,20 +167,17 @@ class StreamHub:
                 for name in _STORE_SINK_METRIC_NAMES
             },
             "not_kept": sum(
-                bool(managed.stream.history.last_persistence_error)
-                for managed in self._streams_by_name.values()
+                bool(managed.stream.history.last_persistence_error) for managed in self._streams_by_name.values()
             ),
             "of": stream_health,
         }
 
     def describe_first_failing_stream(self) -> str:
-        """Return "name: reason" for the first stream that cannot persist or fetch its events, or "" if all are healthy."""
+        """Return "name: reason" for the first stream that cannot persist or fetch its events, or "" if none."""
         for name, managed in self._streams_by_name.items():
             source = managed.event_source
             # Only a source that reads from outside the hub can be unavailable.
-            source_error = (
-                "" if source is None or isinstance(source, MergedStreamsSource) else source.last_error
-            )
+            source_error = "" if source is None or isinstance(source, MergedStreamsSource) else source.last_error
             reason = managed.stream.history.last_persistence_error or source_error
             if reason:
                 return f"{name}: {reason}"
@@ -202,9 +194,7 @@ class StreamHub:
                 f"streams.{name}.url: a stream elsewhere can be added at run time only with authentication"
             )
         if config.kind == "none" or len(self._streams_by_name) >= self._config.stream.streams:
-            raise ConfigError(
-                f"streams.{name}: there are {len(self._streams_by_name)} streams (stream.streams)"
-            )
+            raise ConfigError(f"streams.{name}: there are {len(self._streams_by_name)} streams (stream.streams)")
 
     def _create_stream(self, name: str, config: StreamConfig) -> None:
         create_source = self._build_event_source_factory(name, config)
@@ -224,16 +214,10 @@ class StreamHub:
             checkpoint = None
             if folder is not None:
                 owner = f"{stream.source_id} {config.store_graph}"
-                checkpoint = StoredEventsCheckpoint(
-                    folder / f"{name}.stored", owner, stream.history.last_event_number
-                )
+                checkpoint = StoredEventsCheckpoint(folder / f"{name}.stored", owner, stream.history.last_event_number)
             elif config.overlay and self._config.store.query_endpoint:
-                log.warning(
-                    "%s: after a restart, events of other relays may be stored twice or not at all", name
-                )
-            target = managed.store_sink = StoreSink(
-                stream, config.store_graph, self._graph_writer, nesting, checkpoint
-            )
+                log.warning("%s: after a restart, events of other relays may be stored twice or not at all", name)
+            target = managed.store_sink = StoreSink(stream, config.store_graph, self._graph_writer, nesting, checkpoint)
             managed.store_sink_task = asyncio.create_task(_run_with_restart(managed.store_sink.run, name))
             if config.kind == "publish":
                 managed.client_facing_feed = managed.store_sink
@@ -255,7 +239,7 @@ class StreamHub:
     def _build_event_source_factory(
         self, name: str, config: StreamConfig
     ) -> Callable[[Feed], MergedStreamsSource | SparqlSubscriptionSource | RemoteStreamSource | None]:
-        """Return a factory for the object that produces a stream's events from a query, other streams or another server.
+        """Return a factory for the source of a stream's events: a query, other streams or another server.
 
         The settings are validated now, so that errors occur before the stream is created. The factory returns None
         for a stream that clients publish to.
@@ -269,7 +253,7 @@ class StreamHub:
             inputs = [self._streams_by_name[other].client_facing_feed for other in config.of]
             return lambda target: MergedStreamsSource(target, inputs, event_filter)
         if config.kind == "relay":
-            from triplewire.gates.stream.sources.relay import RemoteStreamSource, upstream_url  # noqa: PLC0415 - imports the client library
+            from triplewire.gates.stream.sources.relay import RemoteStreamSource, upstream_url
 
             upstream_url(name, config)
             return lambda target: RemoteStreamSource(target, self._config.paths)

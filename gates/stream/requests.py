@@ -73,7 +73,10 @@ class ReplayParameters(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class StreamRequest:
-    """The head of a request on the stream port. Header names are lowercase, and repeated headers are joined by commas."""
+    """The head of a request on the stream port.
+
+    Header names are lowercase, and repeated headers are joined by commas.
+    """
 
     method: str
     path: str
@@ -191,16 +194,16 @@ class StreamRequest:
         return bare_media_type(self.headers.get("content-type"))
 
     def bearer_token(self) -> str | None:
-        """Return the bearer token, or None. A WebSocket may pass it as `access_token`, since browsers cannot set headers.
+        """Return the bearer token, or None.
+
+        A WebSocket may pass it as `access_token`, since browsers cannot set headers.
 
         Raises:
             Unauthorized: The token is malformed, or is in both the header and the URL (RFC 6750, 2 and 2.3).
         """
         header = self.headers.get("authorization")
         url_token = (
-            dict(self.query_parameters()).get(_ACCESS_TOKEN_PARAMETER)
-            if self.is_websocket and self.query
-            else None
+            dict(self.query_parameters()).get(_ACCESS_TOKEN_PARAMETER) if self.is_websocket and self.query else None
         )
         if url_token is None:
             return parse_bearer_token(header)

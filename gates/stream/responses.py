@@ -38,11 +38,7 @@ def encode_http_chunk(data: bytes) -> bytes:
 
 def build_streaming_response_head(wire_format: StreamFormat, *, deflate: bool, chunked: bool) -> bytes:
     """Build the head of an endless response, with headers that disable caching and proxy buffering."""
-    return (
-        b"HTTP/1.1 200 OK\r\n"
-        + _date_header()
-        + _encode_stream_headers(wire_format.media_type, deflate, chunked)
-    )
+    return b"HTTP/1.1 200 OK\r\n" + _date_header() + _encode_stream_headers(wire_format.media_type, deflate, chunked)
 
 
 @lru_cache(maxsize=32)
@@ -69,7 +65,7 @@ def add_exposed_headers(response: bytes, headers: Sequence[tuple[str, str]]) -> 
     return response.replace(b"\r\n", f"{fields}\r\n".encode(), 1)
 
 
-def build_response(  # noqa: PLR0913 - the parts of a response
+def build_response(
     status: int,
     body: bytes = b"",
     content_type: str | None = None,
@@ -108,9 +104,7 @@ def build_error_response(
         headers.append(("Triplewire-Error", quote(error.description[:200], safe=" (),:;'", errors="replace")))
         return build_response(status, headers=headers, keep_alive=keep_alive, head_only=head_only)
     body = json_to_utf8(encode_failure(Failure(error.code, status, error.description)))
-    return build_response(
-        status, body, JSON_CONTENT_TYPE, headers, keep_alive=keep_alive, head_only=head_only
-    )
+    return build_response(status, body, JSON_CONTENT_TYPE, headers, keep_alive=keep_alive, head_only=head_only)
 
 
 def build_preflight_response(allow: tuple[str, ...], *, keep_alive: bool = True) -> bytes:

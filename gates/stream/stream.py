@@ -236,9 +236,7 @@ class Stream(FeedListenersMixin):
         self._schedule_batch_send()
 
     def _schedule_batch_send(self) -> None:
-        is_full = (
-            self._next_batch_bytes >= MAX_BATCH_BYTES or len(self._next_batch_entries) >= MAX_BATCH_EVENTS
-        )
+        is_full = self._next_batch_bytes >= MAX_BATCH_BYTES or len(self._next_batch_entries) >= MAX_BATCH_EVENTS
         if self._batch_send_timer is not None:
             if self._is_batch_full or not is_full:
                 return

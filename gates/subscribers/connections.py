@@ -41,13 +41,10 @@ class SubscriberConnections:
         """Unregister the closed connection of a subscriber."""
         del self._connections_by_subscriber_id[subscriber]
 
-    def describe_slowest(
-        self, limit: int, count_subscriptions: Callable[[SubscriberId], int]
-    ) -> list[dict[str, Any]]:
-        """Describe up to `limit` connections as JSON objects: those blocked in a write first, then by unsent messages."""
+    def describe_slowest(self, limit: int, count_subscriptions: Callable[[SubscriberId], int]) -> list[dict[str, Any]]:
+        """Describe up to `limit` connections as JSON objects: blocked ones first, then by unsent messages."""
         backlogs = [
-            (connection.send_queue.backlog, connection)
-            for connection in self._connections_by_subscriber_id.values()
+            (connection.send_queue.backlog, connection) for connection in self._connections_by_subscriber_id.values()
         ]
         backlogs.sort(
             key=lambda pair: (

@@ -1,4 +1,4 @@
-"""The state of one subscription in a send queue: its sequence numbers, unsent changes, and changes kept for resuming."""
+"""A subscription's state in a send queue: its sequence numbers, unsent changes, and changes kept for resuming."""
 
 from __future__ import annotations
 
@@ -67,8 +67,8 @@ class SubscriptionDeliveryState:
         sent_deltas: The most recently sent deltas, ending with that of `last_sent_sequence_number`.
         coalescing_notification: The queued change into which further deltas are being merged.
         changes_while_disconnected: The changes that occurred while the client was disconnected.
-        has_sent_first_notification: False while the client waits for the response to its subscribe request, which must be
-            sent even if it is empty.
+        has_sent_first_notification: False while the client waits for the response to its subscribe request, which must
+            be sent even if it is empty.
     """
 
     __slots__ = (
@@ -99,9 +99,7 @@ class SubscriptionDeliveryState:
         self.has_sent_first_notification = True
         if notification.sequence == self.last_sent_sequence_number:
             return notification
-        return Notification(
-            notification.spuid, notification.alias, self.last_sent_sequence_number, notification.delta
-        )
+        return Notification(notification.spuid, notification.alias, self.last_sent_sequence_number, notification.delta)
 
     def rewind_sequence_number(self, notification: Notification) -> None:
         """Lower the last sent sequence number to just before `notification`, which has not been sent yet.
@@ -125,11 +123,7 @@ class SubscriptionDeliveryState:
 
     def can_replay_after_sequence(self, sequence: int) -> bool:
         """Return whether all changes after the notification with this sequence number are still available."""
-        return (
-            self.last_sent_sequence_number - len(self.sent_deltas)
-            <= sequence
-            <= self.last_sent_sequence_number
-        )
+        return self.last_sent_sequence_number - len(self.sent_deltas) <= sequence <= self.last_sent_sequence_number
 
     def combine_deltas_after_sequence(self, sequence: int) -> BindingsDelta:
         """Merge all changes of the results after the notification numbered `sequence` into one, for a resuming client.
@@ -137,9 +131,7 @@ class SubscriptionDeliveryState:
         `can_replay_after_sequence(sequence)` must be true.
         """
         composition = CoalescedDelta(self.vars)
-        for index in range(
-            len(self.sent_deltas) - (self.last_sent_sequence_number - sequence), len(self.sent_deltas)
-        ):
+        for index in range(len(self.sent_deltas) - (self.last_sent_sequence_number - sequence), len(self.sent_deltas)):
             composition.add(self.sent_deltas[index])
         if self.changes_while_disconnected is not None:
             composition.add(self.changes_while_disconnected.net_delta())

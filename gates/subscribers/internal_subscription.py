@@ -30,7 +30,7 @@ def load_configured_query(setting_path: str, config: StreamConfig | OutputConfig
     """
     if not config.jsap:
         return Query(config.query, config.default_graphs, config.named_graphs)
-    from triplewire.jsap.profile import Profile  # noqa: PLC0415 - most queries do not come from a JSAP file
+    from triplewire.jsap.profile import Profile
 
     try:
         profile_query = Profile.load(config.jsap).query(config.id, config.bindings)

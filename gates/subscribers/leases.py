@@ -207,7 +207,7 @@ class SubscriptionTokenGuard:
         self._send_queue.put(message)
 
     def start_resumable(self, notification: Notification) -> None:
-        """Queue the first notification of a subscription that can be resumed after a disconnect, and track its token."""
+        """Queue the first notification of a resumable subscription, and track its token."""
         self._track_subscription(notification)
         self._send_queue.start_resumable(notification)
 
@@ -241,9 +241,7 @@ class SubscriptionTokenGuard:
         access, lease = pending
         holder = self._client_token_states.get(_get_client_and_read_rights_key(access))
         if holder is None:
-            holder = self._client_token_states[_get_client_and_read_rights_key(access)] = _ClientTokenState(
-                access
-            )
+            holder = self._client_token_states[_get_client_and_read_rights_key(access)] = _ClientTokenState(access)
             if self._unregister_revocation_listener is None:
                 self._unregister_revocation_listener = self._token_authority.add_permission_change_listener(
                     self._revalidate_tokens
@@ -269,7 +267,7 @@ class SubscriptionTokenGuard:
     # Expiry and revocation
 
     def _check_token_expiry(self) -> None:
-        """Pause the subscriptions whose token has expired, end those not renewed in time, and schedule the next check."""
+        """Pause subscriptions with expired tokens, end those not renewed in time, and schedule the next check."""
         now = self._wall_clock()
         for holder in tuple(self._client_token_states.values()):
             if holder.expired_at is None:
@@ -294,9 +292,7 @@ class SubscriptionTokenGuard:
                 self._notify_of_expiry(holder)
             elif Scope.SUBSCRIBE not in access.scopes:
                 self._end_client_subscriptions(holder, _SUBSCRIBE_SCOPE_LOST_ERROR)
-            elif _get_client_and_read_rights_key(access) != _get_client_and_read_rights_key(
-                holder.granted_access
-            ):
+            elif _get_client_and_read_rights_key(access) != _get_client_and_read_rights_key(holder.granted_access):
                 self._end_client_subscriptions(holder, _READ_RIGHTS_CHANGED_ERROR)
             elif holder.expired_at is None:
                 holder.granted_access = access
@@ -324,10 +320,7 @@ class SubscriptionTokenGuard:
 
     def _end_client_subscriptions(self, holder: _ClientTokenState, error: tuple[str, int, str]) -> None:
         self._end_subscriptions(
-            {
-                spuid: lease.build_error_message(error, spuid)
-                for spuid, lease in holder.subscriptions_by_id.items()
-            }
+            {spuid: lease.build_error_message(error, spuid) for spuid, lease in holder.subscriptions_by_id.items()}
         )
 
     def _end_subscriptions(self, failures: dict[str, Failure | None]) -> None:

@@ -133,7 +133,7 @@ class BoundedSendQueue:
             self._sender_wakeup_event.set()
 
     def start_resumable(self, notification: Notification) -> None:
-        """Queue the first notification of a resumable subscription: its initial results, or the changes that it missed."""
+        """Queue the first notification of a resumable subscription: its initial results, or the missed changes."""
         if self._is_connection_lost or self._is_closed_to_new_messages or self._has_overflowed:
             return
         state = self._delivery_states_by_subscription[notification.spuid] = SubscriptionDeliveryState(
@@ -197,8 +197,7 @@ class BoundedSendQueue:
             if self._has_overflowed:
                 metrics.SLOW_SUBSCRIBERS_DISCONNECTED.inc()
                 raise SlowSubscriber(
-                    f"more than {self._limits.outbox_composed_bytes} bytes were not read "
-                    "(limits.outbox_composed_bytes)"
+                    f"more than {self._limits.outbox_composed_bytes} bytes were not read (limits.outbox_composed_bytes)"
                 )
             if self._is_closed_to_new_messages:
                 return
@@ -373,7 +372,9 @@ class BoundedSendQueue:
             await asyncio.sleep(0)  # let other subscribers send
 
     def _pop_batch(self) -> tuple[MessageBatch, int]:
-        """Remove and encode the next messages to send. Return them and the bytes they counted against the queue's limit.
+        """Remove and encode the next messages to send.
+
+        Return them and the bytes they counted against the queue's limit.
 
         The batch ends before a notification that is so large that it must be encoded in a thread.
         """
@@ -395,7 +396,7 @@ class BoundedSendQueue:
         return batch, released_bytes
 
     def _peek_delta_to_encode_in_thread(self) -> BindingsDelta | None:
-        """Return the changed rows of the next message if they are too many to encode on the event loop, or else None."""
+        """Return the next message's changed rows if they are too many to encode on the event loop, or else None."""
         entry, state, _ = self._queue[0]
         if isinstance(entry, CoalescedNotification):
             if entry.estimated_bytes <= ESTIMATED_ROW_BYTES * MAX_ROWS_ENCODED_ON_EVENT_LOOP:

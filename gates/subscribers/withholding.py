@@ -114,7 +114,7 @@ class WithholdingSendQueue(BoundedSendQueue):
                 self.put_status_message(failure)
 
     def release_withheld_notifications(self, spuids: Collection[str]) -> None:
-        """Resume delivery for the subscription IDs in `spuids`, starting with the changes held back since token expiry."""
+        """Resume delivery for the subscriptions in `spuids`, starting with the changes held since token expiry."""
         for spuid in spuids:
             withheld = self._withheld_by_subscription_id.pop(spuid, None)
             self._unsent_token_expiry_notices.pop(spuid, None)
@@ -124,9 +124,7 @@ class WithholdingSendQueue(BoundedSendQueue):
             for change in withheld.coalesced_notifications:
                 self._append_entry(change, withheld.delivery_state, change.estimated_bytes)
                 # Unless the queue is coalescing, later changes are queued separately after this one.
-                withheld.delivery_state.coalescing_notification = (
-                    change if self._is_coalescing_notifications else None
-                )
+                withheld.delivery_state.coalescing_notification = change if self._is_coalescing_notifications else None
         self._sender_wakeup_event.set()
 
     def drop_subscriptions(self, failures: Mapping[str, Failure | None]) -> None:
@@ -147,8 +145,8 @@ class WithholdingSendQueue(BoundedSendQueue):
             return  # the queue has overflowed
         if withheld.delivery_state is None:
             assert isinstance(change, Notification)  # a coalesced change always has a state
-            withheld.delivery_state = self._delivery_states_by_subscription[spuid] = (
-                SubscriptionDeliveryState(change, resumable=False)
+            withheld.delivery_state = self._delivery_states_by_subscription[spuid] = SubscriptionDeliveryState(
+                change, resumable=False
             )
         self._queued_bytes += withheld.add(change)
         if self._queued_bytes > self._limits.outbox_composed_bytes:

@@ -38,9 +38,7 @@ class AlertRule:
         vector = self.expression(source, now)
         assert isinstance(vector, dict), self.name
         self.current_values_by_labels = vector
-        self.active_since_by_labels = {
-            labels: self.active_since_by_labels.get(labels, now) for labels in vector
-        }
+        self.active_since_by_labels = {labels: self.active_since_by_labels.get(labels, now) for labels in vector}
 
     def list_alerts(self, now: float) -> list[dict[str, Any]]:
         """Return the rule's pending and firing alerts as JSON objects."""
@@ -50,9 +48,7 @@ class AlertRule:
                 "severity": self.severity,
                 "state": "firing" if now - since >= self.duration_before_firing_s else "pending",
                 "since": since,
-                "summary": _render_annotation(
-                    self.summary, dict(labels), self.current_values_by_labels[labels]
-                ),
+                "summary": _render_annotation(self.summary, dict(labels), self.current_values_by_labels[labels]),
                 "description": _render_annotation(
                     self.description, dict(labels), self.current_values_by_labels[labels]
                 ),
@@ -64,9 +60,7 @@ class AlertRule:
 class AlertEvaluator:
     """Evaluator of the bundled alert rules, which retains as many metric samples as the rules need."""
 
-    def __init__(
-        self, collect_metrics: Callable[[], Iterable[Metric]], clock: Callable[[], float] = time.time
-    ) -> None:
+    def __init__(self, collect_metrics: Callable[[], Iterable[Metric]], clock: Callable[[], float] = time.time) -> None:
         self._collect_metrics = collect_metrics
         self._clock = clock
         self._samples_by_metric: dict[str, dict[Labels, deque[tuple[float, float]]]] = defaultdict(dict)

@@ -38,7 +38,7 @@ _ERROR_CODES_BY_HTTP_STATUS = {404: "not_found", 405: "method_not_allowed"}
 _MAX_LISTED_CONNECTIONS = 500
 
 
-def create_application(  # noqa: PLR0913 - one argument for each source of data
+def create_application(
     paths: PathsConfig,
     health: Callable[[], dict[str, Any]],
     metrics: BrokerMetrics,
@@ -78,8 +78,7 @@ def create_application(  # noqa: PLR0913 - one argument for each source of data
     async def list_subscriptions() -> JSONResponse:
         """List the queries of the active subscriptions, and how the results of each are kept up to date."""
         subscriptions = [
-            {"query": unit["query"], "evaluation": unit["followed"], "queries": unit["cases"]}
-            for unit in units()
+            {"query": unit["query"], "evaluation": unit["followed"], "queries": unit["cases"]} for unit in units()
         ]
         return JSONResponse({"subscriptions": subscriptions})
 
@@ -115,9 +114,7 @@ def create_application(  # noqa: PLR0913 - one argument for each source of data
     return app
 
 
-def _explain_unknown_path(
-    request: Request, paths: PathsConfig, streams: Callable[[str | None, str], str]
-) -> str:
+def _explain_unknown_path(request: Request, paths: PathsConfig, streams: Callable[[str | None, str], str]) -> str:
     """Return advice for a client that got status 404."""
     path = request.url.path.removeprefix(request.scope.get("root_path", ""))
     if path in {paths.register, paths.token, paths.revoke}:
@@ -192,13 +189,18 @@ def _render_index(paths: PathsConfig, warning: str) -> str:
     }
     for name, path in placeholders.items():
         page = page.replace(f"__{name}__", escape(path))
-    notice = f'<aside id="warning" class="notice warning" aria-label="Warning"><b>Warning:</b> {escape(warning)}</aside>\n'
+    notice = (
+        f'<aside id="warning" class="notice warning" aria-label="Warning"><b>Warning:</b> {escape(warning)}</aside>\n'
+    )
     page = page.replace("<!-- warning -->\n", notice if warning else "")
     return page.replace("<!-- assets -->\n", "".join(_build_asset_links()))
 
 
 def _build_asset_links() -> Iterator[str]:
-    """Yield a <link> for each style sheet and module. The shared styles in ui/ come first, so that views can override them."""
+    """Yield a <link> for each style sheet and module.
+
+    The shared styles in ui/ come first, so that views can override them.
+    """
     for path in sorted(load_page_assets().assets_by_url_path, key=lambda path: "/ui/" not in path):
         href = escape(_strip_leading_slash(path))
         if path.endswith(".css"):

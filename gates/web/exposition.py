@@ -35,9 +35,7 @@ class MetricsExporter:
 @cache  # reading the version takes milliseconds
 def create_build_info_metric(prefix: str) -> Metric:
     """Return the `<prefix>build_info` gauge, whose label is the installed version of Triplewire."""
-    info = GaugeMetricFamily(
-        f"{prefix}build_info", "Always 1; the label gives the running version", labels=["version"]
-    )
+    info = GaugeMetricFamily(f"{prefix}build_info", "Always 1; the label gives the running version", labels=["version"])
     info.add_metric([version("triplewire")], 1.0)
     return info
 

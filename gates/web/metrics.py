@@ -1,4 +1,6 @@
-"""The broker's Prometheus metrics. They are read from the broker's state on each scrape, so they cost nothing in between.
+"""The broker's Prometheus metrics.
+
+They are read from the broker's state on each scrape, so they cost nothing in between.
 
 Names follow the Prometheus conventions: base units, and `_total` for counters. Each label has a small, fixed set of
 values. Metrics that the state cannot provide are recorded where they occur (`broker.telemetry.metrics`).
@@ -161,9 +163,7 @@ class BrokerMetrics:
     def collect(self) -> Iterator[Metric]:
         """Yield the current metrics. This is the interface of a Prometheus collector."""
         state = self._get_broker_health()
-        yield build_metric(
-            "triplewire_healthy", "Whether the core responds in time", state["status"] != "stuck"
-        )
+        yield build_metric("triplewire_healthy", "Whether the core responds in time", state["status"] != "stuck")
         yield from _collect_component_failure_gauge(state.get("problems"))
         yield create_build_info_metric("triplewire_")
         yield from _collect_subscription_count_gauges(state.get("kinds", ()))
@@ -180,9 +180,7 @@ def _collect_component_failure_gauge(problems: Container[str] | None) -> Iterato
     """Yield a gauge that is 1 for each component of the broker named in `problems`, and 0 for the healthy ones."""
     if problems is None:
         return
-    gauge = GaugeMetricFamily(
-        "triplewire_problem", "Whether a part of the broker has a problem", labels=["part"]
-    )
+    gauge = GaugeMetricFamily("triplewire_problem", "Whether a part of the broker has a problem", labels=["part"])
     for part in HEALTH_COMPONENTS:
         gauge.add_metric([part], float(part in problems))
     yield gauge
@@ -192,9 +190,7 @@ def _collect_subscription_count_gauges(kinds: Iterable[dict[str, Any]]) -> Itera
     """Yield the numbers of subscriptions and of distinct queries, by evaluation strategy and query form."""
     labels = ["followed", "form"]
     suffix = "by evaluation strategy and query form"
-    subscriptions = GaugeMetricFamily(
-        "triplewire_subscriptions_by_kind", f"Subscriptions {suffix}", labels=labels
-    )
+    subscriptions = GaugeMetricFamily("triplewire_subscriptions_by_kind", f"Subscriptions {suffix}", labels=labels)
     units = GaugeMetricFamily("triplewire_units_by_kind", f"Distinct queries {suffix}", labels=labels)
     for kind in kinds:
         subscriptions.add_metric([kind["followed"], kind["form"]], float(kind["subscriptions"]))

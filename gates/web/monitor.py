@@ -48,9 +48,7 @@ class RecentErrors(logging.Handler):
             last |= {"time": timestamp, "count": last["count"] + 1}
         else:
             level, source = record.levelname.lower(), record.name.removeprefix("triplewire.")
-            self._entries.append(
-                {"time": timestamp, "level": level, "source": source, "message": text, "count": 1}
-            )
+            self._entries.append({"time": timestamp, "level": level, "source": source, "message": text, "count": 1})
 
     def list_entries(self) -> list[dict[str, Any]]:
         """Return the retained errors as JSON objects, newest first."""
@@ -92,7 +90,7 @@ class OperationsMonitor:
         evaluator.sample_and_evaluate()
 
     def _create_alert_evaluator(self) -> AlertEvaluator:
-        from .alerts import AlertEvaluator  # noqa: PLC0415 - YAML and the Prometheus client are slow to import
+        from .alerts import AlertEvaluator
 
         return AlertEvaluator(self._get_metrics().collect_all)
 

@@ -50,9 +50,7 @@ _UPDATE_RESPONSE_SCHEMA: OpenApiObject = {
 _COMMON_ERROR_STATUSES = (400, 401, 403, 405, 413, 415, 429, 503, 504)
 _QUERY_GRAPH_PARAMETERS = ("default-graph-uri", "named-graph-uri")
 _UPDATE_GRAPH_PARAMETERS = ("using-graph-uri", "using-named-graph-uri")
-_RESULT_MEDIA_TYPES = tuple(
-    dict.fromkeys(format_.media_type for format_ in (*RESULTS_FORMATS, *GRAPH_FORMATS))
-)
+_RESULT_MEDIA_TYPES = tuple(dict.fromkeys(format_.media_type for format_ in (*RESULTS_FORMATS, *GRAPH_FORMATS)))
 _RDF_MEDIA_TYPES = tuple(format_.media_type for format_ in GRAPH_FORMATS)
 
 
@@ -74,9 +72,7 @@ def build_openapi(app: FastAPI, paths: PathsConfig) -> OpenApiObject:
 
     Routes with several methods are described by hand, because FastAPI would give all their operations the same ID.
     """
-    routes = [
-        route for route in app.routes if not isinstance(route, APIRoute) or len(route.methods or ()) == 1
-    ]
+    routes = [route for route in app.routes if not isinstance(route, APIRoute) or len(route.methods or ()) == 1]
     document = get_openapi(title=app.title, version=app.version, routes=routes)
     document.setdefault("components", {}).update(
         {
@@ -277,12 +273,9 @@ def _describe_get_and_head_routes() -> OpenApiObject:
         ("/metrics", "The broker's Prometheus metrics", _describe_content(_STRING_SCHEMA, "text/plain"), ()),
     ]
     paths = {
-        path: {"get": _build_operation(summary, ok=ok, refusals=statuses)}
-        for path, summary, ok, statuses in pages
+        path: {"get": _build_operation(summary, ok=ok, refusals=statuses)} for path, summary, ok, statuses in pages
     }
-    health_operation = _build_operation(
-        "The broker's health", ok=_describe_content(health_schema, _JSON_MEDIA_TYPE)
-    )
+    health_operation = _build_operation("The broker's health", ok=_describe_content(health_schema, _JSON_MEDIA_TYPE))
     health_operation["responses"]["503"] = {
         "description": "The broker is stuck",
         "content": _describe_content(health_schema, _JSON_MEDIA_TYPE),
@@ -290,7 +283,7 @@ def _describe_get_and_head_routes() -> OpenApiObject:
     return {**paths, "/health": {"get": health_operation}}
 
 
-def _build_operation(  # noqa: PLR0913 - one argument for each part of an OpenAPI operation
+def _build_operation(
     summary: str,
     *,
     ok: OpenApiObject | None = None,
@@ -327,9 +320,7 @@ def _describe_content(schema: OpenApiObject, *media_types: str) -> OpenApiObject
 
 def _describe_form_body(text_field: str, *graph_fields: str) -> OpenApiObject:
     properties = {text_field: _STRING_SCHEMA} | dict.fromkeys(graph_fields, _IRI_LIST_SCHEMA)
-    return _describe_content(
-        {"type": "object", "required": [text_field], "properties": properties}, FORM_MEDIA_TYPE
-    )
+    return _describe_content({"type": "object", "required": [text_field], "properties": properties}, FORM_MEDIA_TYPE)
 
 
 def _describe_graph_parameters(*names: str) -> list[OpenApiObject]:

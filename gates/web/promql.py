@@ -22,9 +22,7 @@ RangeSelector: TypeAlias = "Callable[[SampleSource, float], dict[Labels, list[tu
 
 LOOKBACK_S = 300.0  # as in Prometheus, a series without a sample in this period is stale
 _SECONDS_BY_DURATION_UNIT = {"s": 1, "m": 60, "h": 3600, "d": 86400}
-_LEXER_TOKEN_PATTERN = re.compile(
-    r'\s*([A-Za-z_:][\w:]*|\d+(?:\.\d+)?[smhd]?|"[^"]*"|=~|==|[-+*(){}\[\],<>=])'
-)
+_LEXER_TOKEN_PATTERN = re.compile(r'\s*([A-Za-z_:][\w:]*|\d+(?:\.\d+)?[smhd]?|"[^"]*"|=~|==|[-+*(){}\[\],<>=])')
 _COMPARISON_OPERATORS = {"==": operator.eq, ">": operator.gt, "<": operator.lt}
 _ARITHMETIC_OPERATORS = {"+": operator.add, "-": operator.sub, "*": operator.mul}
 _AGGREGATIONS: dict[str, Callable[[Iterable[float]], float]] = {"sum": sum, "max": max}
@@ -134,9 +132,7 @@ class _PromqlParser:
 
     def _parse_function_call(self, name: str) -> PromqlExpression:
         self.consume("(")
-        expression = (
-            self._parse_quantile() if name == "histogram_quantile" else self._parse_range_function(name)
-        )
+        expression = self._parse_quantile() if name == "histogram_quantile" else self._parse_range_function(name)
         self.consume(")")
         return expression
 
@@ -183,9 +179,7 @@ class _PromqlParser:
     def _parse_instant_selector(self, name: str, span_s: float) -> RangeSelector:
         return self._build_selector(name, self._parse_label_matchers(), span_s)
 
-    def _build_selector(
-        self, name: str, matchers: list[tuple[str, re.Pattern[str]]], span_s: float
-    ) -> RangeSelector:
+    def _build_selector(self, name: str, matchers: list[tuple[str, re.Pattern[str]]], span_s: float) -> RangeSelector:
         self.lookback_s_by_metric[name] = max(span_s, self.lookback_s_by_metric.get(name, 0.0))
 
         def select(source: SampleSource, now: float) -> dict[Labels, list[tuple[float, float]]]:
@@ -239,9 +233,7 @@ def _keep_or_drop_labels(labels: Labels, names: frozenset[str], *, keep: bool) -
     return frozenset(pair for pair in labels if (pair[0] in names) == keep)
 
 
-def _build_and_operator(
-    left: PromqlExpression, right: PromqlExpression, on: frozenset[str] | None
-) -> PromqlExpression:
+def _build_and_operator(left: PromqlExpression, right: PromqlExpression, on: frozenset[str] | None) -> PromqlExpression:
     """Build the `and` operator, which keeps the samples of `left` whose labels also occur in `right`."""
 
     def key(labels: Labels) -> Labels:
@@ -296,8 +288,7 @@ def _compute_rate(points: TimeSeriesSamples, factor: float) -> float | None:
     if len(points) < 2:
         return None
     increase = sum(
-        current - previous if current >= previous else current
-        for (_, previous), (_, current) in pairwise(points)
+        current - previous if current >= previous else current for (_, previous), (_, current) in pairwise(points)
     )
     return factor * increase / (points[-1][0] - points[0][0])
 
@@ -309,10 +300,7 @@ def _predict_linear(points: TimeSeriesSamples, target_time: float) -> float | No
     mean_time = sum(sample_time for sample_time, _ in points) / len(points)
     mean_value = sum(value for _, value in points) / len(points)
     time_variation = sum((sample_time - mean_time) ** 2 for sample_time, _ in points)
-    slope = (
-        sum((sample_time - mean_time) * (value - mean_value) for sample_time, value in points)
-        / time_variation
-    )
+    slope = sum((sample_time - mean_time) * (value - mean_value) for sample_time, value in points) / time_variation
     return mean_value + slope * (target_time - mean_time)
 
 

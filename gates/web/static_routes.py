@@ -1,4 +1,4 @@
-"""Routes for a web page: its HTML, which browsers revalidate on each visit, and its static files, which they cache forever."""
+"""Routes for a web page: its HTML, which browsers always revalidate, and its static files, which they cache forever."""
 
 from __future__ import annotations
 
@@ -15,9 +15,7 @@ from .assets import Asset, AssetBundle, compute_etag, etag_matches
 _CACHE_FOREVER = "public, max-age=31536000, immutable"
 
 
-def add_html_page_routes(
-    router: APIRouter, html: str, files: AssetBundle, policy: Callable[[Request], str]
-) -> None:
+def add_html_page_routes(router: APIRouter, html: str, files: AssetBundle, policy: Callable[[Request], str]) -> None:
     """Add routes for `html` at / and for its static files. `policy` returns the Content-Security-Policy for a request.
 
     If a reverse proxy announces a path prefix, the page's links include it, so they work without a trailing
@@ -26,9 +24,7 @@ def add_html_page_routes(
 
     @lru_cache(maxsize=16)
     def render_page(root_path: str) -> tuple[bytes, str]:
-        text = html.replace('="page/', f'="{root_path}/page/').replace(
-            'data-below=""', f'data-below="{root_path}"'
-        )
+        text = html.replace('="page/', f'="{root_path}/page/').replace('data-below=""', f'data-below="{root_path}"')
         page = (text if root_path else html).encode()
         return page, compute_etag(page)
 
@@ -64,7 +60,7 @@ def add_static_file_route(router: APIRouter, path: str, asset: Asset) -> None:
 
 
 def build_security_policy(extra_origin: str = "") -> str:
-    """Return a Content-Security-Policy that allows only the page's own files, and requests to its origin and `extra_origin`.
+    """Return a Content-Security-Policy that allows only the page's files, and requests to it and `extra_origin`.
 
     Inline scripts and styles are forbidden, and so is parsing strings as markup. 'self' includes WebSockets
     on the same port (CSP Level 3, "Does url match expression in origin").

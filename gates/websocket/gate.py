@@ -34,9 +34,7 @@ CLOSE_CODE_UNAUTHENTICATED = 1008  # policy violation (RFC 6455, 7.4.1)
 _MAX_PREVIOUS_MESSAGE_WAIT_S = 1.0
 # Scripts in browsers can neither send nor see ping frames, so they check the connection with a message. The message
 # is an unsubscribe request because every broker of this protocol answers one, if only with an error.
-_PING_MESSAGE = re.compile(
-    r'\s*\{\s*"unsubscribe"\s*:\s*\{\s*"spuid"\s*:\s*"urn:triplewire:ping"\s*\}\s*\}\s*'
-)
+_PING_MESSAGE = re.compile(r'\s*\{\s*"unsubscribe"\s*:\s*\{\s*"spuid"\s*:\s*"urn:triplewire:ping"\s*\}\s*\}\s*')
 _PONG_MESSAGE = '{"unsubscribed":{"spuid":"urn:triplewire:ping"}}'
 
 
@@ -92,7 +90,7 @@ class WebSocketGate:
         connections: The registry in which open connections are listed for administrators.
     """
 
-    def __init__(  # noqa: PLR0913, PLR0917 - one argument for each dependency
+    def __init__(  # noqa: PLR0917 - one argument for each dependency
         self,
         scheduler: Scheduler,
         paths: PathsConfig,
@@ -183,9 +181,7 @@ class WebSocketGate:
                 task.cancel()
             log.info("subscriber %d closed with %s", session.subscriber_id, connection.close_code)
 
-    async def _wait_until_message_handled(
-        self, receive_task: asyncio.Task[None], connection: SubscriberSocket
-    ) -> None:
+    async def _wait_until_message_handled(self, receive_task: asyncio.Task[None], connection: SubscriberSocket) -> None:
         """Wait up to a second for a client's message to be handled, so that its messages normally run in order.
 
         After that, the next message starts while this one is still running.
@@ -204,9 +200,7 @@ class WebSocketGate:
             return None
         return f"subscriptions are at {self._subscribe_path}, not at {path:.100}"
 
-    async def _close_if_unauthenticated(
-        self, session: WebSocketSession, connection: SubscriberSocket
-    ) -> None:
+    async def _close_if_unauthenticated(self, session: WebSocketSession, connection: SubscriberSocket) -> None:
         await asyncio.sleep(self._authentication_timeout_s)
         if not session.is_authenticated:
             await connection.close(CLOSE_CODE_UNAUTHENTICATED, "no token was sent (security.stranger_s)")
@@ -218,9 +212,7 @@ class WebSocketGate:
             pass
         except SlowSubscriber as error:
             log.warning("subscriber %d is slow and is closed: %s", session.subscriber_id, error)
-            await _close_or_abort(
-                connection, CLOSE_CODE_SLOW_SUBSCRIBER, "the notifications were not read fast enough"
-            )
+            await _close_or_abort(connection, CLOSE_CODE_SLOW_SUBSCRIBER, "the notifications were not read fast enough")
         except ResumedOnAnotherConnection:
             log.info("subscriber %d resumed on another connection", session.subscriber_id)
             connection.abort()

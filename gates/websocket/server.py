@@ -80,7 +80,10 @@ async def listen(
 
 
 def create_upgraded_connection(server: Server, config: WebSocketConfig, max_bytes: int) -> ServerConnection:
-    """Create the WebSocket connection for an upgrade on the HTTP port. The caller then feeds it the handshake request."""
+    """Create the WebSocket connection for an upgrade on the HTTP port.
+
+    The caller then feeds it the handshake request.
+    """
     protocol = ServerProtocol(
         extensions=_build_compression_extensions(config), max_size=max_bytes, logger=_protocol_log
     )
@@ -124,14 +127,11 @@ def _build_compression_extensions(config: WebSocketConfig) -> list[ServerPerMess
     return [factory] if config.compression else None
 
 
-def _check_handshake(
-    policy: OriginPolicy | None, connection: ServerConnection, request: Request
-) -> Response | None:
+def _check_handshake(policy: OriginPolicy | None, connection: ServerConnection, request: Request) -> Response | None:
     """Return an error response if the request comes from a page that is not allowed, or is not an upgrade."""
     if policy is not None:
         origin, host = (
-            ", ".join(request.headers.get_all(name)) if name in request.headers else None
-            for name in ("Origin", "Host")
+            ", ".join(request.headers.get_all(name)) if name in request.headers else None for name in ("Origin", "Host")
         )
         if error := policy.find_refusal(origin, host, connection.local_address):
             report_refusal("websocket", error)

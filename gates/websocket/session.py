@@ -50,7 +50,7 @@ class WebSocketSession:
     The session registers with the scheduler when created, and unregisters when closed.
     """
 
-    def __init__(  # noqa: PLR0913 - one argument for each dependency
+    def __init__(
         self,
         scheduler: Scheduler,
         limits: LimitsConfig,
@@ -99,14 +99,10 @@ class WebSocketSession:
     async def handle_client_message(self, message: str | bytes) -> None:
         """Execute a client's subscribe, unsubscribe or token renewal message. If it fails, queue an error in reply."""
         if self._wrong_url_path_message is not None:
-            self._send_error(
-                "wrong_path", 404, self._wrong_url_path_message, _extract_subscription_alias(message)
-            )
+            self._send_error("wrong_path", 404, self._wrong_url_path_message, _extract_subscription_alias(message))
             return
         if isinstance(message, bytes):
-            self._send_error(
-                "JsonParseException", 400, "messages must be text frames; this one is binary", None
-            )
+            self._send_error("JsonParseException", 400, "messages must be text frames; this one is binary", None)
             return
         try:
             request = decode_client_message(message)
@@ -217,9 +213,7 @@ class BackgroundUnsubscriber:
     async def _unsubscribe_queued(self) -> None:
         while self._queued_subscription_ids:
             try:
-                await self._scheduler.submit(
-                    UnsubscribeRequest(self._queued_subscription_ids[0], self.subscriber_id)
-                )
+                await self._scheduler.submit(UnsubscribeRequest(self._queued_subscription_ids[0], self.subscriber_id))
             except ShuttingDown:
                 return
             except Overloaded:

@@ -150,9 +150,7 @@ class GroupPatternAnalysis:
 
         Variables that the group or `outer_variables` certainly binds are exempt.
         """
-        self.unsubstitutable_variables |= (
-            self.filter_variables - self.always_bound_variables - set(outer_variables)
-        )
+        self.unsubstitutable_variables |= self.filter_variables - self.always_bound_variables - set(outer_variables)
         self.filter_variables = set()
 
 
@@ -201,15 +199,11 @@ class TriplePatternCollector:
             set(select.group_by_variables),
         )
         # After grouping, an EXISTS sees only the group keys of a solution.
-        bound_variables = (
-            result.always_bound_variables & keys if is_aggregate else result.always_bound_variables
-        )
+        bound_variables = result.always_bound_variables & keys if is_aggregate else result.always_bound_variables
         for expression in select.expressions_outside_where:
             self._visit_expression(expression, result, context, outer_variables, bound_variables)
             result.exclude_unbound_filter_variables()
-        aliases = {
-            item.variable for item in select.columns_and_named_group_keys if item.expression is not None
-        }
+        aliases = {item.variable for item in select.columns_and_named_group_keys if item.expression is not None}
         result.unsubstitutable_variables |= aliases
         result.mentioned_variables |= aliases
         if select.reduced:
@@ -239,7 +233,10 @@ class TriplePatternCollector:
     def _analyze_group_pattern(
         self, group: GroupGraphPattern, context: GraphContext, outer_variables: set[str]
     ) -> GroupPatternAnalysis:
-        """Analyze a group graph pattern. `outer_variables` holds the variable of an enclosing GRAPH, which is always bound."""
+        """Analyze a group graph pattern.
+
+        `outer_variables` holds the variable of an enclosing GRAPH, which is always bound.
+        """
         result = GroupPatternAnalysis(always_bound_variables=set(outer_variables))
         filters: list[Expression] = []
         for element in group.elements:
@@ -468,9 +465,7 @@ class TriplePatternCollector:
                 if zero:
                     result.zero_length_path_ends.append((subject, object_))
 
-    def _visit_nested_sequence(
-        self, triple: Triple, result: GroupPatternAnalysis, context: GraphContext
-    ) -> None:
+    def _visit_nested_sequence(self, triple: Triple, result: GroupPatternAnalysis, context: GraphContext) -> None:
         """Add the steps of a sequence inside another path. Only the solutions that take this route join them."""
         first_new_pattern, edges = len(result.triple_patterns), []
         for first, step, last in split_sequence_path(triple, self._blank_nodes):
@@ -518,16 +513,10 @@ class TriplePatternCollector:
         """
         ends = [end for end in (subject, object_) if isinstance(end, Constant)]
         if not ends:
-            result.triple_patterns.append(
-                PlaceholderTriplePattern(None, None, None, context, is_in_repeated_path=True)
-            )
+            result.triple_patterns.append(PlaceholderTriplePattern(None, None, None, context, is_in_repeated_path=True))
         for end in ends:
-            result.triple_patterns.append(
-                PlaceholderTriplePattern(end, None, None, context, is_in_repeated_path=True)
-            )
-            result.triple_patterns.append(
-                PlaceholderTriplePattern(None, None, end, context, is_in_repeated_path=True)
-            )
+            result.triple_patterns.append(PlaceholderTriplePattern(end, None, None, context, is_in_repeated_path=True))
+            result.triple_patterns.append(PlaceholderTriplePattern(None, None, end, context, is_in_repeated_path=True))
 
     @staticmethod
     def _add_pattern(

@@ -84,7 +84,10 @@ class KeyRestrictedQuery(NamedTuple):
 
 
 class BasicGraphPattern(NamedTuple):
-    """Joined triple patterns and their graphs. A variable is given by its name, and a blank node by `_:` and a label."""
+    """Joined triple patterns and their graphs.
+
+    A variable is given by its name, and a blank node by `_:` and a label.
+    """
 
     triples: tuple[tuple[Term | str, Term | str, Term | str], ...]
     graphs: GraphSet
@@ -206,9 +209,7 @@ class QueryAnalysis:
 
         The patterns must all be in one graph, or in one `GRAPH ?g`.
         """
-        triples = (
-            self._shape_analysis.basic_graph_pattern_triples if self._shape_analysis is not None else None
-        )
+        triples = self._shape_analysis.basic_graph_pattern_triples if self._shape_analysis is not None else None
         if triples is None or self.is_affected_by_every_write or len(triples) != len(self.triple_patterns):
             return None
         graphs = self.triple_patterns[0].graphs
@@ -245,9 +246,7 @@ class QueryAnalysis:
     def create_resolver(self) -> ConstantResolver:
         """Create an object that gives the terms and graphs for the placeholders in `syntax_tree`."""
         assert self._shape_analysis is not None, "the query is understood"
-        return ConstantResolver(
-            self._shape_analysis, self._constant_texts, self.query, self._has_union_default_graph
-        )
+        return ConstantResolver(self._shape_analysis, self._constant_texts, self.query, self._has_union_default_graph)
 
     def find_anchors(self) -> dict[int, Anchor]:
         """Return, by the index of a triple pattern, a constant to which a matching quad must be linked to matter."""
@@ -302,9 +301,9 @@ class QueryAnalysis:
         sparql = self.query.sparql
         if not contains_any(sparql, "NOW"):
             return None
-        return (
-            _parse_now_usage if len(sparql) <= MAX_CACHEABLE_TEXT_CHARS else _parse_now_usage.__wrapped__
-        )(sparql, self._default_prologue)
+        return (_parse_now_usage if len(sparql) <= MAX_CACHEABLE_TEXT_CHARS else _parse_now_usage.__wrapped__)(
+            sparql, self._default_prologue
+        )
 
     @property
     def simple_aggregates(self) -> tuple[AggregateColumn, ...] | None:
@@ -320,9 +319,7 @@ class QueryAnalysis:
         assert self._shape_analysis is not None
         return replace(
             self.query,
-            sparql=self._shape_analysis.with_projection(columns, modifiers).fill_in_constants(
-                self._constant_texts
-            ),
+            sparql=self._shape_analysis.with_projection(columns, modifiers).fill_in_constants(self._constant_texts),
         )
 
     def without_aggregation(self) -> Query:
@@ -337,13 +334,15 @@ class QueryAnalysis:
     def has_exists_outside_where(self) -> bool:
         """Whether the query reads the dataset outside its WHERE clause, such as in a column or in HAVING."""
         return self._shape_analysis is not None and any(
-            occurrence.exists_patterns
-            for occurrence in self._shape_analysis.syntax_tree.expressions_outside_where
+            occurrence.exists_patterns for occurrence in self._shape_analysis.syntax_tree.expressions_outside_where
         )
 
     @property
     def has_grouping_without_projection(self) -> bool:
-        """Whether the query is an ASK or `SELECT *` with grouping. The store rejects these, but not their rewritten forms."""
+        """Whether the query is an ASK or `SELECT *` with grouping.
+
+        The store rejects these, but not their rewritten forms.
+        """
         return self.group_by_variables is not None and not (
             self._shape_analysis and self._shape_analysis.syntax_tree.columns
         )
@@ -404,9 +403,7 @@ class QueryAnalysis:
         if timing is not None and not timing.depends_only_on_timestamps and not self.full_evaluation_reasons:
             return "full: NOW()"
         select = self.syntax_tree
-        is_ranking = (
-            select is not None and select.form == "SELECT" and select.order_by and select.has_limit_or_offset
-        )
+        is_ranking = select is not None and select.form == "SELECT" and select.order_by and select.has_limit_or_offset
         if is_ranking and self.full_evaluation_reasons == (FullEvaluationReason.SLICE,):
             return "full: LIMIT or OFFSET over rows or sort keys whose changes cannot be found"
         if self.full_evaluation_reasons or not self.triple_patterns:
@@ -547,14 +544,11 @@ def _build_parameterized_query(
         return None
     resolve = resolver.resolve_constant
     return ParameterizedQuery(
-        replace(
-            resolver.query, sparql=parameterized.text_template.fill_in_constants(resolver.constant_texts)
-        ),
+        replace(resolver.query, sparql=parameterized.text_template.fill_in_constants(resolver.constant_texts)),
         _to_variables(parameterized.parameters),
         tuple(map(resolve, parameterized.replaced_constants)),
         tuple(
-            Variable(column) if isinstance(column, str) else resolve(column)
-            for column in parameterized.column_sources
+            Variable(column) if isinstance(column, str) else resolve(column) for column in parameterized.column_sources
         ),
         tuple(
             NumericCondition(Variable(comparison.variable), comparison.operator, resolve(comparison.constant))
@@ -580,7 +574,5 @@ def _describe_matching_quads(occurrence: AnalyzedTriplePattern) -> str:
     if occurrence.depends_on_graph_existence:
         return "the set of graphs"
     terms = {"subject": occurrence.subject, "predicate": occurrence.predicate, "object": occurrence.object}
-    constants = [
-        f"{position} {term}" for position, term in terms.items() if not isinstance(term, Variable | None)
-    ]
+    constants = [f"{position} {term}" for position, term in terms.items() if not isinstance(term, Variable | None)]
     return f"any quad with {', '.join(constants)}" if constants else "any quad"

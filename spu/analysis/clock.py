@@ -64,7 +64,7 @@ class TimeThreshold(NamedTuple):
 
 
 class CalendarPeriod(NamedTuple):
-    """A calendar unit (minute, hour, day, month or year) that a query reads from NOW() plus `offset_from_now_ns` nanoseconds."""
+    """A calendar unit (minute, hour, day, month or year) that a query reads from NOW() plus `offset_from_now_ns`."""
 
     unit: str
     offset_from_now_ns: int
@@ -168,9 +168,7 @@ class _NowUsageFinder:
                 expressions.append(node.expression)
         uses_are_known = [self._record_expression_change_times(expression) for expression in expressions]
         is_predictable = all(uses_are_known) and not self._is_alias_used_outside_expressions(nodes)
-        return NowFunctionUsage(
-            frozenset(self._time_thresholds), frozenset(self._calendar_periods), is_predictable
-        )
+        return NowFunctionUsage(frozenset(self._time_thresholds), frozenset(self._calendar_periods), is_predictable)
 
     def _record_bind_of_now(self, bind: Bind) -> bool:
         value = _to_linear_time_expression(bind.expression, self._variables_derived_from_now)
@@ -194,9 +192,7 @@ class _NowUsageFinder:
 
     def _record_expression_change_times(self, expression: Expression) -> bool:
         """Record the times at which NOW() changes an expression's value. Return False if they are unpredictable."""
-        if (
-            difference := _subtract_comparison_sides(expression, self._variables_derived_from_now)
-        ) is not None:
+        if (difference := _subtract_comparison_sides(expression, self._variables_derived_from_now)) is not None:
             if difference.crosses_zero_once:
                 self._time_thresholds.add(
                     TimeThreshold(difference.variable, -difference.now_coefficient * difference.offset_ns)
@@ -261,21 +257,16 @@ def _to_linear_time_expression(
         case FunctionCall(name, [argument]) if name in _VALUE_PRESERVING_FUNCTIONS:
             return _to_linear_time_expression(argument, aliases)
         case Term(constant) if (
-            constant.kind is TermKind.STRING
-            and constant.language_or_datatype_suffix in _DURATION_DATATYPE_SUFFIXES
+            constant.kind is TermKind.STRING and constant.language_or_datatype_suffix in _DURATION_DATATYPE_SUFFIXES
         ):
-            length = parse_duration_ns(
-                constant.text.removesuffix(constant.language_or_datatype_suffix).strip("\"'")
-            )
+            length = parse_duration_ns(constant.text.removesuffix(constant.language_or_datatype_suffix).strip("\"'"))
             return None if length is None else _LinearTimeExpression(offset_ns=length)
         case BinaryOperationChain(operators, [first, *rest]) if operators[0] in {"+", "-"}:
             total = _to_linear_time_expression(first, aliases)
             for operator, operand in zip(operators, rest, strict=True):
                 term = _to_linear_time_expression(operand, aliases)
                 total = (
-                    None
-                    if total is None or term is None
-                    else total.add_or_subtract(term, 1 if operator == "+" else -1)
+                    None if total is None or term is None else total.add_or_subtract(term, 1 if operator == "+" else -1)
                 )
             return total
     return None

@@ -71,7 +71,10 @@ class LastStep:
 
 @dataclass(frozen=True, slots=True)
 class Ranking(LastStep):
-    """ORDER BY, DISTINCT, OFFSET and LIMIT. The source's first columns are the query's, and any others are sort keys."""
+    """ORDER BY, DISTINCT, OFFSET and LIMIT.
+
+    The source's first columns are the query's, and any others are sort keys.
+    """
 
     sort_columns: tuple[str, ...]
     descending: tuple[bool, ...]
@@ -102,9 +105,7 @@ class _QueryParts:
         self.where = self.rewriter.text_between(where_start, select.where_end_offset)
         self.binds: list[str] = []  # to be evaluated after the WHERE clause
         dataset_clauses = self.rewriter.text_between(columns_end, where_start)
-        self._empty_source = SourceQuery(
-            analysis.query, parsed.prologue.base_declaration, "", dataset_clauses, ""
-        )
+        self._empty_source = SourceQuery(analysis.query, parsed.prologue.base_declaration, "", dataset_clauses, "")
 
     def text_of(self, node: Expression | Column) -> str:
         """Return the current text of an expression or a column."""
@@ -138,11 +139,7 @@ def split_last_step(analysis: QueryAnalysis) -> Ranking | RowMapping | None:
     if select.has_limit_or_offset:
         return _split_ranking(analysis) if select.order_by else None
     if select.is_aggregate:
-        return (
-            None
-            if select.distinct or analysis.simple_aggregates
-            else _split_aggregates(_QueryParts(analysis))
-        )
+        return None if select.distinct or analysis.simple_aggregates else _split_aggregates(_QueryParts(analysis))
     if select.distinct and not any(column.expression for column in select.columns):
         return _split_distinct(_QueryParts(analysis))
     return None
@@ -159,9 +156,7 @@ def _split_ranking(analysis: QueryAnalysis) -> Ranking | None:
     projection = {name: f"?{name}" for name in columns} | {
         item.variable: parts.text_of(item) for item in select.columns
     }
-    body = (
-        f"{parts.where} {parts.rewriter.text_between(select.where_end_offset, select.order_by_text_span[0])}"
-    )
+    body = f"{parts.where} {parts.rewriter.text_between(select.where_end_offset, select.order_by_text_span[0])}"
     sort_columns = []
     for key in select.order_by:
         if isinstance(key.expression, Variable):
@@ -204,9 +199,7 @@ def _split_ranking(analysis: QueryAnalysis) -> Ranking | None:
 def _split_distinct(parts: _QueryParts) -> RowMapping:
     count, keys = next(parts.new_names), format_variables(parts.columns)
     source = parts.create_source([keys, f"(COUNT(*) AS ?{count})"], f"{parts.where} GROUP BY {keys}")
-    return RowMapping(
-        source, (*parts.columns, count), parts.columns, next(parts.new_names), (), tuple(keys.split())
-    )
+    return RowMapping(source, (*parts.columns, count), parts.columns, next(parts.new_names), (), tuple(keys.split()))
 
 
 def _split_aggregates(parts: _QueryParts) -> RowMapping | None:

@@ -88,8 +88,7 @@ class JoinEdge(NamedTuple):
     def traversal_cost(self) -> int:
         """An estimate of how many terms following the edge yields."""
         step_cost = max(
-            _OBJECT_TO_SUBJECT_COST if backwards else _SUBJECT_TO_OBJECT_COST
-            for _, backwards in self.predicates
+            _OBJECT_TO_SUBJECT_COST if backwards else _SUBJECT_TO_OBJECT_COST for _, backwards in self.predicates
         )
         return step_cost + _REPEATED_PATH_COST if self.is_repeated_path else step_cost
 
@@ -134,9 +133,7 @@ def _approximate_steps(path: PropertyPath) -> list[tuple[DirectedPredicates, boo
         case NegatedPropertySet(forward, backward):
             return [(((None, False),) * forward + ((None, True),) * backward, False)]
         case InversePath(inner):
-            return [
-                (_reverse(predicates), repeats) for predicates, repeats in reversed(_approximate_steps(inner))
-            ]
+            return [(_reverse(predicates), repeats) for predicates, repeats in reversed(_approximate_steps(inner))]
         case RepeatedPath(inner):
             steps = _approximate_steps(inner)
             return [(steps[0][0], True)] if len(steps) == 1 else []
@@ -147,19 +144,14 @@ def _approximate_steps(path: PropertyPath) -> list[tuple[DirectedPredicates, boo
             parts = list(map(_approximate_steps, paths))
             if len(set(map(len, parts))) > 1 or any(repeats for _, repeats in chain(*parts)):
                 return []
-            return [
-                (tuple(chain(*(predicates for predicates, _ in step))), False)
-                for step in zip(*parts, strict=True)
-            ]
+            return [(tuple(chain(*(predicates for predicates, _ in step))), False) for step in zip(*parts, strict=True)]
 
 
 def _reverse(predicates: DirectedPredicates) -> DirectedPredicates:
     return tuple((predicate, not backwards) for predicate, backwards in predicates)
 
 
-def find_join_path(
-    starts: Iterable[str], scopes: Sequence[JoinScope], key_costs: Mapping[str, int]
-) -> JoinPath | None:
+def find_join_path(starts: Iterable[str], scopes: Sequence[JoinScope], key_costs: Mapping[str, int]) -> JoinPath | None:
     """Find the cheapest route through a query's patterns from a variable in `starts` to one in `key_costs`.
 
     The route ends in the outermost scope. Return None if there is no route.

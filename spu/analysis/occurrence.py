@@ -1,4 +1,4 @@
-"""The triple patterns of an analyzed query, with constants in the store's canonical form, and the quads that they match."""
+"""The triple patterns of an analyzed query, with canonical constants, and the quads that they match."""
 
 from __future__ import annotations
 
@@ -131,7 +131,7 @@ class AnalyzedTriplePattern:
 
     @property
     def matches_every_quad(self) -> bool:
-        """Whether the pattern has neither constants nor keys, so that each write to its graphs needs a full evaluation."""
+        """Whether the pattern has neither constants nor keys, so each write to its graphs needs a full evaluation."""
         return not self.all_key_variables and self.subject is self.predicate is self.object is None
 
     def match_quad(self, quad: Quad) -> dict[Variable, Term] | None:

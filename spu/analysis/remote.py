@@ -48,7 +48,8 @@ def _find_engine_specific_features(analysis: QueryAnalysis) -> list[FullEvaluati
         reasons.append(FullEvaluationReason.REMOTE_DESCRIBE)
     if analysis.syntax_extensions:
         reasons.append(FullEvaluationReason.REMOTE_TRIPLE_TERMS)
-    # In the tree of the shape, the IRI of a cast is a placeholder. Only the query's own tree tells a cast from an extension.
+    # In the tree of the shape, the IRI of a cast is a placeholder. Only the query's own tree tells a cast from an
+    # extension.
     if _calls_extension_function(analysis.walk_syntax_tree()) and _calls_extension_function(
         walk(analysis.parse().syntax_tree)
     ):

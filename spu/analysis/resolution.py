@@ -59,18 +59,16 @@ class ConstantResolver:
         if context.graph_name is not None:
             graph_names = self._resolve_graph_names([context.graph_name])
             return GraphSet(graph_names if named is None else graph_names & named)
-        return GraphSet(
-            named, graph_variable=Variable(context.graph_variable) if context.graph_variable else None
-        )
+        return GraphSet(named, graph_variable=Variable(context.graph_variable) if context.graph_variable else None)
 
     def resolve_route(self, path: JoinPath, variable_names: tuple[str | None, ...]) -> QuadRoute:
-        """Turn a join path into steps through the data. `variable_names` are those of the pattern at which it starts."""
+        """Turn a join path into steps through the data.
+
+        `variable_names` are those of the pattern at which it starts.
+        """
         steps = [
             GraphTraversalStep(
-                tuple(
-                    (self._resolve_predicate(predicate), backwards)
-                    for predicate, backwards in edge.predicates
-                ),
+                tuple((self._resolve_predicate(predicate), backwards) for predicate, backwards in edge.predicates),
                 edge.is_repeated_path,
                 self.resolve_graphs(edge.graph_context).single_graph,
             )
@@ -80,9 +78,7 @@ class ConstantResolver:
 
     def _resolve_predicate(self, constant: Constant | None) -> NamedNode | None:
         predicate = None if constant is None else self.resolve_constant(constant)
-        assert predicate is None or isinstance(predicate, NamedNode), (
-            "the parser accepts only IRIs as predicates"
-        )
+        assert predicate is None or isinstance(predicate, NamedNode), "the parser accepts only IRIs as predicates"
         return predicate
 
     def _resolve_dataset(self) -> tuple[GraphSet, frozenset[NamedNode] | None]:
@@ -97,13 +93,9 @@ class ConstantResolver:
             default = self._resolve_graph_names(select.default_graphs)
             named = self._resolve_graph_names(select.named_graphs)
             return everything if self.union_default_graph else GraphSet(default), named
-        return everything if self.union_default_graph else GraphSet(
-            _NO_GRAPHS, includes_default_graph=True
-        ), None
+        return everything if self.union_default_graph else GraphSet(_NO_GRAPHS, includes_default_graph=True), None
 
-    def _resolve_readable_dataset(
-        self, readable: frozenset[str]
-    ) -> tuple[GraphSet, frozenset[NamedNode] | None]:
+    def _resolve_readable_dataset(self, readable: frozenset[str]) -> tuple[GraphSet, frozenset[NamedNode] | None]:
         query, select = self.query, self.shape_analysis.syntax_tree
         from_clauses = [
             tuple(graph.value for graph in self._resolve_graph_names(names))

@@ -53,14 +53,10 @@ class QueryTextTemplate:
 
     def fill_in_constants(self, constants: Sequence[str]) -> str:
         """Return the text with these constants in its slots."""
-        return "".join(
-            [part if isinstance(part, str) else constants[part] for part in self.texts_and_constant_indexes]
-        )
+        return "".join([part if isinstance(part, str) else constants[part] for part in self.texts_and_constant_indexes])
 
 
-def apply_text_edits(
-    text: str, slots: Iterable[tuple[int, int, int]], edits: Iterable[TextEdit]
-) -> QueryTextTemplate:
+def apply_text_edits(text: str, slots: Iterable[tuple[int, int, int]], edits: Iterable[TextEdit]) -> QueryTextTemplate:
     """Apply edits to a query text, and return it as a template with a gap for each constant.
 
     `slots` gives `(start, end, index)` for each constant. Constants inside an edited span disappear.
@@ -119,9 +115,7 @@ def edits_to_add_columns(
             )
         )
     elif select.star_text_span is not None:
-        edits.append(
-            (*select.star_text_span, f"{implicit_text}{new_text} " if implicit_text or new_text else "*")
-        )
+        edits.append((*select.star_text_span, f"{implicit_text}{new_text} " if implicit_text or new_text else "*"))
     else:
         end = select.columns[-1].end_offset
         edits.append((end, end, f"{new_text} "))
@@ -138,16 +132,12 @@ class AggregateColumn(NamedTuple):
     def format_column(self) -> str:
         """Write the column in SPARQL."""
         argument = self.argument if self.argument == "*" else f"?{self.argument}"
-        call = (
-            f"COUNT(DISTINCT {argument})"
-            if self.function == COUNT_DISTINCT
-            else f"{self.function}({argument})"
-        )
+        call = f"COUNT(DISTINCT {argument})" if self.function == COUNT_DISTINCT else f"{self.function}({argument})"
         return f"({call} AS ?{self.column_name})"
 
 
 def incremental_aggregate_name(call: FunctionCall) -> str | None:
-    """Return the function name that an `AggregateColumn` has for a call, or None if running totals cannot compute it."""
+    """Return the function name of a call's `AggregateColumn`, or None if running totals cannot compute it."""
     if call.name == "COUNT" and not all(isinstance(argument, Variable) for argument in call.arguments):
         return None  # Oxigraph skips an unbound variable, but gives no count if an expression fails
     if call.distinct:
@@ -190,9 +180,7 @@ def find_parameterizable_constants(select: Select) -> list[Constant]:
     """
     blank_nodes = unused_blank_nodes()
     steps = [
-        step
-        for triple, _ in _mandatory_triples(select.where)
-        for step in split_sequence_path(triple, blank_nodes)
+        step for triple, _ in _mandatory_triples(select.where) for step in split_sequence_path(triple, blank_nodes)
     ]
     classes = {object_ for _, path, object_ in steps if _is_rdf_type(path)}
     constants: dict[int, Constant] = {}
@@ -224,19 +212,13 @@ def find_numeric_comparisons(expression: Expression) -> list[NumericComparison]:
     comparisons = []
     for condition in expression.conjuncts():
         match condition:
-            case BinaryOperationChain([operator], [Variable(name), Term(number)]) if (
-                operator in MIRRORED_OPERATORS
-            ):
+            case BinaryOperationChain([operator], [Variable(name), Term(number)]) if operator in MIRRORED_OPERATORS:
                 comparisons.append(NumericComparison(name, operator, number))
-            case BinaryOperationChain([operator], [Term(number), Variable(name)]) if (
-                operator in MIRRORED_OPERATORS
-            ):
+            case BinaryOperationChain([operator], [Term(number), Variable(name)]) if operator in MIRRORED_OPERATORS:
                 comparisons.append(NumericComparison(name, MIRRORED_OPERATORS[operator], number))
             case _:
                 return []
-    return (
-        comparisons if all(comparison.constant.kind is TermKind.NUMBER for comparison in comparisons) else []
-    )
+    return comparisons if all(comparison.constant.kind is TermKind.NUMBER for comparison in comparisons) else []
 
 
 def find_parameterizable_filters(select: Select, bound: Collection[str]) -> list[Filter]:
@@ -276,10 +258,7 @@ def are_required_triples_connected(where: GroupGraphPattern, parameters_by_offse
     components: list[set[str]] = []
     for names in filter(
         None,
-        (
-            _triple_variables(triple, parameters_by_offset) | graph
-            for triple, graph in _mandatory_triples(where)
-        ),
+        (_triple_variables(triple, parameters_by_offset) | graph for triple, graph in _mandatory_triples(where)),
     ):
         overlapping = [component for component in components if component & names]
         components = [component for component in components if not component & names]
@@ -303,11 +282,7 @@ def _is_rdf_type(path: PropertyPath) -> bool:
     Its objects and their superclasses never become parameters, since
     nearly every subject has a class and classes select distinct queries.
     """
-    return (
-        isinstance(path, PredicatePath)
-        and isinstance(path.predicate, Constant)
-        and path.predicate.text == RDF_TYPE
-    )
+    return isinstance(path, PredicatePath) and isinstance(path.predicate, Constant) and path.predicate.text == RDF_TYPE
 
 
 def find_constant_columns(select: Select) -> list[Column]:
@@ -316,7 +291,5 @@ def find_constant_columns(select: Select) -> list[Column]:
     for expression in [*(item.expression for item in select.columns if item.expression), *select.having]:
         used_variables |= expression.variables
     return [
-        item
-        for item in select.columns
-        if isinstance(item.expression, Term) and item.variable not in used_variables
+        item for item in select.columns if isinstance(item.expression, Term) and item.variable not in used_variables
     ]

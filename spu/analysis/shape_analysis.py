@@ -81,7 +81,7 @@ class QueryShapeAnalysis:
     def basic_graph_pattern_triples(
         self,
     ) -> list[tuple[SubjectOrObject, PropertyPath, SubjectOrObject]] | None:
-        """The triples of the WHERE clause in order, if it has only plain triples and FILTERs in one graph or GRAPH clause."""
+        """The triples of the WHERE clause in order, if it has only plain triples and FILTERs, all in one graph."""
         elements = _without_filters(self.syntax_tree.where)
         if len(elements) == 1 and isinstance(elements[0], NamedGraphPattern):
             elements = _without_filters(elements[0].group_pattern)
@@ -90,20 +90,12 @@ class QueryShapeAnalysis:
             if not isinstance(element, TriplesBlock):
                 return None
             triple_patterns += element.triple_patterns
-        return (
-            triple_patterns
-            if triple_patterns and all(map(is_plain_triple_pattern, triple_patterns))
-            else None
-        )
+        return triple_patterns if triple_patterns and all(map(is_plain_triple_pattern, triple_patterns)) else None
 
     def select_with_columns(self, names: tuple[str, ...]) -> QueryTextTemplate:
         """Return the query's text, with gaps for its constants, as a SELECT that also has the columns `names`."""
-        implicit_columns = (
-            self.in_scope_variables if self.construct_variables is None else self.construct_variables
-        )
-        existing_columns = {"SELECT": self.result_columns, "CONSTRUCT": implicit_columns}.get(
-            self.syntax_tree.form, ()
-        )
+        implicit_columns = self.in_scope_variables if self.construct_variables is None else self.construct_variables
+        existing_columns = {"SELECT": self.result_columns, "CONSTRUCT": implicit_columns}.get(self.syntax_tree.form, ())
         new_columns = tuple(name for name in names if name not in existing_columns)
         return rewriting.apply_text_edits(
             self.query_text,
@@ -210,9 +202,7 @@ def parameterize_query_shape(
     if not (constants or filters):
         return None
     distinct_indexes = list(dict.fromkeys(first_equal_indexes))
-    parameters = tuple(
-        islice(unused_variable_names("param", shape_analysis.variable_names), len(distinct_indexes))
-    )
+    parameters = tuple(islice(unused_variable_names("param", shape_analysis.variable_names), len(distinct_indexes)))
     parameters_by_offset = {
         constants[index].start_offset: parameters[distinct_indexes.index(first)]
         for index, first in enumerate(first_equal_indexes)
@@ -225,9 +215,7 @@ def parameterize_query_shape(
         for constant in constants
     ]
     comparisons = [
-        comparison
-        for filter_ in filters
-        for comparison in rewriting.find_numeric_comparisons(filter_.expression)
+        comparison for filter_ in filters for comparison in rewriting.find_numeric_comparisons(filter_.expression)
     ]
     compared_variables = tuple(dict.fromkeys(comparison.variable for comparison in comparisons))
     edits += [
@@ -245,9 +233,7 @@ def parameterize_query_shape(
     elif select.is_aggregate:
         edits.append((select.where_end_offset, select.where_end_offset, f" GROUP BY{parameter_text} "))
     constants_by_column = {
-        item.variable: item.expression.constant
-        for item in constant_columns
-        if isinstance(item.expression, Term)
+        item.variable: item.expression.constant for item in constant_columns if isinstance(item.expression, Term)
     }
     columns = tuple(constants_by_column.get(name) or name for name in original_columns)
     return ParameterizedQueryShape(
@@ -303,8 +289,7 @@ def _find_join_paths(
             yield None
         else:
             key_costs = {
-                name: 0 if use_counts[name] > 1 else _SINGLE_USE_VARIABLE_COST
-                for name in key_candidates - own_keys
+                name: 0 if use_counts[name] > 1 else _SINGLE_USE_VARIABLE_COST for name in key_candidates - own_keys
             }
             yield find_join_path(sorted(other_variables), pattern.enclosing_join_scopes, key_costs)
 
@@ -313,16 +298,12 @@ def _without_filters(group: GroupGraphPattern) -> list[GroupElement]:
     return [element for element in group.elements if not isinstance(element, Filter)]
 
 
-def _find_substitutable_variables(
-    select: Select, root: GroupPatternAnalysis, columns: tuple[str, ...]
-) -> set[str]:
+def _find_substitutable_variables(select: Select, root: GroupPatternAnalysis, columns: tuple[str, ...]) -> set[str]:
     """Return the variables for which evaluating the query with a fixed value gives exactly the rows with it."""
     if select.form == "DESCRIBE":
         return set()
     candidates = {
-        name
-        for name in root.always_bound_variables - root.unsubstitutable_variables
-        if not name.startswith("_:")
+        name for name in root.always_bound_variables - root.unsubstitutable_variables if not name.startswith("_:")
     }
     if select.form == "SELECT" and select.distinct:
         return candidates & set(columns)

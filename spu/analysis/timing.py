@@ -87,9 +87,7 @@ class VariableProvenance:
             match element:
                 case TriplesBlock(items):
                     for subject, path, object_ in items:
-                        self._variables_of_unknown_origin |= set(
-                            _find_variables_not_from_quads(subject, path, object_)
-                        )
+                        self._variables_of_unknown_origin |= set(_find_variables_not_from_quads(subject, path, object_))
                 case Filter(expression):
                     self._visit_expression(expression)
                 case Bind(expression, variable):
@@ -137,8 +135,8 @@ class TimestampSource(NamedTuple):
 class QueryTimeDependence:
     """The times at which a query's results can change without a write.
 
-    These are the timestamps in `timestamp_sources` plus each of `offsets_from_timestamp_ns`, and the start of each of `calendar_periods`. If
-    the dependence is not predictable, the results can change at any time.
+    These are the timestamps in `timestamp_sources` plus each of `offsets_from_timestamp_ns`, and the start of each of
+    `calendar_periods`. If the dependence is not predictable, the results can change at any time.
     """
 
     # The variables that bind those timestamps in triple patterns.

@@ -67,9 +67,7 @@ class LookupEvaluator:
         names = [variable.value for variable in variables]
         execution = Execution(self._neighbors, match, _BASE_STEPS + _STEPS_PER_KEY * len(given))
         try:
-            solutions = plan.find_solutions(
-                [dict(zip(names, keys.values(), strict=True)) for keys in given], execution
-            )
+            solutions = plan.find_solutions([dict(zip(names, keys.values(), strict=True)) for keys in given], execution)
         except StoreEvaluationRequired:
             self._cooldowns.start(attempt, certain=False)
             return None

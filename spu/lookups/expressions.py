@@ -75,9 +75,7 @@ class ExpressionCompiler:
 
     def compile_condition(self, expression: Expression) -> Condition:
         """Return a function that computes the effective boolean value of an expression."""
-        return self._compile_boolean_operator(expression) or partial(
-            _test_value, self.compile_value(expression)
-        )
+        return self._compile_boolean_operator(expression) or partial(_test_value, self.compile_value(expression))
 
     def _compile_boolean_operator(self, expression: Expression) -> Condition | None:
         match expression:
@@ -105,15 +103,11 @@ class ExpressionCompiler:
 
     def _delegate_to_oxigraph(self, expression: Expression) -> ValueFunction:
         if not is_cheap_function_of_row(expression):
-            raise UnsupportedQuery(
-                "an expression that may be expensive, or that depends on more than its row"
-            )
+            raise UnsupportedQuery("an expression that may be expensive, or that depends on more than its row")
         names = sorted(expression.variables)
         text = self.query_text.text_between(expression.start_offset, expression.end_offset)
         column = next(unused_variable_names("value", names))
-        get_query = cache(
-            partial(RowQuery, f"SELECT ({text} AS ?{column}) {{}}", names)
-        )  # most are never needed
+        get_query = cache(partial(RowQuery, f"SELECT ({text} AS ?{column}) {{}}", names))  # most are never needed
 
         def compute(solution: Solution, execution: Execution) -> Term | None:
             execution.spend(_STEPS_PER_ROW_QUERY)
@@ -122,26 +116,18 @@ class ExpressionCompiler:
         return compute
 
 
-def _make_comparison(
-    left: ValueFunction, symbol: str, right: ValueFunction, fallback: ValueFunction
-) -> Condition:
+def _make_comparison(left: ValueFunction, symbol: str, right: ValueFunction, fallback: ValueFunction) -> Condition:
     compare, is_equality = _COMPARISONS[symbol], symbol in {"=", "!="}
 
     def test(solution: Solution, execution: Execution) -> bool | None:
         first, second = left(solution, execution), right(solution, execution)
         if first is None or second is None:
             return None
-        if is_equality and (
-            isinstance(first, NamedNode | BlankNode) or isinstance(second, NamedNode | BlankNode)
-        ):
+        if is_equality and (isinstance(first, NamedNode | BlankNode) or isinstance(second, NamedNode | BlankNode)):
             return bool(compare(first, second))
         (kind, first_value), (second_kind, second_value) = to_order_key(first), to_order_key(second)
         # Strings and booleans have a sort order even where `<` is not defined for them.
-        if (
-            kind
-            and kind == second_kind
-            and (is_equality or (kind != TEXT_KIND and first not in _TRUTH_VALUES))
-        ):
+        if kind and kind == second_kind and (is_equality or (kind != TEXT_KIND and first not in _TRUTH_VALUES)):
             return bool(compare(first_value, second_value))
         return _TRUTH_VALUES[fallback(solution, execution)]
 
@@ -160,9 +146,7 @@ def _negate(condition: Condition, solution: Solution, execution: Execution) -> b
     return None if value is None else not value
 
 
-def _combine(
-    decisive: bool, conditions: list[Condition], solution: Solution, execution: Execution
-) -> bool | None:
+def _combine(decisive: bool, conditions: list[Condition], solution: Solution, execution: Execution) -> bool | None:
     """Compute `||` if `decisive` is true, or else `&&`. An operand with the decisive value overrides errors."""
     execution.spend(len(conditions))
     result: bool | None = not decisive

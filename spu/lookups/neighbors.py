@@ -2,8 +2,8 @@
 
 Different queries look at the same few terms around a changed quad: a sensor's class, its room, the superclasses of
 its class. The cache reads each of these from the store once, and keeps it until a write changes it. A write drops the
-neighbors of its subjects and objects, and everything that is known about the paths over its predicates. So the closure of
-a hierarchy that rarely changes, such as `rdfs:subClassOf*`, survives any number of sensor readings.
+neighbors of its subjects and objects, and everything that is known about the paths over its predicates. So the closure
+of a hierarchy that rarely changes, such as `rdfs:subClassOf*`, survives any number of sensor readings.
 """
 
 from __future__ import annotations
@@ -113,9 +113,7 @@ class NeighborCache:
                     return None
         return tuple(ends)
 
-    def _follow_links(
-        self, start: Term, links: tuple[Link, ...], match: QuadMatcher
-    ) -> Collection[Term] | None:
+    def _follow_links(self, start: Term, links: tuple[Link, ...], match: QuadMatcher) -> Collection[Term] | None:
         terms = {start: None}
         for link in links:
             previous_terms, terms = terms, {}
@@ -130,13 +128,9 @@ class NeighborCache:
 def _read_neighbors(start: Term, link: Link, match: QuadMatcher) -> Collection[Term] | None:
     terms: list[Term]
     if link.is_backwards:
-        terms = [
-            quad.subject for quad in islice(match(None, link.predicate, start, link.graph), MAX_NEIGHBORS + 1)
-        ]
+        terms = [quad.subject for quad in islice(match(None, link.predicate, start, link.graph), MAX_NEIGHBORS + 1)]
     elif isinstance(start, Literal | Triple):
         return ()
     else:
-        terms = [
-            quad.object for quad in islice(match(start, link.predicate, None, link.graph), MAX_NEIGHBORS + 1)
-        ]
+        terms = [quad.object for quad in islice(match(start, link.predicate, None, link.graph), MAX_NEIGHBORS + 1)]
     return tuple(terms) if len(terms) <= MAX_NEIGHBORS else None

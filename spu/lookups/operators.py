@@ -1,4 +1,7 @@
-"""The operators of a lookup plan (`planner.py`). Each turns a list of solutions into another, and changes none of them."""
+"""The operators of a lookup plan (`planner.py`).
+
+Each turns a list of solutions into another, and changes none of them.
+"""
 
 from __future__ import annotations
 
@@ -79,12 +82,7 @@ def join_table(rows: Sequence[Solution]) -> Operator:
 
     def apply(solutions: list[Solution], execution: Execution) -> list[Solution]:
         execution.spend(len(solutions) * len(rows))
-        return [
-            merged
-            for solution in solutions
-            for row in rows
-            if row.items() <= (merged := row | solution).items()
-        ]
+        return [merged for solution in solutions for row in rows if row.items() <= (merged := row | solution).items()]
 
     return apply
 

@@ -55,9 +55,7 @@ class _GroupPlan:
 
     def enter_group(self) -> _GroupPlan:
         """Start the plan for a group that is nested at this point."""
-        return _GroupPlan(
-            self.graph_context, self.outer_variables | self.visible_variables, set(self.bound_variables)
-        )
+        return _GroupPlan(self.graph_context, self.outer_variables | self.visible_variables, set(self.bound_variables))
 
     def add_step(self, step: Operator, certain: Iterable[str] = (), possible: Iterable[str] = ()) -> None:
         """Append an operator that binds the variables `certain`, and perhaps the variables `possible`."""
@@ -151,9 +149,7 @@ class LookupPlanner:
                 table = [{name: self._resolve_term(node) for name, node in row.items()} for row in rows]
                 plan.add_step(operators.join_table(table), always_bound, variables)
             # Without a triple, the solutions would depend on whether the graph exists.
-            case tree.NamedGraphPattern(
-                tree.Constant() as name, tree.GroupGraphPattern([tree.TriplesBlock(), *_])
-            ):
+            case tree.NamedGraphPattern(tree.Constant() as name, tree.GroupGraphPattern([tree.TriplesBlock(), *_])):
                 inner.graph_context = GraphContext("one", name)
                 step = self._plan_group(element.group_pattern, inner)
                 plan.add_step(step, inner.own_variables, inner.visible_variables)
@@ -166,9 +162,7 @@ class LookupPlanner:
         return self._plan_group(group, plan.enter_group(), filters_see_outside=True)
 
     def _compiler_at(self, plan: _GroupPlan) -> ExpressionCompiler:
-        return ExpressionCompiler(
-            self._query_text, self._resolver.resolve_constant, partial(self._plan_exists, plan)
-        )
+        return ExpressionCompiler(self._query_text, self._resolver.resolve_constant, partial(self._plan_exists, plan))
 
     def _variables_in(self, node: tree.Expression | tree.GroupGraphPattern) -> list[str]:
         return self._parsed.variable_names(node.start_offset, node.end_offset)
@@ -214,9 +208,7 @@ class LookupPlanner:
 
     def _resolve_path(self, path: tree.PropertyPath, graph: GraphName) -> Link | LinkPath:
         if isinstance(path, tree.RepeatedPath):
-            return LinkPath(
-                self._resolve_links(path.path, graph), path.allows_zero_length, path.is_transitive
-            )
+            return LinkPath(self._resolve_links(path.path, graph), path.allows_zero_length, path.is_transitive)
         alternatives = self._resolve_links(path, graph)
         if isinstance(path, tree.PredicatePath):
             return alternatives[0][0]

@@ -50,9 +50,7 @@ class RouteWalker:
     It serves one write, and sees the stored quads together with the inserted ones.
     """
 
-    def __init__(
-        self, delta: QuadDelta, match: QuadMatcher, max_terms: int, neighbors: NeighborCache | None
-    ) -> None:
+    def __init__(self, delta: QuadDelta, match: QuadMatcher, max_terms: int, neighbors: NeighborCache | None) -> None:
         """Create a walker that visits at most `max_terms` terms in total, and reads through `neighbors` if it can."""
         self._neighbors = neighbors
         self._match_quads = match
@@ -134,9 +132,7 @@ class RouteWalker:
             for item in self._quad_delta.inserted:
                 self._inserted_quads_by_subject.setdefault(item.subject, []).append(item)
                 self._inserted_quads_by_object.setdefault(item.object, []).append(item)
-        for quad in (self._inserted_quads_by_object if backwards else self._inserted_quads_by_subject).get(
-            term, ()
-        ):
+        for quad in (self._inserted_quads_by_object if backwards else self._inserted_quads_by_subject).get(term, ()):
             if predicate in {None, quad.predicate} and graph in {None, quad.graph_name}:
                 yield quad
 

@@ -1,13 +1,14 @@
 """The SPU that replaces an incremental SPU by full evaluation for as long as that is cheaper.
 
-Searching outward from a changed quad can cost more than the query itself: the quad may be linked to a hub, or a template
-may have many rows for constants that no client has subscribed to. `AdaptiveSpu` wraps an incremental SPU and times it, and
-`switching.py` decides when to change the method. It also falls back to full evaluation if the incremental SPU exceeds a
-limit which the query itself does not, as the top ten of a million groups would.
+Searching outward from a changed quad can cost more than the query itself: the quad may be linked to a hub, or a
+template may have many rows for constants that no client has subscribed to. `AdaptiveSpu` wraps an incremental SPU and
+times it, and `switching.py` decides when to change the method. It also falls back to full evaluation if the incremental
+SPU exceeds a limit which the query itself does not, as the top ten of a million groups would.
 
-Each template instance is either in the incremental SPU or fully evaluated. Subscribers do not notice a move, because the
-next change is computed from the rows that were delivered to them. Those rows are tracked whenever a new evaluation could
-give others (ties in a ranking, sums of doubles), and for small results, so that a failure after the write can be repaired.
+Each template instance is either in the incremental SPU or fully evaluated. Subscribers do not notice a move, because
+the next change is computed from the rows that were delivered to them. Those rows are tracked whenever a new evaluation
+could give others (ties in a ranking, sums of doubles), and for small results, so that a failure after the write can be
+repaired.
 """
 
 from __future__ import annotations
@@ -90,9 +91,7 @@ class AdaptiveSpu(Spu):
         if self._full_evaluators.pop(instance, None) is None:
             self.incremental.remove_template_instance(instance)
 
-    def initial_results(
-        self, query: Query, instance: QueryTemplateInstance, dataset: DatasetView
-    ) -> Bindings:
+    def initial_results(self, query: Query, instance: QueryTemplateInstance, dataset: DatasetView) -> Bindings:
         """Return the current results of `query` for a new subscriber."""
         if instance in self._full_evaluators:
             return self._order_delivered_rows(query, instance, dataset)
@@ -109,9 +108,7 @@ class AdaptiveSpu(Spu):
         self._track(instance, query, results, self._clock() - started_at, with_rows=is_small)
         return results
 
-    def load_initial_state(
-        self, query: Query, instance: QueryTemplateInstance, dataset: DatasetView
-    ) -> _LoadedState:
+    def load_initial_state(self, query: Query, instance: QueryTemplateInstance, dataset: DatasetView) -> _LoadedState:
         """Load the state of the incremental evaluator, unless it exceeds a limit."""
         try:
             return _LoadedState(query, self.incremental.load_initial_state(query, instance, dataset))
@@ -163,16 +160,12 @@ class AdaptiveSpu(Spu):
             self._tracked[instance] = _TrackedQuery(query, results.vars, rows)
             self._rule.record_load(load_s, len(results.rows))
 
-    def _order_delivered_rows(
-        self, query: Query, instance: QueryTemplateInstance, dataset: DatasetView
-    ) -> Bindings:
+    def _order_delivered_rows(self, query: Query, instance: QueryTemplateInstance, dataset: DatasetView) -> Bindings:
         rows = self._tracked[instance].delivered_rows
         assert rows is not None, "the rows of a fully evaluated query are tracked"
         return order_stored_rows(NaiveSpu(query).evaluate(dataset), rows, ())
 
-    def _start_fully_evaluated(
-        self, query: Query, instance: QueryTemplateInstance, dataset: DatasetView
-    ) -> Bindings:
+    def _start_fully_evaluated(self, query: Query, instance: QueryTemplateInstance, dataset: DatasetView) -> Bindings:
         evaluator = NaiveSpu(query)
         results = evaluator.evaluate(dataset)
         self._tracked[instance] = _TrackedQuery(query, results.vars, results.bag())
@@ -187,10 +180,7 @@ class AdaptiveSpu(Spu):
 
     @property
     def _can_switch_to_full_evaluation(self) -> bool:
-        return (
-            not self._full_evaluators
-            and len(self._tracked) == self._instance_count <= _MAX_FULLY_EVALUATED_QUERIES
-        )
+        return not self._full_evaluators and len(self._tracked) == self._instance_count <= _MAX_FULLY_EVALUATED_QUERIES
 
     def before_write(self, delta: QuadDelta | None, dataset: DatasetView) -> None:
         """Switch to full evaluation if that is due, or else let the incremental evaluator read the old state."""
@@ -215,9 +205,7 @@ class AdaptiveSpu(Spu):
         if self._full_evaluators:
             changes = {**changes, **self._compute_fully(dataset)}
         self.evaluation_strategy = (
-            self.incremental.evaluation_strategy
-            if self._has_incremental_instances
-            else EvaluationStrategy.FULL
+            self.incremental.evaluation_strategy if self._has_incremental_instances else EvaluationStrategy.FULL
         )
         # Nothing can fail from here on, so the changes will be delivered.
         for instance, change in changes.items():
@@ -250,9 +238,7 @@ class AdaptiveSpu(Spu):
     def _compute_fully(self, dataset: DatasetView) -> dict[QueryTemplateInstance, BindingsDelta]:
         results = self._resume_incremental_evaluation(dataset) if self._is_switch_due else {}
         started_at = self._clock()
-        results |= {
-            instance: evaluator.evaluate(dataset) for instance, evaluator in self._full_evaluators.items()
-        }
+        results |= {instance: evaluator.evaluate(dataset) for instance, evaluator in self._full_evaluators.items()}
         changes = {}
         for instance, new in results.items():
             old_rows = self._tracked[instance].delivered_rows
@@ -284,7 +270,10 @@ class AdaptiveSpu(Spu):
         self._switch_to_full_evaluation()
 
     def _measure_full_evaluation(self, dataset: DatasetView) -> tuple[float, list[Bindings]]:
-        """Evaluate all queries, and return the time and the results. Stop early, and guess the time, if that is slow."""
+        """Evaluate all queries, and return the time and the results.
+
+        Stop early, and guess the time, if that is slow.
+        """
         evaluators = [_create_full_evaluator(tracked.query) for tracked in self._tracked.values()]
         started_at, results = self._clock(), []
         with suppress(TimeBudgetExceeded, RequestTooLarge):
@@ -297,10 +286,11 @@ class AdaptiveSpu(Spu):
         return 2 * max(self._clock() - started_at, _MAX_FULL_EVALUATION_S), results
 
     def _try_recover(self, error: Exception, wasted_s: float) -> bool:
-        """Switch to full evaluation after the incremental SPU has exceeded a limit. Return False if that cannot help."""
-        is_promising = (
-            isinstance(error, RequestTooLarge) or self._instance_count * self._rule.evaluation_s < wasted_s
-        )
+        """Switch to full evaluation after the incremental SPU has exceeded a limit.
+
+        Return False if that cannot help.
+        """
+        is_promising = isinstance(error, RequestTooLarge) or self._instance_count * self._rule.evaluation_s < wasted_s
         if not (is_promising and self._can_switch_to_full_evaluation):
             return False
         if any(tracked.delivered_rows is None for tracked in self._tracked.values()):
@@ -324,9 +314,7 @@ class AdaptiveSpu(Spu):
             self.incremental.add_template_instance(instance)
             evaluator = self._full_evaluators.pop(instance)
             try:
-                results[instance] = self.incremental.initial_results(
-                    self._tracked[instance].query, instance, dataset
-                )
+                results[instance] = self.incremental.initial_results(self._tracked[instance].query, instance, dataset)
             except (TimeBudgetExceeded, RequestError):
                 self.incremental.remove_template_instance(instance)
                 self._full_evaluators[instance] = evaluator

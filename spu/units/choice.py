@@ -10,8 +10,8 @@
 - Any other query is fully evaluated, and the results are compared (`naive.py`).
 
 SELECT and ASK queries that differ only in constants share one SPU if all patterns of their query template have keys
-(`template.py`). So do the descriptions of fixed resources (`described.py`). CONSTRUCT instantiates its template with the
-changed solutions (`constructed.py`).
+(`template.py`). So do the descriptions of fixed resources (`described.py`). CONSTRUCT instantiates its template with
+the changed solutions (`constructed.py`).
 """
 
 from __future__ import annotations
@@ -145,9 +145,7 @@ class _SpuFactory:
                 return None
             spu = RowMappingSpu(source.spu, self.analyze, step)
         is_shared = source.sharing_key != source_analysis.query
-        return SpuChoice(
-            (step, source.sharing_key) if is_shared else analysis.query, spu, source.query_analysis
-        )
+        return SpuChoice((step, source.sharing_key) if is_shared else analysis.query, spu, source.query_analysis)
 
     def _choose_for_select_or_ask(self, analysis: QueryAnalysis) -> SpuChoice | None:
         assert analysis.form is not None, "the query is understood"
@@ -168,9 +166,7 @@ class _SpuFactory:
 
         A template can lack parameters, if its instances differ only in the numbers that their FILTERs compare with.
         """
-        parameters = (
-            () if parameterized is None else tuple(variable.value for variable in parameterized.parameters)
-        )
+        parameters = () if parameterized is None else tuple(variable.value for variable in parameterized.parameters)
         timing, is_aggregate = template.time_dependence, template.group_by_variables is not None
         if timing is not None and timing.uses_now_outside_where and is_aggregate:
             return _create_rows_by_key_spu(template) if parameterized is None else None
@@ -184,12 +180,8 @@ class _SpuFactory:
         finder = self._create_row_finder(
             template, _TEMPLATE_BREAK_EVEN_KEY_COUNT if parameters else DEFAULT_BREAK_EVEN_KEY_COUNT
         )
-        can_save_joins = (
-            parameterized and parameterized.numeric_conditions and len(template.triple_patterns) > 1
-        )
-        return QueryTemplateSpu(
-            finder, parameters, form, ThresholdFilter(template) if can_save_joins else None
-        )
+        can_save_joins = parameterized and parameterized.numeric_conditions and len(template.triple_patterns) > 1
+        return QueryTemplateSpu(finder, parameters, form, ThresholdFilter(template) if can_save_joins else None)
 
     def _create_aggregate_spu(self, template: QueryAnalysis, parameters: tuple[str, ...]) -> Spu | None:
         keys = template.group_by_variables
@@ -211,11 +203,7 @@ class _SpuFactory:
         self, analysis: QueryAnalysis, full_cost_in_keys: int = DEFAULT_BREAK_EVEN_KEY_COUNT
     ) -> ChangedRowFinder:
         pattern = analysis.basic_graph_pattern
-        if (
-            pattern is not None
-            and analysis.has_one_row_per_solution
-            and len(pattern.triples) <= _MAX_JOINED_PATTERNS
-        ):
+        if pattern is not None and analysis.has_one_row_per_solution and len(pattern.triples) <= _MAX_JOINED_PATTERNS:
             comparisons = analysis.now_comparisons
             if comparisons is not None:
                 joined = ChangedRowJoinFinder(pattern, self.max_changed_rows)
@@ -230,11 +218,7 @@ class _SpuFactory:
 def _create_rows_by_key_spu(analysis: QueryAnalysis) -> Spu | None:
     """Create a `RowsByKeySpu` if the same single variable identifies the changed rows of all triple patterns."""
     keys = {key for occurrence in analysis.triple_patterns for key in occurrence.all_key_variables}
-    return (
-        RowsByKeySpu(analysis, *keys)
-        if len(keys) == 1 and _all_patterns_have_key_variables(analysis)
-        else None
-    )
+    return RowsByKeySpu(analysis, *keys) if len(keys) == 1 and _all_patterns_have_key_variables(analysis) else None
 
 
 def _has_selective_distinct_keys(analysis: QueryAnalysis) -> bool:
@@ -266,8 +250,7 @@ def _can_evaluate_by_key_variables(analysis: QueryAnalysis) -> bool:
         and not analysis.full_evaluation_reasons
         and any(occurrence.all_key_variables for occurrence in analysis.triple_patterns)
         and not any(
-            occurrence.is_in_repeated_path and occurrence.matches_every_quad
-            for occurrence in analysis.triple_patterns
+            occurrence.is_in_repeated_path and occurrence.matches_every_quad for occurrence in analysis.triple_patterns
         )
         and not analysis.syntax_extensions
     )

@@ -32,7 +32,10 @@ class ConstructTemplate:
     """The template of a CONSTRUCT query, which turns solutions into triples."""
 
     def __init__(self, template_query: Query, variables: tuple[str, ...], *, has_blank_nodes: bool) -> None:
-        """Create the template. `template_query` constructs its triples without data, with placeholders for variables."""
+        """Create the template.
+
+        `template_query` constructs its triples without data, with placeholders for variables.
+        """
         self._template_query = template_query
         self.variables = variables
         self.has_blank_nodes = has_blank_nodes
@@ -48,12 +51,8 @@ class ConstructTemplate:
         assert self._triples is not None, "load_triples must be called first"
         seed = ""
         if self.has_blank_nodes:
-            seed = f"{duplicate_number}\n" + "\n".join(
-                f"{name}={values.get(name)}" for name in self.variables
-            )
-        triples = (
-            tuple(_instantiate_term(term, values, seed) for term in triple) for triple in self._triples
-        )
+            seed = f"{duplicate_number}\n" + "\n".join(f"{name}={values.get(name)}" for name in self.variables)
+        triples = (tuple(_instantiate_term(term, values, seed) for term in triple) for triple in self._triples)
         return [triple for triple in triples if _is_valid_triple(triple)]
 
 
@@ -72,13 +71,14 @@ def split_construct_query(query: Query) -> tuple[Query, ConstructTemplate] | Non
         " ".join(f"?{name}" for name in names)
         or f"(1 AS ?{next(unused_variable_names('solution', parsed.variable_names()))})"
     )
-    solutions = replace_text_spans(
-        query.sparql, [(*select.form_keyword_and_template_span, f" SELECT {columns} ")]
-    )
+    solutions = replace_text_spans(query.sparql, [(*select.form_keyword_and_template_span, f" SELECT {columns} ")])
     rewriter = SparqlTextRewriter(parsed)
     for token in parsed.variable_tokens:
         rewriter.replace(token.start_offset, token.end_offset, placeholders.for_variable(token.text[1:]))
-    template = f"{query.sparql[: select.form_keyword_and_template_span[0]]}CONSTRUCT {rewriter.text_between(block.start_offset, block.end_offset)} WHERE {{}}"
+    template = (
+        f"{query.sparql[: select.form_keyword_and_template_span[0]]}CONSTRUCT "
+        f"{rewriter.text_between(block.start_offset, block.end_offset)} WHERE {{}}"
+    )
     has_blank_nodes = any(name.startswith("_:") for name in variables_in_scope(block))
     return replace(query, sparql=solutions), ConstructTemplate(
         Query(template), tuple(names), has_blank_nodes=has_blank_nodes
@@ -141,9 +141,7 @@ def _instantiate_term(term: Term | None, values: Mapping[str, Term | None], seed
         digest = hashlib.blake2b(f"{term.value} {seed}".encode(), digest_size=16)
         return BlankNode(f"c{digest.hexdigest()}")
     if isinstance(term, Triple):
-        parts = tuple(
-            _instantiate_term(part, values, seed) for part in (term.subject, term.predicate, term.object)
-        )
+        parts = tuple(_instantiate_term(part, values, seed) for part in (term.subject, term.predicate, term.object))
         return Triple(*parts) if _is_valid_triple(parts) else None  # type: ignore[arg-type]  # checked by _is_valid_triple
     return term
 
@@ -151,8 +149,4 @@ def _instantiate_term(term: Term | None, values: Mapping[str, Term | None], seed
 def _is_valid_triple(terms: Row) -> bool:
     """Check whether three terms form an RDF triple. Others are left out of the graph (SPARQL 1.1 Query, 16.2)."""
     subject, predicate, object_ = terms
-    return (
-        isinstance(subject, NamedNode | BlankNode)
-        and isinstance(predicate, NamedNode)
-        and object_ is not None
-    )
+    return isinstance(subject, NamedNode | BlankNode) and isinstance(predicate, NamedNode) and object_ is not None

@@ -21,7 +21,7 @@ from .unit import ChangedRowFinder, EvaluationStrategy
 
 
 class ConstructQueryState(NamedTuple):
-    """The number of solutions behind each constructed triple and, if there are blank nodes, the count of each solution."""
+    """The number of solutions behind each constructed triple and, with blank nodes, the count of each solution."""
 
     triple_counts: Counter[Row]
     solution_counts: Counter[Row]
@@ -54,11 +54,11 @@ class ConstructQuerySpu(QueryTemplateSpu):
 
     def load_initial_state(
         self,
-        query: Query,  # noqa: ARG002
-        instance: QueryTemplateInstance,  # noqa: ARG002
+        query: Query,
+        instance: QueryTemplateInstance,
         dataset: DatasetView,
     ) -> ConstructQueryState:
-        """Evaluate the query and count how many solutions produce each triple, unless those counts are already stored."""
+        """Evaluate the query and count how many solutions produce each triple, unless the counts are stored."""
         if self._triple_and_solution_counts is not None:
             return self._triple_and_solution_counts
         try:
@@ -76,9 +76,9 @@ class ConstructQuerySpu(QueryTemplateSpu):
 
     def install_initial_state(
         self,
-        instance: QueryTemplateInstance,  # noqa: ARG002
+        instance: QueryTemplateInstance,
         state: ConstructQueryState,
-        dataset: DatasetView,  # noqa: ARG002 - there is one instance
+        dataset: DatasetView,
     ) -> Bindings:
         """Store the triple counts from `load_initial_state`, apply the writes since then, and return the triples."""
         if self._triple_and_solution_counts is None:
@@ -90,9 +90,7 @@ class ConstructQuerySpu(QueryTemplateSpu):
                 )
         return Bindings(TRIPLE_COLUMNS, tuple(self._triple_and_solution_counts.triple_counts))
 
-    def after_write(
-        self, delta: QuadDelta | None, dataset: DatasetView
-    ) -> dict[QueryTemplateInstance, BindingsDelta]:
+    def after_write(self, delta: QuadDelta | None, dataset: DatasetView) -> dict[QueryTemplateInstance, BindingsDelta]:
         """Return the constructed triples that a write added and removed.
 
         While the initial results are still loading, save the change for later and return nothing.
@@ -109,11 +107,7 @@ class ConstructQuerySpu(QueryTemplateSpu):
             removed_solutions,
             self.changed_row_finder.column_indexes,
         )
-        return (
-            dict.fromkeys(self._template_instance_index.find_instances_for_row((), {}), change)
-            if change
-            else {}
-        )
+        return dict.fromkeys(self._template_instance_index.find_instances_for_row((), {}), change) if change else {}
 
     def describe_evaluation(self, analysis: QueryAnalysis) -> str:
         """Describe how the constructed triples are kept up to date."""
@@ -127,9 +121,7 @@ class ConstructQuerySpu(QueryTemplateSpu):
         column_indexes: Mapping[str, int],
     ) -> BindingsDelta:
         count_changes: Counter[Row] = Counter()
-        self._update_triple_counts(
-            removed_solutions, column_indexes, count_changes, state.solution_counts, -1
-        )
+        self._update_triple_counts(removed_solutions, column_indexes, count_changes, state.solution_counts, -1)
         self._update_triple_counts(added_solutions, column_indexes, count_changes, state.solution_counts, 1)
         added: Counter[Row] = Counter()
         removed: Counter[Row] = Counter()

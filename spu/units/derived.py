@@ -56,9 +56,7 @@ class DerivedSpu(Spu):
         """Let the evaluator of the source query read the dataset before a write."""
         self.source.before_write(delta, dataset)
 
-    def _load_source(
-        self, source: SourceQuery, instance: QueryTemplateInstance, dataset: DatasetView
-    ) -> LoadedSource:
+    def _load_source(self, source: SourceQuery, instance: QueryTemplateInstance, dataset: DatasetView) -> LoadedSource:
         state = self.source.load_initial_state(source.build(), instance, dataset)
         return LoadedSource(state, self.source.preview_rows(instance, state))
 
@@ -92,15 +90,13 @@ class RowMappingSpu(DerivedSpu):
         only_picks_columns = not mapping.conditions and set(mapping.expressions) <= set(variables)
         self._picked_indexes = list(map(variables.index, mapping.expressions)) if only_picks_columns else None
 
-    def load_initial_state(
-        self, query: Query, instance: QueryTemplateInstance, dataset: DatasetView
-    ) -> _MappedState:
+    def load_initial_state(self, query: Query, instance: QueryTemplateInstance, dataset: DatasetView) -> _MappedState:
         """Load the groups. Also evaluate the client's own query, which validates it and gives the order of its rows."""
         results = dataset.evaluate(query)
         source = self._load_source(self._find_source_query(query), instance, dataset)
         return _MappedState(results, source, self._map_rows(source.rows))
 
-    def preview_rows(self, instance: QueryTemplateInstance, state: _MappedState) -> Counter[Row]:  # noqa: ARG002 - the state has the rows
+    def preview_rows(self, instance: QueryTemplateInstance, state: _MappedState) -> Counter[Row]:
         """Return the query's rows for the loaded groups."""
         return state.mapped_rows
 
@@ -111,9 +107,7 @@ class RowMappingSpu(DerivedSpu):
         rows = state.mapped_rows + self._map_rows(self._install_source(state.source, instance, dataset))
         return order_stored_rows(state.ordered_results, rows, self._mapping.source_columns)
 
-    def after_write(
-        self, delta: QuadDelta | None, dataset: DatasetView
-    ) -> dict[QueryTemplateInstance, BindingsDelta]:
+    def after_write(self, delta: QuadDelta | None, dataset: DatasetView) -> dict[QueryTemplateInstance, BindingsDelta]:
         """Compute the rows of the changed groups, and return the result change of each affected query."""
         changes = {}
         for instance, source_change in self.source.after_write(delta, dataset).items():

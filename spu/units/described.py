@@ -1,8 +1,8 @@
 """The SPU that all queries of the form `DESCRIBE <iri>` share.
 
-Oxigraph describes a resource by its triples, and by those of the blank nodes that they lead to. So a description changes
-only with a quad whose subject is the resource or one of those blank nodes. The SPU indexes the queries by these subjects, and
-evaluates the few that a write concerns.
+Oxigraph describes a resource by its triples, and by those of the blank nodes that they lead to. So a description
+changes only with a quad whose subject is the resource or one of those blank nodes. The SPU indexes the queries by these
+subjects, and evaluates the few that a write concerns.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ class DescribeSpu(Spu):
         self._descriptions: dict[QueryTemplateInstance, tuple[Query, Bindings]] = {}
         self._instances_by_subject: dict[Term, set[QueryTemplateInstance]] = {}
 
-    def template_instance_for(self, analysis: QueryAnalysis, *, shared: bool) -> QueryTemplateInstance:  # noqa: ARG002 - always shared
+    def template_instance_for(self, analysis: QueryAnalysis, *, shared: bool) -> QueryTemplateInstance:
         """Return the instance whose parameters are the described resources."""
         return QueryTemplateInstance(find_described_resources(analysis), (), ())
 
@@ -51,9 +51,7 @@ class DescribeSpu(Spu):
             if not self._instances_by_subject[subject]:
                 del self._instances_by_subject[subject]
 
-    def initial_results(
-        self, query: Query, instance: QueryTemplateInstance, dataset: DatasetView
-    ) -> Bindings:
+    def initial_results(self, query: Query, instance: QueryTemplateInstance, dataset: DatasetView) -> Bindings:
         """Return the description, and evaluate it first if the query is new."""
         if instance not in self._descriptions:
             self._store_description(instance, query, dataset.evaluate(query))
@@ -66,9 +64,7 @@ class DescribeSpu(Spu):
     def before_write(self, delta: QuadDelta | None, dataset: DatasetView) -> None:
         """Do nothing, because the old descriptions are stored."""
 
-    def after_write(
-        self, delta: QuadDelta | None, dataset: DatasetView
-    ) -> dict[QueryTemplateInstance, BindingsDelta]:
+    def after_write(self, delta: QuadDelta | None, dataset: DatasetView) -> dict[QueryTemplateInstance, BindingsDelta]:
         """Evaluate the descriptions that include a subject of the write, and return their changes."""
         assert delta is not None, "this SPU is only used with a store that reports exact deltas"
         affected = {
@@ -86,13 +82,11 @@ class DescribeSpu(Spu):
                 self._store_description(instance, query, new)
         return changes
 
-    def describe_evaluation(self, analysis: QueryAnalysis) -> str:  # noqa: ARG002 - the same for all queries
+    def describe_evaluation(self, analysis: QueryAnalysis) -> str:
         """Say when a description is evaluated."""
         return "evaluated per changed resource"
 
-    def _store_description(
-        self, instance: QueryTemplateInstance, query: Query, description: Bindings
-    ) -> None:
+    def _store_description(self, instance: QueryTemplateInstance, query: Query, description: Bindings) -> None:
         self._descriptions[instance] = query, description
         for subject in _find_subjects(instance, description):
             self._instances_by_subject.setdefault(subject, set()).add(instance)

@@ -1,7 +1,8 @@
 """Reads the groups of an aggregate query from the store: their result rows, and the totals from which to update them.
 
-One query gives the rows and the basic totals. Further queries follow only for the groups that need more: the values behind
-COUNT(DISTINCT), the parts of a long floating-point sum, and the successors of a large group's minimum and maximum.
+One query gives the rows and the basic totals. Further queries follow only for the groups that need more: the values
+behind COUNT(DISTINCT), the parts of a long floating-point sum, and the successors of a large group's minimum and
+maximum.
 """
 
 from __future__ import annotations
@@ -79,9 +80,7 @@ class GroupReader:
         plan = self._plan if with_totals else None
         selection = self._select(instance, group_keys)
         results = self._evaluate(self._rows_query if plan is None else self._totals_query, selection, dataset)
-        project = make_row_projector(
-            instance.column_sources, {name: index for index, name in enumerate(results.vars)}
-        )
+        project = make_row_projector(instance.column_sources, {name: index for index, name in enumerate(results.vars)})
         groups: Groups = {}
         for key, rows in self._split_by_group(results).items():
             if plan is not None:
@@ -127,9 +126,7 @@ class GroupReader:
                 with suppress(StoreEvaluationRequired):
                     totals_by_group[key].running_sum = RunningSum.from_columns(row[-len(expressions) :])
 
-    def _read_successors(
-        self, name: str, totals: RunningTotals, selection: _Selection, dataset: DatasetView
-    ) -> None:
+    def _read_successors(self, name: str, totals: RunningTotals, selection: _Selection, dataset: DatasetView) -> None:
         limit = min(totals.bound_value_count // _VALUES_PER_SUCCESSOR, _MAX_SUCCESSORS)
         for function in list(totals.extremes):
             order = f"ORDER BY {'DESC' if function == 'MAX' else 'ASC'}(?{name}) LIMIT {limit}"
@@ -143,17 +140,14 @@ class GroupReader:
     def _build_value_counts_query(self, name: str, order: str = "") -> Query:
         return self._build_query(name_totals_columns(["COUNT(*)"]), f"?{name}", order)
 
-    def _select(
-        self, instance: QueryTemplateInstance, group_keys: Sequence[GroupByValues] | None
-    ) -> _Selection:
+    def _select(self, instance: QueryTemplateInstance, group_keys: Sequence[GroupByValues] | None) -> _Selection:
         constants = dict(zip(self._parameters, instance.parameter_values, strict=True))
         if group_keys is None:
             return [constants]
         indexes = list(map(self.group_variables.index, self.selectable_variables))
         distinct_values = dict.fromkeys(tuple([key[index] for index in indexes]) for key in group_keys)
         return [
-            {**constants, **dict(zip(self.selectable_variables, values, strict=True))}
-            for values in distinct_values
+            {**constants, **dict(zip(self.selectable_variables, values, strict=True))} for values in distinct_values
         ]
 
     def _evaluate(self, query: Query, selection: _Selection, dataset: DatasetView) -> Bindings:

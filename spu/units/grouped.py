@@ -82,9 +82,7 @@ class AggregateQuerySpu(QueryTemplateSpu):
         self._reader = GroupReader(template, keys, parameters, self._aggregate_plan)
         self._groups_by_template_instance: dict[QueryTemplateInstance, Groups] = {}
         # The changes of subscribed instances whose groups are still being loaded.
-        self._changes_while_loading: dict[
-            QueryTemplateInstance, dict[GroupByValues, SolutionCountChanges]
-        ] = {}
+        self._changes_while_loading: dict[QueryTemplateInstance, dict[GroupByValues, SolutionCountChanges]] = {}
         self._cost_model = EvaluationCostModel()
 
     def remove_template_instance(self, instance: QueryTemplateInstance) -> None:
@@ -98,11 +96,7 @@ class AggregateQuerySpu(QueryTemplateSpu):
     ) -> AggregateQueryState:
         """Evaluate a query's GROUP BY groups unless they are stored, and its ordered results if it has ORDER BY."""
         try:
-            groups = (
-                {}
-                if instance in self._groups_by_template_instance
-                else self._load_all_groups(instance, dataset)
-            )
+            groups = {} if instance in self._groups_by_template_instance else self._load_all_groups(instance, dataset)
         except RequestError:
             dataset.evaluate(query)  # so that the error refers to the client's own text
             raise
@@ -143,10 +137,8 @@ class AggregateQuerySpu(QueryTemplateSpu):
                 return groups
         return self._read_groups_with_totals(instance, None, dataset)
 
-    def after_write(
-        self, delta: QuadDelta | None, dataset: DatasetView
-    ) -> dict[QueryTemplateInstance, BindingsDelta]:
-        """Update the aggregates whose solutions a write changed, and return the result change of each affected query."""
+    def after_write(self, delta: QuadDelta | None, dataset: DatasetView) -> dict[QueryTemplateInstance, BindingsDelta]:
+        """Update the aggregates whose solutions a write changed, and return each affected query's result change."""
         added_solutions, removed_solutions = self.changed_row_finder.after_write(delta, dataset)
         changes = {}
         for instance, groups in self._group_changed_solutions(added_solutions, removed_solutions).items():
@@ -160,12 +152,14 @@ class AggregateQuerySpu(QueryTemplateSpu):
                 changes[instance] = change
         return changes
 
-    def describe_evaluation(self, analysis: QueryAnalysis) -> str:  # noqa: ARG002 - the row finder has the analysis
+    def describe_evaluation(self, analysis: QueryAnalysis) -> str:
         """Describe in one line how the query's aggregates are kept up to date, for `/explain`."""
         keys = " ".join(map(str, self._reader.group_variables))
         scope = f" per {keys}" if keys else ""
         subject = "counts" if self.has_only_count_aggregates else "aggregates"
-        return f"{subject}{scope} are updated from the changed solutions: {self.changed_row_finder.strategy_description}"
+        return (
+            f"{subject}{scope} are updated from the changed solutions: {self.changed_row_finder.strategy_description}"
+        )
 
     def _group_changed_solutions(
         self, added_solutions: Counter[Row], removed_solutions: Counter[Row]
@@ -192,9 +186,7 @@ class AggregateQuerySpu(QueryTemplateSpu):
         dataset: DatasetView,
     ) -> BindingsDelta:
         stored_groups = self._groups_by_template_instance[instance]
-        old_rows = {
-            key: stored_groups[key].result_rows if key in stored_groups else () for key in changed_groups
-        }
+        old_rows = {key: stored_groups[key].result_rows if key in stored_groups else () for key in changed_groups}
         keys_to_evaluate = [
             key
             for key, solutions in changed_groups.items()
@@ -252,9 +244,7 @@ class AggregateQuerySpu(QueryTemplateSpu):
             *(key.value for key in self._reader.group_variables),
             *(aggregate.column_name for aggregate in plan.aggregates),
         )
-        project = make_row_projector(
-            instance.column_sources, {name: index for index, name in enumerate(names)}
-        )
+        project = make_row_projector(instance.column_sources, {name: index for index, name in enumerate(names)})
         group.result_rows = (project((*key, *plan.compute_aggregates(group))),)
 
     def _reevaluate_groups(

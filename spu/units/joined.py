@@ -1,4 +1,4 @@
-"""Finds the added and removed solutions of a basic graph pattern by joining outward from the changed quads, without SPARQL.
+"""The added and removed solutions of a basic graph pattern, found by joining outward from the changed quads.
 
 A basic graph pattern has no negation. So an added solution uses an inserted quad and holds after the write,
 and a removed solution uses a deleted quad and held before it. Each changed quad is therefore bound to each triple
@@ -125,14 +125,10 @@ class ChangedRowJoinFinder:
         # The join starts that a quad can match, by its predicate. None is for patterns whose predicate is a
         # variable.
         self._start_patterns_by_predicate: dict[Term | None, list[_JoinStartPattern]] = {}
-        starts = _plan_join_from_each_pattern(
-            [_number_pattern_variables(triple, slots) for triple in pattern.triples]
-        )
+        starts = _plan_join_from_each_pattern([_number_pattern_variables(triple, slots) for triple in pattern.triples])
         self._has_same_subject_patterns = any(start.same_subject_patterns is not None for _, start in starts)
         self._single_pattern_matcher = (
-            _SinglePatternMatcher(starts[0][1], graphs, projected_slots.values())
-            if len(starts) == 1
-            else None
+            _SinglePatternMatcher(starts[0][1], graphs, projected_slots.values()) if len(starts) == 1 else None
         )
         starts_for_any = [start for predicate, start in starts if predicate is None]
         for predicate in {predicate for predicate, _ in starts}:
@@ -180,9 +176,7 @@ class ChangedRowJoinFinder:
         """Return the solutions that use at least one of these quads, all of which must be in the dataset."""
         if self._single_pattern_matcher is not None:
             return self._single_pattern_matcher.match_quads(quads, self._max_changed_rows)
-        join = _JoinSearch(
-            dataset.match_quads, quads, self._project_solution_to_row, self._max_changed_rows, {}
-        )
+        join = _JoinSearch(dataset.match_quads, quads, self._project_solution_to_row, self._max_changed_rows, {})
         if self._has_same_subject_patterns or len(quads) <= _QUAD_BATCH_SIZE:
             self._run_joins(self._group_quads_by_subject(quads), join)
         else:
@@ -202,9 +196,7 @@ class ChangedRowJoinFinder:
             predicate = quad.predicate
             starts = get_starts(predicate, starts_for_any)
             if starts is not None:
-                changed.setdefault((quad.subject, quad.graph_name), []).append(
-                    (predicate, quad.object, starts)
-                )
+                changed.setdefault((quad.subject, quad.graph_name), []).append((predicate, quad.object, starts))
         return changed
 
     def _run_joins(self, changed: ChangedQuadsBySubject, join: _JoinSearch) -> None:
@@ -219,9 +211,7 @@ class ChangedRowJoinFinder:
                         self._join_from_changed_quad((subject, predicate, object_), subject_key, start, join)
                     elif (
                         start.same_subject_patterns.first_pattern_index not in joined_stars
-                        and self._join_from_changed_quad(
-                            (subject, predicate, object_), subject_key, start, join
-                        )
+                        and self._join_from_changed_quad((subject, predicate, object_), subject_key, start, join)
                     ):
                         joined_stars.add(start.same_subject_patterns.first_pattern_index)
 
@@ -269,9 +259,7 @@ class _SinglePatternMatcher:
         variable.
         """
         # The predicate is the most selective.
-        self._constants_by_position = sorted(
-            start.constants_by_position, key=lambda constant: constant[0] != 1
-        )
+        self._constants_by_position = sorted(start.constants_by_position, key=lambda constant: constant[0] != 1)
         self._repeated_variable_positions = start.repeated_variable_positions
         self._graphs = graphs
         self._binds_graph_variable = graphs.matches_each_graph_separately
@@ -329,7 +317,7 @@ class _JoinSearch:
         self._max_steps = _BASE_JOIN_STEP_BUDGET + _JOIN_STEP_BUDGET_PER_QUAD * len(changed_quads)
         self._subject_properties_cache = properties_cache
 
-    def match_same_subject_patterns(  # noqa: PLR0913, PLR0917 - the recursion passes its whole state
+    def match_same_subject_patterns(  # noqa: PLR0917 - the recursion passes its whole state
         self,
         star: _SameSubjectPatterns,
         pattern_index: int,
@@ -391,9 +379,7 @@ class _JoinSearch:
             assert subject is not None, "the subject of a star is bound"
             properties = self.subject_properties((subject, graph))
             if properties is not None:
-                self._extend_with_cached_objects(
-                    properties.get(step.predicate.term, ()), slots, steps, depth, graph
-                )
+                self._extend_with_cached_objects(properties.get(step.predicate.term, ()), slots, steps, depth, graph)
                 return
         for quad in self._find_matching_quads(step, slots, graph):
             if step.skips_changed_quads and quad in self._changed_quads:
@@ -410,9 +396,7 @@ class _JoinSearch:
         for slot, _ in step.variables_to_bind:
             slots[slot] = None
 
-    def _find_matching_quads(
-        self, step: _JoinStep, slots: PartialSolution, graph: GraphName
-    ) -> Iterable[Quad]:
+    def _find_matching_quads(self, step: _JoinStep, slots: PartialSolution, graph: GraphName) -> Iterable[Quad]:
         subject, predicate, object_ = [
             position.term if position.variable_index < 0 else slots[position.variable_index]
             for position in (step.subject, step.predicate, step.object)
@@ -494,9 +478,7 @@ def _too_many_rows_error(max_rows: int) -> RequestTooLarge:
     return RequestTooLarge(f"more than {max_rows} rows of the results changed (limits.answer_rows)")
 
 
-def _has_repeated_variable_mismatch(
-    terms: Sequence[Term], equal_positions: Iterable[tuple[int, int]]
-) -> bool:
+def _has_repeated_variable_mismatch(terms: Sequence[Term], equal_positions: Iterable[tuple[int, int]]) -> bool:
     return any(terms[first] != terms[second] for first, second in equal_positions)
 
 
@@ -543,9 +525,7 @@ def _number_pattern_variables(
     triple: tuple[Term | str, Term | str, Term | str], slots: dict[str, int]
 ) -> _NumberedVariablePattern:
     subject, predicate, object_ = [
-        _TermOrVariableIndex(None, slots[position])
-        if isinstance(position, str)
-        else _TermOrVariableIndex(position, -1)
+        _TermOrVariableIndex(None, slots[position]) if isinstance(position, str) else _TermOrVariableIndex(position, -1)
         for position in triple
     ]
     return subject, predicate, object_
@@ -570,9 +550,7 @@ def _plan_join_from_each_pattern(
         group_indexes = range(first_index, first_index + len(group))
         if len(group) > 1:
             star_patterns = sorted(group, key=lambda pattern: pattern[2].term is None)
-            star_entries = [
-                (pattern[1].term, *pattern[2]) for pattern in star_patterns if pattern[1].term is not None
-            ]
+            star_entries = [(pattern[1].term, *pattern[2]) for pattern in star_patterns if pattern[1].term is not None]
             star = _SameSubjectPatterns(
                 first_index, group[0][0], tuple(star_entries), _plan_join_steps(ordered, group_indexes)
             )
@@ -592,9 +570,7 @@ def _plan_join_from_each_pattern(
     return starts
 
 
-def _plan_join_steps(
-    patterns: Sequence[_NumberedVariablePattern], start_indexes: range
-) -> tuple[_JoinStep, ...]:
+def _plan_join_steps(patterns: Sequence[_NumberedVariablePattern], start_indexes: range) -> tuple[_JoinStep, ...]:
     """Choose the order in which to join the other triple patterns after those at `start_indexes`.
 
     Patterns before the start must skip changed quads, so that no solution is found twice.

@@ -55,9 +55,7 @@ class KeyedChangedRowFinder:
         full_cost_in_keys: int = DEFAULT_BREAK_EVEN_KEY_COUNT,
         neighbors: NeighborCache | None = None,
     ) -> None:
-        keys = dict.fromkeys(
-            key for occurrence in analysis.triple_patterns for key in occurrence.all_key_variables
-        )
+        keys = dict.fromkeys(key for occurrence in analysis.triple_patterns for key in occurrence.all_key_variables)
         self._query_analysis = analysis
         query = analysis.select_with_key_columns(tuple(keys))
         self._unrestricted_query = query
@@ -73,9 +71,7 @@ class KeyedChangedRowFinder:
             occurrence.subject == first_subject and first_subject in occurrence.key_variables
             for occurrence in analysis.triple_patterns
         )
-        self._common_subject_variable = (
-            first_subject if isinstance(first_subject, Variable) and is_star else None
-        )
+        self._common_subject_variable = first_subject if isinstance(first_subject, Variable) and is_star else None
         self._cost_model = EvaluationCostModel(full_cost_in_keys)
         self._affected_key_bindings: list[KeyVariableBindings] | None = None
         self._rows_before_write: Counter[Row] = Counter()
@@ -88,20 +84,16 @@ class KeyedChangedRowFinder:
 
     def before_write(self, delta: QuadDelta | None, dataset: DatasetView) -> None:
         """Find the variable values whose result rows `delta` can change, and evaluate those rows on the old data."""
-        self._affected_key_bindings = (
-            None if delta is None else self._find_affected_key_bindings(delta, dataset)
-        )
+        self._affected_key_bindings = None if delta is None else self._find_affected_key_bindings(delta, dataset)
         self._rows_before_write = self._evaluate_affected_rows(dataset)
 
-    def after_write(self, delta: QuadDelta | None, dataset: DatasetView) -> tuple[Counter[Row], Counter[Row]]:  # noqa: ARG002 - the key values were found before the write
+    def after_write(self, delta: QuadDelta | None, dataset: DatasetView) -> tuple[Counter[Row], Counter[Row]]:
         """Evaluate the rows that `before_write` selected on the new data, and return the added and the removed rows."""
         old_rows, self._rows_before_write = self._rows_before_write, new_row_counter()
         change = BindingsDelta.between((), old_rows, self._evaluate_affected_rows(dataset))
         return change.added, change.removed
 
-    def _find_affected_key_bindings(
-        self, delta: QuadDelta, dataset: DatasetView
-    ) -> list[KeyVariableBindings] | None:
+    def _find_affected_key_bindings(self, delta: QuadDelta, dataset: DatasetView) -> list[KeyVariableBindings] | None:
         """Return variable bindings that select the rows `delta` can change, or None to evaluate the whole query."""
         distinct_values: dict[tuple[tuple[Variable, Term], ...], KeyVariableBindings] = {}
         try:
@@ -115,14 +107,10 @@ class KeyedChangedRowFinder:
                     return None
         except LookupLimitExceeded:
             return None
-        minimal_values = _remove_subsumed_key_bindings(
-            self._keep_only_subject_bindings(distinct_values.values())
-        )
+        minimal_values = _remove_subsumed_key_bindings(self._keep_only_subject_bindings(distinct_values.values()))
         return minimal_values if self._cost_model.is_per_key_evaluation_cheaper(len(minimal_values)) else None
 
-    def _keep_only_subject_bindings(
-        self, key_values: Collection[KeyVariableBindings]
-    ) -> list[KeyVariableBindings]:
+    def _keep_only_subject_bindings(self, key_values: Collection[KeyVariableBindings]) -> list[KeyVariableBindings]:
         """Reduce each set of bindings to its subject, if all triple patterns share it and several of them matched."""
         if self._common_subject_variable is None or len({tuple(keys) for keys in key_values}) == 1:
             return list(key_values)
@@ -153,9 +141,7 @@ class KeyedChangedRowFinder:
             bag.update(rows)
             key_indexes = tuple(self.column_indexes[variable.value] for variable in variables)
             covered.append((key_indexes, {tuple(keys.values()) for keys in values}))
-        self._cost_model.record_per_key_duration(
-            len(self._affected_key_bindings), time.perf_counter() - started_at
-        )
+        self._cost_model.record_per_key_duration(len(self._affected_key_bindings), time.perf_counter() - started_at)
         return bag
 
     def _evaluate_keys(

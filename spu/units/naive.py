@@ -1,7 +1,7 @@
 """The reference SPU, against which all others are tested: evaluate the whole query again, and compare the results.
 
-This is SEPA's method with two corrections: results are a bag, in which a row can occur more than once, and blank nodes are
-compared by identity.
+This is SEPA's method with two corrections: results are a bag, in which a row can occur more than once, and blank nodes
+are compared by identity.
 """
 
 from __future__ import annotations
@@ -30,17 +30,17 @@ class NaiveSpu(Spu):
         """The results of the latest evaluation, or None before the first."""
         return self._results
 
-    def delivered_results(self, instance: QueryTemplateInstance) -> Bindings | None:  # noqa: ARG002 - there is one instance
+    def delivered_results(self, instance: QueryTemplateInstance) -> Bindings | None:
         """Return the results of the latest evaluation."""
         return self._results
 
     def current_results(self, dataset: DatasetView) -> Bindings:
-        """Return the stored results, evaluating the query only once so that RAND() gives all subscribers the same rows."""
+        """Return the stored results, evaluated only once so that RAND() gives all subscribers the same rows."""
         if self._results is None:
             self._results = self.evaluate(dataset)
         return self._results
 
-    def reevaluate(self, delta: QuadDelta | None, dataset: DatasetView) -> BindingsDelta:  # noqa: ARG002 - any delta needs a full evaluation
+    def reevaluate(self, delta: QuadDelta | None, dataset: DatasetView) -> BindingsDelta:
         """Evaluate the query again, store the new results, and return how they differ from the previous ones."""
         old_results, new_results = self._results, self.evaluate(dataset)
         if old_results is not None and new_results.rows == old_results.rows:
@@ -51,8 +51,8 @@ class NaiveSpu(Spu):
 
     def initial_results(
         self,
-        query: Query,  # noqa: ARG002
-        instance: QueryTemplateInstance,  # noqa: ARG002
+        query: Query,
+        instance: QueryTemplateInstance,
         dataset: DatasetView,
     ) -> Bindings:
         """Return the stored results for a new subscriber."""
@@ -61,9 +61,7 @@ class NaiveSpu(Spu):
     def before_write(self, delta: QuadDelta | None, dataset: DatasetView) -> None:
         """Do nothing, because the old results are stored."""
 
-    def after_write(
-        self, delta: QuadDelta | None, dataset: DatasetView
-    ) -> dict[QueryTemplateInstance, BindingsDelta]:
+    def after_write(self, delta: QuadDelta | None, dataset: DatasetView) -> dict[QueryTemplateInstance, BindingsDelta]:
         """Evaluate the query again, and return the change of its results if there is one."""
         change = self.reevaluate(delta, dataset)
         return {UNPARAMETERIZED_QUERY_INSTANCE: change} if change else {}

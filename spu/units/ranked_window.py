@@ -2,8 +2,8 @@
 
 Only the start of the order is stored: the items up to the end of the window, and a reserve of their successors, so
 that a removed item can be replaced. The *cutoff* is the sort key at which the stored items end. All items before the
-cutoff are stored, some of those that tie with it, and none after it. When the reserve is used up, the owner reads the start
-of the order from the store again.
+cutoff are stored, some of those that tie with it, and none after it. When the reserve is used up, the owner reads the
+start of the order from the store again.
 
 Items that tie are ordered by age, so a new item never displaces an equal one that subscribers already have.
 """

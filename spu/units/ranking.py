@@ -102,9 +102,7 @@ class RankingSpu(DerivedSpu):
             self._queries[instance] = ranked
         return Bindings(self._ranking.columns, self._queries[instance].rows)
 
-    def after_write(
-        self, delta: QuadDelta | None, dataset: DatasetView
-    ) -> dict[QueryTemplateInstance, BindingsDelta]:
+    def after_write(self, delta: QuadDelta | None, dataset: DatasetView) -> dict[QueryTemplateInstance, BindingsDelta]:
         """Update the top rows from the changed rows, and return the result change of each affected query."""
         changes = {}
         for instance, source_change in self.source.after_write(delta, dataset).items():
@@ -117,9 +115,7 @@ class RankingSpu(DerivedSpu):
 
     def describe_evaluation(self, analysis: QueryAnalysis) -> str:
         """Describe how the top rows are kept up to date."""
-        description = (
-            f"the top rows are updated from the changed rows: {self.source.describe_evaluation(analysis)}"
-        )
+        description = f"the top rows are updated from the changed rows: {self.source.describe_evaluation(analysis)}"
         has_window = [ranked.window is not None for ranked in list(self._queries.values())]
         if all(has_window):
             return description
@@ -152,9 +148,7 @@ class RankingSpu(DerivedSpu):
         width = len(self._ranking.columns)
         try:
             for row, count in counts.items():
-                window.update(
-                    row[:width], tuple([row[index] for index in self._sort_indexes]), count, changes
-                )
+                window.update(row[:width], tuple([row[index] for index in self._sort_indexes]), count, changes)
         except StoreEvaluationRequired:
             return False
         return True
@@ -166,9 +160,7 @@ class RankingSpu(DerivedSpu):
         if ranked.window is None:
             ranked.evaluated_rows = dataset.evaluate(ranked.source.original).rows
 
-    def _load_window(
-        self, instance: QueryTemplateInstance, ranked: _RankedQuery, dataset: DatasetView
-    ) -> None:
+    def _load_window(self, instance: QueryTemplateInstance, ranked: _RankedQuery, dataset: DatasetView) -> None:
         """Give a query a new window with the current top rows, or no window if Python cannot compare its rows."""
         if self.source.stores_current_results:
             results = self.source.initial_results(ranked.source.build(), instance, dataset)
@@ -182,9 +174,7 @@ class RankingSpu(DerivedSpu):
     ) -> None:
         # Rows that tie keep the order in which they are added, so start with those that are already in the results.
         positions, width = {row: index for index, row in enumerate(ranked.rows)}, len(self._ranking.columns)
-        ordered_counts = dict(
-            sorted(counts.items(), key=lambda item: positions.get(item[0][:width], math.inf))
-        )
+        ordered_counts = dict(sorted(counts.items(), key=lambda item: positions.get(item[0][:width], math.inf)))
         ranked.window, window = None, RankedWindow[Row](self._window_spec, ranked.reserve)
         if self._try_update_window(window, ordered_counts, None):
             with suppress(StoreEvaluationRequired):
@@ -196,7 +186,10 @@ class RankingSpu(DerivedSpu):
         """Return the source's rows up to the end of the reserve, and whether those are all its rows."""
         ranking, limit = self._ranking, self._ranking.end + ranked.reserve
         keys = zip(ranking.sort_columns, ranking.descending, strict=True)
-        modifiers = f"ORDER BY {' '.join(f'DESC(?{name})' if descending else f'?{name}' for name, descending in keys)} LIMIT {limit}"
+        modifiers = (
+            f"ORDER BY {' '.join(f'DESC(?{name})' if descending else f'?{name}' for name, descending in keys)} "
+            f"LIMIT {limit}"
+        )
         if not ranking.is_distinct:
             rows = dataset.evaluate(ranked.source.build(modifiers)).rows
             return Counter(rows), len(rows) < limit
@@ -207,8 +200,6 @@ class RankingSpu(DerivedSpu):
 
     def _query_literal_kinds(self, source: SourceQuery, dataset: DatasetView) -> list[list[str]]:
         names = unused_variable_names("kind", self._ranking.source_columns)
-        columns = " ".join(
-            f"({literal_kind_expression(key)} AS ?{next(names)})" for key in self._ranking.sort_columns
-        )
+        columns = " ".join(f"({literal_kind_expression(key)} AS ?{next(names)})" for key in self._ranking.sort_columns)
         rows = dataset.evaluate(source.select_from(f"DISTINCT {columns}").build()).rows
         return [[kind.value for kind in row if isinstance(kind, Literal)] for row in rows]

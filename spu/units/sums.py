@@ -1,8 +1,8 @@
 """Running sums for SUM and AVG.
 
 Integers and decimals are added with exactly Oxigraph's arithmetic. A sum of doubles or floats has no single right
-value, because its last digits depend on the order of the additions. A running sum adds them without rounding, so errors do
-not accumulate, and rounds only the result. The store still computes short sums, in which a different last digit is
+value, because its last digits depend on the order of the additions. A running sum adds them without rounding, so errors
+do not accumulate, and rounds only the result. The store still computes short sums, in which a different last digit is
 conspicuous and which cost little.
 """
 
@@ -28,8 +28,8 @@ _DECIMAL, _DOUBLE, _FLOAT = (NamedNode(f"{XSD}{name}") for name in ("decimal", "
 DECIMAL_SCALE = 10**18
 _MAX_SAFE_SCALED_DECIMAL = 10**15 * DECIMAL_SCALE
 _MAX_INT128 = 2**127 - 1
-# A sum that was read from the store has a rounding error in proportion to the magnitudes of its values. It is read again
-# when those have shrunk by this factor, as they do when a huge outlier is removed.
+# A sum that was read from the store has a rounding error in proportion to the magnitudes of its values. It is read
+# again when those have shrunk by this factor, as they do when a huge outlier is removed.
 _MAX_MAGNITUDE_LOSS = 16
 _ZERO = Fraction()
 
@@ -121,9 +121,7 @@ def _to_fraction(term: Term | None) -> Fraction:
     number = parse_number(term)
     if not isinstance(term, Literal) or number is None or not math.isfinite(number.float_value):
         raise StoreEvaluationRequired
-    return Fraction(
-        _to_single_precision(number.float_value) if term.datatype == _FLOAT else number.float_value
-    )
+    return Fraction(_to_single_precision(number.float_value) if term.datatype == _FLOAT else number.float_value)
 
 
 def _to_single_precision(value: float) -> float:
@@ -137,9 +135,7 @@ def _round_to_literal(value: Fraction, datatype: NamedNode) -> Literal:
         if datatype == _FLOAT:
             single = _to_single_precision(float(value))
             candidates = (f"{single:.{digits}g}" for digits in range(1, 10))
-            text = next(
-                candidate for candidate in candidates if _to_single_precision(float(candidate)) == single
-            )
+            text = next(candidate for candidate in candidates if _to_single_precision(float(candidate)) == single)
     except OverflowError as error:
         raise StoreEvaluationRequired from error
     return Literal(f"{Decimal(text).normalize():f}", datatype=datatype)

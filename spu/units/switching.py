@@ -1,9 +1,9 @@
 """The rule by which an `AdaptiveSpu` switches between incremental and full evaluation.
 
 Switching costs time, and so does finding out what the other method would cost. The rule therefore tracks the *regret*:
-how much more the current method has cost than the other would have, since it was last ahead. It acts only when the regret
-pays for the attempt. A few expensive writes, such as a bulk load, thus change nothing, and a lasting disadvantage ends
-after a bounded loss.
+how much more the current method has cost than the other would have, since it was last ahead. It acts only when the
+regret pays for the attempt. A few expensive writes, such as a bulk load, thus change nothing, and a lasting
+disadvantage ends after a bounded loss.
 
 During full evaluation the incremental cost is estimated from the number of changed quads. It may also have fallen, so
 incremental evaluation is tried again when full evaluation has cost several times as much as the last attempt, and half
@@ -49,13 +49,14 @@ class SwitchingRule:
 
     def record_load(self, seconds: float, row_count: int) -> None:
         """Record the time and the size of a query's initial results, which bound the cost of a full evaluation."""
-        self.evaluation_s = min(
-            self.evaluation_s, seconds, _MIN_EVALUATION_S + _EVALUATION_S_PER_ROW * row_count
-        )
+        self.evaluation_s = min(self.evaluation_s, seconds, _MIN_EVALUATION_S + _EVALUATION_S_PER_ROW * row_count)
         self._min_regret_for_measurement_s = max(self._min_regret_for_measurement_s, 2 * seconds)
 
     def record_slow_measurement(self, seconds: float, query_count: int) -> None:
-        """Record that full evaluation was not cheaper. A busy machine can have misled, so a close call is repeated later."""
+        """Record that full evaluation was not cheaper.
+
+        A busy machine can have misled, so a close call is repeated later.
+        """
         self.evaluation_s = seconds / query_count / 2
         self._min_regret_for_measurement_s = 2 * (self._min_regret_for_measurement_s + seconds)
         self.reset_regret()
@@ -63,10 +64,7 @@ class SwitchingRule:
     def record_incremental_write(self, seconds: float, quad_count: int, query_count: int) -> bool:
         """Record the cost of a write, and return whether the full evaluation of all queries should be measured."""
         full_s = query_count * self.evaluation_s * _TOLERATED_RATIO + _TOLERATED_EXCESS_S
-        return (
-            self._record_write(seconds, quad_count, full_s)
-            and self._regret_s > self._min_regret_for_measurement_s
-        )
+        return self._record_write(seconds, quad_count, full_s) and self._regret_s > self._min_regret_for_measurement_s
 
     def start_full_evaluation(self) -> None:
         """Record that the SPU gives up incremental evaluation, because of the writes recorded last."""
@@ -80,8 +78,7 @@ class SwitchingRule:
         self.evaluation_s = seconds / query_count
         self._retry_after_s -= seconds
         return (
-            self._record_write(seconds, quad_count, quad_count * self._incremental_quad_s)
-            or self._retry_after_s <= 0
+            self._record_write(seconds, quad_count, quad_count * self._incremental_quad_s) or self._retry_after_s <= 0
         )
 
     def record_failed_attempt(self, seconds: float, quad_count: int) -> None:

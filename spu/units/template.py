@@ -82,9 +82,7 @@ class QueryTemplateSpu(Spu):
             parameterized.numeric_conditions,
         )
 
-    def _intern_projection(
-        self, columns: tuple[Variable | Term, ...], projected: tuple[Variable, ...]
-    ) -> Projection:
+    def _intern_projection(self, columns: tuple[Variable | Term, ...], projected: tuple[Variable, ...]) -> Projection:
         """Return a query's columns and their names, reusing the tuples of earlier queries with the same columns."""
         projection = columns, tuple(variable.value for variable in projected)
         if len(self._interned_projections) < _MAX_INTERNED_PROJECTIONS:
@@ -102,9 +100,7 @@ class QueryTemplateSpu(Spu):
         self._template_instance_index.remove(instance)
         self._ask_results.pop(instance, None)
 
-    def initial_results(
-        self, query: Query, instance: QueryTemplateInstance, dataset: DatasetView
-    ) -> Bindings:
+    def initial_results(self, query: Query, instance: QueryTemplateInstance, dataset: DatasetView) -> Bindings:
         """Evaluate `query` for a new subscriber, and remember the result if it is an ASK."""
         results = super().initial_results(query, instance, dataset)
         if self._query_form is QueryForm.ASK:
@@ -117,9 +113,7 @@ class QueryTemplateSpu(Spu):
             delta = self._filtered_delta = delta and self._threshold_filter.drop_rejected_quads(delta)
         self.changed_row_finder.before_write(delta, dataset)
 
-    def after_write(
-        self, delta: QuadDelta | None, dataset: DatasetView
-    ) -> dict[QueryTemplateInstance, BindingsDelta]:
+    def after_write(self, delta: QuadDelta | None, dataset: DatasetView) -> dict[QueryTemplateInstance, BindingsDelta]:
         """Find the rows that a write changed, and return the result change of each subscribed query that has any."""
         if self._threshold_filter is not None:
             delta, self._filtered_delta = self._filtered_delta, None
@@ -133,12 +127,10 @@ class QueryTemplateSpu(Spu):
                 for instance, rows in rows_by_instance.items()
             }
         else:
-            changes = self._build_result_deltas(
-                rows_by_instance, [*added.items(), *removed.items()], len(added)
-            )
+            changes = self._build_result_deltas(rows_by_instance, [*added.items(), *removed.items()], len(added))
         return {instance: change for instance, change in changes.items() if change}
 
-    def describe_evaluation(self, analysis: QueryAnalysis) -> str:  # noqa: ARG002 - the row finder has the analysis
+    def describe_evaluation(self, analysis: QueryAnalysis) -> str:
         """Describe how the changed rows are found."""
         return self.changed_row_finder.strategy_description
 
@@ -209,9 +201,7 @@ class QueryTemplateSpu(Spu):
         return BindingsDelta(_ASK_COLUMNS, Counter([new_row]), Counter([old_row]))
 
 
-def make_row_projector(
-    columns: tuple[Variable | Term, ...], column_indexes: Mapping[str, int]
-) -> Callable[[Row], Row]:
+def make_row_projector(columns: tuple[Variable | Term, ...], column_indexes: Mapping[str, int]) -> Callable[[Row], Row]:
     """Return a function that projects a row to `columns`: variables, which may be unbound, or constants."""
     sources = [
         (column_indexes.get(column.value, -1), None) if isinstance(column, Variable) else (-1, column)

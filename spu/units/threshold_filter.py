@@ -1,8 +1,8 @@
 """Drops the changed quads whose values fail the numeric FILTERs of all instances of a query template.
 
 A template has no FILTERs such as `?v > 30`: its rows are compared with each instance's threshold at the end. But most
-readings raise no alarm, and joining them first would be wasted. If ?v is a key of every pattern that a quad can match, the quad
-changes only rows that have its value, and so can be ignored when no instance accepts that value.
+readings raise no alarm, and joining them first would be wasted. If ?v is a key of every pattern that a quad can match,
+the quad changes only rows that have its value, and so can be ignored when no instance accepts that value.
 """
 
 from __future__ import annotations
@@ -57,19 +57,14 @@ class ThresholdFilter:
             if (value := _to_finite_float(quad.object)) is not None and not low <= value <= high
         }
         return (
-            replace(delta, inserted=delta.inserted - rejected, deleted=delta.deleted - rejected)
-            if rejected
-            else delta
+            replace(delta, inserted=delta.inserted - rejected, deleted=delta.deleted - rejected) if rejected else delta
         )
 
 
 def _find_accepted_range(instance: QueryTemplateInstance, variable: Variable) -> tuple[float, float]:
     low, high = -math.inf, math.inf
     for condition in instance.numeric_conditions:
-        if (
-            condition.variable == variable
-            and (threshold := _to_finite_float(condition.threshold)) is not None
-        ):
+        if condition.variable == variable and (threshold := _to_finite_float(condition.threshold)) is not None:
             margin = 2 * ROUNDING_TOLERANCE * abs(threshold)
             if not condition.operator.startswith("<"):
                 low = max(low, threshold - margin)

@@ -89,9 +89,7 @@ def _filter_terms_by_now_comparison(
                 accepted.add(term)
         elif isinstance(term, Literal):
             inexact_terms.append(term)
-    return (
-        accepted | _filter_terms_in_oxigraph(inexact_terms, condition, now_ns) if inexact_terms else accepted
-    )
+    return accepted | _filter_terms_in_oxigraph(inexact_terms, condition, now_ns) if inexact_terms else accepted
 
 
 def _filter_terms_in_oxigraph(terms: list[Term], condition: NowComparison, now_ns: int) -> set[Term | None]:

@@ -34,7 +34,8 @@ class RunningTotals:
     A total is None or missing if the query does not need it, or if it cannot be maintained exactly.
 
     Attributes:
-        has_long_floating_sum: Whether the store's sum was floating-point, and has enough values to be worth maintaining.
+        has_long_floating_sum: Whether the store's sum was floating-point, and has enough values to be worth
+            maintaining.
         value_counts: The number of solutions with each value, for COUNT(DISTINCT).
         extremes: The least values for MIN, and the greatest for MAX.
     """
@@ -56,14 +57,11 @@ class RunningTotals:
         self.has_long_floating_sum = False
         self.value_counts: Counter[Term] | None = Counter() if COUNT_DISTINCT in functions else None
         self.extremes: dict[str, RankedWindow[Term]] = {
-            name: RankedWindow(_EXTREME_WINDOWS[name], _MIN_SUCCESSOR_COUNT)
-            for name in functions & _MIN_MAX_FUNCTIONS
+            name: RankedWindow(_EXTREME_WINDOWS[name], _MIN_SUCCESSOR_COUNT) for name in functions & _MIN_MAX_FUNCTIONS
         }
 
     @classmethod
-    def from_result_columns(
-        cls, functions: frozenset[str], column_values: Sequence[Term | None]
-    ) -> RunningTotals:
+    def from_result_columns(cls, functions: frozenset[str], column_values: Sequence[Term | None]) -> RunningTotals:
         """Create totals from the values that the store returned for `running_totals_expressions`."""
         totals = cls(functions)
         totals.bound_value_count = count = parse_count(column_values[0])
@@ -71,9 +69,7 @@ class RunningTotals:
             return totals
         totals.running_sum, totals.value_counts, totals.extremes = None, None, {}
         if functions & _SUM_FUNCTIONS:
-            totals.has_long_floating_sum = count > MAX_FLOATS_SUMMED_BY_STORE and is_floating_point(
-                column_values[1]
-            )
+            totals.has_long_floating_sum = count > MAX_FLOATS_SUMMED_BY_STORE and is_floating_point(column_values[1])
             with suppress(StoreEvaluationRequired):
                 totals.running_sum = RunningSum.from_columns(column_values[1:3])
         if functions & _MIN_MAX_FUNCTIONS:
@@ -85,9 +81,7 @@ class RunningTotals:
 
     def set_extreme_values(self, function: str, counts: Mapping[Term, int]) -> None:
         """Store the first values in the order of MIN or MAX, for a group whose values are all of one kind."""
-        window: RankedWindow[Term] = RankedWindow(
-            _EXTREME_WINDOWS[function], max(len(counts), _MIN_SUCCESSOR_COUNT)
-        )
+        window: RankedWindow[Term] = RankedWindow(_EXTREME_WINDOWS[function], max(len(counts), _MIN_SUCCESSOR_COUNT))
         with suppress(StoreEvaluationRequired):
             for term, count in counts.items():
                 window.update(term, (term,), count)
@@ -179,18 +173,14 @@ class AggregatePlan:
 
     def build_projection(self) -> str:
         """Return SELECT columns for the aggregates, the group size and the running totals."""
-        totals = name_totals_columns(
-            ["COUNT(*)", *(text for texts in self._expressions_by_variable for text in texts)]
-        )
+        totals = name_totals_columns(["COUNT(*)", *(text for texts in self._expressions_by_variable for text in texts)])
         return " ".join([*(aggregate.format_column() for aggregate in self.aggregates), totals])
 
     def build_group(self, result_row: Row, store_row: Row) -> StoredAggregateGroup:
         """Create a group from its result row, and from a row that ends with the columns of `build_projection`."""
         size, *remaining = store_row[-1 - sum(map(len, self._expressions_by_variable)) :]
         totals = []
-        for functions, expressions in zip(
-            self._functions_by_variable, self._expressions_by_variable, strict=True
-        ):
+        for functions, expressions in zip(self._functions_by_variable, self._expressions_by_variable, strict=True):
             totals.append(RunningTotals.from_result_columns(functions, remaining[: len(expressions)]))
             del remaining[: len(expressions)]
         return StoredAggregateGroup((result_row,), parse_count(size), tuple(totals))

@@ -1,11 +1,11 @@
 """The interface of all subscription processing units (SPUs).
 
 An SPU computes how the results of a query change. Around each write that can affect the query, the core calls it twice:
-`before_write`, so that an SPU without stored results can read the rows that are about to disappear, and `after_write`, which
-returns the changes. Whatever its strategy, an SPU must return the same changes as `NaiveSpu`.
+`before_write`, so that an SPU without stored results can read the rows that are about to disappear, and `after_write`,
+which returns the changes. Whatever its strategy, an SPU must return the same changes as `NaiveSpu`.
 
-An SPU can serve many queries that differ only in constants. Each is an *instance* of the SPU's query template, and changes
-are returned per instance. An SPU for a single query has a single instance.
+An SPU can serve many queries that differ only in constants. Each is an *instance* of the SPU's query template, and
+changes are returned per instance. An SPU for a single query has a single instance.
 
 Most SPUs leave the search for changed rows to a `ChangedRowFinder`, and only derive their results from those rows.
 """
@@ -45,8 +45,10 @@ class Spu(ABC):
 
     Attributes:
         evaluation_strategy: The way in which the SPU keeps results up to date.
-        can_load_results_in_background: Whether the SPU can compute an instance's changes while `load_initial_state` is still running.
-        stores_current_results: Whether `install_initial_state` returns the current results, and not those of the dataset that `load_initial_state` read.
+        can_load_results_in_background: Whether the SPU can compute an instance's changes while `load_initial_state` is
+            still running.
+        stores_current_results: Whether `install_initial_state` returns the current results, and not those of the
+            dataset that `load_initial_state` read.
     """
 
     evaluation_strategy = EvaluationStrategy.FULL
@@ -73,13 +75,9 @@ class Spu(ABC):
 
     # --- initial results ----------------------------------------------------------------------------------------
 
-    def initial_results(
-        self, query: Query, instance: QueryTemplateInstance, dataset: DatasetView
-    ) -> Bindings:
+    def initial_results(self, query: Query, instance: QueryTemplateInstance, dataset: DatasetView) -> Bindings:
         """Return the current results of `query` for a new subscriber, in the query's order."""
-        return self.install_initial_state(
-            instance, self.load_initial_state(query, instance, dataset), dataset
-        )
+        return self.install_initial_state(instance, self.load_initial_state(query, instance, dataset), dataset)
 
     def load_initial_state(self, query: Query, instance: QueryTemplateInstance, dataset: DatasetView) -> Any:
         """Read the data that is needed for one query's initial results, and return it for `install_initial_state`.
@@ -91,9 +89,7 @@ class Spu(ABC):
         del instance
         return dataset.evaluate(query)
 
-    def install_initial_state(
-        self, instance: QueryTemplateInstance, state: Any, dataset: DatasetView
-    ) -> Bindings:
+    def install_initial_state(self, instance: QueryTemplateInstance, state: Any, dataset: DatasetView) -> Bindings:
         """Store the data that `load_initial_state` has read for one query, and return that query's initial results."""
         del instance, dataset
         assert isinstance(state, Bindings)
@@ -179,6 +175,4 @@ def order_stored_rows(ordered: Bindings, stored_rows: Counter[Row], keys: Collec
             rows.append(row)
         elif candidates := differing_rows.get(tuple([row[index] for index in key_indexes])):
             rows.append(candidates.pop())
-    return Bindings(
-        ordered.vars, (*rows, *(row for candidates in differing_rows.values() for row in candidates))
-    )
+    return Bindings(ordered.vars, (*rows, *(row for candidates in differing_rows.values() for row in candidates)))

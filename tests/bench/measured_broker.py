@@ -1,6 +1,7 @@
 """Broker processes whose CPU time is measured, including that of their reader processes.
 
-`TRIPLEWIRE_BENCH_BASELINE` may name the `triplewire` script of another installation, which is then measured in the same run.
+`TRIPLEWIRE_BENCH_BASELINE` may name the `triplewire` script of another installation, which is then measured in the same
+run.
 """
 
 from __future__ import annotations
@@ -118,8 +119,4 @@ def start_brokers() -> Iterator[list[MeasuredBroker]]:
         "baseline": os.environ.get("TRIPLEWIRE_BENCH_BASELINE"),
     }
     with ExitStack() as stack:
-        yield [
-            stack.enter_context(closing(MeasuredBroker(name, path)))
-            for name, path in executables.items()
-            if path
-        ]
+        yield [stack.enter_context(closing(MeasuredBroker(name, path))) for name, path in executables.items() if path]

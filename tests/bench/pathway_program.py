@@ -67,9 +67,7 @@ class Observations(pw.io.python.ConnectorSubject):
     def run(self):
         if QUERY == "room":
             for sensor in range(SENSORS):
-                self.next(
-                    s=f"http://example.org/s{sensor}", p=HOST, o=f"http://example.org/room{sensor % ROOMS}"
-                )
+                self.next(s=f"http://example.org/s{sensor}", p=HOST, o=f"http://example.org/room{sensor % ROOMS}")
         self.counter.expect(PRELOADED if QUERY != "average" else SENSORS)
         for number in range(PRELOADED):
             self.observe(number)

@@ -19,13 +19,7 @@ def count_rows(results) -> Counter:
     else:
         columns, results = _TRIPLE_COLUMNS, set(results)
     return Counter(
-        tuple(
-            sorted(
-                (name, _format_term(row[index]))
-                for index, name in enumerate(columns)
-                if row[index] is not None
-            )
-        )
+        tuple(sorted((name, _format_term(row[index])) for index, name in enumerate(columns) if row[index] is not None))
         for row in results
     )
 

@@ -5,7 +5,8 @@ idle, so background evaluation cannot hide its cost by covering several updates 
 
 `TRIPLEWIRE_BENCH_QUERIES` selects queries by comma-separated patterns, such as `music.*,*.latest_reviews`.
 `TRIPLEWIRE_BENCH_UPDATES` is the number of updates in the warm-up, and in the measurement.
-`TRIPLEWIRE_BENCH_PHASE_S` is the CPU time after which the warm-up, and then the measurement, of a slow query ends early.
+`TRIPLEWIRE_BENCH_PHASE_S` is the CPU time after which the warm-up, and then the measurement, of a slow query ends
+early.
 """
 
 from __future__ import annotations

@@ -44,9 +44,7 @@ def connect(broker):
 
     def send(operation, text):
         started_at = time.perf_counter()
-        connection.request(
-            "POST", f"/{operation}", text.encode(), {"Content-Type": f"application/sparql-{operation}"}
-        )
+        connection.request("POST", f"/{operation}", text.encode(), {"Content-Type": f"application/sparql-{operation}"})
         response = connection.getresponse()
         body = response.read()
         assert response.status < 300, body
@@ -72,12 +70,17 @@ def summarize(durations):
 
 def replace_reading(sensors, predicate, number):
     pattern = f"<{sensors[number % len(sensors)]}> {predicate}"
-    return f"DELETE {{ {pattern} ?old }} INSERT {{ {pattern} {number % 17}.5 }} WHERE {{ OPTIONAL {{ {pattern} ?old }} }}"
+    return (
+        f"DELETE {{ {pattern} ?old }} INSERT {{ {pattern} {number % 17}.5 }} WHERE {{ OPTIONAL {{ {pattern} ?old }} }}"
+    )
 
 
 def add_sensor(number):
     sensor = f"<{SODA}new{number}>"
-    return f"INSERT DATA {{ {sensor} a brick:Zone_Air_Temperature_Sensor . <{SODA}box{number // 5}> brick:hasPoint {sensor} }}"
+    return (
+        f"INSERT DATA {{ {sensor} a brick:Zone_Air_Temperature_Sensor . <{SODA}box{number // 5}> brick:hasPoint "
+        f"{sensor} }}"
+    )
 
 
 def observations(numbers, at):
@@ -107,12 +110,8 @@ def test_inference_and_triggers_in_soda_hall(storage, tmp_path):
         "tutorial": ["--config", str(settings)],
     }
     if storage == "persistent":
-        variants = {
-            name: [*arguments, "--data", str(tmp_path / name)] for name, arguments in variants.items()
-        }
-    loads = BenchmarkTable(
-        "Queries during the load", "broker", "load s", "queries", "median ms", "p99 ms", "max ms"
-    )
+        variants = {name: [*arguments, "--data", str(tmp_path / name)] for name, arguments in variants.items()}
+    loads = BenchmarkTable("Queries during the load", "broker", "load s", "queries", "median ms", "p99 ms", "max ms")
     costs = BenchmarkTable(f"CPU ms per update ({storage})", "update", *variants, "inference / plain reading")
     with contextlib.ExitStack() as stack, ThreadPoolExecutor(1) as pool:
         brokers = {name: stack.enter_context(serve(*arguments)) for name, arguments in variants.items()}
@@ -157,9 +156,7 @@ def test_latency_while_25000_observations_expire(tmp_path):
         "SELECT ?s (COUNT(*) AS ?n) { ?o sosa:madeBySensor ?s ; sosa:hasSimpleResult ?v FILTER(?v > 2%d) } GROUP BY ?s",
         "SELECT ?o { ?o sosa:hasSimpleResult %d FILTER NOT EXISTS { ?o b:checkedBy ?who } }",
     )
-    table = BenchmarkTable(
-        "Other clients during the expiry", "request", "count", "median ms", "p99 ms", "max ms"
-    )
+    table = BenchmarkTable("Other clients during the expiry", "request", "count", "median ms", "p99 ms", "max ms")
     with (
         serve("--data", str(tmp_path), TIME_PROPERTY, "--set=retention.old.max_age=PT20S") as broker,
         Subscriber(broker.ws, compression=None, max_queue=None) as subscriber,
@@ -196,8 +193,7 @@ def test_latency_while_25000_observations_expire(tmp_path):
 def test_memory_and_disk_under_steady_readings(tmp_path):
     """1,000 observations a second are kept for 5 s. The journal's limits are small, so that it reaches them."""
     limits = [
-        f"--set=journal.{name}_bytes={kb * 1024}"
-        for name, kb in (("segment", 256), ("snapshot", 512), ("keep", 2048))
+        f"--set=journal.{name}_bytes={kb * 1024}" for name, kb in (("segment", 256), ("snapshot", 512), ("keep", 2048))
     ]
     table = BenchmarkTable("Maximum in each period of 20 s", "observations", "quads", "memory MB", "disk MB")
     with (
@@ -216,8 +212,6 @@ def test_memory_and_disk_under_steady_readings(tmp_path):
                     with contextlib.suppress(FileNotFoundError):  # the broker has just deleted a file
                         disk = sum(path.stat().st_size for path in tmp_path.rglob("*"))
                         memory = psutil.Process(broker.process.pid).memory_info().rss
-                        samples.append(
-                            (client.get("/health").json()["dataset"]["quads"], memory / 2**20, disk / 2**20)
-                        )
+                        samples.append((client.get("/health").json()["dataset"]["quads"], memory / 2**20, disk / 2**20))
             table.add(first + 50, *map(max, zip(*samples, strict=True)))
     table.print()

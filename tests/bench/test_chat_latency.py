@@ -80,9 +80,7 @@ async def by_sockets(broker):
 
     async def update(name, **values):
         form = profile.update(name, **values)
-        body = urlencode(
-            {"update": form.sparql, "using-named-graph-uri": form.using_named_graphs}, doseq=True
-        ).encode()
+        body = urlencode({"update": form.sparql, "using-named-graph-uri": form.using_named_graphs}, doseq=True).encode()
         head = (
             f"POST {web.path} HTTP/1.1\r\nHost: {web.netloc}\r\nContent-Length: {len(body)}\r\n"
             "Content-Type: application/x-www-form-urlencoded\r\n\r\n"
@@ -137,11 +135,7 @@ async def test_reports_chat_message_latency_between_two_users(clients, store, ta
             assert journal(broker)["last_sequence"] >= MESSAGES
         table.add(
             *(clients.__name__.removeprefix("by_"), store),
-            *(
-                quantile(times, share) * 1e3
-                for times in (delivery_times, completion_times)
-                for share in (0.5, 0.99)
-            ),
+            *(quantile(times, share) * 1e3 for times in (delivery_times, completion_times) for share in (0.5, 0.99)),
         )
     finally:
         broker.stop()
@@ -171,6 +165,4 @@ async def median_latency_among(persons, subscriptions):
 @pytest.mark.timeout(900)
 async def test_reports_chat_message_latency_with_50000_subscribed_users():
     few, many = await median_latency_among(100, 0), await median_latency_among(50_000, 50_000)
-    print(
-        f"\n100 persons: {few * 1e3:.2f} ms; 50,000, all subscribed: {many * 1e3:.2f} ms; ratio {many / few:.2f}"
-    )
+    print(f"\n100 persons: {few * 1e3:.2f} ms; 50,000, all subscribed: {many * 1e3:.2f} ms; ratio {many / few:.2f}")

@@ -26,16 +26,14 @@ BACKGROUND_QUADS = int(os.environ.get("TRIPLEWIRE_OTHER_QUADS", "100000"))
 BARE_REPLACEMENTS = 50_000
 PREFIX = "PREFIX sosa: <http://www.w3.org/ns/sosa/> PREFIX : <http://example.org/> "
 UPDATE_VALUE = (
-    PREFIX
-    + "DELETE {{ :o{sensor} sosa:hasSimpleResult ?old }} INSERT {{ :o{sensor} sosa:hasSimpleResult {value} }} "
+    PREFIX + "DELETE {{ :o{sensor} sosa:hasSimpleResult ?old }} INSERT {{ :o{sensor} sosa:hasSimpleResult {value} }} "
     "WHERE {{ :o{sensor} a sosa:Observation . OPTIONAL {{ :o{sensor} sosa:hasSimpleResult ?old }} }}"
 )
 
 
 def background_data() -> str:
     return "\n".join(
-        f'<http://example.org/x{i // 10}> <http://example.org/p{i % 10}> "{i}" .'
-        for i in range(BACKGROUND_QUADS)
+        f'<http://example.org/x{i // 10}> <http://example.org/p{i % 10}> "{i}" .' for i in range(BACKGROUND_QUADS)
     )
 
 
@@ -87,9 +85,11 @@ def test_reports_latency_and_memory_over_a_million_updates_that_replace_a_value(
     tenth = len(durations) // 10
     medians = [statistics.median(durations[at : at + tenth]) * 1e6 for at in range(0, 10 * tenth, tenth)]
     print(
-        f"\n{mode}: {REPLACEMENTS} replacements in {sum(durations):.0f} s, median of the first 1,000 {first:.0f} us, of the "
+        f"\n{mode}: {REPLACEMENTS} replacements in {sum(durations):.0f} s, median of the first 1,000 {first:.0f} "
+        "us, of the "
         f"last {last:.0f} us, ratio {last / first:.2f}; p99 {ordered[-len(durations) // 100] * 1e6:.0f} us, longest "
-        f"{ordered[-1] * 1e3:.0f} ms; {dataset.maintenance_stats.compaction_count} renewals, {dataset.maintenance_stats.snapshot_count} snapshots; "
+        f"{ordered[-1] * 1e3:.0f} ms; {dataset.maintenance_stats.compaction_count} renewals, "
+        f"{dataset.maintenance_stats.snapshot_count} snapshots; "
         f"MB {' '.join(f'{size:.0f}' for size in sizes)}; "
         f"medians of each tenth, us: {' '.join(f'{median:.0f}' for median in medians)}"
     )

@@ -195,17 +195,10 @@ def test_higher_levels_longer_windows_and_shared_history_compress_better() -> No
     table.print()
     print(draw(results))
     share = {(each.level, each.window_s, each.rate): each.share for each in results}
-    unshared_share = sum(len(compress_self_contained_blocks(item, 6)) for item in plain) / sum(
-        map(len, plain)
-    )
+    unshared_share = sum(len(compress_self_contained_blocks(item, 6)) for item in plain) / sum(map(len, plain))
     print(f"each item on its own, level 6: {unshared_share * 100:.1f} %")
     for rate in RATES:
         for window_s in WINDOWS_S:
-            assert (
-                share[9, window_s, rate]
-                <= share[6, window_s, rate]
-                <= share[1, window_s, rate]
-                < unshared_share
-            )
+            assert share[9, window_s, rate] <= share[6, window_s, rate] <= share[1, window_s, rate] < unshared_share
         for level in LEVELS:
             assert share[level, 1.0, rate] <= share[level, 0.0, rate]

@@ -107,7 +107,7 @@ class Listener(asyncio.Protocol):
 
 
 async def listen(http, ws, pid, rows):
-    """Return each update's seconds until its last notification, the broker's CPU seconds, and the bytes per notification."""
+    """Return each update's time to its last notification, the broker's CPU time, and the bytes per notification."""
     loop = asyncio.get_running_loop()
     crowd, address = NotificationCounter(), urlsplit(ws)
     connections = []

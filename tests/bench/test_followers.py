@@ -53,7 +53,8 @@ async def test_reports_replication_lag_of_a_follower_at_1000_updates_per_second(
         finished_at = time.perf_counter()
         wait_until_caught_up(leader, follower)
         print(
-            f"\n{done / elapsed_s:.0f} updates/s: lag median {statistics.median(lags):.3f} s, most {max(lags):.3f} s; caught up "
+            f"\n{done / elapsed_s:.0f} updates/s: lag median {statistics.median(lags):.3f} s, most {max(lags):.3f} s; "
+            "caught up "
             f"{time.perf_counter() - finished_at:.2f} s after the last; {following(follower)['connections']} connection"
         )
         assert dataset(follower) == dataset(leader)

@@ -28,9 +28,7 @@ BYTES = int(os.environ.get("TRIPLEWIRE_BODY_BYTES", LimitsConfig().body_bytes))
 UPDATE, GRAPH = ("/update", "application/sparql-update"), "/rdf-graph-store?default"
 TRIPLE = "<http://example.org/observation/{0}> <http://www.w3.org/ns/sosa/hasSimpleResult> {0}.5 .\n"
 FILE = (
-    "--b\r\nContent-Type: text/turtle\r\n\r\n"
-    + "".join(TRIPLE.replace("{0}", f"{{0}}{n}") for n in range(8))
-    + "\r\n"
+    "--b\r\nContent-Type: text/turtle\r\n\r\n" + "".join(TRIPLE.replace("{0}", f"{{0}}{n}") for n in range(8)) + "\r\n"
 )
 ROW = '(<http://example.org/observation/{0}> "reading {0} of the sensor in the north wing")\n'
 # Path, media type, and the body's prefix, repeated part and suffix
@@ -78,11 +76,7 @@ def measure_other_clients(broker, form, linger_s=0.5):
             while (due := started_at + len(waits) / 50) < time.perf_counter() or not stop.wait(
                 due - time.perf_counter()
             ):
-                text = (
-                    "ASK { <urn:a> ?p ?o }"
-                    if form == "query"
-                    else f"INSERT DATA {{ <urn:a> <urn:n> {len(waits)} }}"
-                )
+                text = "ASK { <urn:a> ?p ?o }" if form == "query" else f"INSERT DATA {{ <urn:a> <urn:n> {len(waits)} }}"
                 client.request("POST", f"/{form}", text, {"Content-Type": f"application/sparql-{form}"})
                 response = client.getresponse()
                 assert response.read() and response.status == 200
@@ -159,10 +153,7 @@ def test_reports_query_latency_while_an_update_runs_to_its_timeout(table):
     try:
         fill(broker, 100_000)
         with measure_other_clients(broker, "query") as row:
-            assert (
-                post(broker, *UPDATE, f"INSERT {{ <urn:a> <urn:n> ?n }} WHERE {{ {PRODUCT} }}").status_code
-                == 504
-            )
+            assert post(broker, *UPDATE, f"INSERT {{ <urn:a> <urn:n> ?n }} WHERE {{ {PRODUCT} }}").status_code == 504
         table.add("a product, inserted", *row, None)
     finally:
         broker.stop()

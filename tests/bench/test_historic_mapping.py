@@ -33,7 +33,8 @@ RML = """
 @prefix xsd: <http://www.w3.org/2001/XMLSchema#> .
 <http://example.org/m#observations> rml:logicalSource [ rml:source "%s" ; rml:referenceFormulation ql:CSV ] ;
   rr:subjectMap [ rr:template "http://example.org/o/{station}/{property}/{number}" ; rr:class sosa:Observation ] ;
-  rr:predicateObjectMap [ rr:predicate sosa:madeBySensor ; rr:objectMap [ rr:template "http://example.org/s/{station}" ] ] ,
+  rr:predicateObjectMap [ rr:predicate sosa:madeBySensor ;
+    rr:objectMap [ rr:template "http://example.org/s/{station}" ] ] ,
     [ rr:predicate sosa:observedProperty ; rr:objectMap [ rr:template "http://example.org/p/{property}" ] ] ,
     [ rr:predicate sosa:hasSimpleResult ; rr:objectMap [ rml:reference "value" ; rr:datatype xsd:decimal ] ] ,
     [ rr:predicate sosa:resultTime ; rr:objectMap [ rml:reference "time" ; rr:datatype xsd:dateTime ] ] .
@@ -55,7 +56,8 @@ def main():
     run_mapping(spark, read_rml(Path(warm)), {}, out + "-warm", settings)
     started = time.perf_counter()
     report = run_mapping(spark, read_rml(Path(mapping)), {}, out, settings)
-    print(json.dumps({"s": time.perf_counter() - started, "quads": report.quads, "driver": getrusage(RUSAGE_SELF).ru_maxrss << 10}))
+    print(json.dumps({"s": time.perf_counter() - started, "quads": report.quads,
+      "driver": getrusage(RUSAGE_SELF).ru_maxrss << 10}))
 
 main()
 """
@@ -79,9 +81,7 @@ def run_measured(command, **more):
     peak = 0
     while process.poll() is None and time.perf_counter() - started < TIMEOUT_S:
         try:
-            peak = max(
-                peak, sum(member.memory_info().rss for member in [process, *process.children(recursive=True)])
-            )
+            peak = max(peak, sum(member.memory_info().rss for member in [process, *process.children(recursive=True)]))
         except psutil.NoSuchProcess:
             continue
         time.sleep(0.2)
@@ -99,7 +99,8 @@ def write_rows(folder, count):
         for number in range(count):
             minute, hour, day = number % 60, number // 60 % 24, number // 1440 % 28 + 1
             file.write(
-                f"st{number % 1000},temperature,{number},{number % 400 / 10 + 1},2020-01-{day:02}T{hour:02}:{minute:02}:00Z\n"
+                f"st{number % 1000},temperature,{number},{number % 400 / 10 + 1},2020-01-{day:02}T{hour:02}:"
+                f"{minute:02}:00Z\n"
             )
     mapping = folder / f"rows-{count}.ttl"
     mapping.write_text(RML % path)
@@ -148,9 +149,7 @@ def test_reports_csv_to_rdf_mapping_rate_of_spark_compared_with_morph_kgc(morph,
         if count <= MAX_MORPH_ROWS:
             morph_s, result, memory = by_morph(tmp_path, mapping, morph)
             assert result == count * QUADS_PER_ROW
-            print(
-                f"morph-kgc {count:>10,} rows {morph_s:8.1f} s {count / morph_s:>10,.0f} rows/s {memory:>6,} MB"
-            )
+            print(f"morph-kgc {count:>10,} rows {morph_s:8.1f} s {count / morph_s:>10,.0f} rows/s {memory:>6,} MB")
             print(f"ratio     {morph_s / seconds:.2f}")
     print("time a row, last : first", round(rates[-1] / rates[0], 2))
 
@@ -168,9 +167,7 @@ def measure_import(program, mapping, folder, *options):
         *options,
     ]
     environment = os.environ | {"XDG_STATE_HOME": str(folder)}
-    return float(
-        subprocess.check_output([sys.executable, "-c", CPU_SECONDS, *command], cwd=folder, env=environment)
-    )
+    return float(subprocess.check_output([sys.executable, "-c", CPU_SECONDS, *command], cwd=folder, env=environment))
 
 
 @pytest.mark.timeout(TIMEOUT_S)

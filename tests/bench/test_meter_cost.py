@@ -53,7 +53,10 @@ NO_OP_METERS = SimpleNamespace(
 
 @contextmanager
 def meters_disabled(subject):
-    """Disable the meters of a scheduler and its core. Classes are not patched, as that would slow them down afterwards."""
+    """Disable the meters of a scheduler and its core.
+
+    Classes are not patched, as that would slow them down afterwards.
+    """
     with pytest.MonkeyPatch.context() as patch:
         for name, module in sys.modules.items():
             if name.startswith("triplewire.broker.engine.") and getattr(module, "metrics", None) is metrics:
@@ -83,9 +86,7 @@ async def build_scheduler():
     limits = LimitsConfig()
     store = embedded(limits=limits)
     analyze = partial(analyze_query, base_iri="http://localhost/")
-    subject = Scheduler(
-        Core(store, SubscriptionRegistry(limits, analyze=analyze)), store, SchedulerConfig(), limits
-    )
+    subject = Scheduler(Core(store, SubscriptionRegistry(limits, analyze=analyze)), store, SchedulerConfig(), limits)
     inbox = Inbox()
     await subject.submit(SubscribeRequest(VALUES, subject.add_subscriber(inbox)))
     return subject, inbox

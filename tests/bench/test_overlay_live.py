@@ -71,9 +71,7 @@ def wait_for_deliveries(hosts, items, consumers, within_s=60.0):
     deadline = time.monotonic() + within_s
     while True:
         results = hosts.merged("consumed")
-        if all(
-            len(each) == consumers and min(each) == (items, items) == max(each) for each in results.values()
-        ):
+        if all(len(each) == consumers and min(each) == (items, items) == max(each) for each in results.values()):
             return
         assert time.monotonic() < deadline, {name: (min(each), max(each)) for name, each in results.items()}
         time.sleep(0.2)
@@ -254,17 +252,13 @@ def test_relayed_event_delays_are_close_to_direct_delays_and_to_the_tracker_esti
     direct = {(a, b): one_way_ms(regions[a], regions[b]) for a, b in results}
     model = {}
     for name in regions:
-        paths = find_shortest_routes(
-            links.__getitem__, lambda a, b: one_way_ms(regions[a], regions[b]), name, HOP_MS
-        )
+        paths = find_shortest_routes(links.__getitem__, lambda a, b: one_way_ms(regions[a], regions[b]), name, HOP_MS)
         model |= {(name, target): path.delay_ms for target, path in paths.items() if target != name}
     medians = {pair: statistics.median(delays) for pair, delays in results.items()}
     least = {pair: min(delays) for pair, delays in results.items()}
     every = [delay for delays in results.values() for delay in delays]
 
-    table = BenchmarkTable(
-        f"Delays of {count} nodes in ms", "what", "mean", "p50", "p99", "RDP", "p99 : unicast"
-    )
+    table = BenchmarkTable(f"Delays of {count} nodes in ms", "what", "mean", "p50", "p99", "RDP", "p99 : unicast")
     unicast = statistics.fmean(direct.values())
     rows = {
         "unicast (Table 1)": [*direct.values()],
@@ -276,12 +270,8 @@ def test_relayed_event_delays_are_close_to_direct_delays_and_to_the_tracker_esti
     }
     for what, group in rows.items():
         mean, p99 = statistics.fmean(group), quantile(group, 0.99)
-        table.add(
-            what, mean, quantile(group, 0.5), p99, mean / unicast, p99 / quantile(direct.values(), 0.99)
-        )
-    table.add(
-        "reported by /latency, figures", summary["mean_ms"], summary["p50_ms"], summary["p99_ms"], "", ""
-    )
+        table.add(what, mean, quantile(group, 0.5), p99, mean / unicast, p99 / quantile(direct.values(), 0.99))
+    table.add("reported by /latency, figures", summary["mean_ms"], summary["p50_ms"], summary["p99_ms"], "", "")
     table.print()
     mean, mean_reported = statistics.fmean(least.values()), statistics.fmean(reported.values())
     off = [abs(reported[pair] - delay) / delay for pair, delay in least.items() if delay > 5]
@@ -306,9 +296,7 @@ def test_forwarding_through_a_relay_adds_a_median_of_at_most_half_a_millisecond(
         hosts.linked()
         hosts.ask(0, "silence", "a", "c")
         hosts.ask(0, "ready", "a")
-        table = BenchmarkTable(
-            "Forwarding in ms, no injected delay", "items/s", "items", "p5", "p50", "p95", "p99"
-        )
+        table = BenchmarkTable("Forwarding in ms, no injected delay", "items/s", "items", "p5", "p50", "p95", "p99")
         for per_s in (20, 200):
             published = hosts.ask(0, "flow", "a", per_s, 10)
             hosts.have({"a": 0, "b": hosts.ask(1, "counts")["b"], "c": hosts.ask(1, "counts")["b"]})
@@ -357,26 +345,18 @@ def test_relaying_small_events_adds_at_most_80_bytes_each_and_1_percent_control_
     over = sent["data_out_bytes"] / copies / sent["published_items"] - EVENT_BYTES
     control = {name: group["control_out"] / group["data_out"] for name, group in spent.items()}
     pings = 2 * DEGREE * took_s / 2.0  # a ping and a pong per `ping_s`
-    late = [
-        1000 * (at[each] - published[each]) for name, at in times.items() if name != "n00" for each in ids
-    ]
-    table = BenchmarkTable(
-        f"{EVENTS_PER_S} items/s of {EVENT_BYTES} bytes through 16 relays, {seconds} s", "what", ""
-    )
+    late = [1000 * (at[each] - published[each]) for name, at in times.items() if name != "n00" for each in ids]
+    table = BenchmarkTable(f"{EVENTS_PER_S} items/s of {EVENT_BYTES} bytes through 16 relays, {seconds} s", "what", "")
     table.add("items published a second", len(ids) / took_s)
     table.add("items a parcel", sent["published_items"] / sent["published"])
     table.add("header and signature, bytes an item and copy", over)
-    table.add(
-        "the same on the wire, with frames and pings", wire / copies / sent["published_items"] - EVENT_BYTES
-    )
+    table.add("the same on the wire, with frames and pings", wire / copies / sent["published_items"] - EVENT_BYTES)
     table.add("control messages : parcels sent, the worst relay", max(control.values()))
     table.add(
         "the same with pings and pongs",
         max(control.values()) + pings / min(s["data_out"] for s in spent.values()),
     )
-    table.add(
-        "processor, all 16 together, cores", sum(b - a for a, b in zip(cpu_before, cpu, strict=True)) / took_s
-    )
+    table.add("processor, all 16 together, cores", sum(b - a for a, b in zip(cpu_before, cpu, strict=True)) / took_s)
     table.add("from publish to sink, p50 ms", quantile(late, 0.5))
     table.add("p99 ms", quantile(late, 0.99))
     table.print()
@@ -402,9 +382,7 @@ def test_one_relay_forwards_at_least_5000_events_per_cpu_second_when_they_are_ba
         took_s = time.perf_counter() - started_at
         spent = difference(hosts.ask(1, "counted")["b"], before)
         busy = hosts.ask(1, "cpu_s") - busy
-    table = BenchmarkTable(
-        f"One relay, {per_s:,} items/s of {EVENT_BYTES} bytes, parcel_s {parcel_s:g}", "what", ""
-    )
+    table = BenchmarkTable(f"One relay, {per_s:,} items/s of {EVENT_BYTES} bytes, parcel_s {parcel_s:g}", "what", "")
     table.add("items a second", spent["items"] / took_s)
     table.add("items a parcel", spent["items"] / spent["parcels"])
     table.add("copies that came, an item", 1 + spent["duplicate_items"] / spent["items"])
@@ -440,8 +418,7 @@ def test_relay_with_four_neighbors_receives_about_two_duplicates_of_each_event()
         after = hosts.merged("figures")
     published = count * each
     duplicates = {
-        name: (after[name]["duplicates_total"] - before[name]["duplicates_total"]) / published
-        for name in names
+        name: (after[name]["duplicates_total"] - before[name]["duplicates_total"]) / published for name in names
     }
     mean, expected = statistics.fmean(duplicates.values()), DEGREE - 2 + 2 / count
     table = BenchmarkTable(f"Duplicates an item and relay, {count} relays", "what", "")

@@ -57,7 +57,10 @@ def overlay_count(count):
 
 
 def average_figures(count, *, overlays=None, tries=0, shares=None, hop_ms=0.5, **how):
-    """Average mean delay, p99, diameter, hops and cross-region share over several overlays. Also return the range of means."""
+    """Average mean delay, p99, diameter, hops and cross-region share over several overlays.
+
+    Also return the range of means.
+    """
     results = []
     for seed in range(overlays or overlay_count(count)):
         tracker = build_overlay(AwsRegionModel(count, seed=seed, shares=shares), seed=seed, **how)
@@ -79,8 +82,7 @@ def average_figures(count, *, overlays=None, tries=0, shares=None, hop_ms=0.5, *
 def duplicates(count, choice):
     tracker = build_overlay(AwsRegionModel(count), choice=choice)
     copies = [
-        simulate_flood(tracker.neighbours(), tracker.world.one_way_ms, node)[1]
-        for node in tracker.world.nodes[:8]
+        simulate_flood(tracker.neighbours(), tracker.world.one_way_ms, node)[1] for node in tracker.world.nodes[:8]
     ]
     return (statistics.fmean(copies) - (count - 1)) / count
 
@@ -168,8 +170,7 @@ def draw(uniform, detour, unicast_figures):
                 (unicast_figures, "without an overlay", ":"),
             ):
                 values = [
-                    getattr(entry, name) if isinstance(entry, OverlayFigures) else entry
-                    for entry in results.values()
+                    getattr(entry, name) if isinstance(entry, OverlayFigures) else entry for entry in results.values()
                 ]
                 if results is PUBLISHED_MS and name != "mean_ms":
                     values = [None] * len(SIZES)
@@ -235,9 +236,7 @@ def test_reports_delays_by_links_per_node_and_forwarding_time_per_hop():
 
 
 def test_reports_delays_when_nodes_are_spread_over_uneven_regions_or_none():
-    table = BenchmarkTable(
-        "Other worlds, 512 nodes: mean in ms", "world", "published choice", "detour", "unicast"
-    )
+    table = BenchmarkTable("Other worlds, 512 nodes: mean in ms", "world", "published choice", "detour", "unicast")
     shares = zipf_shares(len(REGIONS))
     direct = statistics.fmean(
         statistics.fmean(AwsRegionModel(512, seed=seed, shares=shares).unicast_ms())
@@ -297,13 +296,9 @@ def test_reports_share_of_new_nodes_whose_neighbors_are_attackers():
 
 
 def test_reports_connectivity_and_delays_when_nodes_fail_or_are_replaced():
-    table = BenchmarkTable(
-        "Survivors that are still connected, 2,048 nodes", "lost", "published choice", "detour"
-    )
+    table = BenchmarkTable("Survivors that are still connected, 2,048 nodes", "lost", "published choice", "detour")
     rng = random.Random(6)
-    trackers = [
-        build_overlay(AwsRegionModel(2048, seed=6), choice=choice) for choice in ("uniform", "detour")
-    ]
+    trackers = [build_overlay(AwsRegionModel(2048, seed=6), choice=choice) for choice in ("uniform", "detour")]
     for lost in (0.1, 0.2, 0.3, 0.5):
         alive = rng.sample(trackers[0].world.nodes, round(2048 * (1 - lost)))
         table.add(

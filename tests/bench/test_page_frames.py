@@ -29,9 +29,7 @@ MEASURE = """seconds => new Promise(resolve => {
 def replace_row(client, number):
     """Send an update that removes one row and adds another."""
     text = f"DELETE DATA {{ <urn:r> <urn:frames> {number} }} ; INSERT DATA {{ <urn:r> <urn:frames> {ROWS + number} }}"
-    client.post(
-        "/update", content=text, headers={"Content-Type": "application/sparql-update"}
-    ).raise_for_status()
+    client.post("/update", content=text, headers={"Content-Type": "application/sparql-update"}).raise_for_status()
 
 
 def publish(broker, done):
@@ -63,6 +61,4 @@ def test_reports_browser_frame_times_with_100000_rows_and_100_notifications_per_
         assert page.locator(f"{PANEL} .grid tr").count() < 60
     median, p95 = frames[len(frames) // 2], frames[int(len(frames) * 0.95)]
     print(f"frames {len(frames)}, median {median:.1f} ms, 95% {p95:.1f} ms, longest {frames[-1]:.1f} ms")
-    print(
-        f"at rest: median {idle[len(idle) // 2]:.1f} ms; {RATE * SECONDS / durations[0]:.0f} updates a second"
-    )
+    print(f"at rest: median {idle[len(idle) // 2]:.1f} ms; {RATE * SECONDS / durations[0]:.0f} updates a second")

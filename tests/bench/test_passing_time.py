@@ -23,7 +23,9 @@ WITHIN_S = float(os.environ.get("TRIPLEWIRE_WITHIN_S", "60"))
 LEAD_S = 15.0
 MANY_SENSORS = 100_000
 UPDATES, TURN = 40_000, 50
-HEAD = b"POST /update HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/sparql-update\r\nContent-Length: %d\r\n\r\n"
+HEAD = (
+    b"POST /update HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/sparql-update\r\nContent-Length: %d\r\n\r\n"
+)
 SEEN = "http://example.org/seen"
 SILENT = "FILTER(?t < NOW() - 'PT5M'^^xsd:duration)"
 pytestmark = pytest.mark.timeout(900)
@@ -31,10 +33,7 @@ pytestmark = pytest.mark.timeout(900)
 
 def insert(broker, times):
     """Insert the time at which each sensor was last seen."""
-    lines = [
-        f"<urn:s{number}> <{SEEN}> '{time_.isoformat()}'^^xsd:dateTime ."
-        for number, time_ in enumerate(times)
-    ]
+    lines = [f"<urn:s{number}> <{SEEN}> '{time_.isoformat()}'^^xsd:dateTime ." for number, time_ in enumerate(times)]
     for start in range(0, len(lines), 10_000):
         text = f"INSERT DATA {{ {' '.join(lines[start : start + 10_000])} }}"
         httpx.post(f"{broker.http}/update", data={"update": text}, timeout=60).raise_for_status()

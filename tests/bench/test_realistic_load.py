@@ -1,7 +1,7 @@
 """CPU time and memory under a building's load: 100,000 triples, 200 queries and 1,000 WebSocket subscribers.
 
-`TRIPLEWIRE_BENCH_TRIPLES` (from 2,000 up), `TRIPLEWIRE_BENCH_SUBSCRIBERS` (from 200 up) and `TRIPLEWIRE_BENCH_ROUNDS` change
-the size. With a baseline (see `measured_broker.py`), the brokers take turns and get the same updates.
+`TRIPLEWIRE_BENCH_TRIPLES` (from 2,000 up), `TRIPLEWIRE_BENCH_SUBSCRIBERS` (from 200 up) and `TRIPLEWIRE_BENCH_ROUNDS`
+change the size. With a baseline (see `measured_broker.py`), the brokers take turns and get the same updates.
 """
 
 from __future__ import annotations
@@ -59,15 +59,8 @@ class LoadedBroker:
 
     def find_wrong_results(self):
         """Return the names of the queries for which a subscriber's results differ from a new evaluation."""
-        expected = {
-            name: count_response_rows(self.broker.query(text))
-            for name, text in self._workload.queries.items()
-        }
-        return {
-            name
-            for name, _, messages in self._subscriptions
-            if count_notified_rows(messages) != expected[name]
-        }
+        expected = {name: count_response_rows(self.broker.query(text)) for name, text in self._workload.queries.items()}
+        return {name for name, _, messages in self._subscriptions if count_notified_rows(messages) != expected[name]}
 
     def _subscribe_at_once(self, query_names):
         pending = []
@@ -75,9 +68,7 @@ class LoadedBroker:
             subscriber = self._exit_stack.enter_context(self.broker.connect_subscriber())
             subscriber.say({"subscribe": {"sparql": self._workload.queries[name]}})
             pending.append((name, subscriber))
-        self._subscriptions += [
-            (name, subscriber, [subscriber.hear(TIMEOUT_S)]) for name, subscriber in pending
-        ]
+        self._subscriptions += [(name, subscriber, [subscriber.hear(TIMEOUT_S)]) for name, subscriber in pending]
 
     def _receive_messages(self):
         count = 0

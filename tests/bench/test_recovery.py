@@ -16,9 +16,7 @@ CHANGES = 20_000
 
 
 def rows(broker, query):
-    response = httpx.post(
-        f"{broker.http}/query", data={"query": query}, headers={"Accept": "text/csv"}, timeout=60
-    )
+    response = httpx.post(f"{broker.http}/query", data={"query": query}, headers={"Accept": "text/csv"}, timeout=60)
     response.raise_for_status()
     return response.text.split("\r\n")[1:-1]
 
@@ -28,9 +26,7 @@ def test_reports_restart_time_of_a_killed_broker_with_a_million_quads(engine, tm
     file = tmp_path / "quads.nt"
     with file.open("w") as out:
         for number in range(QUADS):
-            out.write(
-                f'<http://example.org/s{number // 10}> <http://example.org/p{number % 10}> "{number}" .\n'
-            )
+            out.write(f'<http://example.org/s{number // 10}> <http://example.org/p{number % 10}> "{number}" .\n')
     data = str(tmp_path / "data")
     command = [
         sys.executable,
@@ -54,7 +50,10 @@ def test_reports_restart_time_of_a_killed_broker_with_a_million_quads(engine, tm
         nonlocal longest
         with httpx.Client(timeout=60) as client:
             for number in range(CHANGES // 4):
-                text = f"DELETE WHERE {{ <urn:s{sensor}> <urn:v> ?o }} ; INSERT DATA {{ <urn:s{sensor}> <urn:v> {number} }}"
+                text = (
+                    f"DELETE WHERE {{ <urn:s{sensor}> <urn:v> ?o }} ; INSERT DATA {{ <urn:s{sensor}> <urn:v> "
+                    f"{number} }}"
+                )
                 sent = time.perf_counter()
                 client.post(f"{broker.http}/update", data={"update": text}).raise_for_status()
                 longest = max(longest, time.perf_counter() - sent)

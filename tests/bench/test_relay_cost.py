@@ -70,12 +70,8 @@ def relay_batches(parcels):
     fresh = []
     for copies in decoded:
         for parcel in copies:
-            if not duplicates.is_duplicate(
-                parcel.chain_id, parcel.first_event_number, parcel.last_event_number
-            ):
-                duplicates.mark_seen(
-                    parcel.chain_id, parcel.first_event_number, parcel.last_event_number, now
-                )
+            if not duplicates.is_duplicate(parcel.chain_id, parcel.first_event_number, parcel.last_event_number):
+                duplicates.mark_seen(parcel.chain_id, parcel.first_event_number, parcel.last_event_number, now)
                 fresh.append(parcel)
     clock.done("duplicates")
     assert all(verify_batch(parcel, PUBLIC) for parcel in fresh)
@@ -100,15 +96,10 @@ def test_reports_cpu_time_of_relaying_an_event_by_batch_size(together):
     sent = [item(number) for number in range(ITEMS)]
     assert {len(encode_event(each)) for each in sent} == {ITEM_BYTES}
     started_at = time.thread_time()
-    parcels = [
-        sign_batch(CHAIN, first + 1, sent[first : first + together], KEY)
-        for first in range(0, ITEMS, together)
-    ]
+    parcels = [sign_batch(CHAIN, first + 1, sent[first : first + together], KEY) for first in range(0, ITEMS, together)]
     sealing = time.thread_time() - started_at
 
-    spent, items, out = min(
-        (relay_batches(parcels) for _ in range(3)), key=lambda result: sum(result[0].values())
-    )
+    spent, items, out = min((relay_batches(parcels) for _ in range(3)), key=lambda result: sum(result[0].values()))
 
     assert items == sent
     assert out == (LINKS - 1) * sum(len(parcel.wire_bytes) for parcel in parcels)

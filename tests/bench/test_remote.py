@@ -72,7 +72,10 @@ async def measure_alternating(kind, count, endpoint, broker, socket):
 @pytest.mark.parametrize("routing", [True, False], ids=["routed", "as SEPA"])
 async def test_reports_latency_that_the_broker_adds_to_updates_of_a_remote_sparql_store(routing):
     table = BenchmarkTable(
-        f"an update over a remote endpoint, {'routed' if routing else 'as SEPA'}: ms, medians of updates that take turns",
+        (
+            f"an update over a remote endpoint, {'routed' if routing else 'as SEPA'}: ms, "
+            "medians of updates that take turns"
+        ),
         "update",
         "subscriptions",
         "straight",

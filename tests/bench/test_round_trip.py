@@ -1,4 +1,4 @@
-"""Rates of small updates and queries compared with `oxigraph serve`, and notification latency. wrk sends the requests."""
+"""Rates of small updates and queries beside `oxigraph serve`, measured with wrk, and notification latency."""
 
 from __future__ import annotations
 
@@ -20,9 +20,7 @@ from websockets.uri import parse_uri
 NOTIFICATIONS = 1000
 RUNS = int(os.environ.get("TRIPLEWIRE_RUNS", "3"))  # of each server; the best one is reported
 POST = b"POST /update HTTP/1.1\r\nHost: x\r\nContent-Type: application/sparql-update\r\nContent-Length: %d\r\n\r\n%b"
-REPLACE = (
-    b"DELETE { <urn:s> <urn:p> ?o } INSERT { <urn:s> <urn:p> %d } WHERE { OPTIONAL { <urn:s> <urn:p> ?o } }"
-)
+REPLACE = b"DELETE { <urn:s> <urn:p> ?o } INSERT { <urn:s> <urn:p> %d } WHERE { OPTIONAL { <urn:s> <urn:p> ?o } }"
 SENSORS = " ".join(
     f"<http://e/s{number}> a <http://e/Sensor> ; <http://e/value> {number} ; <http://e/in> <http://e/r{number % 100}> ."
     for number in range(1000)
@@ -66,9 +64,7 @@ def test_reports_rates_of_small_queries_and_updates_compared_with_oxigraph(mode,
     try:
         for url in (ours.http, theirs.url):
             with Sparql(url) as sparql:
-                sparql.http.post(
-                    "/update", data={"update": f"INSERT DATA {{ {SENSORS} }}"}
-                ).raise_for_status()
+                sparql.http.post("/update", data={"update": f"INSERT DATA {{ {SENSORS} }}"}).raise_for_status()
         print()
         for name, (form, text) in REQUESTS.items():
             for connections in (1, 16):
@@ -79,8 +75,10 @@ def test_reports_rates_of_small_queries_and_updates_compared_with_oxigraph(mode,
                     best[url] = max(best.get(url, result), result)
                 our_result, their_result = best[ours.http], best[theirs.url]
                 print(
-                    f"{mode}, {name}, {connections} connections: {our_result.rate:.0f}/s, p50 {our_result.median_us:.0f} us, "
-                    f"p99 {our_result.p99_us:.0f} us; oxigraph serve {their_result.rate:.0f}/s, p50 {their_result.median_us:.0f} us; "
+                    f"{mode}, {name}, {connections} connections: {our_result.rate:.0f}/s, "
+                    f"p50 {our_result.median_us:.0f} us, "
+                    f"p99 {our_result.p99_us:.0f} us; oxigraph serve {their_result.rate:.0f}/s, "
+                    f"p50 {their_result.median_us:.0f} us; "
                     f"ratio {our_result.rate / their_result.rate:.2f}"
                 )
     finally:
@@ -109,9 +107,7 @@ def test_reports_latency_from_an_update_to_its_notification(mode, busy, tmp_path
 
             protocol.send_request(protocol.connect())
             exchange()
-            protocol.send_text(
-                json.dumps({"subscribe": {"sparql": "SELECT ?o { <urn:s> <urn:p> ?o }"}}).encode()
-            )
+            protocol.send_text(json.dumps({"subscribe": {"sparql": "SELECT ?o { <urn:s> <urn:p> ?o }"}}).encode())
             exchange()
             for number in range(NOTIFICATIONS):
                 request = POST % (len(REPLACE % number), REPLACE % number)
@@ -123,9 +119,7 @@ def test_reports_latency_from_an_update_to_its_notification(mode, busy, tmp_path
                 (frame,) = protocol.events_received()
                 assert json.loads(frame.data)["notification"]["sequence"] == number + 1
                 assert publisher.recv(65536).startswith(b"HTTP/1.1 200")
-        print(
-            f"\n{mode}, {busy} busy: p50 {quantile(delays, 0.5):.2f} ms, p99 {quantile(delays, 0.99):.2f} ms"
-        )
+        print(f"\n{mode}, {busy} busy: p50 {quantile(delays, 0.5):.2f} ms, p99 {quantile(delays, 0.99):.2f} ms")
     finally:
         for other in others:
             other.kill()

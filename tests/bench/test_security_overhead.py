@@ -1,4 +1,7 @@
-"""Cost of tokens and TLS in the chat example. Messages alternate between an open, a token-protected and a TLS broker."""
+"""Cost of tokens and TLS in the chat example.
+
+Messages alternate between an open, a token-protected and a TLS broker.
+"""
 
 from __future__ import annotations
 
@@ -93,12 +96,8 @@ async def test_reports_latency_and_cpu_time_that_tokens_and_tls_add_to_a_chat_me
             trust = tls.authority.context()
             sessions = {
                 "open": ChatSession(plain, plain.http, plain.ws),
-                "tokens": ChatSession(
-                    secured.running, secured.running.http, secured.running.ws, secured.token()
-                ),
-                "tokens, TLS": ChatSession(
-                    tls.running, tls.running.https, tls.running.wss, tls.token(), trust
-                ),
+                "tokens": ChatSession(secured.running, secured.running.http, secured.running.ws, secured.token()),
+                "tokens, TLS": ChatSession(tls.running, tls.running.https, tls.running.wss, tls.token(), trust),
             }
             for session in sessions.values():
                 await session.open()
@@ -128,8 +127,7 @@ def _print(sessions, used):
     )
     base = sessions["open"]
     cpu = {
-        name: (sum(session.process.cpu_times()[:2]) - used[name]) / MESSAGES * 1e6
-        for name, session in sessions.items()
+        name: (sum(session.process.cpu_times()[:2]) - used[name]) / MESSAGES * 1e6 for name, session in sessions.items()
     }
     for name, session in sessions.items():
         delivered, ended = session.delivery_times[WARM_UP:], session.completion_times[WARM_UP:]

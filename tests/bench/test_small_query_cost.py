@@ -46,8 +46,7 @@ def test_reports_cpu_time_of_a_small_query():
                 broker.update(text)
         for title, (query, update) in CASES.items():
             rounds = [
-                [measure_round_us(broker, query, update, number) for broker in brokers]
-                for number in range(ROUND_COUNT)
+                [measure_round_us(broker, query, update, number) for broker in brokers] for number in range(ROUND_COUNT)
             ]
             current, *others = map(median, zip(*rounds, strict=True))
             baseline = others[0] if others else None

@@ -158,8 +158,7 @@ class Optional(Sent):
             return f"{PREFIXES} INSERT DATA {{ :m{message} s:dateRead {number} }}"
         receiver = message * 7919 % self.count
         return (
-            f"{PREFIXES} INSERT DATA {{ :m{message} a s:Message ; s:text 'x{message}' ; "
-            f"s:toRecipient :r{receiver} }}"
+            f"{PREFIXES} INSERT DATA {{ :m{message} a s:Message ; s:text 'x{message}' ; s:toRecipient :r{receiver} }}"
         )
 
     def check(self, number, timed, _):
@@ -193,9 +192,7 @@ class Averages(Sent):
 
     def update(self, number):
         sensor = f":s{number * 7919 % self.count}_{number % SENSORS}"
-        return (
-            f"{PREFIXES} INSERT DATA {{ :n{number} :madeBySensor {sensor} ; :hasSimpleResult {number + 7} }}"
-        )
+        return f"{PREFIXES} INSERT DATA {{ :n{number} :madeBySensor {sensor} ; :hasSimpleResult {number + 7} }}"
 
     def check(self, number, timed, core):
         delta = timed.delta()

@@ -140,9 +140,7 @@ def assert_targets(records):
     """Assert that Triplewire lost nothing and met every target."""
     ours = [record for (peer, _), record in records.items() if peer == "triplewire"]
     failures = [each for record in ours for each in delivery_faults(record)]
-    failures += [
-        f"{name}: {value:.4g} > {limit:.4g}" for name, value, limit in targets(records) if value > limit
-    ]
+    failures += [f"{name}: {value:.4g} > {limit:.4g}" for name, value, limit in targets(records) if value > limit]
     assert not failures, failures
 
 

@@ -79,9 +79,7 @@ class Fleet:
             assert received.count(b"<urn:value>") == received.count(event.body)
 
     def _connect(self):
-        connection = self._stack.enter_context(
-            socket.create_connection((self._address.host, self._address.port), 30)
-        )
+        connection = self._stack.enter_context(socket.create_connection((self._address.host, self._address.port), 30))
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         return connection
 

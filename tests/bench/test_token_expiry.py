@@ -73,6 +73,4 @@ def test_reports_how_long_notifications_still_arrive_after_a_token_expires(clien
         writer.join()
 
     print(f"{len(written)} updates, {received} notifications, {lapses} expired tokens")
-    print(
-        f"{len(late)} notifications arrived after expiry, the latest by {max(late, default=0) * 1000:.1f} ms"
-    )
+    print(f"{len(late)} notifications arrived after expiry, the latest by {max(late, default=0) * 1000:.1f} ms")

@@ -32,7 +32,8 @@ PREFIX unit: <http://qudt.org/vocab/unit/>
 def sensor(number):
     """Build an update that replaces a sensor's value."""
     return (
-        f'{PROLOGUE} DELETE {{ ?obs sosa:hasSimpleResult ?old }} INSERT {{ ?obs sosa:hasSimpleResult "{number / 10}" }} '
+        f"{PROLOGUE} DELETE {{ ?obs sosa:hasSimpleResult ?old }} INSERT {{ ?obs sosa:hasSimpleResult "
+        f'"{number / 10}" }} '
         f"WHERE {{ ?obs a sosa:Observation ; sosa:madeBySensor <http://example.org/sensor/{number % 100}> . "
         "OPTIONAL { ?obs sosa:hasSimpleResult ?old } }"
     )
@@ -120,7 +121,8 @@ def timed(monkeypatch):
     store = TimedStore()
     for number in range(100):
         store.store.update(
-            f"{PROLOGUE} INSERT DATA {{ <http://example.org/observation/{number}> a sosa:Observation ; sosa:madeBySensor "
+            f"{PROLOGUE} INSERT DATA {{ <http://example.org/observation/{number}> a sosa:Observation ; "
+            "sosa:madeBySensor "
             f"<http://example.org/sensor/{number}> ; sosa:hasResult <http://example.org/q/{number}> }}"
         )
     parse = pyoxigraph.parse
@@ -172,12 +174,9 @@ def test_reports_planning_time_of_updates_that_miss_the_plan_cache(timed):
 def test_reports_time_of_inserting_10000_triples_compared_with_oxigraph(kind):
     ratios, ours = [], []
     for turn in range(9):
-        values = (
-            str(n) if kind == "numbers" or (kind == "both" and n % 2) else f'"{n}"' for n in range(TRIPLES)
-        )
+        values = (str(n) if kind == "numbers" or (kind == "both" and n % 2) else f'"{n}"' for n in range(TRIPLES))
         triples = (
-            f"<http://example.org/{turn}/{n}> <http://example.org/value> {value} ."
-            for n, value in enumerate(values)
+            f"<http://example.org/{turn}/{n}> <http://example.org/value> {value} ." for n, value in enumerate(values)
         )
         text, applier, reference = (
             f"INSERT DATA {{ {' '.join(triples)} }}",
@@ -198,13 +197,9 @@ def test_reports_time_of_inserting_10000_triples_compared_with_oxigraph(kind):
 def test_reports_how_update_time_grows_with_the_number_of_operations_in_a_request():
     seconds = {}
     for count in (OPERATIONS // 4, OPERATIONS):
-        text = " ; ".join(
-            f"PREFIX p{n}: <http://x/{n}/> INSERT DATA {{ p{n}:a p{n}:b {n} }}" for n in range(count)
-        )
+        text = " ; ".join(f"PREFIX p{n}: <http://x/{n}/> INSERT DATA {{ p{n}:a p{n}:b {n} }}" for n in range(count))
         started = time.perf_counter()
         assert len(UpdateApplier().apply(text).inserted) == count
         seconds[count] = time.perf_counter() - started
     few, many = seconds.values()
-    print(
-        f"\n{OPERATIONS} operations with a prefix each: {many:.2f} s, {many / few:.1f} times a quarter of them"
-    )
+    print(f"\n{OPERATIONS} operations with a prefix each: {many:.2f} s, {many / few:.1f} times a quarter of them")

@@ -72,9 +72,7 @@ def test_graph_names_and_page_links_include_the_mount_path_once(url, http):
 def test_subscribers_get_changes_until_an_administrator_disconnects_them(url, http):
     with (
         open_websocket(url) as websocket,
-        http.stream(
-            "GET", "/subscribe", params={"query": VALUES}, headers={"Accept": "text/event-stream"}
-        ) as response,
+        http.stream("GET", "/subscribe", params={"query": VALUES}, headers={"Accept": "text/event-stream"}) as response,
     ):
         events = (line for line in response.iter_lines() if line.startswith("data:"))
         next(events)

@@ -51,9 +51,7 @@ def test_coalesced_delta_stays_at_two_rows_when_one_value_changes_repeatedly():
         composition.add(BindingsDelta.between(("v",), before, after))
         assert len(composition) == 2
 
-    assert composition.net_delta() == BindingsDelta(
-        ("v",), Counter([(Literal(1000),)]), Counter([(Literal(0),)])
-    )
+    assert composition.net_delta() == BindingsDelta(("v",), Counter([(Literal(1000),)]), Counter([(Literal(0),)]))
 
 
 def test_coalescing_does_not_mutate_its_input_deltas():

@@ -87,10 +87,7 @@ def test_quad_delta_is_true_if_quads_or_graphs_changed(delta, true):
 def test_queries_are_immutable_and_equal_by_text_and_dataset():
     assert Query("ASK {}", ("urn:g",)) == Query("ASK {}", ("urn:g",))
     assert hash(Query("ASK {}")) == hash(Query("ASK {}"))
-    assert (
-        len({Query("ASK {}"), Query("ASK {} "), Query("ASK {}", ("urn:g",)), Query("ASK {}", (), ("urn:g",))})
-        == 4
-    )
+    assert len({Query("ASK {}"), Query("ASK {} "), Query("ASK {}", ("urn:g",)), Query("ASK {}", (), ("urn:g",))}) == 4
     with pytest.raises(FrozenInstanceError):
         Query("ASK {}").sparql = "x"
 

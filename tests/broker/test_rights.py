@@ -22,9 +22,7 @@ G, H = "urn:g", "urn:h"
 
 
 def test_write_right_implies_append_but_not_read():
-    may = Rights(
-        readable_graphs=frozenset(), appendable_graphs=frozenset({G}), writable_graphs=frozenset({H})
-    )
+    may = Rights(readable_graphs=frozenset(), appendable_graphs=frozenset({G}), writable_graphs=frozenset({H}))
     assert [may.may_append(name) for name in (G, H, DEFAULT_GRAPH)] == [True, True, False]
     assert [may.may_write(name) for name in (G, H)] == [False, True]
     assert not may.may_read(H)

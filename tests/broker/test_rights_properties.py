@@ -64,9 +64,7 @@ graph_writes = st.builds(
 seeing = st.builds(
     "{} {}WHERE {{ {} }}".format,
     st.sampled_from(["SELECT *", "ASK", "SELECT (COUNT(*) AS ?n)", "CONSTRUCT { ?s ?p ?o }", "DESCRIBE ?s"]),
-    st.sampled_from(
-        ["", "", "FROM :g ", "FROM NAMED :h ", "FROM :g FROM NAMED :g ", "FROM :h FROM NAMED :unknown "]
-    ),
+    st.sampled_from(["", "", "FROM :g ", "FROM NAMED :h ", "FROM :g FROM NAMED :g ", "FROM :h FROM NAMED :unknown "]),
     st.sampled_from(
         [
             "?s ?p ?o",
@@ -104,23 +102,17 @@ peeking = st.builds(
         ]
     ),
 ).map(PROLOGUE.__add__)
-triples_data = st.lists(st.builds("{} {} {}".format, iris, predicates, objects), min_size=1, max_size=4).map(
-    " . ".join
-)
+triples_data = st.lists(st.builds("{} {} {}".format, iris, predicates, objects), min_size=1, max_size=4).map(" . ".join)
 elsewhere = st.builds(
     "{} {{ {} }}".format, st.sampled_from(["INSERT DATA", "INSERT DATA", "DELETE DATA"]), triples_data
 )
-given_graphs = st.sampled_from(
-    [((), ()), ((), ()), ((), ()), ((EX_GRAPHS[0],), ()), ((EX_GRAPHS[1],), EX_GRAPHS)]
-)
+given_graphs = st.sampled_from([((), ()), ((), ()), ((), ()), ((EX_GRAPHS[0],), ()), ((EX_GRAPHS[1],), EX_GRAPHS)])
 
 
 @st.composite
 def actions(draw):
     """Draw the next step: the client queries, updates or subscribes, or another client updates a hidden graph."""
-    kind = draw(
-        st.sampled_from(["ask", "update", "update", "peek", "peek", "graph", "hold", "others", "others"])
-    )
+    kind = draw(st.sampled_from(["ask", "update", "update", "peek", "peek", "graph", "hold", "others", "others"]))
     if kind == "ask":
         return kind, draw(asked), draw(given_graphs)
     if kind == "hold":
@@ -137,9 +129,7 @@ class World:
 
     def __init__(self, union):
         self.store = embedded(union_default_graph=union)
-        known = partial(
-            analyze_query, base_iri=SPARQL.base_iri, prefixes=SPARQL.prefixes, union_default_graph=union
-        )
+        known = partial(analyze_query, base_iri=SPARQL.base_iri, prefixes=SPARQL.prefixes, union_default_graph=union)
         self.core = Core(self.store, SubscriptionRegistry(LimitsConfig(), analyze=known))
         self.spuids = {}
 
@@ -175,8 +165,7 @@ class World:
 def _without_blank_labels(delta: BindingsDelta):
     def bag(rows):
         return Counter(
-            tuple("_:" if isinstance(term, BlankNode) else str(term) for term in row)
-            for row in rows.elements()
+            tuple("_:" if isinstance(term, BlankNode) else str(term) for term in row) for row in rows.elements()
         )
 
     return delta.vars, bag(delta.added), bag(delta.removed)
@@ -210,9 +199,7 @@ def _visible_to_client(outcome, may):
     st.lists(st.tuples(elsewhere, st.integers(0, 2)), min_size=1, max_size=4),
     st.lists(actions(), min_size=4, max_size=12),
 )
-def test_client_cannot_distinguish_datasets_that_differ_in_unreadable_graphs(
-    may, union, common, secret, steps
-):
+def test_client_cannot_distinguish_datasets_that_differ_in_unreadable_graphs(may, union, common, secret, steps):
     one, other = World(union), World(union)
     hidden = [name for name in NAMES if not may.may_read(name)]
     for text in common:
@@ -222,9 +209,7 @@ def test_client_cannot_distinguish_datasets_that_differ_in_unreadable_graphs(
         _update_hidden_graph(other, text, hidden, place)
     for kind, what, graphs in steps:
         if kind == "others":
-            assert not _update_hidden_graph(other, what, hidden, graphs), (
-                "the client heard of what it may not read"
-            )
+            assert not _update_hidden_graph(other, what, hidden, graphs), "the client heard of what it may not read"
             continue
         if kind in {"ask", "hold"}:
             query = Query(what, *graphs, readable_graphs=may.readable_graphs)

@@ -38,9 +38,7 @@ def test_subscriber_is_notified_once_when_a_last_seen_timestamp_becomes_five_min
     assert names(subscription.notifications[0].delta.added) == ["a"]
     clocked.update("INSERT DATA { :c :other 5 }")
     clocked.pass_to(START + 400 * SECOND)
-    clocked.update(
-        f"DELETE DATA {{ :a :seen {time_literal(0)} }} ; INSERT DATA {{ :a :seen {time_literal(400)} }}"
-    )
+    clocked.update(f"DELETE DATA {{ :a :seen {time_literal(0)} }} ; INSERT DATA {{ :a :seen {time_literal(400)} }}")
     assert [(names(one.delta.added), names(one.delta.removed)) for one in subscription.notifications] == [
         (["a"], []),
         (["b"], []),
@@ -49,9 +47,7 @@ def test_subscriber_is_notified_once_when_a_last_seen_timestamp_becomes_five_min
 
 
 def test_rows_leave_sliding_window_as_they_age(clocked):
-    values = " ".join(
-        f":o{number} :at {time_literal(number * 10)} ; :value {number} ." for number in range(4)
-    )
+    values = " ".join(f":o{number} :at {time_literal(number * 10)} ; :value {number} ." for number in range(4))
     clocked.update(f"INSERT DATA {{ {values} }}")
     window = "FILTER(?t > NOW() - 'PT1M'^^xsd:duration)"
     subscription = clocked.subscribe(f"SELECT (AVG(?v) AS ?mean) {{ ?o :at ?t ; :value ?v {window} }}")
@@ -180,9 +176,7 @@ def test_query_failing_at_its_scheduled_reevaluation_does_not_affect_other_subsc
     unit.query_clock.pop_quads_with_due_timestamps = lambda *_: 1 // 0
     clocked.now = START + 301 * SECOND
     messages = []
-    while (
-        clocked.core.next_clock_tick_at_ns is not None and clocked.core.next_clock_tick_at_ns <= clocked.now
-    ):
+    while clocked.core.next_clock_tick_at_ns is not None and clocked.core.next_clock_tick_at_ns <= clocked.now:
         messages += [message for _, message in clocked.core.execute_request(ClockTick()).subscriber_messages]
     assert {type(one).__name__ for one in messages} == {"Failure", "Notification"}
     (notification,) = [one for one in messages if isinstance(one, Notification)]
@@ -197,9 +191,7 @@ def test_second_subscription_to_a_now_query_is_notified_without_rereading_stored
     clocked.subscribe(SILENT)
     clocked.pass_to(START + 400 * SECOND)
     assert [
-        names(one.delta.added)
-        for subscription in clocked.views_by_spuid.values()
-        for one in subscription.notifications
+        names(one.delta.added) for subscription in clocked.views_by_spuid.values() for one in subscription.notifications
     ] == [["a"], ["a"]]
 
 
@@ -209,7 +201,8 @@ def test_documented_time_queries_notify_at_expected_times(clocked):
         clocked.subscribe(text) for text in re.findall(r"```sparql\n(.*?)```", page, re.DOTALL)
     )
     clocked.update(
-        f"INSERT DATA {{ :booking :begins {time_literal(100)} ; :ends {time_literal(200)} . :session :expires {time_literal(50)} }}"
+        f"INSERT DATA {{ :booking :begins {time_literal(100)} ; :ends {time_literal(200)} . "
+        f":session :expires {time_literal(50)} }}"
     )
     found = {}
     for second in (0, 49, 50, 99, 100, 199, 200, 300, 599, 600, 900, 3599, 3600):

@@ -32,9 +32,7 @@ def find_violations(page, axe):
     for theme, options in (("dark", {"runOnly": _COLOR_RULES}), ("light", {})):
         page.emulate_media(color_scheme=theme)
         wait_for_animations(page)
-        report = page.evaluate(
-            "options => axe.run(document, options)", {"resultTypes": ["violations"], **options}
-        )
+        report = page.evaluate("options => axe.run(document, options)", {"resultTypes": ["violations"], **options})
         violations += [
             (theme, violation["id"], violation["help"], [node["target"] for node in violation["nodes"]])
             for violation in report["violations"]

@@ -61,7 +61,10 @@ def call(shared_page):
 
     def evaluate(module, expression, *arguments):
         return shared_page.evaluate(
-            f"async arguments => {{ const it = await import('{load_page_assets().base_url_path}/{module}.js'); return ({expression}) }}",
+            (
+                f"async arguments => {{ const it = await import('{load_page_assets().base_url_path}/{module}.js'); "
+                f"return ({expression}) }}"
+            ),
             list(arguments),
         )
 

@@ -169,6 +169,4 @@ def test_no_view_scrolls_sideways_on_a_phone(browser, empty_broker):
         for name in tour(page, empty_broker):
             save_screenshots(page, f"phone-{name}")
             containers = page.locator("html, main > section, dialog")
-            assert containers.evaluate_all(
-                "all => all.every(node => node.scrollWidth <= node.clientWidth)"
-            ), name
+            assert containers.evaluate_all("all => all.every(node => node.scrollWidth <= node.clientWidth)"), name

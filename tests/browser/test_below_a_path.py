@@ -24,9 +24,7 @@ def test_page_shows_live_results_and_stream_events_behind_a_proxy_with_a_path_pr
             page.get_by_role("button", name="Subscribe to events").click()
             expect(page.locator("#stream-state")).to_have_text("subscribed to events")
             site.publish(2)
-            expect(page.locator("#panel-streams .grid tbody tr:not(.gap)").first).to_contain_text(
-                "text/plain"
-            )
+            expect(page.locator("#panel-streams .grid tbody tr:not(.gap)").first).to_contain_text("text/plain")
     finally:
         site.close()
 

@@ -88,9 +88,7 @@ def test_js_client_in_node_has_the_same_rows_as_the_python_client_after_broker_r
     reader.start()
     try:
         wait_until(lambda: latest_output)
-        assert_rows_match_across_restarts(
-            lambda: json.loads(latest_output[0]), broker, port, broker_arguments
-        )
+        assert_rows_match_across_restarts(lambda: json.loads(latest_output[0]), broker, port, broker_arguments)
     finally:
         process.kill()
         process.wait()
@@ -112,9 +110,7 @@ def test_js_client_in_a_browser_has_the_same_rows_as_the_python_client_after_bro
         }}""",
         [broker.http, QUERY],
     )
-    assert_rows_match_across_restarts(
-        lambda: page.evaluate("globalThis.state"), broker, port, broker_arguments
-    )
+    assert_rows_match_across_restarts(lambda: page.evaluate("globalThis.state"), broker, port, broker_arguments)
 
 
 def test_subscribe_is_retried_when_the_broker_is_busy(browser, broker):
@@ -142,7 +138,9 @@ def test_subscribe_is_retried_when_the_broker_is_busy(browser, broker):
           const { Triplewire } = await import(URL + "/triplewire.js");
           const broker = new Triplewire(URL);
           const first = number => new Promise((resolve, reject) => {
-            const end = broker.subscribe(`SELECT (${number} AS ?n) {}`, ({ rows }) => { end(); resolve(rows[0].n); }, reject);
+            const end = broker.subscribe(`SELECT (${number} AS ?n) {}`, ({ rows }) => {
+              end(); resolve(rows[0].n);
+            }, reject);
           });
           const both = await Promise.all([first(1), first(2)]);
           return [...both, await first(3)];
@@ -161,7 +159,8 @@ def test_values_in_a_sparql_template_round_trip_and_cannot_inject_sparql(broker)
         const texts = values.map(value => sparql`SELECT (${value} AS ?v) {}`);
         const returned = [];
         for (const text of texts) returned.push((await broker.query(text))[0].v);
-        const isUnchanged = returned.every((value, at) => String(value) === String(values[at]) && typeof value === typeof values[at]);
+        const isUnchanged = returned.every((value, at) => String(value) === String(values[at])
+          && typeof value === typeof values[at]);
         await broker.update(sparql`INSERT DATA { ${new Iri("urn:js")} <urn:p> ${values[0]} }`);
         const [{ boolean }] = await broker.query(sparql`ASK { <urn:js> <urn:p> ${values[0]} }`);
         const errorStatus = await broker.update("nonsense").catch(error => error.status);

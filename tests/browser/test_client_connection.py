@@ -16,7 +16,8 @@ const insert = number => writer.update(`INSERT DATA { <urn:s> <urn:p> ${number} 
 const [added, errors] = [[], []];
 let calls = 0;
 const subscribe = client =>
-  client.subscribe(QUERY, change => { calls++; added.push(...change.added.map(row => row.o)); }, error => errors.push(error));
+  client.subscribe(QUERY, change => { calls++; added.push(...change.added.map(row => row.o)); }, error =>
+    errors.push(error));
 """
 # A TCP relay that can stop passing bytes without closing
 RELAY = """
@@ -63,7 +64,8 @@ def test_client_keeps_an_idle_connection_open_while_its_pings_are_answered(broke
     source = """
       let tick, sockets = 0, responses = 0;
       const setRealInterval = setInterval;
-      globalThis.setInterval = (callback, ms) => (ms === 15_000 ? void (tick = callback) : setRealInterval(callback, ms));
+      globalThis.setInterval = (callback, ms) =>
+        (ms === 15_000 ? void (tick = callback) : setRealInterval(callback, ms));
       class Observed extends WebSocket {
         constructor(address) {
           super(address);
@@ -95,7 +97,9 @@ def test_failing_token_function_is_reported_once_and_retried(broker):
     source = """
       const cause = new Error("the login service is down");
       let attempts = 0, isDown = true;
-      const client = new Triplewire(url, { token: async () => { attempts++; if (isDown) throw cause; return "token"; } });
+      const client = new Triplewire(url, {
+        token: async () => { attempts++; if (isDown) throw cause; return "token"; },
+      });
       await assert.rejects(client.query(QUERY), cause);
       await insert(1);
       subscribe(client);
@@ -116,10 +120,13 @@ def test_unsubscribe_is_retried_after_the_token_callback_throws(broker):
       class Observed extends WebSocket {
         constructor(address) {
           super(address);
-          this.addEventListener("message", ({ data }) => { unsubscribed += data.includes("unsubscribed") && !data.includes("ping"); });
+          this.addEventListener("message", ({ data }) => { unsubscribed += data.includes("unsubscribed")
+            && !data.includes("ping"); });
         }
       }
-      const client = new Triplewire(url, { WebSocket: Observed, token() { if (failures-- > 0) throw new Error("down"); } });
+      const client = new Triplewire(url, {
+        WebSocket: Observed, token() { if (failures-- > 0) throw new Error("down"); },
+      });
       const [end] = [subscribe(client), subscribe(client)];
       await until(() => calls === 2);
       failures = 2;

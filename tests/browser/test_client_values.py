@@ -33,7 +33,8 @@ def test_query_result_rows_are_plain_objects_of_strings_and_numbers(run):
       await broker.update("INSERT DATA { <urn:s> <urn:p> 21.5 }");
       const [row] = await broker.query(ALL);
       const plain = { s: "urn:s", p: "urn:p", o: 21.5 };
-      for (const each of [row, { ...row }, structuredClone(row), JSON.parse(JSON.stringify(row))]) assert.deepEqual(each, plain);
+      for (const each of [row, { ...row }, structuredClone(row), JSON.parse(JSON.stringify(row))])
+        assert.deepEqual(each, plain);
       assert.throws(() => termsOf({ ...row }), TypeError);
     """)
 
@@ -92,9 +93,12 @@ def test_string_that_looks_like_an_iri_is_interpolated_as_a_literal_where_one_is
     run("""
       const t = "urn:text";
       for (const query of [
-        sparql`INSERT DATA { <urn:s> <urn:p> ${t}, ${t} ; <urn:q> ${t} . <urn:s> <urn:p> [ <urn:p> ${t} ], (${t} ${t}), ${t}.<urn:s> a ${t} }`,
-        sparql`SELECT * { ?s ?p ${t} FILTER(?s<${t}&&?p>${t}) ?s ?p ${t} OPTIONAL { ?s ?p ${t} } ?s ?p ${t} { ?s ?graph ${t} } }`,
-        sparql`SELECT (${t} AS ?t) { VALUES ?a { ${t} ${t} } VALUES (?b ?c) { (${t} ${t}) } BIND(CONCAT(${t}, ${t}) AS ?d) }`,
+        sparql`INSERT DATA { <urn:s> <urn:p> ${t}, ${t} ; <urn:q> ${t} . <urn:s> <urn:p> [ <urn:p> ${t} ],
+          (${t} ${t}), ${t}.<urn:s> a ${t} }`,
+        sparql`SELECT * { ?s ?p ${t} FILTER(?s<${t}&&?p>${t}) ?s ?p ${t} OPTIONAL { ?s ?p ${t} } ?s ?p ${t} {
+          ?s ?graph ${t} } }`,
+        sparql`SELECT (${t} AS ?t) { VALUES ?a { ${t} ${t} } VALUES (?b ?c) { (${t} ${t}) } BIND(CONCAT(${t},
+          ${t}) AS ?d) }`,
         sparql`ASK { FILTER(?a<3&&(?b>1) && ${t} != ?c) }`,
         sparql`PREFIX : <urn:> ASK { ?s :from ${t} # :comment
           }`,
@@ -119,7 +123,8 @@ def test_sparql_template_accepts_lists_in_in_and_values_and_integers_in_limit_an
     """Values that cannot stand there are refused."""
     run("""
       await broker.update("INSERT DATA { <urn:a> <urn:p> 1 . <urn:b> <urn:p> 2 . <urn:c> <urn:p> 3 }");
-      const check = async (query, expected) => assert.deepEqual((await broker.query(query)).map(row => row.o), expected);
+      const check = async (query, expected) =>
+        assert.deepEqual((await broker.query(query)).map(row => row.o), expected);
       const two = [new Iri("urn:a"), new Iri("urn:b")];
       await check(sparql`SELECT ?o { ?s ?p ?o FILTER(?s IN (${two})) } ORDER BY ?o`, [1, 2]);
       await check(sparql`SELECT ?o { ?s ?p ?o FILTER(?s not in ( ${new Set(two)} )) }`, [3]);
@@ -127,7 +132,8 @@ def test_sparql_template_accepts_lists_in_in_and_values_and_integers_in_limit_an
       await check(sparql`SELECT ?o { ?s ?p ?o FILTER(?s NOT IN (${[]})) } ORDER BY ?o`, [1, 2, 3]);
       await check(sparql`SELECT ?o { VALUES ?s { ${two} } ?s ?p ?o } ORDER BY ?o`, [1, 2]);
       await check(sparql`SELECT ?o { ?s ?p ?o } ORDER BY ?o LIMIT ${1} offset${2n}`, [3]);
-      for (const count of [-1, 1.5, "1 OFFSET 1", "1\\n", undefined]) assert.throws(() => sparql`LIMIT ${count}`, TypeError);
+      for (const count of [-1, 1.5, "1 OFFSET 1", "1\\n", undefined])
+        assert.throws(() => sparql`LIMIT ${count}`, TypeError);
       assert.throws(() => sparql`ASK { ?s ?p ${two} }`, TypeError);
     """)
 

@@ -17,8 +17,7 @@ pytestmark = pytest.mark.slow
 DASHBOARD = {
     "title": "Büro <b>1</b>",
     "tiles": [
-        {"title": name, "sparql": f"SELECT ?value {{ <urn:{name}> <urn:value> ?value }}", "width": 4}
-        for name in "abc"
+        {"title": name, "sparql": f"SELECT ?value {{ <urn:{name}> <urn:value> ?value }}", "width": 4} for name in "abc"
     ],
 }
 # People keep links, so this encoding must keep working.
@@ -154,9 +153,7 @@ def test_tiles_share_one_connection_and_survive_a_restart_of_the_broker(browser)
         first_run.callback(broker.stop)
         expected = ("Failed to load resource", "WebSocket connection")
         page = stack.enter_context(open_page(browser, broker.http, "dashboards", expected=expected))
-        post_update(
-            broker, "INSERT DATA { <urn:a> <urn:value> 1 . <urn:b> <urn:value> 2 . <urn:c> <urn:value> 3 }"
-        )
+        post_update(broker, "INSERT DATA { <urn:a> <urn:value> 1 . <urn:b> <urn:value> 2 . <urn:c> <urn:value> 3 }")
         import_dashboard(page)
         cells = page.locator(".tile td.number:visible")
         expect(cells).to_have_text(["1", "2", "3"])

@@ -108,8 +108,7 @@ def test_xml_and_json_ld_imports_report_triples_and_remember_prefixes(page, call
         import_file(page, name, text)
         expect(page.locator("#import-status")).to_contain_text(re.compile(f"{name}.* 1 triple"))
     assert (
-        call("rdf/query_builder", "it.prefixDeclarations(['a', 'b'])")
-        == "PREFIX a: <urn:one:>\nPREFIX b: <urn:two:>\n"
+        call("rdf/query_builder", "it.prefixDeclarations(['a', 'b'])") == "PREFIX a: <urn:one:>\nPREFIX b: <urn:two:>\n"
     )
 
 
@@ -162,9 +161,7 @@ def test_csv_in_windows_1252_or_utf_16_is_decoded(page):
 
 def test_csv_import_creates_observations_and_skips_invalid_rows(page):
     other = "ex:o sosa:madeBySensor ex:s ; sosa:observedProperty ex:p ; sosa:resultTime 1 ; sosa:hasSimpleResult 2 ."
-    import_file(
-        page, "other.ttl", f"{ALL_PREFIXES} PREFIX ex: <urn:other:>\n{other}"
-    )  # redefines the prefix ex:
+    import_file(page, "other.ttl", f"{ALL_PREFIXES} PREFIX ex: <urn:other:>\n{other}")  # redefines the prefix ex:
     expect(page.locator("#import-status .success")).to_be_visible()
     rows = "".join(
         f'2026-05-0{day} 0{hour}:00;{room};"{day}{hour},5";ok\r\n'

@@ -77,9 +77,7 @@ def test_common_prefixes_are_declared_automatically(page):
 
 
 def test_filter_form_adds_a_filter_to_the_query(page):
-    run_query(
-        page, "SELECT ?machine ?t WHERE { ?machine <https://plant.example/ns/machines#oilTemperature> ?t }"
-    )
+    run_query(page, "SELECT ?machine ?t WHERE { ?machine <https://plant.example/ns/machines#oilTemperature> ?t }")
     expect(result_cells(page)).to_have_count(4)
     click_button(page, "Filter")
     form = page.get_by_role("dialog", name="Filter rows")

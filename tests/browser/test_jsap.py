@@ -135,9 +135,7 @@ def test_each_query_form_has_its_own_results_and_entered_values_survive_a_reload
 
 
 def test_forms_ask_before_removing_data_unless_they_replace_one_value(page, empty_broker):
-    post_update(
-        empty_broker, "PREFIX ex: <http://example.org/> INSERT DATA { ex:kitchen ex:temperature 1, 2 }"
-    )
+    post_update(empty_broker, "PREFIX ex: <http://example.org/> INSERT DATA { ex:kitchen ex:temperature 1, 2 }")
     click_button(page, "Try an example")
     form = page.get_by_role("form", name="Update SET_TEMPERATURE")
     click_button(form, "Send")

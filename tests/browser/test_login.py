@@ -35,9 +35,7 @@ def secured(tmp_path_factory):
 @pytest.fixture
 def page(browser, secured):
     """Open the secured broker's page without logging in."""
-    with open_page(
-        browser, secured.running.https, expected=EXPECTED_CONSOLE_ERRORS, ignore_https_errors=True
-    ) as page:
+    with open_page(browser, secured.running.https, expected=EXPECTED_CONSOLE_ERRORS, ignore_https_errors=True) as page:
         expect(page.locator("#health")).to_have_text("Broker online")
         yield page
 
@@ -139,9 +137,7 @@ def test_login_forms_are_accessible_and_reject_bad_input_but_accept_a_token(page
 def test_subscription_resumes_with_a_new_token_after_expiry(browser, tmp_path):
     with (
         SecuredBroker(tmp_path, "security.token_s=10", "security.renew_s=600") as secured,
-        open_page(
-            browser, secured.running.https, expected=EXPECTED_CONSOLE_ERRORS, ignore_https_errors=True
-        ) as page,
+        open_page(browser, secured.running.https, expected=EXPECTED_CONSOLE_ERRORS, ignore_https_errors=True) as page,
     ):
         select_tab(page, "Login")
         page.get_by_label("Client ID").fill("all")

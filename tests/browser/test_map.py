@@ -94,9 +94,7 @@ def test_graph_keeps_its_layout_when_a_value_changes_and_states_its_limit(page, 
     select_view(page, "Graph")
     graph = page.locator(f"{PANEL} .graph-view")
     expect(graph.locator(".edge")).to_have_count(11)
-    expect(graph.get_by_role("link", name="Floor 1")).to_have_attribute(
-        "href", re.compile(r"thing=.*floor-1")
-    )
+    expect(graph.get_by_role("link", name="Floor 1")).to_have_attribute("href", re.compile(r"thing=.*floor-1"))
     boxes = read_boxes(page, ".node circle")
     set_reading(building, "co2-101", 4321)
     expect(graph).to_contain_text("4321")

@@ -88,9 +88,7 @@ def test_js_and_python_accept_and_reject_the_same_xsd_literal_values(call):
 )
 def test_js_and_python_substitute_a_list_of_values_for_a_variable_into_the_same_sparql(call, text):
     terms = ["<urn:a>", "<urn:b>"]
-    js_result = call(
-        "jsap/value_lists", "it.bindValueLists(arguments[0], new Map([['v', arguments[1]]]))", text, terms
-    )
+    js_result = call("jsap/value_lists", "it.bindValueLists(arguments[0], new Map([['v', arguments[1]]]))", text, terms)
     python_result = bind(text, {"v": URI}, {"v": ["urn:a", "urn:b"]}, {})
     assert [token.text for token in tokens(js_result)] == [token.text for token in tokens(python_result)]
 
@@ -109,7 +107,10 @@ def test_js_and_python_substitute_a_list_of_values_for_a_variable_into_the_same_
 def test_binding_a_list_of_values_where_it_is_unsupported_is_rejected_with_a_reason(call, text, term, reason):
     message = call(
         "jsap/value_lists",
-        "(() => { try { it.bindValueLists(arguments[0], new Map([['v', [arguments[1], '2']]])) } catch (e) { return e.message } })()",
+        (
+            "(() => { try { it.bindValueLists(arguments[0], new Map([['v', [arguments[1], '2']]])) } "
+            "catch (e) { return e.message } })()"
+        ),
         text,
         term,
     )
@@ -163,8 +164,7 @@ def test_removing_a_duplicate_result_row_drops_one_copy_and_removing_an_absent_r
 def test_csv_export_quotes_special_characters(call):
     row = {"a": {"type": "literal", "value": 'x,"y"\n'}, "b": {"type": "bnode", "value": "n"}}
     assert (
-        call("ui/download", "it.resultsToCsv(['a', 'b', 'c'], [arguments[0]])", row)
-        == 'a,b,c\r\n"x,""y""\n",_:n,\r\n'
+        call("ui/download", "it.resultsToCsv(['a', 'b', 'c'], [arguments[0]])", row) == 'a,b,c\r\n"x,""y""\n",_:n,\r\n'
     )
 
 
@@ -175,9 +175,7 @@ def test_time_without_a_zone_is_read_as_utc(call):
         {"type": "literal", "value": value, "datatype": f"http://www.w3.org/2001/XMLSchema#{kind}"}
         for value, kind in zip(lexical_forms, kinds, strict=True)
     ]
-    timestamps = call(
-        "rdf/terms", "arguments[0].map(term => new Date(it.termToTimestamp(term)).toISOString())", terms
-    )
+    timestamps = call("rdf/terms", "arguments[0].map(term => new Date(it.termToTimestamp(term)).toISOString())", terms)
     assert timestamps == [
         "2026-05-01T06:00:00.000Z",
         "2026-05-01T06:00:00.000Z",
@@ -214,7 +212,8 @@ def test_rows_changed_in_place_equal_the_results_after_random_notifications(call
             bag.fill(["sensor", "value"], []);
             bag.sortBy(order);
             return JSON.stringify(deltas.map(([added, removed], step) => {
-                const notification = { sequence: 1, addedResults: toResults(added), removedResults: toResults(removed) };
+                const notification = { sequence: 1, addedResults: toResults(added),
+                  removedResults: toResults(removed) };
                 const { changed } = bag.applyNotification(notification, step * 900);
                 bag.expireHighlights(step * 900);
                 return [bag.currentRows().map(row => [+row.sensor.value, +row.value.value]), bag.size, changed.length];

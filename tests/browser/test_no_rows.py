@@ -42,9 +42,7 @@ class TestFindings:
 
         def find_reason(body):
             query = f"# \U0001f321\n{ALL_PREFIXES} PREFIX b: <http://brickschema.org/schema/Brick#> SELECT * {body}"
-            diagnosis = call(
-                "diagnosis/diagnose", "it.diagnose(arguments[0], new AbortController().signal)", query
-            )
+            diagnosis = call("diagnosis/diagnose", "it.diagnose(arguments[0], new AbortController().signal)", query)
             assert not diagnosis["problem"]
             return diagnosis["findings"][0]
 

@@ -67,18 +67,14 @@ def connected_broker(tmp_path, mosquitto, webhook):
         "outputs.co2-webhook.query": f"{PREFIXES}SELECT * {{ {stuffy} }}",
         "triggers.ventilate.update": f"{PREFIXES}INSERT {{ ?sensor hq:needsAir true }} WHERE {{ {stuffy} }}",
     }
-    broker = RunningBroker.start(
-        "--allow-origin=local", *(f"--set={name}={value}" for name, value in settings.items())
-    )
+    broker = RunningBroker.start("--allow-origin=local", *(f"--set={name}={value}" for name, value in settings.items()))
     load_building(broker)
     wait_until(lambda: "SUBACK" in mosquitto.log.read_text())
     yield broker
     broker.stop()
 
 
-def test_overview_shows_load_inputs_outputs_and_triggers_on_one_screen(
-    browser, connected_broker, mosquitto, webhook
-):
+def test_overview_shows_load_inputs_outputs_and_triggers_on_one_screen(browser, connected_broker, mosquitto, webhook):
     broker = connected_broker
     messages = [("doors/lobby", '{"room": "urn:lobby", "by": 1}', 1)] * 40 + [("doors/garage", "{}", 1)]
     publish.multiple(messages, hostname="127.0.0.1", port=mosquitto.port)
@@ -91,9 +87,7 @@ def test_overview_shows_load_inputs_outputs_and_triggers_on_one_screen(
         def update_and_check_chart():
             set_reading(broker, f"co2-{rng.choice(ROOMS)}", rng.randint(700, 1300))
             page.wait_for_timeout(100)
-            return latency_chart.is_visible() and re.search(
-                "[1-9]", key_figure(page, "Update rate").inner_text()
-            )
+            return latency_chart.is_visible() and re.search("[1-9]", key_figure(page, "Update rate").inner_text())
 
         wait_until(update_and_check_chart)
         expect(key_figure(page, "p99")).to_have_text(re.compile(r"\d m?s"))

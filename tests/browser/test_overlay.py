@@ -75,7 +75,10 @@ def call(shared_page):
 
     def evaluate(module, expression, *arguments):
         return shared_page.evaluate(
-            f"async arguments => {{ const it = await import('{get_web_page_assets().base_url_path}/{module}.js'); return ({expression}) }}",
+            (
+                f"async arguments => {{ const it = await import('{get_web_page_assets().base_url_path}/{module}.js'); "
+                f"return ({expression}) }}"
+            ),
             list(arguments),
         )
 
@@ -91,8 +94,7 @@ def count_links_by_band(page):
     """Return the number of drawn links in each delay band."""
     classes = page.eval_on_selector_all(LINKS, "links => links.map(link => link.getAttribute('class'))")
     return [
-        sum(f"b{number}" in class_list.split() for class_list in classes)
-        for number in range(len(BAND_LIMITS_MS) + 1)
+        sum(f"b{number}" in class_list.split() for class_list in classes) for number in range(len(BAND_LIMITS_MS) + 1)
     ]
 
 
@@ -208,16 +210,16 @@ def test_page_of_a_new_tracker_shows_no_streams_and_then_nodes_with_an_unknown_d
                 expect(page.locator(NODES)).to_have_count(3)
                 expect(page.locator("#no-streams")).to_be_hidden()
                 expect(page.locator("#collecting")).to_be_visible()
-                expect(page.locator(".cards div").filter(has_text="Mean delay")).to_have_text(
-                    "Mean delay\u2013"
-                )
+                expect(page.locator(".cards div").filter(has_text="Mean delay")).to_have_text("Mean delay\u2013")
     finally:
         assert running.stop() == 0
 
 
 def test_secured_tracker_shows_only_streams_that_the_token_permits(browser, tmp_path):
     issuer = "https://broker.example:8443"
-    permissions = '[clients.relay]\nscopes = ["subscribe"]\n[clients.reader]\nscopes = ["subscribe"]\nfollow = ["seen"]\n'
+    permissions = (
+        '[clients.relay]\nscopes = ["subscribe"]\n[clients.reader]\nscopes = ["subscribe"]\nfollow = ["seen"]\n'
+    )
     with SecuredBroker(tmp_path, f"security.issuer={issuer}", permissions=permissions) as broker:
         running = start_tracker(
             "security.enabled=true",
@@ -230,9 +232,7 @@ def test_secured_tracker_shows_only_streams_that_the_token_permits(browser, tmp_
         try:
             with ExitStack() as stack:
                 for stream, letters in (("seen", "v"), ("secret", "w")):
-                    stack.enter_context(
-                        FakeNodes(running.http, stream, 4, letters=letters, headers=headers)
-                    ).settle()
+                    stack.enter_context(FakeNodes(running.http, stream, 4, letters=letters, headers=headers)).settle()
                 console_error = "Failed to load resource"
                 page = stack.enter_context(
                     open_page(browser, running.http, viewport=VIEWPORT, expected=(console_error,))
@@ -248,10 +248,7 @@ def test_secured_tracker_shows_only_streams_that_the_token_permits(browser, tmp_
                 form.get_by_role("button", name="Use token").click()
                 expect(page.locator(NODES)).to_have_count(4)
                 expect(page.get_by_label("Stream").locator("option")).to_have_text(["seen"])
-                assert (
-                    page.evaluate("Object.keys(localStorage).length + Object.keys(sessionStorage).length")
-                    == 0
-                )
+                assert page.evaluate("Object.keys(localStorage).length + Object.keys(sessionStorage).length") == 0
                 assert page.context.cookies() == []
                 form.get_by_role("button", name="Log out").click()
                 expect(page.locator("svg.overlay")).to_be_hidden()
@@ -275,9 +272,7 @@ def test_page_stops_polling_the_tracker_while_its_browser_tab_is_hidden(page, tr
     wait_until(lambda: page.evaluate("rounds") >= 2)
     assert requested_urls == []
     with page.expect_request(f"{tracker.http}/topology/traffic"):
-        page.evaluate(
-            "isHidden = false; document.dispatchEvent(new Event('visibilitychange')); isHidden = true"
-        )
+        page.evaluate("isHidden = false; document.dispatchEvent(new Event('visibilitychange')); isHidden = true")
 
 
 def test_diagram_of_a_large_network_merges_the_nodes_of_each_region_into_one(call):
@@ -340,19 +335,18 @@ def test_page_computes_the_same_mean_shortest_path_delay_as_the_python_tracker(c
             lambda node: nodes[node]["neighbours"], lambda a, b: nodes[a]["neighbours"][b], source
         )
         others = [route.delay_ms for node, route in routes.items() if node != source]
-        mean = call(
-            "overlay_graph", "it.meanPathDelay(it.buildGraph(arguments[0]), arguments[1])", overlay, source
-        )
+        mean = call("overlay_graph", "it.meanPathDelay(it.buildGraph(arguments[0]), arguments[1])", overlay, source)
         assert mean == pytest.approx(sum(others) / len(others))
 
 
-def test_region_order_in_the_diagram_ignores_node_order_and_keeps_a_previous_order(
-    call, tracker, traffic_nodes
-):
+def test_region_order_in_the_diagram_ignores_node_order_and_keeps_a_previous_order(call, tracker, traffic_nodes):
     overlay = fetch_topology(tracker, "traffic")
     nodes = overlay["nodes"]
     reversed_overlay = overlay | {"nodes": dict(reversed(nodes.items()))}
-    order = "(graph => it.orderRegions(graph.nodes, graph.links))((await import('./overlay_graph.js')).buildGraph(arguments[0]))"
+    order = (
+        "(graph => it.orderRegions(graph.nodes, "
+        "graph.links))((await import('./overlay_graph.js')).buildGraph(arguments[0]))"
+    )
     order = order.replace("./", f"{get_web_page_assets().base_url_path}/")
     regions = call("overlay_layout", order, overlay)
     assert sorted(regions) == sorted(REGIONS)
@@ -373,22 +367,16 @@ def test_regions_are_ordered_around_the_diagram_to_minimize_total_delay_between_
         if start < end
     ]
     tour = call("overlay_layout", "it.orderRegions(arguments[0], arguments[1])", nodes, links)
-    length = sum(
-        abs(positions[start] - positions[end]) for start, end in zip(tour, [*tour[1:], tour[0]], strict=True)
-    )
+    length = sum(abs(positions[start] - positions[end]) for start, end in zip(tour, [*tour[1:], tour[0]], strict=True))
     assert length == 2 * 95, "the shortest tour runs to the end of the line and back"
 
 
 @pytest.mark.parametrize(("regions", "count"), [(3, 6), (16, 32), (40, 120), (16, 300), (1, 1)])
 def test_region_labels_fit_inside_the_diagram(call, regions, count):
     topology = {
-        "nodes": {
-            f"n{n}": {"region": f"WWWW-of-WWWWW-{n % regions:02}", "neighbours": {}} for n in range(count)
-        }
+        "nodes": {f"n{n}": {"region": f"WWWW-of-WWWWW-{n % regions:02}", "neighbours": {}} for n in range(count)}
     }
-    graph = (
-        f"(await import('{get_web_page_assets().base_url_path}/overlay_graph.js')).buildGraph(arguments[0])"
-    )
+    graph = f"(await import('{get_web_page_assets().base_url_path}/overlay_graph.js')).buildGraph(arguments[0])"
     outside = call(
         "overlay_diagram",
         f"""(graph => {{
@@ -399,7 +387,8 @@ def test_region_labels_fit_inside_the_diagram(call, regions, count):
           const outside = [...diagram.element.querySelectorAll("text")].map(text => text.getBoundingClientRect());
           const frame = diagram.element.getBoundingClientRect();
           diagram.element.remove();
-          return [box.width > 0, outside.length, outside.filter(name => name.left < frame.left - 1 || name.right > frame.right + 1
+          return [box.width > 0, outside.length, outside.filter(name => name.left < frame.left - 1
+            || name.right > frame.right + 1
             || name.top < frame.top - 1 || name.bottom > frame.bottom + 1).length];
         }})({graph})""",
         topology,

@@ -66,9 +66,7 @@ def test_theme_follows_the_system_until_one_is_chosen_and_saved(browser, broker)
         assert page.evaluate(color) == "rgb(255, 255, 255)"
         page.reload()
         expect(switch).to_have_text("Theme: light")
-        stored_keys = page.evaluate(
-            "Object.keys(localStorage).filter(name => !/-(query-.*|current)$/.test(name))"
-        )
+        stored_keys = page.evaluate("Object.keys(localStorage).filter(name => !/-(query-.*|current)$/.test(name))")
         assert stored_keys == ["triplewire-theme"]
         assert page.evaluate("sessionStorage.length + document.cookie.length") == 0
 
@@ -82,9 +80,7 @@ def test_content_security_policy_blocks_inline_scripts_and_inner_html(browser, b
             document.head.append(script);
         }""")
         assert page.evaluate("window.inline") is None
-        thrown = page.evaluate(
-            "() => { try { document.body.innerHTML = '<p>' } catch (error) { return error.name } }"
-        )
+        thrown = page.evaluate("() => { try { document.body.innerHTML = '<p>' } catch (error) { return error.name } }")
         assert thrown == "TypeError"
 
 

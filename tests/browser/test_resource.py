@@ -14,16 +14,16 @@ from playwright.sync_api import expect
 from support.pages import until_handled
 
 pytestmark = pytest.mark.slow
-PROLOGUE = (
-    f"{ALL_PREFIXES} PREFIX qudt: <http://qudt.org/schema/qudt/> PREFIX saref: <https://saref.etsi.org/core/>"
-)
+PROLOGUE = f"{ALL_PREFIXES} PREFIX qudt: <http://qudt.org/schema/qudt/> PREFIX saref: <https://saref.etsi.org/core/>"
 SOSA = "[] sosa:madeBySensor hq:s ; sosa:resultTime TIME ; sosa:hasSimpleResult VALUE"
 SHAPES = {
     "both directions": """hq:s sosa:madeObservation hq:oVALUE ; brick:hasUnit unit:PPM .
         hq:oVALUE sosa:madeBySensor hq:s ; sosa:resultTime TIME ; sosa:hasSimpleResult VALUE""",
     "result node": """hq:s sosa:madeObservation [ sosa:resultTime TIME ;
         sosa:hasResult [ qudt:numericValue VALUE ; qudt:unit unit:PPM ] ]""",
-    "saref": "hq:s saref:makesMeasurement [ saref:hasTimestamp TIME ; saref:hasValue VALUE ; saref:isMeasuredIn unit:PPM ]",
+    "saref": (
+        "hq:s saref:makesMeasurement [ saref:hasTimestamp TIME ; saref:hasValue VALUE ; saref:isMeasuredIn unit:PPM ]"
+    ),
     "unknown vocabulary": '[] hq:from hq:s ; hq:when [ hq:instant TIME ] ; hq:level VALUE ; hq:unit "ppm"',
     "named graphs": f"GRAPH hq:gVALUE {{ {SOSA} ; qudt:unit unit:PPM }}",
 }
@@ -33,9 +33,7 @@ def insert_readings(broker, template, values, step=timedelta(seconds=1)):
     """Insert a reading for each value. A greater value has a later time."""
     start = datetime(2020, 5, 1, tzinfo=UTC)
     triples = " .\n".join(
-        template.replace("VALUE", str(value)).replace(
-            "TIME", f'"{(start + value * step).isoformat()}"^^xsd:dateTime'
-        )
+        template.replace("VALUE", str(value)).replace("TIME", f'"{(start + value * step).isoformat()}"^^xsd:dateTime')
         for value in values
     )
     post_update(broker, f"{PROLOGUE} INSERT DATA {{ {triples} }}")
@@ -54,10 +52,7 @@ def history_summary(page):
 
 
 def subscribed_queries(broker):
-    return [
-        entry["query"]
-        for entry in httpx.get(f"{broker.http}/subscriptions", timeout=30).json()["subscriptions"]
-    ]
+    return [entry["query"] for entry in httpx.get(f"{broker.http}/subscriptions", timeout=30).json()["subscriptions"]]
 
 
 def assert_incremental(broker):
@@ -106,9 +101,7 @@ def test_history_is_found_by_the_shape_of_the_data(page, empty_broker, shape):
 
 
 def test_history_appears_when_it_is_stored_with_one_series_for_each_property(page, empty_broker):
-    template = (
-        "hq:s brick:hasUnit unit:PPM ; brick:lastKnownValue [ brick:value VALUE ; brick:timestamp TIME ]"
-    )
+    template = "hq:s brick:hasUnit unit:PPM ; brick:lastKnownValue [ brick:value VALUE ; brick:timestamp TIME ]"
     insert_readings(empty_broker, template, [7])
     open_resource(page, "s")
     expect(present_values(page)).to_have_text(["7 ppm 2020-05-01 12:00:07"])
@@ -126,9 +119,7 @@ def test_long_history_is_averaged_and_does_not_bury_other_references(page, empty
     post_update(empty_broker, f"{PROLOGUE} INSERT DATA {{ hq:room brick:hasPoint hq:s }}")
     open_resource(page, "s")
     expect(history_summary(page)).to_contain_text("85 averages")
-    expect(page.get_by_role("table", name="References").get_by_role("link")).to_have_text(
-        ["room", "hasPoint"]
-    )
+    expect(page.get_by_role("table", name="References").get_by_role("link")).to_have_text(["room", "hasPoint"])
     insert_readings(empty_broker, SOSA, [5100])
     expect(history_summary(page)).to_contain_text("86 averages")
     expect(present_values(page)).to_contain_text(["5100"])

@@ -104,7 +104,8 @@ def test_content_security_policy_blocks_requests_to_other_ports_of_the_host(page
     other_broker, _ = broker_and_tracker
     try_fetch = """async url => {
         const violation = new Promise(resolve => {
-            document.addEventListener("securitypolicyviolation", event => resolve(event.effectiveDirective), { once: true });
+            document.addEventListener("securitypolicyviolation", event => resolve(event.effectiveDirective), {
+              once: true });
         });
         return { failed: await fetch(url).then(() => false, () => true), by: await violation };
     }"""
@@ -117,7 +118,5 @@ def test_content_security_policy_blocks_requests_to_other_ports_of_the_host(page
 
 
 def test_subscribing_to_a_stream_succeeds_when_the_page_is_opened_under_another_host_name(browser, broker):
-    with open_page(
-        browser, broker.http.replace("127.0.0.1", "localhost"), "streams", expected=("http",)
-    ) as page:
+    with open_page(browser, broker.http.replace("127.0.0.1", "localhost"), "streams", expected=("http",)) as page:
         subscribe_to_events(page)

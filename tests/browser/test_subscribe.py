@@ -70,9 +70,7 @@ def test_badge_says_how_a_live_query_is_evaluated(page):
 
 
 def test_new_rows_are_placed_by_order_by_or_at_the_top_if_the_query_has_none(page, broker):
-    post_update(
-        broker, "INSERT DATA { " + " ".join(f"<urn:o> <urn:order> {n} ." for n in (20, 31, 25)) + " }"
-    )
+    post_update(broker, "INSERT DATA { " + " ".join(f"<urn:o> <urn:order> {n} ." for n in (20, 31, 25)) + " }")
     text = "SELECT ?t { <urn:o> <urn:order> ?t } ORDER BY DESC(?t)"
     run_query(page, text)
     expect(result_cells(page)).to_have_text(["31", "25", "20"])
@@ -117,9 +115,7 @@ def test_ctrl_enter_replaces_the_subscription_only_with_a_valid_query(page, brok
 
 def test_resubscribe_is_retried_when_the_broker_is_busy(browser, broker):
     post_update(broker, "INSERT DATA { <urn:busy> <urn:p> 1 }")
-    busy_error = (
-        '{"error": "too_many_requests", "status_code": 500, "error_description": "the queue is full"}'
-    )
+    busy_error = '{"error": "too_many_requests", "status_code": 500, "error_description": "the queue is full"}'
     rejected = []
     routes = []
 
@@ -175,9 +171,7 @@ def test_subscription_shows_missed_changes_after_a_broker_restart(browser, tmp_p
         interim_broker.stop()
         with ExitStack() as stack:
             stack.enter_context(lasting_highlights(page))
-            restarted = RunningBroker.start(
-                "--data", str(tmp_path), "--set", f"http.port={port}", memory=False
-            )
+            restarted = RunningBroker.start("--data", str(tmp_path), "--set", f"http.port={port}", memory=False)
             stack.callback(restarted.stop)
             expect(query_status(page)).to_have_text("Live")
             expect(page.locator("tr.removed")).to_contain_text("2")

@@ -80,9 +80,7 @@ def expect_chart(container, description):
 
 
 def test_load_a_loggers_csv_and_see_it_drawn(page, empty_broker):
-    lines = [
-        f"23.12.2026 {hour}:00;{room};{hour},5" for room in ("Küche", "Keller") for hour in range(10, 16)
-    ]
+    lines = [f"23.12.2026 {hour}:00;{room};{hour},5" for room in ("Küche", "Keller") for hour in range(10, 16)]
     open_data_overview(page)
     choose_file(page, "data-file", "logger.csv", "\r\n".join(["Zeit;Sensor;Temperatur", *lines]))
     click_button(page, "Import 12 rows")
@@ -116,9 +114,7 @@ def test_watch_a_class_of_sensors_and_read_the_chart(page, building):
         set_reading(building, f"co2-{room}", value)
         values[room] = value
     expect(page.locator(f"{PANEL} .bar-chart .name")).to_have_text([f"CO2 {room}" for room in ROOMS])
-    expect(page.locator(f"{PANEL} .bar-chart .value")).to_have_text(
-        [f"{value} ppm" for value in values.values()]
-    )
+    expect(page.locator(f"{PANEL} .bar-chart .value")).to_have_text([f"{value} ppm" for value in values.values()])
 
 
 def test_be_alerted_above_a_limit_while_on_another_tab(page, building):
@@ -225,12 +221,13 @@ def test_results_come_first_on_a_desktop_and_from_a_shared_link_on_a_phone(page,
 
 def test_markup_in_labels_values_and_units_stays_text_in_every_view(page, empty_broker):
     markup = "<img src=x>"
-    post_update(
-        empty_broker, f'{ALL_PREFIXES} INSERT DATA {{ hq:marked rdfs:label "{markup}" ; hq:level 1 }}'
-    )
+    post_update(empty_broker, f'{ALL_PREFIXES} INSERT DATA {{ hq:marked rdfs:label "{markup}" ; hq:level 1 }}')
     subscribe(
         page,
-        f'# {markup}\nSELECT ?s ?v ?unit ?lat ?long {{ ?s <{HQ}level> ?v VALUES (?unit ?lat ?long) {{ ("{markup}" 1 2) }} }}',
+        (
+            f'# {markup}\nSELECT ?s ?v ?unit ?lat ?long {{ ?s <{HQ}level> ?v VALUES (?unit ?lat ?long) {{ ("{markup}" '
+            f"1 2) }} }}"
+        ),
     )
     for view in ("Table", "Chart", "Number", "Map"):
         select_view(page, view)

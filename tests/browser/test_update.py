@@ -43,9 +43,7 @@ def test_pressing_send_again_while_an_update_is_pending_sends_no_second_request(
 
 
 def test_removal_is_previewed_and_needs_confirmation(page, empty_broker):
-    post_update(
-        empty_broker, "INSERT DATA { <urn:a> <urn:p> '<b>x</b>', 2 GRAPH <urn:g> { <urn:a> <urn:p> 3 } }"
-    )
+    post_update(empty_broker, "INSERT DATA { <urn:a> <urn:p> '<b>x</b>', 2 GRAPH <urn:g> { <urn:a> <urn:p> 3 } }")
     send_update(page, "DELETE WHERE { ?s ?p ?o }")
     expect(page.get_by_role("dialog", name="Remove 2 triples?")).to_contain_text("<b>x</b>")
     page.keyboard.press("Enter")  # Cancel has the focus

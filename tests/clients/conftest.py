@@ -96,9 +96,7 @@ class FakeBroker:
     def update(self, sparql: str) -> None:
         """Apply an update, and notify the subscribers."""
         with self.lock:
-            subscriptions_by_id = [
-                (c, s) for c, subscriptions in self._sockets.items() for s in subscriptions.values()
-            ]
+            subscriptions_by_id = [(c, s) for c, subscriptions in self._sockets.items() for s in subscriptions.values()]
             old_results = [self.evaluate(s["query"].sparql) for _, s in subscriptions_by_id]
             self.store.update(sparql)
             for (connection, subscription), old in zip(subscriptions_by_id, old_results, strict=True):
@@ -159,9 +157,7 @@ class FakeBroker:
             )
         elif self.refusals:
             refusal = self.refusals.popleft()
-            self._send_message(
-                connection, Failure(refusal.code, refusal.status, refusal.description, message.alias)
-            )
+            self._send_message(connection, Failure(refusal.code, refusal.status, refusal.description, message.alias))
         elif not self.silent:
             spuid = f"sepa://subscription/{next(self._spuid_numbers)}"
             subscriptions_by_id[spuid] = {"spuid": spuid, "query": message.query, "sequence": 0}
@@ -224,9 +220,7 @@ class FakeBroker:
         with self.lock:
             results = self.store.query(text)
             if isinstance(results, QueryTriples):
-                return {"Content-Type": "application/n-triples"}, results.serialize(
-                    format=RdfFormat.N_TRIPLES
-                )
+                return {"Content-Type": "application/n-triples"}, results.serialize(format=RdfFormat.N_TRIPLES)
             format_ = QueryResultsFormat.TSV if "tab-separated" in accept else QueryResultsFormat.JSON
             return {"Content-Type": f"{format_.media_type}; charset=utf-8"}, results.serialize(format=format_)
 

@@ -42,9 +42,7 @@ def test_subscription_gets_websocket_url_and_same_query_text(application, fake):
 
 
 def test_raw_sparql_text_gets_prefixes_and_url_from_profile_and_its_values_substituted(application, fake):
-    query = application.build_query(
-        "SELECT ?v { ?s ex:value ?v }", {"s": NamedNode("http://example.org/two")}
-    )
+    query = application.build_query("SELECT ?v { ?s ex:value ?v }", {"s": NamedNode("http://example.org/two")})
     update = application.build_update("INSERT DATA { ex:a ex:b ?c }", {"c": "it's"})
     subscription = application.build_subscription("SELECT ?v { ?s ex:value ?v }", {})
 
@@ -110,9 +108,7 @@ def test_explicit_authorization_overrides_profile(secure):
     assert secure(enable=False).resolve_authorization(None, "Ann", ClientSettings()) is None
 
 
-def test_profile_without_oauth_authenticates_only_if_the_identity_has_stored_credentials(
-    profile, fake, caplog
-):
+def test_profile_without_oauth_authenticates_only_if_the_identity_has_stored_credentials(profile, fake, caplog):
     application = JsapRequestBuilder(profile)
     assert application.resolve_authorization(None, "Ann", ClientSettings()) is None
     assert "identity 'Ann' is not used" in caplog.text

@@ -69,9 +69,7 @@ def rows_with(*numbers):
 async def test_callbacks_receive_initial_results_and_changes(fake, subscriber, recorded):
     await update(fake, insert(1))
 
-    live = await subscriber.subscribe(
-        SELECT, **recorded.callbacks("on_first_results", "on_added", "on_removed")
-    )
+    live = await subscriber.subscribe(SELECT, **recorded.callbacks("on_first_results", "on_added", "on_removed"))
     assert not recorded.nothing_more
     assert await recorded.next() == ("on_first_results", rows_with(1))
     await update(fake, insert(2))
@@ -139,14 +137,10 @@ async def test_callback_can_subscribe_and_unsubscribe_without_deadlock(fake, sub
     subscriptions = []
 
     async def resubscribe(_):
-        subscriptions.append(
-            await subscriber.subscribe("SELECT ?s { ?s <a:d> ?o }", on_first_results=recorded.second)
-        )
+        subscriptions.append(await subscriber.subscribe("SELECT ?s { ?s <a:d> ?o }", on_first_results=recorded.second))
         await subscriber.unsubscribe(subscriptions[0])
 
-    subscriptions.append(
-        await subscriber.subscribe(SELECT, on_added=resubscribe, on_unsubscribe=recorded.left)
-    )
+    subscriptions.append(await subscriber.subscribe(SELECT, on_added=resubscribe, on_unsubscribe=recorded.left))
     await update(fake, insert(1))
 
     assert {(await recorded.next())[0], (await recorded.next())[0]} == {"second", "left"}

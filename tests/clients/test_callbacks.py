@@ -34,9 +34,7 @@ def recorded():
 
 @pytest.fixture
 def callbacks(recorded):
-    return Callbacks(
-        **{name: lambda argument, name=name: recorded.append((name, argument)) for name in CALLBACK_NAMES}
-    )
+    return Callbacks(**{name: lambda argument, name=name: recorded.append((name, argument)) for name in CALLBACK_NAMES})
 
 
 def notification(added=(), removed=(), sequence=1):

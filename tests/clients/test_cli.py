@@ -32,18 +32,14 @@ def test_each_command_prints_its_usage(command, capsys):
     assert "Usage: triplewire " + " ".join(command) in capsys.readouterr().out
 
 
-@pytest.mark.parametrize(
-    "arguments", [["nosuch"], ["query"], ["query", "--url", "localhost", "ASK {}"], ["load"]]
-)
+@pytest.mark.parametrize("arguments", [["nosuch"], ["query"], ["query", "--url", "localhost", "ASK {}"], ["load"]])
 def test_wrong_usage_exits_with_2_and_prints_usage(arguments, capsys):
     assert cli.run(arguments) == 2
     assert "Usage: triplewire" in capsys.readouterr().err
 
 
 def test_broker_error_exits_with_1_and_prints_one_line(fake, capsys):
-    fake.replies.append(
-        (400, {}, b'{"error":"no","status_code":400,"error_description":"line one\\nline\\u001b two"}')
-    )
+    fake.replies.append((400, {}, b'{"error":"no","status_code":400,"error_description":"line one\\nline\\u001b two"}'))
 
     assert cli.run(["query", "--url", fake.http, "SELEKT"]) == 1
     assert capsys.readouterr().err == "triplewire: line one line\\u001B two (no, 400)\n"
@@ -99,7 +95,10 @@ def test_closed_output_pipe_exits_with_0(fake):
 
 
 def test_importing_the_cli_does_not_import_the_server():
-    code = "import sys, triplewire.clients.cli; print([m for m in sys.modules if m in ('triplewire.broker.server.app', 'uvicorn')])"
+    code = (
+        "import sys, triplewire.clients.cli; print([m for m in sys.modules if m in ('triplewire.broker.server.app', "
+        "'uvicorn')])"
+    )
 
     done = subprocess.run([sys.executable, "-P", "-c", code], capture_output=True, text=True, check=True)
 
@@ -107,9 +106,7 @@ def test_importing_the_cli_does_not_import_the_server():
 
 
 def test_401_error_suggests_the_identity_option(fake, capsys):
-    fake.replies.append(
-        (401, {}, b'{"error":"invalid_request","status_code":401,"error_description":"no token"}')
-    )
+    fake.replies.append((401, {}, b'{"error":"invalid_request","status_code":401,"error_description":"no token"}'))
 
     assert cli.run(["query", "--url", fake.http, "ASK {}"]) == 1
     assert "--identity NAME" in capsys.readouterr().err

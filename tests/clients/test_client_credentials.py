@@ -50,8 +50,7 @@ class TokenServer:
             credentials = {"client_id": identity, "client_secret": self.secrets[identity]}
             return httpx.Response(201, json={"credentials": credentials})
         if not any(
-            httpx.BasicAuth(*pair)._auth_header == request.headers["authorization"]
-            for pair in self.secrets.items()
+            httpx.BasicAuth(*pair)._auth_header == request.headers["authorization"] for pair in self.secrets.items()
         ):
             return self.refusal(400, "unauthorized_client")
         if path.endswith("revoke"):
@@ -60,9 +59,7 @@ class TokenServer:
         if self.policy == "refuse":
             return self.refusal(400, "invalid_grant")
         self.issued_count += self.policy == "new"
-        return httpx.Response(
-            201, json={"access_token": f"t0ken-{self.issued_count}", "expires_in": self.lifetime_s}
-        )
+        return httpx.Response(201, json={"access_token": f"t0ken-{self.issued_count}", "expires_in": self.lifetime_s})
 
     def refusal(self, status, code):
         return httpx.Response(status, json={"error": code, "status_code": status, "error_description": "no"})
@@ -238,9 +235,7 @@ def test_registering_an_already_registered_identity_raises(ann, server):
     assert raised.value.code == "not_authorized_identity"
 
 
-def test_client_uses_the_stored_secret_if_another_process_registered_its_identity_first(
-    ann, server, tmp_path
-):
+def test_client_uses_the_stored_secret_if_another_process_registered_its_identity_first(ann, server, tmp_path):
     credentials = ann()
     real = credentials._load_credentials
     looks = iter([None])

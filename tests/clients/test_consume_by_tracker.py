@@ -29,9 +29,7 @@ class BackgroundPublishers:
     def __init__(self, relays):
         self.numbers = dict.fromkeys(PUBLISHERS, 0)
         self._stopped = threading.Event()
-        self._threads = [
-            threading.Thread(target=self._run, args=pair) for pair in zip(PUBLISHERS, relays, strict=True)
-        ]
+        self._threads = [threading.Thread(target=self._run, args=pair) for pair in zip(PUBLISHERS, relays, strict=True)]
 
     def _run(self, name, relay):
         with StreamPublisher(f"{relay.streams}/news") as publisher:
@@ -106,8 +104,7 @@ def test_consumers_lose_no_events_when_relays_and_tracker_are_killed(tracker, re
     with BackgroundPublishers([relays["a"], relays["b"]]) as publishing:
         wait_until(lambda: all(publishing.numbers.values()))
         consumers = [
-            BackgroundConsumer(f"{url}/{way}?{avoid_publishers}")
-            for way in ("compressed", "stream", "priority")
+            BackgroundConsumer(f"{url}/{way}?{avoid_publishers}") for way in ("compressed", "stream", "priority")
         ]
         try:
             wait_until(lambda: all(consumer.of("left") and consumer.of("right") for consumer in consumers))
@@ -116,11 +113,7 @@ def test_consumers_lose_no_events_when_relays_and_tracker_are_killed(tracker, re
             relays["d"].kill()
             wait_until(lambda: all(consumer.lost for consumer in consumers))
             seen = dict(publishing.numbers)
-            wait_until(
-                lambda: all(
-                    consumer.of(name)[-1] > seen[name] for consumer in consumers for name in PUBLISHERS
-                )
-            )
+            wait_until(lambda: all(consumer.of(name)[-1] > seen[name] for consumer in consumers for name in PUBLISHERS))
             tracker.process.kill()
             goal = {name: number + 20 for name, number in publishing.numbers.items()}
             wait_until(lambda: all(publishing.numbers[name] >= goal[name] for name in PUBLISHERS))

@@ -36,12 +36,8 @@ def test_queries_and_updates_given_as_sparql_text_can_use_the_prefixes_of_the_pr
 
 def test_subscriptions_by_name_and_by_text_share_one_websocket(client, fake):
     recorded = queue.Queue()
-    client.subscribe(
-        "VALUES", alias="by id", sensor="ex:two", on_added=lambda rows: recorded.put(("id", rows))
-    )
-    client.subscribe(
-        "SELECT ?v { ?s ex:value ?v }", s=ONE, on_added=lambda rows: recorded.put(("text", rows))
-    )
+    client.subscribe("VALUES", alias="by id", sensor="ex:two", on_added=lambda rows: recorded.put(("id", rows)))
+    client.subscribe("SELECT ?v { ?s ex:value ?v }", s=ONE, on_added=lambda rows: recorded.put(("text", rows)))
     client.update("MEASURE", value=7)
     client.update("MEASURE", sensor="ex:two", value=8)
 

@@ -6,9 +6,7 @@ from pyoxigraph import BlankNode, Literal, NamedNode, Triple
 from triplewire.broker.namespaces import XSD
 from triplewire.clients.prefixes import TermFormatter
 
-FORMATTER = TermFormatter(
-    {"ex": "http://example.org/", "exns": "http://example.org/ns#", "": "http://empty.org/"}
-)
+FORMATTER = TermFormatter({"ex": "http://example.org/", "exns": "http://example.org/ns#", "": "http://empty.org/"})
 
 
 @pytest.mark.parametrize(

@@ -213,9 +213,7 @@ async def test_async_clients_keep_updating_and_receiving_changes_beyond_the_toke
 
 
 @pytest.mark.slow
-def test_changes_missed_while_token_was_expired_arrive_merged_after_its_renewal(
-    credentials, settings, broker
-):
+def test_changes_missed_while_token_was_expired_arrive_merged_after_its_renewal(credentials, settings, broker):
     updater_credentials, subscriber_credentials = credentials("Ann"), credentials()
     server_is_down = threading.Event()
     fetch_token = subscriber_credentials._fetch_token
@@ -320,7 +318,7 @@ def test_register_login_and_logout_commands_grant_and_revoke_access_without_leak
     assert token not in final_output.out + final_output.err
 
 
-def test_commands_read_token_from_file_or_environment(  # noqa: PLR0913, PLR0917
+def test_commands_read_token_from_file_or_environment(  # noqa: PLR0917
     broker, credentials, tls, tmp_path, monkeypatch, capsys
 ):
     file = tmp_path / "token"
@@ -356,9 +354,7 @@ def test_tokens_are_fetched_from_external_identity_provider():
             SparqlClient(broker.http, authorization=app) as client,
             Subscriber(broker.ws, authorization=app) as subscriber,
         ):
-            subscriber.subscribe(
-                "SELECT ?v { <a:p> <a:v> ?v }", on_added=lambda rows: recorded.append(numbers(rows))
-            )
+            subscriber.subscribe("SELECT ?v { <a:p> <a:v> ?v }", on_added=lambda rows: recorded.append(numbers(rows)))
             client.update("INSERT DATA { <a:p> <a:v> 1 }")
             wait_until(lambda: recorded == [[1]])
         wrong = ClientCredentials(CLIENT, issuer=provider.issuer, client_secret="wrong")

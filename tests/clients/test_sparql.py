@@ -57,9 +57,7 @@ def test_python_values_are_substituted_as_escaped_terms_and_unknown_variable_rai
     client.update("INSERT DATA { ?s <urn:p> ?o }", values={"s": node, "o": TEXT_WITH_SPARQL_SYNTAX})
     client.update("INSERT DATA { ?s <urn:q> ?o }", values={"s": node, "o": 21.5})
 
-    assert client.select("SELECT ?o { ?s <urn:p> ?o }", {"s": node}) == [
-        {"o": Literal(TEXT_WITH_SPARQL_SYNTAX)}
-    ]
+    assert client.select("SELECT ?o { ?s <urn:p> ?o }", {"s": node}) == [{"o": Literal(TEXT_WITH_SPARQL_SYNTAX)}]
     assert client.rows("SELECT ?o { ?s <urn:q> ?o }", {"s": node}) == [{"o": 21.5}]
     assert client.ask("ASK { ?s <urn:p> ?o }", {"o": TEXT_WITH_SPARQL_SYNTAX})
     assert not client.ask("ASK { ?s <urn:p> ?o }", {"s": "urn:a"})
@@ -70,9 +68,7 @@ def test_python_values_are_substituted_as_escaped_terms_and_unknown_variable_rai
 
 async def test_async_client_substitutes_python_values_for_variables_in_queries_and_updates(async_client):
     await async_client.update("INSERT DATA { <urn:a> <urn:p> ?o }", values={"o": TEXT_WITH_SPARQL_SYNTAX})
-    assert await async_client.rows("SELECT ?o { ?s ?p ?o }", {"s": Iri("urn:a")}) == [
-        {"o": TEXT_WITH_SPARQL_SYNTAX}
-    ]
+    assert await async_client.rows("SELECT ?o { ?s ?p ?o }", {"s": Iri("urn:a")}) == [{"o": TEXT_WITH_SPARQL_SYNTAX}]
     assert await async_client.ask("ASK { ?s ?p ?o }", {"o": TEXT_WITH_SPARQL_SYNTAX})
     assert await async_client.select("SELECT ?o { ?s ?p ?o }", {"o": 1}) == []
     assert await async_client.construct("CONSTRUCT WHERE { ?s ?p ?o }", {"o": 1}) == []

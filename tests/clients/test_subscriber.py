@@ -182,9 +182,7 @@ def test_callback_can_subscribe_and_unsubscribe_without_deadlock(fake, subscribe
     subscriptions = []
 
     def resubscribe(_):
-        subscriptions.append(
-            subscriber.subscribe("SELECT ?s { ?s <a:d> ?o }", on_first_results=recorded.second)
-        )
+        subscriptions.append(subscriber.subscribe("SELECT ?s { ?s <a:d> ?o }", on_first_results=recorded.second))
         subscriber.unsubscribe(subscriptions[0])
 
     subscriptions.append(subscriber.subscribe(SELECT, on_added=resubscribe, on_unsubscribe=recorded.left))

@@ -14,9 +14,7 @@ PROFILE = {
     "host": "example.org",
     "sparql11protocol": {"protocol": "https", "port": 443, "query": {"path": "/q"}, "update": {"path": "/u"}},
     "sparql11seprotocol": {"protocol": "wss", "availableProtocols": {"wss": {"port": 443, "path": "/s"}}},
-    "updates": {
-        "SET": {"sparql": "INSERT DATA { <urn:a> <urn:n> ?n }", "forcedBindings": {"n": {"type": "literal"}}}
-    },
+    "updates": {"SET": {"sparql": "INSERT DATA { <urn:a> <urn:n> ?n }", "forcedBindings": {"n": {"type": "literal"}}}},
     "queries": {"ALL": {"sparql": "SELECT ?n { ?s <urn:n> ?n }", "host": "elsewhere.example.org"}},
 }
 USER_TEST_MODULE = """
@@ -33,9 +31,7 @@ def test_own(triplewire, n):
 
 
 @pytest.mark.parametrize("n", range(2))
-def test_pytest_fixture_connects_a_profile_to_an_empty_embedded_broker_instead_of_its_host(
-    triplewire, tmp_path, n
-):
+def test_pytest_fixture_connects_a_profile_to_an_empty_embedded_broker_instead_of_its_host(triplewire, tmp_path, n):
     path = tmp_path / "own.jsap"
     path.write_text(json.dumps(PROFILE))
     with triplewire.connect(path) as app:
@@ -49,9 +45,7 @@ def test_pytest_fixture_connects_a_profile_to_an_empty_embedded_broker_instead_o
 def test_pytest_plugin_provides_the_triplewire_fixture_to_tests_of_another_project(pytester):
     pytester.makefile(".jsap", own=json.dumps(PROFILE))
     pytester.makepyfile(USER_TEST_MODULE)
-    pytester.runpytest_subprocess("-p", "triplewire.clients.testing", "-p", "no:triplewire").assert_outcomes(
-        passed=2
-    )
+    pytester.runpytest_subprocess("-p", "triplewire.clients.testing", "-p", "no:triplewire").assert_outcomes(passed=2)
 
 
 async def test_embedded_broker_serves_blocking_and_async_clients():

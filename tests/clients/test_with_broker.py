@@ -225,9 +225,7 @@ def test_load_command_preserves_blank_nodes_across_graphs_and_batches(broker, cl
     files = [str(tmp_path / "ring.nt"), str(tmp_path / "graphs.trig")]
     assert cli.run(["load", "--url", broker.http, "--batch-bytes", "2000", *files]) == 0
 
-    assert client.select("SELECT (COUNT(*) AS ?n) { ?a <http://example.org/next>+ ?a }") == [
-        {"n": Literal(500)}
-    ]
+    assert client.select("SELECT (COUNT(*) AS ?n) { ?a <http://example.org/next>+ ?a }") == [{"n": Literal(500)}]
     assert client.ask("ASK { <a:s> <a:p> ?b GRAPH <a:g> { ?b <a:p> 1 } }")
 
 
@@ -241,9 +239,7 @@ def test_broker_serves_directory_written_by_load_command(tmp_path):
     assert running.stop() == 0
 
 
-def test_query_and_subscribe_commands_print_updated_rows_and_exit_with_1_on_bad_sparql(
-    broker, client, capsys
-):
+def test_query_and_subscribe_commands_print_updated_rows_and_exit_with_1_on_bad_sparql(broker, client, capsys):
     assert cli.run(["update", "--url", broker.http, insert("a", 1)]) == 0
     assert cli.run(["query", "--url", broker.http, SELECT]) == 0
     assert cli.run(["subscribe", "--url", broker.http, "--count", "0", SELECT]) == 0

@@ -60,9 +60,7 @@ async def test_mqtt_message_updates_both_observations_that_are_mapped_to_its_top
 
 @pytest.mark.timeout(180)
 @pytest.mark.slow
-async def test_messages_sent_during_broker_outage_are_applied_in_order_afterwards(
-    oxigraph, mosquitto, quick, tmp_path
-):
+async def test_messages_sent_during_broker_outage_are_applied_in_order_afterwards(oxigraph, mosquitto, quick, tmp_path):
     data = ("--data", str(tmp_path / "data"))
     broker = RunningBroker.start(*data, memory=False)
     ports = (
@@ -94,9 +92,7 @@ async def test_messages_sent_during_broker_outage_are_applied_in_order_afterward
         broker.stop()
 
 
-async def test_rejected_update_is_counted_and_does_not_block_later_messages(
-    profile_for, mosquitto, quick, caplog
-):
+async def test_rejected_update_is_counted_and_does_not_block_later_messages(profile_for, mosquitto, quick, caplog):
     profile = profile_for(**{"updates.UPDATE_VALUE.sparql": "INSERT { ?observation ?value ?time"})
     await add_profile_mappings(profile)
     adapter = MqttAdapter(profile, quick)

@@ -32,13 +32,13 @@ class RecordingListener(ChatListener):
         self.texts.append(message.text)
         self.book.append((self.who, "received"))
 
-    def on_receipt_seen_by_sender(self, message: NamedNode) -> None:  # noqa: ARG002 - a callback
+    def on_receipt_seen_by_sender(self, message: NamedNode) -> None:
         self.book.append((self.who, "knows that the sender knows"))
 
-    def on_message_delivered(self, message: NamedNode) -> None:  # noqa: ARG002 - a callback
+    def on_message_delivered(self, message: NamedNode) -> None:
         self.book.append((self.who, "delivered"))
 
-    def on_message_deleted(self, message: NamedNode) -> None:  # noqa: ARG002 - a callback
+    def on_message_deleted(self, message: NamedNode) -> None:
         self.book.append((self.who, "removed"))
 
     def on_broker_notification(self) -> None:
@@ -83,9 +83,7 @@ async def test_sent_chat_message_is_stored_with_its_properties_and_deleted_once_
             AsyncSparqlClient(broker.http) as sparql,
             AsyncProducer(profile, "SET_RECEIVED") as received,
         ):
-            question = (
-                f"SELECT ?m ?p {{ GRAPH <{CHAT_GRAPH}> {{ ?m a <http://schema.org/Message> ; ?p ?o }} }}"
-            )
+            question = f"SELECT ?m ?p {{ GRAPH <{CHAT_GRAPH}> {{ ?m a <http://schema.org/Message> ; ?p ?o }} }}"
             rows = await sparql.select(question)
             names = sorted(row["p"].value.rpartition("/")[2] for row in rows)
             assert names == ["22-rdf-syntax-ns#type", "dateSent", "sender", "text", "toRecipient"]
@@ -210,9 +208,7 @@ async def test_all_messages_between_ten_clients_are_delivered(fresh_broker, mess
 async def test_chat_benchmark_totals_fall_short_if_the_update_that_removes_messages_is_broken(
     fresh_broker, quick, monkeypatch
 ):
-    profile = chat_profile(
-        fresh_broker, **{"updates.REMOVE.sparql": "DELETE DATA { <urn:a> <urn:b> ?message }"}
-    )
+    profile = chat_profile(fresh_broker, **{"updates.REMOVE.sparql": "DELETE DATA { <urn:a> <urn:b> ?message }"})
     comes_to = CountingListener.wait_until_totals_satisfy
 
     async def comes_to_after_delivery(tally, condition, patience_s):

@@ -37,9 +37,7 @@ def test_chat_benchmark_prints_totals_and_exits_with_zero(broker):
 def test_chat_benchmark_exits_with_1_when_events_are_missing(broker, tmp_path):
     profile = tmp_path / "chat.jsap"
     text = CHAT.read_text(encoding="utf-8")
-    profile.write_text(
-        text.replace("{ ?message schema:dateReceived ?time }", "{ ?message schema:dateSeen ?time }", 1)
-    )
+    profile.write_text(text.replace("{ ?message schema:dateReceived ?time }", "{ ?message schema:dateSeen ?time }", 1))
     command = [
         sys.executable,
         "-P",
@@ -74,9 +72,7 @@ class InteractiveChatProcess:
 
     def __init__(self, broker, name: str) -> None:
         command = [sys.executable, "-P", "-m", "triplewire.conf.chat", "--url", broker.http, "--name", name]
-        self.process = preloaded.Popen(
-            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1
-        )
+        self.process = preloaded.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1)
         assert "is here" in self.reads()
 
     def types(self, line: str) -> None:

@@ -134,9 +134,7 @@ def test_reading_name_can_use_named_groups_of_topic_pattern():
         "value": "(?<=:)(?<value>\\d+)",
         "name": "{kind} at {site}",
     }
-    assert formats(item).extract_readings("home/heat", b"x:5") == [
-        SensorReading("heat at home", decimal("5"))
-    ]
+    assert formats(item).extract_readings("home/heat", b"x:5") == [SensorReading("heat at home", decimal("5"))]
 
 
 def test_json_path_can_index_an_array():

@@ -12,20 +12,20 @@ import pytest
 from support.npm import install_npm_packages
 
 SOURCE = Path(__file__).with_name("grafana")
-DASHBOARD = json.loads(
-    files("triplewire.conf.operations").joinpath("grafana.json").read_text(encoding="utf-8")
-)
+DASHBOARD = json.loads(files("triplewire.conf.operations").joinpath("grafana.json").read_text(encoding="utf-8"))
 RAW = "./node_modules/@grafana/schema/dist/types/raw"
 # Of an enumeration its values are compared, as they stand in JSON.  `definition` is what Grafana itself writes into a
 # variable; it is in the second version of the schema alone.
 HEAD = f"""
 import type {{ Dashboard, Panel, RowPanel, VariableModel }} from "{RAW}/dashboard/x/types.gen";
 import type {{ Options as StatOptions }} from "{RAW}/composable/stat/panelcfg/x/types.gen";
-import type {{ Options as SeriesOptions, FieldConfig as SeriesField }} from "{RAW}/composable/timeseries/panelcfg/x/types.gen";
+import type {{ Options as SeriesOptions, FieldConfig as SeriesField }}
+  from "{RAW}/composable/timeseries/panelcfg/x/types.gen";
 type Plain<T> = T extends number ? number : T extends string ? `${{T}}` : T extends boolean | null | undefined ? T
   : T extends (infer U)[] ? Plain<U>[] : T extends object ? {{ [K in keyof T]: Plain<T[K]> }} : T;
 type Source = {{ type: string; uid: string }};
-type Target = {{ refId: string; datasource: Source; expr: string; legendFormat?: string; range?: boolean; instant?: boolean }};
+type Target = {{ refId: string; datasource: Source; expr: string; legendFormat?: string; range?: boolean;
+  instant?: boolean }};
 type Variable = Plain<VariableModel> & {{ definition?: string }};
 """
 OPTIONS = ("--noEmit", "--strict", "--skipLibCheck", "--module", "esnext", "--moduleResolution", "bundler")
@@ -39,9 +39,7 @@ def compared():
     folder = install_npm_packages("grafana", SOURCE)
 
     def compare(dashboard):
-        (folder / "dashboard.ts").write_text(
-            HEAD + "\n".join(_declare_dashboard_parts(dashboard)), encoding="utf-8"
-        )
+        (folder / "dashboard.ts").write_text(HEAD + "\n".join(_declare_dashboard_parts(dashboard)), encoding="utf-8")
         program = folder / "node_modules" / ".bin" / "tsc"
         done = subprocess.run(
             [program, *OPTIONS, "dashboard.ts"],
@@ -57,7 +55,7 @@ def compared():
 
 
 def _declare_dashboard_parts(dashboard):
-    """Declare each part of the dashboard as a typed constant, because TypeScript rejects unknown members in literals."""
+    """Declare each dashboard part as a typed constant, because TypeScript rejects unknown members in literals."""
     whole = copy.deepcopy(dashboard)
     panels, variables = whole.pop("panels"), whole.pop("templating")["list"]
     yield _constant("whole", 'Plain<Omit<Dashboard, "panels" | "templating">>', whole)

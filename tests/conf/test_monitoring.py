@@ -17,9 +17,7 @@ from triplewire.conf.monitoring.storing import ObservationHistoryWriter
 
 @pytest.mark.timeout(180)
 @pytest.mark.slow
-async def test_every_mqtt_message_is_stored_despite_mosquitto_restart(
-    profile_for, broker, oxigraph, mosquitto, caplog
-):
+async def test_every_mqtt_message_is_stored_despite_mosquitto_restart(profile_for, broker, oxigraph, mosquitto, caplog):
     profile = profile_for()
     await add_profile_mappings(profile)
     adapter, storing = MqttAdapter(profile), ObservationHistoryWriter(profile)
@@ -50,9 +48,7 @@ async def test_every_mqtt_message_is_stored_despite_mosquitto_restart(
         for index, topic in enumerate(TOPICS)
     }
     assert values == expected
-    present = {
-        row["observation"].value: Decimal(row["value"].value) for row in await rows(broker.http, PRESENT)
-    }
+    present = {row["observation"].value: Decimal(row["value"].value) for row in await rows(broker.http, PRESENT)}
     assert present == {name: numbers[-1] for name, numbers in expected.items()}
 
 
@@ -75,9 +71,7 @@ async def test_stored_numbers_and_times_compare_by_value(profile_for, oxigraph, 
         for value in ("9", "10", "1.1e1"):
             await publish("plain/0", value)
         await until(lambda: storing.stored_value_count == 3)
-    larger = STORED.replace(
-        "} ORDER", "FILTER(?value > 9.5 && ?time > '2020-01-01T00:00:00Z'^^xsd:dateTime) } ORDER"
-    )
+    larger = STORED.replace("} ORDER", "FILTER(?value > 9.5 && ?time > '2020-01-01T00:00:00Z'^^xsd:dateTime) } ORDER")
     found = [row["value"] for row in await rows(oxigraph.url, larger)]
     assert [(float(value.value), value.datatype.value.rpartition("#")[2]) for value in found] == [
         (10.0, "decimal"),

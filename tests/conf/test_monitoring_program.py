@@ -16,9 +16,7 @@ from support.waiting import until
 pytestmark = pytest.mark.slow
 
 PROGRAM = (sys.executable, "-P", "-m", "triplewire.conf.monitoring")
-TOPICS = (
-    "PREFIX monitor: <http://example.org/monitoring#> SELECT ?o ?t { ?o monitor:hasMqttTopic ?t } ORDER BY ?t"
-)
+TOPICS = "PREFIX monitor: <http://example.org/monitoring#> SELECT ?o ?t { ?o monitor:hasMqttTopic ?t } ORDER BY ?t"
 
 
 @pytest.fixture
@@ -76,10 +74,7 @@ async def test_all_command_prints_and_stores_mqtt_readings_in_a_single_process(
         ("Server-Room", "54"),
         ("Server-Room", "61.5"),
     }
-    assert (
-        "adapter: 6 messages, 7 updates, 1 unparsable, 0 unknown, 0 refused, 0 repeated, 0 lost"
-        in err.read_text()
-    )
+    assert "adapter: 6 messages, 7 updates, 1 unparsable, 0 unknown, 0 refused, 0 repeated, 0 lost" in err.read_text()
     assert "store: 7 stored, 0 refused" in err.read_text()
     assert len(await rows(broker.http, PRESENT)) == 7
 

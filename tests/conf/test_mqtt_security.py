@@ -32,20 +32,14 @@ def certificate(tmp_path):
     now = dt.datetime.now(dt.UTC)
     identifier = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
     builder = (
-        x509.CertificateBuilder(
-            name, name, key.public_key(), x509.random_serial_number(), now - DAY, now + DAY
-        )
-        .add_extension(
-            x509.SubjectAlternativeName([x509.IPAddress(ipaddress.ip_address("127.0.0.1"))]), critical=False
-        )
+        x509.CertificateBuilder(name, name, key.public_key(), x509.random_serial_number(), now - DAY, now + DAY)
+        .add_extension(x509.SubjectAlternativeName([x509.IPAddress(ipaddress.ip_address("127.0.0.1"))]), critical=False)
         .add_extension(identifier, critical=False)
     )
     made = add_ca_extensions(builder).sign(key, hashes.SHA256())
     (tmp_path / "broker.pem").write_bytes(made.public_bytes(serialization.Encoding.PEM))
     (tmp_path / "broker.key").write_bytes(
-        key.private_bytes(
-            serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
-        )
+        key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
     )
     return str(tmp_path / "broker.pem"), str(tmp_path / "broker.key")
 
@@ -70,9 +64,7 @@ async def test_mqtt_messages_arrive_over_tls(mosquitto_with, certificate, quick)
 async def test_mqtt_broker_with_untrusted_certificate_is_rejected(mosquitto_with, certificate, quick, caplog):
     authority, key = certificate
     mosquitto = mosquitto_with(f"certfile {authority}", f"keyfile {key}")
-    link = ReconnectingMqttSubscriber(
-        MqttSettings(host="127.0.0.1", port=mosquitto.port, tls=MqttTlsFiles()), quick
-    )
+    link = ReconnectingMqttSubscriber(MqttSettings(host="127.0.0.1", port=mosquitto.port, tls=MqttTlsFiles()), quick)
     async with run_service(link.run()):
         await until(lambda: "CERTIFICATE_VERIFY_FAILED" in caplog.text)
     assert not link.connected_event.is_set()

@@ -48,9 +48,7 @@ def shown(tmp_path_factory):
     finally:
         follower.stop()
         leader.stop()
-    return {
-        line.split("{")[0].split(" ")[0] for text in texts for line in text.splitlines() if line[0] != "#"
-    }
+    return {line.split("{")[0].split(" ")[0] for text in texts for line in text.splitlines() if line[0] != "#"}
 
 
 def test_broker_exports_every_metric_in_alerts_and_dashboard(shown):

@@ -50,5 +50,4 @@ def test_monitoring_profile_defines_its_operations_and_sends_history_to_a_separa
 def test_bundled_profile_is_package_data(path):
     project = tomllib.loads((path.parents[2] / "pyproject.toml").read_text(encoding="utf-8"))
     setuptools, name = project["tool"]["setuptools"], f"triplewire.conf.{path.parent.name}"
-    assert name in setuptools["packages"]
     assert "*.jsap" in setuptools["package-data"][name]

@@ -69,9 +69,7 @@ async def test_queued_values_are_stored_at_shutdown(profile_for, oxigraph, mosqu
 
 
 async def test_value_rejected_by_history_endpoint_is_logged(profile_for, mosquitto, quick, caplog):
-    profile = profile_for(
-        **{"updates.STORE_OBSERVATION.sparql": "INSERT { ?observation ?unit ?value ; ?time"}
-    )
+    profile = profile_for(**{"updates.STORE_OBSERVATION.sparql": "INSERT { ?observation ?unit ?value ; ?time"})
     await add_profile_mappings(profile)
     adapter, storing = MqttAdapter(profile, quick), ObservationHistoryWriter(profile, quick)
     async with run_service(storing.run()), run_service(adapter.run()), mosquitto.publisher() as publish:

@@ -47,7 +47,5 @@ async def test_adding_a_topic_mapping_again_keeps_the_sensor_value_and_sends_no_
 async def test_mapping_with_invalid_iri_is_rejected_before_sending(profile_for, broker):
     async with TopicMappingManager(profile_for()) as manager:
         with pytest.raises(ProfileError, match="ADD_OBSERVATION"):
-            await manager.add_mapping(
-                TopicToObservationMapping("a", "no iri", "unit:Percent", "monitor:Hall", "x")
-            )
+            await manager.add_mapping(TopicToObservationMapping("a", "no iri", "unit:Percent", "monitor:Hall", "x"))
     assert await rows(broker.http, "SELECT * { ?s ?p ?o }") == []

@@ -33,9 +33,7 @@ def book(tmp_path_factory):
 
 
 def pages(book):
-    return {
-        path.relative_to(book).as_posix(): path.read_text(encoding="utf-8") for path in book.rglob("*.html")
-    }
+    return {path.relative_to(book).as_posix(): path.read_text(encoding="utf-8") for path in book.rglob("*.html")}
 
 
 def test_site_has_all_written_and_generated_pages(book):
@@ -50,9 +48,7 @@ def test_site_has_all_written_and_generated_pages(book):
     assert "triplewire journal restore" in built_pages["reference/command-line.html"]
     assert "on_first_results" in built_pages["reference/python.html"]
     for document, page in (("SECURITY.md", "reference/security.html"), ("CHANGELOG.md", "changelog.html")):
-        assert (
-            built_pages[page].count("<h2") == (ROOT / document).read_text(encoding="utf-8").count("\n## ") > 0
-        )
+        assert built_pages[page].count("<h2") == (ROOT / document).read_text(encoding="utf-8").count("\n## ") > 0
 
 
 def test_pages_load_no_external_resources(book):

@@ -49,9 +49,7 @@ def test_shell_example_check_rejects_unknown_options_and_invalid_shell_syntax(te
 
 
 def test_shell_example_check_accepts_valid_subcommand_options():
-    check_shell_block(
-        "sudo triplewire history load --mapping m.toml --max-rejected=2% a.csv && systemctl restart x"
-    )
+    check_shell_block("sudo triplewire history load --mapping m.toml --max-rejected=2% a.csv && systemctl restart x")
 
 
 @pytest.mark.parametrize(

@@ -45,9 +45,7 @@ class RenderedPage(HTMLParser):
 
 def find_markdown_files(root):
     for folder, subfolders, names in os.walk(root):
-        subfolders[:] = [
-            name for name in subfolders if name not in IGNORED_FOLDERS and not name.startswith(".")
-        ]
+        subfolders[:] = [name for name in subfolders if name not in IGNORED_FOLDERS and not name.startswith(".")]
         yield from (Path(folder, name) for name in names if name.endswith(".md"))
 
 

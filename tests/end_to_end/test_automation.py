@@ -56,9 +56,7 @@ def health(broker):
 
 
 def read_quads(broker):
-    response = httpx.get(
-        f"{broker.http}/rdf-graph-store", headers={"Accept": "application/n-quads"}, timeout=30
-    )
+    response = httpx.get(f"{broker.http}/rdf-graph-store", headers={"Accept": "application/n-quads"}, timeout=30)
     return set(parse(response.raise_for_status().content, RdfFormat.N_QUADS))
 
 
@@ -186,7 +184,8 @@ def test_tutorial_settings_monitor_soda_hall_across_kills(start, mosquitto, tmp_
         url, headers = f"{broker.http}/rdf-graph-store?default", {"Content-Type": "text/turtle"}
         httpx.post(url, content=path.read_bytes(), headers=headers, timeout=120).raise_for_status()
     sensors = """SELECT DISTINCT ?sensor { ?vav brick:isFedBy b:ahu_A1 ; brick:feeds/a brick:Zone .
-        ?sensor a brick:Temperature_Sensor ; brick:isPointOf ?vav . [] a brick:Temperature_Setpoint ; brick:isPointOf ?vav }"""
+        ?sensor a brick:Temperature_Sensor ; brick:isPointOf ?vav . [] a brick:Temperature_Setpoint ;
+          brick:isPointOf ?vav }"""
     assert len(rows(broker, sensors)) == 91
     update(broker, "INSERT { ?s b:value 22 } WHERE { ?s a brick:Zone_Air_Temperature_Setpoint }")
     update(

@@ -30,9 +30,7 @@ def update(broker, text):
 
 
 def query_rows(broker, query):
-    response = httpx.post(
-        f"{broker.http}/query", data={"query": query}, headers={"Accept": "text/csv"}, timeout=30
-    )
+    response = httpx.post(f"{broker.http}/query", data={"query": query}, headers={"Accept": "text/csv"}, timeout=30)
     response.raise_for_status()
     return response.text.split("\r\n")[1:-1]
 

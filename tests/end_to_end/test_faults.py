@@ -69,12 +69,8 @@ def test_connected_clients_are_served_while_file_descriptors_run_out(tmp_path, b
     assert not logged_tracebacks(broker)
 
 
-@pytest.mark.parametrize(
-    ("engine", "fsync"), [("memory", "interval"), ("memory", "always"), ("disk", "interval")]
-)
-def test_full_disk_refuses_updates_and_serves_queries_until_space_is_free(
-    tmp_path, brokers_to_stop, engine, fsync
-):
+@pytest.mark.parametrize(("engine", "fsync"), [("memory", "interval"), ("memory", "always"), ("disk", "interval")])
+def test_full_disk_refuses_updates_and_serves_queries_until_space_is_free(tmp_path, brokers_to_stop, engine, fsync):
     with small_disk(tmp_path / "disk", 48) as disk:
         broker = start_broker(disk / "data", f"journal.fsync={fsync}", engine=engine)
         brokers_to_stop.append(broker)
@@ -87,9 +83,7 @@ def test_full_disk_refuses_updates_and_serves_queries_until_space_is_free(
                 assert number < 500, "more was acknowledged than the disk can hold"
             assert stored_numbers
             for _ in range(3):
-                refused = client.update(
-                    f"INSERT DATA {{ <urn:n{number}> <urn:p> '{os.urandom(100_000).hex()}' }}"
-                )
+                refused = client.update(f"INSERT DATA {{ <urn:n{number}> <urn:p> '{os.urandom(100_000).hex()}' }}")
                 assert (refused.status_code, refused.json()["error"]) == (500, "store_error")
                 assert "No space left" in refused.json()["error_description"]
                 assert client.numbers() == stored_numbers
@@ -139,9 +133,7 @@ def test_follower_waits_for_a_leader_that_starts_late_or_stalls(tmp_path, broker
 def test_remote_store_is_used_again_after_an_outage():
     port = free_port()
     url = f"http://127.0.0.1:{port}"
-    broker = RunningBroker.start(
-        f"--set=store.query_endpoint={url}/query", f"--set=store.update_endpoint={url}/update"
-    )
+    broker = RunningBroker.start(f"--set=store.query_endpoint={url}/query", f"--set=store.update_endpoint={url}/update")
     try:
         with SingleConnectionClient(broker) as client:
             for number in (1, 2):
@@ -193,9 +185,7 @@ def test_compaction_fails_on_a_full_temp_disk_only_if_the_broker_has_no_data_dir
 
             def replace(count):
                 for number in range(count):
-                    update = (
-                        "DELETE { ?s ?p ?o } INSERT { ?s ?p %d } WHERE { VALUES ?s { <urn:n1> } ?s ?p ?o }"
-                    )
+                    update = "DELETE { ?s ?p ?o } INSERT { ?s ?p %d } WHERE { VALUES ?s { <urn:n1> } ?s ?p ?o }"
                     client.update(update % number).raise_for_status()
 
             def renewals():

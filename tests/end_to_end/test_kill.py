@@ -48,9 +48,7 @@ class Writer(threading.Thread):
         try:
             while True:
                 body = UPDATE.format(writer=self.writer, number=number)
-                connection.request(
-                    "POST", "/update", body.encode(), {"Content-Type": "application/sparql-update"}
-                )
+                connection.request("POST", "/update", body.encode(), {"Content-Type": "application/sparql-update"})
                 response = connection.getresponse()
                 response.read()
                 if response.status >= 300:
@@ -115,9 +113,7 @@ def test_acknowledged_updates_survive_a_kill(tmp_path, mode):
 
 def assert_updates_are_intact(broker, acknowledged, latest):
     """Assert that every acknowledged update is stored, and that no update is stored in part."""
-    stored = {
-        int(row[0]): row[1] for row in query_rows(broker, "SELECT ?a ?b { ?n :a ?a . OPTIONAL { ?n :b ?b } }")
-    }
+    stored = {int(row[0]): row[1] for row in query_rows(broker, "SELECT ?a ?b { ?n :a ?a . OPTIONAL { ?n :b ?b } }")}
     only_b = query_rows(broker, "SELECT ?b { ?n :b ?b FILTER NOT EXISTS { ?n :a ?a } }")
     assert not only_b
     assert all(str(a) == b for a, b in stored.items())

@@ -65,9 +65,7 @@ def test_macos_reader_inherits_no_files_and_ends_with_a_killed_broker(macos, kin
     is_working = watch_for_work(reader.pid)
     try:
         with RawHttpConnection(macos.http) as raw:
-            raw.send(
-                f"GET /query?query={quote(f'PREFIX : <{EX}> {WORST[kind]}')} HTTP/1.1\r\nHost: x\r\n\r\n"
-            )
+            raw.send(f"GET /query?query={quote(f'PREFIX : <{EX}> {WORST[kind]}')} HTTP/1.1\r\nHost: x\r\n\r\n")
             wait_until(is_working)
             macos.process.kill()
             wait_until(lambda: has_exited(reader))
@@ -101,9 +99,7 @@ def test_windows_imports_every_client_class_and_command():
 
 @pytest.mark.slow
 def test_windows_commands_update_subscribe_and_stop_on_a_signal(broker):
-    subprocess.run(
-        [*WINDOWS, "update", "--url", broker.http, "INSERT DATA { <urn:s> <urn:p> 'hi' }"], check=True
-    )
+    subprocess.run([*WINDOWS, "update", "--url", broker.http, "INSERT DATA { <urn:s> <urn:p> 'hi' }"], check=True)
     command = [*WINDOWS, "subscribe", "--url", broker.http, "SELECT ?o { ?s ?p ?o }"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as subscriber:
         try:

@@ -159,9 +159,7 @@ def group_by_publisher(bodies, *publishers):
     return [[body for body in bodies if body[0] == letter] for letter in publishers]
 
 
-def test_consumers_at_every_node_get_each_event_once_in_publisher_order(
-    start_broker, start_relays, tracker_url
-):
+def test_consumers_at_every_node_get_each_event_once_in_publisher_order(start_broker, start_relays, tracker_url):
     broker = start_broker("--set", "streams.news.store_graph=urn:news")
     relays = start_relays("r1", "r2", "r3")
     urls = [f"{broker.streams}/news", *(f"{relay.streams}/news" for relay in relays)]
@@ -239,14 +237,10 @@ def test_killed_relay_loses_no_events_and_its_neighbors_relink(start_relays, tra
         wait_until(lambda: degrees() == dict.fromkeys(alive, 4))
 
 
-def test_consumer_switches_to_another_relay_when_its_relay_stops_sending_heartbeats(
-    start_relays, tracker_url
-):
+def test_consumer_switches_to_another_relay_when_its_relay_stops_sending_heartbeats(start_relays, tracker_url):
     """The stopped relay keeps its connections open."""
     heartbeat_options = ("--set", "relay.sign_of_life_s=1", "--set", "streams.news.window_most_s=0")
-    relays = {
-        relay.streams: relay for relay in start_relays("silent-1", "silent-2", arguments=heartbeat_options)
-    }
+    relays = {relay.streams: relay for relay in start_relays("silent-1", "silent-2", arguments=heartbeat_options)}
     settings = StreamSettings(backoff_first_s=0.01, backoff_longest_s=0.1, tracker_s=2)
     with contextlib.ExitStack() as stack:
         reader = stack.enter_context(ConsumerThread(f"{tracker_url}/consume/news", settings=settings))
@@ -296,13 +290,8 @@ def test_relay_without_consumers_receives_no_data(start_relays):
 def test_broker_with_stream_workers_exchanges_events_with_a_relay(start_broker, start_relays):
     broker, (relay,) = start_broker("--stream-workers", "2"), start_relays("r")
     with contextlib.ExitStack() as stack:
-        readers = [
-            stack.enter_context(ConsumerThread(f"{server.streams}/news"))
-            for server in (broker, broker, relay)
-        ]
-        publishers = [
-            stack.enter_context(StreamPublisher(f"{server.streams}/news")) for server in (broker, relay)
-        ]
+        readers = [stack.enter_context(ConsumerThread(f"{server.streams}/news")) for server in (broker, broker, relay)]
+        publishers = [stack.enter_context(StreamPublisher(f"{server.streams}/news")) for server in (broker, relay)]
         wait_until_connected(publishers[0], *readers)
         for number in range(20):
             publishers[0].publish(make_event(f"a{number}"))
@@ -354,9 +343,7 @@ def test_secured_relay_network_refuses_clients_and_relays_that_lack_the_required
     """The broker issues the tokens, links use TLS, and the tracker decides which relays may publish."""
     issuer = "https://broker.test"
     with contextlib.ExitStack() as stack:
-        secured = stack.enter_context(
-            SecuredBroker(tmp_path, f"security.issuer={issuer}", permissions=PERMISSIONS)
-        )
+        secured = stack.enter_context(SecuredBroker(tmp_path, f"security.issuer={issuer}", permissions=PERMISSIONS))
         ca = str(secured.authority.ca)
         provider_settings = {
             "security.provider": issuer,
@@ -402,9 +389,7 @@ def test_secured_relay_network_refuses_clients_and_relays_that_lack_the_required
         for headers, status in (({}, 401), (stranger, 403), (display, 403)):
             assert publish(first_relay, "x", headers).status_code == status
         assert httpx.get(f"{second_relay.streams}/news/stream").status_code == 401
-        with ConsumerThread(
-            f"{second_relay.streams}/news", authorization=lambda: secured.token("display")
-        ) as reader:
+        with ConsumerThread(f"{second_relay.streams}/news", authorization=lambda: secured.token("display")) as reader:
             for number in itertools.count():
                 assert publish(first_relay, f"e{number}", sensor).status_code == 200
                 if reader.bodies:

@@ -45,9 +45,7 @@ class OverlayCluster:
         self._publisher = stack.enter_context(StreamPublisher(f"{self.relays[0].streams}/news"))
 
     def start_relay(self, name):
-        relay = RunningRelay.start(
-            "--tracker", self.tracker.http, *RELAY_OPTIONS, *self._settings, "--node", name
-        )
+        relay = RunningRelay.start("--tracker", self.tracker.http, *RELAY_OPTIONS, *self._settings, "--node", name)
         self._stack.callback(lambda: relay.process.poll() is None and relay.stop())
         return relay
 
@@ -76,9 +74,7 @@ class OverlayCluster:
     def kill_broker(self):
         """Kill the broker once its checkpoint file covers the whole history."""
         checkpoints, count = self._data / "streams" / "news.places", len(read_history(self.broker))
-        wait_until(
-            lambda: checkpoints.exists() and struct.unpack_from("<4sQ", checkpoints.read_bytes())[1] == count
-        )
+        wait_until(lambda: checkpoints.exists() and struct.unpack_from("<4sQ", checkpoints.read_bytes())[1] == count)
         self.broker.process.kill()
         self.broker.stop()
 

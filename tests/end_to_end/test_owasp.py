@@ -60,9 +60,7 @@ def test_api1_client_cannot_use_subscription_or_token_of_another_client(broker):
         ("DELETE", "?graph=urn:others", "text/turtle"),
     ],
 )
-def test_api1_graph_store_request_for_a_graph_outside_the_client_rights_gets_403(
-    broker, method, target, media_type
-):
+def test_api1_graph_store_request_for_a_graph_outside_the_client_rights_gets_403(broker, method, target, media_type):
     """The scope `update` does not grant access to every graph."""
     others = "{ GRAPH <urn:others> { <urn:s> <urn:p> 1 } }"
     broker.update(f"INSERT DATA {others}").raise_for_status()
@@ -88,9 +86,7 @@ def test_api2_secret_guesses_are_rate_limited(tmp_path):
     with SecuredBroker(tmp_path, "security.attempts=5") as secured:
         secured.token("reader")
         responses = [
-            secured.http.post(
-                "/oauth/token", data={"grant_type": "client_credentials"}, auth=("all", f"guess{n}")
-            )
+            secured.http.post("/oauth/token", data={"grant_type": "client_credentials"}, auth=("all", f"guess{n}"))
             for n in range(7)
         ]
         assert [response.status_code for response in responses] == [401] * 5 + [429] * 2
@@ -117,8 +113,7 @@ def test_api4_request_rate_and_size_are_limited(tmp_path):
     with SecuredBroker(tmp_path, *settings) as secured:
         headers = secured.headers("reader")
         statuses = [
-            secured.http.get("/query", params={"query": "ASK {}"}, headers=headers).status_code
-            for _ in range(12)
+            secured.http.get("/query", params={"query": "ASK {}"}, headers=headers).status_code for _ in range(12)
         ]
         assert statuses[:5] == [200] * 5
         assert 429 in statuses

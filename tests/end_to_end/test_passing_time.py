@@ -127,9 +127,7 @@ async def test_python_clients_get_rows_once_whose_now_filter_became_true_during_
             await async_subscriber.subscribe(
                 DUE_QUERY, on_added=record_added("async"), on_removed=record_removed("async")
             )
-            subscriber.subscribe(
-                DUE_QUERY, on_added=record_added("blocking"), on_removed=record_removed("blocking")
-            )
+            subscriber.subscribe(DUE_QUERY, on_added=record_added("blocking"), on_removed=record_removed("blocking"))
             insert_due_at(broker, seconds_from_now(0), "before")
             due_time = seconds_from_now(1)
             insert_due_at(broker, due_time, "meanwhile")

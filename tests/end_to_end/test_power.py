@@ -29,8 +29,7 @@ class Writers:
     def __init__(self, broker, numbers):
         self.acknowledged = {}
         self._threads = [
-            threading.Thread(target=self._write, args=(broker, numbers[first::WRITERS]))
-            for first in range(WRITERS)
+            threading.Thread(target=self._write, args=(broker, numbers[first::WRITERS])) for first in range(WRITERS)
         ]
         for thread in self._threads:
             thread.start()
@@ -86,9 +85,7 @@ def parse_number(text):
 
 
 def test_update_is_acknowledged_only_after_its_journal_record_and_file_name_are_fsynced(tmp_path):
-    power, acknowledged = write_and_kill(
-        tmp_path / "one", 200, "journal.fsync=always", "journal.segment_bytes=50000"
-    )
+    power, acknowledged = write_and_kill(tmp_path / "one", 200, "journal.fsync=always", "journal.segment_bytes=50000")
     data = tmp_path / "one" / "data"
     assert len(list_segment_start_sequences(data)) > 1
     durable_at = {}
@@ -122,9 +119,7 @@ def test_synced_updates_survive_power_loss_at_any_byte(tmp_path, fsync):
         remains = power.lost(data, tmp_path / "left", surviving_bytes)
         assert expected <= numbers(remains), surviving_bytes
         power.forget(remains)
-    broker = RunningBroker.start(
-        "--data", str(power.lost(data, tmp_path / "left", unsynced // 2)), memory=False
-    )
+    broker = RunningBroker.start("--data", str(power.lost(data, tmp_path / "left", unsynced // 2)), memory=False)
     with SingleConnectionClient(broker) as client:
         assert expected <= client.numbers()
         assert client.insert(1_000_000)

@@ -15,19 +15,35 @@ pytestmark = pytest.mark.slow
 
 QUADS = 2000
 RUNAWAYS = {
-    "a cross join that finds nothing": "SELECT * { ?a ?b ?c . ?d ?e ?f . ?g ?h ?i FILTER(?c < ?f && ?f < ?i && ?i < ?c) }",
+    "a cross join that finds nothing": (
+        "SELECT * { ?a ?b ?c . ?d ?e ?f . ?g ?h ?i FILTER(?c < ?f && ?f < ?i && ?i < ?c) }"
+    ),
     "a count over a product": "SELECT (COUNT(*) AS ?n) { ?a ?b ?c . ?d ?e ?f . ?g ?h ?i }",
-    "paths without end": "PREFIX : <http://e/> SELECT (COUNT(*) AS ?n) { ?a (:next|^:next|:to)* ?b . ?b (:next|:to)* ?c }",
-    "a path between all pairs": "PREFIX : <http://e/> SELECT (COUNT(*) AS ?n) { ?a (:next|:to)+ ?b . ?b (:to/:next)+ ?c . ?c (^:to|:next)+ ?a }",
+    "paths without end": (
+        "PREFIX : <http://e/> SELECT (COUNT(*) AS ?n) { ?a (:next|^:next|:to)* ?b . ?b (:next|:to)* ?c }"
+    ),
+    "a path between all pairs": (
+        "PREFIX : <http://e/> SELECT (COUNT(*) AS ?n) { ?a (:next|:to)+ ?b . ?b (:to/:next)+ ?c . ?c (^:to|:next)+ ?a }"
+    ),
     "a huge ORDER BY": "SELECT * { ?a ?b ?c . ?d ?e ?f } ORDER BY ?f ?c ?a LIMIT 1",
-    "a huge GROUP BY": "SELECT ?c ?f (COUNT(*) AS ?n) { ?a ?b ?c . ?d ?e ?f . ?g ?h ?i } GROUP BY ?c ?f HAVING (COUNT(*) < 0)",
+    "a huge GROUP BY": (
+        "SELECT ?c ?f (COUNT(*) AS ?n) { ?a ?b ?c . ?d ?e ?f . ?g ?h ?i } GROUP BY ?c ?f HAVING (COUNT(*) < 0)"
+    ),
     "DISTINCT over a product": "SELECT DISTINCT ?x { ?a ?b ?c . ?d ?e ?f . ?g ?h ?i BIND(STRLEN(STR(?c)) AS ?x) }",
-    "NOT EXISTS for each": "ASK { ?a ?b ?c . ?d ?e ?f FILTER NOT EXISTS { ?g ?h ?i FILTER(?c != ?f || ?i = ?c) } FILTER(STR(?c) < STR(?f) && STR(?f) < STR(?c)) }",
+    "NOT EXISTS for each": (
+        "ASK { ?a ?b ?c . ?d ?e ?f FILTER NOT EXISTS { ?g ?h ?i FILTER(?c != ?f || ?i = ?c) } "
+        "FILTER(STR(?c) < STR(?f) && STR(?f) < STR(?c)) }"
+    ),
     "values by values": "SELECT (COUNT(*) AS ?n) { "
     + " ".join(f"VALUES ?{name} {{ 0 1 2 3 4 5 6 7 8 9 }}" for name in "abcdefghij")
     + " }",
-    "a regular expression on a product": "SELECT * { ?a ?b ?c . ?d ?e ?f . ?g ?h ?i FILTER REGEX(CONCAT(STR(?c), STR(?f), STR(?i)), 'zz.*zz$') }",
-    "a sum of everything by itself": "CONSTRUCT { <urn:s> <urn:p> ?n } WHERE { SELECT (SUM(?c * ?f) AS ?n) { ?a <http://e/v> ?c . ?d <http://e/v> ?f . ?g <http://e/v> ?i } }",
+    "a regular expression on a product": (
+        "SELECT * { ?a ?b ?c . ?d ?e ?f . ?g ?h ?i FILTER REGEX(CONCAT(STR(?c), STR(?f), STR(?i)), 'zz.*zz$') }"
+    ),
+    "a sum of everything by itself": (
+        "CONSTRUCT { <urn:s> <urn:p> ?n } WHERE { SELECT (SUM(?c * ?f) AS ?n) { ?a <http://e/v> ?c . "
+        "?d <http://e/v> ?f . ?g <http://e/v> ?i } }"
+    ),
 }
 
 
@@ -62,9 +78,7 @@ def test_runaway_queries_get_504_and_their_worker_processes_are_killed(start):
 
         for count, name in enumerate(RUNAWAYS, 1):
             # A query that reaches its limit while its reader is still starting has not run, so it is sent again.
-            wait_until(
-                partial(times_out_and_kills_reader, name, count), message=f"no reader was killed for {name}"
-            )
+            wait_until(partial(times_out_and_kills_reader, name, count), message=f"no reader was killed for {name}")
         sparql.wait_for_health(reading=0)
         readers = sparql.health()["readers"]
         assert readers["killed"] == len(RUNAWAYS)
@@ -78,14 +92,10 @@ def test_runaway_query_blocks_no_other_client_and_ends_with_its_connection(start
     broker = start(query_s=600)
     with Sparql(broker.http) as sparql:
         with RawHttpConnection(broker.http) as raw:
-            raw.send(
-                f"GET /query?query={quote(RUNAWAYS['a count over a product'])} HTTP/1.1\r\nHost: x\r\n\r\n"
-            )
+            raw.send(f"GET /query?query={quote(RUNAWAYS['a count over a product'])} HTTP/1.1\r\nHost: x\r\n\r\n")
             sparql.wait_for_health(reading=1)
             for number in range(50):
-                sparql.update(
-                    f"DELETE WHERE {{ <urn:x> <urn:y> ?o }} ; INSERT DATA {{ <urn:x> <urn:y> {number} }}"
-                )
+                sparql.update(f"DELETE WHERE {{ <urn:x> <urn:y> ?o }} ; INSERT DATA {{ <urn:x> <urn:y> {number} }}")
                 assert sparql.rows("SELECT ?o { <urn:x> <urn:y> ?o }") == [{"o": str(number)}]
             sparql.wait_for_health(reading=1)
         sparql.wait_for_health(reading=0)

@@ -110,9 +110,7 @@ def test_health_details_are_only_for_administrators(broker):
     ],
 )
 def test_malformed_authorization_header_is_refused(broker, given, code):
-    response = broker.http.get(
-        "/query", params={"query": "ASK {}"}, headers={"Authorization": given.encode()}
-    )
+    response = broker.http.get("/query", params={"query": "ASK {}"}, headers={"Authorization": given.encode()})
 
     assert_refused(response, 401, code)
 
@@ -128,9 +126,7 @@ def test_tampered_token_is_refused(broker):
     token = broker.token()
     head, payload, signature = token.split(".")
     for wrong in (f"{head}.{payload}.{signature[::-1]}", f"{head}.{payload[::-1]}.{signature}"):
-        response = broker.http.get(
-            "/query", params={"query": "ASK {}"}, headers={"Authorization": f"Bearer {wrong}"}
-        )
+        response = broker.http.get("/query", params={"query": "ASK {}"}, headers={"Authorization": f"Bearer {wrong}"})
         assert response.status_code == 401
         assert response.json()["error"] in {"invalid_grant", "invalid_request"}
 
@@ -202,12 +198,7 @@ def test_dataset_export_omits_unreadable_graphs_and_a_restricted_client_cannot_r
     put = filled_broker.http.put("/rdf-graph-store", content=f"{line}\n", headers=some)
     assert put.status_code == 403
     assert (
-        len(
-            filled_broker.http.get(
-                "/rdf-graph-store", headers=filled_broker.headers() | quads
-            ).text.splitlines()
-        )
-        == 3
+        len(filled_broker.http.get("/rdf-graph-store", headers=filled_broker.headers() | quads).text.splitlines()) == 3
     )
 
 
@@ -230,9 +221,7 @@ def test_write_to_unreadable_graph_does_not_reveal_whether_it_exists(filled_brok
 
     def statuses(method, **request):
         return [
-            filled_broker.http.request(
-                method, "/rdf-graph-store", params=hidden, headers=some, **request
-            ).status_code
+            filled_broker.http.request(method, "/rdf-graph-store", params=hidden, headers=some, **request).status_code
             for _ in range(2)
         ]
 
@@ -251,9 +240,7 @@ def test_update_beyond_rights_is_refused_and_writes_nothing(filled_broker):
     )
     assert response.status_code == 403, response.text
     headers = filled_broker.headers()
-    check = filled_broker.http.get(
-        "/query", params={"query": "ASK { GRAPH ?g { <z> ?p ?o } }"}, headers=headers
-    )
+    check = filled_broker.http.get("/query", params={"query": "ASK { GRAPH ?g { <z> ?p ?o } }"}, headers=headers)
 
     assert check.json()["boolean"] is False
 
@@ -298,9 +285,7 @@ def test_revoking_a_client_ends_its_subscriptions_and_tokens(tmp_path):
         # A notification of the update would arrive before the answer to this subscribe.
         marker = client.subscribe("ASK {}", authorization=broker.token("admin"), alias="marker")
         assert marker["alias"] == "marker"
-        response = broker.http.get(
-            "/query", params={"query": "ASK {}"}, headers={"Authorization": f"Bearer {token}"}
-        )
+        response = broker.http.get("/query", params={"query": "ASK {}"}, headers={"Authorization": f"Bearer {token}"})
         assert_refused(response, 401, "invalid_grant")
 
 

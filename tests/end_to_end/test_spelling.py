@@ -1,7 +1,8 @@
 """Spelling never changes a result: respelled queries and updates give the same rows, stored quads and notifications.
 
-Each scenario runs once as it is written and then respelled, against a real broker. Requests go over a new connection and over a
-kept-alive one, and are repeated, because the broker has fast paths for connections and shapes that it has seen before.
+Each scenario runs once as it is written and then respelled, against a real broker. Requests go over a new connection
+and over a kept-alive one, and are repeated, because the broker has fast paths for connections and shapes that it has
+seen before.
 """
 
 from __future__ import annotations
@@ -69,9 +70,7 @@ class ScenarioRunner:
         """List (label, rows) for each answer and notification."""
         assert self._post("update", f"{PROLOGUE} DROP ALL ; {scenario.data}", keep_alive=True)[0] == 200
         query = spell(scenario.query)
-        observations = [
-            (f"query {again}", self._query(query, keep_alive=again)) for again in (False, True, True)
-        ]
+        observations = [(f"query {again}", self._query(query, keep_alive=again)) for again in (False, True, True)]
         first = self._subscriber.exchange({"subscribe": {"sparql": query.text}})
         observations.append(("subscription", _notified_rows([first], query)))
         for number, update in enumerate(scenario.updates):
@@ -81,9 +80,7 @@ class ScenarioRunner:
                 statuses.append((self._post("update", text, keep_alive=keep_alive)[0],))
                 messages += self._subscriber.all_so_far()
             observations.append((f"update {number}: {text!r}", statuses))
-            observations.append(
-                (f"notifications of update {number}: {text!r}", _notified_rows(messages, query))
-            )
+            observations.append((f"notifications of update {number}: {text!r}", _notified_rows(messages, query)))
         if "notification" in first:
             reply = self._subscriber.exchange({"unsubscribe": {"spuid": first["notification"]["spuid"]}})
             assert "unsubscribed" in reply
@@ -117,9 +114,7 @@ def _rows(results, query):
     solutions = parse_query_results(results, QueryResultsFormat.JSON)
     if isinstance(solutions, QueryBoolean):
         return [(bool(solutions),)]
-    header = tuple(
-        query.original_names.get(variable.value, variable.value) for variable in solutions.variables
-    )
+    header = tuple(query.original_names.get(variable.value, variable.value) for variable in solutions.variables)
     return [header, *map(tuple, solutions)]
 
 
@@ -183,9 +178,7 @@ def test_w3c_queries_and_updates_give_the_same_results_when_rewritten_in_equival
     assert len(checked) > 50
     for case in checked:
         text, data = f"BASE <{case.sparql}> {case.text}", build_insert_data(case.data)
-        scenario = (
-            Scenario(data, ALL_QUADS, (text,)) if case.is_update else Scenario(data, text, ("DROP ALL",))
-        )
+        scenario = Scenario(data, ALL_QUADS, (text,)) if case.is_update else Scenario(data, text, ("DROP ALL",))
         check_respellings(client, scenario, Random(case.name), 2)
 
 
@@ -197,12 +190,8 @@ TIMED_DATA = """
     :b :at "1820-01-01T00:00:00Z"^^xsd:dateTime ; :ttl "P900Y"^^xsd:yearMonthDuration ; :p -2 .
     :c :at "2820-01-01T00:00:00.5+02:00"^^xsd:dateTime ; :ttl "-PT1H"^^xsd:dayTimeDuration ; :p +3 .
 """
-durations = st.sampled_from(
-    ["?ttl", "'P30D'^^xsd:duration", '"PT5M"^^xsd:dayTimeDuration', "(?ttl + ?ttl)", "-?ttl"]
-)
-sums = st.builds(
-    str.format, st.sampled_from(["?at + {}", "{} + ?at", "?at - {}", "?at + {0} + {0}"]), durations
-)
+durations = st.sampled_from(["?ttl", "'P30D'^^xsd:duration", '"PT5M"^^xsd:dayTimeDuration', "(?ttl + ?ttl)", "-?ttl"])
+sums = st.builds(str.format, st.sampled_from(["?at + {}", "{} + ?at", "?at - {}", "?at + {0} + {0}"]), durations)
 conditions = st.one_of(
     st.builds("{} {} NOW()".format, sums, st.sampled_from(["<", "<=", ">"])),
     st.builds("?at < NOW() + {} && ?n > 0".format, durations),
@@ -214,9 +203,7 @@ queries_with_times = st.one_of(
     st.builds("SELECT * {{ {} }}".format, timed_patterns),
     st.builds("SELECT ?s ({} AS ?due) {{ {} }}".format, sums, timed_patterns),
     st.builds("SELECT (COUNT(*) AS ?c) (?c + 1 AS ?d) {{ {} }}".format, timed_patterns),
-    st.sampled_from(
-        ["SELECT ?s { ?s :p '1'^^xsd:integer }", "SELECT ?s { ?s :p +3 }", "SELECT ?n { :b :p ?n }"]
-    ),
+    st.sampled_from(["SELECT ?s { ?s :p '1'^^xsd:integer }", "SELECT ?s { ?s :p +3 }", "SELECT ?n { :b :p ?n }"]),
 )
 updates_with_times = st.one_of(
     st.builds("DELETE {{ ?s :at ?at }} WHERE {{ {} }}".format, timed_patterns),

@@ -25,7 +25,9 @@ from triplewire.clients.streams.consumer import StreamConsumer
 
 pytestmark = pytest.mark.slow
 
-READING = "@prefix sosa: <http://www.w3.org/ns/sosa/> . <urn:o{n}> sosa:madeBySensor <urn:s1> ; sosa:hasSimpleResult {n} ."
+READING = (
+    "@prefix sosa: <http://www.w3.org/ns/sosa/> . <urn:o{n}> sosa:madeBySensor <urn:s1> ; sosa:hasSimpleResult {n} ."
+)
 
 
 def make_reading(number: int, **fields: str) -> Item:
@@ -34,9 +36,7 @@ def make_reading(number: int, **fields: str) -> Item:
 
 def publish(url: str, *items: Item, **request) -> httpx.Response:
     headers = {"Content-Type": "application/ztreamy-event"} | request.pop("headers", {})
-    return httpx.post(
-        f"{url}/publish", content=b"".join(map(encode_event, items)), headers=headers, **request
-    )
+    return httpx.post(f"{url}/publish", content=b"".join(map(encode_event, items)), headers=headers, **request)
 
 
 def read_history(url: str, **parameters: str) -> list[Item]:
@@ -114,9 +114,7 @@ def test_default_stream_supports_publishing_consuming_filtering_and_listing(work
             thread.start()
             wait_until(lambda: httpx.get(f"{broker.http}/health").json()["streams"]["consumers"] == 2)
             plain = Item("e3", "s1", "text/plain", b"x", event_type="alarm")
-            assert (
-                publish(url, make_reading(1), make_reading(2, event_type="alarm"), plain).status_code == 200
-            )
+            assert publish(url, make_reading(1), make_reading(2, event_type="alarm"), plain).status_code == 200
             thread.join(30)
             assert event_ids(received) == ["e1", "e2", "e3"]
             assert wait_until(lambda: event_ids(filtered.items)) == ["e2"]
@@ -138,9 +136,7 @@ def test_websocket_consumer_resumes_filters_and_gets_1001_on_shutdown(workers):
         page = url.replace("http", "ws")
         with (
             connect(f"{page}/stream?last-seen=e1", proxy=None) as unfiltered,
-            connect(
-                f"{page}/priority?event-type=alarm", subprotocols=["ztreamy-stream"], proxy=None
-            ) as alarms,
+            connect(f"{page}/priority?event-type=alarm", subprotocols=["ztreamy-stream"], proxy=None) as alarms,
         ):
             assert json.loads(unfiltered.recv(30))["Event-Id"] == "e2"
             wait_until(lambda: httpx.get(f"{broker.http}/health").json()["streams"]["consumers"] == 2)
@@ -173,10 +169,7 @@ def test_published_events_reach_merged_and_filtered_streams_the_dataset_and_quer
     )
     with run_broker(*settings) as broker:
         base = broker.streams
-        assert (
-            publish(f"{base}/events", make_reading(1), make_reading(30, event_type="alarm")).status_code
-            == 200
-        )
+        assert publish(f"{base}/events", make_reading(1), make_reading(30, event_type="alarm")).status_code == 200
         assert publish(f"{base}/more", make_reading(40, event_type="alarm")).status_code == 200
         assert publish(f"{base}/alarms", make_reading(50)).status_code == 403
         wait_until(lambda: len(read_history(f"{base}/both")) == 3)
@@ -321,17 +314,13 @@ def test_publishing_consuming_and_listing_require_scope_and_stream_rights(tmp_pa
                 connect(refused, additional_headers=headers, proxy=None)
         # the same over TLS
         context = secured.authority.context()
-        response = publish(
-            f"{secured.running.streams_tls}/events", make_reading(2), headers=sensor, verify=context
-        )
+        response = publish(f"{secured.running.streams_tls}/events", make_reading(2), headers=sensor, verify=context)
         assert response.status_code == 200
 
 
 def test_worker_processes_start_and_stop_serving_streams_created_and_deleted_at_run_time():
     with run_broker(arguments=("--stream-workers", "2")) as broker:
-        created = httpx.post(
-            f"{broker.http}/streams", json={"name": "copy", "kind": "join", "of": ["events"]}
-        )
+        created = httpx.post(f"{broker.http}/streams", json={"name": "copy", "kind": "join", "of": ["events"]})
         assert created.status_code == 201
         url = f"{broker.streams}/copy"
         wait_until(lambda: stream_exists(url))
@@ -375,9 +364,7 @@ def test_stream_port_serves_tls_next_to_plain_http(tmp_path):
 
 
 def test_publisher_faster_than_the_store_is_throttled_without_loss():
-    with run_broker(
-        "streams.events.store_graph=http://localhost/g", "streams.events.history_items=200"
-    ) as broker:
+    with run_broker("streams.events.store_graph=http://localhost/g", "streams.events.history_items=200") as broker:
         url, refused = f"{broker.streams}/events", 0
         with httpx.Client() as client:
             for start in range(0, 2000, 50):
@@ -391,9 +378,7 @@ def test_publisher_faster_than_the_store_is_throttled_without_loss():
                     refused += 1
                     time.sleep(0.01)
         reported = wait_until(
-            lambda: (
-                (result := httpx.get(f"{broker.http}/health").json()["streams"])["stored"] == 2000 and result
-            )
+            lambda: (result := httpx.get(f"{broker.http}/health").json()["streams"])["stored"] == 2000 and result
         )
         assert (reported["store_failed"], reported["store_behind"]) == (0, 0)
 
@@ -413,9 +398,7 @@ def test_relay_logs_in_to_a_secured_source_broker_and_receives_its_events(tmp_pa
         with run_broker(*settings) as broker:
             admin = secured.headers("admin")
             wait_until(lambda: count_consumers(secured.running.http, headers=admin))
-            sent = publish(
-                f"{secured.running.streams}/events", make_reading(1), headers=secured.headers("sensor")
-            )
+            sent = publish(f"{secured.running.streams}/events", make_reading(1), headers=secured.headers("sensor"))
             assert sent.status_code == 200
             assert wait_until(lambda: event_ids(read_history(f"{broker.streams}/events"))) == ["e1"]
             assert httpx.get(f"{broker.http}/health").json()["streams"]["of"]["events"]["trouble"] == ""
@@ -427,8 +410,7 @@ def test_stopping_broker_sends_consumers_no_response_that_makes_them_stop_reconn
     broker = RunningBroker.start("--stream-workers", workers)
     with contextlib.ExitStack() as stack:
         consumers = [
-            stack.enter_context(StrictConsumer(f"{broker.streams}/events/compressed", pace=0))
-            for _ in range(10)
+            stack.enter_context(StrictConsumer(f"{broker.streams}/events/compressed", pace=0)) for _ in range(10)
         ]
         wait_until(lambda: count_consumers(broker.http) == 10)
         with StreamPublisher(f"{broker.streams}/events") as publisher:

@@ -62,9 +62,7 @@ async def main() -> None:
         http.install_signal_handlers = lambda: None
         with socket.create_server((host, 0)) as bound:
             serving = asyncio.create_task(http._serve([bound]))
-            print(
-                f"ws://{host}:{port}/subscribe", f"ws://{host}:{bound.getsockname()[1]}/subscribe", flush=True
-            )
+            print(f"ws://{host}:{port}/subscribe", f"ws://{host}:{bound.getsockname()[1]}/subscribe", flush=True)
             await ended.wait()
             http.should_exit = True
             await serving

@@ -140,8 +140,6 @@ def _find_python2_candidates() -> Iterator[Path]:
 def environment(**overrides: str) -> dict[str, str]:
     """Return this process's environment without the variables that affect Python and Node programs."""
     inherited = {
-        name: value
-        for name, value in os.environ.items()
-        if not name.startswith(("PYTHON", "NODE_", "COVERAGE"))
+        name: value for name, value in os.environ.items() if not name.startswith(("PYTHON", "NODE_", "COVERAGE"))
     }
     return inherited | overrides

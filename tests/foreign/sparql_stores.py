@@ -127,9 +127,7 @@ def rdf4j(folder: Path) -> RunningStore:
     url = f"http://127.0.0.1:{port}/rdf4j-server/repositories/mem"
     store = RunningStore(process, url, f"{url}/statements")
     turtle = {"Content-Type": "text/turtle"}
-    _wait_until_ready(
-        store, lambda: httpx.put(url, content=_REPOSITORY, headers=turtle, timeout=20).is_success
-    )
+    _wait_until_ready(store, lambda: httpx.put(url, content=_REPOSITORY, headers=turtle, timeout=20).is_success)
     return store
 
 

@@ -50,9 +50,7 @@ def fuzzer() -> list[str]:
         (folder / "zope" / "__init__.py").touch()
 
     folder = install("autobahn", " ".join(PACKAGES), make)
-    start = (
-        f"import sys; sys.path.insert(0, {str(folder)!r}); from autobahntestsuite.wstest import run; run()"
-    )
+    start = f"import sys; sys.path.insert(0, {str(folder)!r}); from autobahntestsuite.wstest import run; run()"
     return [python, "-c", start, "--mode", "fuzzingclient"]
 
 
@@ -95,17 +93,13 @@ def run_cases(fuzzer: list[str], url: str, cases: list[str], folder: Path) -> di
         stdin=subprocess.DEVNULL,
     )
     assert result.returncode == 0, result.stdout[-2000:] + result.stderr[-2000:]
-    report: dict[str, dict[str, Any]] = json.loads((reports / "index.json").read_text(encoding="utf-8"))[
-        AGENT
-    ]
+    report: dict[str, dict[str, Any]] = json.loads((reports / "index.json").read_text(encoding="utf-8"))[AGENT]
     print(f"autobahn {cases[0]} to {cases[-1]}:", dict(Counter(case["behavior"] for case in report.values())))
     return report
 
 
 def read_case_report(folder: Path, verdict: dict[str, Any]) -> dict[str, Any]:
-    report: dict[str, Any] = json.loads(
-        (folder / "reports" / verdict["reportfile"]).read_text(encoding="utf-8")
-    )
+    report: dict[str, Any] = json.loads((folder / "reports" / verdict["reportfile"]).read_text(encoding="utf-8"))
     return report
 
 

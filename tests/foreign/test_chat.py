@@ -67,8 +67,7 @@ class SepaJsClient:
     def next_delta(self, entry: str) -> Any:
         notification_source = self._client.event(entry, "notification")
         return tuple(
-            rows(notification_source[side]["results"]["bindings"])
-            for side in ("addedResults", "removedResults")
+            rows(notification_source[side]["results"]["bindings"]) for side in ("addedResults", "removedResults")
         )
 
 
@@ -89,14 +88,10 @@ class TriplewireClient:
         def changed(notification: Any) -> None:
             change = notification.delta
             sides = (
-                [dict(zip(change.vars, row, strict=True)) for row in side]
-                for side in (change.added, change.removed)
+                [dict(zip(change.vars, row, strict=True)) for row in side] for side in (change.added, change.removed)
             )
             notification_source.put(
-                tuple(
-                    frozenset((name, term.value) for row in side for name, term in row.items())
-                    for side in sides
-                )
+                tuple(frozenset((name, term.value) for row in side for name, term in row.items()) for side in sides)
             )
 
         def first(rows_found: Any) -> None:

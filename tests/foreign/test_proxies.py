@@ -122,9 +122,7 @@ class ProxiedBroker:
                 '/`)", service: broker', '`)", service: broker'
             )
             text = text.replace(", service:", ", middlewares: [below], service:")
-            middlewares = (
-                f"  middlewares: {{below: {{stripPrefix: {{prefixes: [{self.below}]}}}}}}\n  services:"
-            )
+            middlewares = f"  middlewares: {{below: {{stripPrefix: {{prefixes: [{self.below}]}}}}}}\n  services:"
             text = text.replace("  services:", middlewares)
         elif self.below:
             (row,) = [line for line in page.splitlines() if line.lower().startswith(f"| {name} |")]
@@ -137,9 +135,7 @@ class ProxiedBroker:
         return self.kind.around.format(text)
 
     def start(self) -> None:
-        first, second = [
-            block.text for block in parse_fenced_blocks(PAGE.read_text()) if block.title == "broker.toml"
-        ]
+        first, second = [block.text for block in parse_fenced_blocks(PAGE.read_text()) if block.title == "broker.toml"]
         settings = first
         if self.below:  # both have [http]
             head, stream = first.split("[stream]")
@@ -201,9 +197,7 @@ class Receivers:
         self._subscriber = Subscriber(
             f"ws{site.url.removeprefix('http')}/subscribe", settings=ClientSettings(ca_file=site.trust)
         )
-        self._threads = [
-            threading.Thread(target=work, daemon=True) for work in (self._consume, self._poll, self._read)
-        ]
+        self._threads = [threading.Thread(target=work, daemon=True) for work in (self._consume, self._poll, self._read)]
 
     def start_receiving(self) -> None:
         def added(rows: Any) -> None:
@@ -237,9 +231,7 @@ class Receivers:
     def _poll(self) -> None:
         url, seen = f"{self._site.url}/events/long-polling", ""
         seen = unquote(
-            httpx.get(url, params={"non-blocking": "1"}, verify=self._site.verify).headers[
-                "Triplewire-Position"
-            ]
+            httpx.get(url, params={"non-blocking": "1"}, verify=self._site.verify).headers["Triplewire-Position"]
         )
         self.ready.add("poll")
 
@@ -322,9 +314,7 @@ def test_proxy_passes_on_published_events_while_the_streaming_request_is_still_o
 
 
 @pytest.mark.parametrize("name", sorted(KINDS))
-def test_links_and_redirects_of_the_broker_include_the_path_prefix_of_the_proxy(
-    name: str, tmp_path: Path
-) -> None:
+def test_links_and_redirects_of_the_broker_include_the_path_prefix_of_the_proxy(name: str, tmp_path: Path) -> None:
     site = ProxiedBroker(name, tmp_path, "/triplewire")
     try:
         for page in (site.get("/"), site.get("")):
@@ -339,14 +329,8 @@ def test_links_and_redirects_of_the_broker_include_the_path_prefix_of_the_proxy(
             f"{site.url}/rdf-graph-store", content="<> a <urn:T> .", headers=turtle, verify=site.verify
         )
         assert created.headers["location"].startswith(f"{site.url}/rdf-graph-store/")
-        assert (
-            f"<{created.headers['location']}>"
-            in httpx.get(created.headers["location"], verify=site.verify).text
-        )
-        assert (
-            f"{site.url}/events/stream"
-            in site.get("/streams", headers={"Accept": "application/ld+json"}).text
-        )
+        assert f"<{created.headers['location']}>" in httpx.get(created.headers["location"], verify=site.verify).text
+        assert f"{site.url}/events/stream" in site.get("/streams", headers={"Accept": "application/ld+json"}).text
         assert site.get("/openapi.json").json()["servers"] == [{"url": "/triplewire"}]
         with open_receivers(site) as receivers:
             site.publish(1)

@@ -98,9 +98,7 @@ def js(unregistered: DriverProcess, jsap: dict[str, Any]) -> DriverProcess:
     return clear_dataset(unregistered)
 
 
-def test_sepa_js_registers_logs_in_updates_and_queries(
-    unregistered: DriverProcess, jsap: dict[str, Any]
-) -> None:
+def test_sepa_js_registers_logs_in_updates_and_queries(unregistered: DriverProcess, jsap: dict[str, Any]) -> None:
     """Its registration body is JSON-encoded twice."""
     assert unregistered.do("register", identity=IDENTITY, config=jsap) == IDENTITY
     assert unregistered.do("login") == 5
@@ -109,9 +107,7 @@ def test_sepa_js_registers_logs_in_updates_and_queries(
     assert values(unregistered.do("query", sparql=QUERY)) == ["x"]
 
 
-def test_sepa_js_cannot_register_an_unknown_identity(
-    unregistered: DriverProcess, jsap: dict[str, Any]
-) -> None:
+def test_sepa_js_cannot_register_an_unknown_identity(unregistered: DriverProcess, jsap: dict[str, Any]) -> None:
     with pytest.raises(DriverError, match="401"):
         unregistered.do("register", identity="a stranger", config=jsap)
 
@@ -182,9 +178,7 @@ def test_sepa_js_renews_an_expired_token_to_unsubscribe(js: DriverProcess) -> No
 
 @pytest.fixture
 def sepy(jsap: dict[str, Any]) -> Iterator[DriverProcess]:
-    python = python_packages(
-        "sepy", "sepy==0.43.2.1", "requests", "setuptools<81", "websocket-client", "PyYAML"
-    )
+    python = python_packages("sepy", "sepy==0.43.2.1", "requests", "setuptools<81", "websocket-client", "PyYAML")
     driver = Path(__file__).with_name("sepy_driver.py")
     client = DriverProcess([str(python), "-W", "ignore", str(driver)], environment())
     client.do("open", jsap=jsap, client_id=IDENTITY)

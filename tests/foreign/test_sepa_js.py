@@ -210,9 +210,7 @@ def test_default_client_queries_updates_and_subscribes_with_a_configuration_per_
     sepa.event("hello", "unsubscribed")
 
 
-def test_query_to_unreachable_broker_rejects_the_promise(
-    sepa: DriverProcess, unreachable_jsap: dict[str, Any]
-) -> None:
+def test_query_to_unreachable_broker_rejects_the_promise(sepa: DriverProcess, unreachable_jsap: dict[str, Any]) -> None:
     with pytest.raises(DriverError, match="ECONNREFUSED"):
         sepa.do("query_at", sparql=HELLO, config=unreachable_jsap)
     assert sepa.do("query", sparql=HELLO)["head"]["vars"] == ["said"]
@@ -248,9 +246,7 @@ def test_jsap_update_without_bindings_uses_the_default_values(application: Drive
 
 
 def test_bindings_passed_to_a_jsap_update_override_the_default_values(application: DriverProcess) -> None:
-    assert (
-        application.do("produce", id="switch", bindings={"lamp": "exp:lamp2", "state": "on"})["status"] == 200
-    )
+    assert application.do("produce", id="switch", bindings={"lamp": "exp:lamp2", "state": "on"})["status"] == 200
     assert values(application.do("ask", id="state", bindings={"lamp": "exp:lamp2"}), "state") == ["on"]
 
 

@@ -51,7 +51,7 @@ PROFILE = {
 
 @pytest.fixture(scope="module")
 def python() -> Path:
-    """Interpreter with sepy. sepy does not declare `requests`, and needs `pkg_resources`, which setuptools 81 removed."""
+    """Provide Python with sepy, which needs an undeclared `requests`, and `pkg_resources` from setuptools < 81."""
     return python_packages("sepy", *SEPY)
 
 
@@ -147,9 +147,7 @@ def test_subscription_gets_initial_results_then_each_change(
     sepy: DriverProcess, health: Callable[[str, int], None]
 ) -> None:
     sepy.do("update", entry="MEASURE", bindings={"sensor": PREFIX + "s1", "new": "1"})
-    spuid = sepy.do(
-        "subscribe", name="s1", entry="VALUES_OF", alias="first", bindings={"sensor": PREFIX + "s1"}
-    )
+    spuid = sepy.do("subscribe", name="s1", entry="VALUES_OF", alias="first", bindings={"sensor": PREFIX + "s1"})
     assert spuid.startswith("sepa://subscription/")
     assert sepy.do("subscriptions") == [spuid]
     assert next_delta(sepy, "s1") == ([{"v": decimal("1")}], [])
@@ -199,9 +197,7 @@ def test_subscription_with_default_graph_uri_as_a_single_string_sees_only_that_g
     )
     assert next_delta(sepy, "graph") == ([], [])
     sepy.do("sparql_update", sparql=f"INSERT DATA {{ <{PREFIX}x> <{PREFIX}is> 'elsewhere' }}")
-    sepy.do(
-        "sparql_update", sparql=f"INSERT DATA {{ GRAPH <{graph}> {{ <{PREFIX}x> <{PREFIX}is> 'here' }} }}"
-    )
+    sepy.do("sparql_update", sparql=f"INSERT DATA {{ GRAPH <{graph}> {{ <{PREFIX}x> <{PREFIX}is> 'here' }} }}")
     assert next_delta(sepy, "graph") == ([{"o": literal("here")}], [])
     sepy.do("unsubscribe", spuid=spuid)
     sepy.do("sparql_update", sparql=f"DROP GRAPH <{graph}>")

@@ -71,9 +71,7 @@ def endpoint(request: pytest.FixtureRequest, broker: RunningBroker) -> str:
 # SPARQLWrapper.
 
 
-def wrapper(
-    url: str, sparql: str, *, update: bool = False, method: str = GET, how: str = URLENCODED
-) -> SPARQLWrapper:
+def wrapper(url: str, sparql: str, *, update: bool = False, method: str = GET, how: str = URLENCODED) -> SPARQLWrapper:
     client = SPARQLWrapper(url, updateEndpoint=url) if update else SPARQLWrapper(url)
     client.setQuery(sparql)
     client.setMethod(method)
@@ -90,9 +88,7 @@ REQUEST_METHODS = [
 
 
 @pytest.mark.parametrize(("method", "how"), REQUEST_METHODS)
-def test_sparqlwrapper_select_returns_the_rows_with_each_request_method(
-    endpoint: str, method: str, how: str
-) -> None:
+def test_sparqlwrapper_select_returns_the_rows_with_each_request_method(endpoint: str, method: str, how: str) -> None:
     response = wrapper(endpoint, NAMES_QUERY, method=method, how=how).query().convert()
     assert response["head"]["vars"] == ["who", "name"]
     assert [row["name"]["value"] for row in response["results"]["bindings"]] == ["Anna", "Ben"]
@@ -100,9 +96,7 @@ def test_sparqlwrapper_select_returns_the_rows_with_each_request_method(
 
 
 @pytest.mark.parametrize(("method", "how"), REQUEST_METHODS)
-def test_sparqlwrapper_ask_returns_a_boolean_with_each_request_method(
-    endpoint: str, method: str, how: str
-) -> None:
+def test_sparqlwrapper_ask_returns_a_boolean_with_each_request_method(endpoint: str, method: str, how: str) -> None:
     client = wrapper(endpoint, "ASK { ?s <http://example.org/age> 42 }", method=method, how=how)
     assert client.query().convert()["boolean"] is True
 
@@ -134,9 +128,7 @@ def test_sparqlwrapper_parses_select_results_in_xml(endpoint: str) -> None:
         (TSV, b'?who\t?name\n<http://example.org/anna>\t"Anna"@en\n<http://example.org/ben>\t"Ben"\n'),
     ],
 )
-def test_sparqlwrapper_receives_select_results_as_csv_and_tsv(
-    endpoint: str, wanted: str, expected: bytes
-) -> None:
+def test_sparqlwrapper_receives_select_results_as_csv_and_tsv(endpoint: str, wanted: str, expected: bytes) -> None:
     client = wrapper(endpoint, NAMES_QUERY)
     client.setReturnFormat(wanted)
     assert client.query().convert() == expected
@@ -221,9 +213,7 @@ def test_rdflib_init_bindings_restrict_the_query_results(store: SPARQLUpdateStor
 def test_rdflib_update_on_a_named_graph_changes_only_that_graph(store: SPARQLUpdateStore) -> None:
     """An update of a bound graph touches that graph only."""
     graph = Graph(store, identifier=EX.other)
-    graph.update(
-        "DELETE { ?s ex:name ?n } INSERT { ?s ex:named ?n } WHERE { ?s ex:name ?n }", initNs={"ex": EX}
-    )
+    graph.update("DELETE { ?s ex:name ?n } INSERT { ?s ex:named ?n } WHERE { ?s ex:name ?n }", initNs={"ex": EX})
     assert set(graph.predicates()) == {RDF.type, EX.named}
     assert store.query("ASK { ?s ex:name 'Ben' }", initNs={"ex": EX}).askAnswer is True
 
@@ -238,9 +228,7 @@ def test_rdflib_lists_adds_and_drops_graphs(store: SPARQLUpdateStore) -> None:
 
 
 def test_rdflib_transaction_is_sent_only_on_commit(broker: RunningBroker) -> None:
-    store = SPARQLUpdateStore(
-        f"{broker.http}/query", f"{broker.http}/update", autocommit=False, dirty_reads=True
-    )
+    store = SPARQLUpdateStore(f"{broker.http}/query", f"{broker.http}/update", autocommit=False, dirty_reads=True)
     graph = Graph(store, identifier=EX.mine)
     committed = Graph(SPARQLStore(f"{broker.http}/query", returnFormat="json"), identifier=EX.mine)
     graph.add((EX.a, EX.b, EX.c))
@@ -324,8 +312,7 @@ def test_curl_gets_large_results_compressed(broker: RunningBroker) -> None:
     plain, unpacked = curl(*arguments), curl(*arguments, "--compressed")
     assert plain == unpacked
     sizes = [
-        int(curl(*arguments, *more, "-o", "/dev/null", "-w", "%{size_download}"))
-        for more in ([], ["--compressed"])
+        int(curl(*arguments, *more, "-o", "/dev/null", "-w", "%{size_download}")) for more in ([], ["--compressed"])
     ]
     assert len(json.loads(plain)["results"]["bindings"]) == 1000
     assert sizes[1] < sizes[0] / 4
@@ -418,9 +405,7 @@ def test_sseclient_receives_notifications(broker: RunningBroker) -> None:
         timeout=30,
     ) as response:
         assert response.headers["content-type"].partition(";")[0] == "text/event-stream"
-        assert (
-            "no-cache" in response.headers["cache-control"] or "no-store" in response.headers["cache-control"]
-        )
+        assert "no-cache" in response.headers["cache-control"] or "no-store" in response.headers["cache-control"]
         events = SSEClient(response.iter_bytes()).events()  # type: ignore[arg-type]  # any iterable of bytes will do
         assert json.loads(next(events).data)["notification"]["sequence"] == 0
         for n in (1, 2, 3):
@@ -431,9 +416,7 @@ def test_sseclient_receives_notifications(broker: RunningBroker) -> None:
             notification = json.loads(next(events).data)["notification"]
             adding.join()
             assert notification["sequence"] == n
-            assert [row["n"]["value"] for row in notification["addedResults"]["results"]["bindings"]] == [
-                str(n)
-            ]
+            assert [row["n"]["value"] for row in notification["addedResults"]["results"]["bindings"]] == [str(n)]
 
 
 # JavaScript.
@@ -499,17 +482,13 @@ def test_comunica_query_over_two_brokers_returns_their_joined_rows(
     """A query over two brokers joins rows of the one with rows of the other."""
     insert(fresh_broker, "<http://example.org/ben> <http://example.org/city> 'Brno'")
     sources = [{"type": "sparql", "value": f"{server.http}/sparql"} for server in (broker, fresh_broker)]
-    sparql = (
-        "PREFIX ex: <http://example.org/> SELECT ?name ?city WHERE { ?who ex:name ?name ; ex:city ?city }"
-    )
+    sparql = "PREFIX ex: <http://example.org/> SELECT ?name ?city WHERE { ?who ex:name ?name ; ex:city ?city }"
     rows = comunica.do("select", sparql=sparql, sources=sources)
     assert [term_values([row["name"], row["city"]]) for row in rows] == [["Ben", "Brno"]]
 
 
 def test_comunica_ask_returns_a_boolean(comunica: DriverProcess, source: Any) -> None:
-    truths = [
-        comunica.do("ask", sparql=f"ASK {{ ?s <{EX.age}> {age} }}", sources=[source]) for age in (42, 43)
-    ]
+    truths = [comunica.do("ask", sparql=f"ASK {{ ?s <{EX.age}> {age} }}", sources=[source]) for age in (42, 43)]
     assert truths == [True, False]
 
 
@@ -555,7 +534,5 @@ def test_jena_fetches_and_replaces_the_whole_dataset(broker: RunningBroker) -> N
     """The data has blank nodes that two graphs share."""
     (jena,) = from_maven("fuseki", FUSEKI)
     command = [program("java"), "-cp", str(jena), str(HERE / "java" / "Datasets.java"), f"{broker.http}/"]
-    result = subprocess.run(
-        command, env=environment(), capture_output=True, text=True, timeout=120, check=False
-    )
+    result = subprocess.run(command, env=environment(), capture_output=True, text=True, timeout=120, check=False)
     assert result.stdout.split("\n") == ["put true", "loaded true", ""], result.stderr

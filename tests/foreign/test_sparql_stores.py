@@ -31,9 +31,7 @@ def virtuoso_store(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Running
 
 
 @pytest.fixture(scope="module", params=[False, True], ids=["default", "with labels"])
-def fuseki_store(
-    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[RunningStore]:
+def fuseki_store(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningStore]:
     store = fuseki(tmp_path_factory.mktemp("fuseki"), keeps_labels=request.param)
     store.keeps_labels = request.param  # type: ignore[attr-defined]
     yield store
@@ -53,9 +51,7 @@ def check_subscriptions_and_graph_writes(store: RunningStore, **settings: str) -
         ).subscriber_messages
         assert not first.delta.added
         assert not named.delta.added
-        ((_, notification),) = core.execute_request(
-            Update("INSERT DATA { <urn:a> <urn:p> 1 }")
-        ).subscriber_messages
+        ((_, notification),) = core.execute_request(Update("INSERT DATA { <urn:a> <urn:p> 1 }")).subscriber_messages
         assert [row[0].value for row in notification.delta.added] == ["1"]
         change = "DELETE { <urn:a> <urn:p> ?o } INSERT { <urn:a> <urn:p> 2 } WHERE { <urn:a> <urn:p> ?o }"
         ((_, notification),) = core.execute_request(Update(change)).subscriber_messages
@@ -65,9 +61,7 @@ def check_subscriptions_and_graph_writes(store: RunningStore, **settings: str) -
         outcome = core.execute_request(GraphStoreWrite(GraphStoreOperation.REPLACE, "urn:g", triples))
         # The row comes twice if the default graph is the union of all graphs.
         assert {
-            row[0].value
-            for _, notification in outcome.subscriber_messages
-            for row in notification.delta.added
+            row[0].value for _, notification in outcome.subscriber_messages for row in notification.delta.added
         } == {"3"}
         assert endpoint.has_graph("urn:g") is True
         core.execute_request(GraphStoreWrite(GraphStoreOperation.DROP, "urn:g"))
@@ -147,9 +141,7 @@ def test_fuseki_query_that_times_out_after_sending_status_200_raises_endpoint_er
 
 
 @pytest.mark.parametrize("start", [rdf4j, blazegraph])
-def test_subscriptions_and_graph_writes_succeed_on_rdf4j_and_blazegraph_by_default(
-    start, tmp_path: Path
-) -> None:
+def test_subscriptions_and_graph_writes_succeed_on_rdf4j_and_blazegraph_by_default(start, tmp_path: Path) -> None:
     store = start(tmp_path)
     try:
         check_subscriptions_and_graph_writes(store)

@@ -64,9 +64,7 @@ def ztreamy(command: tuple[list[str], dict[str, str]]) -> Iterator[DriverProcess
 
 
 @contextmanager
-def run_broker(
-    *settings: str, data: Path | None = None, port: int = 0
-) -> Iterator[tuple[RunningBroker, str]]:
+def run_broker(*settings: str, data: Path | None = None, port: int = 0) -> Iterator[tuple[RunningBroker, str]]:
     """Run a broker, and yield it with the URL of its stream."""
     arguments = [each for setting in settings for each in ("--set", setting)]
     arguments += ["--stream-port", str(port)] + (["--data", str(data)] if data is not None else [])
@@ -96,9 +94,7 @@ def next_event_ids(ztreamy: DriverProcess, name: str, count: int) -> list[str]:
 @pytest.mark.parametrize("kind", ["async", "client"])
 @pytest.mark.parametrize("plain", [False, True])
 @pytest.mark.parametrize("path", ["stream", "compressed", "priority"])
-def test_ztreamy_consumers_get_every_event_in_order(
-    ztreamy: DriverProcess, path: str, plain: bool, kind: str
-) -> None:
+def test_ztreamy_consumers_get_every_event_in_order(ztreamy: DriverProcess, path: str, plain: bool, kind: str) -> None:
     window = [f"streams.events.{name}=0.1" for name in ("window_s", "window_most_s")]
     with run_broker(*window, "stream.silence_s=0.4") as (broker, url), StreamPublisher(url) as publisher:
         ztreamy.do("follow", name="one", url=f"{url}/{path}", kind=kind, disable_compression=plain)
@@ -159,10 +155,7 @@ def test_events_of_each_ztreamy_publisher_arrive_once_and_unchanged(ztreamy: Dri
     with run_broker() as (_, url), StreamConsumer(url, last_seen="none") as consumer:
         more = {"more": {"X-Foo": "ñ:1"}}
         assert (
-            ztreamy.do(
-                "publish", url=url, items=[make_driver_event(1, type="T", **more), make_driver_event(2)]
-            )
-            == 200
+            ztreamy.do("publish", url=url, items=[make_driver_event(1, type="T", **more), make_driver_event(2)]) == 200
         )
         assert ztreamy.do("publish_now", url=url, items=[make_driver_event(3)]) is True
         ztreamy.do("publish_on", name="on", url=url, items=[make_driver_event(4), make_driver_event(5)])
@@ -184,9 +177,7 @@ def test_ztreamy_clients_resume_after_a_broker_restart(ztreamy: DriverProcess, t
     keep = ["streams.events.keep=true"]
     with run_broker(*keep, data=tmp_path, port=port) as (broker, url), StreamPublisher(url) as publisher:
         for name, path in {"plain": "stream", "deflate": "compressed"}.items():
-            ztreamy.do(
-                "follow", name=name, url=f"{url}/{path}", kind="async", disable_compression=name == "plain"
-            )
+            ztreamy.do("follow", name=name, url=f"{url}/{path}", kind="async", disable_compression=name == "plain")
         await_consumers(broker, 2)
         ztreamy.do("publish_on", name="on", url=url, items=[make_driver_event(0)])
         publisher.publish(make_event(1), make_event(2))

@@ -59,7 +59,7 @@ class Driver:
     def __init__(self):
         self.running = {}
 
-    def follow(self, respond, name, url, kind, **settings):  # noqa: ARG002
+    def follow(self, respond, name, url, kind, **settings):
         make = {"async": AsyncStreamingClient, "client": Client}[kind]
         settings["event_callback"] = lambda event: emit(of=name, event="item", value=describe_event(event))
         settings["error_callback"] = lambda message, http_error=None: emit(
@@ -69,13 +69,13 @@ class Driver:
         client.start(False)
         self.running[name] = client
 
-    def relay(self, respond, name, url, port):  # noqa: ARG002
+    def relay(self, respond, name, url, port):
         server = StreamServer(port)
         server.add_stream(RelayStream("/relay", [str(url)]))
         server.start(False)
         self.running[name] = server
 
-    def stop(self, respond, name):  # noqa: ARG002
+    def stop(self, respond, name):
         self.running.pop(name).stop()
 
     def poll(self, respond, url, last_seen=None):
@@ -96,10 +96,10 @@ class Driver:
         publisher.publish_events(events, lambda response: respond(value=response.code))
         return DEFERRED
 
-    def publish_now(self, respond, url, items):  # noqa: ARG002
+    def publish_now(self, respond, url, items):
         return SynchronousEventPublisher(str(url)).publish_events([build_event(item) for item in items])
 
-    def publish_on(self, respond, name, url, items):  # noqa: ARG002
+    def publish_on(self, respond, name, url, items):
         if name not in self.running:
             self.running[name] = ContinuousEventPublisher(str(url), buffering_time=0.1)
             self.running[name].start()

@@ -82,9 +82,7 @@ def fetch_token(client: httpx.Client) -> str:
     registration = {"register": {"client_identity": "fuzzer", "grant_types": ["client_credentials"]}}
     credentials = client.post("/oauth/register", json=registration).json()["credentials"]
     basic = (credentials["client_id"], credentials["client_secret"])
-    return client.post("/oauth/token", data={"grant_type": "client_credentials"}, auth=basic).json()[
-        "access_token"
-    ]
+    return client.post("/oauth/token", data={"grant_type": "client_credentials"}, auth=basic).json()["access_token"]
 
 
 @pytest.fixture(scope="module")
@@ -99,9 +97,7 @@ def description(access, client) -> dict[str, Any]:
     return response.json()
 
 
-def test_responses_to_generated_requests_conform_to_the_openapi_description(
-    access, client, description, fuzz_s
-):
+def test_responses_to_generated_requests_conform_to_the_openapi_description(access, client, description, fuzz_s):
     schema = schemathesis.openapi.from_dict(description)
     schema.config.update(base_url=str(client.base_url))
     strategies = [
@@ -129,23 +125,17 @@ def test_responses_to_generated_requests_conform_to_the_openapi_description(
     assert client.get("/openapi.json").status_code == (401 if access == "secure" else 200)
 
 
-@pytest.mark.parametrize(
-    "path", ["/query", "/update", "/sparql", "/rdf-graph-store?default", "/oauth/register"]
-)
+@pytest.mark.parametrize("path", ["/query", "/update", "/sparql", "/rdf-graph-store?default", "/oauth/register"])
 def test_arbitrary_headers_and_bodies_cause_no_server_error(client, path, fuzz_s):
     token = st.text(st.characters(min_codepoint=32, max_codepoint=126), max_size=30).map(str.strip)
     headers = st.fixed_dictionaries(
         {},
         optional={
-            "Content-Type": st.one_of(
-                st.sampled_from(["application/sparql-query", *TEXT_MEDIA_TYPES]), token
-            ),
+            "Content-Type": st.one_of(st.sampled_from(["application/sparql-query", *TEXT_MEDIA_TYPES]), token),
             "Content-Encoding": st.one_of(st.sampled_from(["gzip", "deflate", "identity", "br"]), token),
             "Accept": st.one_of(st.sampled_from(["*/*;q=0", "text/csv", "text/turtle;q=x"]), token),
             "Accept-Encoding": st.one_of(st.sampled_from(["gzip;q=0.0", "*"]), token),
-            "Authorization": st.one_of(
-                st.sampled_from(["Bearer", "Bearer x", "bearer a.b.c", "Basic eDp5"]), token
-            ),
+            "Authorization": st.one_of(st.sampled_from(["Bearer", "Bearer x", "bearer a.b.c", "Basic eDp5"]), token),
             "Priority": token,
             "Prefer": token,
             "Last-Event-ID": token,

@@ -45,17 +45,15 @@ leaves = st.one_of(
 )
 values = st.recursive(
     leaves,
-    lambda inner: st.one_of(
-        st.lists(inner, max_size=3), st.dictionaries(st.text(max_size=3), inner, max_size=3)
-    ),
+    lambda inner: st.one_of(st.lists(inner, max_size=3), st.dictionaries(st.text(max_size=3), inner, max_size=3)),
 )
 names = st.one_of(
     st.sampled_from([*EVENT_FIELD_BY_HEADER_NAME, "Body", "body", "X-Foo", "X: a\r\nY"]), st.text(max_size=3)
 )
 objects = st.one_of(
-    st.fixed_dictionaries(
-        {"Event-Id": leaves, "Source-Id": leaves, "Syntax": leaves, "Body": values}
-    ).flatmap(lambda fields: st.dictionaries(names, values, max_size=3).map(lambda more: fields | more)),
+    st.fixed_dictionaries({"Event-Id": leaves, "Source-Id": leaves, "Syntax": leaves, "Body": values}).flatmap(
+        lambda fields: st.dictionaries(names, values, max_size=3).map(lambda more: fields | more)
+    ),
     items().map(encode_event_as_json).map(json.loads),
     st.dictionaries(names, values, max_size=5),
     values,

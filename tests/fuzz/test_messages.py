@@ -56,9 +56,7 @@ subscribes = st.fixed_dictionaries(
 )
 messages = st.one_of(
     st.builds(lambda body, more: more | {"subscribe": body}, subscribes, st.dictionaries(names, leaves)),
-    st.builds(
-        lambda body: {"unsubscribe": body}, st.one_of(values, st.fixed_dictionaries({"spuid": leaves}))
-    ),
+    st.builds(lambda body: {"unsubscribe": body}, st.one_of(values, st.fixed_dictionaries({"spuid": leaves}))),
     st.dictionaries(names, values, max_size=3),
     values,
 ).map(json.dumps)
@@ -77,17 +75,11 @@ def build_frame(first: int, masked: bool, length: int, payload: bytes) -> bytes:
     return head + (bytes(4) if masked else b"") + payload
 
 
-payloads = st.one_of(
-    st.binary(max_size=200), messages.map(lambda text: text.encode("utf-8", "surrogatepass"))
-)
-first_bytes = st.one_of(
-    st.sampled_from([0x81, 0x01, 0x80, 0x00, 0x82, 0x88, 0x89, 0x8A, 0xC1]), st.integers(0, 255)
-)
+payloads = st.one_of(st.binary(max_size=200), messages.map(lambda text: text.encode("utf-8", "surrogatepass")))
+first_bytes = st.one_of(st.sampled_from([0x81, 0x01, 0x80, 0x00, 0x82, 0x88, 0x89, 0x8A, 0xC1]), st.integers(0, 255))
 frames = st.lists(
     st.one_of(
-        st.builds(
-            lambda first, payload: build_frame(first, True, len(payload), payload), first_bytes, payloads
-        ),
+        st.builds(lambda first, payload: build_frame(first, True, len(payload), payload), first_bytes, payloads),
         st.builds(build_frame, first_bytes, st.booleans(), st.integers(0, 2**64 - 1), payloads),
     ),
     max_size=5,

@@ -72,10 +72,7 @@ def _build_query_cases(kind: str, iri: str) -> list[Case]:
 def _build_update_cases(kind: str, iri: str) -> list[Case]:
     update = ("update", "DELETE WHERE { ?s ?p ?o }")
     names = ("using-graph-uri", "using-named-graph-uri")
-    return [
-        Case(f"{name} {kind}", form("/update", update, (name, iri)), 400, NOT_AN_IRI_MESSAGE)
-        for name in names
-    ]
+    return [Case(f"{name} {kind}", form("/update", update, (name, iri)), 400, NOT_AN_IRI_MESSAGE) for name in names]
 
 
 def _build_graph_store_cases(kind: str) -> list[Case]:
@@ -87,8 +84,7 @@ def _build_graph_store_cases(kind: str) -> list[Case]:
         "POST": post(target, "", TURTLE),
     }
     return [
-        Case(f"{method} of a graph {kind}", request, 400, NOT_AN_IRI_MESSAGE)
-        for method, request in requests.items()
+        Case(f"{method} of a graph {kind}", request, 400, NOT_AN_IRI_MESSAGE) for method, request in requests.items()
     ]
 
 

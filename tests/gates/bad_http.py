@@ -123,13 +123,9 @@ PROTOCOL = [
     Case("query by PUT", post("/query", "ASK {}", QUERY, method="PUT"), 405, "PUT is not allowed"),
     Case("query by DELETE", get("/query?query=ASK", method="DELETE"), 405, "DELETE is not allowed"),
     Case("query by TRACE", get("/query", method="TRACE"), 405, "TRACE is not allowed"),
-    Case(
-        "text/plain", post("/query", "ASK {}", "text/plain"), 415, f"a query is posted as {QUERY} or {FORM}"
-    ),
+    Case("text/plain", post("/query", "ASK {}", "text/plain"), 415, f"a query is posted as {QUERY} or {FORM}"),
     Case("no media type", post("/query", "ASK {}", None), 415, "not as nothing"),
-    Case(
-        "no media type to update", post("/update", "DROP ALL", None), 415, f"an update is posted as {UPDATE}"
-    ),
+    Case("no media type to update", post("/update", "DROP ALL", None), 415, f"an update is posted as {UPDATE}"),
     Case(
         "two media types",
         post("/query", "ASK {}", QUERY, f"Content-Type: {UPDATE}"),
@@ -195,9 +191,7 @@ PROTOCOL = [
     Case("bad escapes", get("/query?query=%zz%1"), 400, PARSING),
     Case("too many parameters", get("/query?" + "&".join("x" * 1001)), 400, "more than 1000 parameters"),
     Case("body too large", post("/update", "#" * (BODY_BYTES + 1), UPDATE), 413, "limits.body_bytes"),
-    Case(
-        "form too large", post("/query", "query=" + "+" * BODY_BYTES, FORM), 413, f"over {BODY_BYTES} bytes"
-    ),
+    Case("form too large", post("/query", "query=" + "+" * BODY_BYTES, FORM), 413, f"over {BODY_BYTES} bytes"),
     Case(
         "document too large",
         post(f"{STORE}?default", "#" * (BODY_BYTES + 1), TURTLE),

@@ -112,13 +112,9 @@ CASES = [
     build_query_case("unclosed", "SELECT * { ?s ?p ?o", "line 1, column"),
     build_query_case("unknown prefix", "SELECT * { ?s nope:p ?o }", "nope: is not declared"),
     build_query_case("nul", "ASK {}\0", "Parsing failed"),
-    build_query_case(
-        "an update", "INSERT DATA { <s> <p> 1 }", "this is an update, where a query is expected"
-    ),
+    build_query_case("an update", "INSERT DATA { <s> <p> 1 }", "this is an update, where a query is expected"),
     build_query_case("SERVICE", "ASK { SERVICE <http://ex/> {} }", "sparql.service_hosts", "unsupported"),
     build_query_case("too complex", "ASK { FILTER(" + "(" * 1000, "limits.nesting", "too_complex"),
     build_query_case("too long", "ASK {}" + " " * 20_000, "limits.query_chars", "too_large"),
-    build_query_case(
-        "unknown function", "SELECT (<http://ex/f>(1) AS ?x) {}", "the query failed", "query_failed"
-    ),
+    build_query_case("unknown function", "SELECT (<http://ex/f>(1) AS ?x) {}", "the query failed", "query_failed"),
 ]

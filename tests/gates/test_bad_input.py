@@ -17,9 +17,7 @@ INSERT_MARKER = "INSERT DATA { <http://ex/kept> <http://ex/p> 1 }"
 @pytest.fixture(scope="module")
 def low_limit_broker(broker_with):
     """A broker with low limits, whose log must contain no error after the tests."""
-    running = broker_with(
-        f"limits.body_bytes={bad_http.BODY_BYTES}", f"limits.query_chars={bad_http.QUERY_CHARS}"
-    )
+    running = broker_with(f"limits.body_bytes={bad_http.BODY_BYTES}", f"limits.query_chars={bad_http.QUERY_CHARS}")
     pid = running.process.pid
     yield running
     assert running.process.pid == pid
@@ -43,9 +41,7 @@ def listener(low_limit_broker, observer):
 
 
 @pytest.mark.parametrize("case", [*bad_http.CASES, *bad_graphs.CASES], ids=lambda case: case.name)
-def test_invalid_http_request_gets_a_json_error_naming_the_cause_and_changes_no_data(
-    low_limit_broker, observer, case
-):
+def test_invalid_http_request_gets_a_json_error_naming_the_cause_and_changes_no_data(low_limit_broker, observer, case):
     status, headers, body = exchange(low_limit_broker.http, case.request)
 
     error = json.loads(body)
@@ -58,9 +54,7 @@ def test_invalid_http_request_gets_a_json_error_naming_the_cause_and_changes_no_
 
 
 @pytest.mark.parametrize("case", bad_messages.CASES, ids=lambda case: case.name)
-def test_invalid_websocket_message_gets_an_error_naming_the_cause_and_the_socket_stays_open(
-    observer, listener, case
-):
+def test_invalid_websocket_message_gets_an_error_naming_the_cause_and_the_socket_stays_open(observer, listener, case):
     listener.say(case.message)
 
     error = listener.hear()

@@ -11,9 +11,7 @@ from support.examples import examples
 from support.raw import RawHttpConnection
 from support.subscriber import Subscriber
 
-FUZZ_SETTINGS = settings(
-    max_examples=examples(150), deadline=None, suppress_health_check=[HealthCheck.too_slow]
-)
+FUZZ_SETTINGS = settings(max_examples=examples(150), deadline=None, suppress_health_check=[HealthCheck.too_slow])
 WORDS = [
     "SELECT",
     "ASK",
@@ -51,17 +49,13 @@ WORDS += [
 ]
 words = st.lists(st.sampled_from(WORDS), max_size=15).map(" ".join)
 texts = st.one_of(st.text(), words)
-names = st.sampled_from(
-    ["subscribe", "unsubscribe", "sparql", "alias", "spuid", "default-graph-uri", "authorization"]
-)
+names = st.sampled_from(["subscribe", "unsubscribe", "sparql", "alias", "spuid", "default-graph-uri", "authorization"])
 values = st.recursive(
     st.one_of(st.none(), st.booleans(), st.integers(), st.floats(), texts, st.text(st.characters())),
     lambda inner: st.one_of(st.lists(inner, max_size=3), st.dictionaries(names, inner, max_size=4)),
     max_leaves=10,
 )
-messages = st.one_of(
-    texts, values.map(json.dumps), st.dictionaries(names, values, max_size=3).map(json.dumps)
-)
+messages = st.one_of(texts, values.map(json.dumps), st.dictionaries(names, values, max_size=3).map(json.dumps))
 
 
 @pytest.fixture(scope="module")

@@ -22,9 +22,7 @@ def test_bearer_scheme_in_any_case_gives_a_token_and_other_schemes_give_none(hea
     assert parse_bearer_token(header) == token
 
 
-@pytest.mark.parametrize(
-    "header", ["Bearer", "Bearer ", "Bearer a b", "Bearer a, Bearer b", "Bearer =", "Bearer ä"]
-)
+@pytest.mark.parametrize("header", ["Bearer", "Bearer ", "Bearer a b", "Bearer a, Bearer b", "Bearer =", "Bearer ä"])
 def test_malformed_bearer_token_raises_invalid_request(header):
     with pytest.raises(Unauthorized) as refused:
         parse_bearer_token(header)

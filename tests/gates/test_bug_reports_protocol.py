@@ -47,9 +47,7 @@ def test_media_type_with_a_charset_is_accepted(sparql, path, media_type, body):
 
 
 # RDFLib/rdflib#919
-@pytest.mark.parametrize(
-    ("path", "body"), [("/update", "DROP ALL"), ("/query", "ASK {}"), ("/sparql", "DROP ALL")]
-)
+@pytest.mark.parametrize(("path", "body"), [("/update", "DROP ALL"), ("/query", "ASK {}"), ("/sparql", "DROP ALL")])
 def test_body_without_a_media_type_gets_415_and_is_not_executed(broker, sparql, path, body):
     sparql.update("INSERT DATA { <s> <p> 1 }")
     status, _, response_body = exchange(
@@ -195,9 +193,7 @@ def test_concurrent_updates_on_disk_are_all_applied_and_survive_a_restart(tmp_pa
 # oxigraph/oxigraph#1874, #1336; arangodb/arangodb#1741
 def test_expensive_query_does_not_block_other_clients(broker, sparql):
     digits = "0 1 2 3 4 5 6 7 8 9"
-    count = (
-        f"SELECT (COUNT(*) AS ?n) {{ {' '.join(f'VALUES ?{name} {{ {digits} }}' for name in 'abcdefgh')} }}"
-    )
+    count = f"SELECT (COUNT(*) AS ?n) {{ {' '.join(f'VALUES ?{name} {{ {digits} }}' for name in 'abcdefgh')} }}"
     with RawHttpConnection(broker.http) as raw:
         raw.send(
             f"POST /query HTTP/1.1\r\nHost: x\r\nContent-Type: {QUERY}\r\nContent-Length: {len(count)}\r\n\r\n{count}"

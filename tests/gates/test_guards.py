@@ -52,9 +52,7 @@ SENDERS = {
     "query": lambda sparql, text: sparql.query(f"ASK {{ {text} }}"),
     "select": lambda sparql, text: sparql.query(f"SELECT * WHERE {{ {text} }}"),
     "construct": lambda sparql, text: sparql.query(f"CONSTRUCT {{ <s> <p> 1 }} WHERE {{ {text} }}"),
-    "update": lambda sparql, text: sparql.try_update_on_event_loop(
-        f"INSERT {{ <s> <p> 1 }} WHERE {{ {text} }}"
-    ),
+    "update": lambda sparql, text: sparql.try_update_on_event_loop(f"INSERT {{ <s> <p> 1 }} WHERE {{ {text} }}"),
     "second operation": lambda sparql, text: sparql.try_update_on_event_loop(
         f"INSERT DATA {{ <s> <p> 1 }}; DELETE {{ ?s ?p ?o }} WHERE {{ {text} }}"
     ),
@@ -103,9 +101,7 @@ def test_too_deep_or_too_long_graph_pattern_is_rejected_with_the_name_of_the_lim
 @pytest.mark.parametrize("name", ["braces", "ands", "a star"])
 def test_too_complex_subscription_query_is_rejected_and_the_websocket_stays_open(broker, name):
     with Subscriber(broker.ws) as client:
-        received = client.exchange(
-            {"subscribe": {"sparql": f"SELECT * {{ {PATTERNS[name]} }}", "alias": "a"}}
-        )
+        received = client.exchange({"subscribe": {"sparql": f"SELECT * {{ {PATTERNS[name]} }}", "alias": "a"}})
 
         assert (received["error"], received["alias"]) == ("too_complex", "a")
         assert received["status_code"] == 400
@@ -113,9 +109,7 @@ def test_too_complex_subscription_query_is_rejected_and_the_websocket_stays_open
         assert client.subscribe("ASK {}")["sequence"] == 0
 
 
-@pytest.mark.parametrize(
-    "form", ["INSERT DATA {{ {} }}", "INSERT {{ {} }} WHERE {{}}", "DELETE WHERE {{ {} }}"]
-)
+@pytest.mark.parametrize("form", ["INSERT DATA {{ {} }}", "INSERT {{ {} }} WHERE {{}}", "DELETE WHERE {{ {} }}"])
 @pytest.mark.parametrize("name", DATA)
 def test_deeply_nested_data_and_templates_are_rejected(sparql, name, form):
     response = sparql.try_update_on_event_loop(form.format(DATA[name]))

@@ -41,9 +41,7 @@ async def test_wait_until_unauthorized_returns_when_the_token_expires(monkeypatc
 
 
 async def test_wait_until_unauthorized_never_returns_if_security_is_disabled():
-    waiting = asyncio.create_task(
-        wait_until_unauthorized(AllowAllAuthority(), UNRESTRICTED_ACCESS, Scope.ADMIN)
-    )
+    waiting = asyncio.create_task(wait_until_unauthorized(AllowAllAuthority(), UNRESTRICTED_ACCESS, Scope.ADMIN))
     await advance_loop_clock(10_000)
     assert not waiting.done()
     waiting.cancel()

@@ -56,9 +56,7 @@ def test_entry_that_is_not_an_origin_is_refused(entry):
         create_policy(entry)
 
 
-@pytest.fixture(
-    scope="module", params=["stream.workers=0", pytest.param("stream.workers=1", marks=pytest.mark.slow)]
-)
+@pytest.fixture(scope="module", params=["stream.workers=0", pytest.param("stream.workers=1", marks=pytest.mark.slow)])
 def restricted(request):
     broker = RunningBroker.start(
         "--allow-origin", LISTED, "--set", request.param, "--set", "http.trusted_proxies=127.0.0.1"

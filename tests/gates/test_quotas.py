@@ -133,9 +133,7 @@ def test_client_over_its_byte_rate_is_rejected_until_the_retry_after_time_has_pa
 
 
 @pytest.mark.parametrize(("resource", "limit"), [("queries", 2), ("subscriptions", 3), ("sockets", 1)])
-def test_client_at_its_query_subscription_or_socket_limit_is_rejected_until_it_releases_one(
-    clock, resource, limit
-):
+def test_client_at_its_query_subscription_or_socket_limit_is_rejected_until_it_releases_one(clock, resource, limit):
     quotas = Quotas(CLIENT_LIMITS_ONLY, clock)
     for _ in range(limit):
         quotas.acquire_resource(resource, "a", ADDRESS)
@@ -215,9 +213,7 @@ def test_idle_quota_records_are_evicted_but_those_of_clients_with_open_queries_a
 
     assert quotas._client_accounts is not None
     assert quotas._ip_address_accounts is not None
-    assert (
-        len(quotas._client_accounts._idle_accounts) == len(quotas._ip_address_accounts._idle_accounts) == 10
-    )
+    assert len(quotas._client_accounts._idle_accounts) == len(quotas._ip_address_accounts._idle_accounts) == 10
     assert set(quotas._client_accounts._accounts_with_open_resources) == {"holder"}
     assert "address_queries" in str(expect_rejection(quotas.acquire_resource, "queries", "x", ADDRESS))
     quotas.release_resource("queries", "holder", ADDRESS)

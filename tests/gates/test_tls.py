@@ -40,7 +40,10 @@ def make_tls_config(authority):
 
 
 def get_serial_number(url, authority, name="localhost"):
-    """Return the serial number of the certificate that a new connection gets. If `name` is an IP address, no SNI is sent."""
+    """Return the serial number of the certificate that a new connection gets.
+
+    If `name` is an IP address, no SNI is sent.
+    """
     address = urlsplit(url)
     with (
         socket.create_connection((address.hostname, address.port), 10) as plain,
@@ -96,9 +99,7 @@ def test_plain_and_tls_ports_serve_the_same_broker(broker, authority):
 
 def test_graph_store_and_sse_requests_succeed_over_https(broker, authority):
     with httpx.Client(verify=authority.context(), base_url=broker.https, timeout=30) as http:
-        created = http.post(
-            "/rdf-graph-store", content="<a> <b> <c> .", headers={"Content-Type": "text/turtle"}
-        )
+        created = http.post("/rdf-graph-store", content="<a> <b> <c> .", headers={"Content-Type": "text/turtle"})
         assert created.headers["location"].startswith(f"{broker.https}/rdf-graph-store/")
         assert http.get(created.headers["location"]).status_code == 200
         with http.stream(
@@ -142,9 +143,7 @@ def test_sighup_reloads_the_certificate_without_affecting_open_connections(broke
         broker.process.send_signal(signal.SIGHUP)
         _wait_for_log(broker, "reloaded the certificate")
         for url in (broker.https, broker.wss):
-            assert {get_serial_number(url, authority), get_serial_number(url, authority, "127.0.0.1")} == {
-                new_serial
-            }
+            assert {get_serial_number(url, authority), get_serial_number(url, authority, "127.0.0.1")} == {new_serial}
         assert new_serial != old_serial
         assert http.post("/update", data={"update": "INSERT DATA { <a> <p> 1 }"}).status_code == 200
         assert client.notification()["sequence"] == 1

@@ -43,7 +43,6 @@ async def test_registering_a_chat_user_twice_notifies_subscribers_only_once(chat
             names = [[row["userName"].value for row in added_rows.get(timeout=30)] for _ in range(2)]
         assert names == [["Ann"], ["Bob"]]
         notified_rows = [
-            json.loads(await socket.recv())["notification"]["addedResults"]["results"]["bindings"]
-            for _ in range(2)
+            json.loads(await socket.recv())["notification"]["addedResults"]["results"]["bindings"] for _ in range(2)
         ]
     assert [[row["userName"]["value"] for row in rows] for rows in notified_rows] == names

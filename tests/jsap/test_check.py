@@ -117,10 +117,6 @@ def test_reported_problem_has_no_line_number_by_default():
 def test_graph_pattern_outside_the_dataset_gets_a_warning(tmp_path, graphs, warned):
     """The query would silently have no results."""
     entry = {"sparql": "SELECT * { GRAPH <urn:g> { ?s ?p ?o } }"}
-    (tmp_path / "a.jsap").write_text(
-        json.dumps({"host": "localhost", "graphs": graphs, "queries": {"Q": entry}})
-    )
-    reasons = [
-        problem.message for problem in check(tmp_path / "a.jsap") if problem.path == "queries.Q.sparql"
-    ]
+    (tmp_path / "a.jsap").write_text(json.dumps({"host": "localhost", "graphs": graphs, "queries": {"Q": entry}}))
+    reasons = [problem.message for problem in check(tmp_path / "a.jsap") if problem.path == "queries.Q.sparql"]
     assert reasons == (["GRAPH <urn:g> matches nothing: `graphs` does not list it"] if warned else [])

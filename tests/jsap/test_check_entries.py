@@ -18,8 +18,7 @@ NAMESPACES = {**STANDARD_PREFIXES, "ex": "http://example.org/#"}
 def _problems(sparql, bindings=None, *, is_update=False):
     parsed_entry = read_query_or_update("E", {"sparql": sparql, "forcedBindings": bindings or {}}, "E")
     return [
-        key_phrase(str(problem))
-        for problem in check_query_or_update(parsed_entry, NAMESPACES, is_update=is_update)
+        key_phrase(str(problem)) for problem in check_query_or_update(parsed_entry, NAMESPACES, is_update=is_update)
     ]
 
 
@@ -35,26 +34,23 @@ def _problems(sparql, bindings=None, *, is_update=False):
         ({"type": "literal", "datatype": "xsd:decimal", "value": 1.5}, []),
         (
             {"type": "URI"},
-            [
-                "error: E.forcedBindings.v.type: 'URI' is not a type; expected one of literal, typed-literal, uri, bnode"
-            ],
+            ["error: E.forcedBindings.v.type: 'URI' is not a type; expected one of literal, typed-literal, uri, bnode"],
         ),
         (
             {"type": "literal", "datatype": "xsd:DateTime"},
-            [
-                "warning: E.forcedBindings.v.datatype: XSD has no datatype DateTime; did you mean xsd:dateTime?"
-            ],
+            ["warning: E.forcedBindings.v.datatype: XSD has no datatype DateTime; did you mean xsd:dateTime?"],
         ),
         (
             {"type": "literal", "datatype": "xsd:integr"},
-            [
-                "warning: E.forcedBindings.v.datatype: XSD has no datatype integr; did you mean integer or int?"
-            ],
+            ["warning: E.forcedBindings.v.datatype: XSD has no datatype integr; did you mean integer or int?"],
         ),
         (
             {"type": "literal", "datatype": "xds:integer"},
             [
-                "warning: E.forcedBindings.v.datatype: xds is not a declared prefix; 'xds:integer' is treated as a full IRI"
+                (
+                    "warning: E.forcedBindings.v.datatype: xds is not a declared prefix; 'xds:integer' is treated as "
+                    "a full IRI"
+                )
             ],
         ),
         (
@@ -67,9 +63,7 @@ def _problems(sparql, bindings=None, *, is_update=False):
         ),
         (
             {"type": "uri", "value": "exx:a"},
-            [
-                "warning: E.forcedBindings.v.value: exx is not a declared prefix; 'exx:a' is treated as a full IRI"
-            ],
+            ["warning: E.forcedBindings.v.value: exx is not a declared prefix; 'exx:a' is treated as a full IRI"],
         ),
         (
             {"type": "uri", "value": "a b"},
@@ -170,12 +164,8 @@ def test_offsets_in_edited_text_map_back_to_the_source(text, steps):
     unchanged_offsets = [
         index for index in range(len(text)) if not any(start <= index < end for start, end, _ in edits)
     ]
-    marked = replace_text_spans(
-        text, [(start, end, "#" * len(replacement)) for start, end, replacement in edits]
-    )
+    marked = replace_text_spans(text, [(start, end, "#" * len(replacement)) for start, end, replacement in edits])
     source_offsets = [
-        map_offset_to_unedited_text(edits, offset)
-        for offset, character in enumerate(marked)
-        if character != "#"
+        map_offset_to_unedited_text(edits, offset) for offset, character in enumerate(marked) if character != "#"
     ]
     assert source_offsets == unchanged_offsets

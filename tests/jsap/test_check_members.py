@@ -93,7 +93,5 @@ def test_invalid_namespace_is_replaced_by_a_placeholder():
 
 
 def test_oauth_without_token_url_gets_a_warning():
-    assert _strings(check_oauth({"oauth": {"enable": True}})) == [
-        "warning: oauth: enabled, but no token URL is set"
-    ]
+    assert _strings(check_oauth({"oauth": {"enable": True}})) == ["warning: oauth: enabled, but no token URL is set"]
     assert _strings(check_oauth({"oauth": {"enable": True, "tokenRequest": "https://h/t"}})) == []

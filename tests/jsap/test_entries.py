@@ -77,9 +77,7 @@ def test_profile_namespaces_extend_and_override_builtin_ones():
 
 
 def test_oauth_urls_are_read_from_the_legacy_layout():
-    settings = read_oauth(
-        {"oauth": {"enable": True, "register": "https://h/r", "tokenRequest": "https://h/t"}}
-    )
+    settings = read_oauth({"oauth": {"enable": True, "register": "https://h/r", "tokenRequest": "https://h/t"}})
     assert (settings.enable, settings.register, settings.token, settings.provider) == (
         True,
         "https://h/r",

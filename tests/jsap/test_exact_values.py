@@ -45,9 +45,7 @@ def format_value(value, datatype=None):
         (THIRD, "decimal", Decimal(THIRD)),
     ],
 )
-def test_value_read_from_a_literal_equals_plain_python_value_and_serializes_losslessly(
-    text, datatype, expected
-):
+def test_value_read_from_a_literal_equals_plain_python_value_and_serializes_losslessly(text, datatype, expected):
     original = literal(text, datatype)
     value = to_python_value(original)
     for each in (value, copy.copy(value), copy.deepcopy(value), pickle.loads(pickle.dumps(value))):

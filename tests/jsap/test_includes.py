@@ -117,9 +117,9 @@ def test_include_accepts_relative_path_absolute_path_and_file_uri(tmp_path, writ
 
 def test_include_with_file_uri_not_found_at_root_is_read_beside_the_including_file(write):
     """SEPA's own profiles use file:///queries.jsap for a file in the same folder."""
-    assert load_document_with_includes(
-        write(parent={"include": ["file:///child.jsap"]}, child={"host": "c"})
-    ) == {"host": "c"}
+    assert load_document_with_includes(write(parent={"include": ["file:///child.jsap"]}, child={"host": "c"})) == {
+        "host": "c"
+    }
 
 
 @pytest.mark.parametrize(

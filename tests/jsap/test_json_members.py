@@ -51,9 +51,7 @@ def test_single_string_is_read_as_a_one_element_list():
     assert get_strings({"a": []}, "a") == ()
 
 
-@pytest.mark.parametrize(
-    ("value", "expected"), [(True, True), (False, False), ("true", True), ("False", False)]
-)
+@pytest.mark.parametrize(("value", "expected"), [(True, True), (False, False), ("true", True), ("False", False)])
 def test_boolean_member_may_be_a_string(value, expected):
     """YAML authors often quote booleans, and SEPA's Java client accepts both."""
     assert get_boolean({"a": value}, "a", default=not expected) is expected

@@ -100,9 +100,9 @@ def test_legacy_security_member_becomes_oauth_settings(register):
     assert profile.subscribe_url("Q") == "wss://h:9443/secure/subscribe"
     assert profile.oauth.register == "https://h:8443/oauth/register"
     assert profile.oauth.token == "https://h:8443/oauth/token"
-    assert upgrade_legacy_profile_layout(
-        upgrade_legacy_profile_layout(document)
-    ) == upgrade_legacy_profile_layout(document)
+    assert upgrade_legacy_profile_layout(upgrade_legacy_profile_layout(document)) == upgrade_legacy_profile_layout(
+        document
+    )
 
 
 def test_oauth_member_overrides_legacy_security_member():
@@ -134,9 +134,7 @@ def test_graph_keys_accept_hyphens_or_underscores(graphs):
 
 
 def test_include_and_hash_include_are_merged_into_one_list():
-    assert upgrade_legacy_profile_layout({"include": "a", "#include": ["b", "c"]}) == {
-        "include": ["a", "b", "c"]
-    }
+    assert upgrade_legacy_profile_layout({"include": "a", "#include": ["b", "c"]}) == {"include": ["a", "b", "c"]}
     with pytest.raises(ProfileError, match="include: expected a string or an array"):
         upgrade_legacy_profile_layout({"include": 1})
 

@@ -121,9 +121,7 @@ def test_oxigraph_accepts_every_generated_lexical_form(value):
         ("3.4028235e38", "decimal", "3.4028235e+38", "double"),
     ],
 )
-def test_decimal_exceeding_oxigraph_range_or_precision_becomes_double_or_is_rounded(
-    text, declared, form, datatype
-):
+def test_decimal_exceeding_oxigraph_range_or_precision_becomes_double_or_is_rounded(text, declared, form, datatype):
     """The application's decimal context has no influence."""
     with localcontext(prec=3):
         assert to_lexical_form(Decimal(text), declared and XSD + declared) == (form, XSD + datatype)

@@ -90,9 +90,7 @@ def test_sparql_variables_named_self_or_like_other_parameters_can_be_bound_by_ke
         "sparql": "ASK {?self ?update_id ?query_id, ?values}",
         "forcedBindings": {name: {"type": "uri"} for name in names},
     }
-    query = Profile.of({"queries": {"Q": entry}}).query(
-        "Q", self="a:1", update_id="a:2", query_id="a:3", values="a:4"
-    )
+    query = Profile.of({"queries": {"Q": entry}}).query("Q", self="a:1", update_id="a:2", query_id="a:3", values="a:4")
     assert query.sparql == "ASK {<a:1> <a:2> <a:3>, <a:4>}"
 
 
@@ -239,8 +237,7 @@ def test_added_prefixes_do_not_shift_line_numbers():
 def test_list_value_becomes_a_values_block(chat):
     query = chat.query("SENT", sender=["chat:Ann", "chat:Bob"])
     assert (
-        "VALUES ?sender { <http://wot.arces.unibo.it/chat#Ann> <http://wot.arces.unibo.it/chat#Bob> }"
-        in query.sparql
+        "VALUES ?sender { <http://wot.arces.unibo.it/chat#Ann> <http://wot.arces.unibo.it/chat#Bob> }" in query.sparql
     )
 
 

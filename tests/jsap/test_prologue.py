@@ -47,8 +47,7 @@ def test_query_stays_valid_when_missing_prefixes_are_prepended_to_its_own_prolog
 def test_prefix_declared_in_the_text_overrides_the_profile():
     text = "PREFIX a: <urn:mine:> SELECT (a:x AS ?x) {}"
     assert [
-        row[0].value
-        for row in Store().query(prologue.build_missing_prefix_declarations(text, NAMESPACES) + text)
+        row[0].value for row in Store().query(prologue.build_missing_prefix_declarations(text, NAMESPACES) + text)
     ] == ["urn:mine:x"]
 
 

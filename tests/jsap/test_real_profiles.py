@@ -29,10 +29,7 @@ NO_HOST = "warning: host: missing; operations can't be sent anywhere"
 
 
 def _undeclared_sepa_prefix_errors(*places):
-    return {
-        f"error: {place}, line 1, column {column}: the prefix sepa: is not declared"
-        for place, column in places
-    }
+    return {f"error: {place}, line 1, column {column}: the prefix sepa: is not declared" for place, column in places}
 
 
 def _datatype_case_warnings(*places):
@@ -52,7 +49,8 @@ EXPECTED = {
     "explorer.jsap": {
         NO_HOST,
         *(
-            f"error: updates.___DASHBOARD_UPDATE_LITERAL_BNODE{which}.forcedBindings.subject: SPARQL can't name a blank "
+            f"error: updates.___DASHBOARD_UPDATE_LITERAL_BNODE{which}.forcedBindings.subject: "
+            "SPARQL can't name a blank "
             "node: _:sample would match any term; give the node an IRI, or find it by its properties"
             for which in ("", "_DEFAULT")
         ),
@@ -147,10 +145,7 @@ def test_every_query_and_update_has_an_endpoint_url_if_the_profile_has_a_host(na
 def test_real_chat_profile_gives_update_with_escaped_values_and_its_graphs_and_url():
     chat = Profile.load(JSAP_DATA / "chat.jsap")
     update = chat.update("SEND", text='"Ciao?" \\ ?text', sender="chat:Ann", receiver="chat:Bob")
-    assert (
-        r'schema:text "\"Ciao?\" \\ ?text" ; schema:sender <http://wot.arces.unibo.it/chat#Ann>'
-        in update.sparql
-    )
+    assert r'schema:text "\"Ciao?\" \\ ?text" ; schema:sender <http://wot.arces.unibo.it/chat#Ann>' in update.sparql
     assert update.using_graphs == ("http://wot.arces.unibo.it/chat",)
     assert chat.query("LOG_SENT").default_graphs == ("http://wot.arces.unibo.it/chat/log",)
     assert chat.subscribe_url("SENT") == "ws://localhost:9000/subscribe"

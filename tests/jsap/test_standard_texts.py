@@ -23,8 +23,7 @@ def _read_valid_texts(paths, find_fault):
 
 def _is_assigned(text, name):
     return any(
-        use.name == name and use.role is VariableRole.AS_OR_VALUES_TARGET
-        for use in scan_variables(text).variable_uses
+        use.name == name and use.role is VariableRole.AS_OR_VALUES_TARGET for use in scan_variables(text).variable_uses
     )
 
 

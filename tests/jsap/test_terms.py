@@ -103,9 +103,7 @@ def test_value_gets_the_declared_type_datatype_and_language(declared, value, exp
         (ForcedBinding(language="en"), {"value": "5", "datatype": "xsd:int"}, f'"5"^^<{XSD}int>'),
     ],
 )
-def test_value_given_as_sparql_json_term_overrides_the_type_declared_by_the_binding(
-    declared, value, expected
-):
+def test_value_given_as_sparql_json_term_overrides_the_type_declared_by_the_binding(declared, value, expected):
     assert format_term(value, declared, NAMESPACES) == expected
 
 

@@ -21,25 +21,64 @@ def _roles_of(text, name="v"):
         ("select reduced ?v where { }", [VariableRole.PROJECTED]),
         ("SELECT (COUNT(?v) AS ?n) ?v { }", [VariableRole.ORDINARY_TERM, VariableRole.PROJECTED]),
         ("SELECT (1 AS ?v) { BIND(2 AS ?v) }", [VariableRole.AS_OR_VALUES_TARGET, VariableRole.AS_OR_VALUES_TARGET]),
-        ("SELECT * { } GROUP BY ?v (STR(?v)) HAVING (?v > 1)", [VariableRole.GROUP_OR_ORDER_KEY, VariableRole.ORDINARY_TERM, VariableRole.ORDINARY_TERM]),
-        ("SELECT * { } GROUP BY (1 AS ?v) ORDER BY ?v DESC(?v) ?v LIMIT 1", [
-            VariableRole.AS_OR_VALUES_TARGET, VariableRole.GROUP_OR_ORDER_KEY, VariableRole.ORDINARY_TERM, VariableRole.GROUP_OR_ORDER_KEY]),
+        (
+            "SELECT * { } GROUP BY ?v (STR(?v)) HAVING (?v > 1)",
+            [VariableRole.GROUP_OR_ORDER_KEY, VariableRole.ORDINARY_TERM, VariableRole.ORDINARY_TERM],
+        ),
+        (
+            "SELECT * { } GROUP BY (1 AS ?v) ORDER BY ?v DESC(?v) ?v LIMIT 1",
+            [
+                VariableRole.AS_OR_VALUES_TARGET,
+                VariableRole.GROUP_OR_ORDER_KEY,
+                VariableRole.ORDINARY_TERM,
+                VariableRole.GROUP_OR_ORDER_KEY,
+            ],
+        ),
         ("SELECT * { } ORDER BY EXISTS { ?v ?p ?o } ?v", [VariableRole.ORDINARY_TERM, VariableRole.GROUP_OR_ORDER_KEY]),
         ("SELECT * { FILTER(!BOUND(?v) && bound ( ?v )) }", [VariableRole.BOUND_ARGUMENT, VariableRole.BOUND_ARGUMENT]),
         ("SELECT * { FILTER(STR(?v) = 'BOUND(?v)') } # ?v", [VariableRole.ORDINARY_TERM]),
-        ("SELECT * { VALUES ?v { ?v UNDEF } ?v ?p ?o }", [VariableRole.AS_OR_VALUES_TARGET, VariableRole.IN_VALUES_DATA, VariableRole.ORDINARY_TERM]),
-        ("SELECT * { VALUES (?x ?v) { (?v 1) } } VALUES ?v { }", [VariableRole.AS_OR_VALUES_TARGET, VariableRole.IN_VALUES_DATA, VariableRole.AS_OR_VALUES_TARGET]),
-        ("SELECT * { { SELECT ?v { ?v ?p ?o } GROUP BY ?v } ?v ?p ?o }", [
-            VariableRole.PROJECTED, VariableRole.ORDINARY_TERM, VariableRole.GROUP_OR_ORDER_KEY, VariableRole.ORDINARY_TERM]),
-        ("INSERT { ?v ?p ?o } WHERE { GRAPH ?v { ?vv ?p 'v' } }", [VariableRole.ORDINARY_TERM, VariableRole.ORDINARY_TERM]),
+        (
+            "SELECT * { VALUES ?v { ?v UNDEF } ?v ?p ?o }",
+            [VariableRole.AS_OR_VALUES_TARGET, VariableRole.IN_VALUES_DATA, VariableRole.ORDINARY_TERM],
+        ),
+        (
+            "SELECT * { VALUES (?x ?v) { (?v 1) } } VALUES ?v { }",
+            [VariableRole.AS_OR_VALUES_TARGET, VariableRole.IN_VALUES_DATA, VariableRole.AS_OR_VALUES_TARGET],
+        ),
+        (
+            "SELECT * { { SELECT ?v { ?v ?p ?o } GROUP BY ?v } ?v ?p ?o }",
+            [
+                VariableRole.PROJECTED,
+                VariableRole.ORDINARY_TERM,
+                VariableRole.GROUP_OR_ORDER_KEY,
+                VariableRole.ORDINARY_TERM,
+            ],
+        ),
+        (
+            "INSERT { ?v ?p ?o } WHERE { GRAPH ?v { ?vv ?p 'v' } }",
+            [VariableRole.ORDINARY_TERM, VariableRole.ORDINARY_TERM],
+        ),
         ("DESCRIBE ?v", [VariableRole.ORDINARY_TERM]),
-        ("SELECT * { } ORDER BY ?v LIMIT ?v offset ?v", [VariableRole.GROUP_OR_ORDER_KEY, VariableRole.LIMIT_OR_OFFSET, VariableRole.LIMIT_OR_OFFSET]),
-        ("ASK { FILTER(?v IN (?v, STR(?v), ?v + 1, IF(1, ?v, 2), ?v) && 1 not in (?v)) }", [
-            VariableRole.ORDINARY_TERM, VariableRole.IN_LIST, VariableRole.ORDINARY_TERM, VariableRole.ORDINARY_TERM, VariableRole.ORDINARY_TERM, VariableRole.IN_LIST, VariableRole.NOT_IN_LIST]),
+        (
+            "SELECT * { } ORDER BY ?v LIMIT ?v offset ?v",
+            [VariableRole.GROUP_OR_ORDER_KEY, VariableRole.LIMIT_OR_OFFSET, VariableRole.LIMIT_OR_OFFSET],
+        ),
+        (
+            "ASK { FILTER(?v IN (?v, STR(?v), ?v + 1, IF(1, ?v, 2), ?v) && 1 not in (?v)) }",
+            [
+                VariableRole.ORDINARY_TERM,
+                VariableRole.IN_LIST,
+                VariableRole.ORDINARY_TERM,
+                VariableRole.ORDINARY_TERM,
+                VariableRole.ORDINARY_TERM,
+                VariableRole.IN_LIST,
+                VariableRole.NOT_IN_LIST,
+            ],
+        ),
         ("CONSTRUCT { ?v ?p ?o } WHERE { ?v ?p ?o }", [VariableRole.ORDINARY_TERM, VariableRole.ORDINARY_TERM]),
         ("DROP GRAPH ?v ; WITH ?v DELETE { } USING ?v WHERE { }", [VariableRole.ORDINARY_TERM] * 3),
     ],
-)  # fmt: skip
+)
 def test_each_variable_occurrence_is_classified_by_role_such_as_projection_or_sort_key(text, places):
     assert _roles_of(text) == places
 
@@ -103,9 +142,7 @@ def test_scan_locates_the_construct_template_and_finds_none_in_construct_where()
 @given(
     st.text()
     | st.lists(
-        st.sampled_from(
-            ["SELECT", "?v", "{", "}", "(", ")", "AS", "VALUES", "GROUP", "BY", "ORDER", "FROM", ",", "*"]
-        )
+        st.sampled_from(["SELECT", "?v", "{", "}", "(", ")", "AS", "VALUES", "GROUP", "BY", "ORDER", "FROM", ",", "*"])
     ).map(" ".join)
 )
 def test_scan_finds_all_variables_in_arbitrary_text(text):

@@ -101,11 +101,7 @@ def test_sdist_has_all_sources_and_no_hidden_or_compiled_files(sdist):
     readme = (ROOT / "README.md").read_text(encoding="utf-8")
     assert set(re.findall(r"\]\(([^)#:]+)[)#]", readme)) <= sdist
     top = {name.split("/")[0] for name in sdist} - {""}
-    assert (
-        not top
-        - {*FOLDERS, "triplewire.egg-info", "PKG-INFO", "setup.cfg"}
-        - {path.name for path in ROOT.iterdir()}
-    )
+    assert not top - {*FOLDERS, "triplewire.egg-info", "PKG-INFO", "setup.cfg"} - {path.name for path in ROOT.iterdir()}
     assert not top & {"build", "dist"}
     assert not [name for name in sdist if name.endswith((".pyc", ".pyo")) or "/." in f"/{name}"]
 
@@ -164,9 +160,7 @@ def test_wheel_runs_broker_and_clients_in_an_empty_environment(wheel, tmp_path):
     folder.mkdir()
     venv.create(fresh)
     python, triplewire = str(fresh / "bin" / "python"), str(fresh / "bin" / "triplewire")
-    clean = {
-        name: value for name, value in os.environ.items() if not name.startswith(("PYTHON", "TRIPLEWIRE"))
-    }
+    clean = {name: value for name, value in os.environ.items() if not name.startswith(("PYTHON", "TRIPLEWIRE"))}
     pip = [sys.executable, "-m", "pip", "--python", python, "--quiet", "--disable-pip-version-check"]
     run = partial(subprocess.run, check=True, cwd=folder, env=clean, capture_output=True, text=True)
     run([*pip, "install", "--no-compile", "-c", str(ROOT / "requirements.lock"), str(wheel)])
@@ -191,14 +185,11 @@ def test_wheel_runs_broker_and_clients_in_an_empty_environment(wheel, tmp_path):
 
     with mounted_broker(folder, python, clean) as url:
         assert (
-            run([python, "-c", FIRST_STEPS, f"{url}/", f"ws{url.removeprefix('http')}/subscribe"]).stdout
-            == "42 42\n"
+            run([python, "-c", FIRST_STEPS, f"{url}/", f"ws{url.removeprefix('http')}/subscribe"]).stdout == "42 42\n"
         )
         assert "<title>" in httpx.get(f"{url}/", timeout=30).text
     # This environment has no pytest.
-    run(
-        [python, "-c", "from triplewire.clients.testing import embedded_broker\nwith embedded_broker(): pass"]
-    )
+    run([python, "-c", "from triplewire.clients.testing import embedded_broker\nwith embedded_broker(): pass"])
 
 
 def test_version_is_semantic_and_defined_only_in_pyproject():
@@ -347,9 +338,7 @@ def test_systemd_service_stores_broker_data_in_its_state_directory(load_serve_co
 
 
 def test_systemd_unit_uses_the_reload_signal_and_usage_exit_code_of_the_broker():
-    notifies = any(
-        "NOTIFY_SOCKET" in path.read_text(encoding="utf-8") for path in (ROOT / "broker").rglob("*.py")
-    )
+    notifies = any("NOTIFY_SOCKET" in path.read_text(encoding="utf-8") for path in (ROOT / "broker").rglob("*.py"))
     assert unit_values("Type") == ["notify" if notifies else "exec"]
     assert unit_values("ExecReload") == ["/bin/kill -HUP $MAINPID"]
     assert unit_values("RestartPreventExitStatus") == [str(cli.EXIT_USAGE)]

@@ -125,9 +125,7 @@ def list_imports(path: Path, *, at_run_time: bool = False) -> set[str]:
             imports.update(alias.name.removeprefix("triplewire.") for alias in node.names)
         else:
             parent_package = package[: len(package) - node.level + 1] if node.level else []
-            module = ".".join([*parent_package, *([node.module] if node.module else [])]).removeprefix(
-                "triplewire."
-            )
+            module = ".".join([*parent_package, *([node.module] if node.module else [])]).removeprefix("triplewire.")
             names = [f"{module}.{alias.name}" for alias in node.names]
             imports.update(name if is_module(name) or is_folder(name) else module for name in names)
     return imports
@@ -156,9 +154,7 @@ def test_modules_import_only_from_their_allowed_layers():
         allowed = allowed_imports(name)
         internal_imports = {imported for imported in imports if imported.split(".")[0] in FOLDERS}
         forbidden = {
-            imported
-            for imported in internal_imports
-            if not any(is_within(imported, part) for part in allowed)
+            imported for imported in internal_imports if not any(is_within(imported, part) for part in allowed)
         }
         if forbidden:
             violations[name] = forbidden
@@ -172,18 +168,12 @@ def test_packages_have_no_import_cycles():
 
     def graph_node(name: str) -> str:
         path = ROOT / name.replace(".", "/")
-        return (
-            name
-            if path in parents or (path.parent in parents and is_module(name))
-            else module_name(path.parent)
-        )
+        return name if path in parents or (path.parent in parents and is_module(name)) else module_name(path.parent)
 
     dependencies: dict[str, set[str]] = {}
     for path in SOURCES:
         node = graph_node(module_name(path)) if path.name != "__init__.py" else module_name(path)
-        imported = {
-            graph_node(name) if is_module(name) else name for name in list_imports(path, at_run_time=True)
-        }
+        imported = {graph_node(name) if is_module(name) else name for name in list_imports(path, at_run_time=True)}
         dependencies.setdefault(node, set()).update(
             name for name in imported if name.split(".")[0] in FOLDERS and name != node
         )
@@ -192,9 +182,7 @@ def test_packages_have_no_import_cycles():
         dependencies = {name: needs for name, needs in dependencies.items() if name not in lowest}
     while highest := dependencies.keys() - set(chain.from_iterable(dependencies.values())):
         dependencies = {name: needs for name, needs in dependencies.items() if name not in highest}
-    cycles = {
-        name: needs & dependencies.keys() for name, needs in dependencies.items() if not is_module(name)
-    }
+    cycles = {name: needs & dependencies.keys() for name, needs in dependencies.items() if not is_module(name)}
     assert not cycles, str(cycles)
 
 

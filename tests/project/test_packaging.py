@@ -1,4 +1,4 @@
-"""Package list, lock file and version of the distribution."""
+"""Lock file and version of the distribution."""
 
 from __future__ import annotations
 
@@ -9,25 +9,12 @@ from pathlib import Path
 from triplewire.clients.cli import installed_version
 
 ROOT = Path(__file__).parents[2]
-FOLDERS = ("broker", "clients", "conf", "gates", "jsap", "spu")
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
-
-
-def test_pyproject_lists_every_source_package_for_the_wheel():
-    """A folder missing from the list works from a checkout and is absent for pip users."""
-    packages = {
-        "triplewire." + ".".join(path.parent.relative_to(ROOT).parts)
-        for folder in FOLDERS
-        for path in (ROOT / folder).rglob("__init__.py")
-    }
-    assert set(PROJECT["tool"]["setuptools"]["packages"]) == packages
 
 
 def test_lock_file_has_every_direct_dependency():
     """CI installs from the lock file."""
-    locked = {
-        line.partition("==")[0].lower() for line in (ROOT / "requirements.lock").read_text().splitlines()
-    }
+    locked = {line.partition("==")[0].lower() for line in (ROOT / "requirements.lock").read_text().splitlines()}
     requirements = [*PROJECT["project"]["dependencies"], *PROJECT["project"]["optional-dependencies"]["dev"]]
     names = {w.split("[")[0].split(">")[0].split(";")[0].strip().lower() for w in requirements}
     assert not {name.replace("_", "-") for name in names} - {name.replace("_", "-") for name in locked}

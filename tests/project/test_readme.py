@@ -40,9 +40,7 @@ def test_shell_example_prints_the_documented_output(fresh_broker, tmp_path):
     environment = os.environ | {"TRIPLEWIRE_URL": fresh_broker.http, "PATH": os.defpath}
     expected = output_after("triplewire update")
     subscribe = ["bash", "-c", f"exec {find_block('triplewire subscribe')}"]
-    with subprocess.Popen(
-        subscribe, stdout=subprocess.PIPE, text=True, env=environment, cwd=tmp_path
-    ) as process:
+    with subprocess.Popen(subscribe, stdout=subprocess.PIPE, text=True, env=environment, cwd=tmp_path) as process:
         try:
             wait_until(lambda: httpx.get(f"{fresh_broker.http}/health", timeout=30).json()["subscriptions"])
             update = ["bash", "-ec", find_block("triplewire update")]

@@ -77,8 +77,4 @@ def test_plain_count_query_is_maintained_by_incremental_counting(shape):
 )
 def test_count_with_distinct_having_limit_or_expressions_is_not_maintained_as_plain_counter(text):
     choice = choose_spu(ANALYSE(Query(PROLOGUE + text)), ANALYSE, 1000)
-    assert (
-        choice is None
-        or not isinstance(choice.spu, AggregateQuerySpu)
-        or not choice.spu.has_only_count_aggregates
-    )
+    assert choice is None or not isinstance(choice.spu, AggregateQuerySpu) or not choice.spu.has_only_count_aggregates

@@ -89,11 +89,7 @@ def test_timestamp_parsed_to_nanoseconds_equals_the_original_datetime_in_oxigrap
     if timestamp_ns is None:
         return
     (same,) = next(
-        iter(
-            Store().query(
-                f'SELECT ("{text}"^^<{XSD}dateTime> = {format_now_literal(timestamp_ns)} AS ?same) {{}}'
-            )
-        )
+        iter(Store().query(f'SELECT ("{text}"^^<{XSD}dateTime> = {format_now_literal(timestamp_ns)} AS ?same) {{}}'))
     )
     assert same == Literal(True)
 

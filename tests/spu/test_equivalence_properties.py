@@ -32,9 +32,7 @@ WRITES = st.builds(
     GraphStoreWrite,
     st.sampled_from(GraphStoreOperation),
     st.sampled_from([None, *(f"http://example.org/{graph[1:]}" for graph in GRAPHS)]),
-    st.sampled_from(
-        ["", "<http://example.org/a> <http://example.org/p> _:x .", '_:x <http://example.org/p> "1" .']
-    ),
+    st.sampled_from(["", "<http://example.org/a> <http://example.org/p> _:x .", '_:x <http://example.org/p> "1" .']),
 )
 CHANGES = st.lists(st.one_of(updates.map(Update), updates.map(Update), WRITES), min_size=1, max_size=5)
 RELAXED = settings(

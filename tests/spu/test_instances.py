@@ -95,9 +95,7 @@ def test_index_finds_exactly_the_matching_instances_after_additions_and_removals
             index.add(instance)
             expected.add(instance)
     for row in test_rows:
-        assert matching_instances(index, row) == {
-            instance for instance in expected if row_belongs_to(row, instance)
-        }
+        assert matching_instances(index, row) == {instance for instance in expected if row_belongs_to(row, instance)}
     for instance in data.draw(st.permutations(sorted(expected, key=str))):
         index.remove(instance)
     assert not any(matching_instances(index, row) for row in test_rows)
@@ -113,16 +111,13 @@ def test_index_finds_exactly_the_matching_instances_after_additions_and_removals
 def test_many_thresholds_on_one_column_match_exactly(operator, thresholds, value):
     index = TemplateInstanceIndex(["room"])
     instances = [
-        QueryTemplateInstance((ROOMS[0],), (V,), ("v",), (NumericCondition(V, operator, item),))
-        for item in thresholds
+        QueryTemplateInstance((ROOMS[0],), (V,), ("v",), (NumericCondition(V, operator, item),)) for item in thresholds
     ]
     for instance in instances:
         index.add(instance)
     row = (value, ROOMS[0], None, None)
     assert matching_instances(index, row) == {
-        instance
-        for instance in instances
-        if compare_number(value, operator, instance.numeric_conditions[0].threshold)
+        instance for instance in instances if compare_number(value, operator, instance.numeric_conditions[0].threshold)
     }
     for instance in instances[::2]:
         index.remove(instance)
@@ -135,9 +130,7 @@ def test_many_thresholds_on_one_column_match_exactly(operator, thresholds, value
 
 
 @pytest.mark.parametrize("operator", COMPARISON_OPERATORS)
-@pytest.mark.parametrize(
-    "value", ["3", "3.0", "3e0", "-3", "0.1", "1e-1", "9007199254740993", "9007199254740992e0"]
-)
+@pytest.mark.parametrize("value", ["3", "3.0", "3e0", "-3", "0.1", "1e-1", "9007199254740993", "9007199254740992e0"])
 def test_index_of_numeric_filters_finds_the_filters_that_oxigraph_evaluates_to_true(operator, value):
     texts = ["-3", "-2.5", "0", "0.1", "1e-1", "2", "3", "3.0", "3e0", "3.1", "31e-1", "9007199254740992.0"]
     texts += ["9007199254740993", "9007199254740993e0", "1e20"]
@@ -156,8 +149,7 @@ def test_index_of_numeric_filters_finds_the_filters_that_oxigraph_evaluates_to_t
 def test_index_of_numeric_filters_agrees_with_direct_comparison_for_nearly_equal_numbers(operator):
     index = TemplateInstanceIndex([])
     instances = [
-        QueryTemplateInstance((), (V,), ("v",), (NumericCondition(V, operator, item),))
-        for item in CLOSE_NUMBERS
+        QueryTemplateInstance((), (V,), ("v",), (NumericCondition(V, operator, item),)) for item in CLOSE_NUMBERS
     ]
     for instance in instances:
         index.add(instance)
@@ -173,9 +165,7 @@ def test_index_of_numeric_filters_agrees_with_direct_comparison_for_nearly_equal
 def test_index_finds_a_satisfied_filter_whose_decimal_threshold_is_too_long_to_sort():
     index = TemplateInstanceIndex([])
     first, second = (
-        QueryTemplateInstance(
-            (), (V,), (name,), (NumericCondition(V, ">", typed(OVERLONG_DECIMAL, "decimal")),)
-        )
+        QueryTemplateInstance((), (V,), (name,), (NumericCondition(V, ">", typed(OVERLONG_DECIMAL, "decimal")),))
         for name in ("v", "value")
     )
     row = (typed("1e300", "double"), None, None, None)
@@ -233,10 +223,6 @@ def test_lookup_among_2000_numeric_filters_compares_at_most_one_threshold_indivi
     monkeypatch.setattr("triplewire.spu.instances.compare_number", counted)
     index = TemplateInstanceIndex([])
     for number in range(2000):
-        index.add(
-            QueryTemplateInstance(
-                (), (V,), ("v",), (NumericCondition(V, ">", typed(str(number), "integer")),)
-            )
-        )
+        index.add(QueryTemplateInstance((), (V,), ("v",), (NumericCondition(V, ">", typed(str(number), "integer")),)))
     assert len(matching_instances(index, (typed(value, kind), None, None, None))) == expected
     assert len(compared) <= 1

@@ -19,9 +19,7 @@ digits = st.one_of(
     st.decimals(allow_nan=False, allow_infinity=False, places=3, min_value=-50, max_value=50).map(str),
     st.decimals(allow_nan=False, allow_infinity=False).map("{:f}".format),
     st.floats().map(str),
-    st.sampled_from(
-        ["0.1", "-0", "0.0", "1e0", "1E2", "INF", "-INF", "NaN", "9007199254740993", "abc", "1_0", " 1 "]
-    ),
+    st.sampled_from(["0.1", "-0", "0.0", "1e0", "1E2", "INF", "-INF", "NaN", "9007199254740993", "abc", "1_0", " 1 "]),
 )
 types = st.sampled_from(["integer", "decimal", "double", "float", "int", "unsignedByte", "string", "boolean"])
 literals = st.builds(lambda text, kind: Literal(text, datatype=NamedNode(XSD + kind)), digits, types)
@@ -68,14 +66,10 @@ def test_comparison_agrees_with_oxigraph_for_all_numeric_types(term, operator, t
     assert compare_in_oxigraph(canonicalize(term), operator, parse_query_number(text)) == expected
 
 
-@pytest.mark.parametrize(
-    "term", [NamedNode("urn:1"), BlankNode("b"), None, Literal("1"), Literal("1", language="en")]
-)
+@pytest.mark.parametrize("term", [NamedNode("urn:1"), BlankNode("b"), None, Literal("1"), Literal("1", language="en")])
 def test_comparison_with_a_non_number_is_false(term):
     assert parse_number(term) is None
-    assert not any(
-        compare_number(term, operator, parse_query_number("1")) for operator in COMPARISON_OPERATORS
-    )
+    assert not any(compare_number(term, operator, parse_query_number("1")) for operator in COMPARISON_OPERATORS)
 
 
 def test_infinity_is_a_number_and_nan_is_not():

@@ -31,18 +31,14 @@ TERMS_BY_POSITION = (
     [*NODES, Literal("1"), Literal("x", language="en")],
     [NamedNode("urn:g"), NamedNode("urn:h"), DefaultGraph()],
 )
-patterns_of_quads = st.builds(
-    QuadPattern, *(st.none() | st.sampled_from(terms) for terms in TERMS_BY_POSITION)
-)
+patterns_of_quads = st.builds(QuadPattern, *(st.none() | st.sampled_from(terms) for terms in TERMS_BY_POSITION))
 
 
 def matches(mask, quad):
     """Check without an index whether a quad matches a mask."""
     is_default = isinstance(quad.graph_name, DefaultGraph)
     column_indexes = (
-        (GraphKind.DEFAULT, GraphKind.ANY)
-        if is_default
-        else (quad.graph_name, GraphKind.NAMED, GraphKind.ANY)
+        (GraphKind.DEFAULT, GraphKind.ANY) if is_default else (quad.graph_name, GraphKind.NAMED, GraphKind.ANY)
     )
     return (
         mask.subject in {None, quad.subject}
@@ -94,9 +90,7 @@ def test_looking_up_a_quad_yields_the_keys_registered_for_each_pattern_it_matche
         ["x"],
         ["x", "y"],
     ]
-    assert not list(
-        index.iter_key_sets_for_quads([Quad(p, a, Literal("1")), Quad(p, p, a, NamedNode("urn:g"))])
-    )
+    assert not list(index.iter_key_sets_for_quads([Quad(p, a, Literal("1")), Quad(p, p, a, NamedNode("urn:g"))]))
 
 
 def test_removing_an_unknown_key_does_nothing():
@@ -121,9 +115,7 @@ def test_partial_pattern_finds_exactly_the_masks_that_its_quads_could_match(patt
         index.remove(key, patterns[key])
     left = {key: key_masks for key, key_masks in enumerate(patterns) if key not in removed_keys}
     expected = {
-        key
-        for key, key_masks in left.items()
-        if any(could_match(item, mask) for item in known for mask in key_masks)
+        key for key, key_masks in left.items() if any(could_match(item, mask) for item in known for mask in key_masks)
     }
     assert set(index.find_keys_for_patterns(known)) == expected
     for pattern in known:

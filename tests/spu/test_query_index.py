@@ -13,9 +13,7 @@ from triplewire.spu.analysis.analysis import analyze_query
 from triplewire.spu.query_index import AffectedQueryIndex
 
 EX = "http://example.org/"
-NODES = [NamedNode(f"{EX}{name}") for name in "abcpqrghs"] + [
-    NamedNode(f"{EX}{number}") for number in range(3)
-]
+NODES = [NamedNode(f"{EX}{name}") for name in "abcpqrghs"] + [NamedNode(f"{EX}{number}") for number in range(3)]
 quads = st.builds(
     Quad,
     st.sampled_from(NODES),
@@ -24,9 +22,7 @@ quads = st.builds(
     st.none() | st.sampled_from(NODES),
 )
 graphs = st.frozensets(st.sampled_from(NODES), max_size=2)
-deltas = st.builds(
-    QuadDelta, st.frozensets(quads, max_size=3), st.frozensets(quads, max_size=3), graphs, graphs
-)
+deltas = st.builds(QuadDelta, st.frozensets(quads, max_size=3), st.frozensets(quads, max_size=3), graphs, graphs)
 
 
 @settings(max_examples=examples(200), deadline=None)
@@ -40,9 +36,7 @@ def test_index_finds_every_affected_query_and_no_removed_one(texts, delta, data)
     for key in removed_keys:
         index.remove(key, analyses[key])
     expected = {
-        key
-        for key, analysis in enumerate(analyses)
-        if key not in removed_keys and analysis.is_affected_by(delta)
+        key for key, analysis in enumerate(analyses) if key not in removed_keys and analysis.is_affected_by(delta)
     }
     found_keys = set(index.find_affected_queries(delta))
     assert expected <= found_keys <= set(range(len(texts))) - removed_keys
@@ -62,9 +56,7 @@ def test_candidates_find_at_least_the_queries_of_the_exact_delta(texts, delta, d
     for quad in (*delta.inserted, *delta.deleted):
         terms = (quad.subject, quad.predicate, quad.object, quad.graph_name)
         known = data.draw(masks)
-        patterns.add(
-            QuadPattern(*(term if is_known else None for term, is_known in zip(terms, known, strict=True)))
-        )
+        patterns.add(QuadPattern(*(term if is_known else None for term, is_known in zip(terms, known, strict=True))))
     candidates = PossibleDatasetChanges(frozenset(patterns), delta.created_graphs | delta.dropped_graphs)
     assert set(index.find_affected_queries(delta)) <= set(index.find_affected_queries(candidates))
 
@@ -73,18 +65,16 @@ def test_change_with_wildcards_finds_only_the_queries_that_match_its_known_terms
     index: AffectedQueryIndex[str] = AffectedQueryIndex()
     for name in ("value", "room"):
         for sensor in range(3):
-            index.add(
-                f"{name} {sensor}", analyze_query(Query(f"SELECT * {{ <urn:{sensor}> <urn:{name}> ?o }}"))
-            )
+            index.add(f"{name} {sensor}", analyze_query(Query(f"SELECT * {{ <urn:{sensor}> <urn:{name}> ?o }}")))
     index.add("graphs", analyze_query(Query("SELECT ?g { GRAPH ?g {} }")))
     value = NamedNode("urn:value")
     any_sensor = PossibleDatasetChanges(frozenset({QuadPattern(None, value, None, DefaultGraph())}))
     assert list(index.find_affected_queries(any_sensor)) == ["value 0", "value 1", "value 2"]
     one = PossibleDatasetChanges(frozenset({QuadPattern(NamedNode("urn:1"), None, None, DefaultGraph())}))
     assert list(index.find_affected_queries(one)) == ["value 1", "room 1"]
-    assert list(
-        index.find_affected_queries(PossibleDatasetChanges(frozenset(), frozenset({NamedNode("urn:g")})))
-    ) == ["graphs"]
+    assert list(index.find_affected_queries(PossibleDatasetChanges(frozenset(), frozenset({NamedNode("urn:g")})))) == [
+        "graphs"
+    ]
 
 
 def test_delta_affects_only_queries_with_matching_constants():

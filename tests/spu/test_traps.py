@@ -1,4 +1,4 @@
-"""Pitfalls of incremental evaluation: the SPUs avoid each one, and the equivalence check detects each deliberate mistake.
+"""Pitfalls of incremental evaluation: the SPUs avoid each one, and the equivalence check detects each mistake.
 
 A trap consists of a query, updates, and a mistake: a patch that makes an SPU or the analysis wrong in a plausible way.
 The comparison with `NaiveSpu` must pass without the patch and fail with it.
@@ -68,8 +68,7 @@ def _map_found_terms(monkeypatch, finder_class, convert):
 
     def wrong(self, delta, dataset):
         added, removed = [
-            Counter(tuple(map(convert, row)) for row in rows.elements())
-            for rows in after(self, delta, dataset)
+            Counter(tuple(map(convert, row)) for row in rows.elements()) for rows in after(self, delta, dataset)
         ]
         return added - removed, removed - added
 
@@ -138,9 +137,7 @@ def drop_blank_node_keys(monkeypatch):
 
     def wrong(self, delta, dataset):
         result = keys_of(self, delta, dataset)
-        return result and [
-            keys for keys in result if not any(isinstance(term, BlankNode) for term in keys.values())
-        ]
+        return result and [keys for keys in result if not any(isinstance(term, BlankNode) for term in keys.values())]
 
     monkeypatch.setattr(KeyedChangedRowFinder, "_find_affected_key_bindings", wrong)
 
@@ -148,9 +145,7 @@ def drop_blank_node_keys(monkeypatch):
 def sort_star_columns(monkeypatch):
     """Order the columns of `SELECT *` alphabetically, as Oxigraph does."""
     columns = rewriting.result_columns
-    monkeypatch.setattr(
-        rewriting, "result_columns", lambda select, visible: columns(select, tuple(sorted(visible)))
-    )
+    monkeypatch.setattr(rewriting, "result_columns", lambda select, visible: columns(select, tuple(sorted(visible))))
 
 
 def count_rows_per_changed_quad(monkeypatch):
@@ -185,9 +180,7 @@ def assume_removed_row_was_last(monkeypatch):
         query, old_result = self._ask_results[instance]
         self._ask_results[instance] = query, has_added_rows
         before, after = (Literal(old_result),), (Literal(has_added_rows),)
-        return BindingsDelta(
-            ("boolean",), Counter([after]) - Counter([before]), Counter([before]) - Counter([after])
-        )
+        return BindingsDelta(("boolean",), Counter([after]) - Counter([before]), Counter([before]) - Counter([after]))
 
     monkeypatch.setattr(QueryTemplateSpu, "_update_ask_result", wrong)
 
@@ -226,9 +219,7 @@ def ignore_empty_graphs(monkeypatch):
     monkeypatch.setattr(
         AffectedQueryIndex,
         "find_affected_queries",
-        lambda self, delta, _: touched(
-            self, replace(delta, created_graphs=frozenset(), dropped_graphs=frozenset())
-        ),
+        lambda self, delta, _: touched(self, replace(delta, created_graphs=frozenset(), dropped_graphs=frozenset())),
     )
 
 

@@ -70,18 +70,16 @@ def test_notifications_agree_with_full_reevaluation():
             CheckedCore(tally, work_clock=None if seed % 3 else erratic_clock(seed)),
         )
         try:
-            assert all(
-                map(core.take, [scenario.initial_data(), *scenario.queries[: rng.choice([1, 2, 2])]])
-            ), core.steps[-1]
+            assert all(map(core.take, [scenario.initial_data(), *scenario.queries[: rng.choice([1, 2, 2])]])), (
+                core.steps[-1]
+            )
             for _ in range(15):
                 assert core.take(scenario.random_update())
                 if rng.random() < 0.25:
                     query = rng.choice(scenario.queries)
                     core.take(rng.choice([query, query, UnsubscribeStep(query)]))
         except NotificationMismatch as error:
-            pytest.fail(
-                f"seed {seed}: {error}\n{format_reproduction(shrink_steps(core.steps))}", pytrace=False
-            )
+            pytest.fail(f"seed {seed}: {error}\n{format_reproduction(shrink_steps(core.steps))}", pytrace=False)
         finally:
             core.store.close()
     assert tally.changed.total() > count

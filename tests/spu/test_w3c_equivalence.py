@@ -95,9 +95,7 @@ def _group_cases_by_dataset() -> list[tuple[DatasetFiles, list[W3cCase]]]:
     return list(items.items())
 
 
-def _run_dataset(
-    judged: CheckedCore, rng: Random, data: DatasetFiles, dataset_cases: Sequence[W3cCase]
-) -> None:
+def _run_dataset(judged: CheckedCore, rng: Random, data: DatasetFiles, dataset_cases: Sequence[W3cCase]) -> None:
     quads = list(_read_quads(data))
     if len(quads) > _MAX_QUADS:
         quads = rng.sample(quads, _MAX_QUADS)
@@ -141,9 +139,7 @@ def _query_variants(case: W3cCase, rng: Random, quads: Sequence[Quad]) -> Iterat
         (token.start_offset for token in items if token.is_keyword("SELECT", "ASK", "CONSTRUCT", "DESCRIBE")),
         len(text),
     )
-    candidates = [
-        token for token in items if token.start_offset > start and token.kind in {"iri", "pname", "number"}
-    ]
+    candidates = [token for token in items if token.start_offset > start and token.kind in {"iri", "pname", "number"}]
     for _ in range(2 if candidates else 0):
         changed = sorted(
             rng.sample(candidates, rng.choice([1, 1, min(2, len(candidates))])), key=lambda t: t.start_offset
@@ -151,10 +147,7 @@ def _query_variants(case: W3cCase, rng: Random, quads: Sequence[Quad]) -> Iterat
         yield Query(
             replace_text_spans(
                 text,
-                [
-                    (token.start_offset, token.end_offset, _random_constant(token.kind, rng, quads))
-                    for token in changed
-                ],
+                [(token.start_offset, token.end_offset, _random_constant(token.kind, rng, quads)) for token in changed],
             )
         )
 
@@ -175,7 +168,10 @@ def _read_quads(data: DatasetFiles) -> Iterator[Quad]:
 
 
 def _build_insert(quads: Sequence[Quad]) -> Update:
-    """Return one update that inserts the quads, one operation per line. Quads with blank nodes must share an operation."""
+    """Return one update that inserts the quads, one operation per line.
+
+    Quads with blank nodes must share an operation.
+    """
     blank = [quad for quad in quads if any(isinstance(term, BlankNode) for term in quad)]
     ground = [quad for quad in quads if quad not in blank]
     lines = [f"INSERT DATA {{ {block(quad)} }} ;" for quad in ground]

@@ -60,7 +60,8 @@ GRAMMAR_RULES = {
     " | ?o :p ?s ; :t ?t ; :v ?v OPTIONAL { ?x :p ?s ; :t ?w FILTER(?w $OP ?t) } FILTER(!BOUND(?x)) $PART"
     " | { SELECT ?s ($FUNCTION(?w) AS ?t) { ?x :p ?s ; :t ?w } GROUP BY ?s } ?o :p ?s ; :t ?t ; :v ?v . $PART",
     # Rows that tie at the LIMIT are equal, so the results are deterministic.
-    "SELECT": "SELECT $DISTINCT $WHO $WHAT { $GROUP } | SELECT $DISTINCT * { $GROUP } | SELECT ?s ($TEST AS ?e) { $GROUP }"
+    "SELECT": "SELECT $DISTINCT $WHO $WHAT { $GROUP } | SELECT $DISTINCT * { $GROUP } | "
+    "SELECT ?s ($TEST AS ?e) { $GROUP }"
     " | SELECT $WHO $WHAT { $GROUP } $VALUES | SELECT ?v { $GROUP } ORDER BY DESC(?v) LIMIT $N"
     " | SELECT $DISTINCT ?s ?v { $GROUP } ORDER BY ($EXISTS) ?s ?v LIMIT $N OFFSET $N"
     " | SELECT ?s ($TOTAL AS ?n) { $GROUP } GROUP BY ?s $HAVING | SELECT ?s ($TOTAL AS ?w) { $GROUP } GROUP BY ?s"
@@ -70,7 +71,10 @@ GRAMMAR_RULES = {
     " | SELECT ?s ($TOTAL AS ?n) { $GROUP } GROUP BY ?s ORDER BY DESC(?n) ?s LIMIT $N",
     "OTHER": "ASK { $GROUP } | CONSTRUCT { ?s :y ?v . ?o :z ?s } { $GROUP } | DESCRIBE $WHO { $GROUP }"
     " | CONSTRUCT { ?s :y ?v } { $GROUP } ORDER BY ?s ?v LIMIT 2 | SELECT $WHO $WHAT { $GROUP } GROUP BY $WHO",
-    "QUERY": "$SELECT | $SELECT | $SELECT | $SELECT | $OTHER | SELECT ?s ?v { $LATEST } | SELECT ?s ?v { $LATEST FILTER($WHAT $OP $N) }",
+    "QUERY": (
+        "$SELECT | $SELECT | $SELECT | $SELECT | $OTHER | SELECT ?s ?v { $LATEST } | SELECT ?s ?v { $LATEST "
+        "FILTER($WHAT $OP $N) }"
+    ),
     # No two of these are equal, so none tie in an order.
     "ODD": f"0.5 | 2.50 | -1 | 'a' | 'b'@en | true | :a | '07'^^<{XSD}int> | 'x'^^<{XSD}integer>"
     f" | '2020-01-01T00:00:00Z'^^<{XSD}dateTime>",
@@ -100,7 +104,10 @@ def expand_rule(rng, name, depth=0):
 
 
 def run_query(tally, rng, text):
-    """Compare a query and a variant with other constants over random data and updates. Return whether it was accepted."""
+    """Compare a query and a variant with other constants over random data and updates.
+
+    Return whether it was accepted.
+    """
     union, dataset = rng.choice([False, False, True]), rng.choice(DATASETS)
     judged = CheckedCore(tally, union=union)
     variant = re.sub(r":[abcd]\b", lambda _: expand_rule(rng, "THING"), text)

@@ -38,7 +38,8 @@ QUERIES = {
     "Q5, events near a road that is jammed": (
         f"""SELECT ?title {{ ?event :title ?title ; :lat ?x ; :lon ?y . ?r :by :road ; :value ?speed ; :at ?t .
             :road :lat ?lat ; :lon ?lon
-            FILTER(?speed < 5 && ?t > {WINDOW_START} && (?x - ?lat) * (?x - ?lat) + (?y - ?lon) * (?y - ?lon) < 2) }}""",
+            FILTER(?speed < 5 && ?t > {WINDOW_START}
+              && (?x - ?lat) * (?x - ?lat) + (?y - ?lon) * (?y - ?lon) < 2) }}""",
         [[], [], ["Jazz"], ["Jazz"], ["Jazz"], [], [], []],
     ),
     "Q6, car parks with room near the user": (

@@ -82,9 +82,7 @@ class Attack:
     async def drip(self, _: int) -> None:
         """Send an endless body, one byte at a time."""
         reader, writer = await self._connect(self.http)
-        writer.write(
-            f"POST /query HTTP/1.1\r\nHost: x\r\n{QUERY_HEADER}\r\nContent-Length: 1000000\r\n\r\n".encode()
-        )
+        writer.write(f"POST /query HTTP/1.1\r\nHost: x\r\n{QUERY_HEADER}\r\nContent-Length: 1000000\r\n\r\n".encode())
         self.ready += 1
         while not self.ended.is_set():
             writer.write(b"b")
@@ -109,9 +107,7 @@ class Attack:
         """Send JSON nested a million levels deep as a graph, a registration or a WebSocket message."""
         if number % 3 == 0:
             await self._repeat_request(
-                build_post(
-                    "/rdf-graph-store?default", DEEP_JSON.encode(), "Content-Type: application/ld+json"
-                )
+                build_post("/rdf-graph-store?default", DEEP_JSON.encode(), "Content-Type: application/ld+json")
             )
         elif number % 3 == 1:
             await self._repeat_request(
@@ -126,9 +122,7 @@ class Attack:
             await self._repeat_request(build_post("/query", LONG_QUERY.encode(), QUERY_HEADER))
         elif number % 3 == 1:
             body = b"query=" + b"%C3%A9x" * 700_000
-            await self._repeat_request(
-                build_post("/query", body, "Content-Type: application/x-www-form-urlencoded")
-            )
+            await self._repeat_request(build_post("/query", body, "Content-Type: application/x-www-form-urlencoded"))
         else:
             await self._repeat_message(build_text_frame(json.dumps({"subscribe": {"sparql": LONG_QUERY}})))
 
@@ -202,7 +196,7 @@ async def run(attack: Attack, attacker: Callable[[int], Awaitable[None]], count:
             attack.responses["cut"] += 1
 
     tasks = [asyncio.create_task(start_attacker(number)) for number in range(count)]
-    while attack.ready < count or (attack.pause_s and attack.responses.total() < count):  # noqa: ASYNC110 - a counter, not an event
+    while attack.ready < count or (attack.pause_s and attack.responses.total() < count):
         await asyncio.sleep(0.05)
     print("ready", flush=True)
     await asyncio.to_thread(sys.stdin.read)

@@ -13,7 +13,10 @@ if TYPE_CHECKING:
 
 @pytest.fixture
 def start() -> Iterator[Callable[..., RunningBroker]]:
-    """Function that starts a broker with `section.key=value` settings. The broker must stop cleanly and log no errors."""
+    """Function that starts a broker with `section.key=value` settings.
+
+    The broker must stop cleanly and log no errors.
+    """
     brokers: list[RunningBroker] = []
 
     def starter(*settings: str) -> RunningBroker:

@@ -88,9 +88,7 @@ class Listener:
         )
         assert not self.errors, self.errors
         return next(
-            notification
-            for notification in self.notifications[start_index:]
-            if self._is_first(notification, alias)
+            notification for notification in self.notifications[start_index:] if self._is_first(notification, alias)
         )
 
     @staticmethod
@@ -106,9 +104,7 @@ class Listener:
     async def wait_for_notifications(self, count: int) -> None:
         """Wait for `count` notifications in total, and assert that there are no more."""
         start_index = len(self.errors)
-        await until(
-            lambda: len(self.notifications) >= count or len(self.errors) > start_index or self._reading.done()
-        )
+        await until(lambda: len(self.notifications) >= count or len(self.errors) > start_index or self._reading.done())
         assert len(self.notifications) == count, (self.errors, self.closed_with)
 
     async def close(self) -> None:
@@ -153,9 +149,7 @@ class Publisher:
 
     def __init__(self, broker: RunningBroker) -> None:
         limits = httpx.Limits(max_connections=50)
-        self._client = httpx.AsyncClient(
-            base_url=broker.http, limits=limits, timeout=TIMEOUT_S, trust_env=False
-        )
+        self._client = httpx.AsyncClient(base_url=broker.http, limits=limits, timeout=TIMEOUT_S, trust_env=False)
 
     async def __aenter__(self) -> Self:
         return self
@@ -202,7 +196,10 @@ def row_text(row: dict[str, Any]) -> str:
 
 
 def fold(notifications: Iterable[dict[str, Any]]) -> dict[str, Counter[str]]:
-    """Apply notifications and return the results by spuid. Assert that no sequence has a gap and no absent row is removed."""
+    """Apply notifications and return the results by spuid.
+
+    Assert that no sequence has a gap and no absent row is removed.
+    """
     results_by_spuid: defaultdict[str, Counter[str]] = defaultdict(Counter)
     sequences: dict[str, int] = {}
     for notification in notifications:

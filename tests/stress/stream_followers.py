@@ -76,7 +76,7 @@ async def main(url: str, count: int, last_seen: str) -> None:
     last = (await asyncio.to_thread(sys.stdin.readline)).strip()
     with suppress(TimeoutError):
         async with asyncio.timeout(TIMEOUT_S):
-            while not all(follower.ids and follower.ids[-1] == last for follower in followers):  # noqa: ASYNC110
+            while not all(follower.ids and follower.ids[-1] == last for follower in followers):
                 await asyncio.sleep(0.05)
     print(json.dumps(summarize(followers)), flush=True)
     for follower in followers:

@@ -40,7 +40,7 @@ class DiscardingProtocol(asyncio.Protocol):
     def __init__(self) -> None:
         self.ended = asyncio.get_running_loop().create_future()
 
-    def connection_lost(self, error: Exception | None) -> None:  # noqa: ARG002
+    def connection_lost(self, error: Exception | None) -> None:
         if not self.ended.done():
             self.ended.set_result(None)
 
@@ -123,9 +123,7 @@ class Storm:
             head = f"POST /events/{path.strip()} HTTP/1.1\r\nHost: here\r\nContent-Type: application/ztreamy-"
             head += "stream\r\n" if "cont" in path else "event\r\n"
             try:
-                transport, _ = await asyncio.get_running_loop().create_connection(
-                    DiscardingProtocol, *self._address
-                )
+                transport, _ = await asyncio.get_running_loop().create_connection(DiscardingProtocol, *self._address)
             except OSError:
                 continue
             transport.write(head.encode() + post)

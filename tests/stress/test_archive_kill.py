@@ -109,6 +109,6 @@ def test_archive_equals_journal_after_archiver_is_killed_and_restarted(
     process.terminate()
     errors = process.communicate(timeout=300)[1]
     assert process.returncode == 0, errors
-    assert read_archive_rows(
-        Archive(shared_session(tmp_path_factory), str(out)).read_changes()
-    ) == read_journal_rows(data)
+    assert read_archive_rows(Archive(shared_session(tmp_path_factory), str(out)).read_changes()) == read_journal_rows(
+        data
+    )

@@ -235,9 +235,7 @@ async def test_connection_reset_in_the_middle_of_a_message_affects_only_that_cli
             await publisher.wait_for_health(subscriptions=1, sockets=1)
             await publisher.update(build_update("y"))
         with connect_socket(broker.http) as posting:
-            posting.sendall(
-                b"POST /update HTTP/1.1\r\nHost: x\r\nContent-Type: application/sparql-update\r\n"
-            )
+            posting.sendall(b"POST /update HTTP/1.1\r\nHost: x\r\nContent-Type: application/sparql-update\r\n")
             posting.sendall(b"Content-Length: 1000\r\n\r\nINSERT DATA {")
             reset(posting)
         await healthy.wait_for_notifications(5)
@@ -469,9 +467,7 @@ async def test_updates_notify_only_the_affected_subscriptions_among_thousands_on
         assert received["sequence"] == 1
         assert [row["v"]["value"] for row in received["addedResults"]["results"]["bindings"]] == ["for one"]
 
-        triples = [
-            f"<urn:mine:{number}:{n}> <urn:v> 'all'" for number in range(sockets) for n in range(private)
-        ]
+        triples = [f"<urn:mine:{number}:{n}> <urn:v> 'all'" for number in range(sockets) for n in range(private)]
         triples += [f"<urn:ours:{n}> <urn:v> 'all'" for n in range(shared)]
         await publisher.update(f"INSERT DATA {{ {' . '.join(triples)} }}")
         expected = [2 * (private + shared) + (number == 123) for number in range(sockets)]

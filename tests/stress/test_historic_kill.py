@@ -78,9 +78,7 @@ def wait_for(condition):
         time.sleep(0.02)
 
 
-def test_csv_import_completes_after_spark_driver_and_executor_are_killed_during_mapping(
-    inputs, tmp_path, monkeypatch
-):
+def test_csv_import_completes_after_spark_driver_and_executor_are_killed_during_mapping(inputs, tmp_path, monkeypatch):
     """The first run dies before it has written a part. The second maps again, and Spark retries the lost tasks."""
     folder, expected = inputs
     monkeypatch.setenv("SPARK_HOME", str(Path(pyspark.__file__).parent))

@@ -28,17 +28,13 @@ ROUNDS = 10
 async def update_and_query(publisher: Publisher) -> None:
     """Send ROUNDS updates, and check each with a query."""
     for number in range(ROUNDS):
-        await publisher.update(
-            f"DELETE WHERE {{ <urn:a> <urn:v> ?o }} ; INSERT DATA {{ <urn:a> <urn:v> {number} }}"
-        )
+        await publisher.update(f"DELETE WHERE {{ <urn:a> <urn:v> ?o }} ; INSERT DATA {{ <urn:a> <urn:v> {number} }}")
         (row,) = await publisher.rows("SELECT ?v { <urn:a> <urn:v> ?v }")
         assert json.loads(row)["v"]["value"] == str(number)
 
 
 @pytest.mark.parametrize("kind", ATTACKS)
-async def test_other_clients_are_served_during_an_attack(
-    start: Callable[..., RunningBroker], kind: str
-) -> None:
+async def test_other_clients_are_served_during_an_attack(start: Callable[..., RunningBroker], kind: str) -> None:
     broker = start(*SETTINGS)
     broker_process = BrokerProcess(broker)
     async with Publisher(broker) as publisher:
@@ -62,9 +58,7 @@ def read_peak_memory(broker: RunningBroker) -> int:
 @pytest.mark.parametrize("path", ["/update", "/query", "/rdf-graph-store?default"])
 def test_gzip_bomb_is_refused_in_bounded_memory(start: Callable[..., RunningBroker], path: str) -> None:
     broker = start()
-    media = {"/update": "application/sparql-update", "/query": "application/sparql-query"}.get(
-        path, "text/turtle"
-    )
+    media = {"/update": "application/sparql-update", "/query": "application/sparql-query"}.get(path, "text/turtle")
     sent = bomb()
     before = read_peak_memory(broker)
     with RawHttpConnection(broker.http) as raw:

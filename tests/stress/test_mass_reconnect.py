@@ -34,9 +34,7 @@ class RecordingClient:
 
     def __init__(self, url: str, may_reconnect: asyncio.Event) -> None:
         # The subscriber awaits `on_disconnect` before it connects again.
-        self.subscriber = AsyncSubscriber(
-            url, settings=SETTINGS, on_disconnect=lambda _: may_reconnect.wait()
-        )
+        self.subscriber = AsyncSubscriber(url, settings=SETTINGS, on_disconnect=lambda _: may_reconnect.wait())
         self.initial_results_count = 0
         self.notifications: list[Notification] = []
         self.live: LiveQuery
@@ -108,8 +106,7 @@ async def disconnect_and_reconnect_all(broker: RunningBroker, *, resumed: bool) 
         for client in clients:
             delta = client.notifications[1].delta
             changes = [
-                Counter({row[0].value: times for row, times in side.items()})
-                for side in (delta.added, delta.removed)
+                Counter({row[0].value: times for row, times in side.items()}) for side in (delta.added, delta.removed)
             ]
             assert changes == [Counter(["urn:new"]), Counter(["urn:gone"])]
         await publisher.wait_for_health(subscriptions=CLIENTS, away=0, sockets=CLIENTS)

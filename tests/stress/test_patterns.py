@@ -31,7 +31,8 @@ def query_for(name: str) -> str:
 def update_for(name: str) -> str:
     """Build an update that replaces a producer's value with a random IRI."""
     return (
-        f"DELETE {{ GRAPH {GRAPH} {{ <urn:{name}> <urn:p> ?o }} }} WHERE {{ GRAPH {GRAPH} {{ <urn:{name}> <urn:p> ?o }} }} ;"
+        f"DELETE {{ GRAPH {GRAPH} {{ <urn:{name}> <urn:p> ?o }} }} WHERE {{ GRAPH {GRAPH} "
+        f"{{ <urn:{name}> <urn:p> ?o }} }} ;"
         f" INSERT {{ GRAPH {GRAPH} {{ <urn:{name}> <urn:p> ?new }} }} "
         "WHERE { BIND(IRI(CONCAT('urn:random:', STRUUID())) AS ?new) }"
     )
@@ -40,9 +41,7 @@ def update_for(name: str) -> str:
 async def open_subscribed_listeners(url: str, queries: list[str]) -> list[Listener]:
     """Open one socket for each query, and subscribe concurrently."""
     listeners = await open_listeners(url, len(queries))
-    await asyncio.gather(
-        *(listener.subscribe(query) for listener, query in zip(listeners, queries, strict=True))
-    )
+    await asyncio.gather(*(listener.subscribe(query) for listener, query in zip(listeners, queries, strict=True)))
     return listeners
 
 
@@ -75,9 +74,7 @@ async def test_concurrent_subscriptions_each_get_initial_results_once(
 
 
 @pytest.mark.parametrize("port", ["ws", "http"])
-async def test_every_subscriber_is_notified_of_every_update(
-    start: Callable[..., RunningBroker], port: str
-) -> None:
+async def test_every_subscriber_is_notified_of_every_update(start: Callable[..., RunningBroker], port: str) -> None:
     """NotifyNxN."""
     broker = start()
     async with Publisher(broker) as publisher:
@@ -115,9 +112,7 @@ async def test_subscribers_are_notified_only_of_matching_updates(start: Callable
         listeners = await open_subscribed_listeners(
             broker.ws, [ALL_QUERY] * N + [query_for("a")] * N + [query_for("b")] * N
         )
-        await asyncio.gather(
-            *(publish(publisher, update_for(name), N) for name in ("a", "b") for _ in range(N))
-        )
+        await asyncio.gather(*(publish(publisher, update_for(name), N) for name in ("a", "b") for _ in range(N)))
         expected = [1 + 2 * N * N] * N + [1 + N * N] * (2 * N)
         await asyncio.gather(
             *(one.wait_for_notifications(count) for one, count in zip(listeners, expected, strict=True))
@@ -141,9 +136,7 @@ async def test_megabyte_of_initial_results_arrives_as_one_message(
         before = await Listener.open(broker.ws)
         await before.subscribe(huge)
         for n in range(100):
-            await publisher.update(
-                f"INSERT {{ GRAPH {GRAPH} {{ _:s <urn:huge> '{n:03}{lorem}' }} }} WHERE {{}}"
-            )
+            await publisher.update(f"INSERT {{ GRAPH {GRAPH} {{ _:s <urn:huge> '{n:03}{lorem}' }} }} WHERE {{}}")
         await before.wait_for_notifications(101)
         async with await Listener.open(broker.ws) as after:
             first = await after.subscribe(huge)
@@ -175,12 +168,8 @@ async def test_subscribing_during_updates_misses_no_change(start: Callable[..., 
         current_rows = await publisher.rows(ALL_QUERY)
         assert sum(current_rows.values()) == 11
         for listener in listeners:
-            spuid = next(
-                received["spuid"] for received in listener.notifications if received.get("alias") == "second"
-            )
-            await until(
-                lambda received=listener.notifications, spuid=spuid: fold(received)[spuid] == current_rows
-            )
+            spuid = next(received["spuid"] for received in listener.notifications if received.get("alias") == "second")
+            await until(lambda received=listener.notifications, spuid=spuid: fold(received)[spuid] == current_rows)
             assert len(fold(listener.notifications)) == 2
         await close_all(listeners)
         await publisher.wait_for_health(subscriptions=0, sockets=0)
@@ -200,8 +189,7 @@ async def test_thousand_updates_give_thousand_notifications_in_order(
             )
         await listener.wait_for_notifications(1001)
         values = [
-            received["addedResults"]["results"]["bindings"][0]["n"]["value"]
-            for received in listener.notifications[1:]
+            received["addedResults"]["results"]["bindings"][0]["n"]["value"] for received in listener.notifications[1:]
         ]
         assert values == [str(n) for n in range(1000)]
         (results,) = fold(listener.notifications).values()
@@ -219,9 +207,7 @@ async def test_deleting_and_inserting_the_same_triple_causes_no_notification(
     )
     async with Publisher(broker) as publisher, await Listener.open(broker.ws) as listener:
         await publisher.update(update)
-        await publisher.update(
-            f"DELETE {{ GRAPH {GRAPH} {{ ?x ?y ?z }} }} WHERE {{ GRAPH {GRAPH} {{ ?x ?y ?z }} }}"
-        )
+        await publisher.update(f"DELETE {{ GRAPH {GRAPH} {{ ?x ?y ?z }} }} WHERE {{ GRAPH {GRAPH} {{ ?x ?y ?z }} }}")
         first = await listener.subscribe(VAIMEE)
         assert first["addedResults"]["results"]["bindings"] == []
         await publisher.update(update)
@@ -238,17 +224,14 @@ async def test_deleting_and_inserting_the_same_triple_causes_no_notification(
 
 async def test_subscriber_sees_every_concurrent_increment(start: Callable[..., RunningBroker]) -> None:
     broker = start()
-    add_one = (
-        "DELETE { ?c <urn:n> ?n } INSERT { ?c <urn:n> ?more } WHERE { ?c <urn:n> ?n BIND(?n + 1 AS ?more) }"
-    )
+    add_one = "DELETE { ?c <urn:n> ?n } INSERT { ?c <urn:n> ?more } WHERE { ?c <urn:n> ?n BIND(?n + 1 AS ?more) }"
     async with Publisher(broker) as publisher, await Listener.open(broker.ws) as listener:
         await publisher.update("INSERT DATA { <urn:c> <urn:n> 0 }")
         await listener.subscribe("SELECT ?n WHERE { <urn:c> <urn:n> ?n }")
         await asyncio.gather(*(publish(publisher, add_one, 25) for _ in range(8)))
         await listener.wait_for_notifications(201)
         values = [
-            received["addedResults"]["results"]["bindings"][0]["n"]["value"]
-            for received in listener.notifications
+            received["addedResults"]["results"]["bindings"][0]["n"]["value"] for received in listener.notifications
         ]
         assert values == [str(n) for n in range(201)]
 

@@ -89,9 +89,7 @@ class LeaderAndFollower:
         self.leader = RunningBroker.start("--data", str(disk / "data"), *settings, memory=False)
         self.follower = RunningBroker.start("--follow", self.leader.http, memory=False)
         self.brokers = (self.leader, self.follower)
-        self.clients = [
-            self._stack.enter_context(SingleConnectionClient(broker, TIMEOUT_S)) for broker in self.brokers
-        ]
+        self.clients = [self._stack.enter_context(SingleConnectionClient(broker, TIMEOUT_S)) for broker in self.brokers]
         self.subscribers = [
             self._stack.enter_context(Subscriber(broker.ws, ping_interval=None)) for broker in self.brokers
         ]
@@ -109,9 +107,7 @@ class LeaderAndFollower:
         if any(client.health()["status"] != "ok" for client in self.clients):
             return False
         assert self.clients[0].update("INSERT DATA { <urn:a> <urn:b> 1 }").is_success
-        return all(
-            httpx.get(f"{entry.http}/query", params={"query": "ASK {}"}).is_success for entry in self.brokers
-        )
+        return all(httpx.get(f"{entry.http}/query", params={"query": "ASK {}"}).is_success for entry in self.brokers)
 
     def problems(self):
         return [client.health()["problems"] for client in self.clients]
@@ -169,9 +165,7 @@ def test_leader_and_follower_recover_from_random_faults_without_loss(tmp_path, e
                 pair.apply_notifications()
                 sizes.append(pair.resident_mb())
                 if len(sizes) % 100 == 0:  # fail early in a long run
-                    assert not any(map(logged_tracebacks, pair.brokers)), list(
-                        map(logged_tracebacks, pair.brokers)
-                    )
+                    assert not any(map(logged_tracebacks, pair.brokers)), list(map(logged_tracebacks, pair.brokers))
         finally:
             for writer in writers:
                 writer.should_stop = True

@@ -113,9 +113,7 @@ async def test_subscribers_that_stop_reading_block_no_other_client_and_catch_up_
         rows = await publisher.rows(VALUES)
         for stalled in stalled_clients:
             stalled.start_reading()
-        await until(
-            lambda: all(has_value(stalled.notifications[-1], UPDATES - 1) for stalled in stalled_clients), 180
-        )
+        await until(lambda: all(has_value(stalled.notifications[-1], UPDATES - 1) for stalled in stalled_clients), 180)
         for client in (*stalled_clients, *others):
             assert list(fold(client.notifications).values()) == [rows]
         counts = [len(stalled.notifications) for stalled in stalled_clients]

@@ -151,9 +151,7 @@ def read_history_ids(url: str) -> list[str]:
     return [item.event_id for item in EventReader().feed(response.content)]
 
 
-async def wait_for_stream_health(
-    broker: RunningBroker, timeout_s: float = 60.0, **expected: int
-) -> dict[str, Any]:
+async def wait_for_stream_health(broker: RunningBroker, timeout_s: float = 60.0, **expected: int) -> dict[str, Any]:
     """Wait until the stream section of `/health` has the expected values, and return it."""
     deadline = time.monotonic() + timeout_s
     while True:

@@ -68,9 +68,7 @@ class Publisher:
     async def post(self, *items: Item) -> int:
         """Publish events and return the status code."""
         body = b"".join(map(encode_event, items))
-        return (
-            await self._client.post(f"{self.url}/publish", content=body, headers=EVENT_HEADERS)
-        ).status_code
+        return (await self._client.post(f"{self.url}/publish", content=body, headers=EVENT_HEADERS)).status_code
 
     async def publish(self, *items: Item) -> None:
         """Publish events and assert that the broker accepts them."""
@@ -271,9 +269,7 @@ async def test_events_keep_arriving_and_health_stays_ok_under_heavy_publishing(
     """mercure#758: /health returned 200 while publishing hung."""
     broker = start()
     async with Publisher(broker) as publisher, Publisher(broker) as other, AsyncExitStack() as stack:
-        await stack.enter_async_context(
-            open_consumers(publisher.url, *["stream", "compressed", "priority"] * 20)
-        )
+        await stack.enter_async_context(open_consumers(publisher.url, *["stream", "compressed", "priority"] * 20))
         (probe,) = await stack.enter_async_context(open_consumers(publisher.url, "stream?source=probe"))
         loading = True
 

@@ -35,8 +35,6 @@ def assert_changes_match_results(analyse, data, texts, updates, alike=lambda bag
             bags[message.spuid] = message.delta.apply(bags[message.spuid])
         for spuid, bag in bags.items():
             assert alike(bag) == alike(store.evaluate(Query(query_texts[spuid])).bag()), query_texts[spuid]
-            ((_, late),) = core.execute_request(
-                SubscribeRequest(Query(query_texts[spuid]), 2)
-            ).subscriber_messages
+            ((_, late),) = core.execute_request(SubscribeRequest(Query(query_texts[spuid]), 2)).subscriber_messages
             assert Counter(late.delta.added) == bag, query_texts[spuid]
             core.execute_request(UnsubscribeRequest(late.spuid, 2))

@@ -96,13 +96,11 @@ class Mosquitto:
 
     @asynccontextmanager
     async def publisher(self, tls=None):
-        """Yield an async `publish(topic, payload)` function that uses QoS 1 and returns once Mosquitto has the message."""
+        """Yield an async `publish(topic, payload)` function that returns once Mosquitto has the message (QoS 1)."""
         async with aiomqtt.Client("127.0.0.1", self.port, tls_context=tls) as client:
             client.pending_calls_threshold = 1000  # avoids a warning about many pending calls
 
-            async def publish(
-                topic: str, payload: str | bytes, qos: int = 1, *, retain: bool = False
-            ) -> None:
+            async def publish(topic: str, payload: str | bytes, qos: int = 1, *, retain: bool = False) -> None:
                 await client.publish(topic, payload, qos, retain)
 
             yield publish
@@ -113,9 +111,7 @@ def chat_profile(broker, **more) -> Profile:
     return Profile.load(CHAT, overrides={**build_broker_address_overrides(broker.http, broker.ws), **more})
 
 
-def monitoring_profile(
-    broker, mqtt_port: int = 1, store_url: str = "http://127.0.0.1:1/update", **more
-) -> Profile:
+def monitoring_profile(broker, mqtt_port: int = 1, store_url: str = "http://127.0.0.1:1/update", **more) -> Profile:
     """Load the monitoring profile with the addresses of the test's brokers."""
     members = {
         **build_broker_address_overrides(broker.http, broker.ws),

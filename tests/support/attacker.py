@@ -1,4 +1,7 @@
-"""A misbehaving member of a test overlay. It registers with the tracker like any node, and has its own links and key."""
+"""A misbehaving member of a test overlay.
+
+It registers with the tracker like any node, and has its own links and key.
+"""
 
 from __future__ import annotations
 
@@ -119,9 +122,7 @@ class Attacker:
     holds every neighbor that it was ever assigned, with the ticket. `says` overrides fields of its stream status.
     """
 
-    def __init__(
-        self, tracker: str, name: str = "a00", *, rtt_ms: float = 1.0, region: str = "", **says: Any
-    ) -> None:
+    def __init__(self, tracker: str, name: str = "a00", *, rtt_ms: float = 1.0, region: str = "", **says: Any) -> None:
         self.name = name
         self.key = Ed25519PrivateKey.generate()
         self.public = self.key.public_key().public_bytes_raw()
@@ -210,9 +211,7 @@ class Attacker:
         linked = {peer: self._rtt_ms for peer, wire in self.wires.items() if wire.is_open}
         # Report links to other attackers too, since they do not contradict that.
         linked |= {peer: self._rtt_ms for peer in self.names if peer.startswith("a")}
-        status_fields = (
-            {"neighbours": linked, "publishes": self.publishes, "consumers": 1} | self._says | says
-        )
+        status_fields = {"neighbours": linked, "publishes": self.publishes, "consumers": 1} | self._says | says
         proven = {
             "key": encode_base64url(self.public),
             "proof": encode_base64url(create_key_possession_proof(STREAM, self.name, self.key)),
@@ -225,11 +224,7 @@ class Attacker:
             links_at="ws://127.0.0.1:9/links",
             streams_at="",
             capacity=1,
-            streams={
-                STREAM: NodeStreamStatus(
-                    epoch, counter, **((proven if self.publishes else {}) | status_fields)
-                )
-            },
+            streams={STREAM: NodeStreamStatus(epoch, counter, **((proven if self.publishes else {}) | status_fields))},
         )
 
     async def put(self, body: bytes | None = None) -> httpx.Response:

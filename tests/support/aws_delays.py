@@ -28,6 +28,8 @@ REGIONS = (
     "sa-east-1",
 )
 
+# The table has one line for each region.
+# ruff: noqa: E501
 # fmt: off
 DELAYS_MS = (
     (  0.08,  12.59,   7.54,   4.47,  10.88,  42.93,  48.35,  72.00,  82.26,  49.97,  54.22, 132.85,  83.90, 140.63, 126.86, 102.74),  # eu-central-1

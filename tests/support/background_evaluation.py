@@ -65,8 +65,8 @@ class InProcessSnapshot:
 class RandomlyDeferringCore:
     """Broker core whose evaluations time out at random, and whose background work finishes at random times.
 
-    With `forks`, snapshots and evaluations use reader processes, so an evaluation can also time out because the machine is
-    busy. `real_timeouts=False` prevents that by using readers for snapshots only.
+    With `forks`, snapshots and evaluations use reader processes, so an evaluation can also time out because the machine
+    is busy. `real_timeouts=False` prevents that by using readers for snapshots only.
     """
 
     def __init__(self, seed, *, forks, real_timeouts=True, clock=time.time_ns, work_clock=None):
@@ -102,9 +102,7 @@ class RandomlyDeferringCore:
     def take(self, request):
         try:
             try_inline = isinstance(request, Update) and self.rng.random() < 0.5
-            outcome = (try_inline and self.core.try_update_inline(request)) or self.core.execute_request(
-                request
-            )
+            outcome = (try_inline and self.core.try_update_inline(request)) or self.core.execute_request(request)
         except RequestError:  # some generated texts are invalid SPARQL
             self.pending_subscribes.pop(id(request), None)
             return

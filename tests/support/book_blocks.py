@@ -71,8 +71,6 @@ def check_shell_block(text: str) -> None:
         command: click.Command = cli
         while isinstance(command, click.Group) and words and words[0] in dict(import_group_commands(command)):
             command = dict(import_group_commands(command))[words.pop(0)]
-        there = {
-            name for parameter in command.params for name in (*parameter.opts, *parameter.secondary_opts)
-        }
+        there = {name for parameter in command.params for name in (*parameter.opts, *parameter.secondary_opts)}
         used = {word.partition("=")[0] for word in words if word.startswith("--")}
         assert used <= there | {"--help"}, f"{' '.join(line)}: there is no {used - there}"

@@ -11,7 +11,8 @@ A block's language and classes (```{ .sh .follows }) determine how it is handled
 - `sparql` is sent to the broker as a query or an update.
 - `json` and `toml` are parsed and saved under their title; the broker must accept `.settings`.
   JSON with `.sent` is sent on the page's WebSocket, and `.received` is the expected message.
-- `html` is saved under its title and opened in Chromium, from the last such server if there is one; the displayed text counts as output.
+- `html` is saved under its title and opened in Chromium, from the last such server if there is one; the displayed text
+  counts as output.
 - `text` with `.output` lists the lines that the programs started so far must have printed.
 
 In expected output, `…` matches anything.
@@ -129,9 +130,7 @@ class PageRun:
     def _python(self, block: FencedBlock) -> None:
         program = self.directory / (block.title or f"block-{len(self._outputs)}.py")
         # The examples wait ten seconds for a notification, which a busy machine can exceed.
-        source = self._substitute_addresses(block.text).replace(
-            ".get(timeout=10)", f".get(timeout={_WAIT_S})"
-        )
+        source = self._substitute_addresses(block.text).replace(".get(timeout=10)", f".get(timeout={_WAIT_S})")
         program.write_text(source, encoding="utf-8")
         if "file" not in block.classes:
             self._run_program([sys.executable, "-P", "-u", str(program)], block)
@@ -154,9 +153,7 @@ class PageRun:
         elif "received" in block.classes:
             self._received(expected_json)
         elif block.title:
-            (self.directory / block.title).write_text(
-                self._substitute_addresses(block.text), encoding="utf-8"
-            )
+            (self.directory / block.title).write_text(self._substitute_addresses(block.text), encoding="utf-8")
 
     def _toml(self, block: FencedBlock) -> None:
         tomllib.loads(block.text)

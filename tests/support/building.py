@@ -20,15 +20,11 @@ def read_tutorial_file(name: str) -> str:
 
 def install_brick_tools() -> Path:
     """Return an interpreter that has the Brick schema and the reasoner `reasonable`."""
-    return python_packages(
-        "brick", "--no-deps", "brickschema==0.8.0", "reasonable==0.4.4", "rdflib", "pyparsing"
-    )
+    return python_packages("brick", "--no-deps", "brickschema==0.8.0", "reasonable==0.4.4", "rdflib", "pyparsing")
 
 
 def find_soda_hall_files() -> list[Path]:
     """Return the Turtle files of Brick 1.4 and of the building."""
     require_data("brick")
-    (schema,) = (
-        install_brick_tools().parents[1].glob("lib/*/site-packages/brickschema/ontologies/1.4/Brick.ttl")
-    )
+    (schema,) = install_brick_tools().parents[1].glob("lib/*/site-packages/brickschema/ontologies/1.4/Brick.ttl")
     return [schema, BRICK_DATA / "soda_brick.ttl"]

@@ -14,9 +14,7 @@ from . import preloaded
 def run_cli_process(*arguments):
     """Run `triplewire` with the given arguments during the block, and stop it with SIGINT."""
     command = [sys.executable, "-P", "-m", "triplewire.clients", *arguments]
-    with preloaded.Popen(
-        command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE
-    ) as process:
+    with preloaded.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as process:
         try:
             yield process
         finally:

@@ -66,9 +66,7 @@ class ManualClockCore:
     def pass_to(self, now: int, *, set_back: bool = False) -> int:
         """Advance the clock to `now`, waking the core whenever it asks, and return the number of wakeups."""
         self.now, ticks = now, 0
-        while set_back or (
-            self.core.next_clock_tick_at_ns is not None and self.core.next_clock_tick_at_ns <= now
-        ):
+        while set_back or (self.core.next_clock_tick_at_ns is not None and self.core.next_clock_tick_at_ns <= now):
             self._hear(self.core.execute_request(ClockTick(set_back)))
             set_back, ticks = False, ticks + 1
             assert ticks < 1000, "it is never done"

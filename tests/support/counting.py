@@ -16,9 +16,7 @@ def measure_metric_increases(**meters: Any) -> Iterator[dict[str, float]]:
     def now() -> dict[str, float]:
         return {
             name: sum(
-                sample.value
-                for sample in meter.collect()[0].samples
-                if sample.name.endswith(("_total", "_count"))
+                sample.value for sample in meter.collect()[0].samples if sample.name.endswith(("_total", "_count"))
             )
             for name, meter in meters.items()
         }

@@ -23,9 +23,7 @@ EX = "http://example.org/"
 texts = st.text(max_size=12) | st.sampled_from(
     ['"', "\\", "\\u0041", "\n", "\r", "\t", "\x00", "\x7f", "_:b", "<<( >>", "é", "\U0010ffff", " .\n"]
 )
-blanks = st.sampled_from(
-    [BlankNode(label) for label in ("a", "b", "0", "a.b", "1f", "f" * 32, "0" * 31 + "1")]
-)
+blanks = st.sampled_from([BlankNode(label) for label in ("a", "b", "0", "a.b", "1f", "f" * 32, "0" * 31 + "1")])
 nodes = st.sampled_from([NamedNode(f"{EX}{name}") for name in ("s", "t", "ü", "a_:b", "%41")])
 predicates = st.sampled_from([NamedNode(f"{EX}{name}") for name in ("p", "q")])
 literals = st.one_of(
@@ -56,9 +54,7 @@ quads = st.builds(
 
 def examples(count=100):
     """Return Hypothesis settings for `count` examples without a deadline."""
-    return settings(
-        max_examples=in_profile(count), deadline=None, suppress_health_check=[HealthCheck.too_slow]
-    )
+    return settings(max_examples=in_profile(count), deadline=None, suppress_health_check=[HealthCheck.too_slow])
 
 
 @dataclass

@@ -86,9 +86,7 @@ class CoverageCounts:
             lines.append(f"{pairs:9} {self.touched[kind]:9} {self.changed[kind]:9}  {name}")
         sums = self.pairs.total(), self.touched.total(), self.changed.total()
         lines.append("{:9} {:9} {:9}  in all".format(*sums))
-        lines.append(
-            f"{self.initial_results} first results compared; {self.abandoned} queries that Oxigraph gave up"
-        )
+        lines.append(f"{self.initial_results} first results compared; {self.abandoned} queries that Oxigraph gave up")
         lines.append(f"{self.tied} queries whose MIN or MAX tied")
         return "\n".join(lines)
 
@@ -106,7 +104,7 @@ class _AffectedUnitRecorder(SubscriptionRegistry):
 
 @dataclass
 class _CheckedQuery:
-    """Subscribed query with its reference evaluator, its processing unit, and each subscription's last sequence number."""
+    """A subscribed query with its reference evaluator, its SPU, and each subscription's last sequence number."""
 
     reference: NaiveSpu
     unit: int
@@ -226,16 +224,14 @@ class CheckedCore:
             self._drop_query(query, messages)
             return
         for spuid, message in messages.items():
-            checked.sequences[spuid] = _check_message(
-                message, expected, checked.sequences[spuid], query, checked.kind
-            )
+            checked.sequences[spuid] = _check_message(message, expected, checked.sequences[spuid], query, checked.kind)
         if counts:
             self.tally.pairs[checked.kind] += 1
             self.tally.touched[checked.kind] += checked.unit in self._subscriptions.affected_ids
             self.tally.changed[checked.kind] += bool(expected)
 
     def _differs_only_by_tie(self, checked: _CheckedQuery, message, expected: BindingsDelta) -> bool:
-        """Check whether a MIN or MAX differs from the expected one only by being an equal number that is also stored."""
+        """Check whether a MIN or MAX differs from the expected one only by being an equal stored number."""
         if not checked.min_and_max_columns or not isinstance(message, Notification | None):
             return False
         added, removed = (message.delta.added, message.delta.removed) if message else (Counter(), Counter())
@@ -305,9 +301,7 @@ def _classify_unit(analysis, checked) -> UnitKind:
     if checked.sharing_key != analysis.query:
         name += ", shared"
     form = "-" if analysis.form is None else analysis.form.value
-    return UnitKind(
-        form, name, _generalize_explanation(describe_evaluation_strategy(checked.query_analysis, unit))
-    )
+    return UnitKind(form, name, _generalize_explanation(describe_evaluation_strategy(checked.query_analysis, unit)))
 
 
 def _generalize_explanation(explanation: str) -> str:

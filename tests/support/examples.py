@@ -29,7 +29,7 @@ def ignore_source_constants() -> None:
 
 
 def examples(count: int) -> int:
-    """Scale a test's number of examples by the profile: a tenth for `quick`, a quarter for `full`, double for `soak`."""
+    """Scale a number of examples by the profile: a tenth for `quick`, a quarter for `full`, double for `soak`."""
     if "TRIPLEWIRE_EXAMPLES" in os.environ:
         return int(os.environ["TRIPLEWIRE_EXAMPLES"])
     return max(min(count, 10), count * settings.default.max_examples // _FULL)

@@ -36,7 +36,10 @@ class _OpenResponse:
 
 
 class FakeStream:
-    """Fake stream server, used as a context manager. `requests` records (method, target, headers); `items` is the history."""
+    """Fake stream server, used as a context manager.
+
+    `requests` records (method, target, headers); `items` is the history.
+    """
 
     def __init__(self, *, history: int = 1000) -> None:
         self.items: deque[Item] = deque(maxlen=history)

@@ -1,4 +1,4 @@
-"""Real faults for broker processes, such as full disks, exhausted file descriptors and wrong clocks, and recovery checks."""
+"""Real faults for broker processes, such as full disks, no file descriptors and wrong clocks, and recovery checks."""
 
 from __future__ import annotations
 
@@ -94,6 +94,4 @@ def logged_tracebacks(broker):
 
 def find_leftover_files(folder):
     """List the files in `folder` that should have been deleted."""
-    return [
-        path for path in Path(folder).rglob("*") if path.suffix in {".draft", ".kept"} or "tmp" in path.name
-    ]
+    return [path for path in Path(folder).rglob("*") if path.suffix in {".draft", ".kept"} or "tmp" in path.name]

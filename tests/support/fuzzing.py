@@ -306,11 +306,7 @@ def check_operations(text: str) -> None:
         ChangePredictor(PREFIXES, BASE, is_default_graph_separate=True),
     ):
         try:
-            _ = (
-                reader.parse(text)
-                if isinstance(reader, UpdateOperationParser)
-                else reader.predict_update(text)
-            )
+            _ = reader.parse(text) if isinstance(reader, UpdateOperationParser) else reader.predict_update(text)
         except (RequestError, SyntaxError):  # the store translates Oxigraph's refusal of a term
             continue
 

@@ -25,7 +25,8 @@ MAPPING = """
     rml:source [ a rml:RelativePathSource ; rml:root rml:MappingDirectory ; rml:path "rows.csv" ; rml:null "" ] ;
     rml:referenceFormulation rml:CSV
   ] ;
-  rml:subjectMap [ rml:template "http://example.org/observation/{station}/{property}/{time}" ; rml:class sosa:Observation ] ;
+  rml:subjectMap [ rml:template "http://example.org/observation/{station}/{property}/{time}" ;
+    rml:class sosa:Observation ] ;
   rml:predicateObjectMap [ rml:predicate sosa:hasSimpleResult ; rml:objectMap [ rml:reference "value" ] ] .
 """
 
@@ -75,11 +76,7 @@ def run_history_in_background(folder, *arguments):
 
 def find_spark_executors(pid):
     """Return the Spark executor processes that descend from a process."""
-    return [
-        child
-        for child in _find_descendants(pid)
-        if "CoarseGrainedExecutorBackend" in _read_command_line(child)
-    ]
+    return [child for child in _find_descendants(pid) if "CoarseGrainedExecutorBackend" in _read_command_line(child)]
 
 
 def _find_descendants(pid):
@@ -106,8 +103,6 @@ def _read_command_line(pid):
 
 def dump_default_graph(url):
     """Return the sorted contents of a broker's default graph."""
-    response = httpx.get(
-        f"{url}/rdf-graph-store?default", headers={"Accept": "application/n-triples"}, timeout=60
-    )
+    response = httpx.get(f"{url}/rdf-graph-store?default", headers={"Accept": "application/n-triples"}, timeout=60)
     response.raise_for_status()
     return sorted(response.content.splitlines())

@@ -9,7 +9,7 @@ from .following import rows
 REPLAYED = "Idempotent-Replayed"
 
 
-def post(broker, key, body, path="/update", content_type="application/sparql-update", method="POST"):  # noqa: PLR0913, PLR0917
+def post(broker, key, body, path="/update", content_type="application/sparql-update", method="POST"):  # noqa: PLR0917
     headers = {"Content-Type": content_type, "Idempotency-Key": key}
     return httpx.request(method, broker.http + path, content=body, headers=headers, timeout=60)
 

@@ -39,9 +39,7 @@ syntaxes = st.sampled_from(
     ]
 )
 bodies = st.one_of(
-    st.sampled_from(
-        [b"", b"<a> <b> <c> .", b'{"a": 1}', b"\n", b"\r\n\r\n", b"Event-Id: x\r\n\r\n", b"\xff\x00"]
-    ),
+    st.sampled_from([b"", b"<a> <b> <c> .", b'{"a": 1}', b"\n", b"\r\n\r\n", b"Event-Id: x\r\n\r\n", b"\xff\x00"]),
     st.binary(max_size=40),
 )
 
@@ -52,9 +50,7 @@ def items(draw, *, syntax=syntaxes, body=bodies) -> Item:
     maybe = st.one_of(st.none(), values)
     common = {
         "application_id": draw(maybe),
-        "aggregator_ids": draw(
-            aggregator_ids.filter(lambda ids: (joined := ",".join(ids)).strip(" \t") == joined)
-        ),
+        "aggregator_ids": draw(aggregator_ids.filter(lambda ids: (joined := ",".join(ids)).strip(" \t") == joined)),
         "event_type": draw(maybe),
         "timestamp": draw(maybe),
         "headers": tuple(draw(st.dictionaries(names, values, max_size=3)).items()),

@@ -104,9 +104,7 @@ class RunningKafka:
     process: subprocess.Popen[bytes]
 
     @classmethod
-    def start(
-        cls, folder: Path, authority: LocalAuthority | None = None, overrides: str = ""
-    ) -> RunningKafka:
+    def start(cls, folder: Path, authority: LocalAuthority | None = None, overrides: str = "") -> RunningKafka:
         """Start Kafka with its data and log in `folder`. With `authority`, it uses TLS and admits only USER.
 
         `overrides` are further settings, in which {port} and {controller} stand for the usual ports.
@@ -121,9 +119,7 @@ class RunningKafka:
                 "PLAINTEXT://", "SASL_SSL://"
             )
             settings += _SECURE.format(keys=keys, ca=authority.ca, user=USER, password=PASSWORD)
-        (folder / "server.properties").write_text(
-            settings + overrides.format(port=port, controller=controller)
-        )
+        (folder / "server.properties").write_text(settings + overrides.format(port=port, controller=controller))
         command = [*_java_command(), "kafka.tools.StorageTool", "format", "--standalone", "-t", _CLUSTER_ID]
         if authority is not None:
             command += ["--add-scram", f"SCRAM-SHA-512=[name={USER},password={PASSWORD}]"]

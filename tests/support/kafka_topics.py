@@ -25,9 +25,7 @@ def administer(kafka, operation):
 
 
 def create_topic(kafka, name, partitions, settings=None):
-    response = administer(
-        kafka, lambda admin: admin.create_topics([NewTopic(name, partitions, 1, None, settings)])
-    )
+    response = administer(kafka, lambda admin: admin.create_topics([NewTopic(name, partitions, 1, None, settings)]))
     assert not response.topic_errors[0][1], response
 
 
@@ -39,9 +37,7 @@ def create_journal_topics(kafka, name, settings=None, snapshot_partitions=2):
 
 def delete_records(kafka, topic, partition=0, before=-1):
     """Drop the start of a partition, as retention does. By default, drop all of it."""
-    administer(
-        kafka, lambda admin: admin.delete_records({TopicPartition(topic, partition): RecordsToDelete(before)})
-    )
+    administer(kafka, lambda admin: admin.delete_records({TopicPartition(topic, partition): RecordsToDelete(before)}))
 
 
 def produce(kafka, topic, messages, transactional_id=None):

@@ -49,9 +49,7 @@ class LoneStream:
 async def _serve(port: int) -> None:
     loop = asyncio.get_running_loop()
     events = open_stream("events", StreamConfig(history_items=10_000), loop)
-    server = StreamServer(
-        {"events": events}, AllowAllAuthority(), LimitsConfig(), StreamGateConfig(port=port)
-    )
+    server = StreamServer({"events": events}, AllowAllAuthority(), LimitsConfig(), StreamGateConfig(port=port))
     print(*await server.start(), flush=True)
     await asyncio.Event().wait()
 

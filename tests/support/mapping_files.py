@@ -23,9 +23,7 @@ PREFIXES = """
 """
 
 CSV = 'rml:logicalSource [ rml:source "a.csv" ; rml:referenceFormulation rml:CSV ]'
-JSON = (
-    'rml:logicalSource [ rml:source "a.json" ; rml:referenceFormulation rml:JSONPath ; rml:iterator "$[*]" ]'
-)
+JSON = 'rml:logicalSource [ rml:source "a.json" ; rml:referenceFormulation rml:JSONPath ; rml:iterator "$[*]" ]'
 
 
 def rml(directory: Path, text: str) -> MappingPlan:

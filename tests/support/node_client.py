@@ -23,7 +23,7 @@ async function until(condition) {{
 
 
 def run_in_node(source: str, **constants: Any) -> None:
-    """Run a module that has the client's exports, `assert`, `until` and the constants; fail unless it exits by itself."""
+    """Run a module with the client's exports, `assert`, `until` and the constants; fail unless it exits by itself."""
     declarations = "".join(f"const {name} = {json.dumps(value)};\n" for name, value in constants.items())
     result = subprocess.run(
         [program("node"), "--experimental-websocket", "--input-type=module"],

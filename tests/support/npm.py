@@ -26,9 +26,7 @@ def install_npm_packages(name: str, source: Path, *files: str) -> Path:
             shutil.copyfile(source / file, folder / file)
         if not stamp.exists() or stamp.read_bytes() != packages:
             command = [npm, "ci", "--ignore-scripts", "--no-audit", "--no-fund", "--prefer-offline"]
-            done = subprocess.run(
-                command, cwd=folder, capture_output=True, text=True, timeout=300, check=False
-            )
+            done = subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=300, check=False)
             assert done.returncode == 0, done.stderr
             stamp.write_bytes(packages)
     return folder

@@ -55,9 +55,7 @@ class OutboxMachine(RuleBasedStateMachine):
     )
     def begin(self, messages, resume_messages, resume_rows):
         self.loop = asyncio.new_event_loop()
-        self.limits = LimitsConfig(
-            outbox_messages=messages, resume_messages=resume_messages, resume_rows=resume_rows
-        )
+        self.limits = LimitsConfig(outbox_messages=messages, resume_messages=resume_messages, resume_rows=resume_rows)
         self.answers = {name: Counter() for name in "abcd"}
         self.core_sequence = dict.fromkeys("abcd", 0)
         self.generation = 0
@@ -74,7 +72,7 @@ class OutboxMachine(RuleBasedStateMachine):
         self.running = self.loop.create_task(self.outbox.run_send_loop(self.send, self))
 
     async def send(self, batch):
-        while self.room <= 0:  # noqa: ASYNC110 - the test steps the loop
+        while self.room <= 0:
             await asyncio.sleep(0)
         self.room -= 1
         self.wire.extend(text for _, text in batch)
@@ -109,9 +107,7 @@ class OutboxMachine(RuleBasedStateMachine):
 
     def put(self, name, delta):
         self.core_sequence[name] += 1
-        self.outbox.put(
-            Notification(self.spuid(name), f"{name} {self.generation}", self.core_sequence[name], delta)
-        )
+        self.outbox.put(Notification(self.spuid(name), f"{name} {self.generation}", self.core_sequence[name], delta))
 
     @rule(name=names | plain, after=bags, room=st.none() | st.integers(0, 2))
     def update(self, name, after, room):
@@ -168,11 +164,7 @@ class OutboxMachine(RuleBasedStateMachine):
         back = []
         for name in "ab":
             client, spuid = self.clients[name], f"{name}{was}"
-            if (
-                name in kept
-                and client.sequence is not None
-                and before.can_replay_from(spuid, client.sequence)
-            ):
+            if name in kept and client.sequence is not None and before.can_replay_from(spuid, client.sequence):
                 back.append((name, before.pop_missed_changes(spuid, client.sequence)))
         resumed = {name for name, _ in back}
         self.generation += 1
@@ -182,9 +174,7 @@ class OutboxMachine(RuleBasedStateMachine):
         for name, change in back:
             client = self.clients[name]
             client.alias = f"{name} {self.generation}"
-            self.outbox.start_resumable(
-                Notification(self.spuid(name), client.alias, client.sequence + 1, change)
-            )
+            self.outbox.start_resumable(Notification(self.spuid(name), client.alias, client.sequence + 1, change))
 
     @precondition(lambda self: self.away is None)
     @rule(name=names | plain)

@@ -30,9 +30,7 @@ def step(sequence: int, spuid: str = SPUID) -> Notification:
     return Notification(spuid, None, sequence, BindingsDelta(("x",), came, went))
 
 
-async def drain_outbox(
-    outbox: BoundedSendQueue, together: list[int] | None = None
-) -> list[tuple[object, bytes]]:
+async def drain_outbox(outbox: BoundedSendQueue, together: list[int] | None = None) -> list[tuple[object, bytes]]:
     """Collect an outbox's messages until it finishes, recording each batch size in `together`."""
     sent: list[tuple[object, bytes]] = []
 

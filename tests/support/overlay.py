@@ -136,15 +136,11 @@ class LocalOverlay:
     async def __aexit__(self, *_):
         await asyncio.gather(*(node.close() for node in self.nodes.values()))
 
-    async def add(
-        self, name: str, *, follows: bool = True, region: int | None = None, **settings
-    ) -> RelayNode:
+    async def add(self, name: str, *, follows: bool = True, region: int | None = None, **settings) -> RelayNode:
         """Start a node that has the stream, with one consumer if `follows` is true."""
         region_index = len(self._regions) % len(REGIONS) if region is None else region
         self._regions[name] = region_index
-        network = NetworkImpairment(
-            region_index, self._regions, self._lost, self._delayed, rng=random.Random(name)
-        )
+        network = NetworkImpairment(region_index, self._regions, self._lost, self._delayed, rng=random.Random(name))
         config = RelayConfig(
             **{
                 "trackers": self.trackers,
@@ -180,9 +176,7 @@ class LocalOverlay:
         def settled():
             neighbours = {name: set(neighbors_of(node)) for name, node in self.nodes.items()}
             expected_degree = min(degree, len(neighbours) - 1)
-            is_symmetric = all(
-                name in neighbours.get(peer, ()) for name, peers in neighbours.items() for peer in peers
-            )
+            is_symmetric = all(name in neighbours.get(peer, ()) for name, peers in neighbours.items() for peer in peers)
             # One slot stays free if the total number of slots is odd.
             free_slots = sum(expected_degree - len(peers) for peers in neighbours.values())
             return is_symmetric and free_slots <= (len(neighbours) * expected_degree) % 2

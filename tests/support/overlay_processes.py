@@ -136,9 +136,7 @@ class OverlayHost:
     async def add_relay(self, tracker: str, name: str, **settings: Any) -> None:
         """Start a complete relay, as `triplewire relay` does."""
         relay = RelayConfig(trackers=(tracker,), node=name, port=0, **settings)
-        config = Config(
-            relay=relay, streams={STREAM: StreamConfig(overlay=True)}, stream=StreamGateConfig(port=0)
-        )
+        config = Config(relay=relay, streams={STREAM: StreamConfig(overlay=True)}, stream=StreamGateConfig(port=0))
         places = (await self._stack.enter_async_context(relaying.serve_relay(config))).addresses
         pages = "http" + places.links.removeprefix("ws").removesuffix("/links")
         self.relays[name] = (f"http://{places.stream}/{STREAM}", pages)
@@ -210,8 +208,7 @@ class OverlayHost:
     async def times(self, *ids: str) -> dict[str, dict[str, float]]:
         """Return when each of the given events arrived, by node."""
         return {
-            name: {each: sink.times[each] for each in ids if each in sink.times}
-            for name, sink in self.sinks.items()
+            name: {each: sink.times[each] for each in ids if each in sink.times} for name, sink in self.sinks.items()
         }
 
     async def silence(self, name: str, *peers: str) -> None:
@@ -337,11 +334,7 @@ class HostProcesses:
 
     def merged(self, method: str, *arguments: Any, **options: Any) -> dict[str, Any]:
         """Call a method in all processes, and merge the dictionaries that they return."""
-        return {
-            name: value
-            for result in self.all(method, *arguments, **options)
-            for name, value in result.items()
-        }
+        return {name: value for result in self.all(method, *arguments, **options) for name, value in result.items()}
 
     def grow(self, tracker: str, names: list[str], regions: Mapping[str, int], **settings: Any) -> None:
         """Add nodes, distributing them over the processes in turn."""

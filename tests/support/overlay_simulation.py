@@ -72,9 +72,7 @@ class AwsRegionModel:
         node_counts = Counter(self.number.values())
         means = []
         for here, count in node_counts.items():
-            total = sum(
-                one_way_ms(here, there) * (other - (here == there)) for there, other in node_counts.items()
-            )
+            total = sum(one_way_ms(here, there) * (other - (here == there)) for there, other in node_counts.items())
             means += [total / (len(self.nodes) - 1)] * count
         return sorted(means)
 
@@ -145,8 +143,7 @@ class TopologySimulator:
     def improve(self, times):
         """Run `times` rounds of link exchanges, and return how many succeeded."""
         return sum(
-            self._handle_changes(self.topology.swap_links_to_reduce_delay(HOP_MS).nodes_with_new_neighbors)
-            > 0
+            self._handle_changes(self.topology.swap_links_to_reduce_delay(HOP_MS).nodes_with_new_neighbors) > 0
             for _ in range(times)
         )
 
@@ -190,9 +187,7 @@ class TopologySimulator:
 
     def estimate(self):
         """Return the delay statistics that the tracker would estimate."""
-        return compute_delay_statistics(
-            list(self.topology), self.neighbours(), self.delays.estimate_delay_ms, HOP_MS
-        )
+        return compute_delay_statistics(list(self.topology), self.neighbours(), self.delays.estimate_delay_ms, HOP_MS)
 
     def neighbours(self):
         """Return a fast lookup of each node's neighbors, in an order that is the same in every process."""

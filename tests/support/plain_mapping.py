@@ -135,9 +135,7 @@ class _RowMapper:
             datatypes = [datatype]
             if term.datatype is not None:
                 expression = ConstantTerm(term.datatype) if isinstance(term.datatype, str) else term.datatype
-                datatypes = [
-                    self.iri(found, term.base_iri) for found in self.texts(expression, PercentEncoding.IRI)
-                ]
+                datatypes = [self.iri(found, term.base_iri) for found in self.texts(expression, PercentEncoding.IRI)]
             for iri in datatypes:
                 yield f'"{escape_literal(text)}"' + ("" if iri in (None, f"{XSD}string") else f"^^<{iri}>")
 
@@ -156,9 +154,7 @@ class _RowMapper:
         datatype = term.datatype if isinstance(term.datatype, str) else None
         return self.read(term.expression, term.value_format or term.expression.value_format, datatype)
 
-    def texts(
-        self, expression: plan.MappingExpression, encoding: PercentEncoding = PercentEncoding.NONE
-    ) -> list[str]:
+    def texts(self, expression: plan.MappingExpression, encoding: PercentEncoding = PercentEncoding.NONE) -> list[str]:
         """Evaluate an expression into one text for each combination of its values."""
         if isinstance(expression, ConstantTerm):
             return [expression.value]
@@ -171,9 +167,7 @@ class _RowMapper:
                 self.reasons.add(RowRejectionReason.UNKNOWN_NAME)
             return [table[name] for name in names if name in table]
         parts = [
-            [part]
-            if isinstance(part, str)
-            else [encode_template_value(text, encoding) for text in self.texts(part)]
+            [part] if isinstance(part, str) else [encode_template_value(text, encoding) for text in self.texts(part)]
             for part in expression.parts
         ]
         return ["".join(chosen) for chosen in itertools.product(*parts)]
@@ -203,9 +197,7 @@ class _RowMapper:
     def values(self, reference: SourceFieldReference) -> list[Any]:
         """Return the non-null values that a reference selects."""
         if reference.concatenated_parts:
-            parts = [
-                [part] if isinstance(part, str) else self.texts(part) for part in reference.concatenated_parts
-            ]
+            parts = [[part] if isinstance(part, str) else self.texts(part) for part in reference.concatenated_parts]
             return ["".join(chosen) for chosen in itertools.product(*parts)]
         if not reference.json_path_steps:
             if reference.name not in self.row:
@@ -216,9 +208,7 @@ class _RowMapper:
         for step in reference.json_path_steps:
             values = [found for value in values for found in _apply_path_step(value, step)]
         return [
-            value
-            for value in values
-            if value is not None and not _is_missing(value, reference.missing_value_markers)
+            value for value in values if value is not None and not _is_missing(value, reference.missing_value_markers)
         ]
 
 
@@ -231,9 +221,7 @@ def _is_missing(value: Any, missing: tuple[str, ...]) -> bool:
         return True
     try:
         number = Decimal(text.replace(",", "."))
-        return any(
-            number == Decimal(one) for one in missing if re.fullmatch(r"[+-]?[0-9.]*[0-9][0-9.]*", one)
-        )
+        return any(number == Decimal(one) for one in missing if re.fullmatch(r"[+-]?[0-9.]*[0-9][0-9.]*", one))
     except InvalidOperation:
         return False
 

@@ -136,9 +136,7 @@ def _parse_utc_offset(text: str) -> timezone:
 
 
 def _compile_date_pattern(format_: str) -> re.Pattern[str]:
-    return re.compile(
-        "".join(_translate_pattern_token(found) for found in _LETTERS.finditer(format_)), re.IGNORECASE
-    )
+    return re.compile("".join(_translate_pattern_token(found) for found in _LETTERS.finditer(format_)), re.IGNORECASE)
 
 
 def _translate_pattern_token(found: re.Match[str]) -> str:

@@ -90,7 +90,9 @@ def operations(number=values):
         (
             4,
             st.builds(
-                "DELETE {{ {0} :value ?v }} INSERT {{ {0} :value {1} }} WHERE {{ OPTIONAL {{ {0} :value ?v }} }}".format,
+                (
+                    "DELETE {{ {0} :value ?v }} INSERT {{ {0} :value {1} }} WHERE {{ OPTIONAL {{ {0} :value ?v }} }}"
+                ).format,
                 things,
                 number,
             ),
@@ -108,9 +110,7 @@ def operations(number=values):
         (1, st.builds("INSERT {{ ?s :next [ :value {} ] }} WHERE {{ ?s a ?t }}".format, number)),
         (
             1,
-            st.builds(
-                "INSERT {{ GRAPH {} {{ ?s ?p ?o }} }} WHERE {{ ?s ?p ?o . ?s a {} }}".format, graphs, types
-            ),
+            st.builds("INSERT {{ GRAPH {} {{ ?s ?p ?o }} }} WHERE {{ ?s ?p ?o . ?s a {} }}".format, graphs, types),
         ),
         (
             1,
@@ -134,9 +134,7 @@ _WRITES = st.builds(
     GraphStoreWrite,
     st.sampled_from(GraphStoreOperation),
     st.sampled_from((None, f"{EX}g", f"{EX}h")),
-    st.sampled_from(
-        ("", f"<{EX}a> <{EX}in> <{EX}hall> .", f'_:x <{EX}value> "1" .\n<{EX}b> <{EX}next> _:x .')
-    ),
+    st.sampled_from(("", f"<{EX}a> <{EX}in> <{EX}hall> .", f'_:x <{EX}value> "1" .\n<{EX}b> <{EX}next> _:x .')),
 )
 
 
@@ -147,9 +145,7 @@ def changes(number=values):
 
 
 # Enough triples on one subject to exceed the limit for a direct star lookup.
-HUB = Update(
-    f"{PROLOGUE}INSERT DATA {{ :a :next {', '.join(f':n{number}' for number in range(40))} . :n7 :value 2 }}"
-)
+HUB = Update(f"{PROLOGUE}INSERT DATA {{ :a :next {', '.join(f':n{number}' for number in range(40))} . :n7 :value 2 }}")
 
 
 # --- patterns ---------------------------------------------------------------------------------------------------
@@ -321,9 +317,7 @@ def _asked(texts):
 
 
 queries = _asked(
-    one_of_weighted(
-        (7, _SELECTS), (2, st.builds("ASK {} {{ {} }}".format, _FROM, patterns())), (2, _GRAPHS_MADE)
-    )
+    one_of_weighted((7, _SELECTS), (2, st.builds("ASK {} {{ {} }}".format, _FROM, patterns())), (2, _GRAPHS_MADE))
 )
 _FUNCTIONS = st.sampled_from(
     (
@@ -368,9 +362,7 @@ aggregates = _asked(
         ),
         (
             1,
-            st.builds(
-                "SELECT ?s ({} AS ?x) {{ {} }} GROUP BY ?s ORDER BY ?x ?s".format, _FUNCTIONS, patterns(1)
-            ),
+            st.builds("SELECT ?s ({} AS ?x) {{ {} }} GROUP BY ?s ORDER BY ?x ?s".format, _FUNCTIONS, patterns(1)),
         ),
     )
 )

@@ -83,9 +83,7 @@ class UpdateGenerator:
         self._predicates = [quad.predicate for quad in self._data]
         self._predicates += [wish.predicate for wish in self._wanted if wish.predicate is not None]
         self._predicates.append(NamedNode("http://example.org/p"))
-        graphs = {quad.graph_name for quad in self._data} | {
-            graph for wish in self._wanted for graph in wish.graphs
-        }
+        graphs = {quad.graph_name for quad in self._data} | {graph for wish in self._wanted for graph in wish.graphs}
         self._graphs = [*sorted(graphs, key=str), DefaultGraph(), OTHER_GRAPH]
 
     def any(self, present: Sequence[Quad]) -> Update | GraphStoreWrite:
@@ -129,16 +127,10 @@ class UpdateGenerator:
         return " ; ".join(map(_format_deletion, quads))
 
     def _replace(self, present: Sequence[Quad]) -> str:
-        quad = (
-            self._rng.choice(present)
-            if present and self._rng.random() < 0.6
-            else self._generate_matching_quad()
-        )
+        quad = self._rng.choice(present) if present and self._rng.random() < 0.6 else self._generate_matching_quad()
         subject = quad.subject if isinstance(quad.subject, NamedNode) else self._node()
         new = self._rng.choice(self._numbers) if self._rng.random() < 0.4 else self._object()
-        old = block(Quad(subject, quad.predicate, NamedNode("urn:x"), quad.graph_name)).replace(
-            "<urn:x>", "?o"
-        )
+        old = block(Quad(subject, quad.predicate, NamedNode("urn:x"), quad.graph_name)).replace("<urn:x>", "?o")
         put = block(Quad(subject, quad.predicate, new, quad.graph_name))
         return f"DELETE {{ {old} }} INSERT {{ {put} }} WHERE {{ OPTIONAL {{ {old} }} }}"
 
@@ -151,7 +143,10 @@ class UpdateGenerator:
                 f"INSERT {{ GRAPH {graph} {{ ?s {first} ?o }} }} WHERE {{ ?s {first} ?o }}",
                 f"INSERT {{ ?s {second} ?o }} WHERE {{ GRAPH {graph} {{ ?s {first} ?o }} }}",
                 f"DELETE {{ GRAPH ?g {{ ?s {first} ?o }} }} WHERE {{ GRAPH ?g {{ ?s {first} ?o }} }}",
-                f"DELETE {{ ?s {first} ?o }} INSERT {{ ?o {first} ?s }} WHERE {{ ?s {first} ?o FILTER(!ISLITERAL(?o)) }}",
+                (
+                    f"DELETE {{ ?s {first} ?o }} INSERT {{ ?o {first} ?s }} WHERE {{ ?s {first} ?o "
+                    f"FILTER(!ISLITERAL(?o)) }}"
+                ),
                 f"INSERT {{ ?s {second} [ {first} ?o ] }} WHERE {{ SELECT * {{ ?s {first} ?o }} LIMIT 2 }}",
                 f"WITH {graph} DELETE {{ ?s ?p ?o }} INSERT {{ ?s {second} ?o }} WHERE {{ ?s ?p ?o }}",
             ]

@@ -62,9 +62,7 @@ class _SocketAdapter:
         return getattr(self._file, name)
 
 
-def exchange(
-    url: str, *parts: str | bytes, method: str = "GET"
-) -> tuple[int, http.client.HTTPMessage, bytes]:
+def exchange(url: str, *parts: str | bytes, method: str = "GET") -> tuple[int, http.client.HTTPMessage, bytes]:
     """Send bytes on a new connection, and return the response's status, headers and body."""
     with RawHttpConnection(url) as raw:
         raw.send(*parts)

@@ -77,9 +77,7 @@ class File(BytesIO):
 class World:
     """Store with its lock and its reader processes."""
 
-    def __init__(  # noqa: PLR0913 - as the pool's
-        self, path, quads, *, count=2, memory_bytes=0, idle_s=60.0, pending_quads=10_000
-    ):
+    def __init__(self, path, quads, *, count=2, memory_bytes=0, idle_s=60.0, pending_quads=10_000):
         self.quiet = FairLock()
         self.store = pyoxigraph.Store(str(path)) if path else pyoxigraph.Store()
         self.store.extend(quads)
@@ -92,9 +90,7 @@ class World:
 
     def write(self, inserted=(), deleted=(), created=(), dropped=()):
         """Apply a change to the store as the core thread does."""
-        self.write_delta(
-            QuadDelta(frozenset(inserted), frozenset(deleted), frozenset(created), frozenset(dropped))
-        )
+        self.write_delta(QuadDelta(frozenset(inserted), frozenset(deleted), frozenset(created), frozenset(dropped)))
 
     def write_delta(self, delta):
         with self.quiet:

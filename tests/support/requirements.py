@@ -38,7 +38,10 @@ def missing(requirement: str) -> NoReturn:
 
 
 def not_permitted(privilege: str) -> NoReturn:
-    """Skip the current test for lack of `privilege`, a short noun phrase. This also skips in CI, which can't install one."""
+    """Skip the current test for lack of `privilege`, a short noun phrase.
+
+    This also skips in CI, which can't install one.
+    """
     __tracebackhide__ = True
     pytest.skip(_SKIP_PREFIX + privilege)
 

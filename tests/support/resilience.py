@@ -113,22 +113,17 @@ def assert_complete(
     A receiver that joined late (`is_late`) may lack the first events of each source.
     """
     received_by_source = group_by_source(received)
-    assert received_by_source.keys() <= sent.keys(), (
-        f"{who}: sources {received_by_source.keys() - sent.keys()}"
-    )
+    assert received_by_source.keys() <= sent.keys(), f"{who}: sources {received_by_source.keys() - sent.keys()}"
     for source, ids in sent.items():
         source_ids = received_by_source.get(source, [])
-        start = (
-            next((place for place, each in enumerate(ids) if each in {*source_ids}), len(ids))
-            if is_late
-            else 0
-        )
+        start = next((place for place, each in enumerate(ids) if each in {*source_ids}), len(ids)) if is_late else 0
         expected = ids[start:]
         if source_ids != expected:
             missing, extra = sorted(set(expected) - set(source_ids)), sorted(set(source_ids) - set(expected))
             repeated = sorted(each for each, times in Counter(source_ids).items() if times > 1)
             raise AssertionError(
-                f"{who}: of {source} {len(source_ids)} of {len(expected)}; missing {_abbreviate(missing)}, more {_abbreviate(extra)},"
+                f"{who}: of {source} {len(source_ids)} of {len(expected)}; missing {_abbreviate(missing)}, "
+                f"more {_abbreviate(extra)},"
                 f" twice {_abbreviate(repeated)}, in order: {source_ids == sorted(source_ids)}"
             )
 
@@ -184,9 +179,7 @@ class TrackerProbe:
     async def fetch_metrics(self) -> dict[str, float]:
         """Return the tracker's metrics that have no labels, without their common prefix."""
         lines = (await self._http.get("/metrics")).text.splitlines()
-        pairs = (
-            line.split(" ") for line in lines if line.startswith("triplewire_tracker_") and "{" not in line
-        )
+        pairs = (line.split(" ") for line in lines if line.startswith("triplewire_tracker_") and "{" not in line)
         return {name.removeprefix("triplewire_tracker_"): float(value) for name, value in pairs}
 
     async def is_collecting(self) -> bool:

@@ -11,7 +11,33 @@ from triplewire.broker.sparql.lexer import tokens
 
 _GAPS = [" ", " ", "  ", "\n", "\t", "\r\n", " # it's a <comment> with NOW() and \"{\n", "#\n"]
 # Oxigraph orders the operands of a sum by their hash, so many names are needed. Some look like keywords.
-_NAMES = ["t", "ts", "since", "ttl", "seen", "timeout", "now", "NOW", "from", "data", "order", "exists", "select", "graph", "a", "x1", "_v", "7", "é", "größe", "n", "m", "lifted0", "blank0"]  # fmt: skip
+# Fmt: skip.
+_NAMES = [
+    "t",
+    "ts",
+    "since",
+    "ttl",
+    "seen",
+    "timeout",
+    "now",
+    "NOW",
+    "from",
+    "data",
+    "order",
+    "exists",
+    "select",
+    "graph",
+    "a",
+    "x1",
+    "_v",
+    "7",
+    "é",
+    "größe",
+    "n",
+    "m",
+    "lifted0",
+    "blank0",
+]
 _PREFIXES = ["n", "a", "true", "graph", "filter", "now", "from", "p.q", "é"]
 _SPLIT_IRI = re.compile(r"<([a-z]+:[^\\]*[/#:])([A-Za-z0-9_]*)>")
 _NAME_END = re.compile(r"[\w:.%?$@\\\u00b7\u0300-\u036f\u203f-\U000effff-]\Z")
@@ -101,9 +127,7 @@ def _needs_space(left, right):
     if left_text in {"+", "-", "."} and right_text[0] in "0123456789.":
         return True
     if right_text[0] in ".-":  # they can continue a name, a number or a language tag
-        return left_kind in {"pname", "bnode", "lang", "word"} or (
-            left_kind == "number" and right_text[0] == "."
-        )
+        return left_kind in {"pname", "bnode", "lang", "word"} or (left_kind == "number" and right_text[0] == ".")
     if left_kind == "variable" and right_text[0] == ":":
         return False
     return bool(_NAME_END.search(left_text) and _NAME_START.match(right_text)) and left_text != "-"

@@ -40,9 +40,7 @@ CASES = Path(__file__).parents[1] / "clients" / "historic" / "rml_cases"
 
 Evaluate = Callable[[MappingPlan], tuple[set[str], int]]
 
-_NATURAL = (
-    "older than the natural mapping: the number 10 of JSON is the text 10 there, and xsd:integer in core"
-)
+_NATURAL = "older than the natural mapping: the number 10 of JSON is the text 10 there, and xsd:integer in core"
 EXCEPTIONS: dict[str, str] = {
     **{
         f"before/RMLTC{number}-JSON": _NATURAL
@@ -51,9 +49,7 @@ EXCEPTIONS: dict[str, str] = {
     "before/RMLTC0002c-JSON": "a member that is in no row is null: a reference to it is not known to be wrong",
     "core/RMLTC0012e-JSON": "a blank node without an expression would be another each time that its row is loaded",
     "core/RMLTC0027b-JSON": "what it expects is no N-Quads: an IRI with a space",
-    **dict.fromkeys(
-        ("io/RMLSTC0002c", "io/RMLSTC0002d", "io/RMLSTC0002e"), "zip and tar are not read, gzip is"
-    ),
+    **dict.fromkeys(("io/RMLSTC0002c", "io/RMLSTC0002d", "io/RMLSTC0002e"), "zip and tar are not read, gzip is"),
 }
 """What can't pass, and why; each must fail, so that this is true."""
 
@@ -152,16 +148,12 @@ def rows(source: MappingSource) -> list[dict[str, Any]]:
 
 
 def _csv_rows(text: str, source: MappingSource) -> Iterator[dict[str, str | None]]:
-    names, *lines = csv.reader(
-        io.StringIO(text, newline=""), delimiter=source.delimiter, quotechar=source.quote
-    )
+    names, *lines = csv.reader(io.StringIO(text, newline=""), delimiter=source.delimiter, quotechar=source.quote)
     for line in lines:
         if line and len(line) != len(names):
             raise SourceError(f"{len(line)} columns instead of {len(names)}")
         if line:
-            yield {
-                name: None if cell in source.nulls else cell for name, cell in zip(names, line, strict=True)
-            }
+            yield {name: None if cell in source.nulls else cell for name, cell in zip(names, line, strict=True)}
 
 
 def _apply_json_iterator(document: Any, path: tuple[str | int | None, ...]) -> list[dict[str, Any]]:
@@ -183,8 +175,7 @@ def dataset(content: bytes, base_iri: str) -> Dataset:
     """Parse quads and canonicalize their blank nodes, so that isomorphic datasets compare equal."""
     prefix = skolem_iri_prefix(base_iri)
     found = Dataset(
-        Quad(*(_deskolemize(term, prefix) for term in quad))
-        for quad in parse(content, format=RdfFormat.N_QUADS)
+        Quad(*(_deskolemize(term, prefix) for term in quad)) for quad in parse(content, format=RdfFormat.N_QUADS)
     )
     found.canonicalize(CanonicalizationAlgorithm.UNSTABLE)
     return found

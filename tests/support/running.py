@@ -72,7 +72,10 @@ class RunningBroker(RunningProgram):
 
 @dataclass
 class RunningOxigraph:
-    """`oxigraph serve` process that acts as the remote SPARQL endpoint. Without a location, it stores data in memory."""
+    """`oxigraph serve` process that acts as the remote SPARQL endpoint.
+
+    Without a location, it stores data in memory.
+    """
 
     process: subprocess.Popen[bytes]
     url: str

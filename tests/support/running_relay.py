@@ -12,7 +12,10 @@ from .running_program import RunningProgram, start_program
 
 @dataclass
 class RunningRelay(RunningProgram):
-    """`triplewire relay` process on free ports. `streams` and `links` are the base URLs of its stream and link ports."""
+    """`triplewire relay` process on free ports.
+
+    `streams` and `links` are the base URLs of its stream and link ports.
+    """
 
     streams: str
     links: str

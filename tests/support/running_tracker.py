@@ -28,9 +28,7 @@ class RunningTracker(RunningProgram):
     def start(cls, *arguments: str, env: dict[str, str] | None = None) -> RunningTracker:
         """Start the tracker and wait until it is ready. If it exits instead, raise RuntimeError with its output."""
         found = start_program("tracker", "--set", "tracker.port=0", *arguments, env=env)
-        return cls(
-            *found, next(m.group() for line in found.lines if (m := re.search(r"http://[^/\s]+", line)))
-        )
+        return cls(*found, next(m.group() for line in found.lines if (m := re.search(r"http://[^/\s]+", line))))
 
 
 class FakeNodes:
@@ -45,7 +43,10 @@ class FakeNodes:
         letters: str = "abcdefgh",
         headers: dict[str, str] | None = None,
     ) -> None:
-        """Create the nodes. Use different `letters` for each stream, or the same nodes would switch between the streams."""
+        """Create the nodes.
+
+        Use different `letters` for each stream, or the same nodes would switch between the streams.
+        """
         self.http = httpx.Client(base_url=at, timeout=30, headers=headers)
         self.stream = stream
         self.regions = {f"{REGIONS[n % _WORLD]}-{letters[n // _WORLD]}": n % _WORLD for n in range(count)}
@@ -60,9 +61,7 @@ class FakeNodes:
     def _node(self, name: str, number: int) -> SimulatedNode:
         status_fields = {"consumers": _CONSUMERS[number % len(_CONSUMERS)], "publishes": number == 0}
         links: dict[str, set[str]] = {self.stream: set()}
-        return SimulatedNode(
-            name, REGIONS[self.regions[name]], links=links, rtt_ms=self.rtt_ms, more=status_fields
-        )
+        return SimulatedNode(name, REGIONS[self.regions[name]], links=links, rtt_ms=self.rtt_ms, more=status_fields)
 
     def rtt_ms(self, node: str, peer: str) -> float:
         """Return the round-trip time between the regions of two nodes."""

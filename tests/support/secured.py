@@ -71,9 +71,7 @@ class SecuredBroker:
         self.http.close()
         if self.running.alive:
             log = self.running.log
-            sensitive_texts = {token.rpartition(".")[2] for token in self.tokens} | set(
-                self._secrets.values()
-            )
+            sensitive_texts = {token.rpartition(".")[2] for token in self.tokens} | set(self._secrets.values())
             leaked = [secret for secret in sensitive_texts if secret in log]
             status = self.running.stop()
             assert not leaked, "a token or secret is in the log"

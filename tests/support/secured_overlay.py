@@ -50,7 +50,8 @@ scopes = ["subscribe"]
 read = ["{GRAPH}"]
 """
 REGISTRY_UPDATE = f"""{PREFIXES} INSERT DATA {{ GRAPH <{GRAPH}> {{
-  <urn:s:news> dct:identifier "news" ; dct:title "News" ; tw:mayPublish "relay" ; tw:tracker (<http://one> <http://two>) .
+  <urn:s:news> dct:identifier "news" ; dct:title "News" ; tw:mayPublish "relay" ;
+    tw:tracker (<http://one> <http://two>) .
   <urn:s:traffic> dct:identifier "traffic" ; tw:mayPublish "*" .
   <urn:s:weather> dct:identifier "weather" ; tw:mayPublish "other" .
 }} }}"""

@@ -22,9 +22,7 @@ def numbered_events(first: int, count: int, body: bytes = b"<a> <b> <c> .") -> l
     return [Item(f"e{number}", "src-1", "text/turtle", body) for number in range(first, first + count)]
 
 
-def signed_batch(
-    first: int = 1, count: int = 1, chain: bytes = CHAIN, body: bytes = b"<a> <b> <c> ."
-) -> SignedBatch:
+def signed_batch(first: int = 1, count: int = 1, chain: bytes = CHAIN, body: bytes = b"<a> <b> <c> .") -> SignedBatch:
     """Return a batch signed with `KEY`."""
     return sign_batch(chain, first, numbered_events(first, count, body), KEY)
 

@@ -75,8 +75,7 @@ class SimulatedNode:
         for stream, peers in self.links.items():
             epoch, counter = self.taken.get(stream, ("", 0))
             rtt_by_peer = {
-                peer: self.rtt_ms(self.name, peer) if self.reaches(self.name, peer) else None
-                for peer in sorted(peers)
+                peer: self.rtt_ms(self.name, peer) if self.reaches(self.name, peer) else None for peer in sorted(peers)
             }
             streams[stream] = NodeStreamStatus(epoch, counter, rtt_by_peer, **self.more)
         return make_node_status(self.name, self.instance, self.region, streams=streams)
@@ -89,9 +88,7 @@ class SimulatedNode:
             if stream_instructions.refused:
                 self.links.pop(stream, None)
             elif epoch != parsed.epoch or stream_instructions.counter >= counter:
-                self.apply_stream_instructions += (
-                    epoch != parsed.epoch or stream_instructions.counter > counter
-                )
+                self.apply_stream_instructions += epoch != parsed.epoch or stream_instructions.counter > counter
                 self.links[stream] = {neighbour.node for neighbour in stream_instructions.neighbours}
                 self.taken[stream] = (parsed.epoch, stream_instructions.counter)
 
@@ -148,9 +145,7 @@ class TrackerSimulation:
         """Advance the clock, push the instructions that are due, and return the notified nodes."""
         self.now += seconds
         self.tracking.run_periodic_work(self.now)
-        notified = [
-            name for name in self.tracking.pop_nodes_due_for_instructions(self.now) if name in self.nodes
-        ]
+        notified = [name for name in self.tracking.pop_nodes_due_for_instructions(self.now) if name in self.nodes]
         for name in notified:
             instructions = self.tracking.get_instructions_for_node(name)
             if instructions is not None:
@@ -187,8 +182,4 @@ class TrackerSimulation:
     def degrees(self, stream: str = "S") -> dict[str, int]:
         """Return each node's number of links in a stream."""
         links = self.links(stream)
-        return {
-            name: sum(name in link for link in links)
-            for name, node in self.nodes.items()
-            if stream in node.links
-        }
+        return {name: sum(name in link for link in links) for name, node in self.nodes.items() if stream in node.links}

@@ -1,8 +1,8 @@
 """Simulated time for tests whose servers and clients all run on one event loop.
 
-The loop's clock advances when the loop has nothing to do, and by a tiny fixed step in each iteration. It stands still while
-the process computes, waits for an executor thread, or is descheduled. A busy machine therefore cannot make a timeout
-expire, and a test does not have to sit out the product's delays.
+The loop's clock advances when the loop has nothing to do, and by a tiny fixed step in each iteration. It stands still
+while the process computes, waits for an executor thread, or is descheduled. A busy machine therefore cannot make a
+timeout expire, and a test does not have to sit out the product's delays.
 
 Do not use it when the test waits for another process: the clock would run ahead of that process.
 """

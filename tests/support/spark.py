@@ -46,8 +46,9 @@ _session: SparkSession | None = None
 def write_worker_launcher(folder: Path) -> str:
     """Write a script for PYSPARK_PYTHON that starts Spark's Python workers twice as fast, and return its path.
 
-    Spark puts a zip file of PySpark's sources on PYTHONPATH, which each worker compiles again. Without it, workers import the
-    installed package. Spark gives a streaming worker a fixed ten seconds to start, which a busy machine can exceed.
+    Spark puts a zip file of PySpark's sources on PYTHONPATH, which each worker compiles again. Without it, workers
+    import the installed package. Spark gives a streaming worker a fixed ten seconds to start, which a busy machine can
+    exceed.
     """
     launcher = folder / "worker-python"
     launcher.write_text(

@@ -25,9 +25,7 @@ objects = st.one_of(iris, literals)
 
 def one_of_weighted(*pairs):
     """Choose among strategies in proportion to their weights."""
-    return st.sampled_from([strategy for number, strategy in pairs for _ in range(number)]).flatmap(
-        lambda s: s
-    )
+    return st.sampled_from([strategy for number, strategy in pairs for _ in range(number)]).flatmap(lambda s: s)
 
 
 # --- data -------------------------------------------------------------------------------------------------------
@@ -112,9 +110,7 @@ selects = st.one_of(
     st.builds("SELECT {} FROM :g FROM NAMED :h WHERE {{ {} }}".format, projections, groups()),
     st.builds("SELECT (COUNT(*) AS ?n) WHERE {{ {} }}".format, groups()),
     # SAMPLE, MIN and the like over mixed terms may depend on the order of evaluation: COUNT and SUM do not
-    st.builds(
-        "SELECT ?s (COUNT({}) AS ?n) WHERE {{ ?s :p ?o . {} }} GROUP BY ?s".format, variables, groups(1)
-    ),
+    st.builds("SELECT ?s (COUNT({}) AS ?n) WHERE {{ ?s :p ?o . {} }} GROUP BY ?s".format, variables, groups(1)),
     st.builds(
         "SELECT ?s (SUM(?o) AS ?n) WHERE {{ ?s :p ?o . {} }} GROUP BY ?s HAVING (COUNT(*) > 1)".format,
         groups(1),
@@ -141,9 +137,7 @@ templates = st.sampled_from(
     ]
 )
 constructs = st.builds("CONSTRUCT {{ {} }} WHERE {{ {} }}".format, templates, groups(1))
-describes = st.one_of(
-    st.builds("DESCRIBE {}".format, iris), st.builds("DESCRIBE ?s WHERE {{ {} }}".format, groups(1))
-)
+describes = st.one_of(st.builds("DESCRIBE {}".format, iris), st.builds("DESCRIBE ?s WHERE {{ {} }}".format, groups(1)))
 queries = one_of_weighted((6, selects), (1, asks), (2, constructs), (1, describes)).map(PROLOGUE.__add__)
 
 

@@ -63,7 +63,8 @@ class SteppedLoop:
     def settle(self):
         """Run callbacks until none is ready at the current time, or fail if they never stop.
 
-        A test's timeout does not replace this check: Hypothesis runs the example again, and the timeout fires only once.
+        A test's timeout does not replace this check: Hypothesis runs the example again, and the timeout fires only
+        once.
         """
         for _ in range(_MAX_STEPS_TO_SETTLE):
             if not (self._ready or (self._timers and self._timers[0][0] <= self.now)):

@@ -17,9 +17,7 @@ if TYPE_CHECKING:
 
 def open_memory_stream(name: str = "events", silence_s: float = 0.0, **settings) -> Stream:
     """Open a stream whose history is not persisted."""
-    return open_stream(
-        name, StreamConfig(**settings), asyncio.get_running_loop(), heartbeat_after_s=silence_s
-    )
+    return open_stream(name, StreamConfig(**settings), asyncio.get_running_loop(), heartbeat_after_s=silence_s)
 
 
 def history_ids(stream) -> list[str]:

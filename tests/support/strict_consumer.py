@@ -113,7 +113,7 @@ class _ThirdPartyConsumer:
             pass  # the client reconnects
         return self._again(clean=clean)
 
-    def _again(self, *, clean: bool) -> bool:  # noqa: ARG002 - only some subclasses use `clean`
+    def _again(self, *, clean: bool) -> bool:
         return True
 
 
@@ -208,7 +208,7 @@ class LineJsonConsumer(_ThirdPartyConsumer):
 
 @dataclass
 class LineConsumer(_ThirdPartyConsumer):
-    """Line-based client that reads `name: value` headers, a blank line, and a body that runs into the next item's header.
+    """Line-based client that reads `name: value` headers, a blank line, and a body that runs into the next header.
 
     It joins the lines of a body with CRLF and treats Body-Length as a character count. It cannot detect the end of a
     body that ends with a line break.

@@ -1,4 +1,4 @@
-"""Hand-written streaming HTTP GET that sends a third-party client's exact bytes and decodes the response like libcurl."""
+"""A raw streaming HTTP GET that sends another client's exact bytes and decodes the response like libcurl."""
 
 from __future__ import annotations
 

@@ -20,7 +20,7 @@ _LOOP = EventLoopThread()
 
 
 class TlsWebSocket:
-    """Blocking wrapper for the asyncio WebSocket client; the threaded client would use one TLS connection on two threads."""
+    """Blocking wrapper for the asyncio WebSocket client; the threaded one would use TLS on two threads."""
 
     def __init__(self, url: str, **options: Any) -> None:
         self._opening = partial(connect_async, url, **options)

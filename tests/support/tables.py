@@ -6,7 +6,7 @@ import json
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
-from pyspark.sql import functions as F  # noqa: N812 - the conventional alias
+from pyspark.sql import functions as F
 
 from triplewire.clients.historic.parts.quarantine import add_line_numbers
 from triplewire.clients.historic.plan import (

@@ -61,9 +61,7 @@ def random_timed_query(rng: Random) -> str:
 
 def time(rng: Random, now: int) -> str:
     """Generate a time near `now`, in one of the forms that sensors use."""
-    text = time_literal(
-        (now - START) / SECOND + rng.choice([0, 1, 10, rng.uniform(-200, 200), -86400.5, 50400])
-    )
+    text = time_literal((now - START) / SECOND + rng.choice([0, 1, 10, rng.uniform(-200, 200), -86400.5, 50400]))
     match rng.randrange(8):
         case 0:
             return text.replace("Z", "")
@@ -89,7 +87,13 @@ def random_timed_update(rng: Random, now: int) -> str:
         case 1:
             return f"INSERT DATA {{ GRAPH :g {{ {sensor} :seen {time(rng, now)} }} }}"
         case 2:
-            return "DELETE { ?s :seen ?t } INSERT { ?s :seen ?u } WHERE { ?s :seen ?t { SELECT (MAX(?v) AS ?u) { ?x :seen ?v } } }"
+            return (
+                "DELETE { ?s :seen ?t } INSERT { ?s :seen ?u } WHERE { ?s :seen ?t { SELECT (MAX(?v) AS ?u) { ?x "
+                ":seen ?v } } }"
+            )
         case 3 | 4:
-            return f"DELETE {{ {sensor} :seen ?t }} INSERT {{ {sensor} :seen {time(rng, now)} }} WHERE {{ OPTIONAL {{ {sensor} :seen ?t }} }}"
+            return (
+                f"DELETE {{ {sensor} :seen ?t }} INSERT {{ {sensor} :seen {time(rng, now)} }} WHERE {{ "
+                f"OPTIONAL {{ {sensor} :seen ?t }} }}"
+            )
     return f"INSERT DATA {{ {observation} :by {sensor} ; :at {time(rng, now)} ; :value {rng.randrange(5)} }}"

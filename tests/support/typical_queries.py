@@ -1,6 +1,7 @@
 """Seeded queries of the kinds that dashboards use, with data and updates that often change their results.
 
-Every ranking breaks its ties, and no two numbers of different types are equal, so each query has exactly one right result.
+Every ranking breaks its ties, and no two numbers of different types are equal, so each query has exactly one right
+result.
 """
 
 from __future__ import annotations
@@ -30,7 +31,8 @@ _RULES = {
     " | { ?s :in ?r, PLACE } UNION { ?s :in ?r . ?r :near PLACE } | GRAPH :g { ?s :in ?r }"
     " | ?s :in|(:in/(:near|^:partOf)) ?r | ?s :in ?r . ?r (:near/:partOf|^:near)$MOD PLACE"
     " | { SELECT DISTINCT ?s ?r { ?s :in ?r . ?r :near ?v . ?v :partOf? PLACE } }"
-    " | ?s :in ?r ; (:in/:near)|^(:partOf/^:in) PLACE | ?s :in ?r FILTER(?r IN (PLACE, $R)) | VALUES (?r ?c) { (PLACE UNDEF) ($R $C) } ?s :in ?r ; a ?c",
+    " | ?s :in ?r ; (:in/:near)|^(:partOf/^:in) PLACE | ?s :in ?r FILTER(?r IN (PLACE, $R)) | VALUES (?r ?c) { (PLACE "
+    "UNDEF) ($R $C) } ?s :in ?r ; a ?c",
     "MORE": " |  |  | FILTER(?v $OP BOUND_AT) | FILTER(?v > 1 && ?v $OP BOUND_AT) | FILTER(?v $OP 3 || ?r != PLACE)"
     " | FILTER NOT EXISTS { ?s :off true } | MINUS { ?s :off ?x } | OPTIONAL { ?s :w ?w } | ?s :w ?w"
     " | OPTIONAL { ?r :near ?x . ?y :in ?x ; :v ?w FILTER(?w $OP ?v) } | BIND(?v * 2 AS ?w)"
@@ -59,7 +61,9 @@ _RULES = {
     " | DELETE WHERE { <{ $S :v ?v }> } ; INSERT DATA { <{ $S :v $V }> } | DELETE WHERE { <{ ?s :v $V }> }"
     " | DELETE WHERE { <{ $R ?p ?o }> } | DELETE WHERE { <{ ?s ?p $C }> } | DELETE WHERE { <{ $S :in ?r }> }"
     " | INSERT DATA { <{ $S :part [ :v $V ; :in $R ] }> }",
-    "QUAD": "<{ $TRIPLE }> | <{ $TRIPLE }> | <{ $TRIPLE }> | <{ $TRIPLE }> | GRAPH :g { $TRIPLE } | GRAPH :h { $TRIPLE }",
+    "QUAD": (
+        "<{ $TRIPLE }> | <{ $TRIPLE }> | <{ $TRIPLE }> | <{ $TRIPLE }> | GRAPH :g { $TRIPLE } | GRAPH :h { $TRIPLE }"
+    ),
 }
 _VALUE_RULES = [
     *["$N | $N | $N.5"] * 4,

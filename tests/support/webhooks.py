@@ -32,7 +32,10 @@ class ReceivedWebhook:
 
 @dataclass
 class WebhookServer:
-    """Webhook receiver. `answer(number)` returns the status, and optionally headers, for each request, counted from 0."""
+    """Webhook receiver.
+
+    `answer(number)` returns the status, and optionally headers, for each request, counted from 0.
+    """
 
     answer: object = lambda _: 200
     came: list[ReceivedWebhook] = field(default_factory=list)

@@ -83,9 +83,7 @@ GROUPS: dict[str, Family] = {
     "sub-SELECT DISTINCT": nested("", "?s ?p ?o {SELECT DISTINCT ?s {", "?s ?p ?o", "}}"),
     "aggregates": nested("", "?s ?p ?o {SELECT ?s (COUNT(*) AS ?c) {", "?s ?p ?o", "} GROUP BY ?s}"),
     "aggregates without keys": nested("", "?s ?p ?o {SELECT (COUNT(*) AS ?c) {", "?s ?p ?o", "}}"),
-    "aggregates with HAVING": nested(
-        "", "?s ?p ?o {SELECT ?s {", "?s ?p ?o", "} GROUP BY ?s HAVING (COUNT(*) > 1)}"
-    ),
+    "aggregates with HAVING": nested("", "?s ?p ?o {SELECT ?s {", "?s ?p ?o", "} GROUP BY ?s HAVING (COUNT(*) > 1)}"),
     "VALUES in groups": nested("", "?s ?p ?o {VALUES ?s {1 2} ", "", "}"),
     "BIND in groups": nested("", "?s ?p ?o {BIND(1 AS ?x) ", "", "}"),
     "all kinds": nested(
@@ -177,12 +175,8 @@ TOGETHER: dict[str, Family] = {
     ),
     "stars in OPTIONALs": lambda n: (_star_pattern(n) + "OPTIONAL {") * 4 + _star_pattern(n) + "}" * 4,
     "stars in UNIONs": lambda n: (_star_pattern(n) + "{?s ?p ?o} UNION {") * 4 + _star_pattern(n) + "}" * 4,
-    "a star after OPTIONALs": lambda n: (
-        chain("?s ?p ?o ", "OPTIONAL {?s ?p ?x#} ")(n) + _star_pattern(30, "y")
-    ),
-    "a star after a group of UNIONs": lambda n: (
-        "{ " + "{?s ?p ?o} UNION {?s ?p ?o} " * n + "} " + _star_pattern(30)
-    ),
+    "a star after OPTIONALs": lambda n: chain("?s ?p ?o ", "OPTIONAL {?s ?p ?x#} ")(n) + _star_pattern(30, "y"),
+    "a star after a group of UNIONs": lambda n: "{ " + "{?s ?p ?o} UNION {?s ?p ?o} " * n + "} " + _star_pattern(30),
     "a star after a sub-SELECT": lambda n: (
         "{SELECT * {" + chain("", "OPTIONAL {?s ?p ?x#} ")(n) + "}} " + _star_pattern(30)
     ),

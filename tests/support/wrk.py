@@ -36,7 +36,10 @@ class WrkResult(NamedTuple):
 
 
 def load(url: str, form: str, text: str, connections: int, seed: int = 1) -> WrkResult:
-    """POST queries or updates to the path named by `form`. `text` is the body of a Lua function that returns the next one."""
+    """POST queries or updates to the path named by `form`.
+
+    `text` is the body of a Lua function that returns the next one.
+    """
     if PROGRAM is None:
         missing("the program wrk")
     with tempfile.NamedTemporaryFile("w", suffix=".lua") as script:

@@ -53,9 +53,7 @@ class Exchange:
     def assert_response(self, reply: HttpReply, variables: dict[str, str], base: str) -> None:
         """Assert that the reply has the expected status, format and content."""
         summary = f"{self.method} {self.target}: {reply.status} {reply.content_type} {reply.body[:300]!r}"
-        assert any(_status_matches(reply.status, status) for status in self.statuses), (
-            f"{summary}, not {self.statuses}"
-        )
+        assert any(_status_matches(reply.status, status) for status in self.statuses), f"{summary}, not {self.statuses}"
         if self.format is not None:
             assert reply.media_type in FORMATS[self.format], summary
         if self.boolean is not None:
@@ -146,9 +144,7 @@ def _status(term: Term) -> int | str:
 
 def _headers(manifest: Manifest, message: Term) -> tuple[tuple[str, str], ...]:
     fields = manifest.items(manifest.first_object(message, HT + "headers"))
-    return tuple(
-        (manifest.text(field, HT + "fieldName"), manifest.text(field, HT + "fieldValue")) for field in fields
-    )
+    return tuple((manifest.text(field, HT + "fieldName"), manifest.text(field, HT + "fieldValue")) for field in fields)
 
 
 def _media_type(headers: tuple[tuple[str, str], ...]) -> str | None:

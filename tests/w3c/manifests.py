@@ -137,9 +137,7 @@ class Manifest:
 
     def data(self, node: Term, vocabulary: str) -> DatasetFiles:
         default = tuple(file.value for file in self.objects(node, vocabulary + "data"))
-        named = tuple(
-            self._named(graph, vocabulary) for graph in self.objects(node, vocabulary + "graphData")
-        )
+        named = tuple(self._named(graph, vocabulary) for graph in self.objects(node, vocabulary + "graphData"))
         return DatasetFiles(default, named)
 
     def _named(self, graph: Term, vocabulary: str) -> tuple[str, str]:
@@ -169,8 +167,5 @@ def manifests(pattern: str = "*/*/manifest.ttl") -> list[Manifest]:
 def cases(*kinds: str) -> list[W3cCase]:
     """Return all tests of the given kinds."""
     return [
-        manifest.case(test)
-        for manifest in manifests()
-        for test in manifest.tests()
-        if manifest.kind(test) in kinds
+        manifest.case(test) for manifest in manifests() for test in manifest.tests() if manifest.kind(test) in kinds
     ]

@@ -203,9 +203,7 @@ def graph(triples: Iterable[Triple | Quad]) -> ResultTable:
     return ResultTable(TRIPLE, tuple(rows))
 
 
-def convert_engine_results(
-    results: QuerySolutions | QueryBoolean | QueryTriples, media_type: str
-) -> ResultTable:
+def convert_engine_results(results: QuerySolutions | QueryBoolean | QueryTriples, media_type: str) -> ResultTable:
     """Convert the engine's results by serializing them in the format of the expected results."""
     if isinstance(results, QueryTriples):
         return graph(results)

@@ -93,8 +93,7 @@ def rewrite_data(endpoint: HttpEndpoint | BareEngine, urls: dict[str, str]) -> N
     """Replace endpoint names in the endpoint's data with their local URLs."""
     pairs = " ".join(f"(<{name}> <{url}>)" for name, url in urls.items())
     endpoint.update(
-        f"DELETE {{ ?s ?p ?name }} INSERT {{ ?s ?p ?url }} "
-        f"WHERE {{ VALUES (?name ?url) {{ {pairs} }} ?s ?p ?name }}"
+        f"DELETE {{ ?s ?p ?name }} INSERT {{ ?s ?p ?url }} WHERE {{ VALUES (?name ?url) {{ {pairs} }} ?s ?p ?name }}"
     )
 
 

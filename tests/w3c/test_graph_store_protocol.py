@@ -49,9 +49,7 @@ def put(target: str, body: str, statuses: tuple[int, ...]) -> Exchange:
     return Exchange("PUT", target, statuses, IS_TURTLE, body)
 
 
-def post(
-    target: str, body: str, statuses: tuple[int, ...] = DONE, *, location: str | None = None
-) -> Exchange:
+def post(target: str, body: str, statuses: tuple[int, ...] = DONE, *, location: str | None = None) -> Exchange:
     """Build a POST to a graph or to the store."""
     return Exchange("POST", target, statuses, IS_TURTLE, body, location=location)
 
@@ -104,9 +102,7 @@ PROSE_TESTS: dict[str, tuple[Exchange, ...]] = {
 def test_requests_of_the_older_w3c_graph_store_suite_get_the_expected_responses(endpoint, name):
 
     def target(exchange: Exchange) -> str:
-        return (
-            exchange.target if exchange.target.startswith("$NEW") else endpoint.store_path + exchange.target
-        )
+        return exchange.target if exchange.target.startswith("$NEW") else endpoint.store_path + exchange.target
 
     dialogue = Dialogue(name, DatasetFiles(), PROSE_TESTS[name])
     dialogue.play(endpoint, target, {"$STORE$": endpoint.url + endpoint.store_path})

@@ -17,9 +17,7 @@ PREFIX = "/sparql/"  # the manifest's path prefix, which is replaced by the endp
 
 
 @pytest.mark.needs_data("w3c")
-@pytest.mark.parametrize(
-    "dialogue", dialogues("sparql11/protocol/manifest.ttl"), ids=lambda dialogue: dialogue.name
-)
+@pytest.mark.parametrize("dialogue", dialogues("sparql11/protocol/manifest.ttl"), ids=lambda dialogue: dialogue.name)
 @pytest.mark.parametrize("paths", ["one-path", "two-paths"])
 def test_protocol_requests_get_the_expected_responses(endpoint, dialogue, paths):
 

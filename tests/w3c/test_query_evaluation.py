@@ -32,9 +32,7 @@ def test_w3c_case_listed_as_failing_gives_the_same_results_in_oxigraph_without_t
     engine_results = replace(run_query(engine, case), columns_ordered=False)
 
     with pytest.raises(ResultsDiffer):
-        assert_same_results(
-            engine_results, replace(expected_results(case), columns_ordered=False), lax=case.lax
-        )
+        assert_same_results(engine_results, replace(expected_results(case), columns_ordered=False), lax=case.lax)
     assert_same_results(run_query(gate, case), engine_results)
 
 

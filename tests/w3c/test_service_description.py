@@ -87,9 +87,7 @@ def test_service_description_is_served_in_each_rdf_format(gate, endpoint, accept
 def test_service_description_names_the_endpoint_url_it_was_fetched_from(gate, endpoint):
     url = gate.url + getattr(gate, endpoint)
 
-    assert fetch_description(gate, endpoint).query(
-        f"{PREFIXES} ASK {{ ?s a sd:Service ; sd:endpoint <{url}> }}"
-    )
+    assert fetch_description(gate, endpoint).query(f"{PREFIXES} ASK {{ ?s a sd:Service ; sd:endpoint <{url}> }}")
 
 
 @at_each_endpoint

@@ -10,26 +10,20 @@ import click
 from triplewire.clients.commands.help import format_examples
 
 
-@click.command(
-    epilog=format_examples("triplewire config > defaults.toml", "triplewire config --config broker.toml")
-)
+@click.command(epilog=format_examples("triplewire config > defaults.toml", "triplewire config --config broker.toml"))
 @click.option(
     "--config",
     "config_path",
     type=click.Path(path_type=Path),
     help="Print the effective settings with this settings file.",
 )
-@click.option(
-    "--engine-jpar", type=click.Path(path_type=Path), help="Also apply the settings of a SEPA engine."
-)
+@click.option("--engine-jpar", type=click.Path(path_type=Path), help="Also apply the settings of a SEPA engine.")
 @click.option(
     "--endpoint-jpar",
     type=click.Path(path_type=Path),
     help="Also apply the SPARQL endpoint of a SEPA engine.",
 )
-@click.option(
-    "--set", "settings", metavar="SECTION.KEY=VALUE", multiple=True, help="Also apply this setting."
-)
+@click.option("--set", "settings", metavar="SECTION.KEY=VALUE", multiple=True, help="Also apply this setting.")
 @click.option("--effective", is_flag=True, help="Print the effective settings, including the environment's.")
 def config(
     config_path: Path | None,
@@ -48,10 +42,8 @@ def config(
         print(files("triplewire.conf").joinpath("broker.toml").read_text(encoding="utf-8"), end="")
         return
     # Imported here, because printing the default file needs neither.
-    from triplewire.broker.config import Config, load  # noqa: PLC0415
-    from triplewire.broker.config.toml import as_toml  # noqa: PLC0415
+    from triplewire.broker.config import Config, load
+    from triplewire.broker.config.toml import as_toml
 
-    effective_config = load(
-        config_path, overrides=settings, engine_jpar=engine_jpar, endpoint_jpar=endpoint_jpar
-    )
+    effective_config = load(config_path, overrides=settings, engine_jpar=engine_jpar, endpoint_jpar=endpoint_jpar)
     print(as_toml(effective_config, Config()), end="")

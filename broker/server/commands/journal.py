@@ -28,13 +28,11 @@ def journal() -> None:
 journal.add_command(republish)
 
 
-@journal.command(
-    short_help="Check all files for damage", epilog=format_examples("triplewire journal verify data")
-)
+@journal.command(short_help="Check all files for damage", epilog=format_examples("triplewire journal verify data"))
 @_directory_argument
 def verify(directory: Path) -> int:
     """Check all snapshots and segments for damage, and list them. The exit code is 1 if one is damaged."""
-    from triplewire.broker.journal import inspection  # noqa: PLC0415 - so that other commands load no engine
+    from triplewire.broker.journal import inspection
 
     report = inspection.verify_data_directory(directory)
     for snapshot in report.snapshot_reports:
@@ -53,11 +51,7 @@ def _format_snapshot_report(report: SnapshotVerificationReport) -> str:
 
 
 def _format_segment_report(report: SegmentVerificationReport) -> str:
-    torn = (
-        f", and {report.incomplete_tail_bytes} of an incomplete record"
-        if report.incomplete_tail_bytes
-        else ""
-    )
+    torn = f", and {report.incomplete_tail_bytes} of an incomplete record" if report.incomplete_tail_bytes else ""
     if report.problem:
         return f"segment {report.path.name}: {report.problem}"
     records = (
@@ -85,12 +79,10 @@ def _format_segment_report(report: SegmentVerificationReport) -> str:
 )
 def dump(directory: Path, after: int, up_to: int | None, format_: str) -> None:
     """Print the changes in order: deleted quads with - and inserted quads with +, or one JSON object per record."""
-    from triplewire.broker.journal import inspection  # noqa: PLC0415
+    from triplewire.broker.journal import inspection
 
     for record in inspection.iter_journal_records(directory, after, up_to):
-        sys.stdout.write(
-            _format_record_as_text(record) if format_ == "text" else _format_record_as_json(record)
-        )
+        sys.stdout.write(_format_record_as_text(record) if format_ == "text" else _format_record_as_json(record))
 
 
 def _format_record_time(record: JournalRecord) -> str:
@@ -134,13 +126,14 @@ def _format_record_as_json(record: JournalRecord) -> str:
 )
 def restore(directory: Path, out: Path, at: str | None) -> None:
     """Write the dataset to an N-Quads file, as it is now or as it was at an earlier time."""
-    from triplewire.broker.journal import backup  # noqa: PLC0415
+    from triplewire.broker.journal import backup
 
     result = backup.restore(directory, out, None if at is None else _parse_time_or_sequence(at))
     print(f"{out}: {result.quad_count} quads, as after record {result.last_sequence_number}", file=sys.stderr)
     if result.clock_anomaly_warning:
         print(
-            f"that may not be what you mean: {result.clock_anomaly_warning}.  `triplewire journal dump` shows the times of all records;"
+            f"that may not be what you mean: {result.clock_anomaly_warning}.  `triplewire journal dump` shows the "
+            "times of all records;"
             " --at takes a record's number, too",
             file=sys.stderr,
         )
@@ -152,9 +145,7 @@ def _parse_time_or_sequence(text: str) -> PointInTime:
     try:
         timestamp = datetime.fromisoformat(text)
     except ValueError as error:
-        raise click.BadParameter(
-            f"{text} is neither a time nor the number of a record", param_hint="--at"
-        ) from error
+        raise click.BadParameter(f"{text} is neither a time nor the number of a record", param_hint="--at") from error
     return timestamp if timestamp.tzinfo is not None else timestamp.astimezone()
 
 
@@ -166,7 +157,7 @@ def _parse_time_or_sequence(text: str) -> PointInTime:
 @click.argument("out", type=click.Path(path_type=Path))
 def backup(directory: Path, out: Path) -> None:
     """Copy the dataset to a new directory, which `serve --data` can start on. The copy is verified."""
-    from triplewire.broker.journal.backup import back_up  # noqa: PLC0415
+    from triplewire.broker.journal.backup import back_up
 
     result = back_up(directory, out)
     print(f"{out}: up to record {result.last_sequence_number}, {result.size_bytes} bytes", file=sys.stderr)

@@ -161,9 +161,7 @@ def _to_subject_alternative_name(name: str) -> x509.GeneralName:
     except ValueError:
         pass
     try:
-        return x509.DNSName(
-            name.encode("idna").decode("ascii") if not name.isascii() else _validate_dns_name(name)
-        )
+        return x509.DNSName(name.encode("idna").decode("ascii") if not name.isascii() else _validate_dns_name(name))
     except ValueError as error:
         raise click.BadParameter(f"{name!r} is neither a name nor an address", param_hint="--host") from error
 
@@ -198,4 +196,5 @@ certificate = {json.dumps(str(directory / "server.pem"))}
 key = {json.dumps(str(directory / "server.key"))}
 
 # Clients need {ca}: --ca or TRIPLEWIRE_CA for triplewire, --cacert for curl.
-# Anyone who has {directory / "ca.key"} can issue certificates that those clients trust: keep it elsewhere, or delete it."""
+# Anyone who has {directory / "ca.key"} can issue certificates that those clients trust.
+# Keep it elsewhere, or delete it."""

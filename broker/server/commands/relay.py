@@ -84,28 +84,20 @@ _OVERLAY_OPTIONS = (
     click.option(
         "--tracker", "trackers", metavar="URL", multiple=True, help="Tracker to ask; repeat it for fallbacks."
     ),
-    click.option(
-        "--stream", "streams", metavar="NAME", multiple=True, help="Stream to serve; repeat it for several."
-    ),
+    click.option("--stream", "streams", metavar="NAME", multiple=True, help="Stream to serve; repeat it for several."),
     click.option("--node", metavar="ID", help="Name of this relay.  [a new one]"),
-    click.option(
-        "--region", metavar="NAME", help="Region of this relay: links within a region are preferred."
-    ),
+    click.option("--region", metavar="NAME", help="Region of this relay: links within a region are preferred."),
     click.option(
         "--host", metavar="ADDRESS", help="Listen at this address; with --secure, over TLS only.  [127.0.0.1]"
     ),
-    click.option(
-        "--stream-port", type=int, metavar="PORT", help="Port for consumers and publishers.  [8001]"
-    ),
+    click.option("--stream-port", type=int, metavar="PORT", help="Port for consumers and publishers.  [8001]"),
     click.option("--link-port", type=int, metavar="PORT", help="Port for other relays.  [8002]"),
     click.option(
         "--streams-at",
         metavar="URL",
         help="Public URL of the stream port, where it differs from the address above.",
     ),
-    click.option(
-        "--links-at", metavar="URL", help="Public URL of the port for other relays, where it differs."
-    ),
+    click.option("--links-at", metavar="URL", help="Public URL of the port for other relays, where it differs."),
     click.option("--secure", is_flag=True, help="Require a token of consumers and publishers."),
     config_option,
     config_override_option,
@@ -147,15 +139,15 @@ def relay(
     elif overlay:
         raise click.UsageError("FROM_URL and TO_URL exclude the options of an overlay: --tracker and so on")
     else:
-        from triplewire.clients.commands.streams.mirror import run_mirror  # noqa: PLC0415 - a relay does not need the stream clients
+        from triplewire.clients.commands.streams.mirror import run_mirror
 
         run_mirror(from_url, to_url, access, state)
 
 
 def _run_relay(overlay: RelayCommandOptions, access: StreamAccessOptions) -> None:
     """Load the settings and run the relay until it is stopped."""
-    from triplewire.broker import config  # noqa: PLC0415 - the help loads no server
-    from triplewire.broker.server.relay import run  # noqa: PLC0415 - the help loads no server
+    from triplewire.broker import config
+    from triplewire.broker.server.relay import run
 
     settings = config.load(path=overlay.config_path, overrides=overlay.to_config_overrides(access))
     ports = {
@@ -169,9 +161,7 @@ def _run_relay(overlay: RelayCommandOptions, access: StreamAccessOptions) -> Non
 def _build_relay_login_settings(access: StreamAccessOptions) -> dict[str, str | None]:
     options = access.credential_and_tls_options
     if options.token is not None or options.insecure:
-        raise click.UsageError(
-            "--token and --insecure are for FROM_URL and TO_URL; trackers know an --identity"
-        )
+        raise click.UsageError("--token and --insecure are for FROM_URL and TO_URL; trackers know an --identity")
     return {
         "relay.identity": options.client_id,
         "relay.login": access.broker_url if options.client_id else None,

@@ -62,14 +62,10 @@ config_override_option = click.option(
 @click.option("--wss-port", type=int, metavar="PORT", help="Port for WebSocket over TLS.  [9443]")
 @click.option("--tls-stream-port", type=int, metavar="PORT", help="Port for streams over TLS.  [8444]")
 @click.option("--engine-jpar", type=click.Path(path_type=Path), help="Read the settings of a SEPA engine.")
-@click.option(
-    "--endpoint-jpar", type=click.Path(path_type=Path), help="Read the SPARQL endpoint of a SEPA engine."
-)
-@click.option(
-    "--repair", is_flag=True, help="Set the damaged part of the journal aside, and start without it."
-)
+@click.option("--endpoint-jpar", type=click.Path(path_type=Path), help="Read the SPARQL endpoint of a SEPA engine.")
+@click.option("--repair", is_flag=True, help="Set the damaged part of the journal aside, and start without it.")
 @config_override_option
-def serve(  # noqa: PLR0913 - one for each option
+def serve(
     config_path: Path | None,
     data: str | None,
     follow: str | None,
@@ -110,9 +106,9 @@ def serve(  # noqa: PLR0913 - one for each option
         "store.data": "" if memory else data,
         "follow.url": follow,
     }
-    from triplewire.broker import config  # noqa: PLC0415 - the help loads no server
-    from triplewire.broker.config.locations import locate_invalid_setting  # noqa: PLC0415 - the help loads no server
-    from triplewire.broker.server import app  # noqa: PLC0415 - the help loads no server
+    from triplewire.broker import config
+    from triplewire.broker.config.locations import locate_invalid_setting
+    from triplewire.broker.server import app
 
     with locate_invalid_setting(config_path):
         loaded = config.load(
@@ -141,7 +137,7 @@ def serve(  # noqa: PLR0913 - one for each option
 @click.option("--data", metavar="DIR", help="Keep the signing key in this directory.")
 @click.option("--secure", is_flag=True, help="Require a token of relays and consumers.")
 @config_override_option
-def tracker(  # noqa: PLR0913 - one for each option
+def tracker(
     config_path: Path | None,
     host: str | None,
     port: int | None,
@@ -161,8 +157,8 @@ def tracker(  # noqa: PLR0913 - one for each option
         "tracker.data": data,
         "security.enabled": "true" if secure else None,
     }
-    from triplewire.broker import config  # noqa: PLC0415 - the help loads no server
-    from triplewire.broker.server.tracker import run  # noqa: PLC0415 - the help loads no server
+    from triplewire.broker import config
+    from triplewire.broker.server.tracker import run
 
     loaded = config.load(path=config_path, overrides=build_config_overrides(option_values, settings))
     with explain_ports_in_use({"--port": (loaded.tracker.host, loaded.tracker.port)}):

@@ -62,9 +62,7 @@ _archive_option = click.option(
     help="With --kafka: file with the password of its user.",
 )
 @click.option("--sasl", type=click.Choice(SASL_MECHANISMS), help="With --kafka: the SASL mechanism.  [PLAIN]")
-@click.option(
-    "--out", metavar="ARCHIVE", required=True, help="Write to this folder, or any path that Spark supports."
-)
+@click.option("--out", metavar="ARCHIVE", required=True, help="Write to this folder, or any path that Spark supports.")
 @click.option("--once", is_flag=True, help="Archive the existing changes, and exit.")
 @click.option(
     "--every",
@@ -83,7 +81,7 @@ _archive_option = click.option(
     help="Approximate size of one batch.",
 )
 @spark_options
-def archive(  # noqa: PLR0913, PLR0917 - one for each option
+def archive(  # noqa: PLR0917 - one for each option
     url: str,
     data: Path | None,
     kafka: str | None,
@@ -105,17 +103,15 @@ def archive(  # noqa: PLR0913, PLR0917 - one for each option
     if data is not None and kafka is not None:
         raise click.UsageError("give either --data or --kafka")
     session = spark.start_session()
-    from triplewire.clients.historic.archive import archiving  # noqa: PLC0415 - it needs Spark
-    from triplewire.clients.historic.archive.archive import Archive  # noqa: PLC0415 - it needs Spark
-    from triplewire.clients.historic.journal.options import JournalSourceOptions  # noqa: PLC0415 - slow to import
+    from triplewire.clients.historic.archive import archiving
+    from triplewire.clients.historic.archive.archive import Archive
+    from triplewire.clients.historic.journal.options import JournalSourceOptions
 
     if data is not None:
         options = JournalSourceOptions(data=str(data.resolve()))
     elif kafka is not None:
         topic = kafka if "://" in kafka else f"kafka://{kafka}"
-        options = JournalSourceOptions(
-            url=topic, secret=secret or "", sasl=sasl or "", ca=access.ca_file or ""
-        )
+        options = JournalSourceOptions(url=topic, secret=secret or "", sasl=sasl or "", ca=access.ca_file or "")
     else:
         options = JournalSourceOptions(
             url=url,
@@ -175,9 +171,7 @@ def _resolve_if_local(path: str) -> str:
 @click.option("--graph", metavar="IRI", help="Select from this graph only.")
 @click.option("--from", "start", type=TimeParam(), required=True, help="Start, inclusive.")
 @click.option("--to", "end", type=TimeParam(), default="now", show_default=True, help="End, exclusive.")
-@click.option(
-    "--as-of", type=TimeParam(), help="Select what the broker held at this time.  [everything ever observed]"
-)
+@click.option("--as-of", type=TimeParam(), help="Select what the broker held at this time.  [everything ever observed]")
 @click.option(
     "--within",
     type=DurationParam(),
@@ -210,8 +204,8 @@ def query(path: str, every: str | None, format_: str, spark: SparkOptions, **sel
     if selection["start"] >= selection["end"]:
         raise click.UsageError("--from is not before --to")
     session = spark.start_session()
-    from triplewire.clients.historic.archive.archive import Archive  # noqa: PLC0415 - it needs Spark
-    from triplewire.clients.historic.archive.slices import ArchiveQueryFilter, query_archive  # noqa: PLC0415 - it needs Spark
+    from triplewire.clients.historic.archive.archive import Archive
+    from triplewire.clients.historic.archive.slices import ArchiveQueryFilter, query_archive
 
     try:
         results = query_archive(
@@ -265,13 +259,11 @@ def query(path: str, every: str | None, format_: str, spark: SparkOptions, **sel
     show_default=True,
     help="How long to wait for late observations after an hour or day has ended.",
 )
-@click.option(
-    "--base", metavar="IRI", default="http://localhost/", show_default=True, help="Prefix of the new IRIs."
-)
+@click.option("--base", metavar="IRI", default="http://localhost/", show_default=True, help="Prefix of the new IRIs.")
 @click.option("--graph", metavar="IRI", help="Load into this graph, not the default graph.")
 @click.option("--out", metavar="DIR", help="Write parts for `history parts`, and load nothing.")
 @spark_options
-def rollup(  # noqa: PLR0913, PLR0917 - one for each option
+def rollup(  # noqa: PLR0917 - one for each option
     url: str,
     access: CredentialAndTlsOptions,
     pace: LoadPacingOptions,
@@ -290,8 +282,8 @@ def rollup(  # noqa: PLR0913, PLR0917 - one for each option
     Repeating the command changes only the values that late observations have affected.
     """
     session = spark.start_session()
-    from triplewire.clients.historic.archive import rollups, slices  # noqa: PLC0415 - it needs Spark
-    from triplewire.clients.historic.archive.archive import Archive, translate_spark_errors  # noqa: PLC0415 - it needs Spark
+    from triplewire.clients.historic.archive import rollups, slices
+    from triplewire.clients.historic.archive.archive import Archive, translate_spark_errors
 
     source_archive = Archive(session, _resolve_if_local(path))
     settings = rollups.RollupSettings(every, "", base, statistics or rollups.ALL_STATISTIC_NAMES)  # type: ignore[arg-type]  # click has checked both
@@ -299,9 +291,7 @@ def rollup(  # noqa: PLR0913, PLR0917 - one for each option
         with translate_spark_errors():
             if graph is not None:
                 slices.format_iri_term(graph)
-            result = rollups.compute_rollups(
-                source_archive, slices.ArchiveQueryFilter(**selection), settings, grace
-            )
+            result = rollups.compute_rollups(source_archive, slices.ArchiveQueryFilter(**selection), settings, grace)
             manifest = result.write_part_files(
                 _resolve_if_local(out) if out is not None else source_archive.files.path_of("rollups")
             )

@@ -50,15 +50,14 @@ def _term_to_plain_value(text: str, *, use_json_numbers: bool) -> Any:
     (triple,) = pyoxigraph.parse(f"<a:a> <a:a> {text} .", format=RdfFormat.N_TRIPLES, lenient=True)
     literal = triple.object
     assert isinstance(literal, Literal)
-    return (
-        _to_json_number(literal)
-        if use_json_numbers and literal.datatype in _NUMERIC_DATATYPES
-        else literal.value
-    )
+    return _to_json_number(literal) if use_json_numbers and literal.datatype in _NUMERIC_DATATYPES else literal.value
 
 
 def _to_json_number(literal: Literal) -> Any:
-    """Convert a numeric literal to a number. It stays a string if it is not finite, or has too many digits for a double."""
+    """Convert a numeric literal to a number.
+
+    It stays a string if it is not finite, or has too many digits for a double.
+    """
     try:
         if literal.datatype.value.endswith("integer"):
             return int(literal.value)

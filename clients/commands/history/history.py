@@ -73,7 +73,7 @@ def parts(directory: str, destination: LoadDestination, pace: LoadPacingOptions,
 @spark_options
 @click.argument("file", type=click.Path(exists=True, path_type=Path))
 def draft(file: Path, out: Path | None, spark: SparkOptions) -> None:
-    """Write a first mapping for FILE by detecting its separator, decimal mark, header, times, units and missing-value codes.
+    """Write a first mapping for FILE by detecting its separator, decimal mark, header, times, units and gap codes.
 
     FILE can also be a folder of similar files. Check the lines that are marked as guesses.
 
@@ -97,18 +97,15 @@ def draft(file: Path, out: Path | None, spark: SparkOptions) -> None:
     short_help="Write synthetic sensor data as CSV",
     epilog=format_examples("triplewire history generate --rows 2000 --broken 0.5% readings.csv"),
 )
-@click.option(
-    "--rows", "count", type=click.IntRange(min=0), required=True, metavar="N", help="Number of rows."
-)
-@click.option(
-    "--seed", type=int, default=1, show_default=True, metavar="N", help="The same seed gives the same rows."
-)
-@click.option(
-    "--broken", type=FractionParam(), default="0%", show_default=True, help="Share of rows with an error."
-)
+@click.option("--rows", "count", type=click.IntRange(min=0), required=True, metavar="N", help="Number of rows.")
+@click.option("--seed", type=int, default=1, show_default=True, metavar="N", help="The same seed gives the same rows.")
+@click.option("--broken", type=FractionParam(), default="0%", show_default=True, help="Share of rows with an error.")
 @click.argument("out", type=click.Path(dir_okay=False, writable=True, allow_dash=True, path_type=Path))
 def generate(count: int, seed: int, broken: float, out: Path) -> None:
-    """Write synthetic sensor data as CSV: station, property, value, unit, time. If OUT is -, write to standard output."""
+    """Write synthetic sensor data as CSV: station, property, value, unit, time.
+
+    If OUT is -, write to standard output.
+    """
     with (
         nullcontext(sys.stdout) if str(out) == "-" else out.open("w", encoding="utf-8", newline="") as file,
         progress_bar("writing", count, "rows") as report_progress,

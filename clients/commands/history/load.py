@@ -1,4 +1,4 @@
-"""The command `import`, also named `history load`, which maps files into a running broker, a data directory, or a folder of parts."""
+"""The command `import`, or `history load`, which maps files into a broker, a data directory, or a folder of parts."""
 
 from __future__ import annotations
 
@@ -94,7 +94,10 @@ class _MappingJob:
 @click.option(
     "--out",
     metavar="DIR",
-    help="Write N-Quads parts to this folder, or any path that Spark supports, and load nothing unless --url or --data is given.",
+    help=(
+        "Write N-Quads parts to this folder, or any path that Spark supports, and load nothing unless --url or --data "
+        "is given."
+    ),
 )
 @click.option(
     "--report",
@@ -118,7 +121,7 @@ class _MappingJob:
 @load_pacing_options
 @spark_options
 @click.argument("sources", nargs=-1, metavar="[SOURCE | NAME=SOURCE]...")
-def load(  # noqa: PLR0913, PLR0917 - one for each option
+def load(  # noqa: PLR0917 - one for each option
     destination: LoadDestination,
     pace: LoadPacingOptions,
     spark: SparkOptions,
@@ -176,7 +179,7 @@ def load(  # noqa: PLR0913, PLR0917 - one for each option
 def print_mapping_preview(mapping: MappingPlan, paths: Named[str, str], spark: SparkOptions) -> None:
     """Print the first quads to standard output, and the rows that would be rejected to standard error."""
     session = spark.start_session(input_bytes=0)
-    from triplewire.clients.historic.mapping_run import preview_mapping  # noqa: PLC0415 - it needs Spark
+    from triplewire.clients.historic.mapping_run import preview_mapping
 
     with show_spinner("mapping"):
         first_rows = preview_mapping(session, mapping, paths)
@@ -206,7 +209,7 @@ def _fingerprint_job(job: _MappingJob, spark: SparkOptions) -> str:
         # A path without a scheme is remote too, if Hadoop's default file system is.
         if not spark.is_local or total_source_bytes([path]) in (0, math.inf):
             session = spark.start_session(input_bytes=job.input_bytes)
-            from triplewire.clients.historic.sources.files import describe_file_versions  # noqa: PLC0415 - it needs Spark
+            from triplewire.clients.historic.sources.files import describe_file_versions
 
             remote_versions.append(describe_file_versions(session, path))
     return fingerprint_mapping_inputs(
@@ -229,8 +232,8 @@ def _read_manifest_hash(out: str, spark: SparkOptions) -> str:
 def _run_mapping_job(job: _MappingJob, spark: SparkOptions, *, restart: bool) -> None:
     session = spark.start_session(input_bytes=job.input_bytes)
     # Imported here, so that other commands and early errors do not need Spark.
-    from triplewire.clients.historic.mapping_run import MappingRunSettings, run_mapping  # noqa: PLC0415
-    from triplewire.clients.historic.parts.parts import PartFileSettings  # noqa: PLC0415
+    from triplewire.clients.historic.mapping_run import MappingRunSettings, run_mapping
+    from triplewire.clients.historic.parts.parts import PartFileSettings
 
     master = session.sparkContext.master or ""
     # An explicit file: URL is accepted, because the user may have a folder that all machines share.
@@ -277,9 +280,7 @@ def _read_mapping_or_exit(file: Path, base: str) -> MappingPlan:
         raise click.ClickException(last.strip()) from error
 
 
-def _parse_source_arguments(
-    mapping: MappingPlan, sources: tuple[str, ...], spark: SparkOptions
-) -> dict[str, str]:
+def _parse_source_arguments(mapping: MappingPlan, sources: tuple[str, ...], spark: SparkOptions) -> dict[str, str]:
     """Parse the command's `PATH` and `NAME=PATH` arguments into one path or glob for each source of the mapping.
 
     Paths without a name belong to the mapping's only source.
@@ -294,14 +295,10 @@ def _parse_source_arguments(
         if not equals or name not in names:
             if len(names) != 1:
                 available = ", ".join(names)
-                raise click.UsageError(
-                    f"{source}: which of the mapping's sources? NAME=SOURCE; there are {available}"
-                )
+                raise click.UsageError(f"{source}: which of the mapping's sources? NAME=SOURCE; there are {available}")
             name, path = names[0], source
         is_table = mapping.sources[names.index(name)].format == "table"
-        paths_by_name.setdefault(name, []).append(
-            _absolute_if_local(path) if spark.is_local and not is_table else path
-        )
+        paths_by_name.setdefault(name, []).append(_absolute_if_local(path) if spark.is_local and not is_table else path)
     return {name: _combine_into_glob(paths) for name, paths in paths_by_name.items()}
 
 
@@ -325,9 +322,7 @@ def _combine_into_glob(paths: list[str]) -> str:
     return "{" + ",".join(paths) + "}"
 
 
-def _choose_temporary_folder(
-    mapping_file: Path, paths: Named[str, str], destination: LoadDestination
-) -> Path:
+def _choose_temporary_folder(mapping_file: Path, paths: Named[str, str], destination: LoadDestination) -> Path:
     """Return the folder that holds the mapped N-Quads files until they are loaded.
 
     The same command gets the same folder, so that it can resume.

@@ -124,16 +124,14 @@ class SparkOptions:
         """
         try:
             # Imported here, because most commands do not need Spark.
-            from triplewire.clients.historic.spark.internals import is_spark_running  # noqa: PLC0415
-            from triplewire.clients.historic.spark.session import spark_session  # noqa: PLC0415
+            from triplewire.clients.historic.spark.internals import is_spark_running
+            from triplewire.clients.historic.spark.session import spark_session
         except ModuleNotFoundError as error:
             if (error.name or "").split(".")[0] not in {"pyspark", "py4j", "pandas", "pyarrow", "numpy"}:
                 raise
             raise click.ClickException(describe_missing_extra("this command", "spark")) from error
         owns_session = not is_spark_running()
-        session = spark_session(
-            self.master, "triplewire history", dict(self.settings), input_bytes=input_bytes
-        )
+        session = spark_session(self.master, "triplewire history", dict(self.settings), input_bytes=input_bytes)
         if owns_session:
             click.get_current_context().call_on_close(session.stop)
         return session
@@ -208,7 +206,9 @@ class LoadDestination:
             else ""
         )
         _print_status(
-            f"{summary.sent_line_count:,} quads loaded in {_format_duration_and_rate(summary.sent_line_count, summary.duration_s)}{resumed_note}"
+            f"{summary.sent_line_count:,} "
+            f"quads loaded in {_format_duration_and_rate(summary.sent_line_count, summary.duration_s)}"
+            f"{resumed_note}"
         )
 
     def _load_into_data_directory(self, files: NQuadsPartFiles, data: Path) -> None:
@@ -232,7 +232,7 @@ def _print_status(text: str) -> None:
 def _option_group(
     name: str, build_argument: Callable[..., object], *options: Callable[..., Any]
 ) -> Callable[[CommandT], CommandT]:
-    """Return a decorator that adds `options` to a command, and passes `build_argument(**values)` as the argument `name`."""
+    """Return a decorator that adds `options` to a command, and passes `build_argument(**values)` as `name`."""
 
     def decorate(command: CommandT) -> CommandT:
         @functools.wraps(command)

@@ -67,9 +67,7 @@ def stream_access_options(command: C) -> C:
     def with_access(*args: Any, access: CredentialAndTlsOptions, broker_url: str, **given: Any) -> object:
         return command(*args, access=StreamAccessOptions(access, broker_url), **given)
 
-    broker_option: Any = broker_url_option(
-        "With --identity: the broker that issues the tokens.", "broker_url"
-    )
+    broker_option: Any = broker_url_option("With --identity: the broker that issues the tokens.", "broker_url")
     options: C = credential_and_tls_options(broker_option(with_access))
     return options
 
@@ -98,6 +96,9 @@ def warn_about_missed_events(gap: Gap) -> None:
         )
         return
     print(
-        f"triplewire: events may be missing between {escape_control_characters(gap.last_seen)} and {escape_control_characters(gap.first.event_id)}",
+        (
+            f"triplewire: events may be missing between {escape_control_characters(gap.last_seen)} "
+            f"and {escape_control_characters(gap.first.event_id)}"
+        ),
         file=sys.stderr,
     )

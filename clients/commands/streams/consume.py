@@ -48,7 +48,10 @@ def _parse_filters(_: click.Context, __: click.Parameter, given: tuple[str, ...]
     metavar="NAME=VALUE",
     multiple=True,
     callback=_parse_filters,
-    help="Print only events that match: source, application, event-type, vocabulary (beginning of an IRI), triple (as `* <http://p> ?v`) or ask (SPARQL).",
+    help=(
+        "Print only events that match: source, application, event-type, vocabulary (beginning of an IRI), "
+        "triple (as `* <http://p> ?v`) or ask (SPARQL)."
+    ),
 )
 @click.option("--filter-here", is_flag=True, help="Filter in this process, for servers that cannot filter.")
 @click.option(
@@ -63,7 +66,7 @@ def _parse_filters(_: click.Context, __: click.Parameter, given: tuple[str, ...]
 @click.option("--region", default="", metavar="NAME", help="Your region: a tracker chooses a relay near it.")
 @click.argument("stream_url", callback=validate_stream_url)
 @click.argument("others", metavar="[OTHER_URL]...", nargs=-1, callback=validate_stream_url)
-def consume(  # noqa: PLR0913 - one for each option
+def consume(
     stream_url: str,
     others: tuple[str, ...],
     *,

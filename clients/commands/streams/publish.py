@@ -88,9 +88,7 @@ def _create_event_reader(
         return EventReader()
     reader_class = EventPerLineReader if lines else WholeInputEventReader
     try:
-        return reader_class(
-            source or socket.gethostname(), syntax, application_id=application, event_type=event_type
-        )
+        return reader_class(source or socket.gethostname(), syntax, application_id=application, event_type=event_type)
     except ItemError as error:
         raise click.UsageError(str(error)) from error
 
@@ -105,9 +103,7 @@ class _RawBodyEventReader:
         self, source_id: str, syntax: str, *, application_id: str | None = None, event_type: str | None = None
     ) -> None:
         """Raise `ItemError` if the given header values are invalid."""
-        self._create_event = partial(
-            new_item, source_id, syntax, application_id=application_id, event_type=event_type
-        )
+        self._create_event = partial(new_item, source_id, syntax, application_id=application_id, event_type=event_type)
         self._create_event(b"")
         self._buffer = bytearray()
 

@@ -36,7 +36,7 @@ from urllib.parse import unquote, urlsplit
 from py4j.protocol import Py4JJavaError
 from pyspark.errors import PySparkException
 from pyspark.sql import DataFrame, SparkSession
-from pyspark.sql import functions as F  # noqa: N812
+from pyspark.sql import functions as F
 
 from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.journal.change_rows import CHANGE_ROW_SCHEMA
@@ -61,7 +61,8 @@ _STACK_TRACE_START: Final = re.compile(r"\n\n|\n\tat ")
 _MAX_SPARK_ERROR_CHARS: Final = 1000  # Spark's messages can contain a whole query plan.
 # Matches the last line of a Triplewire traceback inside one of Spark's error messages.
 _WORKER_FAILURE: Final = re.compile(
-    "Python worker failed to connect back|waiting for the Python worker to connect back|Python worker exited unexpectedly"
+    "Python worker failed to connect back|waiting for the Python worker to connect back|Python worker exited "
+    "unexpectedly"
 )
 _TRIPLEWIRE_ERROR_LINE: Final = re.compile(r"^\s*triplewire\.[\w.]+\.(\w+): (.+)$", re.MULTILINE)
 
@@ -102,9 +103,7 @@ class ArchiveManifest:
     def encode(self) -> str:
         """Serialize the manifest as JSON."""
         return (
-            json.dumps(
-                {"format": ARCHIVE_FORMAT_VERSION, **asdict(self), "place": self.place._asdict()}, indent=1
-            )
+            json.dumps({"format": ARCHIVE_FORMAT_VERSION, **asdict(self), "place": self.place._asdict()}, indent=1)
             + "\n"
         )
 
@@ -161,9 +160,7 @@ class Archive:
             # An earlier attempt was interrupted, and may have written files for a different day.
             self.files.remove(COMPACTED_DAYS_FOLDER)
         elif self.files.list_names():
-            raise HistoryError(
-                f"{self.path}: the folder is not empty and is not an archive; choose another path"
-            )
+            raise HistoryError(f"{self.path}: the folder is not empty and is not an archive; choose another path")
         else:
             self.files.write_if_absent(
                 _ARCHIVE_MARKER_FILE,
@@ -278,9 +275,7 @@ def _read_paths_from_sink_log(files: HadoopFolder, log_folder: str) -> list[str]
         for name in files.list_names(log_folder)
         if name[0].isdigit()
     }
-    compact_numbers = [
-        number for number, name in names_by_number.items() if name.endswith(_COMPACTED_SINK_LOG_SUFFIX)
-    ]
+    compact_numbers = [number for number, name in names_by_number.items() if name.endswith(_COMPACTED_SINK_LOG_SUFFIX)]
     start = max(compact_numbers, default=0)
     paths: dict[str, None] = {}
     for number in sorted(number for number in names_by_number if number >= start):
@@ -308,7 +303,7 @@ def translate_spark_errors() -> Iterator[None]:
 
 
 def to_history_error(error: Exception) -> HistoryError:
-    """Recover the Triplewire error that was raised in a Spark worker, or else wrap a shortened form of Spark's message."""
+    """Recover the Triplewire error that a Spark worker raised, or else wrap a short form of Spark's message."""
     error_lines = _TRIPLEWIRE_ERROR_LINE.findall(str(error))
     if not error_lines and _WORKER_FAILURE.search(str(error)):
         return JournalUnavailable("a Python worker of Spark did not start in time, or was killed")

@@ -15,7 +15,7 @@ from typing import Final
 
 from pyspark.errors import PySparkException
 from pyspark.sql import DataFrame, SparkSession
-from pyspark.sql import functions as F  # noqa: N812
+from pyspark.sql import functions as F
 from pyspark.sql.streaming.query import StreamingQuery
 
 from triplewire.broker.runtime.backoff import Backoff
@@ -157,9 +157,7 @@ class JournalArchiver:
             "batch_bytes": str(self._settings.batch_bytes),
         }
         folder = self._archive.files.path_of(uncompacted_generation_folder(manifest.generation))
-        rows = (
-            self._archive.spark.readStream.format(JOURNAL_SPARK_FORMAT_NAME).options(**source_options).load()
-        )
+        rows = self._archive.spark.readStream.format(JOURNAL_SPARK_FORMAT_NAME).options(**source_options).load()
         writer = rows.withColumn("day", F.to_date("time")).writeStream.format("parquet").partitionBy("day")
         writer = writer.option("checkpointLocation", f"{folder}/checkpoint")
         writer = writer.queryName(f"archive {manifest.name} {manifest.generation}")
@@ -201,15 +199,9 @@ def write_compacted_generation(archive: Archive, generation: int, rows: DataFram
         return
     file_count = math.ceil(row_count / _MAX_ROWS_PER_FILE)
     ordered = rows.withColumn("generation", F.lit(generation))
-    ordered = (
-        ordered.repartitionByRange(file_count, *_PARQUET_SORT_COLUMNS)
-        if file_count > 1
-        else ordered.coalesce(1)
-    )
+    ordered = ordered.repartitionByRange(file_count, *_PARQUET_SORT_COLUMNS) if file_count > 1 else ordered.coalesce(1)
     writer = ordered.sortWithinPartitions(*_PARQUET_SORT_COLUMNS).write.mode("overwrite")
-    writer = writer.option("partitionOverwriteMode", "dynamic").option(
-        "parquet.block.size", _PARQUET_ROW_GROUP_BYTES
-    )
+    writer = writer.option("partitionOverwriteMode", "dynamic").option("parquet.block.size", _PARQUET_ROW_GROUP_BYTES)
     writer.partitionBy("day", "generation").parquet(archive.files.path_of(COMPACTED_DAYS_FOLDER))
 
 
@@ -275,26 +267,18 @@ def read_initial_dataset(
         .options(**source_options, snapshot=str(start.snapshot_sequence))
         .load()
     )
-    evidence = snapshot.select(
-        *QUAD_COLUMNS, F.lit(None).cast("bigint").alias("sequence"), F.lit(True).alias("there")
-    )
+    evidence = snapshot.select(*QUAD_COLUMNS, F.lit(None).cast("bigint").alias("sequence"), F.lit(True).alias("there"))
     if start.snapshot_end_sequence > position.sequence:
         range_options = {
             "after": str(position.sequence),
             "epoch": position.epoch,
             "upto": str(start.snapshot_end_sequence),
         }
-        records = (
-            spark.read.format(JOURNAL_SPARK_FORMAT_NAME).options(**source_options, **range_options).load()
-        )
-        evidence = evidence.unionByName(
-            records.select(*QUAD_COLUMNS, "sequence", (~F.col("added")).alias("there"))
-        )
+        records = spark.read.format(JOURNAL_SPARK_FORMAT_NAME).options(**source_options, **range_options).load()
+        evidence = evidence.unionByName(records.select(*QUAD_COLUMNS, "sequence", (~F.col("added")).alias("there")))
     # The snapshot has the lowest priority, so its rows sort after every sequence number.
     order = F.coalesce("sequence", F.lit((1 << 63) - 1))
-    present_quads = (
-        evidence.groupBy(*QUAD_COLUMNS).agg(F.min_by("there", order).alias("there")).filter("there")
-    )
+    present_quads = evidence.groupBy(*QUAD_COLUMNS).agg(F.min_by("there", order).alias("there")).filter("there")
     return present_quads.select(
         F.lit(position.sequence).cast("bigint").alias("sequence"),
         F.timestamp_millis(F.lit(start.time_ms)).alias("time"),

@@ -21,7 +21,7 @@ from itertools import islice
 from typing import Final, Literal, TypeAlias
 
 from pyspark.sql import Column, DataFrame
-from pyspark.sql import functions as F  # noqa: N812
+from pyspark.sql import functions as F
 
 from triplewire.broker.namespaces import RDFS, XSD
 from triplewire.clients.historic.execution.records import RDF_TYPE
@@ -111,9 +111,7 @@ def compute_rollups(
         start=_floor_to_period(selection.start + period - timedelta(microseconds=1), period),
         end=_floor_to_period(end, period),
     )
-    rows = select_archived_values(
-        archive.read_changes(), complete_periods, archive.read_history_start_time().date()
-    )
+    rows = select_archived_values(archive.read_changes(), complete_periods, archive.read_history_start_time().date())
     # The samples are cached because a load reads them twice: to delete outdated results, and to write the parts.
     return ComputedRollups(
         downsample(rows, rollup.period).cache(), replace(rollup, archive_urn=archive.require_manifest().name)
@@ -156,8 +154,7 @@ def build_rollup_ntriples(samples: DataFrame, rollup: RollupSettings) -> DataFra
     ]
     quads += [*_build_prov_activity_triples(terms), *_build_time_interval_triples(terms)]
     line_columns = [
-        F.concat(subject, F.lit(f" {predicate} "), object_, F.lit(" ."))
-        for subject, predicate, object_ in quads
+        F.concat(subject, F.lit(f" {predicate} "), object_, F.lit(" .")) for subject, predicate, object_ in quads
     ]
     lines = F.explode(F.array(*line_columns)).alias("line")
     # The property line of a sample without a property is null.
@@ -183,9 +180,7 @@ class _RollupTermColumns:
         self.prov_activity_iri = self._hashed_iri(
             "activity", *self._sensor_period_key_columns, F.lit(rollup.archive_urn)
         )
-        self.time_interval_iri = self._iri_under_base(
-            F.lit(f"interval/{rollup.period}/"), self.period_start_text
-        )
+        self.time_interval_iri = self._iri_under_base(F.lit(f"interval/{rollup.period}/"), self.period_start_text)
 
     def observation_iri(self, statistic: Statistic) -> Column:
         """Return a column with the IRI of the observation that holds `statistic` for a row's sensor and period."""

@@ -23,7 +23,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, Final, Literal, NamedTuple, TypeAlias
 
 from pyspark.sql import Column, DataFrame
-from pyspark.sql import functions as F  # noqa: N812
+from pyspark.sql import functions as F
 
 from triplewire.broker.namespaces import XSD
 from triplewire.clients.historic.errors import HistoryError
@@ -37,9 +37,7 @@ _MADE_BY_SENSOR, _OBSERVED_PROPERTY, _SOSA_RESULT_TIME, _SOSA_HAS_SIMPLE_RESULT 
 )
 UNIX_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 DownsamplingPeriod: TypeAlias = Literal["minute", "hour", "day"]
-_NUMBER_LITERAL_PATTERN: Final = (
-    r'^"([+-]?(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)(?:[eE][+-]?[0-9]+)?)"(?:\^\^<[^>]*>)?$'
-)
+_NUMBER_LITERAL_PATTERN: Final = r'^"([+-]?(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)(?:[eE][+-]?[0-9]+)?)"(?:\^\^<[^>]*>)?$'
 # XSD 1.1 dateTime, except for years that Spark cannot represent: negative years, and years with over four digits.
 _DATE_TIME_LITERAL_PATTERN: Final = (
     r'^"([0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(?:\.[0-9]+)?(?:Z|[+-][0-9]{2}:[0-9]{2})?)"'
@@ -106,9 +104,7 @@ def _iter_rows_translating_errors(rows: Iterator[Sequence[Any]]) -> Iterator[Seq
         yield from rows
 
 
-def select_archived_values(
-    changes: DataFrame, selection: ArchiveQueryFilter, archive_start_day: dt.date
-) -> DataFrame:
+def select_archived_values(changes: DataFrame, selection: ArchiveQueryFilter, archive_start_day: dt.date) -> DataFrame:
     """Return one unordered row for each archived value that matches `selection`, with terms in N-Triples syntax.
 
     The columns are time, sensor, property, observation, value and sequence. `sequence` identifies the change
@@ -136,9 +132,7 @@ def downsample(rows: DataFrame, every: DownsamplingPeriod) -> DataFrame:
     deterministic.
     """
     order = F.struct("time", "sequence", "observation", "value")
-    numbers = rows.withColumn("number", parse_number_literal(F.col("value"))).filter(
-        F.col("number").isNotNull()
-    )
+    numbers = rows.withColumn("number", parse_number_literal(F.col("value"))).filter(F.col("number").isNotNull())
     buckets = numbers.withColumn("start", F.date_trunc(every, "time"))
     return buckets.groupBy("start", "sensor", "property").agg(
         F.min("number").alias("min"),
@@ -149,9 +143,7 @@ def downsample(rows: DataFrame, every: DownsamplingPeriod) -> DataFrame:
     )
 
 
-def _filter_candidate_days(
-    changes: DataFrame, selection: ArchiveQueryFilter, archive_start_day: dt.date
-) -> DataFrame:
+def _filter_candidate_days(changes: DataFrame, selection: ArchiveQueryFilter, archive_start_day: dt.date) -> DataFrame:
     """Keep only the changes of days at most `selection.within` from the queried time range, if that is set.
 
     The archive's first day is always kept, because it holds the initial dataset.
@@ -162,17 +154,13 @@ def _filter_candidate_days(
         _day_literal(selection.start - selection.within),
         _day_literal(selection.end + selection.within),
     )
-    return changes.filter(
-        F.col("day").between(first_day, last_day) | (F.col("day") == F.lit(archive_start_day))
-    )
+    return changes.filter(F.col("day").between(first_day, last_day) | (F.col("day") == F.lit(archive_start_day)))
 
 
 def _select_observations(changes: DataFrame, selection: ArchiveQueryFilter) -> DataFrame:
     quads = _select_present_quads(
         changes.filter(
-            F.col("predicate").isin(
-                _MADE_BY_SENSOR, _OBSERVED_PROPERTY, _SOSA_RESULT_TIME, _SOSA_HAS_SIMPLE_RESULT
-            )
+            F.col("predicate").isin(_MADE_BY_SENSOR, _OBSERVED_PROPERTY, _SOSA_RESULT_TIME, _SOSA_HAS_SIMPLE_RESULT)
         ),
         selection,
     )
@@ -189,9 +177,7 @@ def _select_observations(changes: DataFrame, selection: ArchiveQueryFilter) -> D
     joined = sensors.join(times, join_key).join(results, join_key)
     joined = joined.join(properties, join_key, "inner" if selection.property is not None else "left")
     # The property's sequence is null if there is no property, and greatest() ignores nulls.
-    completing_sequence = F.greatest(
-        *[f"{name}_sequence" for name in ("sensor", "time", "value", "property")]
-    )
+    completing_sequence = F.greatest(*[f"{name}_sequence" for name in ("sensor", "time", "value", "property")])
     solutions = joined.select(
         "time",
         "sensor",
@@ -201,9 +187,7 @@ def _select_observations(changes: DataFrame, selection: ArchiveQueryFilter) -> D
         completing_sequence.alias("at"),
     )
     # An observation that is in two graphs counts once, with the earlier sequence number.
-    return solutions.groupBy("time", "sensor", "property", "observation", "value").agg(
-        F.min("at").alias("sequence")
-    )
+    return solutions.groupBy("time", "sensor", "property", "observation", "value").agg(F.min("at").alias("sequence"))
 
 
 def _select_objects_of_predicate(
@@ -225,11 +209,7 @@ def _select_present_quads(changes: DataFrame, selection: ArchiveQueryFilter) -> 
         first = [F.min(name).alias(name) for name in ("sequence", "time")]
         return changes.filter("added").groupBy(*QUAD_COLUMNS).agg(*first)
     last = [F.max(name).alias(name) for name in ("sequence", "time")]
-    return (
-        changes.groupBy(*QUAD_COLUMNS)
-        .agg(F.max_by("added", "sequence").alias("added"), *last)
-        .filter("added")
-    )
+    return changes.groupBy(*QUAD_COLUMNS).agg(F.max_by("added", "sequence").alias("added"), *last).filter("added")
 
 
 def _select_predicate_history(changes: DataFrame, selection: ArchiveQueryFilter) -> DataFrame:
@@ -279,7 +259,10 @@ def parse_number_literal(term: Column) -> Column:
 
 
 def parse_time_literal(term: Column) -> Column:
-    """Parse an xsd:dateTime or xsd:dateTimeStamp literal to the microsecond. The default zone is UTC; other terms give null."""
+    """Parse an xsd:dateTime or xsd:dateTimeStamp literal to the microsecond.
+
+    The default zone is UTC; other terms give null.
+    """
     text = F.regexp_replace(
         F.regexp_extract(term, _DATE_TIME_LITERAL_PATTERN, 1), _SUB_MICROSECOND_DIGITS_PATTERN, "$1"
     )

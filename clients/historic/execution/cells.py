@@ -1,4 +1,7 @@
-"""Converts the value of a cell to its lexical form. A cell is a string, a JSON value, or a typed Parquet or ORC value."""
+"""Converts the value of a cell to its lexical form.
+
+A cell is a string, a JSON value, or a typed Parquet or ORC value.
+"""
 
 from __future__ import annotations
 
@@ -9,8 +12,8 @@ from operator import or_
 from typing import Final
 
 from pyspark.sql import Column
-from pyspark.sql import functions as F  # noqa: N812
-from pyspark.sql import types as T  # noqa: N812
+from pyspark.sql import functions as F
+from pyspark.sql import types as T
 
 from triplewire.broker.namespaces import XSD
 from triplewire.clients.historic.plan import NumberFormat, RowRejectionReason, TimeFormat, ValueFormat
@@ -70,9 +73,7 @@ class CellToLexicalConverter:
     store_intermediate_column: StoreIntermediateColumn = return_column_unstored
     row_zone: Column | None = None
 
-    def convert(
-        self, value: Column, type_: T.DataType, value_format: ValueFormat | None
-    ) -> LexicalFormColumns:
+    def convert(self, value: Column, type_: T.DataType, value_format: ValueFormat | None) -> LexicalFormColumns:
         """Convert a cell of the Spark type `type_` to the lexical form of an RDF literal.
 
         A null stays null and does not reject the row.
@@ -113,9 +114,7 @@ class CellToLexicalConverter:
         text = self.store_intermediate_column(1, "raw", F.try_variant_get(value, "$", "string"))
         is_composite = F.coalesce(json_type.rlike("^(?:OBJECT|ARRAY)"), F.lit(False))
         flags = ((RowRejectionReason.NOT_A_VALUE, is_composite),)
-        is_integer = json_type.isin("BIGINT", "INT", "SMALLINT", "TINYINT") | json_type.rlike(
-            _BIG_INTEGER_TYPE_PATTERN
-        )
+        is_integer = json_type.isin("BIGINT", "INT", "SMALLINT", "TINYINT") | json_type.rlike(_BIG_INTEGER_TYPE_PATTERN)
         is_number = is_integer | json_type.rlike("^(?:DECIMAL|DOUBLE|FLOAT)")
         is_double = is_number & ~is_integer
         if isinstance(value_format, TimeFormat):
@@ -130,9 +129,7 @@ class CellToLexicalConverter:
                 canonical, F.coalesce(is_native_number, F.lit(number.datatype)), number.rejection_conditions
             )
         canonical = F.when(is_double, self._format_double(text, "raw")).when(~is_composite, text)
-        return LexicalFormColumns(
-            canonical, is_native_number.when(json_type == "BOOLEAN", f"{XSD}boolean"), flags
-        )
+        return LexicalFormColumns(canonical, is_native_number.when(json_type == "BOOLEAN", f"{XSD}boolean"), flags)
 
     def _convert_number(
         self,
@@ -157,19 +154,13 @@ class CellToLexicalConverter:
             normalized = multiply_exactly(normalized, value_format.scale_factor)
         normalized = self.store_intermediate_column(2, f"spelled {value_format} {is_double}", normalized)
         if is_double or self.target_datatype is None:
-            canonical = self._format_double(
-                normalized, f"{value_format}{is_native_number is False}{is_double}"
-            )
+            canonical = self._format_double(normalized, f"{value_format}{is_native_number is False}{is_double}")
         else:
             canonical = (
-                canonical_decimal(normalized)
-                if self.target_datatype == XSD_DECIMAL
-                else canonical_integer(normalized)
+                canonical_decimal(normalized) if self.target_datatype == XSD_DECIMAL else canonical_integer(normalized)
             )
         # The text and the rejection both use this large expression.
-        canonical = self.store_intermediate_column(
-            4, f"number {value_format} {self.target_datatype}", canonical
-        )
+        canonical = self.store_intermediate_column(4, f"number {value_format} {self.target_datatype}", canonical)
         datatype: str | Column | None = self.target_datatype
         if datatype is None:
             datatype = infer_number_datatype(normalized, canonical)
@@ -205,9 +196,7 @@ class CellToLexicalConverter:
     def _format_double(self, text: Column, name: str) -> Column:
         if self.store_intermediate_column is return_column_unstored:
             return canonical_double_in_spark_lambda(text)
-        return canonical_double(
-            text, lambda digits: self.store_intermediate_column(3, f"double of {name}", digits)
-        )
+        return canonical_double(text, lambda digits: self.store_intermediate_column(3, f"double of {name}", digits))
 
 
 def _apply_r2rml_natural_mapping(value: Column, type_: T.DataType) -> LexicalFormColumns:
@@ -229,14 +218,10 @@ def _apply_r2rml_natural_mapping(value: Column, type_: T.DataType) -> LexicalFor
         return LexicalFormColumns(F.hex(value), f"{XSD}hexBinary")
     if isinstance(type_, T.StringType | T.CharType | T.VarcharType):
         return LexicalFormColumns(value)
-    return LexicalFormColumns(
-        F.lit(None).cast("string"), None, ((RowRejectionReason.NOT_A_VALUE, value.isNotNull()),)
-    )
+    return LexicalFormColumns(F.lit(None).cast("string"), None, ((RowRejectionReason.NOT_A_VALUE, value.isNotNull()),))
 
 
-def _read_raw_text(
-    value: Column, type_: T.DataType
-) -> tuple[Column, bool, tuple[RowRejectionCondition, ...]]:
+def _read_raw_text(value: Column, type_: T.DataType) -> tuple[Column, bool, tuple[RowRejectionCondition, ...]]:
     """Return a cell's unparsed text, whether its Spark type is numeric, and the conditions that reject its row."""
     if isinstance(type_, (*_SPARK_INTEGER_TYPES, *_SPARK_FLOAT_TYPES, T.DecimalType)):
         return F.replace(value.cast("string"), F.lit("Infinity"), F.lit("INF")), True, ()

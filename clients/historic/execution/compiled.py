@@ -26,7 +26,9 @@ class CompiledMapping:
     def __init__(
         self, spark: SparkSession, mapping: MappingPlan, dataframes: Mapping[str, DataFrame] | None = None
     ) -> None:
-        """Open the sources that a rule reads or joins, and those that are already RDF. `dataframes` replace sources by name.
+        """Open the sources that a rule reads or joins, and those that are already RDF.
+
+        `dataframes` replace sources by name.
 
         Raises:
             SourceError: A source is missing or does not match the mapping.
@@ -43,9 +45,7 @@ class CompiledMapping:
                 if dataframes and source.name in dataframes:
                     table = wrap_dataframe(dataframes[source.name], source)
                 else:
-                    table = open_source_table(
-                        spark, source, find_columns_used_by_mapping(mapping, source.name)
-                    )
+                    table = open_source_table(spark, source, find_columns_used_by_mapping(mapping, source.name))
                 table = self.tables[source.name] = resolve_repeated_dst_hours(table, mapping)
                 self._rows[source.name] = apply_mapping_rules(table, unpivot_value_columns(table, mapping))
         if not self.tables:

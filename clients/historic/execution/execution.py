@@ -13,7 +13,7 @@ from operator import and_, or_
 from typing import Final
 
 from pyspark.sql import Column, DataFrame
-from pyspark.sql import functions as F  # noqa: N812
+from pyspark.sql import functions as F
 
 from triplewire.clients.historic.plan import (
     MappingPlan,
@@ -50,9 +50,7 @@ from .texts import ROW_VALIDITY_SELECT_STEP, IntermediateSparkColumns, StringCol
 from .unpivot import POSITION_COLUMN, UnpivotedText
 
 _IS_ROW_VALID_COLUMN: Final = "_ok"
-_UNCLOSED_QUOTE_HINT: Final = (
-    "a quote is not closed where its cell ends; if cells have line ends, set multiline = true"
-)
+_UNCLOSED_QUOTE_HINT: Final = "a quote is not closed where its cell ends; if cells have line ends, set multiline = true"
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,9 +106,7 @@ def apply_mapping_rules(table: SourceTable, mapping: MappingPlan) -> MappedRows:
             if key not in flags:
                 flags[key] = (reason, flag if has_inputs is None else has_inputs & flag)
                 flags_by_group[rule.skip_if_null_fields].append(flags[key][1])
-                if (
-                    explanation := builder.text_builder.built_column_cache.get(("why", id(flag)))
-                ) is not None:
+                if (explanation := builder.text_builder.built_column_cache.get(("why", id(flag)))) is not None:
                     explanations.setdefault(id(flag), ([], explanation))[0].append(flags[key][1])
     rejects_whole_row = len(flags_by_group) == 1
     quads_by_subject: dict[TermMap, list[QuadColumns]] = {}
@@ -132,10 +128,7 @@ def apply_mapping_rules(table: SourceTable, mapping: MappingPlan) -> MappedRows:
     is_valid, reasons = _combine_rejection_conditions(list(flags.values()))
     explanation_array = _collect_rejection_messages(
         table,
-        [
-            F.when(reduce(or_, shared_flags), explanation)
-            for shared_flags, explanation in explanations.values()
-        ],
+        [F.when(reduce(or_, shared_flags), explanation) for shared_flags, explanation in explanations.values()],
     )
     subject_records = tuple(
         build_subject_quads_record(builder.build(subject).term, quads, steps, subject)
@@ -155,9 +148,7 @@ def apply_mapping_rules(table: SourceTable, mapping: MappingPlan) -> MappedRows:
     )
 
 
-def _store_group_validity(
-    builder: RdfTermColumnBuilder, rule: QuadMappingRule, flags: list[Column]
-) -> Column:
+def _store_group_validity(builder: RdfTermColumnBuilder, rule: QuadMappingRule, flags: list[Column]) -> Column:
     """Return a stored column that is true if the group of `rule` applies to a row, and none of `flags` rejects it."""
     is_valid = F.col(PARSE_ERROR_COLUMN).isNull() & ~any_true(flags)
     has_inputs = _rule_preconditions_met(builder, rule)
@@ -247,9 +238,7 @@ def build_rejection_json(
     )
 
 
-def build_joined_quad_records(
-    rows: MappedRows, parents: dict[str, SourceTable], base_iri: str
-) -> list[DataFrame]:
+def build_joined_quad_records(rows: MappedRows, parents: dict[str, SourceTable], base_iri: str) -> list[DataFrame]:
     """Evaluate each mapping rule that joins another source, and return one frame of quads for each rule."""
     return [
         _evaluate_join_rule(rows, rule, join, parents[join.parent_source_name], base_iri)
@@ -285,9 +274,7 @@ def _collect_rule_rejections(
     keyed_flags: list[tuple[Hashable, RowRejectionCondition]] = [
         ((rule.skip_if_null_fields, reason, id(flag)), (reason, flag)) for reason, flag in flags
     ]
-    if rule.rejects_row_on_null_term and (
-        variable_terms := [term for term in terms if term.constant_term is None]
-    ):
+    if rule.rejects_row_on_null_term and (variable_terms := [term for term in terms if term.constant_term is None]):
         key = ("missing", rule.skip_if_null_fields, *[id(term) for term in variable_terms])
         is_missing = builder.text_builder.get_or_build(key, lambda: _is_value_missing(variable_terms, flags))
         names = [
@@ -310,9 +297,7 @@ def _combine_rejection_conditions(flags: list[RowRejectionCondition]) -> tuple[C
     if not flags:
         return fault.isNull(), F.array(fault)
     flagged_reasons = F.array_compact(F.array(*[F.when(flag, reason.value) for reason, flag in flags]))
-    reasons = F.when(fault.isNotNull(), F.array(fault)).otherwise(
-        F.array_sort(F.array_distinct(flagged_reasons))
-    )
+    reasons = F.when(fault.isNotNull(), F.array(fault)).otherwise(F.array_sort(F.array_distinct(flagged_reasons)))
     return fault.isNull() & ~any_true([flag for _, flag in flags]), reasons
 
 
@@ -323,30 +308,21 @@ def _evaluate_join_rule(
     builder = RdfTermColumnBuilder(StringColumnBuilder(rows.source_table), base_iri)
     terms = _build_terms_from_own_row(builder, rule)
     has_inputs = _rule_preconditions_met(builder, rule)
-    keys = [
-        builder.text_builder.build(child, PercentEncoding.NONE).text
-        for child, _ in join.child_parent_key_pairs
-    ]
+    keys = [builder.text_builder.build(child, PercentEncoding.NONE).text for child, _ in join.child_parent_key_pairs]
     child_columns = [
         *[_as_term_array(term).alias(f"term{n}") for n, term in enumerate(terms)],
         *_alias_columns_with_numbers("key", keys),
     ]
     # Start again from the table's columns, because the new intermediate columns reuse the names of the earlier
     # ones.
-    valid_rows = rows.dataframe.where(F.col(_IS_ROW_VALID_COLUMN)).select(
-        *rows.source_table.dataframe.columns
-    )
+    valid_rows = rows.dataframe.where(F.col(_IS_ROW_VALID_COLUMN)).select(*rows.source_table.dataframe.columns)
     children = (
         builder.text_builder.intermediate_columns.add_to_dataframe(valid_rows)
         .where(F.lit(True) if has_inputs is None else has_inputs)
         .select(*child_columns)
     )
-    parents = _select_join_parent_objects(
-        RdfTermColumnBuilder(StringColumnBuilder(parent), base_iri), rule, join
-    )
-    pairs = (
-        children.join(parents, [f"key{n}" for n in range(len(keys))]) if keys else children.crossJoin(parents)
-    )
+    parents = _select_join_parent_objects(RdfTermColumnBuilder(StringColumnBuilder(parent), base_iri), rule, join)
+    pairs = children.join(parents, [f"key{n}" for n in range(len(keys))]) if keys else children.crossJoin(parents)
     joined_terms = [RdfTermColumn(F.col(f"term{n}"), is_array=True) for n in range(len(terms))]
     joined_terms.insert(2, RdfTermColumn(F.col("object"), is_array=True))
     lines = pairs.select(F.explode(join_terms_into_nquads(joined_terms)).alias(NQUADS_LINE_COLUMN)).where(
@@ -365,14 +341,9 @@ def _select_join_parent_objects(
     object_term = parent_builder.build(rule.object)
     keys = _alias_columns_with_numbers(
         "key",
-        [
-            parent_builder.text_builder.build(key, PercentEncoding.NONE).text
-            for _, key in join.child_parent_key_pairs
-        ],
+        [parent_builder.text_builder.build(key, PercentEncoding.NONE).text for _, key in join.child_parent_key_pairs],
     )
-    is_valid = F.col(PARSE_ERROR_COLUMN).isNull() & ~any_true(
-        [flag for _, flag in object_term.rejection_conditions]
-    )
+    is_valid = F.col(PARSE_ERROR_COLUMN).isNull() & ~any_true([flag for _, flag in object_term.rejection_conditions])
     frame = parent_builder.text_builder.intermediate_columns.add_to_dataframe(
         parent_builder.text_builder.source_table.dataframe
     ).where(is_valid)
@@ -389,7 +360,5 @@ def _as_term_array(term: RdfTermColumn) -> Column:
 
 def _is_value_missing(terms: Sequence[RdfTermColumn], flags: Sequence[RowRejectionCondition]) -> Column:
     """Return whether one of the RDF terms is null although none of the conditions in `flags` rejects the row."""
-    is_missing = reduce(
-        or_, [F.size(term.term) == 0 if term.is_array else term.term.isNull() for term in terms]
-    )
+    is_missing = reduce(or_, [F.size(term.term) == 0 if term.is_array else term.term.isNull() for term in terms])
     return is_missing & ~any_true([flag for _, flag in flags])

@@ -11,7 +11,7 @@ from decimal import Decimal
 from typing import Final
 
 from pyspark.sql import Column
-from pyspark.sql import functions as F  # noqa: N812
+from pyspark.sql import functions as F
 
 from triplewire.broker.namespaces import XSD
 from triplewire.clients.historic.plan import NumberFormat
@@ -86,20 +86,18 @@ def canonical_integer(text: Column) -> Column:
 def canonical_decimal(text: Column) -> Column:
     """Return the canonical xsd:decimal form of a text, such as `20.5` for `020.50` and `20` for `20.0`, or null."""
     digits = _strip_sign(text)
-    fraction = F.rtrim(
-        F.when(digits.contains("."), F.substring_index(digits, ".", -1)).otherwise(""), F.lit("0")
-    )
+    fraction = F.rtrim(F.when(digits.contains("."), F.substring_index(digits, ".", -1)).otherwise(""), F.lit("0"))
     integer_part = _strip_leading_zeros(F.substring_index(digits, ".", 1))
-    unsigned_form = F.concat(
-        integer_part, F.when(fraction == "", "").otherwise(F.concat(F.lit("."), fraction))
-    )
+    unsigned_form = F.concat(integer_part, F.when(fraction == "", "").otherwise(F.concat(F.lit("."), fraction)))
     return F.when(text.rlike(r"^-?[1-9][0-9]*(?:\.[0-9]*[1-9])?\z"), text).when(
         text.rlike(_DECIMAL_PATTERN), _restore_sign(text, unsigned_form)
     )
 
 
 def canonical_double(text: Column, store_column: Callable[[Column], Column]) -> Column:
-    """Return the canonical xsd:double form of a text, such as `2.05E1` for `20.50`. INF and NaN stay; an overflow gives null.
+    """Return the canonical xsd:double form of a text, such as `2.05E1` for `20.50`.
+
+    INF and NaN stay; an overflow gives null.
 
     A text with few digits keeps its digits. Otherwise the result has the fewest digits that identify the
     double, which Java before version 19 does not always print (JDK-4511638). Nearly all measurements are
@@ -121,12 +119,10 @@ def _format_double(text: Column, digits: Column) -> Column:
     """Return the canonical form of `text`, given the result of `_shorten_long_double` as `digits`."""
     sign = F.when(text.startswith("-"), "-").otherwise("")
     special = F.when(text.isin("INF", "-INF", "NaN"), text).when(text == "+INF", "INF")
-    general_form = F.when(digits.isNotNull(), F.concat(sign, _to_scientific_notation(digits))).otherwise(
-        special
+    general_form = F.when(digits.isNotNull(), F.concat(sign, _to_scientific_notation(digits))).otherwise(special)
+    return F.when(_is_short_decimal(text), F.concat(sign, _format_scientific(_strip_sign(text), F.lit(0)))).otherwise(
+        general_form
     )
-    return F.when(
-        _is_short_decimal(text), F.concat(sign, _format_scientific(_strip_sign(text), F.lit(0)))
-    ).otherwise(general_form)
 
 
 def _shortest_round_trip_text(text: Column) -> Column:
@@ -142,13 +138,14 @@ def _shortest_round_trip_text(text: Column) -> Column:
 
 def canonical_double_in_spark_lambda(text: Column) -> Column:
     """Return the canonical xsd:double form of a text, inside a Spark lambda, where no columns can be stored."""
-    return _bind(
-        text, lambda bound: _bind(_shorten_long_double(bound), lambda digits: _format_double(bound, digits))
-    )
+    return _bind(text, lambda bound: _bind(_shorten_long_double(bound), lambda digits: _format_double(bound, digits)))
 
 
 def _bind(value: Column, build: Callable[[Column], Column]) -> Column:
-    """Pass `value` to `build` as a lambda variable. Otherwise Spark copies its expression at each use, and the plan explodes."""
+    """Pass `value` to `build` as a lambda variable.
+
+    Otherwise Spark copies its expression at each use, and the plan explodes.
+    """
     return F.get(F.transform(F.array(value), build), F.lit(0))
 
 
@@ -168,11 +165,7 @@ def _format_scientific(mantissa: Column, power: Column) -> Column:
     significant = F.rtrim(without_leading_zeros, F.lit("0"))
     fraction = F.substring(significant, 2, 800)
     exponent = (
-        F.length(F.substring_index(mantissa, ".", 1))
-        - 1
-        - F.length(digits)
-        + F.length(without_leading_zeros)
-        + power
+        F.length(F.substring_index(mantissa, ".", 1)) - 1 - F.length(digits) + F.length(without_leading_zeros) + power
     )
     scientific = F.concat(
         F.substring(significant, 1, 1),
@@ -208,6 +201,6 @@ def _strip_leading_zeros(digits: Column) -> Column:
 
 
 def _restore_sign(text: Column, unsigned_form: Column) -> Column:
-    return F.when(
-        text.startswith("-") & (unsigned_form != "0"), F.concat(F.lit("-"), unsigned_form)
-    ).otherwise(unsigned_form)
+    return F.when(text.startswith("-") & (unsigned_form != "0"), F.concat(F.lit("-"), unsigned_form)).otherwise(
+        unsigned_form
+    )

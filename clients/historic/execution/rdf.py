@@ -12,7 +12,7 @@ from urllib.parse import quote
 import pyarrow as pa
 from pyoxigraph import BlankNode, NamedNode, Quad, RdfFormat, parse, serialize
 from pyspark.sql import DataFrame, SparkSession
-from pyspark.sql import functions as F  # noqa: N812
+from pyspark.sql import functions as F
 
 from triplewire.clients.historic.lexical import skolem_iri_prefix
 from triplewire.clients.historic.plan import MappingSource, RowRejectionReason
@@ -70,9 +70,7 @@ def parse_lines_to_quad_records(table: SourceTable, base_iri: str) -> DataFrame:
 
     def parse_batches(batches: Iterator[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         for batch in batches:
-            columns = (
-                batch[name].to_pylist() for name in (FILE_URI_COLUMN, RAW_TEXT_COLUMN, PARSE_ERROR_COLUMN)
-            )
+            columns = (batch[name].to_pylist() for name in (FILE_URI_COLUMN, RAW_TEXT_COLUMN, PARSE_ERROR_COLUMN))
             quads = [
                 None
                 if fault
@@ -86,15 +84,16 @@ def parse_lines_to_quad_records(table: SourceTable, base_iri: str) -> DataFrame:
     rows = table.dataframe.select(
         FILE_URI_COLUMN, FILE_SPLIT_OFFSET_COLUMN, ROW_INDEX_COLUMN, RAW_TEXT_COLUMN, PARSE_ERROR_COLUMN
     )
-    schema = f"{FILE_URI_COLUMN} string, {FILE_SPLIT_OFFSET_COLUMN} bigint, {ROW_INDEX_COLUMN} bigint, {RAW_TEXT_COLUMN} string, {PARSE_ERROR_COLUMN} string, quad string"
+    schema = (
+        f"{FILE_URI_COLUMN} string, {FILE_SPLIT_OFFSET_COLUMN} bigint, {ROW_INDEX_COLUMN} bigint, {RAW_TEXT_COLUMN} "
+        f"string, {PARSE_ERROR_COLUMN} string, quad string"
+    )
     parsed = map_in_arrow(rows, parse_batches, schema)
     rejection = build_rejection_json(
         table.mapping_source.name,
         F.array(F.coalesce(PARSE_ERROR_COLUMN, F.lit(RowRejectionReason.BAD_LINE.value))),
     )
-    return records_from_nquads_lines(
-        parsed.select(F.coalesce("quad", rejection).alias(NQUADS_LINE_COLUMN)), rows=1
-    )
+    return records_from_nquads_lines(parsed.select(F.coalesce("quad", rejection).alias(NQUADS_LINE_COLUMN)), rows=1)
 
 
 def _canonicalize_nquads_line(text: str, blank_node_prefix: str) -> str | None:
@@ -109,8 +108,7 @@ def _canonicalize_nquads_line(text: str, blank_node_prefix: str) -> str | None:
     terms = (quad.subject, quad.predicate, quad.object, quad.graph_name)
     if any(isinstance(term, BlankNode) for term in terms):
         skolemized_terms = [
-            NamedNode(f"{blank_node_prefix}{term.value}") if isinstance(term, BlankNode) else term
-            for term in terms
+            NamedNode(f"{blank_node_prefix}{term.value}") if isinstance(term, BlankNode) else term for term in terms
         ]
         quad = Quad(*skolemized_terms)
     serialized = serialize([quad], format=RdfFormat.N_QUADS)

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from pyspark.sql import Column, DataFrame
-from pyspark.sql import functions as F  # noqa: N812
+from pyspark.sql import functions as F
 
 from triplewire.broker.namespaces import RDF
 from triplewire.clients.historic.lexical import SOSA
@@ -117,9 +117,7 @@ def records_from_nquads_lines(lines: DataFrame, rows: int = 0) -> DataFrame:
     A line may instead be the JSON description of a rejected row. Each line counts as `rows` source rows.
     """
     line = F.col(NQUADS_LINE_COLUMN)
-    record = (
-        record_from_nquads_line(line).when(line.startswith("<")).otherwise(build_rejected_row_record(line))
-    )
+    record = record_from_nquads_line(line).when(line.startswith("<")).otherwise(build_rejected_row_record(line))
     return lines.select(*record.to_named_columns(F.lit(rows)))
 
 

@@ -19,8 +19,8 @@ from typing import Final
 from zoneinfo import ZoneInfo
 
 from pyspark.sql import Column
-from pyspark.sql import functions as F  # noqa: N812
-from pyspark.sql import types as T  # noqa: N812
+from pyspark.sql import functions as F
+from pyspark.sql import types as T
 
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.plan import (
@@ -57,7 +57,7 @@ _DST_SEARCH_END_DAY: Final = date(2038, 1, 1).toordinal()
 
 @dataclass(frozen=True, slots=True)
 class DaylightSavingTransitionRow:
-    """A row near the end of daylight saving time: its file position, its wall-clock time, and whether that time repeats."""
+    """A row near the end of daylight saving time: its file position, its wall-clock time, and whether that repeats."""
 
     file_uri: str
     file_split_offset: int
@@ -92,9 +92,7 @@ def resolve_repeated_dst_hours(table: SourceTable, mapping: MappingPlan) -> Sour
     notes = table.report_notes
     if ambiguous_rows:
         first = ambiguous_rows[0]
-        wall_time = datetime.fromtimestamp(first.wall_time_us / 1e6, ZoneInfo("UTC")).strftime(
-            "%Y-%m-%d %H:%M"
-        )
+        wall_time = datetime.fromtimestamp(first.wall_time_us / 1e6, ZoneInfo("UTC")).strftime("%Y-%m-%d %H:%M")
         count_phrase = "1 time is" if len(ambiguous_rows) == 1 else f"{len(ambiguous_rows):,} times are"
         notes = (
             *notes,
@@ -175,8 +173,7 @@ def _disambiguate_dst_night(
     The file may list its newest row first.
     """
     directions = [
-        (next_row.wall_time_us > previous_row.wall_time_us)
-        - (next_row.wall_time_us < previous_row.wall_time_us)
+        (next_row.wall_time_us > previous_row.wall_time_us) - (next_row.wall_time_us < previous_row.wall_time_us)
         for previous_row, next_row in pairwise(night)
     ]
     ordered = night[::-1] if sum(directions) < 0 else night
@@ -217,9 +214,7 @@ def _find_dst_ambiguous_columns(
         for time in references:
             if isinstance(time.value_format, TimeFormat) and can_be_dst_ambiguous(time.value_format):
                 series_references = [
-                    reference
-                    for reference in references
-                    if not isinstance(reference.value_format, TimeFormat)
+                    reference for reference in references if not isinstance(reference.value_format, TimeFormat)
                 ]
                 series_by_time.setdefault((replace(time, value_format=None), time.value_format), {}).update(
                     dict.fromkeys(series_references)
@@ -233,9 +228,7 @@ def can_be_dst_ambiguous(time_format: TimeFormat) -> bool:
 
     A date counts as midnight, and an epoch count is never ambiguous.
     """
-    wall_time_patterns = [
-        pattern for pattern in time_format.formats if pattern not in UNIT_EXPONENT_BY_EPOCH_FORMAT
-    ]
+    wall_time_patterns = [pattern for pattern in time_format.formats if pattern not in UNIT_EXPONENT_BY_EPOCH_FORMAT]
     if not time_format.zone or (time_format.formats and not wall_time_patterns):
         return False
     if time_format.zone_field is not None:
@@ -243,9 +236,7 @@ def can_be_dst_ambiguous(time_format: TimeFormat) -> bool:
     zone = ZoneInfo(time_format.zone)
     if wall_time_patterns and not any(_HOUR_PATTERN_LETTERS & set(pattern) for pattern in wall_time_patterns):
         days = (date.fromordinal(day) for day in range(_DST_SEARCH_FIRST_DAY, _DST_SEARCH_END_DAY))
-        return any(
-            _wall_time_occurs_twice(datetime(day.year, day.month, day.day, tzinfo=zone)) for day in days
-        )
+        return any(_wall_time_occurs_twice(datetime(day.year, day.month, day.day, tzinfo=zone)) for day in days)
     return any(
         datetime(year, 1, 1, tzinfo=zone).utcoffset() != datetime(year, 7, 1, tzinfo=zone).utcoffset()
         for year in range(1970, 2038)
@@ -278,8 +269,7 @@ def _collect_rows_near_dst_end(
         F.concat_ws("\t", *series_keys, F.lit("")).alias("series"),
     )
     is_near = [
-        is_dst_ambiguous_time(F.col("clock") + F.expr(f"INTERVAL {hours} HOUR"), F.col("zone"))
-        for hours in (-1, 0, 1)
+        is_dst_ambiguous_time(F.col("clock") + F.expr(f"INTERVAL {hours} HOUR"), F.col("zone")) for hours in (-1, 0, 1)
     ]
     near_rows = frame.where(is_near[0] | is_near[1] | is_near[2])
     rows = near_rows.select(
@@ -292,7 +282,8 @@ def _collect_rows_near_dst_end(
     ).take(_MAX_ROWS_NEAR_DST_END + 1)
     if len(rows) > _MAX_ROWS_NEAR_DST_END:
         raise SourceError(
-            f"{table.mapping_source.name}: more than {_MAX_ROWS_NEAR_DST_END:,} rows are in nights when summer time ended"
+            f"{table.mapping_source.name}: more than {_MAX_ROWS_NEAR_DST_END:,} rows are in nights when summer "
+            "time ended"
         )
     return [DaylightSavingTransitionRow(*row) for row in rows]
 
@@ -300,9 +291,7 @@ def _collect_rows_near_dst_end(
 def _parse_wall_time(value: Column, type_: T.DataType, time_format: TimeFormat) -> Column:
     if isinstance(type_, T.TimestampNTZType | T.DateType):
         return read_native_wall_time(value)
-    parsed_times = parse_with_each_format(
-        normalize_time_text(cell_to_string(value, type_), time_format), time_format
-    )
+    parsed_times = parse_with_each_format(normalize_time_text(cell_to_string(value, type_), time_format), time_format)
     return F.coalesce(*[F.when(~F.lit(parsed.is_utc), parsed.timestamp) for parsed in parsed_times])
 
 
@@ -311,10 +300,6 @@ def _is_row_in_index_ranges(spans_by_file: dict[str, list[tuple[int, int, int]]]
 
     def contains_row(span: Column) -> Column:
         first, last = F.get(span, F.lit(1)), F.get(span, F.lit(2))
-        return (F.col(FILE_SPLIT_OFFSET_COLUMN) == F.get(span, F.lit(0))) & F.col(ROW_INDEX_COLUMN).between(
-            first, last
-        )
+        return (F.col(FILE_SPLIT_OFFSET_COLUMN) == F.get(span, F.lit(0))) & F.col(ROW_INDEX_COLUMN).between(first, last)
 
-    return F.coalesce(
-        F.exists(F.try_element_at(spans_column, F.col(FILE_URI_COLUMN)), contains_row), F.lit(False)
-    )
+    return F.coalesce(F.exists(F.try_element_at(spans_column, F.col(FILE_URI_COLUMN)), contains_row), F.lit(False))

@@ -12,7 +12,7 @@ from itertools import pairwise
 from typing import Final
 
 from pyspark.sql import Column
-from pyspark.sql import functions as F  # noqa: N812
+from pyspark.sql import functions as F
 
 from .records import (
     RDF_TYPE,
@@ -81,10 +81,7 @@ def join_terms_into_nquads(terms: Sequence[RdfTermColumn]) -> Column:
     """
     if not _has_array_term(terms):
         return F.concat(
-            *[
-                F.lit(piece) if isinstance(piece, str) else piece
-                for piece in _merge_adjacent_constant_terms(terms)
-            ]
+            *[F.lit(piece) if isinstance(piece, str) else piece for piece in _merge_adjacent_constant_terms(terms)]
         )
     return _build_lines_for_term_arrays(list(terms), [])
 
@@ -128,16 +125,10 @@ def _build_record_by_sorting_quads(
     empty_array = F.array().cast("array<string>")
     single_lines = [quad.build_nquads_line() for quad in rule_quads if not _has_array_term(quad.terms)]
     arrays = [F.array(*single_lines)] if single_lines else []
-    arrays += [
-        F.coalesce(quad.build_nquads_line(), empty_array)
-        for quad in rule_quads
-        if _has_array_term(quad.terms)
-    ]
+    arrays += [F.coalesce(quad.build_nquads_line(), empty_array) for quad in rule_quads if _has_array_term(quad.terms)]
     sorted_lines = F.sort_array(F.array_distinct(F.array_compact(F.concat(*arrays))))
     lines = steps.store(NQUADS_LINES_SELECT_STEP, key, sorted_lines)
-    line_records = F.transform(
-        lines, lambda line: F.struct(*record_from_nquads_line(line).to_named_columns(F.lit(0)))
-    )
+    line_records = F.transform(lines, lambda line: F.struct(*record_from_nquads_line(line).to_named_columns(F.lit(0))))
     return SubjectQuadsColumns(
         F.when(F.size(lines) > 0, subject),
         F.array_join(lines, _LINE_SEPARATOR),
@@ -151,7 +142,7 @@ def _build_record_by_sorting_quads(
 def _extract_object_of_predicate(
     quads: Sequence[QuadColumns], predicate: str, convert: Callable[[Column], Column]
 ) -> Column:
-    """Apply `convert` to the objects of `predicate` and return the greatest result, or null if there is no such object."""
+    """Apply `convert` to the objects of `predicate` and return the greatest result, or null if there is none."""
     columns = []
     for quad in quads:
         predicate_term, object_term = quad.terms[1:3]
@@ -171,9 +162,7 @@ def _strip_iri_brackets(term: Column) -> Column:
 
 
 def _literal_to_epoch_micros(term: Column) -> Column:
-    return F.when(
-        term.startswith('"'), parse_epoch_micros(F.substring_index(F.substring_index(term, '"', 2), '"', -1))
-    )
+    return F.when(term.startswith('"'), parse_epoch_micros(F.substring_index(F.substring_index(term, '"', 2), '"', -1)))
 
 
 def _merge_adjacent_constant_terms(terms: Sequence[RdfTermColumn]) -> list[str | Column]:
@@ -191,16 +180,12 @@ def _merge_adjacent_constant_terms(terms: Sequence[RdfTermColumn]) -> list[str |
     return [piece for piece in pieces if not isinstance(piece, str) or piece]
 
 
-def _build_lines_for_term_arrays(
-    remaining_terms: list[RdfTermColumn], bound_terms: list[RdfTermColumn]
-) -> Column:
+def _build_lines_for_term_arrays(remaining_terms: list[RdfTermColumn], bound_terms: list[RdfTermColumn]) -> Column:
     if not remaining_terms:
         return F.array(join_terms_into_nquads(bound_terms))
     first, *others = remaining_terms
     if not first.is_array:
         return _build_lines_for_term_arrays(others, [*bound_terms, first])
     return F.flatten(
-        F.transform(
-            first.term, lambda term: _build_lines_for_term_arrays(others, [*bound_terms, RdfTermColumn(term)])
-        )
+        F.transform(first.term, lambda term: _build_lines_for_term_arrays(others, [*bound_terms, RdfTermColumn(term)]))
     )

@@ -12,8 +12,8 @@ from functools import partial
 from urllib.parse import quote
 
 from pyspark.sql import Column
-from pyspark.sql import functions as F  # noqa: N812
-from pyspark.sql import types as T  # noqa: N812
+from pyspark.sql import functions as F
+from pyspark.sql import types as T
 
 from triplewire.broker.namespaces import XSD
 from triplewire.clients.historic.lexical import (
@@ -88,9 +88,7 @@ class RdfTermColumnBuilder:
                 return RdfTermColumn(F.lit(constant), constant_term=constant)
             single = self.build_single_valued_term(term)
             return RdfTermColumn(
-                self.text_builder.intermediate_columns.store(
-                    RDF_TERM_SELECT_STEP, ("term", term), single.term
-                ),
+                self.text_builder.intermediate_columns.store(RDF_TERM_SELECT_STEP, ("term", term), single.term),
                 single.rejection_conditions,
             )
         # One lambda computes the terms, and one more computes each rejection reason. Wildcards are rare, so this is
@@ -138,9 +136,7 @@ class RdfTermColumnBuilder:
             )
         return self._build_iri(term.expression, term.percent_encoding, term)
 
-    def _build_iri(
-        self, expression: MappingExpression, encoding: PercentEncoding, term: TermMap
-    ) -> RdfTermColumn:
+    def _build_iri(self, expression: MappingExpression, encoding: PercentEncoding, term: TermMap) -> RdfTermColumn:
         value = self.text_builder.build(expression, encoding, term if expression is term.expression else None)
         if encoding is not PercentEncoding.NONE and prefix_guarantees_valid_iri(value.constant_prefix):
             return RdfTermColumn(F.concat(F.lit("<"), value.text, F.lit(">")), value.rejection_conditions)
@@ -150,12 +146,8 @@ class RdfTermColumnBuilder:
 
     def _build_literal(self, term: TermMap) -> RdfTermColumn:
         value = self.text_builder.build(term.expression, PercentEncoding.NONE, term)
-        needs_no_escaping = isinstance(term.expression, SourceFieldReference) and isinstance(
-            value.datatype, str
-        )
-        quoted = F.concat(
-            F.lit('"'), value.text if needs_no_escaping else escape_literal(value.text), F.lit('"')
-        )
+        needs_no_escaping = isinstance(term.expression, SourceFieldReference) and isinstance(value.datatype, str)
+        quoted = F.concat(F.lit('"'), value.text if needs_no_escaping else escape_literal(value.text), F.lit('"'))
         is_present = value.text.isNotNull()
         if term.language is not None:
             tag = self.text_builder.build(term.language, PercentEncoding.NONE)
@@ -166,23 +158,17 @@ class RdfTermColumnBuilder:
                     F.coalesce(is_present & is_invalid_language_tag(tag.text), F.lit(False)),
                 )
             )
-            return RdfTermColumn(
-                F.concat(quoted, F.lit("@"), tag.text), (*value.rejection_conditions, *flags)
-            )
+            return RdfTermColumn(F.concat(quoted, F.lit("@"), tag.text), (*value.rejection_conditions, *flags))
         if isinstance(term.datatype, SourceFieldReference | StringTemplate):
             iri = self._build_iri(term.datatype, PercentEncoding.IRI, term)
             flags = [(reason, is_present & flag) for reason, flag in iri.rejection_conditions]
-            typed = F.when(iri.term == f"<{XSD}string>", quoted).otherwise(
-                F.concat(quoted, F.lit("^^"), iri.term)
-            )
+            typed = F.when(iri.term == f"<{XSD}string>", quoted).otherwise(F.concat(quoted, F.lit("^^"), iri.term))
             return RdfTermColumn(typed, (*value.rejection_conditions, *flags))
         datatype = value.datatype
         if term.datatype is not None:
             datatype = _prepend_base_iri(term.datatype, term.base_iri or self.base_iri)
             if not _is_absolute_iri(datatype):
-                return RdfTermColumn(
-                    quoted, (*value.rejection_conditions, (RowRejectionReason.BAD_IRI, is_present))
-                )
+                return RdfTermColumn(quoted, (*value.rejection_conditions, (RowRejectionReason.BAD_IRI, is_present)))
         if isinstance(datatype, str | None):
             is_plain = datatype in {None, f"{XSD}string"}
             return RdfTermColumn(
@@ -244,9 +230,7 @@ def _is_absolute_iri(text: str) -> bool:
     return _IRI_REGEX.fullmatch(text) is not None
 
 
-def _is_term_rejected_for_reason(
-    term: TermMap, reason: RowRejectionReason, builder: RdfTermColumnBuilder
-) -> Column:
+def _is_term_rejected_for_reason(term: TermMap, reason: RowRejectionReason, builder: RdfTermColumnBuilder) -> Column:
     return any_true(
         flag
         for flag_reason, flag in builder.build_single_valued_term(term).rejection_conditions

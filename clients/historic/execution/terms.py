@@ -6,7 +6,7 @@ import re
 from typing import Final
 
 from pyspark.sql import Column
-from pyspark.sql import functions as F  # noqa: N812
+from pyspark.sql import functions as F
 
 from triplewire.clients.historic.lexical import (
     IPV6_HEX_GROUPS_PATTERN,
@@ -21,7 +21,9 @@ from triplewire.clients.historic.plan import PercentEncoding
 
 # These patterns are for Java. They avoid repeated groups, which overflow Java's stack on long texts.
 _IRI_HOST_NAME_CHARACTERS: Final = rf"{IRI_UNRESERVED_CHARACTERS}!$&'()*+,;=%"
-_IRI_AUTHORITY_PATTERN: Final = rf"(?:[{_IRI_HOST_NAME_CHARACTERS}:]*+@)?(?:\[[0-9A-Fa-f:]++\]|[{_IRI_HOST_NAME_CHARACTERS}]*+)(?::[0-9]*+)?"
+_IRI_AUTHORITY_PATTERN: Final = (
+    rf"(?:[{_IRI_HOST_NAME_CHARACTERS}:]*+@)?(?:\[[0-9A-Fa-f:]++\]|[{_IRI_HOST_NAME_CHARACTERS}]*+)(?::[0-9]*+)?"
+)
 _IRI_PATH_PATTERN: Final = f"[{_IRI_HOST_NAME_CHARACTERS}:@/]*+"
 
 ABSOLUTE_IRI_PATTERN: Final = f"^{SCHEME_PATTERN}(?://{_IRI_AUTHORITY_PATTERN}(?:/{_IRI_PATH_PATTERN})?|(?!//){_IRI_PATH_PATTERN})(?:\\?[{_IRI_HOST_NAME_CHARACTERS}{IRI_PRIVATE_USE_RANGES}:@/?]*+)?(?:#[{_IRI_HOST_NAME_CHARACTERS}:@/?]*+)?\\z"
@@ -31,7 +33,10 @@ INVALID_PERCENT_ESCAPE_PATTERN: Final = "%(?![0-9A-Fa-f]{2})"
 """Matches a percent sign that is not followed by two hexadecimal digits."""
 
 
-INVALID_IPV6_HOST: Final = rf"^{SCHEME_PATTERN}//[^/?#]*\[(?!(?:{IPV6_HEX_GROUPS_PATTERN}{{7}}|(?!(?:[^:\]]*:){{8}})(?:{IPV6_HEX_GROUPS_PATTERN}{{0,6}})?::(?:{IPV6_HEX_GROUPS_PATTERN}{{0,6}})?)\])"
+INVALID_IPV6_HOST: Final = (
+    rf"^{SCHEME_PATTERN}//[^/?#]*\[(?!(?:{IPV6_HEX_GROUPS_PATTERN}{{7}}|(?!(?:[^:\]]*:){{8}})(?:"
+    rf"{IPV6_HEX_GROUPS_PATTERN}{{0,6}})?::(?:{IPV6_HEX_GROUPS_PATTERN}{{0,6}})?)\])"
+)
 """Matches an invalid IPv6 host (RFC 3986 3.2.2), or one of the rare valid forms that `lexical` also rejects."""
 
 # Matches a template prefix after which no percent-encoded value can make the IRI invalid.
@@ -41,9 +46,7 @@ _NQUADS_BACKSLASH_ESCAPES: Final = (
     ('"', '\\"'),
     *((char, f"\\{name}") for char, name in zip("\n\r\t\b\f", "nrtbf", strict=True)),
 )
-_CONTROL_CHARACTERS: Final = tuple(
-    chr(code) for code in (*range(0x08), 0x0B, *range(0x0E, 0x20), 0x7F, 0xFFFE, 0xFFFF)
-)
+_CONTROL_CHARACTERS: Final = tuple(chr(code) for code in (*range(0x08), 0x0B, *range(0x0E, 0x20), 0x7F, 0xFFFE, 0xFFFF))
 # Characters that N-Quads escapes and JSON does not.
 _NQUADS_ESCAPES_NOT_IN_JSON: Final = tuple((char, f"\\u{ord(char):04X}") for char in "\x7f\ufffe\uffff")
 _CHARACTER_TO_ESCAPE_PATTERN: Final = r"[\x00-\x1F\"\\\\\x7F\uFFFE\uFFFF]"
@@ -81,14 +84,10 @@ def percent_encode(text: Column, encoding: PercentEncoding) -> Column:
     needs_no_encoding = text.rlike(rf"^[{URI_UNRESERVED_CHARACTERS}]*\z")
     if encoding is PercentEncoding.URI:
         return F.when(needs_no_encoding, text).otherwise(_percent_encode_all(text))
-    pieces = F.regexp_extract_all(
-        text, F.lit(f"([{IRI_UCSCHAR_RANGES}]+|[^{IRI_UCSCHAR_RANGES}]+)"), F.lit(1)
-    )
+    pieces = F.regexp_extract_all(text, F.lit(f"([{IRI_UCSCHAR_RANGES}]+|[^{IRI_UCSCHAR_RANGES}]+)"), F.lit(1))
     encoded_pieces = F.transform(
         pieces,
-        lambda piece: F.when(piece.rlike(f"^[{IRI_UCSCHAR_RANGES}]"), piece).otherwise(
-            _percent_encode_all(piece)
-        ),
+        lambda piece: F.when(piece.rlike(f"^[{IRI_UCSCHAR_RANGES}]"), piece).otherwise(_percent_encode_all(piece)),
     )
     is_ascii = text.rlike(r"^[\x00-\x7F]*\z")
     return (
@@ -104,7 +103,7 @@ def prepend_base_iri(text: Column, base: str) -> Column:
 
 
 def prefix_guarantees_valid_iri(text: str) -> bool:
-    """Return whether an IRI with this prefix stays valid when percent-encoded values and the rest of its template follow."""
+    """Return whether an IRI with this prefix stays valid before encoded values and the rest of its template."""
     return _ALWAYS_VALID_IRI_PREFIX_REGEX.match(text) is not None and not text.endswith(":")
 
 

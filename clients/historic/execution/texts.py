@@ -12,8 +12,8 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Final, TypeVar
 
 from pyspark.sql import Column, DataFrame
-from pyspark.sql import functions as F  # noqa: N812
-from pyspark.sql import types as T  # noqa: N812
+from pyspark.sql import functions as F
+from pyspark.sql import types as T
 
 from triplewire.broker.namespaces import XSD
 from triplewire.clients.historic.plan import (
@@ -111,9 +111,7 @@ class StringColumnBuilder:
         if isinstance(expression, ConstantTerm):
             return LexicalFormColumns(F.lit(expression.value), constant_prefix=expression.value)
         if isinstance(expression, LookupTableExpression):
-            return self.get_or_build(
-                ("lookup", expression), lambda: self._build_lookup_table_column(expression)
-            )
+            return self.get_or_build(("lookup", expression), lambda: self._build_lookup_table_column(expression))
         if isinstance(expression, StringTemplate):
             return self.get_or_build(
                 ("template", expression, encoding), lambda: self._fill_template(expression, encoding)
@@ -175,9 +173,7 @@ class StringColumnBuilder:
         values = F.array(cell)
         wildcard_path = reference.json_path_steps[reference.json_path_steps.index(None) :]
         for step in wildcard_path:
-            values = (
-                expand_json_children(values) if step is None else apply_json_path_step_to_each(values, step)
-            )
+            values = expand_json_children(values) if step is None else apply_json_path_step_to_each(values, step)
         return F.filter(values, lambda value: value.isNotNull() & ~F.is_variant_null(value))
 
     def with_bound_reference(self, reference: SourceFieldReference, value: Column) -> StringColumnBuilder:
@@ -223,9 +219,7 @@ class StringColumnBuilder:
         key = ("encoded", part, encoding)
         return self.get_or_build(
             key,
-            lambda: self.intermediate_columns.store(
-                PERCENT_ENCODING_SELECT_STEP, key, percent_encode(text, encoding)
-            ),
+            lambda: self.intermediate_columns.store(PERCENT_ENCODING_SELECT_STEP, key, percent_encode(text, encoding)),
         )
 
     def _build_lookup_table_column(self, lookup: LookupTableExpression) -> LexicalFormColumns:
@@ -253,9 +247,7 @@ class StringColumnBuilder:
             step_offset = UNPIVOT_SELECT_STEP
         row_zone = None
         if isinstance(value_format, TimeFormat) and value_format.zone_field is not None:
-            row_zone = self.intermediate_columns.store(
-                0, ("zone", value_format), self.read_zone(value_format)
-            )
+            row_zone = self.intermediate_columns.store(0, ("zone", value_format), self.read_zone(value_format))
         value = self.intermediate_columns.store(step_offset, ("cell", cell_key), value)
 
         def store_column(step: int, name: str, column: Column) -> Column:
@@ -264,9 +256,7 @@ class StringColumnBuilder:
         converted = CellToLexicalConverter(
             datatype, self.source_table.is_in_repeated_dst_hour, store_column, row_zone
         ).convert(value, type_, value_format)
-        text = self.intermediate_columns.store(
-            LEXICAL_FORM_SELECT_STEP + step_offset, ("text", *key), converted.text
-        )
+        text = self.intermediate_columns.store(LEXICAL_FORM_SELECT_STEP + step_offset, ("text", *key), converted.text)
         natural_datatype = converted.datatype
         if isinstance(natural_datatype, Column):
             natural_datatype = self.intermediate_columns.store(
@@ -279,9 +269,7 @@ class StringColumnBuilder:
             )
             for reason, flag in converted.rejection_conditions
         ]
-        explanation = _build_rejection_message(
-            reference, value, type_, _describe_expected_format(value_format)
-        )
+        explanation = _build_rejection_message(reference, value, type_, _describe_expected_format(value_format))
         self.built_column_cache.update({("why", id(flag)): explanation for _, flag in flags})
         return LexicalFormColumns(text, natural_datatype, (*cell_flags, *flags))
 

@@ -1,4 +1,4 @@
-"""Makes Spark's datetime patterns lenient: `HH` also reads 9:00, and 24:00 is the next midnight (ISO 8601-1:2019, 4.3.8)."""
+"""Lenient Spark datetime patterns: `HH` also reads 9:00, and 24:00 is the next midnight (ISO 8601-1:2019, 4.3.8)."""
 
 from __future__ import annotations
 
@@ -43,8 +43,7 @@ def make_leading_zeros_optional(pattern: str) -> str:
     relaxed_tokens = []
     for index, token in enumerate(tokens):
         is_delimited = not any(
-            0 <= neighbor < len(tokens) and tokens[neighbor][0].isalpha()
-            for neighbor in (index - 1, index + 1)
+            0 <= neighbor < len(tokens) and tokens[neighbor][0].isalpha() for neighbor in (index - 1, index + 1)
         )
         token = token[0] if token in _ZERO_PADDED_PATTERN_FIELDS and is_delimited else token  # noqa: PLW2901 - shortened in place
         relaxed_tokens.append(token.replace("k", "H") if token[0] == "k" else token)
@@ -53,7 +52,7 @@ def make_leading_zeros_optional(pattern: str) -> str:
 
 @cache
 def build_hour_24_regex(pattern: str) -> str | None:
-    """Return a regular expression for texts of `pattern` whose time is 24:00, or None if the pattern has no 24-hour field.
+    """Return a regular expression for texts of `pattern` whose time is 24:00, or None without a 24-hour field.
 
     The two groups hold the text before and after the hour.
     """

@@ -1,8 +1,8 @@
 """Spark SQL expressions that parse timestamps and format them as xsd:dateTime in UTC.
 
 No expression depends on the session's time zone. A wall-clock time is held as the instant at which a clock in UTC shows
-it, and the mapping's zone is applied afterwards. So a text without an offset gets a `Z` before Spark parses it, days are
-added as microseconds, and an instant becomes text only through `format_in_utc`.
+it, and the mapping's zone is applied afterwards. So a text without an offset gets a `Z` before Spark parses it, days
+are added as microseconds, and an instant becomes text only through `format_in_utc`.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from decimal import Decimal
 from typing import Final, TypeAlias
 
 from pyspark.sql import Column
-from pyspark.sql import functions as F  # noqa: N812
+from pyspark.sql import functions as F
 
 from triplewire.clients.historic.plan import TimeFormat
 
@@ -34,7 +34,9 @@ StoreIntermediateColumn: TypeAlias = Callable[[int, str, Column], Column]
 
 _ENDS_WITH_UTC_OFFSET_PATTERN: Final = rf":[0-9.]+{UTC_OFFSET_PATTERN}\z"
 # Matches most non-canonical texts, which can then skip the replacements for other spellings.
-_COMMON_ISO_TIME_PATTERN: Final = rf"^[0-9]{{4}}-[0-9]{{2}}-[0-9]{{2}}[T ][0-9]{{2}}:[0-9]{{2}}:[0-9]{{2}}(?:\.[0-9]{{1,9}})?{UTC_OFFSET_PATTERN}?\z"
+_COMMON_ISO_TIME_PATTERN: Final = (
+    rf"^[0-9]{{4}}-[0-9]{{2}}-[0-9]{{2}}[T ][0-9]{{2}}:[0-9]{{2}}:[0-9]{{2}}(?:\.[0-9]{{1,9}})?{UTC_OFFSET_PATTERN}?\z"
+)
 # Matches texts that need no conversion. February 29 is excluded, because validating it needs a calendar.
 _CANONICAL_DATE_TIME_PATTERN: Final = (
     r"^(?!0000)[0-9]{4}-(?:(?:0[13578]|1[02])-(?:0[1-9]|[12][0-9]|3[01])|(?:0[469]|11)-(?:0[1-9]|[12][0-9]|30)"
@@ -166,10 +168,7 @@ def _add_days(timestamp: Column, days: int) -> Column:
 
 def _apply_century(parsed: ParsedTime, pattern: str, first_year: int) -> ParsedTime:
     """Move a time whose pattern has a two-digit year into the hundred years that start with `first_year`."""
-    if (
-        first_year == _SPARK_FIRST_TWO_DIGIT_YEAR
-        or _QUOTED_PATTERN_TEXT_REGEX.sub("", pattern).count("y") != 2
-    ):
+    if first_year == _SPARK_FIRST_TWO_DIGIT_YEAR or _QUOTED_PATTERN_TEXT_REGEX.sub("", pattern).count("y") != 2:
         return parsed
     time = parsed.timestamp
     is_late = time >= F.lit(f"{first_year + 100}-01-01T00:00:00Z").cast("timestamp")
@@ -187,9 +186,7 @@ def _wall_time_to_latest_instant(wall_time: Column, zone: str | Column) -> Colum
     return F.to_utc_timestamp(wall_time + F.expr(_ONE_HOUR), zone) - F.expr(_ONE_HOUR)
 
 
-def _to_utc_text(
-    timestamp: Column, is_utc: bool | Column, zone: str | Column, is_second_hour: Column | None
-) -> Column:
+def _to_utc_text(timestamp: Column, is_utc: bool | Column, zone: str | Column, is_second_hour: Column | None) -> Column:
     """Format a timestamp in UTC with the suffix Z, or without a suffix if its zone is unknown."""
     if is_utc is True or (isinstance(zone, str) and (not zone or zone in _UTC_ZONE_NAMES)):
         suffix = F.lit("Z") if is_utc is True or zone else F.when(F.lit(is_utc), "Z").otherwise("")
@@ -203,17 +200,9 @@ def _to_utc_text(
 def _parse_iso_time(text: Column) -> Column:
     """Parse an ISO 8601 text, and convert it to UTC if it has an offset."""
     is_end_of_day = text.rlike(ISO_HOUR_24_PATTERN)
-    without_hour_24 = F.when(is_end_of_day, F.regexp_replace(text, ISO_HOUR_24_PATTERN, "$100$2")).otherwise(
-        text
-    )
-    suffix = (
-        F.when(text.rlike(_ENDS_WITH_UTC_OFFSET_PATTERN), "")
-        .when(text.contains("T"), "Z")
-        .otherwise("T00:00:00Z")
-    )
-    timestamp = F.when(without_hour_24.rlike(ISO_TIME_PATTERN), F.concat(without_hour_24, suffix)).try_cast(
-        "timestamp"
-    )
+    without_hour_24 = F.when(is_end_of_day, F.regexp_replace(text, ISO_HOUR_24_PATTERN, "$100$2")).otherwise(text)
+    suffix = F.when(text.rlike(_ENDS_WITH_UTC_OFFSET_PATTERN), "").when(text.contains("T"), "Z").otherwise("T00:00:00Z")
+    timestamp = F.when(without_hour_24.rlike(ISO_TIME_PATTERN), F.concat(without_hour_24, suffix)).try_cast("timestamp")
     return F.when(is_end_of_day, _add_days(timestamp, 1)).otherwise(timestamp)
 
 
@@ -230,9 +219,7 @@ def _parse_with_pattern(text: Column, pattern: str) -> ParsedTime:
     if end_of_day_regex is None:
         return ParsedTime(parse(text), is_utc)
     is_end_of_day = text.contains("24") & text.rlike(end_of_day_regex)
-    timestamp = parse(
-        F.when(is_end_of_day, F.regexp_replace(text, end_of_day_regex, "$100$2")).otherwise(text)
-    )
+    timestamp = parse(F.when(is_end_of_day, F.regexp_replace(text, end_of_day_regex, "$100$2")).otherwise(text))
     return ParsedTime(F.when(is_end_of_day, _add_days(timestamp, 1)).otherwise(timestamp), is_utc)
 
 

@@ -6,8 +6,8 @@ mapping a small file. So groups of the same *shape* become one group, whose diff
 `UnpivotedText`. Each source row is then repeated with the positions 0, 1, ..., and these two select their entry for the
 position. Past its last entry a field is null, which skips its group. The remaining rules apply at position 0 only.
 
-Cells that do not depend on the position, such as the time, are converted before the row is repeated. A row can be rejected
-at several positions; `quarantine.merge_rejections` makes one entry of them.
+Cells that do not depend on the position, such as the time, are converted before the row is repeated. A row can be
+rejected at several positions; `quarantine.merge_rejections` makes one entry of them.
 """
 
 from __future__ import annotations
@@ -73,12 +73,7 @@ def unpivot_value_columns(table: SourceTable, mapping: MappingPlan) -> MappingPl
 def _describe_group_shape(table: SourceTable, group: Sequence[QuadMappingRule]) -> Hashable:
     """Return a key that is equal for the groups of rules that can be merged."""
     fields = group[0].skip_if_null_fields
-    if (
-        len(fields) != 1
-        or fields[0].concatenated_parts
-        or fields[0].value_format
-        or None in fields[0].json_path_steps
-    ):
+    if len(fields) != 1 or fields[0].concatenated_parts or fields[0].value_format or None in fields[0].json_path_steps:
         return fields
     return table.resolve_field_reference(fields[0])[1], tuple(
         (
@@ -110,8 +105,7 @@ def _describe_term_shape(term: TermMap, value: SourceFieldReference) -> Hashable
 def _merge_groups(groups: Sequence[Sequence[QuadMappingRule]]) -> list[QuadMappingRule]:
     if len(groups) == 1:
         return [
-            replace(rule, skip_if_null_fields=(*rule.skip_if_null_fields, _FIRST_POSITION_ONLY))
-            for rule in groups[0]
+            replace(rule, skip_if_null_fields=(*rule.skip_if_null_fields, _FIRST_POSITION_ONLY)) for rule in groups[0]
         ]
     fields = tuple(group[0].skip_if_null_fields[0] for group in groups)
     value = UnpivotedField(fields[0].name, fields=fields)

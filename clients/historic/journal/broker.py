@@ -69,7 +69,7 @@ class HttpJournalSource(ReadableJournalSource):
         return OldestJournalState(position, time_ms, snapshot, until)
 
     def _read_first_time_and_last_sequence(self, after: JournalPosition) -> tuple[int, int]:
-        """Return the time of the first record after a position (the current time if there is none), and the last sequence number."""
+        """Return the time of the first record after a position (or the current time), and the last sequence number."""
         time_ms: int | None = None
         with self._open_record_stream(after) as (_, messages):
             for message in messages:
@@ -110,7 +110,7 @@ class HttpJournalSource(ReadableJournalSource):
                     return
         raise JournalUnavailable(f"{self._base_url}: the broker ended the connection before record {upto}")
 
-    def read_snapshot_part(self, snapshot: int, part: str) -> Iterator[bytes]:  # noqa: ARG002 - there is one part
+    def read_snapshot_part(self, snapshot: int, part: str) -> Iterator[bytes]:
         """Stream the broker's snapshot as chunks of N-Quads."""
         with self._open_snapshot() as (head, chunks):
             if head.sequence != snapshot:
@@ -129,9 +129,7 @@ class HttpJournalSource(ReadableJournalSource):
             yield parse_snapshot_stream(response.iter_raw(), self._base_url)
 
     @contextlib.contextmanager
-    def _open_record_stream(
-        self, after: JournalPosition
-    ) -> Iterator[tuple[httpx.Response, Iterator[FeedMessage]]]:
+    def _open_record_stream(self, after: JournalPosition) -> Iterator[tuple[httpx.Response, Iterator[FeedMessage]]]:
         parameters = {"epoch": after.epoch, "after": str(after.sequence)}
         with self._stream_response("/journal", parameters) as response:
             yield response, self._parse_record_stream(response)
@@ -142,9 +140,7 @@ class HttpJournalSource(ReadableJournalSource):
             for data in response.iter_raw():
                 yield from parser.feed(data)
         except (ValueError, SyntaxError) as error:
-            raise JournalReadError(
-                f"{self._base_url}: the broker sent an invalid journal feed: {error}"
-            ) from error
+            raise JournalReadError(f"{self._base_url}: the broker sent an invalid journal feed: {error}") from error
 
     @contextlib.contextmanager
     def _stream_response(self, path: str, parameters: dict[str, str]) -> Iterator[httpx.Response]:
@@ -152,14 +148,10 @@ class HttpJournalSource(ReadableJournalSource):
             try:
                 with client.stream("GET", f"{self._base_url}{path}", params=parameters) as response:
                     if response.status_code == httpx.codes.GONE:
-                        raise JournalGap(
-                            f"{self._base_url}: {_read_error_description(response)}: begin a new archive"
-                        )
+                        raise JournalGap(f"{self._base_url}: {_read_error_description(response)}: begin a new archive")
                     if not response.is_success:
                         error_class = (
-                            JournalUnavailable
-                            if response.status_code in _RETRYABLE_STATUSES
-                            else JournalReadError
+                            JournalUnavailable if response.status_code in _RETRYABLE_STATUSES else JournalReadError
                         )
                         raise error_class(
                             f"{self._base_url}{path}: {response.status_code} {_read_error_description(response)}"
@@ -212,9 +204,7 @@ def _read_error_description(response: httpx.Response) -> str:
         return body.decode("utf-8", "replace")
 
 
-def parse_snapshot_stream(
-    chunks: Iterator[bytes], origin: str
-) -> tuple[SnapshotStreamHeader, Iterator[bytes]]:
+def parse_snapshot_stream(chunks: Iterator[bytes], origin: str) -> tuple[SnapshotStreamHeader, Iterator[bytes]]:
     """Parse a compressed snapshot into its header and an iterator over chunks of N-Quads.
 
     Raises:

@@ -40,7 +40,10 @@ _IRI_PATTERN: Final = "<[^>]*>"
 _BLANK_NODE_PATTERN: Final = r"_:\S+"
 _LITERAL_PATTERN: Final = rf'"[^"\\]*(?:\\.[^"\\]*)*"(?:\^\^{_IRI_PATTERN}|@[A-Za-z0-9-]+)?'
 _NQUADS_LINE_REGEX: Final = re.compile(
-    rf"({_IRI_PATTERN}|{_BLANK_NODE_PATTERN}) ({_IRI_PATTERN}) ({_IRI_PATTERN}|{_BLANK_NODE_PATTERN}|{_LITERAL_PATTERN})(?: ({_IRI_PATTERN}|{_BLANK_NODE_PATTERN}))? \.",
+    (
+        rf"({_IRI_PATTERN}|{_BLANK_NODE_PATTERN}) ({_IRI_PATTERN}) ({_IRI_PATTERN}|{_BLANK_NODE_PATTERN}|"
+        rf"{_LITERAL_PATTERN})(?: ({_IRI_PATTERN}|{_BLANK_NODE_PATTERN}))? \."
+    ),
     re.DOTALL,
 )
 
@@ -55,7 +58,10 @@ class SerializedQuadTerms(NamedTuple):
 
 
 class QuadChangeRow(NamedTuple):
-    """One added or removed quad of a journal record. `time_ms` counts from 1970, and `is_addition` is false for a removal."""
+    """One added or removed quad of a journal record.
+
+    `time_ms` counts from 1970, and `is_addition` is false for a removal.
+    """
 
     sequence_number: int
     time_ms: int

@@ -33,7 +33,10 @@ MIN_READABLE_RECORD_AGE_S: Final = 1.0
 
 
 class DirectoryJournalSource(ReadableJournalSource):
-    """The journal in a local data directory. It remembers its position in the newest segment, so a poll reads only new records."""
+    """The journal in a local data directory.
+
+    It remembers its position in the newest segment, so a poll reads only new records.
+    """
 
     def __init__(self, directory: Path, settle_s: float = MIN_READABLE_RECORD_AGE_S) -> None:
         self._directory = directory
@@ -54,7 +57,8 @@ class DirectoryJournalSource(ReadableJournalSource):
                 raise JournalReadError(f"{self._directory}: there is no journal")
             if segment_starts and segment_starts[0] > 1:
                 raise JournalReadError(
-                    f"{self._directory}: the journal begins with record {segment_starts[0]}, and no snapshot is complete"
+                    f"{self._directory}: the journal begins with record {segment_starts[0]}, "
+                    "and no snapshot is complete"
                 )
             return OldestJournalState(
                 JournalPosition(0, self._read_current_epoch()),
@@ -64,9 +68,7 @@ class DirectoryJournalSource(ReadableJournalSource):
             )
         manifest = snapshot.manifest
         after, time_ms = (
-            (segment_starts[0] - 1, header.first_record_time_ms)
-            if header
-            else (manifest.until, manifest.time_ms)
+            (segment_starts[0] - 1, header.first_record_time_ms) if header else (manifest.until, manifest.time_ms)
         )
         return OldestJournalState(
             JournalPosition(after, self._read_current_epoch()), time_ms, manifest.sequence, manifest.until
@@ -105,15 +107,9 @@ class DirectoryJournalSource(ReadableJournalSource):
             if size >= max_bytes:
                 return JournalPosition(last_sequence, self._read_current_epoch())
         if segment_starts:
-            last_sequence = self._find_batch_end_in_last_segment(
-                segment_starts[-1], last_sequence, max_bytes - size
-            )
+            last_sequence = self._find_batch_end_in_last_segment(segment_starts[-1], last_sequence, max_bytes - size)
         # Read the epoch last, so that it covers every record that was just seen.
-        return (
-            JournalPosition(last_sequence, self._read_current_epoch())
-            if last_sequence > after.sequence
-            else after
-        )
+        return JournalPosition(last_sequence, self._read_current_epoch()) if last_sequence > after.sequence else after
 
     def wait_until_records_irrevocable(self) -> None:
         """Wait until the journal's current records are too old for the broker to undo them after a failed write."""
@@ -132,11 +128,7 @@ class DirectoryJournalSource(ReadableJournalSource):
         """
         tail = self._last_segment_reader
         # If the reader is past `last_sequence`, the streaming query was restarted from an earlier position.
-        if (
-            tail is None
-            or tail.first_sequence_number != first
-            or tail.next_sequence_number - 1 > last_sequence
-        ):
+        if tail is None or tail.first_sequence_number != first or tail.next_sequence_number - 1 > last_sequence:
             if tail is not None:
                 tail.close()
             try:
@@ -234,6 +226,7 @@ class DirectoryJournalSource(ReadableJournalSource):
         segment_starts = list_segment_start_sequences(self._directory)
         retained = f"it begins with record {segment_starts[0]}" if segment_starts else "it has no records"
         return JournalGap(
-            f"{self._directory}: record {missing_sequence} of the journal is no longer retained; {retained}: begin a new archive, and "
+            f"{self._directory}: record {missing_sequence} of the journal is no longer retained; {retained}: "
+            "begin a new archive, and "
             "let the broker retain more (journal.keep_bytes, journal.keep_s)"
         )

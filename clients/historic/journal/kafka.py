@@ -89,9 +89,7 @@ class KafkaJournalSource(ReadableJournalSource):
                 raise JournalGap(
                     f"{self._display_url}: no snapshot covers the changes before record {first_record.sequence_number}"
                 )
-            until = max(
-                (record.sequence_number for _, record in records), default=first_record.sequence_number
-            )
+            until = max((record.sequence_number for _, record in records), default=first_record.sequence_number)
             return OldestJournalState(
                 JournalPosition(first_record.sequence_number - 1, ""), first_record.time_ms, snapshot, until
             )
@@ -121,7 +119,7 @@ class KafkaJournalSource(ReadableJournalSource):
                     return
         raise self._missing_record_error(f"it has no record {upto}")
 
-    def read_snapshot_part(self, snapshot: int, part: str) -> Iterator[bytes]:  # noqa: ARG002 - there is one part
+    def read_snapshot_part(self, snapshot: int, part: str) -> Iterator[bytes]:
         """Yield the newest snapshot as chunks of N-Quads."""
         with self._open_consumer() as consumer:
             head = _run_blocking(self._topics.read_latest_snapshot_manifest(consumer))
@@ -165,9 +163,7 @@ class KafkaJournalSource(ReadableJournalSource):
                         raise self._missing_record_error("the topic was recreated")
                     is_bookmark_verified = True
                 if record.sequence_number > sequence + 1:
-                    raise self._missing_record_error(
-                        f"the topic no longer has record {sequence + 1} (journal.keep_s)"
-                    )
+                    raise self._missing_record_error(f"the topic no longer has record {sequence + 1} (journal.keep_s)")
                 if record.sequence_number > sequence:
                     sequence = record.sequence_number
                     yield bookmark, record
@@ -175,9 +171,7 @@ class KafkaJournalSource(ReadableJournalSource):
             if stored_bookmark.offset < first_offset and sequence == after.sequence:
                 head = _run_blocking(self._topics.read_latest_snapshot_manifest(consumer))
                 if head is not None and head.sequence > sequence and head.offset <= end_offset:
-                    raise self._missing_record_error(
-                        f"the topic no longer has record {sequence + 1} (journal.keep_s)"
-                    )
+                    raise self._missing_record_error(f"the topic no longer has record {sequence + 1} (journal.keep_s)")
 
     def _iter_records_in_offset_range(
         self, consumer: Any, first: int, end: int
@@ -205,16 +199,12 @@ class KafkaJournalSource(ReadableJournalSource):
                     self._topics.journal_records_partition.topic,
                     self._topics.snapshot_manifests_partition.topic,
                 } <= _run_blocking(consumer.topics()):
-                    raise JournalReadError(
-                        f"{self._display_url}: no broker has its journal there (journal.topic)"
-                    )
+                    raise JournalReadError(f"{self._display_url}: no broker has its journal there (journal.topic)")
                 yield consumer
             finally:
                 SHARED_EVENT_LOOP_THREAD.run(close_consumer(consumer))
         except OffsetOutOfRangeError as error:
-            raise JournalGap(
-                f"{self._display_url}: records expired while they were being read: try again"
-            ) from error
+            raise JournalGap(f"{self._display_url}: records expired while they were being read: try again") from error
         except (KafkaError, OSError) as error:
             raise JournalUnavailable(f"{self._display_url}: {describe_error(error)}") from error
         except StoreError as error:

@@ -74,15 +74,13 @@ class JournalSourceOptions:
 
     def _create_kafka_journal_source(self) -> ReadableJournalSource:
         try:
-            from .kafka import KafkaJournalSource  # noqa: PLC0415 - needs the extra `kafka`
+            from .kafka import KafkaJournalSource
         except ModuleNotFoundError as error:
             raise JournalReadError(describe_missing_extra("a journal in Kafka", "kafka")) from error
         url, defaults = urlsplit(self.url), JournalConfig()
         topic, sasl = url.path.strip("/") or defaults.topic, self.sasl or defaults.sasl
         servers = f"{url.scheme}://{url.netloc}"
-        return KafkaJournalSource(
-            JournalConfig(kafka=servers, topic=topic, secret=self.secret, ca=self.ca, sasl=sasl)
-        )
+        return KafkaJournalSource(JournalConfig(kafka=servers, topic=topic, secret=self.secret, ca=self.ca, sasl=sasl))
 
     def _create_authorization(self, settings: ClientSettings) -> Authorization | None:
         if self.token_file:

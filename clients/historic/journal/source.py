@@ -1,4 +1,4 @@
-"""Spark data sources for a broker's journal: `spark.read` reads existing records, and `spark.readStream` follows new ones.
+"""Spark data sources for a journal: `spark.read` reads existing records, and `spark.readStream` follows new ones.
 
 `register_spark_data_sources` adds two formats:
 
@@ -54,11 +54,11 @@ class JournalDataSource(DataSource):
         """Return the Spark schema of the rows, each of which describes one added or removed quad."""
         return CHANGE_ROW_SCHEMA
 
-    def reader(self, schema: Any) -> JournalBatchReader:  # noqa: ARG002 - Spark's signature
+    def reader(self, schema: Any) -> JournalBatchReader:
         """Create the batch reader for existing records."""
         return JournalBatchReader(dict(self.options))
 
-    def streamReader(self, schema: Any) -> JournalStreamReader:  # noqa: ARG002, N802 - Spark's signature
+    def streamReader(self, schema: Any) -> JournalStreamReader:  # noqa: N802 - Spark's signature
         """Create the streaming reader for new records."""
         return JournalStreamReader(dict(self.options))
 
@@ -75,7 +75,7 @@ class SnapshotDataSource(DataSource):
         """Return the schema, which is the same as the journal source's."""
         return CHANGE_ROW_SCHEMA
 
-    def reader(self, schema: Any) -> SnapshotBatchReader:  # noqa: ARG002 - Spark's signature
+    def reader(self, schema: Any) -> SnapshotBatchReader:
         """Create the batch reader for the snapshot."""
         return SnapshotBatchReader(dict(self.options))
 
@@ -126,9 +126,7 @@ class SnapshotBatchReader(DataSourceReader):
 
     def read(self, partition: InputPartition) -> Iterator[pa.RecordBatch]:
         """Return the quads of one partition of the snapshot as Arrow batches."""
-        chunks = self._options.create_journal_source().read_snapshot_part(
-            self._snapshot_sequence, partition.value
-        )
+        chunks = self._options.create_journal_source().read_snapshot_part(self._snapshot_sequence, partition.value)
         rows = (
             QuadChangeRow(self._snapshot_sequence, 0, "", True, quad)
             for chunk in chunks
@@ -246,7 +244,5 @@ def read_partition(options: JournalSourceOptions, partition: InputPartition) -> 
     """Return the added and removed quads of a partition's journal records as Arrow batches, on a Spark executor."""
     if not isinstance(partition, RecordRangePartition):
         return iter(())  # Spark passes a placeholder if there are no partitions.
-    records = options.create_journal_source().read_records(
-        partition.start_position, partition.last_sequence_number
-    )
+    records = options.create_journal_source().read_records(partition.start_position, partition.last_sequence_number)
     return iter_arrow_batches(row for record in records for row in iter_change_rows(record))

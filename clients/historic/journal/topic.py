@@ -55,9 +55,7 @@ def _parse_record(value: bytes | None, headers: Iterable[Mapping[str, object]]) 
     writer = next((header["value"] for header in headers if header["key"] == "writer"), b"")
     try:
         (frame,) = (
-            item
-            for item in JournalFeedParser(MAX_RECORD_BYTES).feed(value or b"")
-            if isinstance(item, RecordFrame)
+            item for item in JournalFeedParser(MAX_RECORD_BYTES).feed(value or b"") if isinstance(item, RecordFrame)
         )
         return decode_and_normalize_record(frame, writer.decode() if isinstance(writer, bytes) else "")
     except (ValueError, SyntaxError) as error:

@@ -86,9 +86,7 @@ def _group_by_graph(lines: Iterable[bytes], default_graph_term: bytes) -> dict[b
 
 def _describe_invalid_line(line: bytes) -> str:
     if _BLANK_NODE_REGEX.search(line) is not None:
-        return (
-            "the line has a blank node, which would be a new node each time it is sent; parts must use IRIs"
-        )
+        return "the line has a blank node, which would be a new node each time it is sent; parts must use IRIs"
     return f"the line is not valid N-Quads: {line.decode(errors='replace').strip()!r:.200}"
 
 

@@ -41,7 +41,7 @@ def open_part_files(directory: str, spark: Callable[[], SparkSession] | None = N
     return NQuadsPartFiles(directory, create_hadoop_fetcher(spark(), directory))
 
 
-def load_into_broker(  # noqa: PLR0913 - three of them have defaults
+def load_into_broker(
     files: NQuadsPartFiles,
     client: SparqlClient,
     url: str,
@@ -84,7 +84,7 @@ def load_into_data_directory(
         PartFilesError: The parts cannot be read. Nothing was loaded.
     """
     # Imported here, so that loading into a running broker does not import the store.
-    from triplewire.broker.dataset.offline import OfflineRdfLoader  # noqa: PLC0415
+    from triplewire.broker.dataset.offline import OfflineRdfLoader
 
     started_at, bytes_read = time.monotonic(), 0
 
@@ -102,11 +102,11 @@ def load_into_data_directory(
 
 
 def create_hadoop_fetcher(spark: SparkSession, directory: str) -> DownloadFileFunction:
-    """Return a function that downloads a file of `directory` (HDFS, S3, ...), or raises FileNotFoundError if it is missing."""
-    from py4j.protocol import Py4JJavaError  # noqa: PLC0415 - local parts are loaded without Spark
+    """Return a function that downloads a file of `directory` (HDFS, S3, ...), or raises FileNotFoundError."""
+    from py4j.protocol import Py4JJavaError
 
-    from triplewire.clients.historic.spark.failures import describe_spark_failure  # noqa: PLC0415
-    from triplewire.clients.historic.spark.internals import get_hadoop_configuration, get_jvm  # noqa: PLC0415
+    from triplewire.clients.historic.spark.failures import describe_spark_failure
+    from triplewire.clients.historic.spark.internals import get_hadoop_configuration, get_jvm
 
     def fetch(name: str, target: Path) -> None:
         jvm = get_jvm(spark)
@@ -120,8 +120,6 @@ def create_hadoop_fetcher(spark: SparkSession, directory: str) -> DownloadFileFu
             cause = error.java_exception
             if cause.getClass().getName() == _JAVA_FILE_NOT_FOUND:
                 raise FileNotFoundError(f"{directory}/{name}") from error
-            raise PartFilesError(
-                f"{directory}/{name} can't be read: {describe_spark_failure(error)}"
-            ) from error
+            raise PartFilesError(f"{directory}/{name} can't be read: {describe_spark_failure(error)}") from error
 
     return fetch

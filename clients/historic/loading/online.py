@@ -135,7 +135,7 @@ class OnlineLoader:
     `on_progress` receives the total number of loaded lines.
     """
 
-    def __init__(  # noqa: PLR0913 - the caller creates each dependency
+    def __init__(
         self,
         client: SparqlClient,
         files: NQuadsPartFiles,
@@ -171,9 +171,7 @@ class OnlineLoader:
             HistoryError, OSError: The progress file cannot be used.
         """
         started_at = time.monotonic()
-        self._chunk_sizer = UploadChunkSizer(
-            self._settings.chunk_settings, self._measure_request_overhead_s()
-        )
+        self._chunk_sizer = UploadChunkSizer(self._settings.chunk_settings, self._measure_request_overhead_s())
         self._last_response_at = time.monotonic()
         self._acknowledged_position = self._progress_file.read()
         self._broker_may_have_restarted = self._acknowledged_position != START_POSITION
@@ -190,9 +188,7 @@ class OnlineLoader:
                 except _AcknowledgedDataLost:
                     self._restart_from_beginning()
             else:
-                raise LoadInterrupted(
-                    "the broker keeps losing acknowledged updates: does it run without --data?"
-                )
+                raise LoadInterrupted("the broker keeps losing acknowledged updates: does it run without --data?")
         finally:
             self._progress_file.save(self._acknowledged_position)
         self.summary.duration_s = time.monotonic() - started_at
@@ -354,7 +350,10 @@ class OnlineLoader:
         self._broker_may_have_restarted = False
 
     def _describe_progress(self) -> str:
-        return f"{self._loaded_line_count} of {self._part_files.total_lines} lines are loaded, the same command resumes from there"
+        return (
+            f"{self._loaded_line_count} of {self._part_files.total_lines} lines are loaded, "
+            "the same command resumes from there"
+        )
 
 
 def _is_retryable_status(status: int) -> bool:
@@ -364,8 +363,6 @@ def _is_retryable_status(status: int) -> bool:
 
 def _build_ask_any_quad_query(lines: list[bytes], graph: str | None) -> str:
     alternatives = [
-        text.decode().removeprefix("INSERT DATA ")
-        for line in lines
-        for text in build_insert_updates([line], graph)
+        text.decode().removeprefix("INSERT DATA ") for line in lines for text in build_insert_updates([line], graph)
     ]
     return f"ASK {{ {' UNION '.join(alternatives)} }}"

@@ -67,14 +67,8 @@ class LoadProgressFile:
             part, lines = document["part"], document["lines"]
         except (ValueError, RecursionError, KeyError, TypeError):
             manifest, destination, part, lines = "", None, -1, -1
-        if (
-            destination != self._destination
-            or not _is_non_negative_int(part)
-            or not _is_non_negative_int(lines)
-        ):
-            raise HistoryError(
-                f"{self.path} is not a valid progress file for this load: remove it to start again"
-            )
+        if destination != self._destination or not _is_non_negative_int(part) or not _is_non_negative_int(lines):
+            raise HistoryError(f"{self.path} is not a valid progress file for this load: remove it to start again")
         return LoadPosition(part, lines) if manifest == self._manifest_hash else START_POSITION
 
     def save(self, position: LoadPosition) -> None:
@@ -100,9 +94,7 @@ def locate_progress_file(
     destination_hash = short_hash(destination)
     if is_local_path(directory) and os.access(to_local_path(directory), os.W_OK):
         # Spark ignores files whose names start with a dot.
-        return LoadProgressFile(
-            to_local_path(directory) / f".loading-{destination_hash}.json", manifest, destination
-        )
+        return LoadProgressFile(to_local_path(directory) / f".loading-{destination_hash}.json", manifest, destination)
     directory_hash = short_hash(directory.rstrip("/"))
     return LoadProgressFile(
         ensure_state_folder(environment) / f"loading-{directory_hash}-{destination_hash}.json",

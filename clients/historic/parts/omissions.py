@@ -6,8 +6,8 @@ from collections import Counter
 from dataclasses import replace
 
 from pyspark.sql import Observation
-from pyspark.sql import functions as F  # noqa: N812
-from pyspark.sql import types as T  # noqa: N812
+from pyspark.sql import functions as F
+from pyspark.sql import types as T
 
 from triplewire.clients.historic.plan import MappingPlan
 from triplewire.clients.historic.sources.csv_layout import find_columns_used_by_mapping
@@ -33,10 +33,7 @@ class OmissionCounter:
             self._unused_columns += [name for name in row_type.names if name not in used]
         rules = [rule for rule in self._mapping.rules if rule.source_name == source.name]
         fields = {
-            field.name: field
-            for rule in rules
-            for field in rule.skip_if_null_fields
-            if not field.concatenated_parts
+            field.name: field for rule in rules for field in rule.skip_if_null_fields if not field.concatenated_parts
         }
         # A join reads the table twice.
         if not (fields or source.keep or source.drop) or any(rule.join for rule in rules):
@@ -46,9 +43,7 @@ class OmissionCounter:
         counts = [F.count_if(~is_accepted)]
         for field in fields.values():
             cell, type_ = table.resolve_field_reference(field)
-            value = (
-                cell.cast("string") if isinstance(type_, T.VariantType) else cell
-            )  # JSON has its own null.
+            value = cell.cast("string") if isinstance(type_, T.VariantType) else cell  # JSON has its own null.
             counts.append(F.count_if(is_mapped & value.isNull()))
         observation = Observation()
         self._observations.append((observation, list(fields)))

@@ -21,7 +21,7 @@ from typing import Any, Final
 from uuid import uuid4
 
 from pyspark.sql import Column, DataFrame, Observation, SparkSession
-from pyspark.sql import functions as F  # noqa: N812
+from pyspark.sql import functions as F
 
 from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.execution.records import (
@@ -127,9 +127,7 @@ class MappingRunOutput:
         """Delete the mapping run's files of `kind`: quads, rejected rows, or subject statistics."""
         self.folder.remove(f"{self.subfolder_name}/kind={kind}")
 
-    def list_part_files(
-        self, sizes_by_partition: Mapping[int, tuple[int, int]]
-    ) -> tuple[PartFileManifestEntry, ...]:
+    def list_part_files(self, sizes_by_partition: Mapping[int, tuple[int, int]]) -> tuple[PartFileManifestEntry, ...]:
         """Return a manifest entry for each N-Quads file that the mapping run wrote, in order.
 
         `sizes_by_partition` maps a partition number to its count of lines and bytes.
@@ -137,9 +135,7 @@ class MappingRunOutput:
         names = self.folder.list_names(f"{self.subfolder_name}/kind={QUADS_COLUMN}", "part-")
         numbered = sorted((parse_partition_number(name), name) for name in names)
         return tuple(
-            PartFileManifestEntry(
-                f"{self.subfolder_name}/kind={QUADS_COLUMN}/{name}", *sizes_by_partition[number]
-            )
+            PartFileManifestEntry(f"{self.subfolder_name}/kind={QUADS_COLUMN}/{name}", *sizes_by_partition[number])
             for number, name in numbered
         )
 
@@ -169,9 +165,7 @@ def write_sorted_quad_records(
     folder = HadoopFolder(spark, out)
     if folder.exists(MANIFEST_FILE):
         if not settings.overwrite:
-            raise HistoryError(
-                f"{out} has parts already: name another directory, or use --restart to overwrite them"
-            )
+            raise HistoryError(f"{out} has parts already: name another directory, or use --restart to overwrite them")
         folder.remove(MANIFEST_FILE)
     # Remove the output of an interrupted run, or of the run that is being overwritten.
     for stale_name in folder.list_names(prefix=_OUTPUT_FOLDER_PREFIX):
@@ -229,9 +223,7 @@ def write_nquads_part_files(
     Raises:
         HistoryError: `out` already has parts and `overwrite` is not set, or `out` cannot be written.
     """
-    output = write_sorted_quad_records(
-        records_from_nquads_lines(quads), out, settings or PartFileSettings(), None
-    )
+    output = write_sorted_quad_records(records_from_nquads_lines(quads), out, settings or PartFileSettings(), None)
     parts, _ = summarize_mapping_output(quads.sparkSession, output)
     manifest = PartsManifest(parts, mapping, sources)
     write_manifest(output, manifest)
@@ -311,8 +303,7 @@ def summarize_mapping_output(
         last=totals["last"],
         sensor_count=sensor_counter.get["count"],
         sensors=tuple(
-            SensorObservationSummary(row["sensor"], row["made"], row["first"], row["last"])
-            for row in sensor_rows
+            SensorObservationSummary(row["sensor"], row["made"], row["first"], row["last"]) for row in sensor_rows
         ),
         properties=tuple(
             PropertySummary(row["property"], row["observations"], row["minimum"], row["maximum"])
@@ -330,7 +321,8 @@ def summarize_mapping_output(
 def _describe_conflicting_values(count: int, example: str) -> str:
     return (
         f"observations with more than one value: {count:,}, such as {example}. Rows have the same sensor, property and"
-        " time: name the column that distinguishes them, or the `zone` if the hour repeats when daylight saving time ends"
+        " time: name the column that distinguishes them, or the `zone` if the hour repeats when daylight saving "
+        "time ends"
     )
 
 

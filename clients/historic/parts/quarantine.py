@@ -13,7 +13,7 @@ from functools import reduce
 from typing import Any, Final
 
 from pyspark.sql import DataFrame, SparkSession, Window
-from pyspark.sql import functions as F  # noqa: N812
+from pyspark.sql import functions as F
 
 from triplewire.clients.historic.sources.files import display_path, read_file_head
 from triplewire.clients.historic.sources.table import (
@@ -29,7 +29,10 @@ from triplewire.clients.historic.spark.hadoop import HadoopFolder
 from .parts import MappingRunOutput
 from .sorting import REJECTED_ROWS_OUTPUT_KIND
 
-_REJECTED_ROW_SCHEMA: Final = f"source string, {FILE_URI_COLUMN} string, {FILE_SPLIT_OFFSET_COLUMN} bigint, {ROW_INDEX_COLUMN} bigint, reasons array<string>, why array<string>, {RAW_TEXT_COLUMN} string, position int"
+_REJECTED_ROW_SCHEMA: Final = (
+    f"source string, {FILE_URI_COLUMN} string, {FILE_SPLIT_OFFSET_COLUMN} bigint, {ROW_INDEX_COLUMN} bigint, "
+    f"reasons array<string>, why array<string>, {RAW_TEXT_COLUMN} string, position int"
+)
 # The raw text is only for people to read, so a longer text is truncated.
 MAX_REJECTED_ROW_TEXT_CHARS: Final = 10_000
 _COUNTED_KEY: Final = "counted"
@@ -53,9 +56,7 @@ class RejectedRowQuarantine:
 
     def count_rejections(self) -> tuple[int, dict[str, int]]:
         """Return the number of rejected rows, and the number of rows for each reason."""
-        reasons = {
-            reason: count for reason, count in self._row_counts_by_reason.items() if reason is not None
-        }
+        reasons = {reason: count for reason, count in self._row_counts_by_reason.items() if reason is not None}
         return self._row_counts_by_reason.get(None, 0), dict(sorted(reasons.items()))
 
     def build_rejected_rows_dataframe(self) -> DataFrame | None:
@@ -86,22 +87,15 @@ class RejectedRowQuarantine:
 def merge_rejections(rejections: DataFrame, column: str) -> DataFrame:
     """Parse the JSON descriptions of rejections in `column`, and merge those that belong to the same source row."""
     rows = rejections.select(F.from_json(column, _REJECTED_ROW_SCHEMA).alias("r")).select("r.*")
-    return rows.groupBy(
-        "source", FILE_URI_COLUMN, FILE_SPLIT_OFFSET_COLUMN, ROW_INDEX_COLUMN, RAW_TEXT_COLUMN
-    ).agg(
-        *[
-            F.sort_array(F.array_distinct(F.flatten(F.collect_list(name)))).alias(name)
-            for name in ("reasons", "why")
-        ],
+    return rows.groupBy("source", FILE_URI_COLUMN, FILE_SPLIT_OFFSET_COLUMN, ROW_INDEX_COLUMN, RAW_TEXT_COLUMN).agg(
+        *[F.sort_array(F.array_distinct(F.flatten(F.collect_list(name)))).alias(name) for name in ("reasons", "why")],
         F.min("position").alias("position"),
     )
 
 
 def locate_rejected_rows(rows: DataFrame, tables: Sequence[SourceTable]) -> DataFrame:
     """Convert the result of `merge_rejections` to the columns of the quarantine, which include the line number."""
-    frames = [
-        add_line_numbers(rows.where(F.col("source") == table.mapping_source.name), table) for table in tables
-    ]
+    frames = [add_line_numbers(rows.where(F.col("source") == table.mapping_source.name), table) for table in tables]
     raw_text = F.substring(RAW_TEXT_COLUMN, 1, MAX_REJECTED_ROW_TEXT_CHARS).alias(RAW_TEXT_COLUMN)
     return reduce(lambda left, right: left.unionByName(right), frames).select(
         FILE_URI_COLUMN, "line", "source", "reasons", "why", raw_text
@@ -137,9 +131,7 @@ def add_line_numbers(rows: DataFrame, table: SourceTable) -> DataFrame:
         F.min(ROW_INDEX_COLUMN).alias("_first"), F.count("*").alias("_count")
     )
     preceding = (
-        Window.partitionBy(FILE_URI_COLUMN)
-        .orderBy(FILE_SPLIT_OFFSET_COLUMN)
-        .rowsBetween(Window.unboundedPreceding, -1)
+        Window.partitionBy(FILE_URI_COLUMN).orderBy(FILE_SPLIT_OFFSET_COLUMN).rowsBetween(Window.unboundedPreceding, -1)
     )
     starts = splits.withColumn("_before", F.coalesce(F.sum("_count").over(preceding), F.lit(0)))
     # Rows of JSON documents and Parquet files are numbered from the start of the file; there, only rows are
@@ -151,11 +143,7 @@ def add_line_numbers(rows: DataFrame, table: SourceTable) -> DataFrame:
 
 def _add_multiline_row_line_numbers(rows: DataFrame, lines: DataFrame) -> DataFrame:
     """Add the line number at which each row starts, for files whose rows can span several lines."""
-    preceding = (
-        Window.partitionBy(FILE_URI_COLUMN)
-        .orderBy(ROW_INDEX_COLUMN)
-        .rowsBetween(Window.unboundedPreceding, -1)
-    )
+    preceding = Window.partitionBy(FILE_URI_COLUMN).orderBy(ROW_INDEX_COLUMN).rowsBetween(Window.unboundedPreceding, -1)
     starts = lines.select(
         FILE_URI_COLUMN,
         ROW_INDEX_COLUMN,

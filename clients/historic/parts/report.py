@@ -60,9 +60,7 @@ def find_time_jumps(periods: Iterable[int]) -> tuple[tuple[str, str], ...]:
     has_several_per_day = len(days) > len(dates)
     usual_days = 1 if has_several_per_day else median_low(length for length, _, _ in steps)
     longest = sorted(steps, reverse=True)[:_MAX_REPORTED_JUMPS]
-    return tuple(
-        sorted((start, end) for length, start, end in longest if length >= _MIN_JUMP_FACTOR * usual_days)
-    )
+    return tuple(sorted((start, end) for length, start, end in longest if length >= _MIN_JUMP_FACTOR * usual_days))
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,11 +126,7 @@ class MappingReport:
             f"observations   {self.observations:>14,}",
             f"duplicates     {self.duplicates:>14,}",
             f"rejected rows  {self.rejected:>14,}",
-            *[
-                line
-                for reason, count in self.reasons.items()
-                for line in self._format_rejection_reason(reason, count)
-            ],
+            *[line for reason, count in self.reasons.items() for line in self._format_rejection_reason(reason, count)],
         ]
         if self.quarantine is not None:
             lines.append(f"quarantine     {self.quarantine}")
@@ -174,7 +168,10 @@ class MappingReport:
 
 @dataclass(frozen=True, slots=True)
 class RejectedRowLimit:
-    """Maximum number of rejected rows, as a `max_count` or as a `max_fraction` (0 to 1) of all rows. None means no limit."""
+    """Maximum number of rejected rows, as a `max_count` or as a `max_fraction` (0 to 1) of all rows.
+
+    None means no limit.
+    """
 
     max_count: int | None = None
     max_fraction: float | None = None
@@ -208,9 +205,7 @@ class RejectedRowLimit:
         if self.max_count is not None:
             return f"{self.max_count} rows"
         return (
-            f"{self.max_fraction:.6%}".rstrip("0%").rstrip(".") + "%"
-            if self.max_fraction is not None
-            else "no limit"
+            f"{self.max_fraction:.6%}".rstrip("0%").rstrip(".") + "%" if self.max_fraction is not None else "no limit"
         )
 
 

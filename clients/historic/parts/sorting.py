@@ -3,8 +3,8 @@
 A sample determines the boundaries between the parts. Each boundary is a subject, so all records of a subject
 land in one partition, where they are adjacent after sorting.
 
-Spark's `repartitionByRange` would map all rows a second time to take its sample. It also tells neither how many parts are
-needed, nor which subjects are too large to merge in memory.
+Spark's `repartitionByRange` would map all rows a second time to take its sample. It also tells neither how many parts
+are needed, nor which subjects are too large to merge in memory.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from math import ceil
 from typing import Final
 
 from pyspark.sql import Column, DataFrame
-from pyspark.sql import functions as F  # noqa: N812
+from pyspark.sql import functions as F
 
 from triplewire.clients.historic.execution.records import (
     IS_OBSERVATION_COLUMN,
@@ -94,9 +94,7 @@ def choose_partitioning_from_sample(
     if sample is None:
         return SubjectRangePartitioning()
     size = F.octet_length(QUADS_COLUMN) + 1
-    sizes = sample.dataframe.select(
-        SUBJECT_COLUMN, size.alias("size"), F.xxhash64(QUADS_COLUMN).alias("hash")
-    )
+    sizes = sample.dataframe.select(SUBJECT_COLUMN, size.alias("size"), F.xxhash64(QUADS_COLUMN).alias("hash"))
     subjects, sampled_bytes = [], 0
     hashes_by_subject: defaultdict[str, set[int]] = defaultdict(set)
     for row in sizes.limit(_MAX_SAMPLED_RECORDS).collect():
@@ -109,9 +107,7 @@ def choose_partitioning_from_sample(
     if sampled_bytes / sample.sampled_fraction > _MIN_BYTES_WORTH_PARTITIONING * cores:
         part_count = max(part_count, cores)
     large_subjects = sorted(
-        subject
-        for subject, hashes in hashes_by_subject.items()
-        if len(hashes) >= _OVERSIZED_SUBJECT_MIN_RECORDS
+        subject for subject, hashes in hashes_by_subject.items() if len(hashes) >= _OVERSIZED_SUBJECT_MIN_RECORDS
     )
     return SubjectRangePartitioning(
         _choose_partition_boundaries(sorted(subjects), min(part_count, MAX_PART_FILES)), large_subjects
@@ -152,9 +148,7 @@ def sort_and_deduplicate_quads(records: DataFrame, partitioning: SubjectRangePar
     rejected_bucket = F.when(F.col(SUBJECT_COLUMN).startswith("{"), len(partitioning.boundary_subjects) + 1)
     bucketed = records.withColumn(
         _PARTITION_NUMBER_COLUMN,
-        rejected_bucket.otherwise(
-            find_subject_partition_number(F.col(SUBJECT_COLUMN), partitioning.boundary_subjects)
-        ),
+        rejected_bucket.otherwise(find_subject_partition_number(F.col(SUBJECT_COLUMN), partitioning.boundary_subjects)),
     )
     keys = [_PARTITION_NUMBER_COLUMN, SUBJECT_COLUMN, *extra_keys]
     grouped = (
@@ -227,9 +221,9 @@ def _split_oversized_subjects(
         return F.struct(*record_from_nquads_line(line).to_named_columns(rows), line.alias(NQUADS_LINE_COLUMN))
 
     unsplit = F.array(F.struct(*records.columns, F.lit("").alias(NQUADS_LINE_COLUMN)))
-    split_records = F.when(
-        is_large, F.transform(F.split(QUADS_COLUMN, _LINE_SEPARATOR), line_to_record)
-    ).otherwise(unsplit)
+    split_records = F.when(is_large, F.transform(F.split(QUADS_COLUMN, _LINE_SEPARATOR), line_to_record)).otherwise(
+        unsplit
+    )
     return records.select(F.inline(split_records)), [NQUADS_LINE_COLUMN]
 
 
@@ -240,12 +234,8 @@ def _merge_distinct_quads(grouped: DataFrame, extra_keys: list[str]) -> DataFram
     """
     are_records_equal = F.size("each") <= 1
     all_lines = F.flatten(F.transform("each", lambda quads: F.split(quads, _LINE_SEPARATOR)))
-    with_sorted = grouped.withColumn(
-        "sorted", F.when(~are_records_equal, F.sort_array(F.array_distinct(all_lines)))
-    )
-    text = F.when(are_records_equal, F.get("each", F.lit(0))).otherwise(
-        F.array_join("sorted", _LINE_SEPARATOR)
-    )
+    with_sorted = grouped.withColumn("sorted", F.when(~are_records_equal, F.sort_array(F.array_distinct(all_lines))))
+    text = F.when(are_records_equal, F.get("each", F.lit(0))).otherwise(F.array_join("sorted", _LINE_SEPARATOR))
     lines = F.when(are_records_equal, F.expr("total div times")).otherwise(F.size("sorted"))
     result_prefix = F.concat(F.col(SUBJECT_COLUMN), F.lit(f" <{SOSA}hasSimpleResult> "))
     conflict = F.when(

@@ -80,9 +80,7 @@ class RmlNode:
         allowed = ALLOWED_PROPERTIES_BY_NODE_KIND[self.role_in_mapping]
         for name in self._values_by_property:
             if name in UNSUPPORTED_PROPERTIES:
-                raise MappingProblem(
-                    f"{self.role_in_mapping}: {name} is not supported: {UNSUPPORTED_PROPERTIES[name]}"
-                )
+                raise MappingProblem(f"{self.role_in_mapping}: {name} is not supported: {UNSUPPORTED_PROPERTIES[name]}")
             if name not in allowed | IGNORED_PROPERTIES:
                 raise MappingProblem(
                     f"{self.role_in_mapping}: {name} is not allowed here{format_did_you_mean(name, allowed)}"
@@ -100,9 +98,7 @@ class RmlNode:
         """
         terms = self._values_by_property.get(name, [])
         if len(terms) > 1:
-            raise MappingProblem(
-                f"{self.role_in_mapping}: {name} occurs {len(terms)} times, but may occur only once"
-            )
+            raise MappingProblem(f"{self.role_in_mapping}: {name} occurs {len(terms)} times, but may occur only once")
         return terms[0] if terms else None
 
     def get_property_text(self, name: str) -> str | None:

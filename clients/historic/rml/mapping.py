@@ -1,4 +1,6 @@
-"""Converts RML and R2RML documents to plans. A triples map gives one rule for each combination of predicate, object and graph.
+"""Converts RML and R2RML documents to plans.
+
+A triples map gives one rule for each combination of predicate, object and graph.
 
 Supported are RML-Core and the file sources of RML-IO (https://w3id.org/rml/core/spec, /io/spec), the older
 RML with `rr:` and `ql:`, and R2RML over tables that were exported as CSV. A document may mix these
@@ -92,31 +94,18 @@ class _TriplesMapParser:
                 )
         for term in node.get_property_values("predicateObjectMap"):
             with self._problem_collector.catch_problem_at(str(node)):
-                predicate_object_map = node.create_child_node(
-                    term, "predicateObjectMap", "predicate-object map"
-                )
+                predicate_object_map = node.create_child_node(term, "predicateObjectMap", "predicate-object map")
                 self.quad_rules += self._parse_predicate_object_map(predicate_object_map, context)
 
-    def _parse_predicate_object_map(
-        self, node: RmlNode, context: _TriplesMapContext
-    ) -> Iterator[QuadMappingRule]:
+    def _parse_predicate_object_map(self, node: RmlNode, context: _TriplesMapContext) -> Iterator[QuadMappingRule]:
         term_parser = context.term_parser
         predicates = [
-            *(
-                term_parser.parse_constant(child, "predicate map")
-                for child in node.get_property_values("predicate")
-            ),
+            *(term_parser.parse_constant(child, "predicate map") for child in node.get_property_values("predicate")),
             *(term_parser.parse(child) for child in node.get_children("predicateMap", "predicate map")),
         ]
         objects: list[tuple[TermMap, SourceJoin | None]] = [
-            *(
-                (term_parser.parse_constant(child, "object map"), None)
-                for child in node.get_property_values("object")
-            ),
-            *(
-                self._parse_object_map(child, context)
-                for child in node.get_children("objectMap", "object map")
-            ),
+            *((term_parser.parse_constant(child, "object map"), None) for child in node.get_property_values("object")),
+            *(self._parse_object_map(child, context) for child in node.get_children("objectMap", "object map")),
         ]
         for name, term_maps in (("predicate", predicates), ("object", objects)):
             if not term_maps:
@@ -125,9 +114,7 @@ class _TriplesMapParser:
         for predicate, (object_, join), graph in itertools.product(predicates, objects, graphs):
             yield QuadMappingRule(context.source.name, context.subject_map, predicate, object_, graph, join)
 
-    def _parse_object_map(
-        self, node: RmlNode, context: _TriplesMapContext
-    ) -> tuple[TermMap, SourceJoin | None]:
+    def _parse_object_map(self, node: RmlNode, context: _TriplesMapContext) -> tuple[TermMap, SourceJoin | None]:
         parent_term = node.get_single_property_value("parentTriplesMap")
         if parent_term is None:
             if node.get_property_values("joinCondition"):
@@ -177,9 +164,7 @@ def _parse_triples_map_context(node: RmlNode, source: MappingSource) -> _Triples
             f"there must be one subjectMap or subject, and there are {len(subject_maps) + len(shortcuts)}"
         )
     if shortcuts:
-        return _TriplesMapContext(
-            source, term_parser, term_parser.parse_constant(shortcuts[0], "subject map"), [], []
-        )
+        return _TriplesMapContext(source, term_parser, term_parser.parse_constant(shortcuts[0], "subject map"), [], [])
     return _TriplesMapContext(
         source,
         term_parser,
@@ -201,16 +186,13 @@ def _parse_graph_maps(node: RmlNode, term_parser: TermMapParser) -> list[TermMap
             ]
         else:
             graphs.append(_none_if_default_graph(term_parser.parse_constant(term, "graph map")))
-    graphs += [
-        _none_if_default_graph(term_parser.parse(map_)) for map_ in node.get_children("graphMap", "graph map")
-    ]
+    graphs += [_none_if_default_graph(term_parser.parse(map_)) for map_ in node.get_children("graphMap", "graph map")]
     return graphs
 
 
 def _none_if_default_graph(graph_map: TermMap) -> TermMap | None:
     is_default = (
-        isinstance(graph_map.expression, ConstantTerm)
-        and rml_local_name(graph_map.expression.value) == "defaultGraph"
+        isinstance(graph_map.expression, ConstantTerm) and rml_local_name(graph_map.expression.value) == "defaultGraph"
     )
     return None if is_default else graph_map
 

@@ -94,7 +94,7 @@ class LogicalSourceRegistry:
         )
 
     def _resolve_path(self, node: RmlNode) -> tuple[str, str, RmlNode | None]:
-        """Return an RML source's file path as written, its resolved path, and the node that describes the file, if any."""
+        """Return an RML source's file path as written, its resolved path, and the file's node, if any."""
         if isinstance(node.get_single_property_value("source"), Literal):
             declared_path, access = node.get_property_text("source") or "", None
             root = _RML_ROOT_DIRECTORY_NAMES[0]
@@ -146,7 +146,9 @@ def _parse_source_format(node: RmlNode, path: str) -> str:
     if format_ is None:
         name = formulation or term.value
         raise MappingProblem(
-            f"logical source: {name} is not supported, only {', '.join(_FORMAT_BY_REFERENCE_FORMULATION)}{format_did_you_mean(name, _FORMAT_BY_REFERENCE_FORMULATION)}"
+            f"logical source: {name} is not supported, "
+            f"only {', '.join(_FORMAT_BY_REFERENCE_FORMULATION)}"
+            f"{format_did_you_mean(name, _FORMAT_BY_REFERENCE_FORMULATION)}"
         )
     stem = path.removesuffix(".gz")
     return next(
@@ -197,6 +199,4 @@ def _check_compression(access: RmlNode, path: str) -> None:
     if suffix is None:
         raise MappingProblem(f"source: compression must be rml:none or rml:gzip, not {term.value}")
     if not path.endswith(suffix):
-        raise MappingProblem(
-            f"source: compression is detected from the file suffix, so {path} must end in {suffix}"
-        )
+        raise MappingProblem(f"source: compression is detected from the file suffix, so {path} must end in {suffix}")

@@ -80,14 +80,8 @@ class TermMapParser:
             assert term is not None, "the node has this property"
             return self._parse_constant_term_map(node, term)
         type_, encoding = self._parse_term_type(node, name)
-        term_map = TermMap(
-            self._parse_expression(node, name), type_, base_iri=self.base_iri, percent_encoding=encoding
-        )
-        return (
-            self._add_datatype_or_language(node, term_map)
-            if node.role_in_mapping == "object map"
-            else term_map
-        )
+        term_map = TermMap(self._parse_expression(node, name), type_, base_iri=self.base_iri, percent_encoding=encoding)
+        return self._add_datatype_or_language(node, term_map) if node.role_in_mapping == "object map" else term_map
 
     def parse_constant(self, term: RmlTerm, role: str) -> TermMap:
         """Return a term map that always produces `term`, which must be allowed in a `role` such as `subject map`.
@@ -130,9 +124,7 @@ class TermMapParser:
         """
         if self.source.format in ("json", "jsonl"):
             return SourceFieldReference(text, parse_json_path(text))
-        return SourceFieldReference(
-            unquote_sql_identifier(text) if self.column_names_use_sql_quoting else text
-        )
+        return SourceFieldReference(unquote_sql_identifier(text) if self.column_names_use_sql_quoting else text)
 
     def _find_expression_property(self, node: RmlNode) -> str:
         names = [name for name in _RML_EXPRESSION_PROPERTIES for _ in node.get_property_values(name)]
@@ -171,12 +163,11 @@ class TermMapParser:
         type_and_encoding = _TYPE_AND_ENCODING_BY_RML_NAME.get(rml_local_name(declared_type.value) or "")
         if type_and_encoding is None:
             raise MappingProblem(
-                f"{node.role_in_mapping}: {declared_type.value} is not a term type{format_did_you_mean(declared_type.value, _TYPE_AND_ENCODING_BY_RML_NAME)}"
+                f"{node.role_in_mapping}: {declared_type.value} "
+                f"is not a term type{format_did_you_mean(declared_type.value, _TYPE_AND_ENCODING_BY_RML_NAME)}"
             )
         if type_and_encoding[0] not in _TERM_TYPES_BY_MAP_KIND[node.role_in_mapping]:
-            raise MappingProblem(
-                f"{node.role_in_mapping}: it can't be {_TERM_TYPE_LABELS[type_and_encoding[0]]}"
-            )
+            raise MappingProblem(f"{node.role_in_mapping}: it can't be {_TERM_TYPE_LABELS[type_and_encoding[0]]}")
         return type_and_encoding
 
     def _parse_constant_term_map(self, node: RmlNode, term: RmlTerm) -> TermMap:
@@ -188,13 +179,10 @@ class TermMapParser:
             is not term_map.type
         ):
             raise MappingProblem(
-                f"{node.role_in_mapping}: the constant {term} is {_TERM_TYPE_LABELS[term_map.type]}, but the term type is different"
+                f"{node.role_in_mapping}: the constant {term} is {_TERM_TYPE_LABELS[term_map.type]}, "
+                "but the term type is different"
             )
-        return (
-            self._add_datatype_or_language(node, term_map)
-            if node.role_in_mapping == "object map"
-            else term_map
-        )
+        return self._add_datatype_or_language(node, term_map) if node.role_in_mapping == "object map" else term_map
 
     def _add_datatype_or_language(self, node: RmlNode, term_map: TermMap) -> TermMap:
         languages: list[MappingExpression] = [
@@ -206,17 +194,12 @@ class TermMapParser:
                 self._extract_datatype(self.parse_constant(term, "datatype map"))
                 for term in node.get_property_values("datatype")
             ),
-            *(
-                self._extract_datatype(self.parse(child))
-                for child in node.get_children("datatypeMap", "datatype map")
-            ),
+            *(self._extract_datatype(self.parse(child)) for child in node.get_children("datatypeMap", "datatype map")),
         ]
         if not languages and not datatypes:
             return term_map
         if len(languages) + len(datatypes) > 1:
-            raise MappingProblem(
-                "object map: there may be one datatype or one language, and not both (R2RML 7.5, 7.6)"
-            )
+            raise MappingProblem("object map: there may be one datatype or one language, and not both (R2RML 7.5, 7.6)")
         if term_map.type is not TermType.LITERAL:
             raise MappingProblem(
                 f"object map: it makes {_TERM_TYPE_LABELS[term_map.type]}, which has no datatype and no language"
@@ -234,9 +217,7 @@ class TermMapParser:
 
     def _extract_datatype(self, term_map: TermMap) -> str | SourceFieldReference | StringTemplate | None:
         if not isinstance(term_map.expression, ConstantTerm):
-            assert isinstance(term_map.expression, SourceFieldReference | StringTemplate), (
-                "RML has no lookups"
-            )
+            assert isinstance(term_map.expression, SourceFieldReference | StringTemplate), "RML has no lookups"
             return term_map.expression
         if not re.fullmatch(IRI_PATTERN, term_map.expression.value) and self.base_iri is None:
             raise MappingProblem(f"object map: the datatype {term_map.expression.value!r} is not an IRI")

@@ -83,10 +83,7 @@ class _YarrrmlTranslator:
         self._prefixes = {
             **WELL_KNOWN_PREFIXES,
             **DEFAULT_PREFIXES,
-            **{
-                name: declared_prefixes.get_string(name)
-                for name in declared_prefixes.list_keys_and_mark_valid()
-            },
+            **{name: declared_prefixes.get_string(name) for name in declared_prefixes.list_keys_and_mark_valid()},
         }
         named_sources = table.get("sources")
         self._named_sources = named_sources if isinstance(named_sources, dict) else {}
@@ -122,14 +119,12 @@ class _YarrrmlTranslator:
         pairs = enumerate(product(sources, subjects), start=1)
         base_name = f"{self._triples_map_base_iri}{quote(name, safe='')}"
         return [
-            _YarrrmlTriplesMap(
-                NamedNode(base_name if number == 1 else f"{base_name}-{number}"), source, subject
-            )
+            _YarrrmlTriplesMap(NamedNode(base_name if number == 1 else f"{base_name}-{number}"), source, subject)
             for number, (source, subject) in pairs
         ]
 
     def _parse_sources(self, value: Any) -> list[dict[str, Any]]:
-        """Return sources as dictionaries, whether they are inline, named, or in the short form `[data.json~jsonpath, $.rows]`."""
+        """Return sources as dictionaries, whether inline, named, or written as `[data.json~jsonpath, $.rows]`."""
         if isinstance(value, dict):
             return [value]
         if isinstance(value, str):
@@ -140,11 +135,7 @@ class _YarrrmlTranslator:
                     f"{value!r} is not one of {', '.join(self._named_sources) or 'the named sources: there are none'}"
                 )
             definition = self._named_sources[value]
-            return [
-                definition
-                if isinstance(definition, dict)
-                else _expand_source_shorthand(*as_list(definition)[:2])
-            ]
+            return [definition if isinstance(definition, dict) else _expand_source_shorthand(*as_list(definition)[:2])]
         entries = as_list(value)
         if (
             len(entries) == 2
@@ -159,9 +150,7 @@ class _YarrrmlTranslator:
         self._emit_triple(
             triples_map.iri,
             "logicalSource",
-            self._emit_logical_source(
-                self._wrap_as_config_table(triples_map.source, table.full_key_path("sources"))
-            ),
+            self._emit_logical_source(self._wrap_as_config_table(triples_map.source, table.full_key_path("sources"))),
         )
         graphs = self._emit_iri_term_maps(_get_aliased_strings(table, _GRAPH_KEY_ALIASES))
         subject: dict[str, RmlTerm] = table.parse_or_record_problem(
@@ -170,9 +159,7 @@ class _YarrrmlTranslator:
         self._emit_triple(triples_map.iri, "subjectMap", self._emit_blank_node(**subject, graphMap=graphs))
         if self._base_iri != self._triples_map_base_iri:
             self._emit_triple(triples_map.iri, "baseIRI", Literal(self._base_iri))
-        for number, value in enumerate(
-            as_list(_get_aliased_value(table, _PREDICATE_OBJECT_KEY_ALIASES)), start=1
-        ):
+        for number, value in enumerate(as_list(_get_aliased_value(table, _PREDICATE_OBJECT_KEY_ALIASES)), start=1):
             path = f"{table.full_key_path('predicateobjects')}[{number}]"
             pair_table = self._wrap_as_config_table(
                 value if isinstance(value, dict) else _expand_predicate_object_shorthand(value), path
@@ -187,15 +174,11 @@ class _YarrrmlTranslator:
     def _emit_logical_source(self, table: ConfigTable) -> BlankNode:
         formulation = table.get_string("referenceFormulation")
         dialect = {
-            f"csvw:{name}": Literal(text)
-            for name in ("delimiter", "encoding")
-            if (text := table.get_string(name))
+            f"csvw:{name}": Literal(text) for name in ("delimiter", "encoding") if (text := table.get_string(name))
         }
         access: RmlTerm = Literal(table.get_string("access"))
         if dialect:
-            access = self._emit_blank_node(
-                **{"csvw:url": access, "csvw:dialect": self._emit_blank_node(**dialect)}
-            )
+            access = self._emit_blank_node(**{"csvw:url": access, "csvw:dialect": self._emit_blank_node(**dialect)})
         optional_properties = {
             name: Literal(text) for name in ("iterator", "query") if (text := table.get_string(name))
         }
@@ -246,18 +229,12 @@ class _YarrrmlTranslator:
             "termType": NamedNode(RML + _RML_TERM_TYPE_BY_YARRRML_NAME.get(type_, quote(type_)))
         }
         if datatype:
-            extra_properties["datatypeMap"] = self._emit_blank_node(
-                **self._translate_template(datatype, is_iri=True)
-            )
+            extra_properties["datatypeMap"] = self._emit_blank_node(**self._translate_template(datatype, is_iri=True))
         if language:
-            extra_properties["languageMap"] = self._emit_blank_node(
-                **self._translate_template(language, is_iri=False)
-            )
+            extra_properties["languageMap"] = self._emit_blank_node(**self._translate_template(language, is_iri=False))
         return [self._emit_blank_node(**term, **extra_properties)]
 
-    def _emit_referencing_object_maps(
-        self, triples_map: _YarrrmlTriplesMap, table: ConfigTable
-    ) -> list[BlankNode]:
+    def _emit_referencing_object_maps(self, triples_map: _YarrrmlTriplesMap, table: ConfigTable) -> list[BlankNode]:
         """Emit the RML object maps for a YARRRML object that refers to the subjects of another mapping.
 
         The subjects come from the rows that meet the join condition or, without a condition, from the same row.
@@ -271,22 +248,19 @@ class _YarrrmlTranslator:
                 value if isinstance(value, dict) else {}, table.full_key_path("condition")
             )
             if _get_aliased_value(condition, _FUNCTION_KEY_ALIASES) not in ("equal", "idlab-fn:equal"):
-                raise MappingProblem(
-                    "the condition of a mapping must be the function equal: others can't be called"
-                )
-            conditions.append(
-                self._emit_join_condition(as_list(_get_aliased_value(condition, _PARAMETER_KEY_ALIASES)))
-            )
+                raise MappingProblem("the condition of a mapping must be the function equal: others can't be called")
+            conditions.append(self._emit_join_condition(as_list(_get_aliased_value(condition, _PARAMETER_KEY_ALIASES))))
             condition.reject_unknown_keys()
         parents = self._triples_maps_by_name[name]
         if not conditions:
             parents = [parent for parent in parents if parent.source == triples_map.source] or parents
-        return [
-            self._emit_blank_node(parentTriplesMap=parent.iri, joinCondition=conditions) for parent in parents
-        ]
+        return [self._emit_blank_node(parentTriplesMap=parent.iri, joinCondition=conditions) for parent in parents]
 
     def _emit_join_condition(self, parameters: list[Any]) -> BlankNode:
-        """Emit the join condition for `[str1, $(id)], [str2, $(other)]`. A third element names the side: subject or object."""
+        """Emit the join condition for `[str1, $(id)], [str2, $(other)]`.
+
+        A third element names the side: subject or object.
+        """
         if len(parameters) != 2 or not all(
             isinstance(parameter, list) and len(parameter) in (2, 3) for parameter in parameters
         ):
@@ -324,9 +298,7 @@ class _YarrrmlTranslator:
         """Record a problem for each key that would call a function."""
         for name in (*_FUNCTION_KEY_ALIASES, "condition", "conditions"):
             if name in table:
-                table.add_validation_problem(
-                    name, f"is not supported: {UNSUPPORTED_PROPERTIES['functionValue']}"
-                )
+                table.add_validation_problem(name, f"is not supported: {UNSUPPORTED_PROPERTIES['functionValue']}")
 
     def _wrap_as_config_table(self, values: dict[str, Any], path: str) -> ConfigTable:
         return ConfigTable(values, path, self._problem_collector)

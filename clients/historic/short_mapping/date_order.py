@@ -31,26 +31,19 @@ def choose_first_year() -> int:
 def settle_date_order(cells: Iterable[str], header: str, *, has_points: bool, has_am_pm: bool) -> DateOrder:
     """Choose the order in which the most dates exist. Between equals the header decides, and else the smallest gaps."""
     dates = list(dict.fromkeys(match.groups() for cell in cells if (match := _DATE_FIELDS_REGEX.match(cell))))
-    days = {
-        order: _to_day_numbers(dates, order)
-        for order in (("mdy", "dmy", "ymd") if has_am_pm else _NAME_BY_ORDER)
-    }
+    days = {order: _to_day_numbers(dates, order) for order in (("mdy", "dmy", "ymd") if has_am_pm else _NAME_BY_ORDER)}
     most = max(map(len, days.values()))
     orders = [order for order, numbers in days.items() if len(numbers) == most]
     stated = _ORDER_IN_HEADER_REGEX.search(header)
     if stated and (order := "".join(stated.groups()).lower()) in orders:
         return DateOrder(order)
     if most < len(dates):
-        return DateOrder(
-            orders[0], f"{len(dates) - most:,} of {len(dates):,} dates do not exist in this order"
-        )
+        return DateOrder(orders[0], f"{len(dates) - most:,} of {len(dates):,} dates do not exist in this order")
     if has_points and {"dmy", "mdy"} <= set(orders):
         orders.remove("mdy")
     best = min(
         orders,
-        key=lambda order: max(
-            (later - earlier for earlier, later in pairwise(sorted(days[order]))), default=0
-        ),
+        key=lambda order: max((later - earlier for earlier, later in pairwise(sorted(days[order]))), default=0),
     )
     others = " or ".join(_NAME_BY_ORDER[order] for order in orders if order != best)
     return DateOrder(best, others and f"all dates can also be read {others}")
@@ -63,8 +56,6 @@ def _to_day_numbers(dates: Iterable[tuple[str, ...]], order: str) -> list[int]:
         if len(texts[order.index("y")]) > 1:
             with suppress(ValueError):
                 numbers.append(
-                    date(
-                        year if year > 99 else first_year + (year - first_year) % 100, month, day
-                    ).toordinal()
+                    date(year if year > 99 else first_year + (year - first_year) % 100, month, day).toordinal()
                 )
     return numbers

@@ -60,9 +60,7 @@ _ZONE_BY_ABBREVIATION: Final = {
     "PST": "Etc/GMT+8",
     "PDT": "Etc/GMT+7",
 }
-_KNOWN_ZONE_ABBREVIATION_REGEX: Final = re.compile(
-    rf"(?:^|[(\[])({'|'.join(_ZONE_BY_ABBREVIATION)})(?:$|[)\]])"
-)
+_KNOWN_ZONE_ABBREVIATION_REGEX: Final = re.compile(rf"(?:^|[(\[])({'|'.join(_ZONE_BY_ABBREVIATION)})(?:$|[)\]])")
 _TIME_ZONE_HEADER_REGEX: Final = re.compile(r"(?i)\s*(?:tz|tz_?cd|time ?zone)\b")
 _HOUR_HEADER_REGEX: Final = re.compile(r"(?i)(?:hh|h|hr|hour|heure|stunde|uur|hora|ora)")
 _TIME_HEADER_REGEX: Final = re.compile(
@@ -111,9 +109,7 @@ def detect_time_columns(sheet: CsvSample) -> DetectedTimeColumns | None:
     return _add_zone_column(times, sheet) or _add_detected_time_zone(times, sheet)
 
 
-def _detect_date_part_columns(
-    names: Sequence[str], columns: Sequence[Sequence[str]]
-) -> DetectedTimeColumns | None:
+def _detect_date_part_columns(names: Sequence[str], columns: Sequence[Sequence[str]]) -> DetectedTimeColumns | None:
     """Detect times whose year, month, day, and optionally hour, minute and second are in columns with such names."""
     numeric_columns = [index for index, cells in enumerate(columns) if "".join(cells).isdigit()]
     parts: dict[str, int] = {}
@@ -138,10 +134,11 @@ def _detect_date_part_columns(
     return DetectedTimeColumns(tuple(parts.values()), time_format, format_doubt=doubt)
 
 
-def _detect_timestamp_columns(
-    names: Sequence[str], columns: Sequence[Sequence[str]]
-) -> DetectedTimeColumns | None:
-    """Choose the column of timestamps, preferring one with a zone. A date column is combined with a time-of-day column."""
+def _detect_timestamp_columns(names: Sequence[str], columns: Sequence[Sequence[str]]) -> DetectedTimeColumns | None:
+    """Choose the column of timestamps, preferring one with a zone.
+
+    A date column is combined with a time-of-day column.
+    """
     candidates = {
         index: times
         for index, cells in enumerate(columns)
@@ -188,19 +185,13 @@ def _detect_time_of_day_format(name: str, cells: Sequence[str]) -> str:
         return _time_of_day_format(matches[0]) if matches[0]["tick"] == ":" or matches[0]["second"] else ""
     is_unnamed = name.startswith("column ") and len(set(filled)) > 1
     if filled and all(map(_HHMM_REGEX.fullmatch, filled)):
-        return (
-            "HHmm"
-            if _TIME_HEADER_REGEX.fullmatch(name) or (is_unnamed and _are_times_evenly_spaced(filled))
-            else ""
-        )
+        return "HHmm" if _TIME_HEADER_REGEX.fullmatch(name) or (is_unnamed and _are_times_evenly_spaced(filled)) else ""
     may_be_hour = _HOUR_HEADER_REGEX.fullmatch(name) or is_unnamed
-    return (
-        "H" if filled and may_be_hour and all(cell.isdigit() and int(cell) <= 24 for cell in filled) else ""
-    )
+    return "H" if filled and may_be_hour and all(cell.isdigit() and int(cell) <= 24 for cell in filled) else ""
 
 
 def _are_times_evenly_spaced(clocks: Sequence[str]) -> bool:
-    """Return whether most HHmm values are evenly spaced, which distinguishes times from pressures such as 1013 and 1015."""
+    """Return whether most HHmm values are evenly spaced, which tells times from pressures such as 1013 and 1015."""
     minutes = [int(clock[:2]) * 60 + int(clock[2:]) for clock in clocks]
     steps = Counter((current - previous) % (24 * 60) for previous, current in pairwise(minutes))
     ((step, count),) = steps.most_common(1)
@@ -222,9 +213,7 @@ def _detect_column_time_format(index: int, cells: Sequence[str]) -> DetectedTime
         return None
     if time_format == _ISO_FORMAT:
         has_zone = all(
-            re.search(rf":[0-9.]+{UTC_OFFSET_PATTERN}$", _normalize_iso_time(cell))
-            for cell in cells
-            if ":" in cell
+            re.search(rf":[0-9.]+{UTC_OFFSET_PATTERN}$", _normalize_iso_time(cell)) for cell in cells if ":" in cell
         )
         return DetectedTimeColumns(
             (index,), "", values_include_time_zone=has_zone and any(":" in cell for cell in cells)
@@ -248,9 +237,7 @@ def _detect_cell_time_format(text: str) -> str | None:
     """Return the datetime pattern of one text, with `?1` and `?2` for fields that may be either day or month."""
     if text.isdigit():
         is_date = (
-            text[:2] in ("18", "19", "20")
-            and len(text) in _DIGITS_ONLY_FORMAT_BY_LENGTH
-            and "01" <= text[4:6] <= "12"
+            text[:2] in ("18", "19", "20") and len(text) in _DIGITS_ONLY_FORMAT_BY_LENGTH and "01" <= text[4:6] <= "12"
         )
         # Epoch times since 2001 start with 1 or 2. Other long numbers are identifiers.
         is_epoch = text[0] in "12" and len(text) in _EPOCH_FORMAT_BY_LENGTH
@@ -317,20 +304,16 @@ def _add_date_order(times: DetectedTimeColumns, sheet: CsvSample) -> DetectedTim
 
 
 def _add_zone_column(times: DetectedTimeColumns, sheet: CsvSample) -> DetectedTimeColumns | None:
-    """Return `times` with the column whose values are time zones, or None if there is none or the header has the zone."""
+    """Return `times` with the column of time zones, or None if there is none or the header has the zone."""
     if any(_parse_time_zone(sheet.column_names[index]) for index in times.indexes):
         return None
     for index, name in enumerate(sheet.column_names):
         cells = set(filter(None, sheet.column_cells(index)))
         if index in times.indexes or not cells:
             continue
-        is_named_zone = _TIME_ZONE_HEADER_REGEX.match(name) and all(
-            map(_ANY_ZONE_ABBREVIATION_REGEX.fullmatch, cells)
-        )
+        is_named_zone = _TIME_ZONE_HEADER_REGEX.match(name) and all(map(_ANY_ZONE_ABBREVIATION_REGEX.fullmatch, cells))
         if is_named_zone or all(map(_parse_zone_cell, cells)):
-            names = {
-                cell: _parse_zone_cell(cell) for cell in sorted(set(filter(None, sheet.scan_column(index))))
-            }
+            names = {cell: _parse_zone_cell(cell) for cell in sorted(set(filter(None, sheet.scan_column(index))))}
             for winter, summer, hours in (("WET", "WEST", 0), ("CET", "CEST", 1), ("EET", "EEST", 2)):
                 if summer in names:
                     names |= {winter: f"+0{hours}:00", summer: f"+0{hours + 1}:00"}
@@ -342,9 +325,7 @@ def _parse_zone_cell(cell: str) -> str:
     """Return the zone or offset of a cell that has nothing else, or an empty string."""
     if re.fullmatch(r"[+-](?:0[0-9]|1[0-4]):[0-5][0-9]", cell):
         return cell
-    is_zone = (
-        cell in _ZONE_BY_ABBREVIATION or _GMT_OFFSET_REGEX.fullmatch(cell) or _IANA_ZONE_NAME.fullmatch(cell)
-    )
+    is_zone = cell in _ZONE_BY_ABBREVIATION or _GMT_OFFSET_REGEX.fullmatch(cell) or _IANA_ZONE_NAME.fullmatch(cell)
     return _parse_time_zone(cell) if is_zone else ""
 
 
@@ -365,16 +346,12 @@ def _add_detected_time_zone(times: DetectedTimeColumns, sheet: CsvSample) -> Det
         (value for name, value in sheet.metadata_above_header if _TIME_ZONE_HEADER_REGEX.match(name)), ""
     )
     # Accept only an offset from the metadata: a place name may describe the station and not its clock.
-    offset = (
-        f"UTC{int(metadata_zone):+}" if re.fullmatch(r"[+-]?[0-9]{1,2}", metadata_zone) else metadata_zone
-    )
+    offset = f"UTC{int(metadata_zone):+}" if re.fullmatch(r"[+-]?[0-9]{1,2}", metadata_zone) else metadata_zone
     if _GMT_OFFSET_REGEX.fullmatch(offset) and (zone := _parse_time_zone(offset)):
         return replace(times, zone=zone)
     return replace(
         times,
-        unresolved_time_zone_text=next(
-            filter(_ANY_ZONE_ABBREVIATION_REGEX.search, candidates), metadata_zone
-        ),
+        unresolved_time_zone_text=next(filter(_ANY_ZONE_ABBREVIATION_REGEX.search, candidates), metadata_zone),
     )
 
 

@@ -58,9 +58,7 @@ def draft_mapping_from_csv(path: Path) -> str:
         sheet = replace(read_csv_sample(files[0]), files=files)
         times = detect_time_columns(sheet)
     time_indexes = (
-        ()
-        if times is None
-        else tuple(index for index in (*times.indexes, times.zone_column) if index is not None)
+        () if times is None else tuple(index for index in (*times.indexes, times.zone_column) if index is not None)
     )
     roles = detect_column_roles(sheet, time_indexes)
     if not roles.measurement_columns:
@@ -104,7 +102,10 @@ def draft_mapping_from_csv(path: Path) -> str:
     if not sheet.covers_whole_file or len(files) > 1:
         lines += [
             "",
-            f"# based on the first {len(sheet.first_data_rows) + len(sheet.remaining_data_rows):,} rows: later rows may have other codes for missing values",
+            (
+                f"# based on the first {len(sheet.first_data_rows) + len(sheet.remaining_data_rows):,} rows: "
+                "later rows may have other codes for missing values"
+            ),
         ]
     return "\n".join(lines) + "\n"
 
@@ -159,16 +160,15 @@ def _draft_sensor_setting(sheet: CsvSample, roles: ColumnRoles, path: Path) -> l
     """Draft the `sensor` setting. Without a recognized column, use the file's name and suggest an unused column."""
     if roles.sensor_column is not None:
         return [
-            f"sensor = {{ column = {_to_toml_string(sheet.column_names[roles.sensor_column])} }}  # guess: from the column's name"
+            (
+                f"sensor = {{ column = {_to_toml_string(sheet.column_names[roles.sensor_column])} }}  # guess: "
+                "from the column's name"
+            )
         ]
     if len(sheet.files) > 1:
-        return [
-            _mark_guess(f'sensor = {{ column = "{FILE_NAME_FIELD}" }}', "each file is named after its sensor")
-        ]
+        return [_mark_guess(f'sensor = {{ column = "{FILE_NAME_FIELD}" }}', "each file is named after its sensor")]
     stem = re.sub(r"[^A-Za-z0-9]+", "-", path.name.partition(".")[0]).strip("-").lower()
-    lines = [
-        f'sensor = "sensor/{stem or "1"}"  # guess: one for all rows, because no sensor column was recognized'
-    ]
+    lines = [f'sensor = "sensor/{stem or "1"}"  # guess: one for all rows, because no sensor column was recognized']
     for index in roles.unused_columns:
         cells = list(filter(None, sheet.column_cells(index)))
         if 1 < len(set(cells)) < len(cells):  # The names of several sensors both differ and repeat.
@@ -202,7 +202,10 @@ def _draft_time_section(sheet: CsvSample, times: DetectedTimeColumns | None) -> 
     if times is None:
         return [
             "[time]",
-            'column = ""  # no column has times in a known format: name it, and remove its [[observation]] if it has one',
+            (
+                'column = ""  # no column has times in a known format: name it, and remove its [[observation]] if '
+                "it has one"
+            ),
             '# formats = ["dd.MM.yyyy HH:mm"]',
             '# zone = "Europe/Berlin"',
         ]
@@ -216,9 +219,7 @@ def _draft_time_section(sheet: CsvSample, times: DetectedTimeColumns | None) -> 
         lines.append(_mark_guess(f"formats = [{_to_toml_string(times.format)}]", times.format_doubt))
     if times.format.count("y") == 2:
         year = choose_first_year()
-        lines.append(
-            _mark_guess(f"first_year = {year}", f"the two-digit years are between {year} and {year + 99}")
-        )
+        lines.append(_mark_guess(f"first_year = {year}", f"the two-digit years are between {year} and {year + 99}"))
     if times.zone_column is not None:
         lines.append(_draft_zone_column_setting(sheet.column_names[times.zone_column], times))
     elif times.zone:
@@ -231,9 +232,7 @@ def _draft_time_section(sheet: CsvSample, times: DetectedTimeColumns | None) -> 
             if len(sheet.lines_above_data) > 1 + len(sheet.unit_rows_below_header)
             else "does not say"
         )
-        lines.append(
-            f'zone = "UTC"  # guess: the zone of the clock, such as "Europe/Berlin": the file {zone_remark}'
-        )
+        lines.append(f'zone = "UTC"  # guess: the zone of the clock, such as "Europe/Berlin": the file {zone_remark}')
     return lines
 
 
@@ -253,15 +252,9 @@ def _has_qualifier_in_place_of_unit(sheet: CsvSample, name: str) -> bool:
     """Return whether the brackets in a name tell columns apart: beside `T (max)`, `T (min)` is not in minutes."""
     label, symbol = _split_name_and_unit(name)
     symbols = {
-        other
-        for other_label, other in map(_split_name_and_unit, sheet.column_names)
-        if other_label == label and other
+        other for other_label, other in map(_split_name_and_unit, sheet.column_names) if other_label == label and other
     }
-    return (
-        symbol not in _UNAMBIGUOUS_UNIT_SYMBOLS
-        and len(symbols) > 1
-        and not symbols <= UNIT_IRI_BY_SYMBOL.keys()
-    )
+    return symbol not in _UNAMBIGUOUS_UNIT_SYMBOLS and len(symbols) > 1 and not symbols <= UNIT_IRI_BY_SYMBOL.keys()
 
 
 def _quote_legend(sheet: CsvSample, name: str) -> list[str]:
@@ -307,7 +300,10 @@ def _draft_observation_section(
     property_value = (
         _to_toml_string(slug)
         if roles.observed_property_column is None
-        else f"{{ column = {_to_toml_string(sheet.column_names[roles.observed_property_column])} }}  # guess: the column says what was measured"
+        else (
+            f"{{ column = {_to_toml_string(sheet.column_names[roles.observed_property_column])} }}  # guess: "
+            "the column says what was measured"
+        )
     )
     lines = [
         "[[observation]]",
@@ -333,18 +329,11 @@ def _draft_observation_section(
             )
         )
     elif symbol and roles.observed_property_column is None:
-        lines.append(
-            f"# unit: the file says {symbol!r}, which is not known: write its IRI, such as unit:DEG_C"
-        )
+        lines.append(f"# unit: the file says {symbol!r}, which is not known: write its IRI, such as unit:DEG_C")
     elif possible_unit := _guess_unit_from_column_name(name):
         lines.append(f"# unit = {_to_toml_string(possible_unit)}, if that is what the name means")
-    lines += _draft_number_separators(
-        sheet, [cell.removesuffix(suffix).strip() for cell in sheet.column_cells(index)]
-    )
-    numbers = [
-        cell.removesuffix(suffix).strip().replace("\u2212", "-")
-        for cell in sheet.distinct_column_cells(index)
-    ]
+    lines += _draft_number_separators(sheet, [cell.removesuffix(suffix).strip() for cell in sheet.column_cells(index)])
+    numbers = [cell.removesuffix(suffix).strip().replace("\u2212", "-") for cell in sheet.distinct_column_cells(index)]
     return lines + _draft_missing_values(numbers, roles)
 
 
@@ -353,9 +342,7 @@ def _doubt_readings(sheet: CsvSample, index: int, *, has_unit: bool) -> str:
     if not sheet.has_header and not sheet.has_rebuilt_header:
         return "the column has no name: remove this table if it is a flag, an ID or a time"
     cells = sorted(filter(None, sheet.distinct_column_cells(index)))
-    has_few_values = len(cells) <= min(
-        _MAX_FLAG_VALUES, len(sheet.first_data_rows) / _MIN_ROWS_PER_FLAG_VALUE
-    )
+    has_few_values = len(cells) <= min(_MAX_FLAG_VALUES, len(sheet.first_data_rows) / _MIN_ROWS_PER_FLAG_VALUE)
     if cells and has_few_values and not has_unit and all(cell.removeprefix("-").isdigit() for cell in cells):
         return f"the column has only {', '.join(cells)}: remove this table if it is a flag or an ID"
     return ""
@@ -364,9 +351,7 @@ def _doubt_readings(sheet: CsvSample, index: int, *, has_unit: bool) -> str:
 def _draft_missing_values(cells: Sequence[str], roles: ColumnRoles) -> list[str]:
     lines = []
     if codes := find_missing_value_markers(cells, roles.missing_value_codes):
-        lines.append(
-            _mark_guess(f"nulls = [{', '.join(codes)}]", "unlike the readings, so taken to mean no value")
-        )
+        lines.append(_mark_guess(f"nulls = [{', '.join(codes)}]", "unlike the readings, so taken to mean no value"))
     lines += [
         f"# guess: {extreme} is a reading; add it to `nulls` if it means no value"
         for extreme in find_extreme_codes(cells)
@@ -391,17 +376,14 @@ def _draft_number_separators(sheet: CsvSample, cells: Sequence[str]) -> list[str
         if with_point:
             return ['grouping = ","']
         if sheet.delimiter == ",":
-            return [
-                f'grouping = ","  # guess: or decimal = ",", if {with_comma[0]} has no thousands separator'
-            ]
+            return [f'grouping = ","  # guess: or decimal = ",", if {with_comma[0]} has no thousands separator']
         return [f'decimal = ","  # guess: or grouping = ",", if {with_comma[0]} has a thousands separator']
     if with_point and all(map(_POINT_THOUSANDS_NUMBER_REGEX.fullmatch, with_point)):
         if with_comma:
             return ['decimal = ","', 'grouping = "."']
         other_cells = (cell.strip() for row in sheet.first_data_rows for cell in row if "," in cell)
         if any(
-            NUMBER_REGEX.fullmatch(cell) and not _COMMA_THOUSANDS_NUMBER_REGEX.fullmatch(cell)
-            for cell in other_cells
+            NUMBER_REGEX.fullmatch(cell) and not _COMMA_THOUSANDS_NUMBER_REGEX.fullmatch(cell) for cell in other_cells
         ):
             return [
                 'decimal = ","',
@@ -437,8 +419,7 @@ def _draft_unit_column_setting(sheet: CsvSample, unit_index: int, value_index: i
         examples = ", ".join(map(repr, unknown[:5]))
         return [f"# unit: the column {name} has {examples}, which are not known: give them `names`"]
     names = ", ".join(
-        f"{_to_toml_string(symbol)} = {_to_toml_string(_UNIT_BY_AMBIGUOUS_SYMBOL[symbol])}"
-        for symbol in nonstandard
+        f"{_to_toml_string(symbol)} = {_to_toml_string(_UNIT_BY_AMBIGUOUS_SYMBOL[symbol])}" for symbol in nonstandard
     )
     return [f"unit = {{ column = {name}{f', names = {{ {names} }}' if names else ''} }}"]
 

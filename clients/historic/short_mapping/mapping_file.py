@@ -95,9 +95,7 @@ def read_toml_mapping(path: Path) -> MappingPlan:
     description_sources, description_rules = _parse_description_sections(document, resolver, path.parent)
     document.reject_unknown_keys()
     problems.raise_if_any()
-    return MappingPlan(
-        (source, *description_sources), tuple(dict.fromkeys([*rules, *description_rules])), base
-    )
+    return MappingPlan((source, *description_sources), tuple(dict.fromkeys([*rules, *description_rules])), base)
 
 
 def _load_toml(path: Path) -> dict[str, Any]:
@@ -125,9 +123,7 @@ def parse_source_section(table: ConfigTable, directory: Path) -> MappingSource:
     """Parse a `[source]` table. A path without a scheme is relative to `directory`."""
     declared_path = table.get_string("path")
     stem = declared_path.lower().removesuffix(".gz")
-    guessed_format = next(
-        (format_ for suffix, format_ in _FORMAT_BY_SUFFIX.items() if stem.endswith(suffix)), ""
-    )
+    guessed_format = next((format_ for suffix, format_ in _FORMAT_BY_SUFFIX.items() if stem.endswith(suffix)), "")
     if not guessed_format and "format" not in table and declared_path:
         table.add_validation_problem(
             "format",
@@ -139,9 +135,7 @@ def parse_source_section(table: ConfigTable, directory: Path) -> MappingSource:
         and "options" not in table
         and (hint := format_did_you_mean(format_, BUILT_IN_FORMATS))
     ):
-        table.add_validation_problem(
-            "format", f"{format_!r} is not known{hint} For a format of Spark's, add `options`"
-        )
+        table.add_validation_problem("format", f"{format_!r} is not known{hint} For a format of Spark's, add `options`")
     if not declared_path and format_ in (*BUILT_IN_FORMATS, "table"):
         table.add_validation_problem("path", "is missing")
     is_local_file = declared_path and "://" not in declared_path and format_ != "table"
@@ -150,9 +144,7 @@ def parse_source_section(table: ConfigTable, directory: Path) -> MappingSource:
     if not header and not columns:
         table.add_validation_problem("columns", "must be given where there is no header")
     if header and columns:
-        table.add_validation_problem(
-            "columns", "come from the header: set header = false where there is none"
-        )
+        table.add_validation_problem("columns", "come from the header: set header = false where there is none")
     iterator = table.get_string("iterator", "$" if format_ == "json" else "")
     table.parse_or_record_problem("iterator", partial(parse_json_path, iterator or "$"), None)
     source = MappingSource(
@@ -183,14 +175,10 @@ def parse_source_section(table: ConfigTable, directory: Path) -> MappingSource:
 def _parse_skip_lines(table: ConfigTable, *, has_header: bool) -> int:
     count = table.get("skip") or 0
     if not isinstance(count, int) or not 0 <= count <= MAX_PREAMBLE_LINES:
-        table.add_validation_problem(
-            "skip", f"must be a number of lines up to {MAX_PREAMBLE_LINES}, and is {count!r}"
-        )
+        table.add_validation_problem("skip", f"must be a number of lines up to {MAX_PREAMBLE_LINES}, and is {count!r}")
         return 0
     if count and has_header:
-        table.add_validation_problem(
-            "skip", "needs header = false: the lines above a header are always skipped"
-        )
+        table.add_validation_problem("skip", "needs header = false: the lines above a header are always skipped")
     return count
 
 
@@ -213,9 +201,7 @@ def _parse_row_conditions(
     for name in table.list_keys_and_mark_valid():
         if table.get(name) == []:
             table.add_validation_problem(name, "must have at least one value")
-        reference = table.parse_or_record_problem(
-            name, partial(parse_reference, name), SourceFieldReference("")
-        )
+        reference = table.parse_or_record_problem(name, partial(parse_reference, name), SourceFieldReference(""))
         conditions.append((reference, table.get_scalars_as_strings(name)))
     return tuple(conditions)
 
@@ -251,9 +237,7 @@ def _parse_description_sections(
         if "source" in table:
             source = parse_source_section(table.get_table("source"), directory)
             if source.name == resolver.mapping_source.name:
-                table.add_validation_problem(
-                    "source", f"{source.name} is the mapping's main source: leave it out"
-                )
+                table.add_validation_problem("source", f"{source.name} is the mapping's main source: leave it out")
             elif source not in sources:
                 sources.append(source)
             row_resolver = replace(resolver, mapping_source=source)
@@ -274,9 +258,7 @@ def _parse_description_section(table: ConfigTable, resolver: ResourceIriResolver
     subject = table.parse_or_record_problem(
         name, lambda: resolver.parse_iri_setting(table, name), PARSE_ERROR_PLACEHOLDER_IRI
     ).term_map
-    rule = QuadMappingRule(
-        resolver.mapping_source.name, subject, constant_iri_term_map(RDF + "type"), subject
-    )
+    rule = QuadMappingRule(resolver.mapping_source.name, subject, constant_iri_term_map(RDF + "type"), subject)
     language = table.get_string("language")
     if language and not re.fullmatch(LANGUAGE_TAG_PATTERN, language):
         table.add_validation_problem("language", f"{language!r} is not a language tag (BCP 47)")
@@ -306,17 +288,17 @@ def _parse_description_section(table: ConfigTable, resolver: ResourceIriResolver
     if not predicate_objects:
         table.add_validation_problem(
             "",
-            f"has no facts: use type, {', '.join((*_TEXT_PREDICATE_BY_KEY, *_NUMERIC_PREDICATE_BY_KEY))} and properties",
+            (
+                f"has no facts: use type, {', '.join((*_TEXT_PREDICATE_BY_KEY, *_NUMERIC_PREDICATE_BY_KEY))} "
+                "and properties"
+            ),
         )
     return [
-        replace(rule, predicate=constant_iri_term_map(iri), object=object_map)
-        for iri, object_map in predicate_objects
+        replace(rule, predicate=constant_iri_term_map(iri), object=object_map) for iri, object_map in predicate_objects
     ]
 
 
-def _parse_text_property(
-    table: ConfigTable, name: str, resolver: ResourceIriResolver, language: str
-) -> TermMap:
+def _parse_text_property(table: ConfigTable, name: str, resolver: ResourceIriResolver, language: str) -> TermMap:
     """Parse a string property, which is a column name or a constant `{ text = ".." }`."""
     expression: MappingExpression
     if isinstance(table.get(name), dict):

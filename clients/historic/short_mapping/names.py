@@ -115,9 +115,7 @@ class ResourceIriResolver:
             return SourceFieldReference(name)
         path = parse_json_path(name) if self.mapping_source.format in ("json", "jsonl") else ()
         if None in path:
-            raise MappingProblem(
-                f"{name!r} names several values: let the source's iterator give a row for each"
-            )
+            raise MappingProblem(f"{name!r} names several values: let the source's iterator give a row for each")
         return SourceFieldReference(name, path)
 
     def parse_iri_setting(
@@ -147,14 +145,8 @@ class ResourceIriResolver:
             raise MappingProblem(
                 f"{text!r} is not known{format_did_you_mean(text, builtin_names)}: write its IRI, such as unit:DEG_C"
             )
-        iri = (
-            builtin_names[text]
-            if builtin_names is not None and text in builtin_names
-            else self.resolve_iri(text)
-        )
-        return ResourceIriSpec(
-            ConstantTerm(iri), (quote(re.split("[/#:]", iri.rstrip("/#:"))[-1], safe="-._~%"),)
-        )
+        iri = builtin_names[text] if builtin_names is not None and text in builtin_names else self.resolve_iri(text)
+        return ResourceIriSpec(ConstantTerm(iri), (quote(re.split("[/#:]", iri.rstrip("/#:"))[-1], safe="-._~%"),))
 
     def _parse_per_row_iri(
         self, inner: ConfigTable, name: str, builtin_names: dict[str, str] | None

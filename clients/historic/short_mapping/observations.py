@@ -78,9 +78,7 @@ def parse_observation_sections(document: ConfigTable, resolver: ResourceIriResol
     time_table.reject_unknown_keys()
     tables = document.get_tables("observation")
     if not tables:
-        document.add_validation_problem(
-            "observation", "is missing: each value column has one, [[observation]]"
-        )
+        document.add_validation_problem("observation", "is missing: each value column has one, [[observation]]")
     rules: list[QuadMappingRule] = []
     paths_by_key: dict[IriPathParts, str] = {}
     for table in tables:
@@ -110,9 +108,7 @@ def _parse_time_column_reference(time: ConfigTable, resolver: ResourceIriResolve
         raise MappingProblem(f"the template {text!r} has no column in it")
     return SourceFieldReference(
         text,
-        concatenated_parts=tuple(
-            part for part in parsed.parts if not isinstance(part, LookupTableExpression)
-        ),
+        concatenated_parts=tuple(part for part in parsed.parts if not isinstance(part, LookupTableExpression)),
     )
 
 
@@ -273,9 +269,7 @@ def _build_iri_with_timestamp(kind: str, key: IriPathParts, shared: _SharedObser
 
 
 def _build_time_literal(shared: _SharedObservationSettings, datatype: str) -> TermMap:
-    return TermMap(
-        shared.time_column, TermType.LITERAL, datatype=XSD + datatype, value_format=shared.time_format
-    )
+    return TermMap(shared.time_column, TermType.LITERAL, datatype=XSD + datatype, value_format=shared.time_format)
 
 
 def _parse_unit(table: ConfigTable, resolver: ResourceIriResolver) -> ResourceIriSpec | None:
@@ -297,16 +291,14 @@ def _parse_iri_setting_or_top_level(
     return None
 
 
-def _parse_required_iri_setting(
-    table: ConfigTable, name: str, resolver: ResourceIriResolver
-) -> ResourceIriSpec:
+def _parse_required_iri_setting(table: ConfigTable, name: str, resolver: ResourceIriResolver) -> ResourceIriSpec:
     return table.parse_or_record_problem(
         name, lambda: resolver.parse_iri_setting(table, name), PARSE_ERROR_PLACEHOLDER_IRI
     )
 
 
 def parse_time_format(table: ConfigTable) -> TimeFormat:
-    """Parse the keys `formats` (a list or one string), `first_year` and `zone`, which applies to times without an offset."""
+    """Parse the keys `formats` (a list or one string), `first_year` and `zone`, for times without an offset."""
     formats = table.get_strings("formats")
     zone = "UTC" if isinstance(table.get("zone"), dict) else table.get_string("zone", "UTC")
     if formats == (_ISO_FORMAT,):
@@ -320,9 +312,7 @@ def parse_time_format(table: ConfigTable) -> TimeFormat:
             *UNIT_EXPONENT_BY_EPOCH_FORMAT,
             _ISO_FORMAT,
         ) and not _VALID_SPARK_TIME_FORMAT_REGEX.fullmatch(format_):
-            table.add_validation_problem(
-                "formats", f"{format_!r} is not a valid pattern: put literal letters in '..'"
-            )
+            table.add_validation_problem("formats", f"{format_!r} is not a valid pattern: put literal letters in '..'")
     _check_zone_name(table, "zone", zone)
     first_year = table.get("first_year") if "first_year" in table else 2000
     if not isinstance(first_year, int) or not 1901 <= first_year <= 2000:
@@ -335,9 +325,7 @@ def _check_zone_name(table: ConfigTable, key: str, zone: str) -> None:
     try:
         zoneinfo.ZoneInfo(zone)
     except (zoneinfo.ZoneInfoNotFoundError, ValueError, OSError):
-        table.add_validation_problem(
-            key, f"{zone!r} is not a time zone: write a name such as Europe/Berlin or UTC"
-        )
+        table.add_validation_problem(key, f"{zone!r} is not a time zone: write a name such as Europe/Berlin or UTC")
 
 
 def _add_zone_column(time_format: TimeFormat, time: ConfigTable, resolver: ResourceIriResolver) -> TimeFormat:
@@ -358,13 +346,14 @@ def _add_zone_column(time_format: TimeFormat, time: ConfigTable, resolver: Resou
 
 
 def _is_valid_scale_factor(value: Any) -> bool:
-    return (
-        isinstance(value, int | float) and not isinstance(value, bool) and math.isfinite(value) and value != 0
-    )
+    return isinstance(value, int | float) and not isinstance(value, bool) and math.isfinite(value) and value != 0
 
 
 def parse_value_format(table: ConfigTable) -> tuple[str | None, NumberFormat | None]:
-    """Return the datatype of a value column and, for a numeric datatype, its number format. Other values are not parsed."""
+    """Return the datatype of a value column and, for a numeric datatype, its number format.
+
+    Other values are not parsed.
+    """
     name = table.get_choice("datatype", VALUE_DATATYPES, "double")
     decimal = table.get_string("decimal", ".")
     grouping = table.get_string("grouping")

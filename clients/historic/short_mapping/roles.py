@@ -19,7 +19,8 @@ from triplewire.clients.historic.sources.missing import (
 from .sheet import NUMBER_REGEX, NUMBER_WITH_SUFFIX_REGEX, CsvSample, split_unit_suffix
 
 _SENSOR_HEADER_REGEX: Final = re.compile(
-    r"(?i)(?:# ?)?(?:stations?(?:[ _]?(?:id|name))?|.*station(?: number)?|stn|numer_sta|sensor(?:[ _]?id)?|device(?:[ _]?id)?|entity_id|host"
+    r"(?i)(?:# ?)?(?:stations?(?:[ _]?(?:id|name))?|.*station(?: number)?|stn|numer_sta|sensor(?:[ _]?id)?|device(?:[ "
+    r"_]?id)?|entity_id|host"
     r"|site(?:[ _]?(?:id|no|name))?|meter(?:[ _]?(?:id|number|nummer))?|contador"
     r"|locatie_code|location|name|series|id)"
 )
@@ -34,7 +35,8 @@ _VALUE_HEADER_REGEX: Final = re.compile(
     r"(?i)_?value|sample[ _]measurement|(?:mess)?wert|valeur|valor|(?:numerieke)?waarde"
 )
 _NON_MEASUREMENT_HEADER_REGEX: Final = re.compile(
-    r"(?i)(?:#|record|rn|index|row|table|result|id|qn(?:_\d+)?|eor|(?:lat(?:itude)?|long?(?:itude)?)(?![a-z]| wave).*|elevation|source|poc"
+    r"(?i)(?:#|record|rn|index|row|table|result|id|qn(?:_\d+)?|eor|(?:lat(?:itude)?|long?(?:itude)?)(?![a-z]| "
+    r"wave).*|elevation|source|poc"
     r"|.*(?:[ _](?:id|cd|code|num|no|sign|number)|flag|qc|attributes)"
     r"|year|month|day|hour|minute|second|hh|jahr|monat|tag|stunde|ann[\u00e9e]e|mois|jour|heure)"
 )
@@ -93,9 +95,7 @@ def detect_column_roles(sheet: CsvSample, time_indexes: Sequence[int]) -> Column
     ]
     values = tuple(index for index in candidates if _is_measurement_column(sheet, index))
     texts = [
-        index
-        for index in candidates
-        if index not in values and not sheet.column_names[index].startswith("column ")
+        index for index in candidates if index not in values and not sheet.column_names[index].startswith("column ")
     ]
     property_column = next(
         (index for index in texts if _PROPERTY_HEADER_REGEX.fullmatch(sheet.column_names[index])), None
@@ -134,9 +134,7 @@ def detect_column_roles(sheet: CsvSample, time_indexes: Sequence[int]) -> Column
     )
 
 
-def _find_distinguishing_column(
-    sheet: CsvSample, key_indexes: Sequence[int], candidates: Sequence[int]
-) -> int | None:
+def _find_distinguishing_column(sheet: CsvSample, key_indexes: Sequence[int], candidates: Sequence[int]) -> int | None:
     """If most rows share their key with another row, return the column of recurring names that tells them apart."""
     rows = sheet.first_data_rows
 
@@ -146,11 +144,7 @@ def _find_distinguishing_column(
     if count_distinct(*key_indexes) > 0.75 * len(rows):
         return None
     return next(
-        (
-            index
-            for index in candidates
-            if count_distinct(index) < count_distinct(*key_indexes, index) == len(rows)
-        ),
+        (index for index in candidates if count_distinct(index) < count_distinct(*key_indexes, index) == len(rows)),
         None,
     )
 
@@ -185,9 +179,7 @@ def find_conflicting_observations(
 ) -> tuple[str, list[str]] | None:
     """Find two rows that give one observation different values, and return their time and the columns that differ."""
     key_indexes = [
-        index
-        for index in (*time_indexes, roles.sensor_column, roles.observed_property_column)
-        if index is not None
+        index for index in (*time_indexes, roles.sensor_column, roles.observed_property_column) if index is not None
     ]
     rows_by_key: dict[tuple[str, ...], tuple[str, ...]] = {}
     for row in (*sheet.first_data_rows, *sheet.remaining_data_rows):
@@ -207,7 +199,10 @@ def find_conflicting_observations(
 
 
 def guess_missing_value_code(cells: Sequence[str]) -> str:
-    """Return a number such as -200 that may mean "no value": the only negative value, and a multiple of 100. Else return ""."""
+    """Return a number such as -200 that may mean "no value": the only negative value, and a multiple of 100.
+
+    Else return "".
+    """
     negatives = {number for number in _parse_numbers(cells) if number < 0}
     match = re.fullmatch(r"(-[0-9]+00)(?:\.0*)?", str(min(negatives))) if len(negatives) == 1 else None
     return match[1] if match else ""
@@ -270,9 +265,7 @@ def find_missing_value_markers(cells: Sequence[str], file_codes: Sequence[Decima
     `file_codes` from other columns are included if no measurement is near them, because they may occur later
     in this column.
     """
-    words = {
-        cell for cell in cells if _SINGLE_WORD_REGEX.fullmatch(cell) and not is_missing_value_marker(cell)
-    }
+    words = {cell for cell in cells if _SINGLE_WORD_REGEX.fullmatch(cell) and not is_missing_value_marker(cell)}
     numbers = _parse_numbers(cells)
     codes = set(_parse_numbers(filter(_MISSING_VALUE_CODE_REGEX.fullmatch, cells)))
     readings = [number for number in numbers if number not in codes and number not in file_codes]

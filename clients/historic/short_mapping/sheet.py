@@ -28,10 +28,8 @@ NUMBER_REGEX: Final = re.compile(
     r"(?![+-][0-9]{4},[0-9]$)[+\u2212-]?(?:[0-9]+(?:[.,][0-9]*)?|[.,][0-9]+)(?:[eE][+-]?[0-9]+)?"
     r"|[+-]?[0-9]{1,3}(?:(?:,[0-9]{3})+(?:\.[0-9]+)?|(?:\.[0-9]{3})+,[0-9]+)"
 )
-"""Matches a number with a decimal point or comma and optional grouping, but not NOAA's value with a code (`+0093,1`)."""
-NUMBER_WITH_SUFFIX_REGEX: Final = re.compile(
-    r"([+\u2212-]?[0-9]+(?:[.,][0-9]+)?) ?([^0-9.,:/\s-][^0-9]{0,9})"
-)
+"""A number with a decimal point or comma and optional grouping, but not NOAA's value with a code (`+0093,1`)."""
+NUMBER_WITH_SUFFIX_REGEX: Final = re.compile(r"([+\u2212-]?[0-9]+(?:[.,][0-9]+)?) ?([^0-9.,:/\s-][^0-9]{0,9})")
 """Matches a number and the text that follows it, as in `21.5 kW`."""
 # Enough for a year of 15-minute values, including the repeated autumn hour.
 _MAX_SAMPLE_BYTES: Final = 4 << 20
@@ -76,9 +74,7 @@ class CsvSample:
                 with path.open("rb") as raw:
                     open_file = gzip.open if raw.read(2) == _GZIP_MAGIC else open
                 with open_file(path, "rt", encoding=self.encoding, errors="replace", newline="") as lines:
-                    for record in create_csv_reader(
-                        islice(lines, len(self.lines_above_data), None), self.delimiter
-                    ):
+                    for record in create_csv_reader(islice(lines, len(self.lines_above_data), None), self.delimiter):
                         if len(record) == len(self.column_names) and _count_numeric_cells(record):
                             yield record[index].strip()
             except (OSError, EOFError, csv.Error) as error:
@@ -90,9 +86,7 @@ class CsvSample:
 
     def distinct_column_cells(self, index: int) -> list[str]:
         """Return the distinct stripped cells of one column, including the later rows."""
-        return list(
-            dict.fromkeys(row[index].strip() for row in (*self.first_data_rows, *self.remaining_data_rows))
-        )
+        return list(dict.fromkeys(row[index].strip() for row in (*self.first_data_rows, *self.remaining_data_rows)))
 
 
 def read_csv_sample(path: Path) -> CsvSample:
@@ -133,9 +127,7 @@ def read_csv_sample(path: Path) -> CsvSample:
     if len(sheet.column_names) < 2 or not sheet.first_data_rows:
         sheet = _parse_with_delimiter(text, WHITESPACE_DELIMITER, encoding)
     if len(sheet.column_names) < 2 or not sheet.first_data_rows:
-        raise SourceError(
-            f"{path}: there is no table in it: no rows with two numbers, or with a time and a number"
-        )
+        raise SourceError(f"{path}: there is no table in it: no rows with two numbers, or with a time and a number")
     return replace(
         _rebuild_header(replace(sheet, lines_above_data=_find_lines_above_data(text, sheet))),
         files=(path,),
@@ -182,11 +174,7 @@ def _rebuild_header(sheet: CsvSample) -> CsvSample:
         names = [
             " ".join(
                 [
-                    *(
-                        upper[0]
-                        for upper in upper_words
-                        if upper.start() < word.end() and word.start() < upper.end()
-                    ),
+                    *(upper[0] for upper in upper_words if upper.start() < word.end() and word.start() < upper.end()),
                     word[0],
                 ]
             )
@@ -218,9 +206,7 @@ def _parse_with_delimiter(text: str, delimiter: str, encoding: str) -> CsvSample
     try:
         reader = create_csv_reader(text.splitlines(keepends=True), delimiter)
         records = [
-            tuple(record)
-            for record in islice(reader, _MAX_ROWS_FOR_LAYOUT_DETECTION)
-            if any(map(str.strip, record))
+            tuple(record) for record in islice(reader, _MAX_ROWS_FOR_LAYOUT_DETECTION) if any(map(str.strip, record))
         ]
     except csv.Error:
         records = []
@@ -233,9 +219,7 @@ def _parse_with_delimiter(text: str, delimiter: str, encoding: str) -> CsvSample
     width = max(widths, key=lambda width: (widths[width], width))
     same_width = [record for record in records if len(record) == width]
     first_row = _find_first_data_row(same_width)
-    comments = [
-        record for record in same_width[:first_row] if len(record[0]) > 1 and record[0].startswith("#")
-    ]
+    comments = [record for record in same_width[:first_row] if len(record[0]) > 1 and record[0].startswith("#")]
     # The header may be the last comment, or the last but one if a comment with units follows.
     ends_with_units = bool(comments) and sum(cell.strip() in UNIT_IRI_BY_SYMBOL for cell in comments[-1]) > 1
     header_candidates = [record for record in same_width[:first_row] if record not in comments] or comments[
@@ -246,14 +230,10 @@ def _parse_with_delimiter(text: str, delimiter: str, encoding: str) -> CsvSample
         index for index, record in enumerate(header_candidates, start=1) if _count_numeric_cells(record)
     ]
     header_candidates = (
-        header_candidates[numeric_positions[-1] :] or header_candidates
-        if numeric_positions
-        else header_candidates
+        header_candidates[numeric_positions[-1] :] or header_candidates if numeric_positions else header_candidates
     )
     last_row = max(
-        index
-        for index, record in enumerate(same_width)
-        if _count_numeric_cells(record) or _find_time_cells(record)
+        index for index, record in enumerate(same_width) if _count_numeric_cells(record) or _find_time_cells(record)
     )
     rows = tuple(same_width[first_row : last_row + 1])  # Omits any footer.
     if not header_candidates:
@@ -277,20 +257,14 @@ def _find_first_data_row(records: Sequence[Sequence[str]]) -> int:
     The column matters, because a meter number above the table can resemble a time.
     """
     time_columns_by_row = {
-        index: _find_time_cells(record)
-        for index, record in enumerate(records)
-        if _count_numeric_cells(record)
+        index: _find_time_cells(record) for index, record in enumerate(records) if _count_numeric_cells(record)
     }
     distinct_times = {
-        (column, records[index][column])
-        for index, columns in time_columns_by_row.items()
-        for column in columns
+        (column, records[index][column]) for index, columns in time_columns_by_row.items() for column in columns
     }
     counts = Counter(column for column, _ in distinct_times)
     column = max(sorted(counts), key=counts.__getitem__) if counts else None
-    return next(
-        index for index, columns in time_columns_by_row.items() if column is None or column in columns
-    )
+    return next(index for index, columns in time_columns_by_row.items() if column is None or column in columns)
 
 
 def _score_header_candidate(record: Sequence[str]) -> tuple[bool, int]:
@@ -322,11 +296,7 @@ def split_unit_suffix(cell: str) -> tuple[str, str]:
     """Split a cell such as `21.5 kW` into the number and the known unit. Any other cell has an empty unit."""
     match = NUMBER_WITH_SUFFIX_REGEX.fullmatch(cell)
     # Without a space, a single letter is more often a flag or a format code, as in `20d`.
-    if (
-        match
-        and match[2] in UNIT_IRI_BY_SYMBOL
-        and (" " in cell or len(match[2]) > 1 or not match[2].isalpha())
-    ):
+    if match and match[2] in UNIT_IRI_BY_SYMBOL and (" " in cell or len(match[2]) > 1 or not match[2].isalpha()):
         return match[1], match[2]
     return cell, ""
 

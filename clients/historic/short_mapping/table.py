@@ -1,4 +1,7 @@
-"""Validating reader for the tables of a TOML or YAML mapping. Keys that the parser never requests are reported as unknown."""
+"""Validating reader for the tables of a TOML or YAML mapping.
+
+Keys that the parser never requests are reported as unknown.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +43,10 @@ class ConfigTable:
             if name not in self._known_keys:
                 self.add_validation_problem(
                     name,
-                    f"is not a valid key{format_did_you_mean(name, self._known_keys)}; there are {', '.join(sorted(self._known_keys))}",
+                    (
+                        f"is not a valid key{format_did_you_mean(name, self._known_keys)}; "
+                        f"there are {', '.join(sorted(self._known_keys))}"
+                    ),
                 )
 
     def get(self, name: str) -> Any:
@@ -94,10 +100,7 @@ class ConfigTable:
     def get_scalars_as_strings(self, name: str, default: tuple[str, ...] = ()) -> tuple[str, ...]:
         """Return the value of a key that must be a string, a number or a list of them, converted to strings."""
         raw_value = self.get(name)
-        if all(
-            isinstance(scalar, str | int | float) and not isinstance(scalar, bool)
-            for scalar in as_list(raw_value)
-        ):
+        if all(isinstance(scalar, str | int | float) and not isinstance(scalar, bool) for scalar in as_list(raw_value)):
             return default if raw_value is None else tuple(map(str, as_list(raw_value)))
         self.add_validation_problem(name, f"must be texts or numbers, and is {raw_value!r}")
         return default
@@ -116,9 +119,7 @@ class ConfigTable:
     def get_tables(self, name: str) -> list[ConfigTable]:
         """Return the tables of an array of tables, `[[name]]`."""
         raw_value = self.get(name)
-        if not isinstance(raw_value, list | None) or not all(
-            isinstance(entry, dict) for entry in as_list(raw_value)
-        ):
+        if not isinstance(raw_value, list | None) or not all(isinstance(entry, dict) for entry in as_list(raw_value)):
             self.add_validation_problem(name, f"must be tables, [[{name}]]")
             return []
         return [

@@ -1,4 +1,7 @@
-"""Validates the encodings of text sources. Both Python, which reads the headers, and Spark must be able to decode them."""
+"""Validates the encodings of text sources.
+
+Both Python, which reads the headers, and Spark must be able to decode them.
+"""
 
 from __future__ import annotations
 
@@ -7,7 +10,7 @@ from typing import Final
 
 from pyspark.errors import IllegalArgumentException
 from pyspark.sql import Column, SparkSession
-from pyspark.sql import functions as F  # noqa: N812
+from pyspark.sql import functions as F
 
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.plan import MappingSource
@@ -41,7 +44,10 @@ def validate_source_charset(spark: SparkSession, source: MappingSource) -> str:
 
 
 def decode_bytes(data: Column, encoding: str) -> Column:
-    """Decode a binary column. Single-byte encodings work in any session, although by default Spark knows only Latin-1."""
+    """Decode a binary column.
+
+    Single-byte encodings work in any session, although by default Spark knows only Latin-1.
+    """
     if not is_single_byte_encoding(encoding):
         return F.decode(data, encoding)
     upper_half = bytes(range(128, 256))

@@ -18,7 +18,7 @@ from functools import reduce
 from typing import Final
 
 from pyspark.sql import Column, DataFrame, SparkSession
-from pyspark.sql import functions as F  # noqa: N812
+from pyspark.sql import functions as F
 
 from triplewire.broker.text_files import detect_encoding
 from triplewire.clients.historic.errors import SourceError
@@ -85,9 +85,7 @@ def read_csv_table(spark: SparkSession, source: MappingSource, expected: Expecte
     if not source.header and not source.columns:
         raise SourceError(f"{source.name}: there is no header, so the mapping must name the columns")
     # Skip empty files, which have no header. They occur on days without measurements.
-    sizes = {
-        uri: size for uri, size in estimate_file_sizes(spark, list_files(spark, source.path)).items() if size
-    }
+    sizes = {uri: size for uri, size in estimate_file_sizes(spark, list_files(spark, source.path)).items() if size}
     if not sizes:
         raise SourceError(f"{display_path(source.path)}: there is nothing in its files")
     groups: dict[_FileDialect, _FilesWithSameDialect] = defaultdict(_FilesWithSameDialect)
@@ -124,9 +122,7 @@ def read_csv_table(spark: SparkSession, source: MappingSource, expected: Expecte
             ROW_INDEX_COLUMN,
             _count_lines_spanned_by_row(names).alias(LINES_PER_ROW_COLUMN),
         )
-        return SourceTable(
-            source, _drop_non_data_lines(frame), lines, estimated_bytes=size, report_notes=notes
-        )
+        return SourceTable(source, _drop_non_data_lines(frame), lines, estimated_bytes=size, report_notes=notes)
 
     def sample_rows(fraction: float) -> DataFrame | None:
         group = _read_file_groups_as_dataframe(spark, source, groups, names, fraction)
@@ -143,9 +139,7 @@ def read_csv_table(spark: SparkSession, source: MappingSource, expected: Expecte
 
 
 def _drop_non_data_lines(frame: DataFrame) -> DataFrame:
-    return frame.where((F.btrim(F.col(RAW_TEXT_COLUMN)) != "") & ~F.col(_IS_PREAMBLE_COLUMN)).drop(
-        _IS_PREAMBLE_COLUMN
-    )
+    return frame.where((F.btrim(F.col(RAW_TEXT_COLUMN)) != "") & ~F.col(_IS_PREAMBLE_COLUMN)).drop(_IS_PREAMBLE_COLUMN)
 
 
 def _read_file_groups_as_dataframe(
@@ -163,9 +157,7 @@ def _read_file_groups_as_dataframe(
     for dialect, files in groups.items():
         dialect_source = replace(source, delimiter=dialect.delimiter, encoding=dialect.encoding)
         if source.multiline:
-            frames.append(
-                _read_files_with_multiline_cells(spark, dialect_source, files, dialect.columns, names)
-            )
+            frames.append(_read_files_with_multiline_cells(spark, dialect_source, files, dialect.columns, names))
             continue
         lines = _read_lines(spark, dialect_source, files.uris, fraction)
         if lines is None:
@@ -184,12 +176,14 @@ def _detect_file_layout(
     layout = detect_layout(text, source, expected)
     if any(REPLACEMENT_CHARACTER in name for name in layout.columns):
         raise SourceError(
-            f"{display_path(uri)}: the header is not in {encoding}: {', '.join(layout.columns)[:100]!r}; name the source's "
+            f"{display_path(uri)}: the header is not in {encoding}: {', '.join(layout.columns)[:100]!r}; "
+            "name the source's "
             'encoding, such as encoding = "windows-1252" for files from Excel'
         )
     if expected.names and not expected.names & set(layout.columns):
         raise SourceError(
-            f"{display_path(uri)}: no line has the columns {_format_column_names(expected.names)}; the first has {_format_column_names(layout.columns)}"
+            f"{display_path(uri)}: no line has the columns {_format_column_names(expected.names)}; "
+            f"the first has {_format_column_names(layout.columns)}"
         )
     return layout
 
@@ -213,15 +207,11 @@ def _format_column_names(names: Iterable[str]) -> str:
 def _read_lines(
     spark: SparkSession, source: MappingSource, uris: list[str], fraction: float | None
 ) -> DataFrame | None:
-    """Return all lines or a sample, each with its text and a flag for bytes that are invalid in the source's encoding."""
+    """Return all lines or a sample, each with its text and a flag for bytes that are invalid in its encoding."""
     value = F.col("value")
     if fraction is not None:
         sample = sample_lines(spark, uris, fraction, source.encoding)
-        return (
-            None
-            if sample is None
-            else sample.withColumns({RAW_TEXT_COLUMN: value, "_encoding": F.lit(False)})
-        )
+        return None if sample is None else sample.withColumns({RAW_TEXT_COLUMN: value, "_encoding": F.lit(False)})
     if source.encoding == UTF_8:
         text, has_invalid_bytes = F.make_valid_utf8(value), ~F.is_valid_utf8(value)
     else:
@@ -240,9 +230,7 @@ def _parse_lines(
     frame = frame.withColumn(
         "_cells", F.from_csv(line, f"struct<{_build_csv_schema(columns)}>", _build_csv_options(source))
     )
-    fault = _find_line_rejection_reason(
-        source, line, F.col("_cells").getField(_CORRUPT_RECORD_COLUMN), len(columns)
-    )
+    fault = _find_line_rejection_reason(source, line, F.col("_cells").getField(_CORRUPT_RECORD_COLUMN), len(columns))
     fault = F.when(F.col("_encoding"), RowRejectionReason.BAD_ENCODING.value).otherwise(fault)
     row = _order_cells_by_column_names(source, F.col("_cells"), columns, names)
     is_preamble = F.col(RAW_TEXT_COLUMN).isin(preamble) if preamble else F.lit(False)
@@ -259,9 +247,7 @@ def _find_line_rejection_reason(
         # Replace each properly quoted text. A field that still starts with a quote is unclosed, and a field that
         # continues after its closing quote is invalid.
         unquoted = F.regexp_replace(raw, f"{quote}[^{quote}]*+{quote}", _SENTINEL_CHARACTER)
-        bad_quotes_pattern = (
-            f"(?:^|{delimiter})(?:{quote}|{_SENTINEL_CHARACTER}+[^{delimiter}{_SENTINEL_CHARACTER}])"
-        )
+        bad_quotes_pattern = f"(?:^|{delimiter})(?:{quote}|{_SENTINEL_CHARACTER}+[^{delimiter}{_SENTINEL_CHARACTER}])"
         has_bad_quotes = raw.contains(source.quote) & unquoted.rlike(bad_quotes_pattern)
     delimiter_chars = F.length(unquoted) - F.length(F.replace(unquoted, F.lit(source.delimiter), F.lit("")))
     cell_count = delimiter_chars / F.lit(len(source.delimiter)) + 1
@@ -282,11 +268,7 @@ def _read_files_with_multiline_cells(
     names: list[str],
 ) -> DataFrame:
     options = {**_build_csv_options(source), "multiLine": "true", "encoding": source.encoding}
-    parsed = (
-        spark.read.schema(_build_csv_schema(columns))
-        .options(**options)
-        .csv(to_spark_reader_paths(files.uris))
-    )
+    parsed = spark.read.schema(_build_csv_schema(columns)).options(**options).csv(to_spark_reader_paths(files.uris))
     cells = F.struct(*[F.col(f"`{_escape_backticks(name)}`") for name in (*columns, _CORRUPT_RECORD_COLUMN)])
     frame = parsed.select(
         cells.alias("_cells"),
@@ -295,9 +277,7 @@ def _read_files_with_multiline_cells(
         F.monotonically_increasing_id().alias(ROW_INDEX_COLUMN),
     )
     corrupt_record = F.col("_cells").getField(_CORRUPT_RECORD_COLUMN)
-    frame = frame.withColumn(
-        RAW_TEXT_COLUMN, F.coalesce(corrupt_record, F.to_csv("_cells", {"sep": source.delimiter}))
-    )
+    frame = frame.withColumn(RAW_TEXT_COLUMN, F.coalesce(corrupt_record, F.to_csv("_cells", {"sep": source.delimiter})))
     fault = _find_line_rejection_reason(source, F.col(RAW_TEXT_COLUMN), corrupt_record, len(columns))
     fault = F.when(
         F.col(RAW_TEXT_COLUMN).contains(REPLACEMENT_CHARACTER), RowRejectionReason.BAD_ENCODING.value
@@ -305,9 +285,7 @@ def _read_files_with_multiline_cells(
     row = _order_cells_by_column_names(source, F.col("_cells"), columns, names)
     texts = [F.coalesce(F.col("_cells").getField(name), F.lit("")) for name in columns]
     joined = F.regexp_replace(F.concat_ws(_SENTINEL_CHARACTER, *texts), _WHITESPACE_REGEX_CLASS, "")
-    is_preamble = (
-        joined.isin(list(files.joined_preamble_cells)) if files.joined_preamble_cells else F.lit(False)
-    )
+    is_preamble = joined.isin(list(files.joined_preamble_cells)) if files.joined_preamble_cells else F.lit(False)
     return _select_table_columns(frame, row, fault, is_preamble)
 
 

@@ -67,9 +67,7 @@ class _CsvRecord:
     last_line_number: int
 
 
-def detect_layout(
-    text: str, source: MappingSource, expected: ExpectedColumns = ExpectedColumns()
-) -> CsvLayout:
+def detect_layout(text: str, source: MappingSource, expected: ExpectedColumns = ExpectedColumns()) -> CsvLayout:
     """Detect a CSV file's delimiter, header and other leading non-data lines from `text`, the start of the file.
 
     `text` must end with a complete line.
@@ -82,9 +80,7 @@ def detect_layout(
     candidates = []
     for delimiter in dict.fromkeys((source.delimiter, *CANDIDATE_DELIMITERS)):
         records = list(_parse_records(lines, delimiter, source.quote))
-        best = max(
-            records, key=lambda record: _count_header_matches(record.cells, expected.names), default=None
-        )
+        best = max(records, key=lambda record: _count_header_matches(record.cells, expected.names), default=None)
         if best is not None:
             candidates.append((delimiter, records, best))
     if not candidates:
@@ -102,18 +98,12 @@ def detect_layout(
         if not _is_unit_row_below_header(record.cells, columns, expected):
             break
         last_preamble_record = record
-    preamble = tuple(
-        dict.fromkeys(line for line in lines[: last_preamble_record.last_line_number] if line.strip())
-    )
+    preamble = tuple(dict.fromkeys(line for line in lines[: last_preamble_record.last_line_number] if line.strip()))
     return CsvLayout(
         columns,
         delimiter,
         preamble,
-        tuple(
-            entry.cells
-            for entry in records
-            if entry.last_line_number <= last_preamble_record.last_line_number
-        ),
+        tuple(entry.cells for entry in records if entry.last_line_number <= last_preamble_record.last_line_number),
     )
 
 
@@ -163,7 +153,7 @@ def _match_column_names(cells: Iterable[str], names: Collection[str]) -> dict[st
 
 
 def make_unique_column_names(cells: tuple[str, ...], names: Collection[str] = ()) -> tuple[str, ...]:
-    """Return a unique name for each header cell: `column 5` for an empty cell, and `t (1)` and `t (2)` for duplicates."""
+    """Return a unique name for each header cell: `column 5` if it is empty, `t (1)` and `t (2)` for duplicates."""
     name_by_index = {index: name for name, index in _match_column_names(cells, names).items()}
     base_names = [
         name_by_index.get(index) or _normalize_whitespace(cell) or f"column {index + 1}"
@@ -189,9 +179,7 @@ def _count_header_matches(cells: tuple[str, ...], names: Collection[str]) -> int
     )
 
 
-def _is_unit_row_below_header(
-    cells: tuple[str, ...], columns: tuple[str, ...], expected: ExpectedColumns
-) -> bool:
+def _is_unit_row_below_header(cells: tuple[str, ...], columns: tuple[str, ...], expected: ExpectedColumns) -> bool:
     """Return whether a line below the CSV header holds units or similar labels rather than data.
 
     Such a line has neither a time in a time column nor a number in another mapped column.
@@ -217,10 +205,7 @@ def find_columns_used_by_mapping(mapping: MappingPlan, source: str) -> ExpectedC
                 names.update(zone.name for zone in list_field_references(time_format.zone_field))
                 times.update(_list_referenced_columns(reference))
     names.update(
-        reference.name
-        for each in mapping.sources
-        if each.name == source
-        for reference, _ in (*each.keep, *each.drop)
+        reference.name for each in mapping.sources if each.name == source for reference, _ in (*each.keep, *each.drop)
     )
     return ExpectedColumns(frozenset(names - {FILE_NAME_FIELD}), frozenset(times))
 

@@ -1,7 +1,7 @@
 """Lists, inspects and samples source files on any file system that Spark supports.
 
-The driver inspects a few files itself, through Hadoop's API, which is faster than a job. If there are many files, or over
-Spark Connect, the executors inspect them.
+The driver inspects a few files itself, through Hadoop's API, which is faster than a job. If there are many files, or
+over Spark Connect, the executors inspect them.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from urllib.parse import unquote, urlsplit
 
 from py4j.protocol import Py4JJavaError
 from pyspark.sql import Column, DataFrame, SparkSession
-from pyspark.sql import functions as F  # noqa: N812
+from pyspark.sql import functions as F
 
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.spark.failures import translate_read_errors
@@ -84,7 +84,10 @@ def _to_absolute_path(spark: SparkSession, path: str) -> str:
 
 
 def _is_hidden(uri: str, path: str) -> bool:
-    """Return whether a glob matched a name that starts with `_` or `.`. Spark skips those elsewhere, as leftovers of jobs."""
+    """Return whether a glob matched a name that starts with `_` or `.`.
+
+    Spark skips those elsewhere, as leftovers of jobs.
+    """
     fixed_prefix = _GLOB_WILDCARD_REGEX.split(path)[0].rpartition("/")[0]
     if not fixed_prefix or _GLOB_WILDCARD_REGEX.search(path) is None:
         return False
@@ -139,9 +142,9 @@ def read_file_head(spark: SparkSession, uri: str) -> bytes:
     try:
         file_system, path = _open_hadoop_path(spark, uri)
         with closing(file_system.open(path)) as stream:
-            codec = jvm.org.apache.hadoop.io.compress.CompressionCodecFactory(
-                get_hadoop_configuration(spark)
-            ).getCodec(path)
+            codec = jvm.org.apache.hadoop.io.compress.CompressionCodecFactory(get_hadoop_configuration(spark)).getCodec(
+                path
+            )
             decompressed = codec.createInputStream(stream) if codec else stream
             reached_end = copy(decompressed, buffer, 0, _FILE_HEAD_BYTES) < _FILE_HEAD_BYTES
             head = bytes(buffer.toByteArray())
@@ -149,16 +152,12 @@ def read_file_head(spark: SparkSession, uri: str) -> bytes:
                 copy(decompressed, buffer, 0, MAX_FIRST_LINE_BYTES - _FILE_HEAD_BYTES)
                 head = bytes(buffer.toByteArray())
     except Py4JJavaError as error:
-        raise SourceError(
-            f"{display_path(uri)} can't be read: {error.java_exception.getMessage()!s:.200}"
-        ) from error
+        raise SourceError(f"{display_path(uri)} can't be read: {error.java_exception.getMessage()!s:.200}") from error
     if reached_end:
         return head
     complete_lines = _drop_partial_line(head)
     if not complete_lines:
-        raise SourceError(
-            f"{display_path(uri)}: the first line does not end within {MAX_FIRST_LINE_BYTES} bytes"
-        )
+        raise SourceError(f"{display_path(uri)}: the first line does not end within {MAX_FIRST_LINE_BYTES} bytes")
     return complete_lines
 
 
@@ -190,12 +189,8 @@ def _query_small_file_heads(spark: SparkSession, uris: list[str]) -> dict[str, b
 
 
 def _query_first_lines(spark: SparkSession, uri: str) -> bytes:
-    lines = spark.read.text(to_spark_reader_paths([uri]), lineSep="\n").where(
-        "_metadata.file_block_start = 0"
-    )
-    rows = lines.select(F.substring(F.col("value").cast("binary"), 1, MAX_FIRST_LINE_BYTES)).take(
-        _FILE_HEAD_LINES
-    )
+    lines = spark.read.text(to_spark_reader_paths([uri]), lineSep="\n").where("_metadata.file_block_start = 0")
+    rows = lines.select(F.substring(F.col("value").cast("binary"), 1, MAX_FIRST_LINE_BYTES)).take(_FILE_HEAD_LINES)
     return b"".join(bytes(line) + b"\n" for (line,) in rows)
 
 
@@ -209,8 +204,7 @@ def _collect_by_file(files: DataFrame, column: Column, uris: Sequence[str]) -> d
     uri_by_parts = {urlsplit(uri): uri for uri in uris}
     with translate_read_errors("a source file can't be read"):
         return {
-            uri_by_parts[urlsplit(uri)]: value
-            for uri, value in files.select("_metadata.file_path", column).collect()
+            uri_by_parts[urlsplit(uri)]: value for uri, value in files.select("_metadata.file_path", column).collect()
         }
 
 
@@ -226,13 +220,9 @@ def describe_file_versions(spark: SparkSession, path: str) -> str:
     """
     with translate_read_errors(f"{path}: there is nothing to read"):
         files = (
-            spark.read.format("binaryFile")
-            .option("recursiveFileLookup", "true")
-            .load(_to_absolute_path(spark, path))
+            spark.read.format("binaryFile").option("recursiveFileLookup", "true").load(_to_absolute_path(spark, path))
         )
-        return repr(
-            sorted(map(tuple, files.select("path", "length", F.unix_micros("modificationTime")).collect()))
-        )
+        return repr(sorted(map(tuple, files.select("path", "length", F.unix_micros("modificationTime")).collect())))
 
 
 def estimate_file_sizes(spark: SparkSession, uris: Sequence[str]) -> dict[str, int]:
@@ -242,9 +232,7 @@ def estimate_file_sizes(spark: SparkSession, uris: Sequence[str]) -> dict[str, i
     else:
         files = spark.read.format("binaryFile").load(to_spark_reader_paths(list(uris)))
         lengths = _collect_by_file(files, F.col("length"), uris)
-    return {
-        uri: lengths.get(uri, 0) * (_ASSUMED_COMPRESSION_RATIO if _is_compressed(uri) else 1) for uri in uris
-    }
+    return {uri: lengths.get(uri, 0) * (_ASSUMED_COMPRESSION_RATIO if _is_compressed(uri) else 1) for uri in uris}
 
 
 def estimate_total_bytes(spark: SparkSession, uris: Sequence[str]) -> int:
@@ -297,12 +285,8 @@ def sample_lines(spark: SparkSession, uris: Sequence[str], fraction: float, char
     ]
     if not lines:
         return None
-    dummy_location = [
-        F.lit(0).cast("bigint").alias(name) for name in (FILE_SPLIT_OFFSET_COLUMN, ROW_INDEX_COLUMN)
-    ]
-    return create_dataframe_from_lines(spark, lines).select(
-        "value", F.lit("").alias(FILE_URI_COLUMN), *dummy_location
-    )
+    dummy_location = [F.lit(0).cast("bigint").alias(name) for name in (FILE_SPLIT_OFFSET_COLUMN, ROW_INDEX_COLUMN)]
+    return create_dataframe_from_lines(spark, lines).select("value", F.lit("").alias(FILE_URI_COLUMN), *dummy_location)
 
 
 def _read_byte_ranges(spark: SparkSession, ranges: Sequence[tuple[str, int]], length: int) -> list[bytes]:

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import pyarrow as pa
 from pyspark.sql import SparkSession
-from pyspark.sql import functions as F  # noqa: N812
+from pyspark.sql import functions as F
 
 from triplewire.broker.wire.event_reader import EventReader
 from triplewire.broker.wire.items import Item, ItemError
@@ -67,9 +67,7 @@ def read_events_table(spark: SparkSession, source: MappingSource) -> SourceTable
     binary_files = spark.read.format("binaryFile").load(to_spark_reader_paths(files))
     contents = binary_files.select(F.col("_metadata.file_path").alias("path"), "content")
     events = map_in_arrow(contents, _parse_event_files_to_batches, _SPARK_SCHEMA)
-    row = F.struct(
-        *EVENT_COLUMNS, strip_json_end_marker(parse_json_with_end_marker(F.col("body"))).alias("json")
-    )
+    row = F.struct(*EVENT_COLUMNS, strip_json_end_marker(parse_json_with_end_marker(F.col("body"))).alias("json"))
     rows = events.select(
         row.alias(PARSED_ROW_COLUMN),
         FILE_URI_COLUMN,
@@ -99,7 +97,10 @@ def _parse_event_files_to_batches(batches: Iterator[pa.RecordBatch]) -> Iterator
 
 
 def _parse_events(content: memoryview) -> Iterator[dict[str, Any]]:
-    """Yield one row for each event of a file. An invalid event gives a faulty row, and a framing error ends the file."""
+    """Yield one row for each event of a file.
+
+    An invalid event gives a faulty row, and a framing error ends the file.
+    """
     errors: dict[int, ItemError] = {}
 
     def record_error(error: ItemError) -> None:
@@ -110,9 +111,7 @@ def _parse_events(content: memoryview) -> Iterator[dict[str, Any]]:
     for start in (*range(0, len(content), _PARSE_CHUNK_BYTES), None):
         try:
             events = (
-                reader.finish()
-                if start is None
-                else reader.feed(bytes(content[start : start + _PARSE_CHUNK_BYTES]))
+                reader.finish() if start is None else reader.feed(bytes(content[start : start + _PARSE_CHUNK_BYTES]))
             )
         except ItemError as error:
             yield from _merge_events_and_errors([], errors, number)

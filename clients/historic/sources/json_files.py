@@ -10,8 +10,8 @@ from dataclasses import replace
 from typing import Final
 
 from pyspark.sql import Column, DataFrame, SparkSession
-from pyspark.sql import functions as F  # noqa: N812
-from pyspark.sql import types as T  # noqa: N812
+from pyspark.sql import functions as F
+from pyspark.sql import types as T
 
 from triplewire.clients.historic.plan import MappingSource, RowRejectionReason
 from triplewire.clients.historic.references import parse_json_path
@@ -118,9 +118,9 @@ def read_json_table(spark: SparkSession, source: MappingSource) -> SourceTable:
     # An unparsable document gives one faulty row.
     single_null_row = F.array(F.lit(None).cast("variant"))
     exploded = frame.select(
-        F.posexplode(
-            F.when(F.col(PARSE_ERROR_COLUMN).isNotNull(), single_null_row).otherwise(F.col("_values"))
-        ).alias("_place", PARSED_ROW_COLUMN),
+        F.posexplode(F.when(F.col(PARSE_ERROR_COLUMN).isNotNull(), single_null_row).otherwise(F.col("_values"))).alias(
+            "_place", PARSED_ROW_COLUMN
+        ),
         PARSE_ERROR_COLUMN,
         "_start",
         FILE_URI_COLUMN,
@@ -165,26 +165,18 @@ def _select_rows_by_json_path(text: Column, path: tuple[str | int | None, ...]) 
         is_invalid = value.isNull()
     else:
         elements, parsed_as_array = _parse_json_at_path(text, prefix, T.ArrayType(T.VariantType()))
-        members, parsed_as_object = _parse_json_at_path(
-            text, prefix, T.MapType(T.StringType(), T.VariantType())
-        )
+        members, parsed_as_object = _parse_json_at_path(text, prefix, T.MapType(T.StringType(), T.VariantType()))
         # A scalar at the path gives no rows, but does not make the document invalid.
         values = F.coalesce(elements, F.map_values(members), F.array().cast("array<variant>"))
         is_invalid = ~(parsed_as_array | parsed_as_object)
         path = path[len(prefix) + 1 :]
         prefix = ()
     for next_step in path[len(prefix) :]:
-        values = (
-            expand_json_children(values)
-            if next_step is None
-            else apply_json_path_step_to_each(values, next_step)
-        )
+        values = expand_json_children(values) if next_step is None else apply_json_path_step_to_each(values, next_step)
     return F.filter(values, lambda value: value.isNotNull()), is_invalid
 
 
-def _parse_json_at_path(
-    text: Column, path: tuple[str | int, ...], type_: T.DataType
-) -> tuple[Column, Column]:
+def _parse_json_at_path(text: Column, path: tuple[str | int, ...], type_: T.DataType) -> tuple[Column, Column]:
     """Return the value at `path` (null if it is not of `type_`), and whether the whole document was parsed.
 
     The document is wrapped in an object before an end marker. The marker is found only if the document is complete.

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Final
 
 from pyspark.sql import DataFrame, SparkSession
-from pyspark.sql import functions as F  # noqa: N812
+from pyspark.sql import functions as F
 
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.journal.source import JOURNAL_SPARK_FORMAT_NAME, register_spark_data_sources
@@ -86,7 +86,9 @@ def read_spark_source_table(spark: SparkSession, source: MappingSource) -> Sourc
 
 
 def wrap_dataframe(frame: DataFrame, source: MappingSource) -> SourceTable:
-    """Return a table of the rows of a DataFrame. The source's name stands for their file, and they have no line numbers.
+    """Return a table of the rows of a DataFrame.
+
+    The source's name stands for their file, and they have no line numbers.
 
     Raises:
         SourceError: The DataFrame is a stream.
@@ -124,9 +126,7 @@ def read_journal_table(spark: SparkSession, source: MappingSource) -> SourceTabl
     rows = frame.withColumns(
         {RAW_TEXT_COLUMN: F.to_json(PARSED_ROW_COLUMN), PARSE_ERROR_COLUMN: F.lit(None).cast("string")}
     )
-    return SourceTable(
-        source, rows, frame.select(FILE_URI_COLUMN, FILE_SPLIT_OFFSET_COLUMN, ROW_INDEX_COLUMN)
-    )
+    return SourceTable(source, rows, frame.select(FILE_URI_COLUMN, FILE_SPLIT_OFFSET_COLUMN, ROW_INDEX_COLUMN))
 
 
 READERS_BY_FORMAT: Final[dict[str, Callable[[SparkSession, MappingSource], SourceTable]]] = {

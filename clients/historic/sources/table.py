@@ -7,8 +7,8 @@ from dataclasses import dataclass, field, replace
 from typing import Final
 
 from pyspark.sql import Column, DataFrame
-from pyspark.sql import functions as F  # noqa: N812
-from pyspark.sql import types as T  # noqa: N812
+from pyspark.sql import functions as F
+from pyspark.sql import types as T
 
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.plan import FILE_NAME_FIELD, MappingSource, SourceFieldReference
@@ -64,7 +64,10 @@ class SourceTable:
     _resolved_fields: dict[SourceFieldReference, tuple[Column, T.DataType]] = field(default_factory=dict)
 
     def build_row_filter(self) -> Column:
-        """Return whether the source's `keep` and `drop` accept a row. An unparsable row passes, so that it is rejected."""
+        """Return whether the source's `keep` and `drop` accept a row.
+
+        An unparsable row passes, so that it is rejected.
+        """
         is_accepted = F.lit(True)
         # A filter can name a value that `nulls` also lists.
         verbatim = replace(self, mapping_source=replace(self.mapping_source, nulls=()), _resolved_fields={})
@@ -81,11 +84,12 @@ class SourceTable:
         return replace(self, dataframe=self.dataframe.where(self.build_row_filter()))
 
     def sample(self, fraction: float) -> SourceTable:
-        """Return a table with about `fraction` of the rows, chosen before they are parsed. It uses `read_sample` if possible."""
+        """Return a table with about `fraction` of the rows, chosen before they are parsed.
+
+        It uses `read_sample` if possible.
+        """
         frame = self.read_sample(fraction) if self.read_sample is not None else None
-        return replace(
-            self, dataframe=self.dataframe.sample(fraction=fraction, seed=7) if frame is None else frame
-        )
+        return replace(self, dataframe=self.dataframe.sample(fraction=fraction, seed=7) if frame is None else frame)
 
     def limit(self, rows: int) -> SourceTable:
         """Return a table with only the first `rows` rows."""
@@ -143,9 +147,7 @@ class SourceTable:
         available = ", ".join(names[:_MAX_COLUMNS_IN_ERROR_MESSAGE]) + (
             ", ..." if len(names) > _MAX_COLUMNS_IN_ERROR_MESSAGE else ""
         )
-        return SourceError(
-            f"{self.mapping_source.name}: there is no column {reference.name!r}; there are {available}"
-        )
+        return SourceError(f"{self.mapping_source.name}: there is no column {reference.name!r}; there are {available}")
 
 
 def _null_if_missing_value_marker(value: Column, type_: T.DataType, markers: Sequence[str]) -> Column:
@@ -225,7 +227,10 @@ def apply_json_path_step_to_each(values: Column, step: str | int) -> Column:
 
 
 def _format_json_path_member(name: str) -> str:
-    """Format a member name as a step of a Spark JSON path. These paths have no escapes, so the other kind of quote is used."""
+    """Format a member name as a step of a Spark JSON path.
+
+    These paths have no escapes, so the other kind of quote is used.
+    """
     if name.isidentifier() and name.isascii():
         return f".{name}"
     if '"' in name and "'" in name:

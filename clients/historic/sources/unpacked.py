@@ -47,7 +47,10 @@ def unpack_sources(mapping: MappingPlan) -> Iterator[MappingPlan]:
 
 
 def _needs_unpacking(path: Path) -> bool:
-    """Return whether a file is packed in a way that Spark cannot read. Spark itself handles the lowercase suffix .gz."""
+    """Return whether a file is packed in a way that Spark cannot read.
+
+    Spark itself handles the lowercase suffix .gz.
+    """
     return path.suffix.lower() in _COMPRESSED_FILE_SUFFIXES and path.suffix != ".gz" and path.is_file()
 
 
@@ -66,11 +69,7 @@ def _unpack_source(source: MappingSource, path: Path, folder: Path) -> MappingSo
                 return replace(csv_source, format="csv", path=str(folder))
             for number, member in enumerate(archive.infolist()):
                 name = Path(member.filename).name
-                if (
-                    not member.is_dir()
-                    and not name.startswith((".", "_"))
-                    and "__MACOSX" not in member.filename
-                ):
+                if not member.is_dir() and not name.startswith((".", "_")) and "__MACOSX" not in member.filename:
                     # The folder structure is flattened, so two members may have the same name.
                     target = folder / (name if not (folder / name).exists() else f"{number}-{name}")
                     with archive.open(member) as packed, target.open("wb") as out:
@@ -93,7 +92,7 @@ def _iter_sheet_rows(path: Path) -> Iterator[list[str]]:
     Raises:
         SourceError: The file has no readable sheet.
     """
-    from openpyxl import load_workbook  # noqa: PLC0415 - slow to import
+    from openpyxl import load_workbook
 
     try:
         # openpyxl warns about styles and extensions that it would lose when saving.

@@ -35,7 +35,10 @@ def describe_spark_failure(error: Exception) -> str:
     if 'No FileSystem for scheme "s3"' in cause:
         return "Spark's scheme for S3 is s3a://"
     if "DATA_SOURCE_NOT_FOUND" in cause:
-        return f"the format is not one of {', '.join(BUILT_IN_FORMATS)}, and Spark does not know it: add its jar {_ADD_JAR}"
+        return (
+            f"the format is not one of {', '.join(BUILT_IN_FORMATS)}, and Spark does not know it: "
+            f"add its jar {_ADD_JAR}"
+        )
     if re.search("ClassNotFoundException|NoClassDefFoundError|No suitable driver|No FileSystem for", cause):
         return f"{cause}: add the missing jar {_ADD_JAR}"
     return cause
@@ -70,15 +73,9 @@ def check_master(master: str) -> None:
             f"{master} is a Spark Connect server: use map_to_quads from Python, or name the cluster's master"
         )
     if not _MASTER_REGEX.fullmatch(master):
-        raise HistoryError(
-            f"{master!r} is not a Spark master: write local[*], spark://HOST:7077, yarn or k8s://URL"
-        )
-    if master.startswith("spark://") and not any(
-        map(_is_listening, master.removeprefix("spark://").split(","))
-    ):
-        raise HistoryError(
-            f"no Spark master answers at {master}: check the host and the port, which is usually 7077"
-        )
+        raise HistoryError(f"{master!r} is not a Spark master: write local[*], spark://HOST:7077, yarn or k8s://URL")
+    if master.startswith("spark://") and not any(map(_is_listening, master.removeprefix("spark://").split(","))):
+        raise HistoryError(f"no Spark master answers at {master}: check the host and the port, which is usually 7077")
 
 
 def _is_listening(address: str) -> bool:

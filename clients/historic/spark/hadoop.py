@@ -29,9 +29,7 @@ class HadoopFolder:
     def uri(self) -> str:
         """The fully qualified URI of the folder, which is the prefix of the file URIs that Spark reports."""
         return str(
-            self._hadoop_path.makeQualified(
-                self._file_system.getUri(), self._file_system.getWorkingDirectory()
-            ).toUri()
+            self._hadoop_path.makeQualified(self._file_system.getUri(), self._file_system.getWorkingDirectory()).toUri()
         )
 
     def exists(self, name: str) -> bool:
@@ -45,8 +43,7 @@ class HadoopFolder:
             return []
         with self._translate_java_errors("read"):
             names = [
-                str(status.getPath().getName())
-                for status in self._file_system.listStatus(self._child_path(folder))
+                str(status.getPath().getName()) for status in self._file_system.listStatus(self._child_path(folder))
             ]
         return sorted(name for name in names if name.startswith(prefix))
 
@@ -56,7 +53,7 @@ class HadoopFolder:
             self._file_system.delete(self._child_path(name), True)
 
     def write(self, name: str, data: bytes) -> None:
-        """Create or replace a file through a rename, so that it is never partially written if the file system allows that."""
+        """Create or replace a file through a rename, which is atomic if the file system allows that."""
         with self._translate_java_errors("written"):
             temporary_path = self._child_path(f".{name}.unfinished")
             with closing(self._file_system.create(temporary_path, True)) as stream:

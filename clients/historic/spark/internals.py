@@ -1,7 +1,8 @@
 """The only module that uses private attributes of PySpark and Py4J.
 
-PySpark has no public access to Hadoop's file systems, to Java's classes, or to the state of its JVM. A new release of PySpark may
-remove any attribute that is used here, so `pyproject.toml` limits the version, and `test_internals.py` checks each attribute.
+PySpark has no public access to Hadoop's file systems, to Java's classes, or to the state of its JVM. A new release of
+PySpark may remove any attribute that is used here, so `pyproject.toml` limits the version, and `test_internals.py`
+checks each attribute.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Starts the Spark session with the settings that this package needs: UTC, ANSI mode, and quiet logs and loopback if local."""
+"""The Spark session, with the settings that this package needs: UTC, ANSI mode, and locally quiet logs and loopback."""
 
 from __future__ import annotations
 
@@ -66,7 +66,8 @@ _THROUGHPUT_GC_JVM_OPTION: Final = "-XX:+UseParallelGC"
 # so does Java's optimizing compiler.
 _MAX_INTERPRETED_BYTES: Final = 512 << 10
 _MAX_QUICK_COMPILER_BYTES: Final = 32 << 20
-# Without the optimizing compiler, Java shrinks its code cache to 48 MB. Spark overflows that, and is compiled again and again.
+# Without the optimizing compiler, Java shrinks its code cache to 48 MB. Spark overflows that, and is compiled again and
+# again.
 _QUICK_COMPILER_JVM_OPTIONS: Final = "-XX:TieredStopAtLevel=1 -XX:ReservedCodeCacheSize=240m"
 # Below this size, starting and planning are a large part of the job.
 _MAX_SMALL_JOB_BYTES: Final = 128 << 20
@@ -131,9 +132,7 @@ def spark_session(
     builder = SparkSession.builder.appName(name)
     if master:
         builder = builder.master(master)
-    for key, value in build_session_settings(
-        master, settings, is_short=is_short, input_bytes=input_bytes
-    ).items():
+    for key, value in build_session_settings(master, settings, is_short=is_short, input_bytes=input_bytes).items():
         builder = builder.config(key, value)
     with warnings.catch_warnings(), ThreadPoolExecutor(1) as executor:
         # This PySpark module is imported on the first use of NumPy and warns about pandas 3, which is not used
@@ -172,9 +171,7 @@ def build_session_settings(
         compiler_options = [_JIT_HUGE_METHODS_JVM_OPTION, *([_SMALL_JOB_JVM_OPTIONS] if is_small else [])]
         if is_short or input_bytes < _MAX_QUICK_COMPILER_BYTES:
             compiler_options.append(_QUICK_COMPILER_JVM_OPTIONS)
-        default_options = " ".join(
-            (_UTF_8_JVM_OPTION, *compiler_options, *collector, *_quiet_startup_jvm_options())
-        )
+        default_options = " ".join((_UTF_8_JVM_OPTION, *compiler_options, *collector, *_quiet_startup_jvm_options()))
         merged[_DRIVER_JAVA_OPTIONS_KEY] = f"{default_options} {user_options}".strip()
     merged[_EXECUTOR_JAVA_OPTIONS_KEY] = (
         f"{_JIT_HUGE_METHODS_JVM_OPTION} {merged.get(_EXECUTOR_JAVA_OPTIONS_KEY, '')}".strip()

@@ -55,9 +55,7 @@ class _ChainBatchCache:
         if not len(self) or entries[-1].batch.last_event_number < batch.first_event_number:
             entries.append(entry)
             return True
-        index = bisect_left(
-            entries, batch.first_event_number, lo=self.start_index, key=_get_last_event_number
-        )
+        index = bisect_left(entries, batch.first_event_number, lo=self.start_index, key=_get_last_event_number)
         if entries[index].batch.first_event_number <= batch.last_event_number:
             return False
         entries.insert(index, entry)
@@ -200,9 +198,8 @@ class BatchCache:
             entry = self._entries.popleft()
             if entry.is_removed:
                 self._removed_entry_count -= 1
-            elif (
-                entry.batch.chain_id not in self._locally_published_chain_ids
-                or not self._is_newest_batch_of_chain(entry)
+            elif entry.batch.chain_id not in self._locally_published_chain_ids or not self._is_newest_batch_of_chain(
+                entry
             ):
                 return entry
             else:

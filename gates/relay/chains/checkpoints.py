@@ -176,19 +176,14 @@ class PublisherChainCheckpoints:
         connected_at = self.last_had_neighbors_at if self.last_had_neighbors_at is not None else 0.0
         magic = _NEW_STREAM_FILE_MAGIC if self.is_stream_new else _FILE_MAGIC
         parts = [
-            _FILE_HEADER_STRUCT.pack(
-                magic, self._last_event_number, connected_at, len(self._positions_by_chain_id)
-            )
+            _FILE_HEADER_STRUCT.pack(magic, self._last_event_number, connected_at, len(self._positions_by_chain_id))
         ]
         parts += [
-            _CHAIN_POSITION_STRUCT.pack(chain, *position)
-            for chain, position in self._positions_by_chain_id.items()
+            _CHAIN_POSITION_STRUCT.pack(chain, *position) for chain, position in self._positions_by_chain_id.items()
         ]
         data = b"".join(parts)
         try:
-            write_atomically(
-                self._path, data + _CHECKSUM_STRUCT.pack(self._compute_checksum(data)), sync=False
-            )
+            write_atomically(self._path, data + _CHECKSUM_STRUCT.pack(self._compute_checksum(data)), sync=False)
         except OSError as error:
             if not self._last_write_failed:
                 _log.warning("cannot write the stream's checkpoints: %s (%s)", error.strerror, self._path)
@@ -199,9 +194,7 @@ class PublisherChainCheckpoints:
     def _load(self, data: bytes, last: int) -> bool:
         """Load the checkpoints from `data`. Return False if it is damaged or newer than the stream's last event."""
         body, checksum = data[: -_CHECKSUM_STRUCT.size], data[-_CHECKSUM_STRUCT.size :]
-        if len(body) < _FILE_HEADER_STRUCT.size or checksum != _CHECKSUM_STRUCT.pack(
-            self._compute_checksum(body)
-        ):
+        if len(body) < _FILE_HEADER_STRUCT.size or checksum != _CHECKSUM_STRUCT.pack(self._compute_checksum(body)):
             return False
         magic, number, connected_at, chain_count = _FILE_HEADER_STRUCT.unpack_from(body)
         if (
@@ -213,9 +206,7 @@ class PublisherChainCheckpoints:
         if number > last:
             return False
         self.is_stream_new = magic == _NEW_STREAM_FILE_MAGIC
-        for chain, next_number, active_at in _CHAIN_POSITION_STRUCT.iter_unpack(
-            body[_FILE_HEADER_STRUCT.size :]
-        ):
+        for chain, next_number, active_at in _CHAIN_POSITION_STRUCT.iter_unpack(body[_FILE_HEADER_STRUCT.size :]):
             self._positions_by_chain_id[chain] = next_number, active_at
         return True
 
@@ -268,9 +259,7 @@ class MissedEventRecovery:
             return
         claimed = self._announced_numbers_by_chain_id.get(chain)
         if claimed is None:
-            claimed = self._announced_numbers_by_chain_id[chain] = _AnnouncedNewestEventNumbers(
-                newest, newest
-            )
+            claimed = self._announced_numbers_by_chain_id[chain] = _AnnouncedNewestEventNumbers(newest, newest)
         claimed.highest_event_number, claimed.lowest_event_number = (
             max(claimed.highest_event_number, newest),
             min(claimed.lowest_event_number, newest),
@@ -299,9 +288,7 @@ class MissedEventRecovery:
         if elapsed_s < NEIGHBOR_ANNOUNCEMENT_WAIT_S:
             return [], []
         missed_ranges = [
-            missed_range
-            for missed_range in self._find_missed_ranges()
-            if missed_range.chain_id in known_chains
+            missed_range for missed_range in self._find_missed_ranges() if missed_range.chain_id in known_chains
         ]
         if elapsed_s < NEIGHBOR_ANNOUNCEMENT_WAIT_S + max_gap_wait_s:
             shuffle(missed_ranges)  # Only a few publishing nodes are asked at a time.
@@ -324,9 +311,7 @@ class MissedEventRecovery:
             LostEventsMarker(*missed_range, is_loss_certain=False)
             for missed_range in missed_ranges[:_MAX_GAP_MARKERS_PER_CATCH_UP]
         ]
-        if len(missed_ranges) > _MAX_GAP_MARKERS_PER_CATCH_UP or self._may_have_missed_expired_chains(
-            known_chains
-        ):
+        if len(missed_ranges) > _MAX_GAP_MARKERS_PER_CATCH_UP or self._may_have_missed_expired_chains(known_chains):
             since = max(1, int(self._disconnected_since or 1))
             until = max(since, int(self._checkpoints.wall_clock()))
             markers.append(LostEventsMarker(b"", since, until, is_loss_certain=False))

@@ -29,7 +29,7 @@ _CLOSE_TIMEOUT_S: Final = 2.0  # for deliveries that are still queued at shutdow
 class EventDeliveryQueue:
     """A bounded queue that passes event batches and reports of lost events to the local stream, in order."""
 
-    def __init__(  # noqa: PLR0913, PLR0917 - one argument for each collaborator
+    def __init__(  # noqa: PLR0917 - one argument for each collaborator
         self,
         sink: EventSink,
         max_size: int,

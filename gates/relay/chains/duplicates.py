@@ -110,7 +110,7 @@ class DuplicateEventFilter:
         return not self.find_unseen_ranges(chain, first, last)
 
     def find_unseen_ranges(self, chain: bytes, first: int, last: int) -> list[EventNumberRange]:
-        """Return the sorted ranges of a publisher's unseen events from `first` to `last`, without recording anything."""
+        """Return the sorted ranges of a publisher's unseen events from `first` to `last`, without recording them."""
         seen = self._seen_numbers_by_chain_id.get(chain)
         if seen is not None:
             return [(first, last)] if not seen.has_seen_batch else seen.find_unseen_ranges(first, last)
@@ -122,9 +122,7 @@ class DuplicateEventFilter:
         seen = self._seen_numbers_by_chain_id.get(chain)
         if seen is None:
             newest = self._highest_number_by_evicted_chain.pop(chain, None)
-            seen = _SeenEventNumbers(
-                first - 1 if newest is None else newest, now, has_seen_batch=newest is not None
-            )
+            seen = _SeenEventNumbers(first - 1 if newest is None else newest, now, has_seen_batch=newest is not None)
             self._add_chain(chain, seen, now)
         else:
             seen.last_used_at = now
@@ -171,8 +169,6 @@ class DuplicateEventFilter:
     def _evict_unseen_ranges(self) -> None:
         worst_chain = max(self._seen_numbers_by_chain_id.values(), key=lambda seen: len(seen.unseen_ranges))
         # Evict several gaps at a time, because finding the chain takes a scan of all chains.
-        evicted_count = max(
-            len(worst_chain.unseen_ranges) // 8, self._unseen_range_count - self._max_unseen_ranges
-        )
+        evicted_count = max(len(worst_chain.unseen_ranges) // 8, self._unseen_range_count - self._max_unseen_ranges)
         del worst_chain.unseen_ranges[:evicted_count]
         self._unseen_range_count -= evicted_count

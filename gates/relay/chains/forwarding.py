@@ -69,7 +69,7 @@ class StreamForwarder:
     It also requests missing events. Times are those of the event loop.
     """
 
-    def __init__(  # noqa: PLR0913, PLR0917 - one argument for each collaborator
+    def __init__(  # noqa: PLR0917 - one argument for each collaborator
         self,
         sink: EventSink,
         config: RelayConfig,
@@ -175,9 +175,7 @@ class StreamForwarder:
         self._neighbors[link.peer_id] = _NeighborState(link)
         # Send the certificates of these chains unasked, because their batches would arrive before a request was
         # answered.
-        local_chains = [
-            chain for chain in self._publisher_chains_by_id.values() if chain.is_published_locally
-        ]
+        local_chains = [chain for chain in self._publisher_chains_by_id.values() if chain.is_published_locally]
         starting_chains = [
             chain
             for chain in self._publisher_chains_by_id.values()
@@ -271,9 +269,7 @@ class StreamForwarder:
                 chain.is_known_before_first_event, chain.first_expected_event_number = True, 1
                 self._broadcast_new_certificate(chain_id, now)
         else:
-            if len(
-                self._publisher_chains_by_id
-            ) >= self._config.chains and not self._evict_idle_publisher_chains(now):
+            if len(self._publisher_chains_by_id) >= self._config.chains and not self._evict_idle_publisher_chains(now):
                 return False
             # A long-standing member of the stream joined before any cached event was published, so it needs them
             # all.
@@ -342,18 +338,14 @@ class StreamForwarder:
 
     def _get_checkpoint_event_number(self, chain_id: bytes) -> int | None:
         """Return the number of the last event stored from a publisher, or None if there is no checkpoint."""
-        return (
-            self._checkpoints.get_last_stored_event_number(chain_id)
-            if self._checkpoints is not None
-            else None
-        )
+        return self._checkpoints.get_last_stored_event_number(chain_id) if self._checkpoints is not None else None
 
     def _start_after_event_number(self, chain_id: bytes, after: int, now: float) -> None:
         self._duplicate_filter.start_after_event_number(chain_id, after, now)
         self._event_sequencer.start_after_event_number(chain_id, after, now)
 
     def is_certificate_expiring(self, chain_id: bytes) -> bool:
-        """Return whether a publisher's certificate has expired or soon will, so that its renewal may have been missed."""
+        """Return whether a publisher's certificate has expired or soon will, so that a renewal may have been missed."""
         return time.time() > self._publisher_chains_by_id[chain_id].certificate.expires_at - MAX_CLOCK_SKEW_S
 
     def handle_certificate_request(self, chain_id: bytes, link: PeerLink) -> None:
@@ -375,9 +367,7 @@ class StreamForwarder:
                 they forward.
         """
         counters = self._counters
-        if self._duplicate_filter.is_duplicate(
-            batch.chain_id, batch.first_event_number, batch.last_event_number
-        ):
+        if self._duplicate_filter.is_duplicate(batch.chain_id, batch.first_event_number, batch.last_event_number):
             counters.duplicates += 1
             counters.duplicate_items += batch.event_count
             return True
@@ -404,8 +394,7 @@ class StreamForwarder:
             for neighbor in self._neighbors.values():
                 if neighbor.link is not link and (
                     chain_id not in neighbor.announced_ranges_by_chain_id
-                    or neighbor.announced_ranges_by_chain_id[chain_id].newest_event_number
-                    < batch.last_event_number
+                    or neighbor.announced_ranges_by_chain_id[chain_id].newest_event_number < batch.last_event_number
                 ):
                     neighbor.link.send_batch(batch.wire_bytes)
         self._cache_and_order_batch(batch)
@@ -415,17 +404,13 @@ class StreamForwarder:
         numbers = batch.chain_id, batch.first_event_number, batch.last_event_number
         if not self._duplicate_filter.is_duplicate(*numbers):
             return True
-        return self._event_sequencer.has_missing_events(*numbers) and not self._batch_cache.find_batches(
-            *numbers
-        )
+        return self._event_sequencer.has_missing_events(*numbers) and not self._batch_cache.find_batches(*numbers)
 
     def publish_local_batch(self, batch: SignedBatch) -> None:
         """Cache a batch that this node publishes, and send it to all neighbors, but not to the local stream."""
         now = self._loop.time()
         chain = self._publisher_chains_by_id[batch.chain_id]
-        self._duplicate_filter.mark_seen(
-            batch.chain_id, batch.first_event_number, batch.last_event_number, now
-        )
+        self._duplicate_filter.mark_seen(batch.chain_id, batch.first_event_number, batch.last_event_number, now)
         self._batch_cache.add(batch, now, is_local=True)
         chain.last_active_at = now
         if not chain.newest_event_number and self._checkpoints is not None:
@@ -439,10 +424,7 @@ class StreamForwarder:
     def _verify_batch_signature(self, batch: SignedBatch) -> bool:
         chain = self._publisher_chains_by_id[batch.chain_id]
         certificate = chain.certificate
-        if (
-            time.time() > certificate.expires_at + MAX_CLOCK_SKEW_S
-            and self._is_tracker_renewing_certificates()
-        ):
+        if time.time() > certificate.expires_at + MAX_CLOCK_SKEW_S and self._is_tracker_renewing_certificates():
             self._counters.uncertified += 1
             return False
         if verify_batch(batch, certificate.public_key):
@@ -454,9 +436,7 @@ class StreamForwarder:
         """Deliver a publisher's events from this batch on, unless a neighbor has named the first event already."""
         if batch.chain_id in self._informed_peers_by_new_chain_id:
             now = self._loop.time()
-            self._publisher_chains_by_id[
-                batch.chain_id
-            ].first_expected_event_number = batch.first_event_number
+            self._publisher_chains_by_id[batch.chain_id].first_expected_event_number = batch.first_event_number
             self._start_after_event_number(batch.chain_id, batch.first_event_number - 1, now)
             self._broadcast_new_certificate(batch.chain_id, now)
 
@@ -506,9 +486,7 @@ class StreamForwarder:
             self._event_sequencer.mark_events_known_to_exist(chain_id, first, newest, now)
             for peer, neighbor in self._neighbors.items():
                 if chain_id in neighbor.announced_ranges_by_chain_id:
-                    self._record_peer_event_range(
-                        chain_id, neighbor.announced_ranges_by_chain_id[chain_id], peer, now
-                    )
+                    self._record_peer_event_range(chain_id, neighbor.announced_ranges_by_chain_id[chain_id], peer, now)
         self._request_or_give_up_due_gaps()
 
     def handle_cached_ranges(self, message: CachedEventRangesMessage, link: PeerLink) -> None:
@@ -543,9 +521,7 @@ class StreamForwarder:
                 self._missed_event_recovery.record_announced_newest_event(chain_id, newest)
         self._request_or_give_up_due_gaps()
 
-    def _record_peer_event_range(
-        self, chain_id: bytes, head: AnnouncedEventRange, peer: str, now: float
-    ) -> None:
+    def _record_peer_event_range(self, chain_id: bytes, head: AnnouncedEventRange, peer: str, now: float) -> None:
         self._event_sequencer.record_peer_event_range(
             chain_id,
             head.oldest_event_number,
@@ -625,13 +601,11 @@ class StreamForwarder:
             self._counters.wants += 1
             if len(neighbor.requested_event_ranges) >= _MAX_RESEND_REQUESTS_PER_NEIGHBOR:
                 del neighbor.requested_event_ranges[next(iter(neighbor.requested_event_ranges))]
-            neighbor.requested_event_ranges[
-                request.chain_id, request.first_event_number, request.last_event_number
-            ] = None
+            neighbor.requested_event_ranges[request.chain_id, request.first_event_number, request.last_event_number] = (
+                None
+            )
             neighbor.link.send_control_message(
-                encode_message(
-                    ResendRequest(request.chain_id, request.first_event_number, request.last_event_number)
-                )
+                encode_message(ResendRequest(request.chain_id, request.first_event_number, request.last_event_number))
             )
         neighbors_failed = (
             request.are_events_known_to_exist
@@ -639,9 +613,7 @@ class StreamForwarder:
             else request.failed_attempt_count >= _ATTEMPTS_BEFORE_ASKING_PUBLISHER
         )
         if neighbors_failed and request.chain_id in self._publisher_chains_by_id:
-            self._request_resend_from_publisher(
-                self._publisher_chains_by_id[request.chain_id].certificate, request
-            )
+            self._request_resend_from_publisher(self._publisher_chains_by_id[request.chain_id].certificate, request)
         elif not peers and request.peers_with_events:
             self._event_sequencer.postpone_announced_event_request(request.chain_id, now)
 
@@ -677,9 +649,7 @@ class StreamForwarder:
                 frozenset(),
                 are_events_known_to_exist=False,
             )
-            self._request_resend_from_publisher(
-                self._publisher_chains_by_id[neighbor.chain_id].certificate, request
-            )
+            self._request_resend_from_publisher(self._publisher_chains_by_id[neighbor.chain_id].certificate, request)
         self._delivery_queue.put(markers)
 
     def _evict_idle_publisher_chains(self, now: float) -> int:
@@ -709,11 +679,7 @@ class StreamForwarder:
         self._on_publisher_chain_removed(chain_id)
 
     def _get_newest_received_number(self, chain: bytes) -> int:
-        return (
-            self._publisher_chains_by_id[chain].newest_event_number
-            if chain in self._publisher_chains_by_id
-            else 0
-        )
+        return self._publisher_chains_by_id[chain].newest_event_number if chain in self._publisher_chains_by_id else 0
 
     def _get_publisher_client_id(self, chain: bytes) -> str:
         certified = self._publisher_chains_by_id.get(chain)

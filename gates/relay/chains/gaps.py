@@ -34,7 +34,10 @@ _MIN_HEAP_SIZE_TO_COMPACT: Final = 1_024
 
 @dataclass(frozen=True, slots=True)
 class BatchSlice:
-    """A batch to deliver from the sequence number `first_event_number` on. Any earlier events in it were already delivered."""
+    """A batch to deliver from the sequence number `first_event_number` on.
+
+    Any earlier events in it were already delivered.
+    """
 
     batch: SignedBatch
     first_event_number: int
@@ -49,7 +52,8 @@ class LostEventsMarker:
     """A report that a publisher's events `first_event_number` to `last_event_number` could not be recovered.
 
     If the marker is not certain, the events were only claimed, and are still delivered if they arrive. A
-    marker with an empty chain ID covers everything that was published between the Unix times `first_event_number` and `last_event_number`.
+    marker with an empty chain ID covers everything that was published between the Unix times `first_event_number` and
+    `last_event_number`.
     """
 
     chain_id: bytes
@@ -75,8 +79,9 @@ class EventSink(Protocol):
 class PublisherChainState:
     """The ordering state of one publishing relay's events: which are delivered, buffered or missing.
 
-    All events before `next_number_to_deliver` have been delivered. Each event from there to `newest_event_number` is either in
-    `buffered_batches` or in one of the `missing_event_ranges`. These fields are meaningful only after the first batch has arrived.
+    All events before `next_number_to_deliver` have been delivered. Each event from there to `newest_event_number` is
+    either in `buffered_batches` or in one of the `missing_event_ranges`. These fields are meaningful only after the
+    first batch has arrived.
 
     Attributes:
         start_after_event_number: Sequence number after which the chain was set to start.
@@ -107,9 +112,7 @@ class PublisherChainState:
         if self.next_number_when_stream_left is not None:
             return max(oldest, self.next_number_when_stream_left)
         self.backfill_start_number = (
-            backfill_start
-            if self.backfill_start_number is None
-            else min(self.backfill_start_number, backfill_start)
+            backfill_start if self.backfill_start_number is None else min(self.backfill_start_number, backfill_start)
         )
         return max(oldest, self.backfill_start_number)
 
@@ -157,9 +160,7 @@ class PublisherChainState:
     def get_announced_unreceived_range(self) -> tuple[int, int] | None:
         """Return the range of event numbers that neighbors have announced beyond the newest received event, or None."""
         longer_claims = [
-            claim
-            for claim in self.announced_ranges_by_peer.values()
-            if claim[0] <= claim[1] > self.newest_event_number
+            claim for claim in self.announced_ranges_by_peer.values() if claim[0] <= claim[1] > self.newest_event_number
         ]
         if not longer_claims:
             return None
@@ -170,10 +171,7 @@ class PublisherChainState:
         """Return, in order, the ranges of missing events that overlap the event numbers `first` to `last`."""
         index = bisect_left(self.missing_event_ranges, first, key=_get_last_event_number)
         matching_gaps = []
-        while (
-            index < len(self.missing_event_ranges)
-            and self.missing_event_ranges[index].first_event_number <= last
-        ):
+        while index < len(self.missing_event_ranges) and self.missing_event_ranges[index].first_event_number <= last:
             matching_gaps.append(self.missing_event_ranges[index])
             index += 1
         return matching_gaps
@@ -200,7 +198,10 @@ class PublisherChainState:
         return bool(matching_gaps), None
 
     def split_gap_at_event_number(self, number: int) -> EventGap | None:
-        """Split the range of missing events just before `number`. Return the second half, or None if nothing was split."""
+        """Split the range of missing events just before `number`.
+
+        Return the second half, or None if nothing was split.
+        """
         matching_gaps = self.find_overlapping_gaps(number, number)
         if not matching_gaps or matching_gaps[0].first_event_number == number:
             return None
@@ -260,7 +261,8 @@ class MissingEventsRequest:
         failed_attempt_count: Number of earlier requests that were not answered in time.
         peers_with_events: Peers that claim to have some of the events.
         peers_without_events: Peers that replied during this attempt that they have none.
-        are_events_known_to_exist: Whether a signed batch proves that the events exist. If not, only holders should be asked.
+        are_events_known_to_exist: Whether a signed batch proves that the events exist. If not, only holders should be
+            asked.
     """
 
     chain_id: bytes
@@ -297,9 +299,7 @@ class EventGap:
 
     def build_resend_request(self, max_events: int) -> MissingEventsRequest:
         """Build a request for the gap's first `max_events` events, and record them as requested."""
-        self.last_requested_event_number = min(
-            self.last_event_number, self.first_event_number + max_events - 1
-        )
+        self.last_requested_event_number = min(self.last_event_number, self.first_event_number + max_events - 1)
         holders = (
             self.chain_state.find_peers_with_events(self.first_event_number, self.last_requested_event_number)
             - self.peers_without_events
@@ -343,7 +343,7 @@ class ResendRequestSchedule:
 
     @property
     def first_request_delay_s(self) -> float:
-        """Time to wait before requesting missing events that no neighbor has announced, as they may still be in flight."""
+        """Time to wait before requesting missing events that no neighbor has announced, which may be in flight."""
         return (
             _WAIT_MULTIPLE_OF_P99_DELAY
             * min(max(self.delivery_delay_p99_ms, _MIN_P99_DELAY_MS), _MAX_P99_DELAY_MS)
@@ -353,9 +353,7 @@ class ResendRequestSchedule:
     @property
     def max_wait_before_giving_up_s(self) -> float:
         """Maximum time from noticing a gap to giving it up, if none of its events arrive."""
-        total_wait_s = sum(
-            self._compute_retry_delay(attempts) for attempts in range(1, self.max_attempts + 1)
-        )
+        total_wait_s = sum(self._compute_retry_delay(attempts) for attempts in range(1, self.max_attempts + 1))
         return self.first_request_delay_s + (1 + _RETRY_JITTER_FRACTION) * total_wait_s
 
     def pick_immediate_request_time(self, now: float) -> float:
@@ -367,7 +365,7 @@ class ResendRequestSchedule:
         return now + self._compute_retry_delay(attempts) * self._rng.uniform(1, 1 + _RETRY_JITTER_FRACTION)
 
     def schedule_gap(self, gap: EventGap) -> None:
-        """Schedule the resend request for a range of missing events that is new, or whose due time has moved earlier."""
+        """Schedule the resend request for a missing range that is new, or whose due time has moved earlier."""
         heapq.heappush(self._gaps_by_due_time, (gap.next_attempt_at, next(self._heap_tiebreaker), gap))
         if len(self._gaps_by_due_time) > self._heap_compaction_threshold:
             self._remove_resolved_gaps()
@@ -389,9 +387,7 @@ class ResendRequestSchedule:
             if not gap.has_events_to_request:
                 heapq.heappop(self._gaps_by_due_time)
             elif gap.next_attempt_at > due:
-                heapq.heapreplace(
-                    self._gaps_by_due_time, (gap.next_attempt_at, next(self._heap_tiebreaker), gap)
-                )
+                heapq.heapreplace(self._gaps_by_due_time, (gap.next_attempt_at, next(self._heap_tiebreaker), gap))
             else:
                 return due
         return None

@@ -53,13 +53,15 @@ class VerifiedPublisherChain:
     """One publishing relay's sequence of events: its verified certificate, and how far this node has received it.
 
     Attributes:
-        is_known_before_first_event: The certificate arrived before the chain's first event, so all of its events are expected.
+        is_known_before_first_event: The certificate arrived before the chain's first event, so all of its events are
+            expected.
         needs_all_cached_events: The chain may have started unnoticed while this node was a member, so all cached
             events are wanted.
         last_active_at: When a batch or a renewed certificate last arrived.
         newest_event_number: Sequence number of the newest received event.
         is_published_locally: This node publishes the chain.
-        first_expected_event_number: First event that this node expects, according to its neighbors; None if none has said.
+        first_expected_event_number: First event that this node expects, according to its neighbors; None if none has
+            said.
     """
 
     certificate: PublisherChainCertificate
@@ -150,8 +152,7 @@ class CachedRangeAnnouncer:
             next_number = newest + 1
             oldest, _ = self._batch_cache.get_event_number_range(chain_id) or (next_number, 0)
             backfill_start = (
-                self._batch_cache.get_first_recent_event_number(chain_id, now - self._backfill_window_s)
-                or next_number
+                self._batch_cache.get_first_recent_event_number(chain_id, now - self._backfill_window_s) or next_number
             )
             uses_position = (
                 include_awaited
@@ -162,9 +163,7 @@ class CachedRangeAnnouncer:
             if position is not None:
                 oldest = min(oldest, position)
                 # Events that a persistent stream missed during its own downtime are not backfill for other nodes.
-                backfill_start = min(
-                    backfill_start, max(position, chain.first_expected_event_number or backfill_start)
-                )
+                backfill_start = min(backfill_start, max(position, chain.first_expected_event_number or backfill_start))
             cached_ranges[chain_id] = oldest, newest
             if backfill_start > oldest:
                 backfill_starts[chain_id] = backfill_start
@@ -238,9 +237,7 @@ class ResendRequestResponder:
             link.send_control_message(encode_message(EventsUnavailableReply(request.chain_id, *hole)))
         return bool(holes)
 
-    def send_certificate(
-        self, chain: VerifiedPublisherChain, link: PeerLink, heads: Iterable[bytes] = ()
-    ) -> None:
+    def send_certificate(self, chain: VerifiedPublisherChain, link: PeerLink, heads: Iterable[bytes] = ()) -> None:
         """Send a peer a publisher's certificate, followed by the announcements of cached events in `heads`.
 
         Nothing is sent if the certificate has expired or the peer is over its rate limit.

@@ -53,9 +53,7 @@ class LocalPublisherChain:
         raw_public_key = self._private_key.public_key().public_bytes_raw()
         self.public_key = encode_base64url(raw_public_key)
         self.chain_id = derive_chain_id(stream, node, raw_public_key)
-        self.key_possession_proof = encode_base64url(
-            create_key_possession_proof(stream, node, self._private_key)
-        )
+        self.key_possession_proof = encode_base64url(create_key_possession_proof(stream, node, self._private_key))
         self.certificate_token = ""
         self.certificate_expires_at = 0.0
         self._config = config

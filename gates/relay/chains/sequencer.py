@@ -1,4 +1,4 @@
-"""Ordering of a stream's batches: each chain's events are delivered once and in order, and gaps are recovered or reported.
+"""Ordering of batches: each chain's events are delivered once and in order, and gaps are recovered or reported.
 
 A gap becomes visible when a later batch arrives, or when a neighbor's HEADS message *claims* more than has
 arrived. If a neighbor claims the missing events, they are requested at once. Otherwise they are probably still in
@@ -61,8 +61,8 @@ class EventSequencer:
     too many. An evicted chain's gaps become markers, and its position is remembered for a limited number of evicted
     chains. If too much is buffered, the chain with the largest buffer gives up its oldest gap early.
 
-    `delivery_delay_p99_ms` is the 99th percentile of the delay from a publisher to this node; it is clamped to between 50
-    and 3,000. Times are seconds on a monotonic clock.
+    `delivery_delay_p99_ms` is the 99th percentile of the delay from a publisher to this node; it is clamped to between
+    50 and 3,000. Times are seconds on a monotonic clock.
     """
 
     def __init__(
@@ -125,7 +125,7 @@ class EventSequencer:
             state.set_start_after_event_number(after)
             self._update_announced_unreceived_range(state, now)
 
-    def record_peer_event_range(  # noqa: PLR0913, PLR0917 - the fields of a claim, its sender and the time
+    def record_peer_event_range(  # noqa: PLR0917 - the fields of a claim, its sender and the time
         self, chain: bytes, oldest: int, newest: int, peer: str, now: float, backfill_start: int = 1
     ) -> None:
         """Record that a neighbor says it has a publisher's events from `oldest` to `newest`, possibly with holes.
@@ -150,9 +150,7 @@ class EventSequencer:
             self._split_gap_at_event_number(state, oldest, now)
             for gap in state.find_overlapping_gaps(oldest, newest):
                 if gap.has_events_to_request and not gap.last_requested_event_number:
-                    self._move_resend_request_earlier(
-                        gap, self._resend_schedule.pick_immediate_request_time(now)
-                    )
+                    self._move_resend_request_earlier(gap, self._resend_schedule.pick_immediate_request_time(now))
         self._update_announced_unreceived_range(state, now)
 
     def record_peer_lacks_events(self, chain: bytes, first: int, last: int, peer: str, now: float) -> None:
@@ -248,9 +246,7 @@ class EventSequencer:
         if not state.has_started_delivery:
             self._start_chain_delivery(state, first)
         if last > state.newest_event_number:
-            state.missing_event_ranges.append(
-                self._create_gap(state, state.newest_event_number + 1, last, now)
-            )
+            state.missing_event_ranges.append(self._create_gap(state, state.newest_event_number + 1, last, now))
             state.newest_event_number = last
             self.gap_count += 1
             self._update_announced_unreceived_range(state, now)
@@ -265,15 +261,13 @@ class EventSequencer:
         self._retry_or_give_up_due_gaps(now)
         gaps, self._gaps_to_request = self._gaps_to_request, {}
         requests = [
-            gap.build_resend_request(self._limits.max_events_per_request)
-            for gap in gaps
-            if gap.has_events_to_request
+            gap.build_resend_request(self._limits.max_events_per_request) for gap in gaps if gap.has_events_to_request
         ]
         self.resend_request_count += len(requests)
         return requests
 
     def next_deadline(self) -> float | None:
-        """Return when `pop_due_resend_requests` or `pop_ready_deliveries` next has work, or None if nothing is missing."""
+        """Return when `pop_due_resend_requests` or `pop_ready_deliveries` next has work, or None without gaps."""
         if self._ready_deliveries or self._gaps_to_request:
             return self._last_call_at
         return self._resend_schedule.next_deadline()
@@ -342,9 +336,7 @@ class EventSequencer:
             self.buffered_bytes += len(batch.wire_bytes)
             self._enforce_buffer_limits()
 
-    def _advance_newest_event_number(
-        self, chain: PublisherChainState, batch: SignedBatch, now: float
-    ) -> bool:
+    def _advance_newest_event_number(self, chain: PublisherChainState, batch: SignedBatch, now: float) -> bool:
         """Raise a publisher's newest event number to the end of `batch`, and return whether the number rose.
 
         Events that the batch skips are recorded as gaps.
@@ -357,9 +349,7 @@ class EventSequencer:
             return True
         # Split the gap where each neighbor's claim starts. Requests for the part before that will fail, but the
         # rest can be recovered.
-        split_points = {
-            oldest for oldest, _ in chain.announced_ranges_by_peer.values() if first < oldest <= last
-        }
+        split_points = {oldest for oldest, _ in chain.announced_ranges_by_peer.values() if first < oldest <= last}
         for gap_first, gap_end in pairwise((first, *sorted(split_points), last + 1)):
             chain.missing_event_ranges.append(self._create_gap(chain, gap_first, gap_end - 1, now))
             self.gap_count += 1
@@ -384,9 +374,7 @@ class EventSequencer:
         return gap
 
     def _fill_gaps_from_batch(self, chain: PublisherChainState, batch: SignedBatch, now: float) -> bool:
-        has_new_events, remainder = chain.mark_events_received(
-            batch.first_event_number, batch.last_event_number
-        )
+        has_new_events, remainder = chain.mark_events_received(batch.first_event_number, batch.last_event_number)
         if remainder is not None:
             self._resend_schedule.schedule_gap(remainder)
         if has_new_events:
@@ -462,9 +450,7 @@ class EventSequencer:
                 if tail.first_event_number > previous_first:
                     self._reschedule_partly_filled_gap(tail, now)
             elif tail.first_event_number != previous_first:
-                self._move_resend_request_earlier(
-                    tail, self._resend_schedule.pick_immediate_request_time(now)
-                )
+                self._move_resend_request_earlier(tail, self._resend_schedule.pick_immediate_request_time(now))
 
     def _retry_or_give_up_due_gaps(self, now: float) -> None:
         self._last_call_at = now

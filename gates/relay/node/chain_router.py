@@ -98,9 +98,7 @@ class ControlMessageRouter:
         shares_stream = self._shares_any_stream_with(link)
         for chain, head in message.ranges_by_chain_id.items():
             membership = self._stream_memberships_by_chain_id.get(chain)
-            if shares_stream and (
-                membership is None or membership.event_forwarder.is_certificate_expiring(chain)
-            ):
+            if shares_stream and (membership is None or membership.event_forwarder.is_certificate_expiring(chain)):
                 self._certificate_fetcher.queue_certificate_request(
                     chain,
                     link,
@@ -194,9 +192,7 @@ class CertificateFetcher:
     def __len__(self) -> int:
         return len(self._missing_certificates)
 
-    def queue_certificate_request(
-        self, chain: bytes, link: PeerLink, head: AnnouncedEventRange | None = None
-    ) -> None:
+    def queue_certificate_request(self, chain: bytes, link: PeerLink, head: AnnouncedEventRange | None = None) -> None:
         """Queue a request to `link` for a publisher's missing certificate. A later `send_requests` sends it."""
         missing = self._missing_certificates.get(chain)
         if missing is not None and link in missing.announced_ranges_by_link:
@@ -210,9 +206,7 @@ class CertificateFetcher:
         if len(requests) < quota and (
             missing is None or len(missing.announced_ranges_by_link) < _MAX_LINKS_PER_MISSING_CERTIFICATE
         ):
-            self._missing_certificates.setdefault(chain, _MissingCertificate()).announced_ranges_by_link[
-                link
-            ] = head
+            self._missing_certificates.setdefault(chain, _MissingCertificate()).announced_ranges_by_link[link] = head
             requests.attempts_by_queued_chain_id[chain] = 0
 
     def request_certificate_for_batch(self, chain: bytes, link: PeerLink, now: float) -> None:
@@ -226,9 +220,7 @@ class CertificateFetcher:
             self.queue_certificate_request(chain, link)
             self.send_requests(now)
 
-    def mark_certificate_received(
-        self, chain: bytes, now: float
-    ) -> dict[PeerLink, AnnouncedEventRange | None]:
+    def mark_certificate_received(self, chain: bytes, now: float) -> dict[PeerLink, AnnouncedEventRange | None]:
         """Stop fetching a certificate that has arrived, and return the event range that each link announced."""
         missing = self._missing_certificates.pop(chain, None)
         if missing is None:
@@ -242,7 +234,10 @@ class CertificateFetcher:
         return missing.announced_ranges_by_link
 
     def send_requests(self, now: float) -> None:
-        """Send queued certificate requests to each link that has none outstanding. A link that timed out is asked last."""
+        """Send queued certificate requests to each link that has none outstanding.
+
+        A link that timed out is asked last.
+        """
         for link, requests in tuple(self._requests_by_link.items()):
             if (
                 requests.attempts_by_requested_chain_id

@@ -101,8 +101,8 @@ class OutgoingLinkConnection(LinkConnection, ClientConnection):
 class IncomingLinkConnection(LinkConnection, ServerConnection):
     """A connection to the node's link port, which becomes a link once the peer has shown a ticket.
 
-    `unauthenticated_connections` holds the port's connections that have not been admitted yet, oldest first. If there are
-    more than `max_unauthenticated_connections`, the oldest is aborted.
+    `unauthenticated_connections` holds the port's connections that have not been admitted yet, oldest first. If there
+    are more than `max_unauthenticated_connections`, the oldest is aborted.
     """
 
     unauthenticated_connections: dict[IncomingLinkConnection, None]
@@ -124,7 +124,10 @@ class IncomingLinkConnection(LinkConnection, ServerConnection):
 
 
 class RelayLink:
-    """A link to the node `peer`, with a bounded send queue. `on_frame` gets each message, and may raise ProtocolError."""
+    """A link to the node `peer`, with a bounded send queue.
+
+    `on_frame` gets each message, and may raise ProtocolError.
+    """
 
     def __init__(
         self,

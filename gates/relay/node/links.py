@@ -81,7 +81,7 @@ class LinkHandler(Protocol):
 class LinkManager:
     """Accepts, dials and tracks the links of one node. Its port also serves `pages`, such as `/health`."""
 
-    def __init__(  # noqa: PLR0913 - one argument for each collaborator
+    def __init__(
         self,
         node: str,
         config: RelayConfig,
@@ -93,7 +93,10 @@ class LinkManager:
         pages: HttpGetHandlersByPath | None = None,
         create_link: Callable[..., RelayLink] = RelayLink,
     ) -> None:
-        """Prepare the links of `node`. `server_tls` secures the listening port, and `client_tls` verifies dialed peers."""
+        """Prepare the links of `node`.
+
+        `server_tls` secures the listening port, and `client_tls` verifies dialed peers.
+        """
         self._node_id = node
         self._config = config
         self._link_handler = handler
@@ -199,9 +202,7 @@ class LinkManager:
         peer = request.headers.get(NODE_ID_HEADER, "")
         scheme, _, ticket = request.headers.get("Authorization", "").partition(" ")
         if scheme.lower() != "bearer" or not ticket or not peer:
-            raise Unauthorized(
-                f"a link needs a tracker's ticket (Authorization: Bearer) and {NODE_ID_HEADER}"
-            )
+            raise Unauthorized(f"a link needs a tracker's ticket (Authorization: Bearer) and {NODE_ID_HEADER}")
         await self._link_handler.authorize_incoming_link(peer, ticket.strip())
         return None
 
@@ -275,9 +276,7 @@ class LinkManager:
         assert isinstance(connection, OutgoingLinkConnection)
         return connection
 
-    async def _serve_link(
-        self, peer: str, connection: OutgoingLinkConnection | IncomingLinkConnection
-    ) -> None:
+    async def _serve_link(self, peer: str, connection: OutgoingLinkConnection | IncomingLinkConnection) -> None:
         link = self._create_link(peer, connection, self._config, self._counters, self._link_handler.on_frame)
         existing = self._links_by_peer.get(peer)
         # If both nodes dialed at the same time, both keep the link that the node with the smaller ID dialed.

@@ -96,9 +96,7 @@ class StreamMembership:
 
     @property
     def _is_connected_now(self) -> bool:
-        is_only_node = (
-            bool(self._tracker_epoch) and not self.assigned_neighbors and self._stream_node_count <= 1
-        )
+        is_only_node = bool(self._tracker_epoch) and not self.assigned_neighbors and self._stream_node_count <= 1
         return not self.join_refusal_reason and (is_only_node or len(self.event_forwarder) > 0)
 
     @property
@@ -128,7 +126,7 @@ class StreamMembership:
                     await asyncio.sleep(_REPLICATION_POLL_INTERVAL_S)
 
     def build_status_report(self) -> NodeStreamStatus:
-        """Build this stream's report for the tracker: neighbors with round-trip times, consumers, and publishing key."""
+        """Build the report for the tracker: neighbors with round-trip times, consumers, and publishing key."""
         rtt_by_peer: dict[str, float | None] = dict.fromkeys(self.unreachable_neighbors)
         rtt_by_peer |= {peer: link.rtt_ms for peer, link in self.event_forwarder.neighbor_links.items()}
         return NodeStreamStatus(
@@ -138,9 +136,7 @@ class StreamMembership:
             consumers=self.consumer_count,
             publishes=self.local_publisher_chain is not None,
             key=self.local_publisher_chain.public_key if self.local_publisher_chain is not None else "",
-            proof=self.local_publisher_chain.key_possession_proof
-            if self.local_publisher_chain is not None
-            else "",
+            proof=self.local_publisher_chain.key_possession_proof if self.local_publisher_chain is not None else "",
         )
 
     def apply_stream_instructions(self, epoch: str, instructions: StreamInstructions) -> bool:
@@ -174,9 +170,7 @@ class StreamMembership:
             self._join_sent_at_by_peer[link.peer_id] = now
             self._joins_sent_by_peer[link.peer_id] = link
             link.send_control_message(
-                encode_message(
-                    JoinStreamMessage(self.stream_name, self.assigned_neighbors[link.peer_id].ticket)
-                )
+                encode_message(JoinStreamMessage(self.stream_name, self.assigned_neighbors[link.peer_id].ticket))
             )
         self._add_neighbor_if_both_joined(link)
 
@@ -198,7 +192,7 @@ class StreamMembership:
             self.reconcile_neighbors()
 
     def reconcile_neighbors(self) -> None:
-        """Send delayed offers to share the stream, report unreachable neighbors, and leave peers that are not assigned."""
+        """Send delayed offers to share the stream, report unreachable neighbors, and leave unassigned peers."""
         now = self._loop.time()
         for peer in [
             peer

@@ -154,9 +154,7 @@ class RelayNode:
 
     # The Replicator interface, called by streams.
 
-    def add_stream(
-        self, stream: str, sink: EventSink, checkpoints: PublisherChainCheckpoints | None = None
-    ) -> None:
+    def add_stream(self, stream: str, sink: EventSink, checkpoints: PublisherChainCheckpoints | None = None) -> None:
         """Register a local stream, and offer it to the tracker. The node joins it once it is used."""
         if self._is_closed or stream in self._memberships_by_stream:
             return
@@ -176,7 +174,7 @@ class RelayNode:
         self._tracker_sessions.schedule_status_report()
 
     async def remove_stream(self, stream: str) -> None:
-        """Wait briefly for a neighbor to get the events that only this node has, then leave and unregister the stream."""
+        """Wait briefly for a neighbor to get events that only this node has, then leave and unregister the stream."""
         if stream in self._memberships_by_stream:
             await self._memberships_by_stream[stream].wait_until_events_replicated()
         membership = self._memberships_by_stream.pop(stream, None)
@@ -357,7 +355,8 @@ class RelayNode:
         if local_chain is None:
             return
         if not local_chain.certificate_token and not membership.publish_refusal_reason:
-            membership.publish_permission_decided_event.clear()  # The stream was refused before, so the decision is open again.
+            # The stream was refused before, so the decision is open again.
+            membership.publish_permission_decided_event.clear()
         if instructions.certificate and instructions.certificate == local_chain.certificate_token:
             membership.publish_refusal_reason = ""
             membership.publish_permission_decided_event.set()
@@ -367,15 +366,10 @@ class RelayNode:
                     instructions.certificate, time.time()
                 )
             except Unauthorized as error:
-                log.warning(
-                    "%s: the tracker issued an invalid certificate: %s", membership.stream_name, error
-                )
+                log.warning("%s: the tracker issued an invalid certificate: %s", membership.stream_name, error)
                 return
-            if (
-                certificate.chain_id == local_chain.chain_id
-                and membership.event_forwarder.add_publisher_certificate(
-                    certificate, instructions.certificate
-                )
+            if certificate.chain_id == local_chain.chain_id and membership.event_forwarder.add_publisher_certificate(
+                certificate, instructions.certificate
             ):
                 self._stream_memberships_by_chain_id[local_chain.chain_id] = membership
                 local_chain.certificate_token = instructions.certificate
@@ -405,9 +399,7 @@ class RelayNode:
             return None
         if peer < self.node_id or peer in self._publisher_resend_requester:
             return self._publisher_resend_requester.get_publisher_url_and_ticket(peer)
-        memberships = (
-            membership for membership in self._memberships_by_stream.values() if membership.is_joined
-        )
+        memberships = (membership for membership in self._memberships_by_stream.values() if membership.is_joined)
         return next(
             (
                 membership.assigned_neighbors[peer]
@@ -453,9 +445,7 @@ class RelayNode:
                 if membership is None:
                     counters.uncertified += 1
                     self._control_message_router.handle_batch_without_certificate(message.chain_id, link)
-                elif membership.is_joined and not membership.event_forwarder.handle_received_batch(
-                    message, link
-                ):
+                elif membership.is_joined and not membership.event_forwarder.handle_received_batch(message, link):
                     self._control_message_router.handle_batch_without_certificate(message.chain_id, link)
             elif isinstance(message, ResentBatch):
                 counters.data_in += 1
@@ -510,9 +500,7 @@ class RelayNode:
             else:
                 self._control_message_router.handle_certificate(message, link)
         except Unauthorized as error:
-            log.info(
-                "refused a token from %s: %s", link.peer_id, error.description, extra=FAILED_REQUEST_LOG_EXTRA
-            )
+            log.info("refused a token from %s: %s", link.peer_id, error.description, extra=FAILED_REQUEST_LOG_EXTRA)
             if isinstance(message, JoinStreamMessage):
                 self.counters.links_refused += 1
                 link.send_control_message(encode_message(LeaveStreamMessage(message.stream)))
@@ -581,10 +569,7 @@ class RelayNode:
             return
         self._is_closed = True
         for membership in self._memberships_by_stream.values():
-            if (
-                membership.local_publisher_chain is not None
-                and membership.local_publisher_chain.certificate_token
-            ):
+            if membership.local_publisher_chain is not None and membership.local_publisher_chain.certificate_token:
                 membership.local_publisher_chain.flush()
         for task in self._tasks:
             task.cancel()

@@ -62,9 +62,7 @@ class PublisherResendRequester:
         if peer in self._publishers_being_contacted:
             self._publishers_being_contacted[peer][1].set()
 
-    def request_missing_events(
-        self, certificate: PublisherChainCertificate, gap_request: MissingEventsRequest
-    ) -> None:
+    def request_missing_events(self, certificate: PublisherChainCertificate, gap_request: MissingEventsRequest) -> None:
         """Ask the relay that published some missing events to resend them, unless it is being asked already.
 
         The publishing relay replies like a neighbor.
@@ -77,9 +75,7 @@ class PublisherResendRequester:
             or len(self._request_tasks) >= _MAX_CONCURRENT_PUBLISHER_REQUESTS
         ):
             return
-        message = ResendRequest(
-            gap_request.chain_id, gap_request.first_event_number, gap_request.last_event_number
-        )
+        message = ResendRequest(gap_request.chain_id, gap_request.first_event_number, gap_request.last_event_number)
         self._request_tasks[peer] = asyncio.create_task(self._run_request(certificate, message))
 
     async def _run_request(self, certificate: PublisherChainCertificate, message: ResendRequest) -> None:
@@ -89,9 +85,7 @@ class PublisherResendRequester:
                 certificate.stream_name, certificate.chain_id.hex()
             )
             if target is not None and target.node == peer:
-                await self._connect_and_send(
-                    target, JoinStreamMessage(certificate.stream_name, target.ticket), message
-                )
+                await self._connect_and_send(target, JoinStreamMessage(certificate.stream_name, target.ticket), message)
             await asyncio.sleep(_RESEND_REPLY_WAIT_S)
         except TimeoutError:
             log.info(
@@ -104,9 +98,7 @@ class PublisherResendRequester:
             self._publishers_being_contacted.pop(peer, None)
             del self._request_tasks[peer]
 
-    async def _connect_and_send(
-        self, target: NeighborContact, join: JoinStreamMessage, message: ResendRequest
-    ) -> None:
+    async def _connect_and_send(self, target: NeighborContact, join: JoinStreamMessage, message: ResendRequest) -> None:
         link_opened = asyncio.Event()
         self._publishers_being_contacted[target.node] = (target, link_opened)
         if self._link_manager.get(target.node) is None:

@@ -126,9 +126,7 @@ class TrackerClient:
             node, instance = self._registered_node_and_instance
             with suppress(httpx.HTTPError, ClientError):
                 url = f"{self.url}/nodes/{node}"
-                await self._http_client.delete(
-                    url, params={"instance": instance}, timeout=_DEREGISTER_TIMEOUT_S
-                )
+                await self._http_client.delete(url, params={"instance": instance}, timeout=_DEREGISTER_TIMEOUT_S)
 
     async def _run_status_loop(self) -> None:
         backoff = Backoff(_FIRST_RETRY_DELAY_S, _MAX_RETRY_DELAY_S, jitter=False)
@@ -180,9 +178,7 @@ class TrackerClient:
             instructions = TrackerInstructions.parse(response, self._message_limits)
             await self._handle_instructions(instructions, status)
         except (httpx.HTTPError, ClientError, ProtocolError) as error:
-            self._record_failure(
-                f"{error!r:.300}", started_at, error.status if isinstance(error, BrokerRefused) else 0
-            )
+            self._record_failure(f"{error!r:.300}", started_at, error.status if isinstance(error, BrokerRefused) else 0)
             return False
         if self.answering_since is None:
             self.answering_since = started_at
@@ -208,9 +204,7 @@ class TrackerClient:
         elif self._failing_since is None:
             self._failing_since = started_at
 
-    async def _handle_instructions(
-        self, instructions: TrackerInstructions, status: NodeStatus | None = None
-    ) -> None:
+    async def _handle_instructions(self, instructions: TrackerInstructions, status: NodeStatus | None = None) -> None:
         if instructions.epoch != self._tracker_epoch:  # A restarted tracker may have new keys.
             self._callbacks.store_tracker_public_keys(self.url, await self.fetch_public_keys())
             self._tracker_epoch = instructions.epoch
@@ -270,18 +264,14 @@ class TrackerClient:
         try:
             async with (
                 asyncio.timeout(_RESPONSE_DEADLINE_S),
-                self._http_client.stream(
-                    method, f"{self.url}{path}", timeout=_HTTP_TIMEOUT_S, **options
-                ) as response,
+                self._http_client.stream(method, f"{self.url}{path}", timeout=_HTTP_TIMEOUT_S, **options) as response,
             ):
                 async for chunk in response.aiter_bytes():
                     body += chunk
                     if len(body) > _MAX_RESPONSE_BYTES:
                         raise ProtocolError(f"a response of more than {_MAX_RESPONSE_BYTES} bytes")
         except TimeoutError as error:
-            raise httpx.ReadTimeout(
-                f"the response was not complete after {_RESPONSE_DEADLINE_S:g} s"
-            ) from error
+            raise httpx.ReadTimeout(f"the response was not complete after {_RESPONSE_DEADLINE_S:g} s") from error
         return response.status_code, bytes(body)
 
     async def _fetch(self, path: str, params: Mapping[str, str] | None = None) -> bytes:
@@ -308,9 +298,9 @@ class TrackerClient:
         Raises:
             httpx.HTTPError, ClientError, ProtocolError: The request failed.
         """
-        return parse_json_into_dataclass(
-            _StreamTrackersResponse, await self._fetch(f"/streams/{stream}")
-        ).trackers[:_MAX_TRACKERS_PER_STREAM]
+        return parse_json_into_dataclass(_StreamTrackersResponse, await self._fetch(f"/streams/{stream}")).trackers[
+            :_MAX_TRACKERS_PER_STREAM
+        ]
 
     async def fetch_publisher_url_and_ticket(self, node: str, stream: str, chain: str) -> NeighborContact:
         """Fetch the address of the node that publishes the event sequence `chain`, with a ticket for a link to it.
@@ -318,9 +308,7 @@ class TrackerClient:
         Raises:
             httpx.HTTPError, ClientError, ProtocolError: The request failed.
         """
-        return NeighborContact.parse(
-            await self._fetch(f"/nodes/{node}/origin", {"stream": stream, "chain": chain})
-        )
+        return NeighborContact.parse(await self._fetch(f"/nodes/{node}/origin", {"stream": stream, "chain": chain}))
 
 
 async def _iter_lines(response: httpx.Response) -> AsyncIterator[str]:

@@ -131,7 +131,7 @@ class TrackerSessions:
         self._epoch_history_by_url[url] = _TrackerEpochHistory()
 
     def start(self) -> None:
-        """Register the node with its first tracker, and start periodically moving streams back to preferred trackers."""
+        """Register the node with its first tracker, and periodically move streams back to preferred trackers."""
         if self._default_tracker_url:
             self._start_session(self._default_tracker_url)
             self._start_task(self._run_failback_loop())
@@ -143,13 +143,11 @@ class TrackerSessions:
         return task
 
     def join_stream(self, stream: str) -> None:
-        """Start reporting a stream to the default tracker, and look up whether the registry assigns it other trackers."""
+        """Start reporting a stream to the default tracker, and check whether the registry assigns it others."""
         if stream not in self._tracker_url_by_stream and self._default_tracker_url:
             self._tracker_url_by_stream[stream] = self._default_tracker_url
             self._start_session(self._default_tracker_url)
-            self._tracker_lookup_tasks_by_stream[stream] = self._start_task(
-                self._move_to_registry_tracker(stream)
-            )
+            self._tracker_lookup_tasks_by_stream[stream] = self._start_task(self._move_to_registry_tracker(stream))
 
     async def _move_to_registry_tracker(self, stream: str) -> None:
         """Move a stream to the first tracker that the registry names for it, if it names any.
@@ -160,10 +158,7 @@ class TrackerSessions:
         while not await self._look_up_stream_trackers(stream):  # noqa: ASYNC110 - a retry loop
             await asyncio.sleep(backoff.next_delay_s())
         preferred_url, *_ = self._get_tracker_urls_by_preference(stream)
-        if (
-            self._registry_trackers_by_stream.get(stream)
-            and self._tracker_url_by_stream[stream] != preferred_url
-        ):
+        if self._registry_trackers_by_stream.get(stream) and self._tracker_url_by_stream[stream] != preferred_url:
             self._move_stream_to_tracker(stream, preferred_url)
 
     async def _look_up_stream_trackers(self, stream: str) -> bool:
@@ -180,9 +175,7 @@ class TrackerSessions:
             )
             return False
         urls = [url.rstrip("/") for url in registry_urls]
-        new_urls = [url for url in urls if url not in self._clients_by_url][
-            : _MAX_TRACKERS - len(self._clients_by_url)
-        ]
+        new_urls = [url for url in urls if url not in self._clients_by_url][: _MAX_TRACKERS - len(self._clients_by_url)]
         for url in new_urls:
             self._add_tracker(url)
         # The keys reveal aliases of known trackers.
@@ -223,9 +216,7 @@ class TrackerSessions:
             *(url for name, url in self._report_to_old_tracker_until if name == stream),
         } - {""}
         self._report_to_old_tracker_until = {
-            overlap: until
-            for overlap, until in self._report_to_old_tracker_until.items()
-            if overlap[0] != stream
+            overlap: until for overlap, until in self._report_to_old_tracker_until.items() if overlap[0] != stream
         }
         self._registry_trackers_by_stream.pop(stream, None)
         self._registry_source_url_by_stream.pop(stream, None)
@@ -262,12 +253,8 @@ class TrackerSessions:
         """Build the status report for the tracker at `url`, or return None if another URL of that tracker is in use."""
         active_url = self._resolve_url_alias(url)
         if active_url != url:
-            self._default_tracker_url = (
-                active_url if self._default_tracker_url == url else self._default_tracker_url
-            )
-            for stream in [
-                stream for stream, current_url in self._tracker_url_by_stream.items() if current_url == url
-            ]:
+            self._default_tracker_url = active_url if self._default_tracker_url == url else self._default_tracker_url
+            for stream in [stream for stream, current_url in self._tracker_url_by_stream.items() if current_url == url]:
                 self._move_stream_to_tracker(stream, active_url)
             return None
         now = asyncio.get_running_loop().time()
@@ -309,25 +296,19 @@ class TrackerSessions:
         """Fail over to the next tracker if the one at `url` has been down for long enough."""
         client = self._clients_by_url[url]
         # Do not wait for a tracker that has never answered, because that would delay joining.
-        if not client.get_downtime_s() or (
-            client.has_ever_answered and client.get_downtime_s() < _FAILOVER_AFTER_S
-        ):
+        if not client.get_downtime_s() or (client.has_ever_answered and client.get_downtime_s() < _FAILOVER_AFTER_S):
             return
         next_url = _get_next_tracker_url(self._configured_urls, url)
         if self._default_tracker_url == url and next_url != url:
             self._default_tracker_url = next_url
             self._start_session(next_url)
-        for stream in [
-            stream for stream, current_url in self._tracker_url_by_stream.items() if current_url == url
-        ]:
+        for stream in [stream for stream, current_url in self._tracker_url_by_stream.items() if current_url == url]:
             next_url = _get_next_tracker_url(self._get_tracker_urls_by_preference(stream), url)
             if next_url != url:
                 self._move_stream_to_tracker(stream, next_url)
 
     def _move_stream_to_tracker(self, stream: str, url: str) -> None:
-        log.warning(
-            "moving stream %s from tracker %s to %s", stream, self._tracker_url_by_stream[stream], url
-        )
+        log.warning("moving stream %s from tracker %s to %s", stream, self._tracker_url_by_stream[stream], url)
         self._clients_by_url[self._tracker_url_by_stream[stream]].schedule_status_report()
         self._tracker_url_by_stream[stream] = url
         self._start_session(url)
@@ -345,16 +326,11 @@ class TrackerSessions:
         for stream in tuple(self._tracker_url_by_stream):
             if self._clients_by_url[self._default_tracker_url].answering_since is None:
                 break  # Every lookup would time out, one after the other.
-            if (
-                stream in self._tracker_lookup_tasks_by_stream
-                and self._tracker_lookup_tasks_by_stream[stream].done()
-            ):
+            if stream in self._tracker_lookup_tasks_by_stream and self._tracker_lookup_tasks_by_stream[stream].done():
                 await self._look_up_stream_trackers(stream)
         preferred_urls = {*_get_more_preferred_urls(self._configured_urls, self._default_tracker_url)}
         for stream, current_url in self._tracker_url_by_stream.items():
-            preferred_urls.update(
-                _get_more_preferred_urls(self._get_tracker_urls_by_preference(stream), current_url)
-            )
+            preferred_urls.update(_get_more_preferred_urls(self._get_tracker_urls_by_preference(stream), current_url))
         answering_urls = {url for url in preferred_urls if await self._try_fetch_public_keys(url)}
         default_url = next(
             (
@@ -379,13 +355,9 @@ class TrackerSessions:
 
     async def _try_fetch_public_keys(self, url: str) -> bool:
         try:
-            self.trusted_public_keys.add_tracker_keys(
-                await self._clients_by_url[url].fetch_public_keys(), url
-            )
+            self.trusted_public_keys.add_tracker_keys(await self._clients_by_url[url].fetch_public_keys(), url)
         except (httpx.HTTPError, ClientError, ProtocolError) as error:
-            log.info(
-                "cannot fetch the keys of tracker %s: %.200r", url, error, extra=FAILED_REQUEST_LOG_EXTRA
-            )
+            log.info("cannot fetch the keys of tracker %s: %.200r", url, error, extra=FAILED_REQUEST_LOG_EXTRA)
             return False
         return True
 
@@ -403,10 +375,7 @@ class TrackerSessions:
         """Fetch the keys of all trackers, at most once a second. Concurrent callers share one refresh."""
         if self._key_refresh_task is None:
             now = asyncio.get_running_loop().time()
-            if (
-                self._keys_refreshed_at is not None
-                and now - self._keys_refreshed_at < _MIN_KEY_REFRESH_INTERVAL_S
-            ):
+            if self._keys_refreshed_at is not None and now - self._keys_refreshed_at < _MIN_KEY_REFRESH_INTERVAL_S:
                 return
             self._keys_refreshed_at = now
             self._key_refresh_task = asyncio.create_task(self._fetch_all_public_keys())
@@ -429,9 +398,7 @@ class TrackerSessions:
         keys_failed_recently = (
             client.key_fetch_failed_at is not None and now - client.key_fetch_failed_at < _FAILBACK_INTERVAL_S
         )
-        return client.get_downtime_s() > _FAILOVER_AFTER_S or (
-            keys_failed_recently and client.answering_since is None
-        )
+        return client.get_downtime_s() > _FAILOVER_AFTER_S or (keys_failed_recently and client.answering_since is None)
 
     async def find_publishing_node(self, stream: str, chain: str) -> NeighborContact | None:
         """Ask the stream's tracker how to reach the publisher of the event sequence `chain`. Return None on failure."""
@@ -439,9 +406,7 @@ class TrackerSessions:
         if url is None:
             return None
         try:
-            return await self._clients_by_url[url].fetch_publisher_url_and_ticket(
-                self._node_id, stream, chain
-            )
+            return await self._clients_by_url[url].fetch_publisher_url_and_ticket(self._node_id, stream, chain)
         except (httpx.HTTPError, ClientError, BrokerError, ProtocolError) as error:
             log.info(
                 "tracker %s: cannot find the origin of chain %s: %.200r",
@@ -463,9 +428,7 @@ class TrackerSessions:
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
-        await asyncio.gather(
-            *(client.stop() for client in self._clients_by_url.values() if client.is_running)
-        )
+        await asyncio.gather(*(client.stop() for client in self._clients_by_url.values() if client.is_running))
         await self._http_client.aclose()
 
 

@@ -43,7 +43,10 @@ class UnverifiedMessageQueue:
         return any(queued_link is link for queued_link, _ in self._queue)
 
     def put(self, link: RelayLink, message: LinkMessage) -> None:
-        """Queue a message until the keys are refreshed. If the queue is full, abort the link; the peer resends later."""
+        """Queue a message until the keys are refreshed.
+
+        If the queue is full, abort the link; the peer resends later.
+        """
         if len(self._queue) >= _MAX_QUEUED_MESSAGES:
             log.info(
                 "too many messages await unknown tracker keys; aborting the link to %s",

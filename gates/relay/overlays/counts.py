@@ -7,7 +7,10 @@ from dataclasses import dataclass
 
 @dataclass(slots=True)
 class TrackerCounters:
-    """A tracker's counters since its start. The field names are keys of `/health`; tracker/metrics.py describes them."""
+    """A tracker's counters since its start.
+
+    The field names are keys of `/health`; tracker/metrics.py describes them.
+    """
 
     statuses: int = 0
     late: int = 0

@@ -17,8 +17,9 @@ In a large network, labels alone are nearly as good as the true delays. Network 
 few links that each node measures were tried, and did not help.
 
 A region label is only a claim. A node that names its victim's region counts as near until a link between them
-is measured, and attackers who really are in that region cannot be distinguished from other nodes. Two colluding nodes can make
-their own link look as short as they like. The degree bounds the harm, because no node gets more links than that.
+is measured, and attackers who really are in that region cannot be distinguished from other nodes. Two colluding nodes
+can make their own link look as short as they like. The degree bounds the harm, because no node gets more links than
+that.
 
 The caller reports only existing links, passes on both nodes' measurements together if it has both, and removes links
 that have ended. That bounds the memory used for links.
@@ -70,9 +71,7 @@ class _RegionPairDelaySamples:
             if used_nodes.isdisjoint(link):
                 used_nodes.update(link)
                 independent_samples.append(measured_ms)
-        return (
-            median(independent_samples) if len(independent_samples) >= MIN_LINKS_FOR_REGION_MEDIAN else None
-        )
+        return median(independent_samples) if len(independent_samples) >= MIN_LINKS_FOR_REGION_MEDIAN else None
 
 
 class NodeDelayEstimator:
@@ -120,7 +119,7 @@ class NodeDelayEstimator:
             del self._reported_rtts[a][b], self._reported_rtts[b][a]
 
     def get_measured_delay_ms(self, a: str, b: str) -> float | None:
-        """Return a link's one-way delay from the larger of its reported round trips, or None if neither end has reported."""
+        """Return a link's one-way delay from the larger of its reported round trips, or None without a report."""
         rtt_at_a, rtt_at_b = self._get_reported_rtts(a, b)
         if rtt_at_a is None and rtt_at_b is None:
             return None

@@ -54,12 +54,10 @@ class LinkSwapResult(NamedTuple):
 
 def sample_source_nodes(nodes: Sequence[str], rng: Random) -> Sequence[str]:
     """Return the nodes from which delays are computed to evaluate a link swap: all, or a sample if there are many."""
-    return (
-        nodes if len(nodes) <= 2 * SAMPLED_SOURCE_NODE_COUNT else rng.sample(nodes, SAMPLED_SOURCE_NODE_COUNT)
-    )
+    return nodes if len(nodes) <= 2 * SAMPLED_SOURCE_NODE_COUNT else rng.sample(nodes, SAMPLED_SOURCE_NODE_COUNT)
 
 
-def try_link_swaps(  # noqa: PLR0913 - the graph, its weights and the search's parameters
+def try_link_swaps(
     graph: OverlayGraph,
     get_delay_ms: GetDelay,
     sources: Sequence[str],

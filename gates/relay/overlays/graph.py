@@ -11,7 +11,8 @@ from collections.abc import Sequence
 class OverlayGraph:
     """An undirected graph in which each node has at most `max_degree` neighbors.
 
-    Callers may read `nodes`, `neighbors_by_node` (each node's neighbors) and `nodes_below_max_degree` (the nodes with a free slot).
+    Callers may read `nodes`, `neighbors_by_node` (each node's neighbors) and `nodes_below_max_degree` (the nodes with a
+    free slot).
     """
 
     def __init__(self, degree: int) -> None:
@@ -102,8 +103,7 @@ class OverlayGraph:
         component_count = len(roots)
         while (
             component_count > 1
-            and len({find_representative(search) for search, frontier in enumerate(frontiers) if frontier})
-            > 1
+            and len({find_representative(search) for search, frontier in enumerate(frontiers) if frontier}) > 1
         ):
             for search, frontier in enumerate(frontiers):
                 reached: list[str] = []

@@ -103,9 +103,7 @@ class LinkFailureDetector:
             wait_s = 0.0 if missing_link.is_peer_unreachable else self._missing_link_timeout_s
         else:
             wait_s = (
-                self._missing_link_timeout_s
-                if missing_link.is_peer_unreachable
-                else 2 * self._missing_link_timeout_s
+                self._missing_link_timeout_s if missing_link.is_peer_unreachable else 2 * self._missing_link_timeout_s
             )
         charged_nodes = (node, peer) if is_agreed else (node,)
         if now - missing_link.missing_since < wait_s or any(

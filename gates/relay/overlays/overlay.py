@@ -147,20 +147,14 @@ class StreamOverlay:
     def __post_init__(self) -> None:
         config = self.config
         self._topology = self._create_topology()
-        self._link_failure_detector = LinkFailureDetector(
-            config.unlinked_s, config.forgive_s, config.refusals
-        )
+        self._link_failure_detector = LinkFailureDetector(config.unlinked_s, config.forgive_s, config.refusals)
         # Without a limit, a node could report its links as slow until it gets the neighbors that it wants.
         max_exchanges = _MAX_LINK_SWAPS_PER_NEIGHBOR * self.neighbors_per_node
-        self._link_swap_rate_limiter = KeyedRateLimiter(
-            _LINK_SWAP_RATE_WINDOW_S / max_exchanges, max_exchanges
-        )
+        self._link_swap_rate_limiter = KeyedRateLimiter(_LINK_SWAP_RATE_WINDOW_S / max_exchanges, max_exchanges)
         self._post_swap_cooldown_limiter = KeyedRateLimiter(_RTT_WAIT_AFTER_LINK_SWAP_S, 1)
 
-    def handle_node_status(
-        self, node: str, status: NodeStreamStatus, epoch: str, now: float
-    ) -> Collection[str]:
-        """Record a node's status report, assign neighbors if it is new, and return the nodes that need new instructions.
+    def handle_node_status(self, node: str, status: NodeStreamStatus, epoch: str, now: float) -> Collection[str]:
+        """Record a node's status report, assign neighbors if it is new, and return the nodes to instruct.
 
         Links that the node reports as failed are replaced.
         """
@@ -182,7 +176,10 @@ class StreamOverlay:
         return self._replace_failed_links(node, member, now)
 
     def _record_rtt(self, node: str, peer: str, rtt_ms: float, now: float) -> None:
-        """Record both ends' round-trip times together. Otherwise the first report could briefly understate the delay."""
+        """Record both ends' round-trip times together.
+
+        Otherwise the first report could briefly understate the delay.
+        """
         peer_member = self.members_by_node_id[peer]
         peer_rtt_ms = peer_member.last_reported_status.neighbours.get(node)
         if peer_rtt_ms:
@@ -231,11 +228,7 @@ class StreamOverlay:
         for pair in unblocked_pairs:
             self._topology.allow_link(*pair)
         # In a small overlay, the unblocked nodes may still have free slots.
-        return (
-            self._assign_neighbors_from_topology(self._topology.repair_links(), now)
-            if unblocked_pairs
-            else ()
-        )
+        return self._assign_neighbors_from_topology(self._topology.repair_links(), now) if unblocked_pairs else ()
 
     def set_neighbors_per_node(self, degree: int, now: float) -> Collection[str]:
         """Change the number of neighbors per node, keeping as many existing links as possible."""
@@ -243,13 +236,9 @@ class StreamOverlay:
         self._topology = self._create_topology()
         for node, member in self.members_by_node_id.items():
             reported_peers = (
-                ()
-                if self.link_reporting_grace_period is None
-                else _get_open_links(member.last_reported_status)
+                () if self.link_reporting_grace_period is None else _get_open_links(member.last_reported_status)
             )
-            self._topology.add_node_with_reported_links(
-                node, [*sorted(member.assigned_neighbors), *reported_peers]
-            )
+            self._topology.add_node_with_reported_links(node, [*sorted(member.assigned_neighbors), *reported_peers])
         if self.link_reporting_grace_period is not None:
             return ()
         self._topology.repair_links()
@@ -260,15 +249,11 @@ class StreamOverlay:
         disturbed_at, search_backoff = self.last_non_swap_link_change_at, self.link_swap_backoff
         limiters = (self._link_swap_rate_limiter, self._post_swap_cooldown_limiter)
         excluded_nodes = [
-            node
-            for node in self.members_by_node_id
-            if any(limiter.is_exhausted(node, now) for limiter in limiters)
+            node for node in self.members_by_node_id if any(limiter.is_exhausted(node, now) for limiter in limiters)
         ]
         result = self._topology.swap_links_to_reduce_delay(self.config.hop_ms, budget, excluded_nodes)
         for node in result.nodes_with_new_neighbors:
-            removed_peers = self.members_by_node_id[node].assigned_neighbors - self._topology.get_neighbors(
-                node
-            )
+            removed_peers = self.members_by_node_id[node].assigned_neighbors - self._topology.get_neighbors(node)
             is_inflating = any(self.delay_estimator.is_overstating_rtt(node, peer) for peer in removed_peers)
             self._link_swap_rate_limiter.consume_allowance(
                 node, 1.0 if is_inflating else _SWAP_RATE_CHARGE_IF_RTTS_AGREE, now
@@ -283,11 +268,9 @@ class StreamOverlay:
         return bool(_get_open_links(self.members_by_node_id[node].last_reported_status))
 
     def is_awaiting_rtt_measurements(self, now: float) -> bool:
-        """Return whether so many nodes have just had links swapped that further swaps should await new round-trip times."""
+        """Return whether so many nodes just had links swapped that more swaps should await new round-trip times."""
         self._post_swap_cooldown_limiter.evict_idle_keys(now)
-        return _MAX_NODES_AWAITING_RTT_DIVISOR * len(self._post_swap_cooldown_limiter) >= len(
-            self.members_by_node_id
-        )
+        return _MAX_NODES_AWAITING_RTT_DIVISOR * len(self._post_swap_cooldown_limiter) >= len(self.members_by_node_id)
 
     def summarize_member_counts(self) -> dict[str, Any]:
         """Return the numbers of nodes, consumers and publishers, for `GET /streams`."""
@@ -318,18 +301,14 @@ class StreamOverlay:
         )
 
     def _start_grace_period_if_needed(self, status: NodeStreamStatus, now: float) -> None:
-        """Pause neighbor assignment if an arriving node has links to nodes that have not reported to this tracker yet."""
+        """Pause neighbor assignment if an arriving node has links to nodes that have not reported here yet."""
         if not self.members_by_node_id or has_previously_assigned_links(status):
             # Nodes without links can arrive at any time, so they do not extend the period.
             self._last_node_arrival_at = now
         awaits_neighbors = has_previously_assigned_links(status) and any(
             peer not in self.members_by_node_id for peer in _get_open_links(status)
         )
-        if (
-            self.link_reporting_grace_period is None
-            and now >= self._next_grace_period_allowed_at
-            and awaits_neighbors
-        ):
+        if self.link_reporting_grace_period is None and now >= self._next_grace_period_allowed_at and awaits_neighbors:
             self.link_reporting_grace_period = LinkReportingGracePeriod.for_tracker_failover(self.config, now)
             self._next_grace_period_allowed_at = now + _GRACE_PERIOD_SPACING_FACTOR * self.config.return_s
 
@@ -339,13 +318,11 @@ class StreamOverlay:
             node, sorted(member.assigned_neighbors), member.last_reported_status.neighbours, now
         ):
             self.tracker_counters.refused_pairs += 1
-            changed_nodes.update(
-                self._assign_neighbors_from_topology(self._topology.forbid_link(node, peer), now)
-            )
+            changed_nodes.update(self._assign_neighbors_from_topology(self._topology.forbid_link(node, peer), now))
         return changed_nodes
 
     def _assign_neighbors_from_topology(self, nodes: Iterable[str], now: float) -> Collection[str]:
-        """Assign `nodes` the neighbors that they have in the link graph, and return those that need new instructions."""
+        """Assign `nodes` their neighbors in the link graph, and return those that need new instructions."""
         changed_nodes: list[str] = []
         for node in nodes:
             member = self.members_by_node_id.get(node)
@@ -367,9 +344,7 @@ class StreamOverlay:
         """Give the instructions of `changed_nodes` new sequence numbers, because their neighbors have changed."""
         for node in changed_nodes:
             member = self.members_by_node_id[node]
-            self.topology_version = member.instruction_sequence_number = next(
-                self.instruction_number_generator
-            )
+            self.topology_version = member.instruction_sequence_number = next(self.instruction_number_generator)
             member.neighbors_assigned_at = now
         if changed_nodes:
             self.tracker_counters.changes += len(changed_nodes)
@@ -391,7 +366,7 @@ class StreamOverlay:
 
 
 def has_previously_assigned_links(status: NodeStreamStatus) -> bool:
-    """Return whether a newly seen node already has links that a tracker assigned, possibly this one before an outage."""
+    """Return whether a new node has links that a tracker assigned, possibly this one before an outage."""
     return bool(status.epoch and _get_open_links(status))
 
 

@@ -60,17 +60,13 @@ class LinkSwapScheduler:
         """Whether another round of link swaps, which lower the delay between relays, is due soon."""
         return self._has_pending_work
 
-    def pick_overlay_to_optimize(
-        self, overlays: Mapping[str, StreamOverlay], now: float
-    ) -> StreamOverlay | None:
+    def pick_overlay_to_optimize(self, overlays: Mapping[str, StreamOverlay], now: float) -> StreamOverlay | None:
         """Return the stream's relay network in which to try swapping links for faster ones now, or None."""
         if not self._config.improve_s or now < self._next_swap_round_at:
             return None
         if not self._streams_to_optimize:
             self._streams_to_optimize = [
-                stream
-                for stream, overlay in overlays.items()
-                if self._is_overlay_ready_for_swaps(overlay, now)
+                stream for stream, overlay in overlays.items() if self._is_overlay_ready_for_swaps(overlay, now)
             ]
             self._has_pending_work = bool(self._streams_to_optimize)
             if not self._streams_to_optimize:
@@ -98,20 +94,16 @@ class LinkSwapScheduler:
         )
 
     def record_swap_result(self, overlay: StreamOverlay, result: LinkSwapResult, now: float) -> None:
-        """Schedule the next round of link swaps by the cost of this one, and pause a stream after many failed attempts."""
+        """Schedule the next round of link swaps by the cost of this one, and pause a stream after many failures."""
         node_count = len(overlay.members_by_node_id)
         spent_s = (
             result.shortest_path_search_count * node_count * _PATH_SEARCH_COST_PER_NODE_S
             + result.attempt_count * _LINK_SWAP_PROPOSAL_COST_S
         )
-        self._next_swap_round_at = now + max(
-            _PAUSE_TO_SWAP_WORK_RATIO * spent_s, _MIN_LINK_SWAP_ROUND_INTERVAL_S
-        )
+        self._next_swap_round_at = now + max(_PAUSE_TO_SWAP_WORK_RATIO * spent_s, _MIN_LINK_SWAP_ROUND_INTERVAL_S)
         backoff = overlay.link_swap_backoff
         backoff.failed_attempt_count = (
-            0
-            if result.nodes_with_new_neighbors
-            else backoff.failed_attempt_count + max(result.attempt_count, 1)
+            0 if result.nodes_with_new_neighbors else backoff.failed_attempt_count + max(result.attempt_count, 1)
         )
         if backoff.failed_attempt_count >= _MAX_FAILED_LINK_SWAPS_PER_NODE * node_count:
             backoff.failed_attempt_count = 0
@@ -133,7 +125,7 @@ class StreamOverlayManager:
     They share one estimator of the network delay between relays.
     """
 
-    def __init__(  # noqa: PLR0913 - keyword-only collaborators
+    def __init__(
         self,
         config: TrackerConfig,
         key: TrackerSigningKey,
@@ -194,9 +186,7 @@ class StreamOverlayManager:
         overlay = self._overlays_by_stream.get(stream)
         return [*overlay.members_by_node_id] if overlay is not None else []
 
-    def handle_node_status(
-        self, node: str, stream: str, status: NodeStreamStatus, now: float
-    ) -> Collection[str]:
+    def handle_node_status(self, node: str, stream: str, status: NodeStreamStatus, now: float) -> Collection[str]:
         """Apply a node's status report to a stream's relay network, and return the nodes that need new instructions.
 
         The network is created with its first node.
@@ -216,15 +206,9 @@ class StreamOverlayManager:
 
     def run_periodic_work(self, now: float) -> list[str]:
         """Apply every stream's timeouts, try link swaps if due, and return the nodes that need new instructions."""
-        changed_nodes = [
-            node for overlay in self._overlays_by_stream.values() for node in overlay.apply_timeouts(now)
-        ]
-        if (
-            overlay := self._link_swap_scheduler.pick_overlay_to_optimize(self._overlays_by_stream, now)
-        ) is not None:
-            result = overlay.swap_links_to_reduce_delay(
-                self._link_swap_scheduler.compute_swap_budget(overlay), now
-            )
+        changed_nodes = [node for overlay in self._overlays_by_stream.values() for node in overlay.apply_timeouts(now)]
+        if (overlay := self._link_swap_scheduler.pick_overlay_to_optimize(self._overlays_by_stream, now)) is not None:
+            result = overlay.swap_links_to_reduce_delay(self._link_swap_scheduler.compute_swap_budget(overlay), now)
             self._link_swap_scheduler.record_swap_result(overlay, result, now)
             self._counters.improvements += bool(result.nodes_with_new_neighbors)
             changed_nodes.extend(result.nodes_with_new_neighbors)
@@ -240,7 +224,10 @@ class StreamOverlayManager:
             overlay.link_reporting_grace_period = self._get_startup_grace_period()
 
     def update_neighbors_per_node(self, now: float) -> list[str]:
-        """Apply each stream's number of neighbors per node from the registry. Return the nodes that need instructions."""
+        """Apply each stream's number of neighbors per node from the registry.
+
+        Return the nodes that need instructions.
+        """
         changed_nodes: list[str] = []
         for stream, overlay in self._overlays_by_stream.items():
             degree = self._get_neighbors_per_node(stream) or self._config.degree
@@ -275,9 +262,7 @@ class StreamOverlayManager:
             link_reporting_grace_period=self._choose_grace_period(first_status, now),
         )
 
-    def _choose_grace_period(
-        self, first_status: NodeStreamStatus, now: float
-    ) -> LinkReportingGracePeriod | None:
+    def _choose_grace_period(self, first_status: NodeStreamStatus, now: float) -> LinkReportingGracePeriod | None:
         if now < self._started_at + self._config.collect_s:
             return self._get_startup_grace_period()
         return (

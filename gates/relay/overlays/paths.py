@@ -86,7 +86,7 @@ def count_hops(get_neighbors: GetNeighbors, source: str) -> dict[str, int]:
     return hop_counts
 
 
-def compute_delay_statistics(  # noqa: PLR0913, PLR0917 - The first three describe the overlay.
+def compute_delay_statistics(  # noqa: PLR0917 - The first three describe the overlay.
     nodes: Sequence[str],
     get_neighbors: GetNeighbors,
     get_delay_ms: GetDelay,

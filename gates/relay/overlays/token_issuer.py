@@ -44,7 +44,7 @@ class StreamTokenIssuer:
     Tokens expire after `lifetime_s` seconds. `wall_clock` returns the Unix time.
     """
 
-    def __init__(  # noqa: PLR0913, PLR0917 - the key, the claims and the clock
+    def __init__(  # noqa: PLR0917 - the key, the claims and the clock
         self,
         key: TrackerSigningKey,
         stream: str,
@@ -87,9 +87,7 @@ class StreamTokenIssuer:
         """Drop the cached ticket of two nodes that are no longer neighbors."""
         self._link_tickets_by_node_pair.pop((a, b) if a < b else (b, a), None)
 
-    def get_publisher_certificate(
-        self, key: str, proof: str, publisher: str, node: str, links_at: str
-    ) -> str:
+    def get_publisher_certificate(self, key: str, proof: str, publisher: str, node: str, links_at: str) -> str:
         """Return the certificate that lets a node publish events signed with `key`, or "" if it is refused.
 
         It is refused if `proof` does not show that the node holds the private key, or if the node has too many
@@ -137,9 +135,7 @@ class StreamTokenIssuer:
         if self._rejected_key_proofs_by_node.get(node) == (key, proof):
             return False
         self._counters.proofs += 1
-        if verify_key_possession_proof(
-            self._stream_name, node, decode_base64url(key), decode_base64url(proof)
-        ):
+        if verify_key_possession_proof(self._stream_name, node, decode_base64url(key), decode_base64url(proof)):
             return True
         self._rejected_key_proofs_by_node.pop(node, None)
         while len(self._rejected_key_proofs_by_node) >= _MAX_CACHED_REJECTED_KEY_PROOFS:

@@ -118,7 +118,9 @@ class OverlayTopology:
         return self._graph.pop_nodes_with_new_neighbors()
 
     def add_node_with_reported_links(self, node: str, reported: Iterable[str]) -> None:
-        """Add a node with the links that it reports from before the tracker's restart. `repair_links` creates the links.
+        """Add a node with the links that it reports from before the tracker's restart.
+
+        `repair_links` creates the links.
 
         A link that only one end reports is kept if both nodes are present and have a free slot. Links that both ends
         report, or that already existed, take priority, so a false report cannot displace a real link.
@@ -195,9 +197,7 @@ class OverlayTopology:
     def _propose_link_swap(self, excluded_nodes: frozenset[str]) -> tuple[str, str, str, str] | None:
         """Pick links a-b and c-e that may become a-c and b-e, or return None."""
         candidates = [
-            node
-            for node in self._graph.nodes
-            if self._graph.neighbors_by_node[node] and node not in excluded_nodes
+            node for node in self._graph.nodes if self._graph.neighbors_by_node[node] and node not in excluded_nodes
         ]
         if not candidates:
             return None
@@ -215,10 +215,7 @@ class OverlayTopology:
 
     def _connect_components(self, *components: list[str]) -> None:
         """Link two graph components. If one has no node with room for a link, first remove a redundant link in it."""
-        ends = [
-            [node for node in component if node in self._graph.nodes_below_max_degree]
-            for component in components
-        ]
+        ends = [[node for node in component if node in self._graph.nodes_below_max_degree] for component in components]
         for force_removal in (False, True):
             for component, slots in zip(components, ends, strict=True):
                 if force_removal or not slots:
@@ -230,7 +227,10 @@ class OverlayTopology:
                         return
 
     def _remove_redundant_link(self, component: list[str]) -> list[str]:
-        """Remove a link whose loss keeps the component connected. Return its ends, or an empty list if there is none."""
+        """Remove a link whose loss keeps the component connected.
+
+        Return its ends, or an empty list if there is none.
+        """
         for node in self._rng.sample(component, len(component)):
             for peer in list(self._graph.neighbors_by_node[node]):
                 self._graph.remove_link(node, peer)
@@ -259,9 +259,7 @@ class OverlayTopology:
         remaining_nodes = list(self._graph.nodes_below_max_degree)
         while len(remaining_nodes) > 1:
             node = remaining_nodes.pop()
-            partner = next(
-                (peer for peer in remaining_nodes if self._splice_nodes_into_link(node, peer)), None
-            )
+            partner = next((peer for peer in remaining_nodes if self._splice_nodes_into_link(node, peer)), None)
             if partner is not None:
                 remaining_nodes.remove(partner)
 
@@ -270,9 +268,7 @@ class OverlayTopology:
 
         The pairing need not be maximal.
         """
-        free_slots = {
-            node: self._graph.count_missing_neighbors(node) for node in self._graph.nodes_below_max_degree
-        }
+        free_slots = {node: self._graph.count_missing_neighbors(node) for node in self._graph.nodes_below_max_degree}
         order = list(free_slots)
         self._rng.shuffle(order)
         # A new node may need a partner for every slot.
@@ -286,10 +282,7 @@ class OverlayTopology:
             while free_slots[node] and candidates:
                 (peer,) = self._rng.choices(
                     candidates,
-                    [
-                        self._selection_weight_for_detour(self._get_delay_ms(node, peer))
-                        for peer in candidates
-                    ],
+                    [self._selection_weight_for_detour(self._get_delay_ms(node, peer)) for peer in candidates],
                 )
                 pairs.append((node, peer))
                 candidates.remove(peer)
@@ -306,11 +299,7 @@ class OverlayTopology:
         self._graph.remove_link(p, q)
         self._graph.add_link(v, p)
         self._graph.add_link(w, q)
-        if (
-            v == w
-            or w in self._graph.neighbors_by_node[v]
-            or len(self._graph.find_connected_components([v, w])) == 1
-        ):
+        if v == w or w in self._graph.neighbors_by_node[v] or len(self._graph.find_connected_components([v, w])) == 1:
             return True
         # v and w are a blocked pair, and p-q was the only link between their components. So each takes the far end
         # instead.
@@ -335,9 +324,7 @@ class OverlayTopology:
                     break
         if not candidates:
             suitable_nodes = (p for p in graph.nodes if self._can_link(v, p))
-            candidates = [
-                (p, q) for p in suitable_nodes for q in graph.neighbors_by_node[p] if self._can_link(w, q)
-            ]
+            candidates = [(p, q) for p in suitable_nodes for q in graph.neighbors_by_node[p] if self._can_link(w, q)]
         if not candidates:
             return None
         get_delay_ms = self._get_delay_ms
@@ -348,9 +335,7 @@ class OverlayTopology:
         return self._rng.choices(candidates, weights)[0]
 
     def _selection_weight_for_detour(self, detour_ms: float) -> float:
-        return (
-            1.0 if self._picks_links_uniformly else (max(detour_ms, 0.0) + DETOUR_WEIGHT_SMOOTHING_MS) ** -2
-        )
+        return 1.0 if self._picks_links_uniformly else (max(detour_ms, 0.0) + DETOUR_WEIGHT_SMOOTHING_MS) ** -2
 
     def _can_link(self, node: str, peer: str) -> bool:
         peers = self._graph.neighbors_by_node[node]

@@ -63,9 +63,7 @@ def build_url_validator(*schemes: str, allow_empty: bool = False) -> AfterValida
 
     def validate(url: str) -> str:
         if (url or not allow_empty) and not _is_url(url, schemes):
-            raise ValueError(
-                f"expected a URL ({', '.join(schemes)}) with a host, and no user, query or fragment"
-            )
+            raise ValueError(f"expected a URL ({', '.join(schemes)}) with a host, and no user, query or fragment")
         return url.rstrip("/")
 
     return AfterValidator(validate)
@@ -90,9 +88,7 @@ NonNegativeJsonInt = Annotated[int, Field(strict=True, ge=0, le=2**53 - 1)]
 ShortIdentifierStr = Annotated[
     str, build_pattern_validator(r"[A-Za-z0-9_-]{0,64}", "at most 64 letters, digits, '_', '-'")
 ]
-NodeId = Annotated[
-    str, build_predicate_validator(is_node_id, "a node ID of 1 to 64 letters, digits, '_', '-', '.'")
-]
+NodeId = Annotated[str, build_predicate_validator(is_node_id, "a node ID of 1 to 64 letters, digits, '_', '-', '.'")]
 StreamName = Annotated[
     str, build_predicate_validator(is_stream_name, "a stream name of letters, digits, '_', '-', '.'")
 ]
@@ -130,16 +126,11 @@ def parse_json_into_dataclass(
 
 def _describe_validation_error(error: Mapping[str, Any]) -> str:
     """Describe a pydantic error as `path: what was expected, not what was received`."""
-    parts = (
-        f"[{part}]" if isinstance(part, int) else f".{_truncate_for_error_message(part)}"
-        for part in error["loc"]
-    )
+    parts = (f"[{part}]" if isinstance(part, int) else f".{_truncate_for_error_message(part)}" for part in error["loc"])
     path = "".join(parts).removesuffix(".[key]").removeprefix(".") or "the body"
     if error["type"] == "missing":
         return f"{path}: is required"
-    message = _JSON_MESSAGES_BY_PYDANTIC_ERROR.get(error["type"]) or error["msg"].removeprefix(
-        "Value error, "
-    )
+    message = _JSON_MESSAGES_BY_PYDANTIC_ERROR.get(error["type"]) or error["msg"].removeprefix("Value error, ")
     value = error["input"]
     if isinstance(value, list | dict):
         received = f"{'an array' if isinstance(value, list) else 'an object'} of length {len(value)}"

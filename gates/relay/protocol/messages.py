@@ -77,9 +77,7 @@ class LinkFrameLimits:
     @property
     def max_frame_bytes(self) -> int:
         """Maximum size of a frame, which holds either one resent batch or several combined messages."""
-        return max(
-            1 + self.batch_limits.max_batch_bytes, self.max_control_message_bytes, self.max_coalesced_bytes
-        )
+        return max(1 + self.batch_limits.max_batch_bytes, self.max_control_message_bytes, self.max_coalesced_bytes)
 
 
 DEFAULT_LINK_FRAME_LIMITS: Final = LinkFrameLimits()
@@ -118,7 +116,8 @@ class CachedEventRangesMessage:
     Attributes:
         ranges_by_chain_id: Oldest and newest sequence number by chain. If nothing is cached, the oldest is the
             newest plus 1.
-        backfill_start_numbers_by_chain: First sequence number that a newly joined node should fetch, for chains with older events.
+        backfill_start_numbers_by_chain: First sequence number that a newly joined node should fetch, for chains with
+            older events.
     """
 
     ranges_by_chain_id: Mapping[bytes, tuple[int, int]]
@@ -207,9 +206,7 @@ def encode_message(message: LinkMessage) -> bytes:
                 _CACHED_RANGES_MESSAGE_TYPE, _encode_cached_event_ranges(cached_ranges, backfill_starts)
             )
         case ResendRequest(chain, first, last):
-            return _encode_control_message(
-                _RESEND_REQUEST_MESSAGE_TYPE, _encode_event_number_range(chain, first, last)
-            )
+            return _encode_control_message(_RESEND_REQUEST_MESSAGE_TYPE, _encode_event_number_range(chain, first, last))
         case EventsUnavailableReply(chain, first, last):
             return _encode_control_message(
                 _EVENTS_UNAVAILABLE_MESSAGE_TYPE, _encode_event_number_range(chain, first, last)
@@ -233,16 +230,12 @@ def split_cached_ranges_message(heads: CachedEventRangesMessage) -> Iterator[Cac
         )
 
 
-def coalesce_messages(
-    encoded: Iterable[bytes], limits: LinkFrameLimits = DEFAULT_LINK_FRAME_LIMITS
-) -> Iterator[bytes]:
+def coalesce_messages(encoded: Iterable[bytes], limits: LinkFrameLimits = DEFAULT_LINK_FRAME_LIMITS) -> Iterator[bytes]:
     """Combine encoded messages, in order, into as few frames as the limits allow. A lone message is not copied."""
     parts: list[bytes] = []
     size = 0
     for data in encoded:
-        if parts and (
-            size + len(data) > limits.max_coalesced_bytes or len(parts) >= limits.max_messages_per_frame
-        ):
+        if parts and (size + len(data) > limits.max_coalesced_bytes or len(parts) >= limits.max_messages_per_frame):
             yield parts[0] if len(parts) == 1 else b"".join(parts)
             parts, size = [], 0
         parts.append(data)
@@ -265,9 +258,7 @@ def decode_frame(frame: bytes, limits: LinkFrameLimits = DEFAULT_LINK_FRAME_LIMI
     offset = 0
     while offset < len(frame):
         if len(messages) == limits.max_messages_per_frame:
-            raise ProtocolError(
-                f"byte {offset}: more than {limits.max_messages_per_frame} messages in a frame"
-            )
+            raise ProtocolError(f"byte {offset}: more than {limits.max_messages_per_frame} messages in a frame")
         try:
             message, offset = _read_message(frame, offset, limits)
         except ProtocolError as error:
@@ -395,9 +386,7 @@ def _encode_cached_event_ranges(
 
 
 def _encode_chain_ids(chains: tuple[bytes, ...]) -> bytes:
-    if not 0 < len(chains) <= MAX_CERTIFICATES_PER_REQUEST or any(
-        len(chain) != CHAIN_ID_BYTES for chain in chains
-    ):
+    if not 0 < len(chains) <= MAX_CERTIFICATES_PER_REQUEST or any(len(chain) != CHAIN_ID_BYTES for chain in chains):
         raise ProtocolError(
             f"need: {len(chains)} chains; expected 1 to {MAX_CERTIFICATES_PER_REQUEST}, of {CHAIN_ID_BYTES} bytes each"
         )

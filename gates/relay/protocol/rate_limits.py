@@ -46,8 +46,5 @@ class KeyedRateLimiter:
 
     def evict_idle_keys(self, now: float) -> None:
         """Remove the keys that have regained their full allowance."""
-        while (
-            self._allowance_used_until_by_key
-            and next(iter(self._allowance_used_until_by_key.values())) <= now
-        ):
+        while self._allowance_used_until_by_key and next(iter(self._allowance_used_until_by_key.values())) <= now:
             self._allowance_used_until_by_key.popitem(last=False)

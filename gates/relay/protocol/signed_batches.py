@@ -56,19 +56,12 @@ class BatchLimits:
     """Maximum number and total size of the events in one signed batch. The largest publishable event fits."""
 
     max_events: int = 10_000
-    max_events_bytes: int = (
-        PUBLISHED_EVENT_SIZE_LIMITS.max_body_bytes + CONSUMED_EVENT_SIZE_LIMITS.max_header_bytes
-    )
+    max_events_bytes: int = PUBLISHED_EVENT_SIZE_LIMITS.max_body_bytes + CONSUMED_EVENT_SIZE_LIMITS.max_header_bytes
 
     @property
     def max_batch_bytes(self) -> int:
         """Maximum size of a batch, including its header and signature."""
-        return (
-            self.max_events_bytes
-            + _CHAIN_ID_END_OFFSET
-            + 3 * len(encode_varint(MAX_VARINT))
-            + SIGNATURE_BYTES
-        )
+        return self.max_events_bytes + _CHAIN_ID_END_OFFSET + 3 * len(encode_varint(MAX_VARINT)) + SIGNATURE_BYTES
 
 
 DEFAULT_BATCH_LIMITS: Final = BatchLimits()
@@ -109,9 +102,9 @@ def derive_chain_id(stream: str, node: str, public_key: bytes) -> bytes:
     Each chain has its own key. To claim another node's chain, an attacker needs a second preimage, which
     takes 2^64 tries.
     """
-    return hashlib.sha256(
-        _join_fields_with_nul_bytes(_CHAIN_ID_HASH_PREFIX, stream, node, public_key)
-    ).digest()[:CHAIN_ID_BYTES]
+    return hashlib.sha256(_join_fields_with_nul_bytes(_CHAIN_ID_HASH_PREFIX, stream, node, public_key)).digest()[
+        :CHAIN_ID_BYTES
+    ]
 
 
 def create_key_possession_proof(stream: str, node: str, key: Ed25519PrivateKey) -> bytes:
@@ -165,14 +158,10 @@ def sign_batch(
         )
     )
     content = header + encoded_events
-    return SignedBatch(
-        chain, first, len(events), content + key.sign(_BATCH_SIGNATURE_PREFIX + content), len(header)
-    )
+    return SignedBatch(chain, first, len(events), content + key.sign(_BATCH_SIGNATURE_PREFIX + content), len(header))
 
 
-def read_batch(
-    data: bytes, offset: int, limits: BatchLimits = DEFAULT_BATCH_LIMITS
-) -> tuple[SignedBatch, int]:
+def read_batch(data: bytes, offset: int, limits: BatchLimits = DEFAULT_BATCH_LIMITS) -> tuple[SignedBatch, int]:
     """Read the batch that starts at `offset`, and return it with its end offset.
 
     If the batch fills all of `data`, the bytes are not copied.
@@ -191,9 +180,7 @@ def read_batch(
     _check_batch_header(first, count, length, limits)
     end = events_offset + length + SIGNATURE_BYTES
     if end > len(data):
-        raise ProtocolError(
-            f"truncated batch: {end - len(data)} bytes of its events and signature are missing"
-        )
+        raise ProtocolError(f"truncated batch: {end - len(data)} bytes of its events and signature are missing")
     batch_data = data if not offset and end == len(data) else data[offset:end]
     return SignedBatch(
         batch_data[len(BATCH_TYPE_BYTE) : _CHAIN_ID_END_OFFSET],
@@ -236,9 +223,7 @@ def _check_batch_header(first: int, count: int, length: int, limits: BatchLimits
         raise ProtocolError(f"count: a batch has 1 to {limits.max_events} events, not {count}")
     # The number after the last event must also fit into a varint, because HEADS messages refer to it.
     if first + count > MAX_VARINT:
-        raise ProtocolError(
-            f"count: the last event's number, {first + count - 1}, must be less than {MAX_VARINT}"
-        )
+        raise ProtocolError(f"count: the last event's number, {first + count - 1}, must be less than {MAX_VARINT}")
     if length > limits.max_events_bytes:
         raise ProtocolError(f"length: the events have {length} bytes; the limit is {limits.max_events_bytes}")
 
@@ -276,9 +261,7 @@ def read_varint(data: bytes, offset: int, field_name: str) -> tuple[int, int]:
         number |= (byte & 0x7F) << shift
         if byte <= 0x7F:
             if not byte and position > offset:
-                raise ProtocolError(
-                    f"{field_name} at byte {offset}: the number's encoding is longer than necessary"
-                )
+                raise ProtocolError(f"{field_name} at byte {offset}: the number's encoding is longer than necessary")
             return number, position + 1
         shift += 7
     if offset + _MAX_VARINT_BYTES <= len(data):

@@ -56,7 +56,7 @@ class TrackerMessageLimits:
 
 
 def _build_length_validator(get_limit: Callable[[TrackerMessageLimits], int]) -> BeforeValidator:
-    """Build a validator that checks a collection's length against the `TrackerMessageLimits`, before its entries are read."""
+    """Build a validator that checks a collection's length against `TrackerMessageLimits` before reading its entries."""
 
     def validate(value: object, info: ValidationInfo) -> object:
         assert isinstance(info.context, TrackerMessageLimits)
@@ -78,15 +78,11 @@ _RegionLabel = Annotated[
 ]
 _Base64PublicKey = Annotated[
     str,
-    build_pattern_validator(
-        r"([A-Za-z0-9_-]{43})?", "an Ed25519 public key (32 bytes in unpadded base64url) or ''"
-    ),
+    build_pattern_validator(r"([A-Za-z0-9_-]{43})?", "an Ed25519 public key (32 bytes in unpadded base64url) or ''"),
 ]
 _Base64Signature = Annotated[
     str,
-    build_pattern_validator(
-        r"([A-Za-z0-9_-]{86})?", "an Ed25519 signature (64 bytes in unpadded base64url) or ''"
-    ),
+    build_pattern_validator(r"([A-Za-z0-9_-]{86})?", "an Ed25519 signature (64 bytes in unpadded base64url) or ''"),
 ]
 
 
@@ -107,9 +103,7 @@ class NodeStreamStatus:
 
     epoch: ShortIdentifierStr = ""
     counter: NonNegativeJsonInt = 0
-    neighbours: Annotated[Mapping[NodeId, _RoundTripMs | None], _NEIGHBOR_COUNT_VALIDATOR] = field(
-        default_factory=dict
-    )
+    neighbours: Annotated[Mapping[NodeId, _RoundTripMs | None], _NEIGHBOR_COUNT_VALIDATOR] = field(default_factory=dict)
     consumers: NonNegativeJsonInt = 0
     publishes: StrictBool = False
     key: _Base64PublicKey = ""

@@ -71,9 +71,7 @@ class TrackerSigningKey:
         self.kid = compute_jwk_thumbprint(self._encoded_public_key)
 
     @classmethod
-    def load_or_create(
-        cls, directory: Path | None, now: Callable[[], float] = time.time
-    ) -> TrackerSigningKey:
+    def load_or_create(cls, directory: Path | None, now: Callable[[], float] = time.time) -> TrackerSigningKey:
         """Load the key from `directory`, creating it if necessary. Without a directory, generate a temporary key.
 
         Raises:
@@ -101,7 +99,7 @@ class TrackerSigningKey:
             {"stream": stream, "nodes": sorted((node, peer)), "epoch": epoch},
         )
 
-    def sign_publisher_certificate(  # noqa: PLR0913, PLR0917 - one argument for each claim
+    def sign_publisher_certificate(  # noqa: PLR0917 - one argument for each claim
         self, stream: str, key: bytes, publisher: str, node: str, links_at: str, expires: float
     ) -> str:
         """Sign a JWT certifying that `node` publishes in `stream` with the 32-byte Ed25519 public `key`."""
@@ -209,9 +207,7 @@ class TrustedTrackerKeys:
         # For each tracker, its current key IDs and its previous ones.
         self._key_ids_by_tracker_url: dict[str, tuple[frozenset[str], frozenset[str]]] = {}
         self._ticket_cache: _VerifiedTokenCache[LinkTicket] = _VerifiedTokenCache(cache_size)
-        self._certificate_cache: _VerifiedTokenCache[PublisherChainCertificate] = _VerifiedTokenCache(
-            cache_size
-        )
+        self._certificate_cache: _VerifiedTokenCache[PublisherChainCertificate] = _VerifiedTokenCache(cache_size)
 
     def add_tracker_keys(self, jwks: Mapping[str, Any] | bytes | str, tracker: str) -> None:
         """Store a tracker's current keys.
@@ -229,9 +225,7 @@ class TrustedTrackerKeys:
         if current_ids != new_keys.keys():
             self._key_ids_by_tracker_url[tracker] = frozenset(new_keys), current_ids
         trusted_ids = frozenset().union(*itertools.chain.from_iterable(self._key_ids_by_tracker_url.values()))
-        self._public_keys = {
-            kid: key for kid, key in {**self._public_keys, **new_keys}.items() if kid in trusted_ids
-        }
+        self._public_keys = {kid: key for kid, key in {**self._public_keys, **new_keys}.items() if kid in trusted_ids}
 
     def find_other_tracker_urls(self, tracker: str) -> list[str]:
         """Return the other URLs of a tracker, which are those that share a current key with it."""
@@ -257,9 +251,7 @@ class TrustedTrackerKeys:
             ForgedToken: The signature is wrong.
             Unauthorized: The token is not a ticket, is signed by an unknown key, or has expired.
         """
-        return self._ticket_cache.get(token, now) or self._ticket_cache.put(
-            token, self._parse_ticket(token, now)
-        )
+        return self._ticket_cache.get(token, now) or self._ticket_cache.put(token, self._parse_ticket(token, now))
 
     def verify_certificate(self, token: str, now: float) -> PublisherChainCertificate:
         """Verify a publisher's certificate at the Unix time `now`, and return its content.
@@ -275,9 +267,7 @@ class TrustedTrackerKeys:
     def _parse_ticket(self, token: str, now: float) -> LinkTicket:
         claims, expires = self._verify_claims(token, TICKET_JWT_TYPE_AND_AUDIENCE, now)
         nodes = claims.get("nodes")
-        if not isinstance(nodes, list) or not all(
-            isinstance(node, str) and is_node_id(node) for node in nodes
-        ):
+        if not isinstance(nodes, list) or not all(isinstance(node, str) and is_node_id(node) for node in nodes):
             raise invalid_token_error("the token's claim nodes must be two node IDs")
         distinct_nodes = frozenset(nodes)
         if len(nodes) != 2 or len(distinct_nodes) != 2:
@@ -292,9 +282,7 @@ class TrustedTrackerKeys:
         try:
             key = Ed25519PublicKey.from_public_bytes(decode_base64url(require_string_claim(claims, "key")))
         except ValueError as error:
-            raise invalid_token_error(
-                "the token's claim key must be an Ed25519 public key, base64url"
-            ) from error
+            raise invalid_token_error("the token's claim key must be an Ed25519 public key, base64url") from error
         if not is_node_id(node := require_string_claim(claims, "node")):
             raise invalid_token_error("the token's claim node must be a node ID")
         links_at = require_string_claim(claims, "links_at")
@@ -311,10 +299,7 @@ class TrustedTrackerKeys:
         key = self._public_keys.get(jws.kid or "")
         if key is None:
             raise invalid_token_error("the token is not signed by a tracker that this node knows")
-        if (
-            require_string_claim(jws.claims, "iss") != JWT_ISSUER
-            or require_string_claim(jws.claims, "aud") != audience
-        ):
+        if require_string_claim(jws.claims, "iss") != JWT_ISSUER or require_string_claim(jws.claims, "aud") != audience:
             raise invalid_token_error("the token has the wrong issuer or audience")
         expires = validate_time_claims(jws.claims, now, MAX_CLOCK_SKEW_S)
         try:

@@ -60,7 +60,10 @@ class TrackerAccessControl:
 
     @property
     def is_registry_loaded(self) -> bool:
-        """Whether the registry has been read, or none is configured. Until then, nodes get no instructions for streams."""
+        """Whether the registry has been read, or none is configured.
+
+        Until then, nodes get no instructions for streams.
+        """
         return self._stream_registry.is_loaded
 
     def is_stream_registered(self, stream: str) -> bool:
@@ -174,7 +177,7 @@ class TrackerSecurity:
 class _NoRevocations:
     """An empty revocation list, for a server that is not notified of revoked tokens."""
 
-    def is_revoked(self, client_id: str, jti: str, issued_at: float) -> bool:  # noqa: ARG002 - required by the interface
+    def is_revoked(self, client_id: str, jti: str, issued_at: float) -> bool:
         """Return False for every token."""
         return False
 
@@ -193,7 +196,8 @@ def create_tracker_security(security: SecurityConfig) -> TrackerSecurity:
     issuer = security.provider or security.issuer
     if not issuer:
         raise ConfigError(
-            "security.enabled needs security.provider at a tracker, or security.issuer: the URL of the broker, or of the"
+            "security.enabled needs security.provider at a tracker, or security.issuer: the URL of the broker, "
+            "or of the"
             " identity provider, whose tokens are accepted here"
         )
     guarded = TokenAuthority(

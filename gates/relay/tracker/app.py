@@ -56,7 +56,7 @@ _ERROR_CODES_BY_STATUS: Final = {404: "not_found", 405: "method_not_allowed"}
 class TrackerApp:
     """Serves a tracker's state as the ASGI application `app`, and runs its timers. `clock` is monotonic, in seconds."""
 
-    def __init__(  # noqa: PLR0913 - keyword-only collaborators
+    def __init__(
         self,
         config: Config,
         tracker_state: TrackerState,
@@ -115,7 +115,7 @@ class TrackerApp:
             await asyncio.gather(*tasks, return_exceptions=True)
 
     def close(self) -> None:
-        """End the event streams that push instructions to nodes, so that they fail over or await this tracker's return."""
+        """End the event streams of instructions, so that the nodes fail over or await this tracker's return."""
         self._instruction_sse_streams.close()
 
     async def _run_periodic_work_loop(self) -> None:
@@ -152,9 +152,7 @@ class TrackerApp:
 
     def _build_app(self, routers: Iterable[APIRouter]) -> FastAPI:
         # FastAPI's interactive documentation loads from a CDN, which a tracker may not be able to reach.
-        app = FastAPI(
-            title="Triplewire tracker", version=version("triplewire"), docs_url=None, redoc_url=None
-        )
+        app = FastAPI(title="Triplewire tracker", version=version("triplewire"), docs_url=None, redoc_url=None)
         tracker_state, guard, clock = self._tracker_state, self._request_guard, self._clock
         node_router = build_node_router(
             tracker_state, guard, self._instruction_sse_streams, self._periodic_work_wakeup_event.set, clock
@@ -243,9 +241,5 @@ def _strip_5xx_body_for_consumers(request: Request, response: Response) -> Respo
         return response
     return Response(
         status_code=response.status_code,
-        headers={
-            name: value
-            for name, value in response.headers.items()
-            if name in {"retry-after", "cache-control"}
-        },
+        headers={name: value for name, value in response.headers.items() if name in {"retry-after", "cache-control"}},
     )

@@ -46,16 +46,12 @@ class _CachedDelayStatistics:
 class LatencyEstimates:
     """Computes and caches the delivery delays in all of a tracker's streams. `clock` returns seconds."""
 
-    def __init__(
-        self, overlays: StreamOverlayManager, config: TrackerConfig, clock: Callable[[], float]
-    ) -> None:
+    def __init__(self, overlays: StreamOverlayManager, config: TrackerConfig, clock: Callable[[], float]) -> None:
         self._overlay_manager = overlays
         self._config = config
         self._clock = clock
         self._statistics_cache: dict[str, _CachedDelayStatistics] = {}
-        self._route_cache: OrderedDict[tuple[str, str], tuple[float, dict[str, ShortestRoute]]] = (
-            OrderedDict()
-        )
+        self._route_cache: OrderedDict[tuple[str, str], tuple[float, dict[str, ShortestRoute]]] = OrderedDict()
         self._link_delay_snapshots_by_stream: OrderedDict[str, tuple[float, LinkDelays]] = OrderedDict()
         self._compute_lock = asyncio.Lock()
         self._queued_request_count = 0
@@ -78,9 +74,7 @@ class LatencyEstimates:
             if cached is None or self._are_statistics_stale(cached, overlay.topology_version):
                 version = overlay.topology_version
                 statistics = await asyncio.to_thread(self._compute_statistics, overlay.get_link_delays())
-                cached = self._statistics_cache[stream] = _CachedDelayStatistics(
-                    version, self._clock(), statistics
-                )
+                cached = self._statistics_cache[stream] = _CachedDelayStatistics(version, self._clock(), statistics)
                 overlay.delivery_delay_p99_ms = min(round(statistics.p99_ms, 3), _MAX_REPORTED_P99_DELAY_MS)
         return cached.statistics
 

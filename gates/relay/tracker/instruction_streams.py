@@ -83,7 +83,7 @@ class NodeInstructionStreams:
             stream.end()
 
     def encode_instructions_as_sse(self, stream: NodeInstructionSseResponse) -> bytes | None:
-        """Encode a node's current instructions as an event, or return None if the node was removed since the stream opened."""
+        """Encode a node's current instructions as an event, or return None if the node has been removed."""
         if self._tracker_state.nodes.get(stream.node_id) is not stream.node_record:
             return None
         instructions = self._tracker_state.get_instructions_for_node(stream.node_id)
@@ -132,9 +132,7 @@ class NodeInstructionSseResponse(Response):
             disconnected.cancel()
             self._all_open_streams.remove(self)
 
-    async def _send_events(
-        self, send: Send, send_timeout: asyncio.Timeout, disconnected: asyncio.Task[None]
-    ) -> None:
+    async def _send_events(self, send: Send, send_timeout: asyncio.Timeout, disconnected: asyncio.Task[None]) -> None:
         await send({"type": "http.response.start", "status": 200, "headers": _RESPONSE_HEADERS})
         while not disconnected.done():
             data = _SSE_KEEP_ALIVE_COMMENT

@@ -60,8 +60,7 @@ class NodeRecord:
     def consumer_load_fraction(self) -> float:
         """Fraction of the node's capacity that is in use. It exceeds 1 if the node has more consumers than it wants."""
         used_capacity = (
-            max(self.consumer_count, self.decayed_earlier_redirect_count)
-            + self.redirect_count_since_last_status
+            max(self.consumer_count, self.decayed_earlier_redirect_count) + self.redirect_count_since_last_status
         )
         return used_capacity / self.consumer_capacity if self.consumer_capacity else 1.0 + used_capacity
 
@@ -69,9 +68,7 @@ class NodeRecord:
 class NodeTable:
     """The relays that a tracker considers alive, by node ID, ordered by the time of their last status report."""
 
-    def __init__(
-        self, config: TrackerConfig, delays: NodeDelayEstimator, policy: AccessPolicy | None = None
-    ) -> None:
+    def __init__(self, config: TrackerConfig, delays: NodeDelayEstimator, policy: AccessPolicy | None = None) -> None:
         self._config = config
         self._delay_estimator = delays
         self._access_policy: AccessPolicy = policy or AllowAllPolicy()
@@ -130,10 +127,8 @@ class NodeTable:
             raise self._build_rate_limit_error(f"the node {node!r:.80}", "sends a status")
         self._charge_client_rate_limit(owner, 1, now)
 
-    def charge_status_rate_limit(
-        self, node: str, access: Access, statuses: int, now: float, site: str = ""
-    ) -> None:
-        """Count an expensive status report as `statuses` extra reports against the node's and its client's rate limits."""
+    def charge_status_rate_limit(self, node: str, access: Access, statuses: int, now: float, site: str = "") -> None:
+        """Count an expensive status report as `statuses` extra reports against the node's and client's rate limits."""
         self._node_status_rate_limiter.consume_allowance((node, site), statuses, now)
         self._charge_client_rate_limit(get_node_owner(access), statuses, now)
 
@@ -160,13 +155,12 @@ class NodeTable:
         record = self._nodes.get(status.node)
         if record is None:
             if len(self._nodes) >= self._config.nodes:
-                raise TooManyRequests(
-                    f"there are {self._config.nodes} nodes, and no more are allowed (tracker.nodes)"
-                )
+                raise TooManyRequests(f"there are {self._config.nodes} nodes, and no more are allowed (tracker.nodes)")
             owner, limit = get_node_owner(access), self._config.client_nodes
             if limit and owner is not None and self._node_counts_by_owner[owner] >= limit:
                 raise TooManyRequests(
-                    f"the client {access.client_id!r:.80} has {limit} nodes, and no more are allowed (tracker.client_nodes)"
+                    f"the client {access.client_id!r:.80} has {limit} nodes, "
+                    "and no more are allowed (tracker.client_nodes)"
                 )
             return False
         if record.last_reported_status.instance == status.instance:
@@ -231,10 +225,7 @@ class NodeTable:
     def close_instruction_stream(self, record: NodeRecord, now: float) -> None:
         """Record the end of a node's instruction stream. The node may have been removed or replaced meanwhile."""
         record.open_instruction_stream_count -= 1
-        if (
-            not record.open_instruction_stream_count
-            and self._nodes.get(record.last_reported_status.node) is record
-        ):
+        if not record.open_instruction_stream_count and self._nodes.get(record.last_reported_status.node) is record:
             self._sse_closed_at_by_node[record.last_reported_status.node] = now
 
     def find_dead_nodes(self, now: float) -> list[str]:
@@ -270,9 +261,7 @@ class NodeTable:
             " (tracker.statuses_per_s)"
         )
 
-    def _charge_client_rate_limit(
-        self, owner: OwnerIssuerAndClientId | None, statuses: int, now: float
-    ) -> None:
+    def _charge_client_rate_limit(self, owner: OwnerIssuerAndClientId | None, statuses: int, now: float) -> None:
         if owner is not None:
             self._client_status_rate_limiter.consume_allowance(
                 owner, statuses / (1 + self._node_counts_by_owner[owner]), now
@@ -296,13 +285,11 @@ class NodeTable:
             del self._node_counts_by_region[region]
             self._delay_estimator.remove_node(f"@{region}")
 
-    def _add_offered_streams(
-        self, status: NodeStatus, access: Access, owner: OwnerIssuerAndClientId | None
-    ) -> None:
+    def _add_offered_streams(self, status: NodeStatus, access: Access, owner: OwnerIssuerAndClientId | None) -> None:
         for stream in status.carries[: self._config.node_streams]:
-            if self._has_quota_for_offered_stream(
-                stream, owner
-            ) and not self._access_policy.get_join_refusal_reason(stream, access):
+            if self._has_quota_for_offered_stream(stream, owner) and not self._access_policy.get_join_refusal_reason(
+                stream, access
+            ):
                 offering_nodes = self._offering_nodes_by_stream.setdefault(stream, {})
                 if status.node not in offering_nodes:
                     offering_nodes[status.node] = owner
@@ -314,8 +301,7 @@ class NodeTable:
         limit = self._config.client_streams if owner is not None else 0
         if (
             limit
-            and self._offered_stream_quota.count_names_charged_to(owner)
-            >= _OFFERED_STREAM_LIMIT_MULTIPLIER * limit
+            and self._offered_stream_quota.count_names_charged_to(owner) >= _OFFERED_STREAM_LIMIT_MULTIPLIER * limit
         ):
             return False
         return len(self._offering_nodes_by_stream) < _OFFERED_STREAM_LIMIT_MULTIPLIER * self._config.streams
@@ -368,7 +354,10 @@ class StreamNameQuota:
         holders[holder] = holders.get(holder, 0) + 1
 
     def release(self, name: str, holder: Hashable) -> None:
-        """End one use of the stream name `name` by `holder`. After its last use, any charge passes to the next holder."""
+        """End one use of the stream name `name` by `holder`.
+
+        After its last use, any charge passes to the next holder.
+        """
         holders = self._holders_by_stream_name[name]
         holders[holder] -= 1
         if holders[holder]:

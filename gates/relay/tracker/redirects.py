@@ -60,9 +60,7 @@ class ConsumerRedirector:
         self._counters.sent += 1
         return name, node.last_reported_status.streams_at
 
-    def _choose_node_by_priority(
-        self, stream: str, region: str, avoided: set[str]
-    ) -> tuple[str, NodeRecord] | None:
+    def _choose_node_by_priority(self, stream: str, region: str, avoided: set[str]) -> tuple[str, NodeRecord] | None:
         """Choose a consumer's node, preferring one that is in the stream, has links, and has spare capacity.
 
         Next come a node that offers to join the stream, the least overloaded node, and a member without links.
@@ -83,9 +81,7 @@ class ConsumerRedirector:
             full_candidates += [candidate] if candidate is not None else []
         if full_candidates:
             return min(full_candidates, key=lambda candidate: candidate[1].consumer_load_fraction)
-        return self._choose_node_from_sample(
-            stream, region, members, avoided, lambda name: not has_links(name)
-        )
+        return self._choose_node_from_sample(stream, region, members, avoided, lambda name: not has_links(name))
 
     def _choose_node_from_sample(
         self,
@@ -99,9 +95,7 @@ class ConsumerRedirector:
         if len(node_ids) > _MAX_CANDIDATE_NODES:
             sample = filter(is_eligible, self._rng.sample(node_ids, _MAX_CANDIDATE_NODES))
             candidate = self._choose_best_ranked_node(stream, region, sample, avoided)
-        return candidate or self._choose_best_ranked_node(
-            stream, region, filter(is_eligible, node_ids), avoided
-        )
+        return candidate or self._choose_best_ranked_node(stream, region, filter(is_eligible, node_ids), avoided)
 
     def _choose_best_ranked_node(
         self, stream: str, region: str, node_ids: Iterable[str], avoided: set[str]

@@ -75,9 +75,7 @@ class RegistryFile:
 
     def save(self, triples: RegistryTriples) -> None:
         """Replace the stored triples atomically."""
-        lines = (
-            pyoxigraph.serialize((Triple(*triple) for triple in triples), format=RdfFormat.N_TRIPLES) or b""
-        )
+        lines = pyoxigraph.serialize((Triple(*triple) for triple in triples), format=RdfFormat.N_TRIPLES) or b""
         try:
             self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
             write_atomically(self._path, lines, private=True)
@@ -241,7 +239,10 @@ class StreamRegistry:
         self.last_error = ""
 
     async def _apply_and_save_triples(self, triples: RegistryTriples) -> None:
-        """Apply and store a new version of the registry. If it is too large, raise ClientError and keep the last version."""
+        """Apply and store a new version of the registry.
+
+        If it is too large, raise ClientError and keep the last version.
+        """
         if len(triples) > _MAX_REGISTRY_TRIPLES:
             raise ClientError(f"the registry has more than {_MAX_REGISTRY_TRIPLES} triples")
         has_changed = await self._replace_entries_from_triples(triples) or not self.received_version_count
@@ -280,6 +281,4 @@ def _build_registry_sparql_query(graph: str) -> Query:
         ValueError: The graph name is not an IRI.
     """
     predicates = " ".join(str(predicate) for predicate in REGISTRY_PREDICATES)
-    return Query(
-        f"SELECT ?s ?p ?o WHERE {{ GRAPH {NamedNode(graph)} {{ ?s ?p ?o }} VALUES ?p {{ {predicates} }} }}"
-    )
+    return Query(f"SELECT ?s ?p ?o WHERE {{ GRAPH {NamedNode(graph)} {{ ?s ?p ?o }} VALUES ?p {{ {predicates} }} }}")

@@ -141,12 +141,16 @@ class _RegistryParser:
         if text.isascii() and text.isdigit() and len(text) < 4 and int(text) in _VALID_NEIGHBOR_COUNTS:
             return int(text)
         self.report_problem(
-            f"the stream {name!r}: tw:degree must be one number from {_VALID_NEIGHBOR_COUNTS[0]} to {_VALID_NEIGHBOR_COUNTS[-1]}"
+            f"the stream {name!r}: tw:degree must be one number from {_VALID_NEIGHBOR_COUNTS[0]} "
+            f"to {_VALID_NEIGHBOR_COUNTS[-1]}"
         )
         return 0
 
     def _read_tracker_urls(self, subject: Term, name: str) -> tuple[str, ...]:
-        """Read the RDF list of a stream's trackers (RDF Schema 1.1, section 5.2). An invalid list is ignored entirely."""
+        """Read the RDF list of a stream's trackers (RDF Schema 1.1, section 5.2).
+
+        An invalid list is ignored entirely.
+        """
         heads = self._properties_by_subject[subject].get(TW_TRACKER_PREDICATE, [])
         if not heads:
             return ()
@@ -154,19 +158,12 @@ class _RegistryParser:
         node: Term = heads[0]
         seen: set[Term] = set()
         while node != RDF_NIL or len(heads) > 1:
-            first, rest = (
-                [*self._properties_by_subject.get(node, {}).get(part, ())] for part in (RDF_FIRST, RDF_REST)
-            )
+            first, rest = ([*self._properties_by_subject.get(node, {}).get(part, ())] for part in (RDF_FIRST, RDF_REST))
             url = _parse_base_url(first[0]) if len(first) == 1 else None
-            if (
-                len(heads) > 1
-                or url is None
-                or len(rest) != 1
-                or node in seen
-                or len(urls) == _MAX_TRACKERS_PER_STREAM
-            ):
+            if len(heads) > 1 or url is None or len(rest) != 1 or node in seen or len(urls) == _MAX_TRACKERS_PER_STREAM:
                 self.report_problem(
-                    f"the stream {name!r}: tw:tracker must be one list of up to {_MAX_TRACKERS_PER_STREAM} http(s) URLs, in order"
+                    f"the stream {name!r}: tw:tracker must be one list of up to {_MAX_TRACKERS_PER_STREAM} "
+                    "http(s) URLs, in order"
                 )
                 return ()
             seen.add(node)
@@ -180,9 +177,7 @@ def _parse_base_url(term: Term) -> str | None:
         return None
     try:
         parts = urlsplit(term.value)
-        is_valid = (
-            parts.scheme in {"http", "https"} and bool(parts.hostname) and not (parts.query or parts.fragment)
-        )
+        is_valid = parts.scheme in {"http", "https"} and bool(parts.hostname) and not (parts.query or parts.fragment)
     except ValueError:
         return None
     return term.value.rstrip("/") if is_valid else None

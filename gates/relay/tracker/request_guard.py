@@ -67,9 +67,7 @@ class TrackerRequestGuard:
         """
         access = await self.authenticate(request)
         if not is_stream_name(stream):
-            raise MalformedRequest(
-                f"{stream!r:.80} is not a valid stream name: letters, digits, '_', '-', '.'"
-            )
+            raise MalformedRequest(f"{stream!r:.80} is not a valid stream name: letters, digits, '_', '-', '.'")
         self._access_control.check_can_read_stream(stream, access)
         return access
 
@@ -82,22 +80,16 @@ class TrackerRequestGuard:
             TooManyRequests: The node sends too many requests.
         """
         access = await self._authenticate_node(request, node_id)
-        self._tracker_state.nodes.enforce_request_rate_limit(
-            node_id, self._clock(), get_client_network(request)
-        )
+        self._tracker_state.nodes.enforce_request_rate_limit(node_id, self._clock(), get_client_network(request))
         return access
 
-    async def authorize_and_parse_node_status(
-        self, request: Request, node_id: str
-    ) -> tuple[NodeStatus, Access]:
+    async def authorize_and_parse_node_status(self, request: Request, node_id: str) -> tuple[NodeStatus, Access]:
         """Authorize a status request, and return the parsed status with the client's access.
 
         A status with many streams counts as several against the rate limit.
         """
         access = await self._authenticate_node(request, node_id)
-        self._tracker_state.nodes.enforce_status_rate_limit(
-            node_id, access, self._clock(), get_client_network(request)
-        )
+        self._tracker_state.nodes.enforce_status_rate_limit(node_id, access, self._clock(), get_client_network(request))
         body = await read_starlette_body(
             request, self._max_status_body_bytes, self._body_timeout_s, "tracker.status_bytes"
         )
@@ -114,15 +106,11 @@ class TrackerRequestGuard:
         self._check_node_owner(node_id, access)
         return status, access
 
-    def charge_rate_limit_for_key_proofs(
-        self, request: Request, node_id: str, access: Access, proofs: int
-    ) -> None:
+    def charge_rate_limit_for_key_proofs(self, request: Request, node_id: str, access: Access, proofs: int) -> None:
         """Count the signatures that the tracker verified for a status report against the node's rate limit."""
         self._charge_status_rate_limit(request, node_id, access, proofs // _KEY_PROOFS_PER_RATE_LIMIT_UNIT)
 
-    def _charge_status_rate_limit(
-        self, request: Request, node_id: str, access: Access, statuses: int
-    ) -> None:
+    def _charge_status_rate_limit(self, request: Request, node_id: str, access: Access, statuses: int) -> None:
         self._tracker_state.nodes.charge_status_rate_limit(
             node_id, access, statuses, self._clock(), get_client_network(request)
         )
@@ -130,17 +118,13 @@ class TrackerRequestGuard:
     async def _authenticate_node(self, request: Request, node_id: str) -> Access:
         access = await self.authenticate(request)
         if not is_node_id(node_id):
-            raise MalformedRequest(
-                f"{node_id!r:.80} is not a valid node ID: 1 to 64 letters, digits, '_', '-', '.'"
-            )
+            raise MalformedRequest(f"{node_id!r:.80} is not a valid node ID: 1 to 64 letters, digits, '_', '-', '.'")
         self._check_node_owner(node_id, access)
         return access
 
     def _check_node_owner(self, node_id: str, access: Access) -> None:
         record = self._tracker_state.nodes.get(node_id)
-        self._access_control.check_node_owner(
-            node_id, access, record.client_access if record is not None else None
-        )
+        self._access_control.check_node_owner(node_id, access, record.client_access if record is not None else None)
 
 
 def get_client_network(request: Request) -> str:
@@ -160,6 +144,4 @@ def build_json_response(document: dict[str, Any] | bytes) -> Response:
     """Build an uncacheable response from a JSON document or its encoded bytes."""
     body = document if isinstance(document, bytes) else json.dumps(document, separators=(",", ":")).encode()
     name, value = NOSNIFF_HEADER
-    return Response(
-        body, headers={"Content-Type": JSON_CONTENT_TYPE, "Cache-Control": "no-store", name: value}
-    )
+    return Response(body, headers={"Content-Type": JSON_CONTENT_TYPE, "Cache-Control": "no-store", name: value})

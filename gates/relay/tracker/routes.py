@@ -119,7 +119,7 @@ def build_node_router(
 class OverlayRoutes:
     """The routes that redirect consumers, and that describe streams, overlays and delays. `clock` returns seconds."""
 
-    def __init__(  # noqa: PLR0913, PLR0917 - one argument for each collaborator
+    def __init__(  # noqa: PLR0917 - one argument for each collaborator
         self,
         config: TrackerConfig,
         tracker_state: TrackerState,
@@ -168,9 +168,7 @@ class OverlayRoutes:
         except TooManyRequests as error:
             raise Overloaded(error.description, code=error.code) from error
         if mode not in STREAM_DELIVERY_MODES:
-            raise NotFound(
-                f"{mode!r:.80} is not a delivery mode; use one of {', '.join(STREAM_DELIVERY_MODES)}"
-            )
+            raise NotFound(f"{mode!r:.80} is not a delivery mode; use one of {', '.join(STREAM_DELIVERY_MODES)}")
         query = request.query_params.multi_items()
         avoid = [value for name, value in query if name == "avoid"]
         if len(avoid) > _MAX_NODES_TO_AVOID_PER_REDIRECT:
@@ -180,15 +178,11 @@ class OverlayRoutes:
             client_key, self._clock()
         )
         region = request.query_params.get("region", "")
-        target = self._tracker_state.consumer_redirector.choose_node(
-            stream, region, avoid, count_as_load=count_as_load
-        )
+        target = self._tracker_state.consumer_redirector.choose_node(stream, region, avoid, count_as_load=count_as_load)
         if target is None:
             raise Overloaded(f"no node serves the stream {stream!r:.200} just now", code="no_node")
         node, base_url = target
-        forwarded_query = urlencode(
-            [(name, value) for name, value in query if name not in {"avoid", "region"}]
-        )
+        forwarded_query = urlencode([(name, value) for name, value in query if name not in {"avoid", "region"}])
         location = f"{base_url}/{quote(stream)}/{mode}" + (f"?{forwarded_query}" if forwarded_query else "")
         headers = {"Location": location, NODE_ID_HEADER: node, "Cache-Control": "no-store"}
         return Response(status_code=307, headers=headers)
@@ -252,7 +246,7 @@ class OverlayRoutes:
         return build_json_response(self._get_topology_json(stream))
 
     async def get_latency(self, request: Request) -> Response:
-        """Return estimated delivery delays: statistics for all pairs, the delays `from` a node, or its path `to` another."""
+        """Return estimated delivery delays: statistics for all pairs, those `from` a node, or its path `to` another."""
         stream = require_query_parameter(request, "stream")
         await self._request_guard.authorize_stream_read(request, stream)
         source, target = request.query_params.get("from"), request.query_params.get("to")
@@ -276,9 +270,7 @@ class OverlayRoutes:
                 "path": reconstruct_path(routes, target),
             }
         else:
-            raise NotFound(
-                f"there is no path from {source!r:.80} to {target!r:.80} in the stream {stream!r:.200}"
-            )
+            raise NotFound(f"there is no path from {source!r:.80} to {target!r:.80} in the stream {stream!r:.200}")
         return build_json_response(document)
 
     def _summarize_stream(self, stream: str) -> dict[str, Any]:
@@ -286,15 +278,10 @@ class OverlayRoutes:
 
     def _get_topology_json(self, stream: str) -> bytes:
         now = self._clock()
-        while (
-            self._topology_cache
-            and now - next(iter(self._topology_cache.values()))[0] >= _TOPOLOGY_CACHE_TTL_S
-        ):
+        while self._topology_cache and now - next(iter(self._topology_cache.values()))[0] >= _TOPOLOGY_CACHE_TTL_S:
             self._topology_cache.popitem(last=False)
         if stream not in self._topology_cache:
-            topology_json = json.dumps(
-                self._tracker_state.describe_topology(stream), separators=(",", ":")
-            ).encode()
+            topology_json = json.dumps(self._tracker_state.describe_topology(stream), separators=(",", ":")).encode()
             self._topology_cache[stream] = (now, topology_json)
         return self._topology_cache[stream][1]
 

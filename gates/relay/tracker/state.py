@@ -48,7 +48,7 @@ class TrackerState:
     `get_degree` returns a stream's own degree, or 0 for the default. `wall_clock` returns the Unix time.
     """
 
-    def __init__(  # noqa: PLR0913 - keyword-only collaborators
+    def __init__(
         self,
         config: TrackerConfig,
         key: TrackerSigningKey,
@@ -116,9 +116,7 @@ class TrackerState:
             if refusal:
                 record.join_refusal_reasons_by_stream[stream] = refusal
                 self._remove_node_from_stream(node_id, record, stream, now)
-            elif stream in record.joined_streams or self._try_add_node_to_stream(
-                node_id, record, stream, now
-            ):
+            elif stream in record.joined_streams or self._try_add_node_to_stream(node_id, record, stream, now):
                 self._schedule_instruction_pushes(
                     self.overlay_manager.handle_node_status(node_id, stream, stream_status, now), now
                 )
@@ -142,7 +140,7 @@ class TrackerState:
         return True
 
     def run_periodic_work(self, now: float) -> list[str]:
-        """Remove and return the nodes that have timed out, and run the timeouts and link optimization of all streams."""
+        """Remove and return the timed-out nodes, and run the timeouts and link optimization of all streams."""
         dead_nodes = self.nodes.find_dead_nodes(now)
         for node_id in dead_nodes:
             self.remove_node(node_id, now)
@@ -177,7 +175,7 @@ class TrackerState:
         return self.has_unsent_instructions or self.overlay_manager.has_pending_link_swaps
 
     def reauthorize_nodes(self, now: float) -> None:
-        """Apply changed permissions or a changed registry: remove nodes from forbidden streams, and notify those affected."""
+        """Apply new permissions or a new registry: remove nodes from forbidden streams, and notify those affected."""
         self._schedule_instruction_pushes(self.overlay_manager.update_neighbors_per_node(now), now)
         for node_id in list(self.nodes):
             record = self.nodes.get(node_id)
@@ -250,9 +248,7 @@ class TrackerState:
             return refusal
         if len(record.joined_streams) >= self._config.node_streams:
             return f"the node is in {self._config.node_streams} streams already (tracker.node_streams)"
-        if self.overlay_manager.get_overlay(stream) is not None or self._access_policy.is_stream_registered(
-            stream
-        ):
+        if self.overlay_manager.get_overlay(stream) is not None or self._access_policy.is_stream_registered(stream):
             return ""
         if self.overlay_manager.is_at_stream_limit:
             return f"there are {self._config.streams} streams, and no more are allowed (tracker.streams)"
@@ -262,7 +258,10 @@ class TrackerState:
         return ""
 
     def _try_add_node_to_stream(self, node_id: str, record: NodeRecord, stream: str, now: float) -> bool:
-        """Join a node to a stream and return True, unless it joins too often. Every join changes other nodes' neighbors."""
+        """Join a node to a stream and return True, unless it joins too often.
+
+        Every join changes other nodes' neighbors.
+        """
         overlay, owner = self.overlay_manager.get_overlay(stream), get_node_owner(record.client_access)
         # Joins during a grace period change no links, so a client's nodes may all return at once.
         is_counted = owner is not None and (overlay is None or overlay.link_reporting_grace_period is None)
@@ -282,9 +281,7 @@ class TrackerState:
             record.joined_streams.discard(stream)
             self._streams_per_client_quota.release(stream, record.owning_client)
             self.counters.leaves += 1
-            self._schedule_instruction_pushes(
-                self.overlay_manager.remove_node_from_stream(node_id, stream, now), now
-            )
+            self._schedule_instruction_pushes(self.overlay_manager.remove_node_from_stream(node_id, stream, now), now)
 
     def _schedule_instruction_pushes(self, node_ids: Iterable[str], now: float) -> None:
         for node_id in node_ids:
@@ -342,9 +339,7 @@ class TrackerState:
         stream_status: NodeStreamStatus,
     ) -> str:
         publisher = (
-            self._access_policy.get_publisher_client_id(stream, record.client_access)
-            if stream_status.key
-            else None
+            self._access_policy.get_publisher_client_id(stream, record.client_access) if stream_status.key else None
         )
         if publisher is None:
             return ""

@@ -60,8 +60,8 @@ class ConsumerEventWriter(Protocol):
 class HttpConsumer(asyncio.Protocol):
     """Connection of a client that reads a stream as an endless HTTP response.
 
-    A consumer is either live, in an `broadcast_set`, or catching up. While it catches up, `last_sent_event_number` is the number
-    of the last event that it was sent.
+    A consumer is either live, in an `broadcast_set`, or catching up. While it catches up, `last_sent_event_number` is
+    the number of the last event that it was sent.
     """
 
     __slots__ = (
@@ -95,7 +95,7 @@ class HttpConsumer(asyncio.Protocol):
         else:
             self.event_writer.send_missed_events(self)
 
-    def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - the cause does not matter
+    def connection_lost(self, exc: Exception | None) -> None:
         """Remove the consumer as soon as it disconnects, even if nothing is being sent."""
         self.event_writer.remove_consumer(self)
 
@@ -106,7 +106,7 @@ class HttpConsumer(asyncio.Protocol):
         """End the response because the token is no longer valid. The client can reconnect with `last-seen`."""
         self.event_writer.end_consumer_response(self, CloseCode.POLICY_VIOLATION)
 
-    def close_gracefully(self, code: CloseCode) -> None:  # noqa: ARG002 - HTTP cannot transmit the code
+    def close_gracefully(self, code: CloseCode) -> None:
         """Terminate the response body properly and close the connection."""
         if self.event_writer.uses_chunked_encoding:
             self.transport.write(TERMINATING_HTTP_CHUNK)

@@ -89,9 +89,7 @@ class SharedCompressorPool(Generic[_ConsumerSetT]):
             return self._compressor_groups[-1].consumers
         self._drop_empty_groups()
         if len(self._compressor_groups) < MAX_COMPRESSION_GROUPS:
-            self._compressor_groups.append(
-                SharedCompressorGroup(self._consumer_set_factory(), self._compression_level)
-            )
+            self._compressor_groups.append(SharedCompressorGroup(self._consumer_set_factory(), self._compression_level))
         else:
             self._compressor_groups[-1].restart_compressor(self._compression_level)
             self.compressor_restart_count += 1

@@ -36,8 +36,8 @@ from .deflate import ZLIB_HEADER, SharedCompressorPool, compress_self_contained_
 TARGET_REPLAY_CHUNK_BYTES = 256 * 1024
 MAX_EVENTS_PER_REPLAY_CHUNK = 256
 _MAX_TEMPORARY_REPLAY_CHUNKS = 16
-# A compressor takes 256 KiB, too much for each of thousands of filters. With more active formats than this, the first few
-# consumers of each further format receive batches that are compressed independently, which needs no state.
+# A compressor takes 256 KiB, too much for each of thousands of filters. With more active formats than this, the first
+# few consumers of each further format receive batches that are compressed independently, which needs no state.
 _MAX_FORMATS_WITH_OWN_COMPRESSOR = 64
 _MAX_CONSUMERS_WITHOUT_COMPRESSOR = 16
 
@@ -72,9 +72,7 @@ class StreamFanout:
         self._on_consumer_disconnect = on_disconnect
         self._broadcasters: tuple[WireFormatBroadcaster, ...] = ()
         # Number of the last event that was written to the live consumers.
-        self.last_sent_event_number = (
-            feed.history.last_event_number if unbatched else feed.last_sent_event_number
-        )
+        self.last_sent_event_number = feed.history.last_event_number if unbatched else feed.last_sent_event_number
         self._remove_batch_listener = (feed.add_event_listener if unbatched else feed.add_batch_listener)(
             self._send_batch_to_consumers
         )
@@ -108,9 +106,7 @@ class StreamFanout:
         if output is None:
             output = WireFormatBroadcaster(self, key)
             self._broadcasters += (output,)
-        position = (
-            batch.first_event_number - 1 if len(batch) else max(self.last_sent_event_number, seen_number or 0)
-        )
+        position = batch.first_event_number - 1 if len(batch) else max(self.last_sent_event_number, seen_number or 0)
         return output.add_consumer(transport, position, head)
 
     def on_consumer_disconnected(self, consumer: HttpConsumer) -> None:
@@ -314,9 +310,7 @@ class WireFormatBroadcaster:
             return [(self._direct_consumers, body)]
         outputs = [] if self._shared_compressors is None else self._shared_compressors.compress(body)
         if len(self._direct_consumers):
-            outputs.append(
-                (self._direct_consumers, compress_self_contained_blocks(body, self._compression_level))
-            )
+            outputs.append((self._direct_consumers, compress_self_contained_blocks(body, self._compression_level)))
         return outputs
 
     def _apply_transfer_encoding(self, data: bytes) -> bytes:

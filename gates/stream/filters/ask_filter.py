@@ -29,8 +29,9 @@ from .parsed_event import ParsedEvent
 
 MAX_EVALUATION_STEPS = 1_000_000
 _ALLOWED_FUNCTION_NAMES_TEXT = """
-    ABS BOUND CEIL COALESCE CONTAINS DATATYPE DAY FLOOR HOURS IF IN ISBLANK ISIRI ISLITERAL ISNUMERIC ISURI LANG LANGMATCHES
-    LCASE MINUTES MONTH NOW REGEX ROUND SAMETERM SECONDS STR STRAFTER STRBEFORE STRENDS STRLEN STRSTARTS SUBSTR TZ UCASE YEAR
+    ABS BOUND CEIL COALESCE CONTAINS DATATYPE DAY FLOOR HOURS IF IN ISBLANK ISIRI ISLITERAL ISNUMERIC ISURI LANG
+    LANGMATCHES LCASE MINUTES MONTH NOW REGEX ROUND SAMETERM SECONDS STR STRAFTER STRBEFORE STRENDS STRLEN STRSTARTS
+    SUBSTR TZ UCASE YEAR
 """
 _ALLOWED_FUNCTIONS = frozenset({*_ALLOWED_FUNCTION_NAMES_TEXT.split(), "NOT IN"})
 _FORBIDDEN_KEYWORD_BY_NODE_TYPE = {
@@ -107,7 +108,10 @@ def _find_requirements(group: tree.GroupGraphPattern) -> list[Requirement]:
 
 
 def _require_term(node: tree.SubjectOrObject) -> list[Requirement]:
-    """Return the requirement for an IRI or a string. Typed literals have none, because Oxigraph matches `1` with `01`."""
+    """Return the requirement for an IRI or a string.
+
+    Typed literals have none, because Oxigraph matches `1` with `01`.
+    """
     if (
         not isinstance(node, tree.Constant)
         or node.kind not in {tree.TermKind.IRI, tree.TermKind.STRING}
@@ -126,13 +130,7 @@ def _count_triple_patterns(query: tree.Select, features: set[tree.SyntaxExtensio
     """Count the triple patterns of an ASK, and refuse everything whose cost cannot be bounded."""
     if query.form != "ASK":
         raise MalformedRequest("ask must be a query of the form ASK")
-    if (
-        query.is_aggregate
-        or query.order_by
-        or query.has_limit_or_offset
-        or query.default_graphs
-        or query.named_graphs
-    ):
+    if query.is_aggregate or query.order_by or query.has_limit_or_offset or query.default_graphs or query.named_graphs:
         raise _build_forbidden_feature_error("a clause other than WHERE")
     count = 0
     for node in tree.walk(query):
@@ -158,9 +156,7 @@ def _count_property_path_steps(path: tree.PropertyPath) -> int:
             raise _build_forbidden_feature_error("a group of steps in a path")
         case tree.SequencePath(parts) | tree.AlternativePath(parts):
             return sum(map(_count_property_path_steps, parts))
-        case tree.RepeatedPath(tree.PredicatePath() | tree.NegatedPropertySet() as inner) | tree.InversePath(
-            inner
-        ):
+        case tree.RepeatedPath(tree.PredicatePath() | tree.NegatedPropertySet() as inner) | tree.InversePath(inner):
             return 1 + _count_property_path_steps(inner)
         case tree.RepeatedPath():
             raise _build_forbidden_feature_error("repeating a path of several steps")

@@ -3,8 +3,9 @@
 A view is created for its first consumer, and backfilled from the stream's history in short steps.
 
 A filter that the index can single out costs nothing for other events, so there can be any number of them. A `triple` or
-`ask` filter is *limited* if it requires no term, or only terms that many other filters require too. The number of limited
-filters is bounded. So is the share of the event loop's time for their backfills, and for others that parse many events.
+`ask` filter is *limited* if it requires no term, or only terms that many other filters require too. The number of
+limited filters is bounded. So is the share of the event loop's time for their backfills, and for others that parse many
+events.
 """
 
 from __future__ import annotations
@@ -62,7 +63,7 @@ class FilteredFeedCache:
         return filtered_feed
 
     async def create_and_backfill_feed(self, feed: Feed, parameters: Iterable[tuple[str, str]]) -> None:
-        """Create a filtered view of a stream and fill it with the matching past events, yielding to the loop in between.
+        """Create a filtered view of a stream and fill it with matching past events, yielding to the loop.
 
         A later call to `get_feed` then finds the view ready, and does not block the event loop.
 
@@ -121,9 +122,7 @@ class FilteredFeedCache:
         for router in self._routers_by_stream.values():
             router.evict_idle_views(_MIN_IDLE_BEFORE_EVICTION_S)
         if (count := self._count_limited_views()) >= self._max_limited_views:
-            raise Overloaded(
-                f"there are {count} different filters that cannot be indexed (stream.selections)"
-            )
+            raise Overloaded(f"there are {count} different filters that cannot be indexed (stream.selections)")
 
     def _drop_closed_streams(self) -> None:
         for feed in [feed for feed in self._routers_by_stream if feed.closed]:

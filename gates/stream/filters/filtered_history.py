@@ -1,8 +1,8 @@
 """The histories of a stream's filtered views.
 
-All views of a stream share one `MatchedEventPool`, which has the limits of the stream's history but holds only events that
-passed some filter. A view therefore reaches back at least as far as the stream, and further if few events pass, while the
-number of retained events does not grow with the number of filters.
+All views of a stream share one `MatchedEventPool`, which has the limits of the stream's history but holds only events
+that passed some filter. A view therefore reaches back at least as far as the stream, and further if few events pass,
+while the number of retained events does not grow with the number of filters.
 """
 
 from __future__ import annotations
@@ -109,7 +109,7 @@ class FilteredHistory(StreamHistory):
         return super().seconds_retained_before_event(event_id, overlap_s) if covered_s is None else covered_s
 
     def evict_entries_over_limits(self) -> None:
-        """Evict the oldest events of all filtered histories of the stream, until they are within their shared limits."""
+        """Evict the oldest events of the stream's filtered histories, until they are within their shared limits."""
         self._pool.evict_entries_over_limits()
 
     def drop_oldest_entry(self) -> None:

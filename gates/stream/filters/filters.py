@@ -172,9 +172,7 @@ class TripleFilter:
     def list_requirements(self) -> list[Requirement]:
         """Return a requirement for each constant of the pattern."""
         subject, predicate, object_ = self.pattern_terms
-        return [
-            (build_term_key(term),) for term in (subject, object_, predicate) if not isinstance(term, str)
-        ]
+        return [(build_term_key(term),) for term in (subject, object_, predicate) if not isinstance(term, str)]
 
     def _matches_triple(self, triple: Triple) -> bool:
         bindings: dict[str, NamedNode | BlankNode | Literal | Triple] = {}

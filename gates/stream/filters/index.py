@@ -3,8 +3,8 @@
 `FilterIndex` finds the filters that a new event may pass. Each filter is stored under just one of its requirements, the
 one that the fewest other filters share. Filters for `event-type=reading&source=DEVICE` are thus stored by device.
 
-`PastEventKeys` serves the other direction: it rules out most of the history for a new filter, and parses each past event
-only once for all filters.
+`PastEventKeys` serves the other direction: it rules out most of the history for a new filter, and parses each past
+event only once for all filters.
 """
 
 from __future__ import annotations
@@ -82,7 +82,10 @@ class FilterIndex(Generic[T]):
 
 
 class PastEventKeys:
-    """Cache of the keys of the events in a history. An event's keys are one string, which is searched for substrings."""
+    """Cache of the keys of the events in a history.
+
+    An event's keys are one string, which is searched for substrings.
+    """
 
     def __init__(self, history: StreamHistory, list_keys: Callable[[ParsedEvent], list[str]]) -> None:
         self._history = history

@@ -1,8 +1,8 @@
 """The keys by which filters are indexed.
 
 An event has a key for each header that can be filtered, and for each IRI and literal in its body. A *requirement* of a
-filter is a tuple of keys, and the filter can pass only events that have at least one of them. Keys only rule events out:
-whether any other event passes is decided by the filter itself.
+filter is a tuple of keys, and the filter can pass only events that have at least one of them. Keys only rule events
+out: whether any other event passes is decided by the filter itself.
 
 A key is the string `KIND=VALUE` and a line feed. Without the line feed, it stands for all keys that start with it.
 """

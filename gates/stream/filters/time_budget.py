@@ -23,9 +23,7 @@ class EventLoopTimeBudget:
 
     def charge(self, seconds: float) -> None:
         """Charge time that has just been spent outside a `with` block."""
-        self._updated_at = min(
-            self._updated_at + seconds, self._clock()
-        )  # Time that was spent earns nothing.
+        self._updated_at = min(self._updated_at + seconds, self._clock())  # Time that was spent earns nothing.
         self._refill()
         self._remaining_s -= seconds
 

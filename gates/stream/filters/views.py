@@ -1,8 +1,8 @@
 """Filtered views of a stream, and the router that passes each event to the views that want it.
 
 The router looks up an event in a `FilterIndex`, so the other views cost nothing. Entries keep their numbers from the
-stream, so a view's numbers have gaps. An event's RDF is parsed once for all filters. Gap markers always pass, because the
-missing events might have passed. If nothing passes for a long time, consumers receive a heartbeat.
+stream, so a view's numbers have gaps. An event's RDF is parsed once for all filters. Gap markers always pass, because
+the missing events might have passed. If nothing passes for a long time, consumers receive a heartbeat.
 
 There can be a view for each of tens of thousands of consumers, so a view holds little state of its own. It is evicted a
 while after its last consumer has left, since consumers often reconnect. A filter that uses more than its share of the
@@ -63,9 +63,7 @@ class _Listener:
 class FilteredFeed(FeedWrapper):
     """View of a stream with only the events that pass one filter. Publishing goes to the underlying stream."""
 
-    def __init__(
-        self, router: FilterRouter, event_filter: UrlParameterFilter, requirement: Requirement
-    ) -> None:
+    def __init__(self, router: FilterRouter, event_filter: UrlParameterFilter, requirement: Requirement) -> None:
         """Create the view with an empty history, for `backfill_from_history` to fill."""
         super().__init__(router.feed)
         self.filter = event_filter
@@ -214,7 +212,10 @@ def _passes_every_filter(entry: StreamEntry) -> bool:
 
 
 class FilterRouter:
-    """All filtered views of one stream. It listens to the stream once, and passes each event to the views that it may match."""
+    """All filtered views of one stream.
+
+    It listens to the stream once, and passes each event to the views that it may match.
+    """
 
     def __init__(self, feed: Feed, clock: Callable[[], float], max_idle_views: int) -> None:
         """Start listening to `feed`. `clock` returns monotonic time.
@@ -319,9 +320,7 @@ class FilterRouter:
             view.on_events_accepted(candidates)
             if view.is_over_time_budget():
                 query_string = view.filter.canonical_query_string
-                log.warning(
-                    "closing a filter on %s that takes too long: %.200s", self.feed.name, query_string
-                )
+                log.warning("closing a filter on %s that takes too long: %.200s", self.feed.name, query_string)
                 self._refused_until_by_query_string[query_string] = self.clock() + FILTER_RETENTION_S
                 self._remove_view(view)
 

@@ -39,9 +39,7 @@ _HEADER_CHECKSUM_STRUCT = struct.Struct("<I")
 RECORD_HEADER_BYTES = _RECORD_HEADER_STRUCT.size + _HEADER_CHECKSUM_STRUCT.size
 _COPY_CHUNK_BYTES = 1024 * 1024
 # Each event was checked against the limits in force when it was published. Here only its record's length bounds it.
-_UNLIMITED_EVENT_LIMITS = EventSizeLimits(
-    max_header_bytes=2**31, max_header_count=2**31, max_body_bytes=2**31
-)
+_UNLIMITED_EVENT_LIMITS = EventSizeLimits(max_header_bytes=2**31, max_header_count=2**31, max_body_bytes=2**31)
 
 
 class HistoryContents(NamedTuple):
@@ -173,9 +171,7 @@ class HistoryFile:
 
 
 def _encode_record(number: int, accepted_at: float, payload: bytes) -> bytes:
-    fields = _RECORD_HEADER_STRUCT.pack(
-        _RECORD_MAGIC_BYTES, len(payload), zlib.crc32(payload), number, accepted_at
-    )
+    fields = _RECORD_HEADER_STRUCT.pack(_RECORD_MAGIC_BYTES, len(payload), zlib.crc32(payload), number, accepted_at)
     return b"".join((fields, _HEADER_CHECKSUM_STRUCT.pack(zlib.crc32(fields)), payload))
 
 

@@ -66,15 +66,11 @@ class StreamHistory:
     @property
     def first_event_number(self) -> int:
         """The number of the oldest retained event, or of the next event if the history is empty."""
-        return (
-            self._entries[self._first_retained_index].event_number
-            if len(self)
-            else self.last_event_number + 1
-        )
+        return self._entries[self._first_retained_index].event_number if len(self) else self.last_event_number + 1
 
     @property
     def exceeds_size_limits(self) -> bool:
-        """Whether the history has too many events or bytes, which happens while old events are protected from eviction."""
+        """Whether the history has too many events or bytes, as happens while old events cannot be evicted."""
         return len(self) > self._max_events or self.size_bytes > self._max_bytes
 
     @property
@@ -87,9 +83,7 @@ class StreamHistory:
         number = self._number_by_event_id.get(event_id)
         if number is None:
             return None
-        return self._entries[
-            bisect_left(self._entries, number, lo=self._first_retained_index, key=_get_event_number)
-        ]
+        return self._entries[bisect_left(self._entries, number, lo=self._first_retained_index, key=_get_event_number)]
 
     def newest_entries(self, max_events: int) -> list[StreamEntry]:
         """Return the newest `max_events` events with their numbers and acceptance times, oldest first."""
@@ -102,7 +96,7 @@ class StreamHistory:
         )
 
     def find_last_seen_event_number(self, event_id: str) -> int | None:
-        """Return the sequence number of the event or heartbeat that a consumer last saw, or None if its ID is unknown."""
+        """Return the sequence number of the event or heartbeat that a consumer last saw, or None if unknown."""
         entry = self.find_last_seen_entry(event_id)
         return None if entry is None else entry.event_number
 
@@ -123,9 +117,7 @@ class StreamHistory:
 
     def _find_named_entry(self, event_id: str) -> StreamEntry | None:
         """Return the entry with this ID or, for a heartbeat's ID, the entry that it names."""
-        return self.find_entry_by_event_id(event_id) or self.find_entry_by_event_id(
-            _resolve_heartbeat_id(event_id)
-        )
+        return self.find_entry_by_event_id(event_id) or self.find_entry_by_event_id(_resolve_heartbeat_id(event_id))
 
     def new_heartbeat_id(self, up_to: float = math.inf) -> str:
         """Create a heartbeat ID that embeds the preceding event's ID, so that a consumer can resume from it anywhere.
@@ -200,7 +192,7 @@ class StreamHistory:
             del self._entries[: self._first_retained_index]
             self._first_retained_index = 0
 
-    def select_events_to_replay(  # noqa: PLR0913 - one for each request parameter
+    def select_events_to_replay(
         self,
         event_id: str | None = None,
         limit: int | None = None,
@@ -260,18 +252,14 @@ class StreamHistory:
         return self._batch_between_event_numbers(number, up_to, None)
 
     def _index_range_before_entry(self, seen_entry: StreamEntry, overlap_s: float) -> tuple[int, int]:
-        """Return the start and end index of the events that were accepted in the `overlap_s` seconds up to `seen_entry`.
+        """Return the start and end index of the events accepted in the `overlap_s` seconds up to `seen_entry`.
 
         This uses binary search, because thousands of consumers can reconnect at once. If the clock was set
         back, the range may be too long, but never too short.
         """
-        end = bisect_right(
-            self._entries, seen_entry.event_number, lo=self._first_retained_index, key=_get_event_number
-        )
+        end = bisect_right(self._entries, seen_entry.event_number, lo=self._first_retained_index, key=_get_event_number)
         cutoff = seen_entry.accepted_at - overlap_s
-        return bisect_left(
-            self._entries, cutoff, lo=self._first_retained_index, hi=end, key=_get_accepted_at
-        ), end
+        return bisect_left(self._entries, cutoff, lo=self._first_retained_index, hi=end, key=_get_accepted_at), end
 
     def _last_event_number_before_time(self, timestamp: float) -> int:
         """Return the number of the last entry accepted before `timestamp`, or 0 if none is retained."""
@@ -285,15 +273,11 @@ class StreamHistory:
         """
         start = bisect_right(self._entries, after, lo=self._first_retained_index, key=_get_event_number)
         last_number = (
-            self._entries[min(start + max_events, len(self._entries)) - 1].event_number
-            if len(self)
-            else after
+            self._entries[min(start + max_events, len(self._entries)) - 1].event_number if len(self) else after
         )
         return last_number if up_to is None else min(last_number, up_to)
 
-    def _batch_between_event_numbers(
-        self, after: int, up_to: int | None, limit: int | None
-    ) -> StreamEntryBatch:
+    def _batch_between_event_numbers(self, after: int, up_to: int | None, limit: int | None) -> StreamEntryBatch:
         self.evict_entries_over_limits()
         start = bisect_right(self._entries, after, lo=self._first_retained_index, key=_get_event_number)
         end = len(self._entries)
@@ -311,9 +295,7 @@ class StreamHistory:
         if replay is None:
             if len(self._replay_batch_cache) >= _MAX_CACHED_REPLAYS:
                 del self._replay_batch_cache[next(iter(self._replay_batch_cache))]
-            replay = self._replay_batch_cache[key] = StreamEntryBatch(
-                self.name, tuple(self._entries[start:end])
-            )
+            replay = self._replay_batch_cache[key] = StreamEntryBatch(self.name, tuple(self._entries[start:end]))
         return replay
 
     def _add_heartbeat(self, entry: StreamEntry) -> None:

@@ -74,9 +74,7 @@ class PersistentHistory(StreamHistory):
         persistent_entries = [entry for entry in entries if entry.event.command != HEARTBEAT_COMMAND]
         if persistent_entries:
             if (sync_error := self._sync_error) is not None:
-                self._pending_rewrite_snapshot = (
-                    self._pending_rewrite_snapshot or self._snapshot_for_file_rewrite()
-                )
+                self._pending_rewrite_snapshot = self._pending_rewrite_snapshot or self._snapshot_for_file_rewrite()
                 self._file_changed_event.set()
                 raise StoreError(sync_error.description)
             self._append_to_file(persistent_entries)
@@ -116,7 +114,7 @@ class PersistentHistory(StreamHistory):
             self._pending_rewrite_snapshot = self._snapshot_for_file_rewrite()
 
     def _snapshot_for_file_rewrite(self) -> tuple[HistoryContents, int]:
-        """Return the contents for a compacted history file, and the number of bytes of the old file that they replace."""
+        """Return the contents for a compacted history file, and how many bytes of the old file they replace."""
         return HistoryContents(self.source_id, list(self), self.last_event_number), self._file.size_bytes
 
     def _run_sync_and_rewrite_loop(self) -> None:

@@ -66,7 +66,7 @@ class ConsumerRegistry:
             self.rejected_consumer_count += 1
             raise Overloaded("too many consumers (stream.consumers)")
 
-    def add_consumer(  # noqa: PLR0913 - the parts of a consumer
+    def add_consumer(
         self,
         connection: StreamPortConnection,
         feed: Feed,
@@ -102,7 +102,7 @@ class ConsumerRegistry:
             self._quota_reservations_by_consumer[consumer] = quota_slots
         return consumer
 
-    def add_long_poll(  # noqa: PLR0913 - the parts of a poll
+    def add_long_poll(
         self,
         connection: StreamPortConnection,
         feed: Feed,
@@ -127,7 +127,7 @@ class ConsumerRegistry:
             group.expire_old_polls(cutoff)
 
     def end_responses_of_cut_off_streams(self) -> None:
-        """End the responses of streams that cannot reach the other brokers relaying them, so that clients go elsewhere."""
+        """End the responses of streams that cannot reach their other relays, so that clients go elsewhere."""
         for group in tuple(self._groups_by_feed_and_endpoint.values()):
             if group.feed.is_cut_off_from_relays:
                 group.end_all_responses()

@@ -94,9 +94,7 @@ def choose_delivery_mode(request: StreamRequest) -> DeliveryMode:
         if target.endpoint not in _WEBSOCKET_ENDPOINTS:
             raise MalformedRequest(f"WebSockets are at /{target.stream_name:.100}/stream and /priority")
         head, wire_format = accept_websocket(request)
-        return DeliveryMode(
-            ResponseEncoding(wire_format, uses_deflate=False, uses_chunked_encoding=False), head
-        )
+        return DeliveryMode(ResponseEncoding(wire_format, uses_deflate=False, uses_chunked_encoding=False), head)
     wire_format = request.requested_wire_format()
     # As in Ztreamy, /stream is compressed for clients that accept deflate.
     wants_deflate = target.endpoint == "compressed" or (
@@ -109,9 +107,7 @@ def choose_delivery_mode(request: StreamRequest) -> DeliveryMode:
     )
     return DeliveryMode(
         key,
-        build_streaming_response_head(
-            key.wire_format, deflate=key.uses_deflate, chunked=key.uses_chunked_encoding
-        ),
+        build_streaming_response_head(key.wire_format, deflate=key.uses_deflate, chunked=key.uses_chunked_encoding),
     )
 
 
@@ -126,15 +122,11 @@ def build_response_head(mode: DeliveryMode, feed: Feed, replay: ReplayParameters
         head = add_header(head, HEARTBEAT_INTERVAL_HEADER, f"{feed.heartbeat_interval_s:g}")
     if replay.replay_before_last_seen_s is None or replay.last_seen_event_id is None:
         return head
-    covered_s = feed.history.seconds_retained_before_event(
-        replay.last_seen_event_id, replay.replay_before_last_seen_s
-    )
+    covered_s = feed.history.seconds_retained_before_event(replay.last_seen_event_id, replay.replay_before_last_seen_s)
     return head if covered_s is None else add_header(head, REPLAY_OVERLAP_HEADER, f"{covered_s:.3f}")
 
 
-def build_response_preamble(
-    mode: DeliveryMode, feed: Feed, replay: ReplayParameters, *, unbatched: bool
-) -> bytes:
+def build_response_preamble(mode: DeliveryMode, feed: Feed, replay: ReplayParameters, *, unbatched: bool) -> bytes:
     """Return the bytes that precede the first event: the response head, with an ID for a new consumer to resume at.
 
     EventSource cannot read headers, so it gets the position as the ID of an event without data, and sends

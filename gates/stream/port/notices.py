@@ -58,9 +58,7 @@ class IgnoredParameterReporter:
             self._logged_names.clear()
         if names not in self._logged_names and len(self._logged_names) < _MAX_WARNINGS_PER_PERIOD:
             self._logged_names.add(names)
-            log.warning(
-                "%s %.200s: ignoring unknown or empty parameters: %s", request.method, request.path, names
-            )
+            log.warning("%s %.200s: ignoring unknown or empty parameters: %s", request.method, request.path, names)
         return (("Triplewire-Ignored-Parameters", names),)
 
 

@@ -96,9 +96,7 @@ class LongPollGroup:
     ) -> None:
         key = (poll.wants_json, poll.wants_gzip, poll.connection.can_keep_alive)
         if key not in response_cache:
-            position = (
-                "" if len(batch) else self.feed.history.new_heartbeat_id(self.feed.last_sent_event_number)
-            )
+            position = "" if len(batch) else self.feed.history.new_heartbeat_id(self.feed.last_sent_event_number)
             response_cache[key] = build_poll_response(
                 batch, json=poll.wants_json, gzip=poll.wants_gzip, keep_alive=key[2], position=position
             )
@@ -106,7 +104,7 @@ class LongPollGroup:
         poll.connection.send_response(add_exposed_headers(response_cache[key], poll.notices))
 
 
-def build_poll_response(  # noqa: PLR0913 - all but one are keywords
+def build_poll_response(
     batch: StreamEntryBatch,
     *,
     json: bool,
@@ -134,9 +132,7 @@ def _encode_poll_body(batch: StreamEntryBatch, *, json: bool, gzip: bool) -> byt
     key = (json, gzip)
     if key not in batch.long_poll_body_cache:
         body = (
-            encode_events_as_json_array(entry.event for entry in batch.entries)
-            if json
-            else batch.ztreamy_format_bytes
+            encode_events_as_json_array(entry.event for entry in batch.entries) if json else batch.ztreamy_format_bytes
         )
         batch.long_poll_body_cache[key] = gzip_body(body) if gzip else body
     return batch.long_poll_body_cache[key]

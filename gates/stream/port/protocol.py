@@ -89,7 +89,7 @@ class StreamPortConnection(asyncio.Protocol):
         else:
             self.abort_deadline = self._server.monotonic_time_s() + self._server.config.header_timeout_s
 
-    def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - the cause does not matter
+    def connection_lost(self, exc: Exception | None) -> None:
         """Unregister the connection, cancel a waiting long poll, and drop the queued requests.
 
         Events that were received completely are still published.
@@ -147,7 +147,10 @@ class StreamPortConnection(asyncio.Protocol):
         self._headers[key] = text if previous is None else f"{previous}, {text}"
 
     def on_headers_complete(self) -> None:
-        """Queue the request whose head was just parsed. Its body is then read only as fast as its handler consumes it."""
+        """Queue the request whose head was just parsed.
+
+        Its body is then read only as fast as its handler consumes it.
+        """
         if self._parser.should_upgrade():
             return
         self._is_parsing_request_head = False
@@ -155,9 +158,7 @@ class StreamPortConnection(asyncio.Protocol):
         length = request.headers.get("content-length", "")
         continuous = request.path.endswith("/publish-cont")
         if length.isdigit() and int(length) > self._server.config.body_bytes and not continuous:
-            raise RequestTooLarge(
-                f"the body is over {self._server.config.body_bytes} bytes (stream.body_bytes)"
-            )
+            raise RequestTooLarge(f"the body is over {self._server.config.body_bytes} bytes (stream.body_bytes)")
         self._incoming_request_body = StreamingBody(self.transport)
         self._queued_requests.append((request, self._incoming_request_body))
         if request.headers.get("expect", "").lower() == "100-continue" and self._current_request is None:
@@ -259,9 +260,7 @@ class StreamPortConnection(asyncio.Protocol):
         self._is_parsing_request_head, self._is_upgrading_to_websocket = False, True
         if trailing_data:
             self._stop_parsing_and_send_error(
-                MalformedRequest(
-                    "a WebSocket client must wait for the handshake response before sending data"
-                )
+                MalformedRequest("a WebSocket client must wait for the handshake response before sending data")
             )
             return
         try:
@@ -286,18 +285,14 @@ class StreamPortConnection(asyncio.Protocol):
             self._stop_parsing_and_send_error(MalformedRequest("this is not a proxy"))
             return
         head = [b"%b %b HTTP/%b" % (method, self._url, self._parser.get_http_version().encode())]
-        head += [
-            f"{name}: {value}".encode("latin-1") for name, value in self._headers.items() if name != "upgrade"
-        ]
+        head += [f"{name}: {value}".encode("latin-1") for name, value in self._headers.items() if name != "upgrade"]
         self._parser = httptools.HttpRequestParser(self)
         self.data_received(b"\r\n".join(head) + b"\r\n\r\n" + trailing_data)
 
     def _enforce_request_head_limit(self, size: int) -> None:
         self._request_head_byte_count += size
         if self._request_head_byte_count > MAX_REQUEST_HEAD_BYTES:
-            self._stop_parsing_and_send_error(
-                RequestTooLarge(f"the headers are over {MAX_REQUEST_HEAD_BYTES} bytes")
-            )
+            self._stop_parsing_and_send_error(RequestTooLarge(f"the headers are over {MAX_REQUEST_HEAD_BYTES} bytes"))
 
     def _stop_parsing_and_send_error(self, error: BrokerError) -> None:
         """Stop parsing, and send `error` after the responses to the earlier requests."""

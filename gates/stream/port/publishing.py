@@ -77,9 +77,7 @@ class PublishBodyMemoryBudget:
             Overloaded: The total would exceed the limit.
         """
         if self.reserved_bytes and self.reserved_bytes + size > self._max_bytes:
-            raise Overloaded(
-                f"the publish requests in progress are over {self._max_bytes} bytes (limits.bodies_bytes)"
-            )
+            raise Overloaded(f"the publish requests in progress are over {self._max_bytes} bytes (limits.bodies_bytes)")
         self.reserved_bytes += size
 
 
@@ -106,9 +104,7 @@ class PublishHandler:
         try:
             async for data in self._iter_decoded_body(request, body):
                 if reserved_bytes + len(data) > self._config.body_bytes:
-                    raise RequestTooLarge(
-                        f"the body is over {self._config.body_bytes} bytes (stream.body_bytes)"
-                    )
+                    raise RequestTooLarge(f"the body is over {self._config.body_bytes} bytes (stream.body_bytes)")
                 self._body_memory_budget.reserve(len(data))
                 reserved_bytes += len(data)
                 events += reader.feed(data)

@@ -73,7 +73,7 @@ _PUBLISH_PATH_SUFFIXES = ("/publish", "/publish-cont")
 class StreamServer:
     """HTTP server for publishing and consuming streams. `feeds` is read on every request, so it may change."""
 
-    def __init__(  # noqa: PLR0913 - its dependencies
+    def __init__(
         self,
         feeds: Mapping[str, Feed],
         authority: Authenticator,
@@ -154,7 +154,10 @@ class StreamServer:
         self._is_closing = True
 
     async def close(self) -> None:
-        """Stop listening and end all responses. Clients can reconnect later and resume after the last event they saw."""
+        """Stop listening and end all responses.
+
+        Clients can reconnect later and resume after the last event they saw.
+        """
         self._is_closing = True
         for listener in self._listening_servers:
             listener.close()
@@ -206,9 +209,7 @@ class StreamServer:
             response = self._build_error_response(connection, request, error)
         except Exception:
             log.exception("%s %s failed", request.method, request.path)
-            response = self._build_error_response(
-                connection, request, EngineError("internal error; the log has more")
-            )
+            response = self._build_error_response(connection, request, EngineError("internal error; the log has more"))
         if response is not None:
             connection.send_response(response)
 
@@ -216,9 +217,7 @@ class StreamServer:
         if self._origin_policy is None:
             return
         headers, local_address = request.headers, connection.transport.get_extra_info("sockname")
-        if error := self._origin_policy.find_refusal(
-            headers.get("origin"), headers.get("host"), local_address
-        ):
+        if error := self._origin_policy.find_refusal(headers.get("origin"), headers.get("host"), local_address):
             raise error
 
     def _build_error_response(
@@ -373,13 +372,9 @@ class StreamServer:
         consumer = self._consumers.add_consumer(
             connection, feed, mode, replay, unbatched=unbatched, quota_slots=quota_slots
         )
-        self._token_expiry_monitor.track_consumer(
-            consumer, request.bearer_token(), access, target.stream_name
-        )
+        self._token_expiry_monitor.track_consumer(consumer, request.bearer_token(), access, target.stream_name)
 
-    def _handle_long_poll(
-        self, connection: StreamPortConnection, request: StreamRequest, feed: Feed
-    ) -> bytes | None:
+    def _handle_long_poll(self, connection: StreamPortConnection, request: StreamRequest, feed: Feed) -> bytes | None:
         replay = request.replay_parameters()
         batch = feed.history.select_events_to_replay(
             replay.last_seen_event_id,
@@ -404,9 +399,7 @@ class StreamServer:
             return add_exposed_headers(response, notices)
         if connection.is_disconnected:
             raise ClientDisconnected
-        self._consumers.add_long_poll(
-            connection, feed, self.monotonic_time_s(), json=json, gzip=gzip, notices=notices
-        )
+        self._consumers.add_long_poll(connection, feed, self.monotonic_time_s(), json=json, gzip=gzip, notices=notices)
         return None
 
     async def _list_streams(
@@ -421,9 +414,7 @@ class StreamServer:
         body, media_type = directory(host, scheme, accept, access)
         headers = [("Vary", "Accept"), ("Cache-Control", "no-cache")]
         head_only = request.method == "HEAD"
-        return build_response(
-            200, body, media_type, headers, keep_alive=connection.can_keep_alive, head_only=head_only
-        )
+        return build_response(200, body, media_type, headers, keep_alive=connection.can_keep_alive, head_only=head_only)
 
     def _on_access_rights_changed(self) -> None:
         if len(self._token_expiry_monitor):

@@ -25,9 +25,7 @@ class MergedStreamsSource:
     def __init__(self, target: Feed, inputs: Sequence[Feed], event_filter: ConfiguredFilter) -> None:
         self._target_feed = target
         self._event_filter = event_filter
-        self._input_feeds_and_readers = [
-            (feed, HistoryReader(feed, feed.history.last_event_number)) for feed in inputs
-        ]
+        self._input_feeds_and_readers = [(feed, HistoryReader(feed, feed.history.last_event_number)) for feed in inputs]
 
     @property
     def missed_event_count(self) -> int:
@@ -35,7 +33,7 @@ class MergedStreamsSource:
         return sum(reader.missed_event_count for _, reader in self._input_feeds_and_readers)
 
     async def run(self) -> None:
-        """Copy the events that pass the filter from the input streams to the target stream, until all inputs have ended."""
+        """Copy the events that pass the filter from the input streams to the target, until all inputs have ended."""
         async with asyncio.TaskGroup() as tasks:
             for feed, reader in self._input_feeds_and_readers:
                 tasks.create_task(self._forward_events(feed, reader))
@@ -46,9 +44,7 @@ class MergedStreamsSource:
             events = [entry.event for entry in entries if self._event_filter.accepts_event(entry.event)]
             if reader.missed_event_count > missed:
                 missed = reader.missed_event_count
-                events.insert(
-                    0, create_missed_period_marker(self._target_feed, since, entries[0].accepted_at)
-                )
+                events.insert(0, create_missed_period_marker(self._target_feed, since, entries[0].accepted_at))
             since = entries[-1].accepted_at
             if events:
                 await publish_with_retry(self._target_feed, events, feed.name)

@@ -29,7 +29,8 @@ class HistoryReader:
     async def iter_entry_batches(self, max_entries: int) -> AsyncIterator[tuple[StreamEntry, ...]]:
         """Yield the stream's events in order, up to `max_entries` at a time, until it has ended and all are read.
 
-        `last_read_event_number` advances only when the next batch is requested, so a batch in progress counts as backlog.
+        `last_read_event_number` advances only when the next batch is requested, so a batch in progress counts as
+        backlog.
         """
         wakeup = asyncio.Event()
         listener_removers = [

@@ -76,9 +76,7 @@ class RemoteStreamSource:
                 await self._consume_upstream()
             except ClientError as error:
                 self.last_error = str(error)
-                log.warning(
-                    "%s cannot read from %s: %.300s", self._target_feed.name, self._upstream_url, error
-                )
+                log.warning("%s cannot read from %s: %.300s", self._target_feed.name, self._upstream_url, error)
             if self._target_feed.history.last_event_number > previous_number:
                 backoff.reset()
             await asyncio.sleep(backoff.next_delay_s())
@@ -102,9 +100,7 @@ class RemoteStreamSource:
                 markers, self._pending_missed_event_markers = self._pending_missed_event_markers, []
                 valid_events = [event for event in events if self._has_valid_event_body(event)]
                 await publish_with_retry(self._target_feed, markers + valid_events, self._upstream_url)
-                self._last_event_published_at = _earliest_event_time(
-                    events[-1], self._target_feed.history.clock()
-                )
+                self._last_event_published_at = _earliest_event_time(events[-1], self._target_feed.history.clock())
 
     def _has_valid_event_body(self, event: Item) -> bool:
         """Return whether an event's body is safe for local consumers, since the other server may not validate it."""
@@ -125,9 +121,7 @@ class RemoteStreamSource:
 
         Gap markers are ignored, because other relays may lack them.
         """
-        entries = (
-            entry for entry in reversed([*self._target_feed.history]) if parse_gap_marker(entry.event) is None
-        )
+        entries = (entry for entry in reversed([*self._target_feed.history]) if parse_gap_marker(entry.event) is None)
         newest = [*islice(entries, 2)]
         if not newest:
             return None
@@ -147,9 +141,7 @@ class RemoteStreamSource:
             return _RESUME_REPLAY_OVERLAP_S
         retained_s = history.newest_entries(1)[0].accepted_at - next(iter(history)).accepted_at
         return round(
-            max(
-                0.0, min(_RESUME_REPLAY_OVERLAP_S, retained_s - min(MAX_RELAY_ARRIVAL_SKEW_S, retained_s / 2))
-            ),
+            max(0.0, min(_RESUME_REPLAY_OVERLAP_S, retained_s - min(MAX_RELAY_ARRIVAL_SKEW_S, retained_s / 2))),
             3,
         )
 
@@ -164,9 +156,7 @@ class RemoteStreamSource:
     def _create_missed_events_marker(self) -> Item:
         """Create an event that warns consumers that events published since the last accepted one may be missing."""
         # One of several publishers may have been idle for this long at the previous relay.
-        since = self._last_event_published_at - (
-            MAX_REPLAY_OVERLAP_S if is_tracker_url(self._upstream_url) else 0.0
-        )
+        since = self._last_event_published_at - (MAX_REPLAY_OVERLAP_S if is_tracker_url(self._upstream_url) else 0.0)
         return create_missed_period_marker(self._target_feed, since, self._target_feed.history.clock())
 
     def _on_connected(self) -> None:

@@ -48,9 +48,7 @@ class SparqlSubscriptionSource(InternalSubscription):
 
     async def handle_notifications(self, notifications: list[tuple[Notification, bytes]]) -> None:
         """Publish each change of the query's results to the target stream, as events in Results JSON or Turtle."""
-        events = [
-            event for notification, text in notifications for event in self._build_events(notification, text)
-        ]
+        events = [event for notification, text in notifications for event in self._build_events(notification, text)]
         if events:
             await publish_with_retry(self._target_feed, events, f"the subscription of {self.name}")
 
@@ -81,9 +79,7 @@ class SparqlSubscriptionSource(InternalSubscription):
         if notification.delta.added or not notification.sequence:
             body = _serialize_turtle(notification.delta.added)
             event_type = "added" if notification.sequence else "first"
-            events.append(
-                Item(event_id, self._target_feed.source_id, _TURTLE_MEDIA_TYPE, body, event_type=event_type)
-            )
+            events.append(Item(event_id, self._target_feed.source_id, _TURTLE_MEDIA_TYPE, body, event_type=event_type))
         return events
 
 
@@ -99,8 +95,6 @@ def _serialize_turtle(rows: Iterable[Row]) -> bytes:
     triples = [
         Triple(subject, predicate, object_)
         for subject, predicate, object_ in rows
-        if isinstance(subject, NamedNode | BlankNode)
-        and isinstance(predicate, NamedNode)
-        and object_ is not None
+        if isinstance(subject, NamedNode | BlankNode) and isinstance(predicate, NamedNode) and object_ is not None
     ]
     return pyoxigraph.serialize(triples, format=RdfFormat.TURTLE) or b""

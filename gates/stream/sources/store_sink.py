@@ -143,9 +143,7 @@ class StoreSink(FeedWrapper):
         if self._checkpoint is None:
             return text
         # An ID can be reused after its eviction, and a number after the history is lost.
-        event_key = (
-            f"{entry.event_number} {entry.accepted_at!r} {entry.event.event_id} {self.name} {self.source_id}"
-        )
+        event_key = f"{entry.event_number} {entry.accepted_at!r} {entry.event.event_id} {self.name} {self.source_id}"
         return skolemize(text, event_key)
 
     async def _submit_triples(self, texts: list[str], *, is_last_attempt: bool = False) -> bool:
@@ -215,9 +213,7 @@ class StoredEventsCheckpoint:
         """
         self.last_stored_event_number = number
         try:
-            os.pwrite(
-                self._fd, _CHECKPOINT_FILE_STRUCT.pack(_CHECKPOINT_MAGIC, number, self._checksum(number)), 0
-            )
+            os.pwrite(self._fd, _CHECKPOINT_FILE_STRUCT.pack(_CHECKPOINT_MAGIC, number, self._checksum(number)), 0)
         except OSError as error:
             if not self._has_last_write_failed:
                 log.warning("cannot write the store checkpoint: %s (%s)", error.strerror, self._path)
@@ -253,14 +249,16 @@ def skolemize(triples: str, event_key: str) -> str:
         return triples
     skolemizer = _Skolemizer(event_key)
     skolemized_triples = [
-        skolemizer.convert_triple(quad.triple)
-        for quad in pyoxigraph.parse(triples, format=RdfFormat.N_TRIPLES)
+        skolemizer.convert_triple(quad.triple) for quad in pyoxigraph.parse(triples, format=RdfFormat.N_TRIPLES)
     ]
     return (pyoxigraph.serialize(skolemized_triples, format=RdfFormat.N_TRIPLES) or b"").decode()
 
 
 class _Skolemizer:
-    """Mapping of one event's blank nodes to IRIs. It uses their order of appearance, since labels differ on each parse."""
+    """Mapping of one event's blank nodes to IRIs.
+
+    It uses their order of appearance, since labels differ on each parse.
+    """
 
     def __init__(self, event_key: str) -> None:
         self._unique_event_key = event_key

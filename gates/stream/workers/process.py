@@ -142,9 +142,7 @@ class WorkerProcess:
     def _on_channel_closed(self) -> None:
         self.quota_ledger.close()
         if not self.ready_future.done():
-            self.ready_future.set_exception(
-                EngineError(f"the stream worker {self.index} exited during startup")
-            )
+            self.ready_future.set_exception(EngineError(f"the stream worker {self.index} exited during startup"))
             self.ready_future.exception()  # Mark it as retrieved, in case no task waits.
         self._supervisor.on_worker_lost(self)
 

@@ -110,9 +110,7 @@ class WorkerFeed(FeedListenersMixin):
 
     def send_batch(self, last_number: int) -> None:
         """Pass the unsent events up to the event number `last_number` to the listeners, as one batch."""
-        batch_entries = tuple(
-            entry for entry in self._next_batch_entries if entry.event_number <= last_number
-        )
+        batch_entries = tuple(entry for entry in self._next_batch_entries if entry.event_number <= last_number)
         self._next_batch_entries = self._next_batch_entries[len(batch_entries) :]
         self.last_sent_event_number = max(self.last_sent_event_number, last_number)
         if batch_entries:
@@ -249,9 +247,7 @@ class StreamWorker:
             message.config,
             select=filtered_feeds.get_feed,
             prepare=filtered_feeds.create_and_backfill_feed,
-            directory=lambda host, scheme, *arguments: directory.render(
-                url or f"{scheme}://{host}", *arguments
-            ),
+            directory=lambda host, scheme, *arguments: directory.render(url or f"{scheme}://{host}", *arguments),
             accounts=RemoteQuotaAccounts(self.main_process_channel, self._main_process_calls, message.limits),
             origin_policy=message.origin_policy,
         )
@@ -270,9 +266,7 @@ class StreamWorker:
         assert self._server is not None
         server = self._server
         consumers_by_stream = tuple(
-            (name, feed.consumer_count)
-            for name, feed in self._feeds_by_stream_name.items()
-            if feed.consumer_count
+            (name, feed.consumer_count) for name, feed in self._feeds_by_stream_name.items() if feed.consumer_count
         )
         self.main_process_channel.send(
             WorkerStats(
@@ -292,9 +286,7 @@ async def _run_worker(descriptor: int) -> None:
     for signal_number in (signal.SIGINT, signal.SIGTERM):
         loop.add_signal_handler(signal_number, lambda: None)
     worker = StreamWorker()
-    await loop.create_unix_connection(
-        lambda: worker.main_process_channel, sock=socket.socket(fileno=descriptor)
-    )
+    await loop.create_unix_connection(lambda: worker.main_process_channel, sock=socket.socket(fileno=descriptor))
     await worker.finished_future
 
 

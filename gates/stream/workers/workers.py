@@ -62,7 +62,7 @@ class StreamWorkerPool:
     It runs `config.workers` processes for the streams in `feeds`. `level` is their log level.
     """
 
-    def __init__(  # noqa: PLR0913, PLR0917 - its dependencies
+    def __init__(  # noqa: PLR0917 - its dependencies
         self,
         feeds: Mapping[str, Feed],
         authority: Authority,
@@ -92,8 +92,7 @@ class StreamWorkerPool:
         self._consumer_count_by_stream: dict[str, int] = {}  # by stream, plus one for the workers' copies
         self._streams_cut_off_from_relays: frozenset[str] = frozenset()
         self._restart_backoffs = [
-            Backoff(_FIRST_RESTART_DELAY_S, _MAX_RESTART_DELAY_S, factor=3, jitter=False)
-            for _ in range(config.workers)
+            Backoff(_FIRST_RESTART_DELAY_S, _MAX_RESTART_DELAY_S, factor=3, jitter=False) for _ in range(config.workers)
         ]
         self._restart_tasks: dict[int, asyncio.Task[None]] = {}
         self._remove_rights_change_listener: Callable[[], None] | None = None
@@ -113,7 +112,7 @@ class StreamWorkerPool:
 
     @property
     def slow_consumer_skip_count(self) -> int:
-        """The number of times that the running workers did not write a batch to a consumer because it read too slowly."""
+        """The number of times that the running workers skipped a batch for a consumer that read too slowly."""
         return sum(worker.stats.slow_consumer_skip_count for worker in self._workers.values())
 
     @property
@@ -318,9 +317,7 @@ class StreamWorkerPool:
 
     def _broadcast_cut_off_streams(self) -> None:
         isolated = frozenset(
-            name
-            for name, (feed, _) in self._feeds_forwarded_to_workers.items()
-            if feed.is_cut_off_from_relays
+            name for name, (feed, _) in self._feeds_forwarded_to_workers.items() if feed.is_cut_off_from_relays
         )
         if isolated != self._streams_cut_off_from_relays:
             self._streams_cut_off_from_relays = isolated

@@ -72,9 +72,7 @@ class Step:
 
     __slots__ = ("data", "items", "to")
 
-    def __init__(
-        self, data: bytes | None, target: StreamState | None, items: list[tuple[int, float]]
-    ) -> None:
+    def __init__(self, data: bytes | None, target: StreamState | None, items: list[tuple[int, float]]) -> None:
         self.data, self.to, self.items = data, target, items
 
 
@@ -122,9 +120,7 @@ class StateCache:
         """Evict the states that every consumer has passed."""
         min_received = min((state.received_bytes for state in used), default=0)
         self._states_by_hash = {
-            key: state
-            for key, state in self._states_by_hash.items()
-            if state.received_bytes >= min_received or not key
+            key: state for key, state in self._states_by_hash.items() if state.received_bytes >= min_received or not key
         }
         for state in used:
             state.steps, state.last_step = {}, NO_STEP
@@ -179,11 +175,7 @@ class Crowd:
         """Connect `count` consumers, at most `rate` a second, and give up at the monotonic time `until`."""
         started_at, started = time.monotonic(), 0
         while (started < count or self._joining) and (now := time.monotonic()) < until:
-            while (
-                started < count
-                and len(self._joining) < _MAX_CONNECTING
-                and started < (now - started_at) * rate + 1
-            ):
+            while started < count and len(self._joining) < _MAX_CONNECTING and started < (now - started_at) * rate + 1:
                 self._connect()
                 started += 1
             self.round(0.01)

@@ -68,9 +68,7 @@ def faye(path: str) -> Handshake:
     return Joined(WebSocketFrames(), frames.rest, websocket_frame(json.dumps([connect]).encode()))
 
 
-def _bayeux_exchange(
-    frames: WebSocketFrames, message: dict[str, object]
-) -> Generator[bytes, bytes, dict[str, str]]:
+def _bayeux_exchange(frames: WebSocketFrames, message: dict[str, object]) -> Generator[bytes, bytes, dict[str, str]]:
     """Send a Bayeux message and return its response."""
     data = yield websocket_frame(json.dumps([message]).encode())
     while True:
@@ -106,9 +104,7 @@ def mqtt(path: str = "") -> Handshake:
     """Connect and subscribe to the topic `path`, or the default one, with QoS 0 (MQTT 3.1.1, sections 3.1 and 3.8)."""
     packets = MqttPackets()
     # A clean session without keep-alive; the server assigns the client ID.
-    yield from _mqtt_exchange(
-        packets, mqtt_packet(0x10, b"\x00\x04MQTT\x04\x02\x00\x00\x00\x00"), b"\x20\x00\x00"
-    )
+    yield from _mqtt_exchange(packets, mqtt_packet(0x10, b"\x00\x04MQTT\x04\x02\x00\x00\x00\x00"), b"\x20\x00\x00")
     topic = (path or CHANNEL).encode()
     subscribe = mqtt_packet(0x82, b"\x00\x01" + len(topic).to_bytes(2, "big") + topic + b"\x00")
     yield from _mqtt_exchange(packets, subscribe, b"\x90\x00\x01\x00")

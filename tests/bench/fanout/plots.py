@@ -96,9 +96,7 @@ def _draw_figure(
 
     if not curves:
         return []
-    figure, axes = plt.subplots(
-        1, len(panels), figsize=(7 * len(panels), 5), squeeze=False, layout="constrained"
-    )
+    figure, axes = plt.subplots(1, len(panels), figsize=(7 * len(panels), 5), squeeze=False, layout="constrained")
     for axis, (label, values) in zip(axes[0], panels, strict=True):
         _draw_panel(axis, curves, by, values)
         axis.set(xlabel=_LABELS[by], ylabel=label)

@@ -31,9 +31,7 @@ def server_frame(payload):
     size = len(payload)
     if size < 126:
         return bytes([0x81, size]) + payload
-    return (
-        b"\x81\x7e" + size.to_bytes(2, "big") if size < 65_536 else b"\x81\x7f" + size.to_bytes(8, "big")
-    ) + payload
+    return (b"\x81\x7e" + size.to_bytes(2, "big") if size < 65_536 else b"\x81\x7f" + size.to_bytes(8, "big")) + payload
 
 
 def zmtp(payload):

@@ -37,9 +37,7 @@ def test_measured_cpu_time_of_a_process_agrees_with_psutil(busy):
 
 def test_measured_resident_memory_includes_20_mb_that_the_process_allocated():
     program = "held = bytearray(20 << 20); print('held', flush=True); input()"
-    with subprocess.Popen(
-        [sys.executable, "-c", program], stdin=subprocess.PIPE, stdout=subprocess.PIPE
-    ) as process:
+    with subprocess.Popen([sys.executable, "-c", program], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
         process.stdout.readline()
         memory_kb = resident_kb([process.pid])
         process.stdin.write(b"\n")

@@ -81,8 +81,6 @@ def test_publisher_sends_all_events_even_if_the_server_never_responds():
 
 
 def test_refused_event_is_reported_as_an_error():
-    _, _, report = run_publisher(
-        b"HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n\r\n", rate=100, items=3
-    )
+    _, _, report = run_publisher(b"HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n\r\n", rate=100, items=3)
     assert report["answered"] == 0
     assert "503" in report["errors"][0]

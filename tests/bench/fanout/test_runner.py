@@ -11,9 +11,7 @@ from bench.fanout.runner import Plan, measure
 
 
 @pytest.mark.parametrize(("mode", "processes"), [(PLAIN, 2), (DEFLATE, 1)], ids=["two workers", "deflate"])
-def test_small_benchmark_run_records_every_delivery_and_plausible_timings(
-    mode, processes, tmp_path, monkeypatch
-):
+def test_small_benchmark_run_records_every_delivery_and_plausible_timings(mode, processes, tmp_path, monkeypatch):
     monkeypatch.setattr(runner, "RESULTS", tmp_path / "fanout.jsonl")
     monkeypatch.setattr(runner, "MAX_CONSUMERS_PER_PROCESS", 20)  # so these are three generators
     record = measure(Plan(PEERS["triplewire"], mode, 50, 40.0, 8, processes))
@@ -24,9 +22,5 @@ def test_small_benchmark_run_records_every_delivery_and_plausible_timings(
     assert 0 < record["p50_ms"] <= record["p95_ms"] <= record["p99_ms"] <= record["p100_ms"]
     assert record["publisher"]["answered"] == 8
     size = record["publisher"]["mean_bytes"]
-    assert (
-        (0.05 if mode.deflate else 1) * size
-        < record["bytes_a_delivery"]
-        < (0.5 if mode.deflate else 1.2) * size
-    )
+    assert (0.05 if mode.deflate else 1) * size < record["bytes_a_delivery"] < (0.5 if mode.deflate else 1.2) * size
     assert json.loads((tmp_path / "fanout.jsonl").read_text()) == record

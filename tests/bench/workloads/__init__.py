@@ -1,4 +1,7 @@
-"""Seeded data, queries and updates for the subscription benchmarks. They need no broker, so a profiler can use them too."""
+"""Seeded data, queries and updates for the subscription benchmarks.
+
+They need no broker, so a profiler can use them too.
+"""
 
 from .canals import Canals
 from .dairy import Dairy

@@ -94,16 +94,12 @@ class Building(Workload):
 
     def _add_observations(self, minute):
         sensors = self._pick_sources(_SENSORS_PER_ROOM, self._sensor_count)
-        return insert(
-            *(_format_observation(sensor, minute, self.random.randrange(18, 32) + 0.5) for sensor in sensors)
-        )
+        return insert(*(_format_observation(sensor, minute, self.random.randrange(18, 32) + 0.5) for sensor in sensors))
 
     def _toggle_devices(self):
         statements = {delete: [], insert: []}
         for device in self._pick_sources(_DEVICES_PER_ROOM, self._device_count):
-            statements[insert if device in self._offline_devices else delete].append(
-                f":d{device} :online true"
-            )
+            statements[insert if device in self._offline_devices else delete].append(f":d{device} :online true")
             self._offline_devices ^= {device}
         return " ; ".join(operation(*triples) for operation, triples in statements.items() if triples)
 

@@ -1,4 +1,4 @@
-"""Power distribution in a data center, shaped like the Brick queries of Mortar and HodDB: class hierarchies and paths."""
+"""Power distribution in a data center, with Brick queries like Mortar's and HodDB's: class hierarchies and paths."""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
 """A software forge, shaped like LDBC's interactive social network workload: 7 short queries, then 7 rankings.
 
-Resources are found by a literal identifier, and a contact between two users is a resource that is read in both directions.
+Resources are found by a literal identifier, and a contact between two users is a resource that is read in both
+directions.
 """
 
 from __future__ import annotations
@@ -45,7 +46,8 @@ QUERIES = {
         BIND({format_time(1000)} AS ?end) BIND(?end - "P1D"^^xsd:duration AS ?start)
         FILTER(?time >= ?start && ?time < ?end)
         MINUS {{ {_USER} ?user {_CONTACT} ?other .
-            ?older :author ?other ; :topic ?topic ; :created ?oldTime FILTER(?oldTime < {format_time(1000 - 24 * 60)}) }}
+            ?older :author ?other ; :topic ?topic ; :created ?oldTime
+              FILTER(?oldTime < {format_time(1000 - 24 * 60)}) }}
         }} GROUP BY ?label ORDER BY DESC(?tickets) ?label LIMIT 10""",
     "newly_joined_projects": f"""SELECT ?title (COUNT(?ticket) AS ?tickets) {{ {_WITHIN_TWO_STEPS}
         ?seat :member ?peer ; :since ?since . ?project :seat ?seat ; :title ?title FILTER(?since > {format_time(-500)})
@@ -152,6 +154,4 @@ class Forge(Workload):
         )
 
     def _format_answer(self, note, author, parent):
-        return (
-            f'{self._format_note(note, author)} ; a :Answer ; :body "Answer {note}" ; :answers :note{parent}'
-        )
+        return f'{self._format_note(note, author)} ; a :Answer ; :body "Answer {note}" ; :answers :note{parent}'

@@ -8,7 +8,8 @@ QUERIES = {
     "album_year": 'SELECT ?year { ?album a :Album ; :title "Album 0" ; :year ?year }',
     "tracks_with_property": "SELECT ?track { ?track a :StudioTrack ; ?property ?value FILTER(?property = :tempo) }",
     "studio_and_live": """SELECT DISTINCT ?artist ?name {
-        ?studio a :StudioTrack ; :performer ?artist . ?live a :LiveTrack ; :performer ?artist . ?artist :name ?name }""",
+        ?studio a :StudioTrack ; :performer ?artist . ?live a :LiveTrack ; :performer ?artist .
+          ?artist :name ?name }""",
     "collaborators": """SELECT DISTINCT ?name { ?star a :Artist ; :name "Artist 0"
         { ?track :performer ?star, ?partner . ?otherTrack :performer ?partner, ?indirect . ?indirect :name ?name
           FILTER(?partner != ?star && ?otherTrack != ?track && ?indirect != ?star && ?indirect != ?partner) }

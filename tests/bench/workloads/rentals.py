@@ -151,9 +151,7 @@ class Rentals(Workload):
         yield replace(f":quote{self.pick_target(number, 8 * homes)}", ":rent", self._format_rent())
         yield replace(f":quote{self.random.randrange(8 * homes)}", ":expires", format_date(60 + number))
         yield replace(f":home{self.pick_target(number, homes)}", ":area", self.random.randrange(30, 200))
-        yield replace(
-            f":guest{self.pick_target(number, self._guest_count)}", ":region", f":region{number % 3}"
-        )
+        yield replace(f":guest{self.pick_target(number, self._guest_count)}", ":region", f":region{number % 3}")
         yield insert(f":home{self.random.randrange(homes)} :amenity :amenity{number % _AMENITY_COUNT}")
         yield delete_resource(f":quote{self.random.randrange(1, 8 * homes)}")
         yield delete_resource(f":review{self.random.randrange(1, 5 * homes)}")

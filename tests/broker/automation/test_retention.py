@@ -73,18 +73,14 @@ def test_subject_is_deleted_with_the_blank_nodes_that_only_it_refers_to(data, re
 
 def test_values_that_are_not_times_are_counted_and_kept():
     with AutomatedBroker(retention=retention()) as broker:
-        broker.update(
-            'INSERT DATA { :o :at 5, :x, "2020-01-01T00:00:00Z", "2020-02-31T00:00:00Z"^^xsd:dateTime }'
-        )
+        broker.update('INSERT DATA { :o :at 5, :x, "2020-01-01T00:00:00Z", "2020-02-31T00:00:00Z"^^xsd:dateTime }')
         broker.advance(100)
         assert len(broker.quads) == broker.core.health()["retention"]["invalid"] == 4
 
 
 def test_only_the_listed_graphs_expire():
     with AutomatedBroker(retention=retention(graphs=["default", ":g"])) as broker:
-        broker.update(
-            f"INSERT DATA {{ :o :at {OLD} GRAPH :g {{ :o :at {OLD} }} GRAPH :h {{ :o :at {OLD} }} }}"
-        )
+        broker.update(f"INSERT DATA {{ :o :at {OLD} GRAPH :g {{ :o :at {OLD} }} GRAPH :h {{ :o :at {OLD} }} }}")
         broker.advance()
         assert [quad.graph_name.value for quad in broker.quads] == ["http://example.org/h"]
 

@@ -47,9 +47,7 @@ def _unlimited_time_for_triggers(monkeypatch):
 def test_each_crossing_raises_one_alarm_across_restarts(seed, tmp_path):
     rng, values, expected = Random(seed), dict.fromkeys("abc", 0), []
     for _ in range(4):
-        with AutomatedBroker(
-            triggers=triggers(open=OPEN, close=CLOSE), store={"data": str(tmp_path)}
-        ) as broker:
+        with AutomatedBroker(triggers=triggers(open=OPEN, close=CLOSE), store={"data": str(tmp_path)}) as broker:
             broker.subscribe(ALARMS)
             for remaining in reversed(range(15)):
                 assert broker.select(ALARMS) == sorted(expected)
@@ -93,9 +91,7 @@ def test_solution_that_remains_is_not_run_again_but_reported(caplog):
 
 @pytest.mark.parametrize("update", [COUNT_UP, "INSERT { [] :n 1 . [] :n 2 } WHERE { ?s :n ?n }"])
 def test_trigger_that_never_settles_is_stopped_while_others_continue(update):
-    with AutomatedBroker(
-        triggers={"loop": {"update": update, "max_depth": 20}} | triggers(open=OPEN)
-    ) as broker:
+    with AutomatedBroker(triggers={"loop": {"update": update, "max_depth": 20}} | triggers(open=OPEN)) as broker:
         broker.update("INSERT DATA { :a :n 0 }")
         set_value(broker, "a", 9)
         assert broker.core.health()["triggers"]["of"]["loop"]["runs"] == 20
@@ -107,9 +103,7 @@ def test_trigger_that_never_settles_is_stopped_while_others_continue(update):
 def test_trigger_that_only_observes_a_loop_of_two_others_is_not_stopped():
     move = "DELETE { ?s a :%s } INSERT { ?s a :%s } WHERE { ?s a :%s }"
     log = "INSERT { [] :of ?s } WHERE { ?s a :A }"
-    with AutomatedBroker(
-        triggers=triggers(log=log, there=move % tuple("ABA"), back=move % tuple("BAB"))
-    ) as broker:
+    with AutomatedBroker(triggers=triggers(log=log, there=move % tuple("ABA"), back=move % tuple("BAB"))) as broker:
         broker.update("INSERT DATA { :a a :A }")
         assert [state["stopped"] for state in broker.core.health()["triggers"]["of"].values()] == [
             False,

@@ -25,7 +25,10 @@ DATA = "INSERT DATA { :a :p 1, 2 ; :q :b . [] :p 3 GRAPH :g { :c :p 4 } GRAPH :h
         "WITH :g DELETE { ?s :p ?o } INSERT { ?s :r ?o } WHERE { ?s :p ?o }",
         "WITH :g INSERT { ?s :r ?v } WHERE { ?s :p ?o GRAPH :h { ?s :q ?v } }",
         "INSERT { ?s :r ?g } USING :g USING NAMED :h WHERE { ?s :p ?o GRAPH ?g { ?s ?p ?v } }",
-        "INSERT { ?t :r ?o } WHERE { ?s :p ?o . BIND((IF(RAND() < 2, ?s, 0)) AS ?row0) . BIND(?row0 AS ?t) FILTER(?o > 1) }",
+        (
+            "INSERT { ?t :r ?o } WHERE { ?s :p ?o . BIND((IF(RAND() < 2, ?s, 0)) AS ?row0) . BIND(?row0 AS ?t) "
+            "FILTER(?o > 1) }"
+        ),
         "INSERT { ?s :r ?x } WHERE { ?s :p ?o OPTIONAL { ?s :q ?b } BIND(COALESCE(?b, isIRI(UUID())) AS ?x)}",
         "INSERT { ?s :r ?x } WHERE { ?s :p ?o BIND(NOW() - 'PT1H'^^xsd:duration > NOW() AS ?x) }",
         "BASE <http://b.example/> INSERT { ?s :r ?x } WHERE { ?s :p ?o BIND(IRI(STR(FLOOR(RAND()))) AS ?x) }",

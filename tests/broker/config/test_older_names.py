@@ -18,9 +18,7 @@ def test_every_old_name_maps_to_a_current_setting():
 def test_old_setting_names_still_apply_from_file_environment_and_command_line(tmp_path):
     file = tmp_path / "broker.toml"
     file.write_text("[security]\nplain = true\nattempts = 5\n[stream]\nsilence_s = 2.0\n")
-    config = load(
-        file, environment={"TRIPLEWIRE_SECURITY__ATTEMPTS": "6"}, overrides=["stream.heartbeat_s=3"]
-    )
+    config = load(file, environment={"TRIPLEWIRE_SECURITY__ATTEMPTS": "6"}, overrides=["stream.heartbeat_s=3"])
     assert config.security.tokens_without_tls
     assert config.security.attempts_per_minute == 6
     assert config.stream.heartbeat_s == 3.0

@@ -22,9 +22,7 @@ def test_url_safe_stream_names_are_accepted(name):
 
 def test_default_stream_can_be_configured_extended_and_removed():
     assert Config().streams == {"events": StreamConfig()}
-    both = load(
-        environment={}, overrides=["streams.events.window_s=0.5", "streams.more.kind=publish"]
-    ).streams
+    both = load(environment={}, overrides=["streams.events.window_s=0.5", "streams.more.kind=publish"]).streams
     assert both == {"events": StreamConfig(window_s=0.5), "more": StreamConfig()}
     assert load(environment={}, overrides=["streams.events.kind=none"]).streams["events"].kind == "none"
 

@@ -37,9 +37,7 @@ def make_volatile_dataset():
 
 @pytest.fixture(params=["none", "memory", "disk"])
 def dataset(request, tmp_path):
-    opened_dataset = (
-        make_volatile_dataset() if request.param == "none" else open_persistent(tmp_path, request.param)
-    )
+    opened_dataset = make_volatile_dataset() if request.param == "none" else open_persistent(tmp_path, request.param)
     yield opened_dataset
     opened_dataset.close()
 

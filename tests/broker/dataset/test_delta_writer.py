@@ -37,13 +37,9 @@ def test_exclusive_write_that_fails_midway_is_rolled_back(history):
     for delta, world in zip(history.deltas, history.worlds[1:], strict=True):
         before = ModelDataset.of(store)
         if delta.inserted and not (delta.created_graphs or delta.dropped_graphs):
-            implied = frozenset(
-                {quad.graph_name for quad in delta.inserted} - before.graphs - {DefaultGraph()}
-            )
+            implied = frozenset({quad.graph_name for quad in delta.inserted} - before.graphs - {DefaultGraph()})
             with pytest.raises(StoreError, match="full"):
-                write_delta_without_isolation(
-                    FullStore(store), replace(delta, implicitly_created_graphs=implied)
-                )
+                write_delta_without_isolation(FullStore(store), replace(delta, implicitly_created_graphs=implied))
             assert ModelDataset.of(store) == before
         write_delta_without_isolation(store, delta)
         assert ModelDataset.of(store) == world
@@ -108,9 +104,7 @@ def test_empty_delta_does_not_touch_the_store():
 
 def make_invalid_iri():
     """Return an IRI that only a lenient parser admits, and that SPARQL text can't express."""
-    (quad,) = pyoxigraph.parse(
-        b"<http://a b> <http://p> 'x' .", format=pyoxigraph.RdfFormat.TURTLE, lenient=True
-    )
+    (quad,) = pyoxigraph.parse(b"<http://a b> <http://p> 'x' .", format=pyoxigraph.RdfFormat.TURTLE, lenient=True)
     return quad.subject
 
 
@@ -134,9 +128,7 @@ def test_failed_write_raises_store_error_and_changes_nothing():
     store = pyoxigraph.Store()
     before = Quad(P, P, P)
     store.add(before)
-    delta = QuadDelta(
-        frozenset([Quad(P, P, G)]), frozenset([before]), dropped_graphs=frozenset([make_invalid_iri()])
-    )
+    delta = QuadDelta(frozenset([Quad(P, P, G)]), frozenset([before]), dropped_graphs=frozenset([make_invalid_iri()]))
     with pytest.raises(StoreError, match="could not be written"):
         write_delta(store, delta)
     assert list(store) == [before]

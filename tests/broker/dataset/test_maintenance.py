@@ -9,9 +9,7 @@ from triplewire.broker.dataset.churn import DeletedQuadTracker
 from triplewire.broker.dataset.dataset import Dataset
 
 
-@pytest.mark.parametrize(
-    ("error", "is_bug"), [(OSError(24, "Too many open files"), False), (KeyError(1), True)]
-)
+@pytest.mark.parametrize(("error", "is_bug"), [(OSError(24, "Too many open files"), False), (KeyError(1), True)])
 def test_failed_maintenance_is_a_health_problem_and_logs_a_traceback_only_for_bugs(error, is_bug, caplog):
 
     def fail_to_compact():

@@ -55,9 +55,7 @@ def test_missing_data_directory_is_created_and_gives_an_empty_dataset(tmp_path, 
 def test_reopening_restores_quads_blank_nodes_and_empty_graphs(tmp_path, engine):
     dataset = open_directory(tmp_path, engine)
     write_values(dataset, range(1, 40))
-    dataset.write_delta(
-        QuadDelta(frozenset({BLANK_NODE_QUAD}), frozenset(), frozenset({NamedNode("urn:empty")}))
-    )
+    dataset.write_delta(QuadDelta(frozenset({BLANK_NODE_QUAD}), frozenset(), frozenset({NamedNode("urn:empty")})))
     before = read_content(dataset)
     dataset.close()
     reopened = open_directory(tmp_path, engine)
@@ -171,9 +169,7 @@ def test_disk_store_ahead_of_the_journal_starts_a_new_journal(tmp_path):
 
 def test_quads_in_the_disk_store_but_not_in_the_journal_are_kept_after_a_power_loss(tmp_path, monkeypatch):
     """The store may have what the journal lost, so a snapshot records its content."""
-    write_and_crash(
-        tmp_path, "disk", "dataset.flush(); dataset.store.add(BLANK_NODE_QUAD); dataset.store.flush()"
-    )
+    write_and_crash(tmp_path, "disk", "dataset.flush(); dataset.store.add(BLANK_NODE_QUAD); dataset.store.flush()")
     monkeypatch.setattr(store_files, "read_boot_id", lambda: "another")
     reopened = open_directory(tmp_path, "disk")
     assert BLANK_NODE_QUAD in reopened.store

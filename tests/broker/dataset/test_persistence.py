@@ -1,4 +1,4 @@
-"""A dataset recovers by itself after its disk has failed. tests/end_to_end/test_faults.py tests this with real brokers."""
+"""A dataset recovers by itself after a disk failure; tests/end_to_end/test_faults.py does this with real brokers."""
 
 from __future__ import annotations
 
@@ -25,9 +25,7 @@ def reopen(tmp_path, monkeypatch):
     def close_and_open(engine="memory"):
         for dataset in datasets:
             dataset.close()
-        datasets.append(
-            open_dataset(StoreConfig(data=str(tmp_path), engine=engine), JournalConfig(fsync="always"))
-        )
+        datasets.append(open_dataset(StoreConfig(data=str(tmp_path), engine=engine), JournalConfig(fsync="always")))
         return datasets[-1]
 
     yield close_and_open

@@ -49,9 +49,7 @@ def test_sync_sends_each_queued_record_to_the_journal_once(dataset):
     dataset.sync()
     dataset.sync()
     records = [
-        decode_record(frame)
-        for change in sent
-        for frame in JournalFeedParser(10**6).feed(change.encoded_record)
+        decode_record(frame) for change in sent for frame in JournalFeedParser(10**6).feed(change.encoded_record)
     ]
     assert [(record.sequence_number, record.client, record.time_ms) for record in records] == [
         (1, "me:a", 2**42),

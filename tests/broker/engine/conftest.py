@@ -18,7 +18,7 @@ from .scripted_spu import ScriptedSpu
 
 @pytest.fixture
 async def advance(monkeypatch):
-    """Return a function that moves the clocks of the scheduler, the result streams and the event loop forward by seconds."""
+    """Return a function that advances the clocks of the scheduler, the result streams and the event loop."""
     offset_s = 0.0
 
     def monotonic():
@@ -38,7 +38,5 @@ async def advance(monkeypatch):
 def scripted_core(memory):
     """Return a core whose SPUs are `ScriptedSpu`s, and a dictionary of those SPUs by query."""
     spus = {}
-    subscriptions = SubscriptionRegistry(
-        LimitsConfig(), lambda query: spus.setdefault(query, ScriptedSpu(query))
-    )
+    subscriptions = SubscriptionRegistry(LimitsConfig(), lambda query: spus.setdefault(query, ScriptedSpu(query)))
     return Core(memory, subscriptions), spus

@@ -12,7 +12,7 @@ from triplewire.spu.units.unit import Spu
 
 
 class ScriptedSpu(Spu):
-    """An SPU that records its calls, adds one row after every write, and raises the errors that a test puts in `errors`."""
+    """An SPU that records its calls, adds one row after every write, and raises the errors in `errors`."""
 
     def __init__(self, query):
         self.query = query
@@ -34,7 +34,5 @@ class ScriptedSpu(Spu):
     def after_write(self, *_):
         self._record_call("after")
         return {
-            UNPARAMETERIZED_QUERY_INSTANCE: BindingsDelta(
-                ("o",), Counter([(Literal(len(self.calls)),)]), Counter()
-            )
+            UNPARAMETERIZED_QUERY_INSTANCE: BindingsDelta(("o",), Counter([(Literal(len(self.calls)),)]), Counter())
         }

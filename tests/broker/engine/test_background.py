@@ -1,4 +1,4 @@
-"""Background evaluation: notifications add up to the current results, whatever runs in the background and whenever it ends."""
+"""Background evaluation: notifications add up to the current results, whatever runs and whenever it ends."""
 
 from __future__ import annotations
 
@@ -29,9 +29,7 @@ LIMITS = LimitsConfig()
 EXAMPLES = int(os.environ.get("TRIPLEWIRE_EXAMPLES", examples(300)))
 # Sums of these numbers are exact in any order.
 EXACT_NUMBERS = tuple(
-    number
-    for number in NUMBERS
-    if number.datatype.value.endswith(("integer", "decimal")) and number.value != "1.0"
+    number for number in NUMBERS if number.datatype.value.endswith(("integer", "decimal")) and number.value != "1.0"
 )
 INCREMENTAL_QUERIES = tuple(
     Query(f"PREFIX : <http://example.org/> {text}")
@@ -140,9 +138,7 @@ def test_failed_snapshot_ends_only_the_affected_subscriptions(broker):
     lost, other = broker.results_by_spuid.values()
     broker.timeout_probability = 1.0  # the ASK needs a query to know whether another row is left
     with patch.object(broker.store, "take_snapshot", side_effect=StoreError("no process can be made")):
-        outcome = broker.core.execute_request(
-            Update("PREFIX : <http://example.org/> DELETE DATA { :a :p 1 }")
-        )
+        outcome = broker.core.execute_request(Update("PREFIX : <http://example.org/> DELETE DATA { :a :p 1 }"))
     ((_, failure),) = outcome.background_query_output.subscriber_messages
     assert (failure.spuid, failure.description) == (lost.spuid, "no process can be made")
     ((_, change),) = outcome.subscriber_messages

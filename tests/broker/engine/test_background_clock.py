@@ -110,9 +110,7 @@ def test_existing_subscriber_gets_time_driven_changes_while_a_new_subscription_l
     broker = CoreWithFakeClock(1)
     try:
         broker.timeout_probability = 0
-        broker.take(
-            Update(f"{PROLOGUE} INSERT DATA {{ :a :seen {time_literal(0)} . :b :seen {time_literal(10)} }}")
-        )
+        broker.take(Update(f"{PROLOGUE} INSERT DATA {{ :a :seen {time_literal(0)} . :b :seen {time_literal(10)} }}"))
         query = Query(PROLOGUE + "SELECT ?s { ?s :seen ?t FILTER(?t < NOW() - 'PT5M'^^xsd:duration) }")
         broker.subscriptions.result_cache = InitialResultCache(max_bytes=0)
         broker.subscribe(query)

@@ -42,14 +42,10 @@ def test_initial_results_follow_order_by_for_every_subscriber(core):
 
 
 def test_update_sends_one_numbered_notification_to_each_affected_subscription(core):
-    counts = {
-        subscribe(core, subscriber=subscriber, alias=str(subscriber)).spuid: 0 for subscriber in (1, 1, 2)
-    }
+    counts = {subscribe(core, subscriber=subscriber, alias=str(subscriber)).spuid: 0 for subscriber in (1, 1, 2)}
     subscribe(core, NEVER)
     for number in range(1, 4):
-        outcome = core.execute_request(
-            Update(f"{insert(number).sparql} ; DELETE DATA {{ :s :p {number - 1} }}")
-        )
+        outcome = core.execute_request(Update(f"{insert(number).sparql} ; DELETE DATA {{ :s :p {number - 1} }}"))
         assert outcome.update_result == UpdateResult(notification_count=3)
         assert [subscriber for subscriber, _ in outcome.subscriber_messages] == [1, 1, 2]
         for subscriber, message in outcome.subscriber_messages:
@@ -64,8 +60,7 @@ def test_update_sends_one_numbered_notification_to_each_affected_subscription(co
 def test_notifications_are_ordered_by_query_and_then_by_subscription(scripted_core):
     core, _ = scripted_core
     spuids = [
-        subscribe(core, query, subscriber).spuid
-        for query, subscriber in ((ALL, 1), (NEVER, 2), (ALL, 3), (NEVER, 1))
+        subscribe(core, query, subscriber).spuid for query, subscriber in ((ALL, 1), (NEVER, 2), (ALL, 3), (NEVER, 1))
     ]
     outcome = core.execute_request(insert(1))
     assert [message.spuid for _, message in outcome.subscriber_messages] == [
@@ -115,9 +110,7 @@ def test_only_the_owner_can_unsubscribe_and_gets_a_confirmation(core):
     spuid = subscribe(core).spuid
     with pytest.raises(UnknownSubscription):
         core.execute_request(UnsubscribeRequest(spuid, 2))
-    assert core.execute_request(UnsubscribeRequest(spuid, 1)) == CoreRequestOutcome(
-        None, ((1, Unsubscribed(spuid)),)
-    )
+    assert core.execute_request(UnsubscribeRequest(spuid, 1)) == CoreRequestOutcome(None, ((1, Unsubscribed(spuid)),))
     assert core.execute_request(insert(1)).subscriber_messages == ()
     with pytest.raises(UnknownSubscription):
         core.execute_request(UnsubscribeRequest(spuid, 1))
@@ -130,9 +123,7 @@ def test_disconnect_ends_all_subscriptions_of_the_connection_without_a_message(c
     assert [subscriber for subscriber, _ in core.execute_request(insert(1)).subscriber_messages] == [2]
 
 
-@pytest.mark.parametrize(
-    "query", [Query("SELECT nonsense"), Query("ASK { ?s ?p }"), Query("ASK {}", ("relative",))]
-)
+@pytest.mark.parametrize("query", [Query("SELECT nonsense"), Query("ASK { ?s ?p }"), Query("ASK {}", ("relative",))])
 def test_invalid_query_is_refused_and_leaves_no_subscription(core, query):
     with pytest.raises(RequestError):
         core.execute_request(SubscribeRequest(query, 1))

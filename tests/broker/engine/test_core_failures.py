@@ -49,9 +49,7 @@ def test_failing_query_evaluator_ends_only_the_subscriptions_to_its_query(
     spus[ALL].errors[where] = error
     outcome = core.execute_request(insert(1))
     failures = [
-        (subscriber, message)
-        for subscriber, message in outcome.subscriber_messages
-        if isinstance(message, Failure)
+        (subscriber, message) for subscriber, message in outcome.subscriber_messages if isinstance(message, Failure)
     ]
     assert failures == [
         (number, Failure("subscription_failed", status, description, f"alias {number}", initial.spuid))
@@ -60,9 +58,7 @@ def test_failing_query_evaluator_ends_only_the_subscriptions_to_its_query(
     notified = [message for _, message in outcome.subscriber_messages if isinstance(message, Notification)]
     assert [(message.spuid, message.sequence) for message in notified] == [(other.spuid, 1)]
     assert outcome.update_result == UpdateResult(notification_count=3)
-    assert [message.spuid for _, message in core.execute_request(insert(2)).subscriber_messages] == [
-        other.spuid
-    ]
+    assert [message.spuid for _, message in core.execute_request(insert(2)).subscriber_messages] == [other.spuid]
     with pytest.raises(UnknownSubscription):
         core.execute_request(UnsubscribeRequest(failing[0].spuid, 1))
 
@@ -125,12 +121,8 @@ def test_graph_store_writes_notify_subscribers_and_report_creation(core):
     query = Query(f"SELECT ?o {{ GRAPH <{EX}g> {{ ?s ?p ?o }} }}")
     subscribe(core, query)
     write = GraphStoreWrite(GraphStoreOperation.REPLACE, f"{EX}g", f"<{EX}s> <{EX}p> <{EX}o> .")
-    assert core.execute_request(write).update_result == UpdateResult(
-        notification_count=1, was_graph_created=True
-    )
-    assert core.execute_request(write).update_result == UpdateResult(
-        notification_count=0, was_graph_created=False
-    )
+    assert core.execute_request(write).update_result == UpdateResult(notification_count=1, was_graph_created=True)
+    assert core.execute_request(write).update_result == UpdateResult(notification_count=0, was_graph_created=False)
     outcome = core.execute_request(GraphStoreWrite(GraphStoreOperation.DROP, f"{EX}g"))
     assert outcome.update_result == UpdateResult(notification_count=1)
     assert len(outcome.subscriber_messages[0][1].delta.removed) == 1

@@ -138,9 +138,7 @@ async def test_update_that_affects_many_subscribed_queries_runs_off_the_event_lo
 
 async def test_short_update_does_not_overtake_queued_updates(engine):
     engine.gate.clear()
-    large = asyncio.create_task(
-        engine.scheduler.submit(update("INSERT { :s :p 1 } WHERE { SELECT * { ?s ?p ?o } }"))
-    )
+    large = asyncio.create_task(engine.scheduler.submit(update("INSERT { :s :p 1 } WHERE { SELECT * { ?s ?p ?o } }")))
     await until(lambda: engine.scheduler.current_request_seconds() > 0)
     small = [asyncio.create_task(engine.scheduler.submit(insert(number))) for number in range(3)]
     await until(lambda: engine.scheduler.pending_request_count == 4)

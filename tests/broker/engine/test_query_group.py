@@ -87,18 +87,14 @@ def test_unchanged_results_yield_no_changes():
 
 def test_subscriptions_that_differ_in_a_constant_each_get_only_their_own_changes():
     group, store = template_group(), embedded()
-    instances = {
-        spuid: subscribe(group, room, spuid, store) for spuid, room in (("1", "a"), ("2", "b"), ("3", "a"))
-    }
+    instances = {spuid: subscribe(group, room, spuid, store) for spuid, room in (("1", "a"), ("2", "b"), ("3", "a"))}
     assert instances["1"] == instances["3"] != instances["2"]
     assert apply_update(group, store, "INSERT DATA { :x :room :a , :b . :y :room :a , :c }") == {
         "1": (2, 0),
         "3": (2, 0),
         "2": (1, 0),
     }
-    assert apply_update(group, store, "DELETE DATA { :x :room :b } ; INSERT DATA { :z :room :b }") == {
-        "2": (1, 1)
-    }
+    assert apply_update(group, store, "DELETE DATA { :x :room :b } ; INSERT DATA { :z :room :b }") == {"2": (1, 1)}
     assert group.initial_results(QUERIES["a"], instances["1"], store).bag().total() == 2
 
 
@@ -197,9 +193,7 @@ class QueryGroupMachine(RuleBasedStateMachine):
             self.group.get_subscription(spuid, self.instances[room]).spuid == spuid
             for spuid, room in self.model.items()
         )
-        assert set(self.group.subscriptions_by_instance) == {
-            self.instances[room] for room in self.model.values()
-        }
+        assert set(self.group.subscriptions_by_instance) == {self.instances[room] for room in self.model.values()}
 
     @invariant()
     def notifies_exactly_the_affected_subscriptions(self):
@@ -210,6 +204,4 @@ class QueryGroupMachine(RuleBasedStateMachine):
 
 
 TestQueryGroupMatchesModel = QueryGroupMachine.TestCase
-TestQueryGroupMatchesModel.settings = settings(
-    max_examples=examples(40), stateful_step_count=25, deadline=None
-)
+TestQueryGroupMatchesModel.settings = settings(max_examples=examples(40), stateful_step_count=25, deadline=None)

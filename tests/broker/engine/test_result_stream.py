@@ -32,9 +32,7 @@ class RunningQuery:
         self.done = asyncio.Event()
         self.answer.set_done_callback(self.done.set)
         self.written = 0
-        self.thread = threading.Thread(
-            target=self.answer.run_evaluation, args=(lambda: work(self),), daemon=True
-        )
+        self.thread = threading.Thread(target=self.answer.run_evaluation, args=(lambda: work(self),), daemon=True)
         self.thread.start()
 
     def write(self, data=QUARTER_CHUNK):

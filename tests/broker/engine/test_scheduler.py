@@ -32,15 +32,10 @@ async def test_requests_are_executed_and_delivered_in_arrival_order(running):
     engine = running()
     send_queue, _ = await engine.subscribed()
     requests = [insert(number) for number in range(200)]
-    assert (
-        await asyncio.gather(*map(engine.scheduler.submit, requests))
-        == [UpdateResult(notification_count=1)] * 200
-    )
+    assert await asyncio.gather(*map(engine.scheduler.submit, requests)) == [UpdateResult(notification_count=1)] * 200
     assert engine.order[1:] == requests
     assert [message.sequence for message in send_queue.messages] == list(range(201))
-    assert [values(message.delta.added) for message in send_queue.messages[1:]] == [
-        [number] for number in range(200)
-    ]
+    assert [values(message.delta.added) for message in send_queue.messages[1:]] == [[number] for number in range(200)]
     assert engine.scheduler.statistics.update_count == 200
     assert engine.scheduler.statistics.notification_count == 201
 
@@ -128,9 +123,7 @@ async def test_request_that_times_out_in_the_queue_is_not_executed(running, adva
     assert engine.scheduler.statistics.failed_request_count == 1
 
 
-async def test_disconnect_ends_subscriptions_even_if_the_queue_is_full_and_its_timeout_passes(
-    running, advance
-):
+async def test_disconnect_ends_subscriptions_even_if_the_queue_is_full_and_its_timeout_passes(running, advance):
     """A subscription must not outlive its connection."""
     engine = running(timeout_s=100, queue_size=1)
     send_queue, subscriber = await engine.subscribed()
@@ -173,9 +166,7 @@ async def test_canceled_sender_does_not_cancel_its_update(running):
         (GraphStoreWrite(GraphStoreOperation.DROP, f"{EX}x"), RequestError),
     ],
 )
-async def test_error_of_a_failed_request_is_raised_to_its_sender_and_later_requests_succeed(
-    running, request_, error
-):
+async def test_error_of_a_failed_request_is_raised_to_its_sender_and_later_requests_succeed(running, request_, error):
     engine = running()
     with pytest.raises(error):
         await engine.scheduler.submit(request_)

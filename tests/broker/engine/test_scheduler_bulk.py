@@ -22,9 +22,7 @@ async def test_bulk_requests_run_in_order_after_ordinary_ones(running):
     engine.gate.clear()
     first = engine.submit(numbered_update(0))
     await let_tasks_start()
-    bulk = [
-        asyncio.create_task(engine.scheduler.submit(numbered_update(100 + i), bulk=True)) for i in range(3)
-    ]
+    bulk = [asyncio.create_task(engine.scheduler.submit(numbered_update(100 + i), bulk=True)) for i in range(3)]
     await let_tasks_start()
     rest = [engine.submit(numbered_update(1 + i)) for i in range(5)]
     await let_tasks_start()

@@ -45,13 +45,9 @@ class DeferringCore:
         empty_delta = BindingsDelta((), Counter(), Counter())
         subscribes, self.parked_requests = self.parked_requests, []
         responses = [
-            (parked, Notification(f"spuid:{index}", None, 0, empty_delta))
-            for index, parked in enumerate(subscribes)
+            (parked, Notification(f"spuid:{index}", None, 0, empty_delta)) for index, parked in enumerate(subscribes)
         ]
-        changes = [
-            (parked.subscriber, Notification(first.spuid, None, 1, empty_delta))
-            for parked, first in responses
-        ]
+        changes = [(parked.subscriber, Notification(first.spuid, None, 1, empty_delta)) for parked, first in responses]
         return CoreRequestOutcome(
             UpdateResult(0), background_query_output=BackgroundQueryOutput(tuple(changes), tuple(responses))
         )

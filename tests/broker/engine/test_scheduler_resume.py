@@ -75,9 +75,9 @@ async def test_resumed_client_gets_all_missed_changes_as_one_notification(runnin
     await let_tasks_start()
     assert (missed.spuid, missed.alias, missed.sequence) == (first.spuid, "new", 1)
     assert (values(missed.delta.added), values(missed.delta.removed)) == ([2], [])
-    assert [
-        (notification.sequence, values(notification.delta.added)) for notification in new.received[1:]
-    ] == [(2, [4])]
+    assert [(notification.sequence, values(notification.delta.added)) for notification in new.received[1:]] == [
+        (2, [4])
+    ]
     assert (engine.scheduler.lost_connections.subscription_count, len(engine.scheduler.lost_connections)) == (
         0,
         0,
@@ -136,9 +136,7 @@ async def test_updates_queued_before_a_resume_are_delivered_in_its_catch_up_noti
     await let_tasks_start()
 
     assert values(missed.delta.added) == list(range(10))
-    assert [
-        (notification.sequence, values(notification.delta.added)) for notification in new.received[1:]
-    ] == [
+    assert [(notification.sequence, values(notification.delta.added)) for notification in new.received[1:]] == [
         (2, [10]),
         (3, [11]),
     ]
@@ -202,9 +200,7 @@ async def test_non_resumable_subscription_ends_with_its_connection(running):
     await client.disconnect()
     assert engine.scheduler.lost_connections.subscription_count == 0
     assert (await engine.scheduler.submit(insert(1))).notification_count == 0
-    assert (
-        await FakeConnection(engine).subscribe(resume=SubscriptionResumePoint(first.spuid, 0))
-    ).sequence == 0
+    assert (await FakeConnection(engine).subscribe(resume=SubscriptionResumePoint(first.spuid, 0))).sequence == 0
 
 
 async def test_non_resumable_subscription_cannot_be_taken_over_by_a_client_that_knows_its_id(running):
@@ -237,9 +233,7 @@ async def test_subscription_of_a_lost_connection_ends_after_the_resume_timeout(r
     advance(101)
     await until(lambda: len(engine.scheduler.lost_connections) == 0)
     assert (await engine.scheduler.submit(insert(2))).notification_count == 0
-    assert (
-        await FakeConnection(engine).subscribe(resume=SubscriptionResumePoint(first.spuid, 0))
-    ).sequence == 0
+    assert (await FakeConnection(engine).subscribe(resume=SubscriptionResumePoint(first.spuid, 0))).sequence == 0
 
 
 async def test_lost_connection_does_not_expire_while_its_resume_is_queued(running, advance):
@@ -360,9 +354,7 @@ async def test_resumed_subscription_counts_toward_connection_limit_but_only_once
     assert (await new.subscribe(resume=SubscriptionResumePoint(spuids[0], 0))).sequence == 1
     with pytest.raises(TooManyRequests):
         await new.subscribe(resume=SubscriptionResumePoint(spuids[1], 0))
-    assert (
-        await FakeConnection(engine, limits).subscribe(resume=SubscriptionResumePoint(spuids[1], 0))
-    ).sequence == 1
+    assert (await FakeConnection(engine, limits).subscribe(resume=SubscriptionResumePoint(spuids[1], 0))).sequence == 1
 
 
 async def test_subscription_whose_query_fails_while_disconnected_cannot_be_resumed(running):

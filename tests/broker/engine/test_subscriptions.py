@@ -22,9 +22,7 @@ QUERY_A, QUERY_B = Query("ASK { 1 }"), Query("ASK { 2 }")
 def subscribe(registry, query, subscriber, alias=None):
     """Add a subscription as the core does."""
     registry.check_capacity(subscriber)
-    return registry.add(
-        *registry.find_or_create_query_group(query), SubscribeRequest(query, subscriber, alias)
-    )
+    return registry.add(*registry.find_or_create_query_group(query), SubscribeRequest(query, subscriber, alias))
 
 
 def make_registry(**limits):
@@ -39,8 +37,7 @@ def test_subscriptions_to_equal_queries_share_one_query_group():
     subscribe(registry, QUERY_B, 2)
     assert (len(registry), registry.query_group_count) == (4, 2)
     assert (
-        registry.find_or_create_query_group(Query(QUERY_A.sparql))[0]
-        is registry.find_or_create_query_group(QUERY_A)[0]
+        registry.find_or_create_query_group(Query(QUERY_A.sparql))[0] is registry.find_or_create_query_group(QUERY_A)[0]
     )
     assert registry.find_or_create_query_group(QUERY_A)[0].spu.query == QUERY_A
 
@@ -283,6 +280,4 @@ def test_subscriptions_and_query_groups_are_counted_by_evaluation_strategy_and_q
     }
     for number, subscription in enumerate(created):
         registry.unsubscribe(subscription.spuid, number)
-    assert {
-        (kind["subscriptions"], kind["units"]) for kind in registry.count_by_strategy_and_query_form()
-    } == {(0, 0)}
+    assert {(kind["subscriptions"], kind["units"]) for kind in registry.count_by_strategy_and_query_form()} == {(0, 0)}

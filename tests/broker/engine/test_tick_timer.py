@@ -32,7 +32,10 @@ class FakeLoop:
 
 @pytest.fixture
 async def fake_timer():
-    """Return a tick timer on a fake loop. `wanted` is the core's next deadline, and `after` returns the ticks of an interval."""
+    """Return a tick timer on a fake loop.
+
+    `wanted` is the core's next deadline, and `after` returns the ticks of an interval.
+    """
 
     class Woken:
         wanted = None
@@ -40,9 +43,7 @@ async def fake_timer():
 
         def __init__(self):
             self.loop, self.rung = FakeLoop(), []
-            self.alarm = ClockTickTimer(
-                self.loop, lambda: self.wanted, self.ring, lambda: self.loop.now + self.offset
-            )
+            self.alarm = ClockTickTimer(self.loop, lambda: self.wanted, self.ring, lambda: self.loop.now + self.offset)
 
         def ring(self, tick):
             self.rung.append(tick)

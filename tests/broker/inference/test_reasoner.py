@@ -63,9 +63,7 @@ def test_import_of_an_exported_dataset_does_not_assert_its_inferred_triples(brok
             assert target.quads == exported
 
 
-@pytest.mark.parametrize(
-    ("engine", "fork_count"), [("memory", 2), pytest.param("disk", 0, marks=pytest.mark.slow)]
-)
+@pytest.mark.parametrize(("engine", "fork_count"), [("memory", 2), pytest.param("disk", 0, marks=pytest.mark.slow)])
 def test_large_changes_equal_the_naive_fixpoint(engine, fork_count, tmp_path, monkeypatch):
     monkeypatch.setattr("triplewire.broker.update.staged._MAX_QUADS_IN_BUILTIN_SET", 100)
     store = {"data": str(tmp_path), "engine": engine}

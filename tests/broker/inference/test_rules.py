@@ -12,9 +12,7 @@ VALID_RULE = "PREFIX e: <http://example.org/>\nconstruct { ?x a e:Used } WHERE {
 
 def test_rules_share_declarations_and_may_match_blank_nodes(tmp_path):
     path = tmp_path / "site.rq"
-    path.write_text(
-        VALID_RULE + "BASE <http://example.org/>\nCONSTRUCT { ?x <says> 'FILTER' } { ?x a e:Used }"
-    )
+    path.write_text(VALID_RULE + "BASE <http://example.org/>\nCONSTRUCT { ?x <says> 'FILTER' } { ?x a e:Used }")
     with AutomatedBroker(inference={"rules": [str(path)]}) as broker:
         broker.update("INSERT DATA { :a :uses :b, 1 }")
         assert broker.select("SELECT ?x ?text { ?x :says ?text }") == ["b FILTER"]

@@ -48,15 +48,11 @@ def write_at_times(journal, steady, times):
         ([400 * DAY, 10, 20, 400 * DAY + 30], [400 * DAY, 400 * DAY, 400 * DAY, 400 * DAY + 30]),
     ],
 )
-def test_record_timestamps_decrease_only_if_the_system_clock_was_clearly_ahead(
-    journal, steady, times, expected
-):
+def test_record_timestamps_decrease_only_if_the_system_clock_was_clearly_ahead(journal, steady, times, expected):
     assert write_at_times(journal, steady, times) == expected
 
 
-def test_record_timestamps_return_to_real_time_after_restart_if_the_clock_was_a_year_ahead(
-    journal, steady, tmp_path
-):
+def test_record_timestamps_return_to_real_time_after_restart_if_the_clock_was_a_year_ahead(journal, steady, tmp_path):
     write_at_times(journal, steady, [1000, 1010 + 400 * DAY])
     journal.close()
     reopened = Journal.open(tmp_path, JournalConfig())
@@ -65,9 +61,7 @@ def test_record_timestamps_return_to_real_time_after_restart_if_the_clock_was_a_
     reopened.close()
 
 
-def test_lookup_by_time_finds_the_right_record_and_warns_after_the_clock_was_set_back(
-    journal, steady, tmp_path
-):
+def test_lookup_by_time_finds_the_right_record_and_warns_after_the_clock_was_set_back(journal, steady, tmp_path):
     write_at_times(journal, steady, [1000, 4610, 1020, 1030])
     assert list_segment_start_sequences(tmp_path) == [1, 3]
 

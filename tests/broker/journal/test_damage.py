@@ -29,10 +29,7 @@ def write_journal_files(directory, history, data):
             take_snapshot(journal, store, CONFIG, 0)
     journal.close()
     return sorted(
-        path
-        for folder in ("journal", "snapshots")
-        for path in (directory / folder).rglob("*")
-        if path.is_file()
+        path for folder in ("journal", "snapshots") for path in (directory / folder).rglob("*") if path.is_file()
     )
 
 

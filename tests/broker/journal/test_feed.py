@@ -35,9 +35,7 @@ def test_records_and_heartbeats_are_parsed_from_any_split(history, data):
         journal = Journal.open(directory, JournalConfig(segment_bytes=300))
         record(journal, history.deltas)
         with journal.read() as reader:
-            sent = b"".join(
-                encoded + encode_heartbeat(sequence) for sequence, encoded in reader.encoded_records()
-            )
+            sent = b"".join(encoded + encode_heartbeat(sequence) for sequence, encoded in reader.encoded_records())
         journal.close()
     parser = JournalFeedParser(MAX_RECORD_BYTES)
     messages = []
@@ -45,9 +43,9 @@ def test_records_and_heartbeats_are_parsed_from_any_split(history, data):
         size = data.draw(st.integers(1, len(sent)))
         messages += parser.feed(sent[:size])
         sent = sent[size:]
-    assert [
-        message.last_sequence_number for message in messages if isinstance(message, JournalHeartbeat)
-    ] == list(range(1, len(history.deltas) + 1))
+    assert [message.last_sequence_number for message in messages if isinstance(message, JournalHeartbeat)] == list(
+        range(1, len(history.deltas) + 1)
+    )
     records = [
         decode_and_normalize_record(message, OXIGRAPH_VERSION)
         for message in messages

@@ -27,9 +27,9 @@ def directory(journal):
 def test_verify_lists_the_files_of_an_intact_journal(directory):
     report = verify_data_directory(directory)
     assert report.problems == ()
-    assert [
-        segment.first_sequence_number for segment in report.segment_reports
-    ] == list_segment_start_sequences(directory)
+    assert [segment.first_sequence_number for segment in report.segment_reports] == list_segment_start_sequences(
+        directory
+    )
     assert [segment.last_sequence_number + 1 for segment in report.segment_reports] == [
         *list_segment_start_sequences(directory)[1:],
         21,

@@ -49,10 +49,7 @@ def test_records_are_numbered_from_one_and_keep_client_and_time(journal):
     journal.commit_last_record()
     assert journal.append(replacement(2), "bob", 13.25) == 2
     journal.commit_last_record()
-    records = [
-        (entry.sequence_number, entry.client, entry.time_ms, entry.to_quad_delta())
-        for entry in journal.read()
-    ]
+    records = [(entry.sequence_number, entry.client, entry.time_ms, entry.to_quad_delta()) for entry in journal.read()]
     assert records == [(1, "alice", 12_500, replacement(1)), (2, "bob", 13_250, replacement(2))]
 
 
@@ -178,9 +175,7 @@ def test_damaged_journal_fails_to_open_and_releases_the_lock(journal, tmp_path):
     data[100] ^= 1
     path.write_bytes(data)
     for _ in range(2):
-        with pytest.raises(
-            JournalDamaged, match=r"00000000000000000001\.twj is damaged at byte 48: expected"
-        ):
+        with pytest.raises(JournalDamaged, match=r"00000000000000000001\.twj is damaged at byte 48: expected"):
             Journal.open(tmp_path, CONFIG)
 
 
@@ -193,9 +188,7 @@ def test_journal_fails_to_open_if_an_earlier_segment_file_has_an_incomplete_head
         Journal.open(tmp_path, CONFIG)
 
 
-def test_last_segment_file_without_a_header_is_dropped_only_if_the_previous_one_is_complete(
-    journal, tmp_path
-):
+def test_last_segment_file_without_a_header_is_dropped_only_if_the_previous_one_is_complete(journal, tmp_path):
     """A segment starts only after its predecessor was synced, so the predecessor cannot be torn."""
     record(journal, replacements(3).deltas)
     journal.close()
@@ -290,9 +283,7 @@ def test_full_segment_is_synced_before_the_next_is_created(journal, tmp_path, mo
     monkeypatch.setattr(
         os, "fsync", lambda fd: order.append(str(Path(f"/proc/self/fd/{fd}").readlink())) or real_sync(fd)
     )
-    monkeypatch.setattr(
-        os, "open", lambda path, *rest: order.append(f"open {path}") or real_open(path, *rest)
-    )
+    monkeypatch.setattr(os, "open", lambda path, *rest: order.append(f"open {path}") or real_open(path, *rest))
     record(journal, [replacement(1)])
     order.clear()
     while len(list_segment_start_sequences(tmp_path)) < 2:

@@ -60,9 +60,7 @@ def test_headerless_segment_is_ignored_in_a_time_lookup(journal, tmp_path):
     assert find_sequence_number_at(tmp_path, utc_time(2000)) == 3
 
 
-def test_time_before_the_oldest_record_maps_to_an_earlier_snapshot_and_fails_if_none_exists(
-    journal, tmp_path
-):
+def test_time_before_the_oldest_record_maps_to_an_earlier_snapshot_and_fails_if_none_exists(journal, tmp_path):
     store = pyoxigraph.Store()
     deltas = replacements(40).deltas
     record(journal, deltas[:20], store, now=1000)
@@ -71,11 +69,7 @@ def test_time_before_the_oldest_record_maps_to_an_earlier_snapshot_and_fails_if_
     assert journal.apply_retention(10**10) > 0
     assert journal.first_sequence_number == 21
     assert find_sequence_number_at(tmp_path, utc_time(2000)) == 21
-    assert (
-        find_sequence_number_at(tmp_path, utc_time(1999))
-        == find_sequence_number_at(tmp_path, utc_time(1500))
-        == 20
-    )
+    assert find_sequence_number_at(tmp_path, utc_time(1999)) == find_sequence_number_at(tmp_path, utc_time(1500)) == 20
     with pytest.raises(StoreError, match="1970-01-01T00:24:59"):
         find_sequence_number_at(tmp_path, utc_time(1499))
     (tmp_path / "snapshots" / f"{20:020}" / "manifest.json").write_bytes(b"")

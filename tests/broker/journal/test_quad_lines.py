@@ -45,9 +45,7 @@ def test_store_dump_has_the_same_lines_as_the_journal(some):
 @given(st.frozensets(quads))
 @examples()
 def test_normalized_lines_equal_freshly_serialized_lines(some):
-    assert normalize_nquads(serialize_quads(some)) == serialize_quads(
-        list(parse_quads(serialize_quads(some)))
-    )
+    assert normalize_nquads(serialize_quads(some)) == serialize_quads(list(parse_quads(serialize_quads(some))))
 
 
 @given(st.frozensets(quads))

@@ -86,9 +86,7 @@ def test_reading_deleted_records_raises_store_error(tmp_path, journal):
     take_snapshot(journal, store, JournalConfig(), 0)
     journal.apply_retention(10**10)
     first_retained = journal.first_sequence_number
-    with pytest.raises(
-        StoreError, match=f"the journal begins with record {first_retained}; record 3 is not kept"
-    ):
+    with pytest.raises(StoreError, match=f"the journal begins with record {first_retained}; record 3 is not kept"):
         read_sequences(journal.read(2))
     with pytest.raises(StoreError, match="is not kept any more; it was read too late"):
         read_sequences(slow_reader)

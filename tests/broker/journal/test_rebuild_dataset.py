@@ -66,8 +66,7 @@ def test_every_past_state_is_rebuilt_from_arbitrary_snapshots(history, data):
             assert to_world(state).graphs >= expected.graphs
             if target:
                 assert (
-                    rebuild_dataset(directory, datetime.fromtimestamp(999 + target, UTC)).last_sequence_number
-                    == target
+                    rebuild_dataset(directory, datetime.fromtimestamp(999 + target, UTC)).last_sequence_number == target
                 )
 
 
@@ -134,11 +133,7 @@ def test_rebuilding_up_to_a_sequence_number_beyond_the_last_record_is_rejected(d
 
 def test_empty_directory_rebuilds_the_empty_dataset(tmp_path):
     assert to_world(rebuild_dataset(tmp_path)) == ModelDataset()
-    assert (
-        rebuild_dataset(tmp_path).last_sequence_number
-        == rebuild_dataset(tmp_path, 0).last_sequence_number
-        == 0
-    )
+    assert rebuild_dataset(tmp_path).last_sequence_number == rebuild_dataset(tmp_path, 0).last_sequence_number == 0
 
 
 def test_rebuild_fails_if_no_snapshot_is_intact_and_the_first_records_are_missing(data_directory):

@@ -66,9 +66,7 @@ def test_recovery_stops_at_the_requested_sequence_number(journal, tmp_path):
 @pytest.mark.slow
 def test_recovery_restores_every_quad_of_a_very_large_record(journal, tmp_path):
     node = NamedNode(EX)
-    quads = frozenset(
-        Quad(node if n % 3 else BlankNode(), node, Literal(str(n)), node) for n in range(110_000)
-    )
+    quads = frozenset(Quad(node if n % 3 else BlankNode(), node, Literal(str(n)), node) for n in range(110_000))
     temporary_quad = Quad(node, node, node, NamedNode(f"{EX}empty"))
     record(
         journal,

@@ -81,9 +81,7 @@ def inspect_snapshot(directory):
 
 
 @pytest.mark.parametrize("name", ["manifest.json", "part-00000.nq.gz"])
-def test_flipped_bit_in_a_snapshot_is_detected_unless_it_leaves_the_content_unchanged(
-    snapshot, tmp_path, name
-):
+def test_flipped_bit_in_a_snapshot_is_detected_unless_it_leaves_the_content_unchanged(snapshot, tmp_path, name):
     """A change to the JSON's whitespace is harmless."""
     path = snapshot.path / name
     original = bytearray(path.read_bytes())

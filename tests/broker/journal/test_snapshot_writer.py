@@ -57,9 +57,7 @@ def test_large_snapshot_is_split_into_files_only_at_line_boundaries(tmp_path, mo
     snapshot = write_snapshot_draft(tmp_path, store, 1).publish(1, 0)
     assert len(snapshot.manifest.parts) > 3
     assert all(text.endswith(b"\n") for text in snapshot.nquads_chunks())
-    assert [text.count(b"\n") for text in snapshot.nquads_chunks()] == [
-        part.quads for part in snapshot.manifest.parts
-    ]
+    assert [text.count(b"\n") for text in snapshot.nquads_chunks()] == [part.quads for part in snapshot.manifest.parts]
     assert to_world(snapshot).quads == quads
 
 

@@ -43,7 +43,7 @@ class FailingStore:
 
 @pytest.fixture
 def frames(monkeypatch):
-    """Provide a function that runs one query, and returns the frames sent to the broker and how often the store was opened."""
+    """Provide a function that runs one query, and returns the frames sent and how often the store was opened."""
     monkeypatch.setattr(child, "_STORE_REOPEN_DELAY_S", 0)
 
     def ask(store, likely, *, attempts=3):

@@ -113,14 +113,10 @@ def test_a_hundred_forks_succeed_while_other_threads_are_busy(memory):
         time.sleep(0.001)
 
     def job():
-        assert run_job_in_forked_process(
-            world.quiet, lambda: str(len(world.store)).encode(), deadline(60)
-        ) in {
+        assert run_job_in_forked_process(world.quiet, lambda: str(len(world.store)).encode(), deadline(60)) in {
             b"1001",
             b"1000",
         }
 
-    run_concurrently(
-        [write, use_other_store, job] + [ask] * THREADS, lambda: world.pool.statistics().forks >= 100
-    )
+    run_concurrently([write, use_other_store, job] + [ask] * THREADS, lambda: world.pool.statistics().forks >= 100)
     assert world.pool.statistics().deaths == 0

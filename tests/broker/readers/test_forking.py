@@ -142,9 +142,7 @@ def test_fork_resets_signal_handlers_and_disables_core_dumps():
         def job():
             handlers = [signal.getsignal(n) for n in (signal.SIGUSR1, signal.SIGTERM, signal.SIGINT)]
             mask = signal.pthread_sigmask(signal.SIG_BLOCK, [])
-            return repr(
-                (list(map(int, handlers)), len(mask), resource.getrlimit(resource.RLIMIT_CORE)[0])
-            ).encode()
+            return repr((list(map(int, handlers)), len(mask), resource.getrlimit(resource.RLIMIT_CORE)[0])).encode()
 
         handlers, blocked, core = eval(run_in_fork(job))
     finally:

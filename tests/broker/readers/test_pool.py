@@ -27,9 +27,7 @@ ALL_VALUES_QUERY = "SELECT ?s ?o { ?s :p ?o }"
 def test_existing_reader_sees_later_writes_with_their_blank_nodes(world):
     world.values(ALL_VALUES_QUERY)
     pids = world.processes()
-    world.write(
-        [quad("_:x", "new"), quad("_:new", BlankNode("x"))], [quad("a", "0"), quad("_:x", BlankNode("y"))]
-    )
+    world.write([quad("_:x", "new"), quad("_:new", BlankNode("x"))], [quad("a", "0"), quad("_:x", BlankNode("y"))])
     assert [row for row in world.values(ALL_VALUES_QUERY) if "_:" in row] == ["_:new,_:x", "_:x,new"]
     assert world.processes() == pids
     world.write(deleted=[quad("_:x", "new")])
@@ -258,9 +256,7 @@ def test_reader_process_sees_the_same_quads_as_the_store_during_hundreds_of_rand
         world.write_delta(delta)
         if rng.random() < 0.2 or not step:
             assert content_in_reader(world) == content_in_store(world.store)
-    assert {str(stored_quad) for stored_quad in stored_quads} == {
-        str(stored_quad) for stored_quad in world.store
-    }
+    assert {str(stored_quad) for stored_quad in stored_quads} == {str(stored_quad) for stored_quad in world.store}
 
 
 def test_reader_process_is_reused_after_it_fails_to_roll_back_to_an_earlier_state(memory):

@@ -11,10 +11,7 @@ from triplewire.broker.readers.query import ValidatedQuery
 
 def test_explicit_graphs_override_the_union_default_graph_option():
     assert ValidatedQuery("x").build_oxigraph_options() == {"base_iri": None, "prefixes": {}}
-    assert (
-        ValidatedQuery("x", union_default_graph=True).build_oxigraph_options()["use_default_graph_as_union"]
-        is True
-    )
+    assert ValidatedQuery("x", union_default_graph=True).build_oxigraph_options()["use_default_graph_as_union"] is True
     named = ValidatedQuery("x", default_graphs=(GRAPH,), union_default_graph=True).build_oxigraph_options()
     assert (named["default_graph"], named["named_graphs"]) == ([GRAPH], [])
     assert "use_default_graph_as_union" not in named

@@ -223,7 +223,10 @@ def test_query_over_its_cpu_limit_raises_time_budget_exceeded(make, late_s):
     (reader,) = world.pool._running_processes
     poll, known_at = reader._process.poll, time.monotonic() + late_s
     reader._process.poll = lambda: poll() if time.monotonic() > known_at else None
-    endless = f"SELECT (COUNT(*) AS ?n) {{ {' '.join(f'VALUES ?{name} {{ 0 1 2 3 4 5 6 7 8 9 }}' for name in 'abcdefghij')} }}"
+    endless = (
+        f"SELECT (COUNT(*) AS ?n) {{ "
+        f"{' '.join(f'VALUES ?{name} {{ 0 1 2 3 4 5 6 7 8 9 }}' for name in 'abcdefghij')} }}"
+    )
     with pytest.raises(TimeBudgetExceeded):
         world.answer(endless, max_cpu_s=0.1)
     assert world.answer("ASK {}", max_cpu_s=30)

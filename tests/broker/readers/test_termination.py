@@ -38,7 +38,9 @@ def test_canceled_query_kills_its_process_and_the_next_query_works(make, name):
 @pytest.mark.slow
 def test_query_over_the_memory_limit_kills_only_its_process(make):
     world = make(ring(), memory_bytes=48 << 20)
-    long_value = f"CONCAT(STR(?o0), STR(?o1), '{'x' * 1000}')"  # long values reach the limit quickly even on a busy machine
+    long_value = (
+        f"CONCAT(STR(?o0), STR(?o1), '{'x' * 1000}')"  # long values reach the limit quickly even on a busy machine
+    )
     text = f"SELECT (GROUP_CONCAT({long_value}) AS ?x) {{ ?s0 :p ?o0 . ?s1 ?q ?o1 . ?s2 :r ?o2 }}"
     for _ in range(2):
         with pytest.raises(RequestError, match=r"more than 50331648 bytes.*limits.query_bytes") as caught:
@@ -47,7 +49,9 @@ def test_query_over_the_memory_limit_kills_only_its_process(make):
         assert world.answer("ASK {}", CSV_RESULTS_FORMAT) == b"true"
     assert world.pool.statistics().deaths == 2
     numbers = " ".join(map(str, range(40)))
-    smaller_query = f"SELECT DISTINCT ?x ?y ?z {{ VALUES ?x {{ {numbers} }} VALUES ?y {{ {numbers} }} VALUES ?z {{ {numbers} }} }}"
+    smaller_query = (
+        f"SELECT DISTINCT ?x ?y ?z {{ VALUES ?x {{ {numbers} }} VALUES ?y {{ {numbers} }} VALUES ?z {{ {numbers} }} }}"
+    )
     assert len(world.values(smaller_query)) == 40**3  # a query that fits succeeds
     assert world.pool.statistics().deaths == 2
 
@@ -122,9 +126,7 @@ def test_error_while_writing_results_propagates_and_kills_the_reader_process(wor
             return len(data)
 
     with pytest.raises(Abandoned):
-        world.pool.run_query(
-            question(cross_product_query(1000)), lambda _: CSV_RESULTS_FORMAT, Sink(), wanted
-        )
+        world.pool.run_query(question(cross_product_query(1000)), lambda _: CSV_RESULTS_FORMAT, Sink(), wanted)
     world.pool.run_maintenance(time.monotonic())
     assert not world.processes()
     assert world.pool.statistics().killed == 1

@@ -55,9 +55,7 @@ def notified_values(message, side="addedResults"):
     return sorted(row["x"]["value"] for row in bindings)
 
 
-async def test_subscription_survives_503_from_the_endpoint_and_gets_one_combined_notification(
-    endpoint, broker
-):
+async def test_subscription_survives_503_from_the_endpoint_and_gets_one_combined_notification(endpoint, broker):
     endpoint.answer = rows_response(1)
     async with websockets.connect(broker.ws) as socket:
         await subscribe(socket)
@@ -120,9 +118,7 @@ async def test_changes_of_a_failed_slow_update_are_notified_with_the_next_update
     async with websockets.connect(broker.ws) as socket:
         await subscribe(socket, "slow")
         text = {"update": "INSERT DATA { <urn:slow> <urn:p> 1 }"}
-        slow_update = asyncio.create_task(
-            asyncio.to_thread(httpx.post, f"{broker.http}/update", data=text, timeout=60)
-        )
+        slow_update = asyncio.create_task(asyncio.to_thread(httpx.post, f"{broker.http}/update", data=text, timeout=60))
         await until(arrived.is_set)
         await asyncio.to_thread(post_update, broker)  # returns once the core has stopped waiting
         query_response[0] = rows_response(1, 2)

@@ -18,9 +18,7 @@ INSERT = Update("INSERT DATA { <a> <b> 1 }")
 
 OPERATIONS = {
     "evaluate": lambda store: store.evaluate(SELECT),
-    "answer": lambda store: store.write_query_results(
-        SELECT, lambda _: JSON_RESULTS_FORMAT, MemoryResultSink()
-    ),
+    "answer": lambda store: store.write_query_results(SELECT, lambda _: JSON_RESULTS_FORMAT, MemoryResultSink()),
     "apply": lambda store: store.apply_update(INSERT),
     "has_graph": lambda store: store.has_graph("http://x/g"),
     "write_graph": lambda store: store.write_graph(GraphStoreWrite(GraphStoreOperation.REPLACE, None)),
@@ -96,9 +94,9 @@ def test_html_response_to_construct_raises_endpoint_error(stub, stub_store):
 @pytest.mark.parametrize("operation", ["evaluate", "apply"])
 def test_lone_surrogates_are_rejected_before_sending(stub_store, operation):
     with pytest.raises(RequestError):
-        stub_store.evaluate(
-            Query("ASK { ?s ?p '\ud800' }")
-        ) if operation == "evaluate" else stub_store.apply_update(Update("INSERT DATA { <a> <b> '\ud800' }"))
+        stub_store.evaluate(Query("ASK { ?s ?p '\ud800' }")) if operation == "evaluate" else stub_store.apply_update(
+            Update("INSERT DATA { <a> <b> '\ud800' }")
+        )
 
 
 @pytest.mark.parametrize("format_", [JSON_RESULTS_FORMAT, CSV_RESULTS_FORMAT])

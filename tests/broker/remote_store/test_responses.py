@@ -42,7 +42,10 @@ def test_partial_results_from_virtuoso_are_an_error(stub, stub_store, status, he
         stub_store.write_query_results(SELECT, lambda _: JSON_RESULTS_FORMAT, MemoryResultSink())
 
 
-FUSEKI_TIMEOUT_TRAILER = "\n##  Query cancelled due to timeout during execution   ##\n##  ****          Incomplete results           ****   ##\n"
+FUSEKI_TIMEOUT_TRAILER = (
+    "\n##  Query cancelled due to timeout during execution   ##\n##  ****          Incomplete results           "
+    "****   ##\n"
+)
 
 
 @pytest.mark.parametrize(

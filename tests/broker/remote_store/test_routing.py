@@ -42,9 +42,7 @@ EFFECTIVE_UPDATES = st.one_of(
     st.builds("DELETE DATA {{ {} }}".format, data_blocks(blanks=False)),
 ).map(PROLOGUE.__add__)
 REQUEST_LISTS = st.lists(
-    st.one_of(
-        EFFECTIVE_UPDATES.map(Update), EFFECTIVE_UPDATES.map(Update), updates.map(Update), GRAPH_WRITES
-    ),
+    st.one_of(EFFECTIVE_UPDATES.map(Update), EFFECTIVE_UPDATES.map(Update), updates.map(Update), GRAPH_WRITES),
     min_size=3,
     max_size=8,
 )
@@ -55,9 +53,7 @@ MATCHING_QUERIES = st.builds(
     triples,
 )
 QUERIES = st.lists(st.one_of(MATCHING_QUERIES, MATCHING_QUERIES, queries), min_size=6, max_size=12)
-HYPOTHESIS_SETTINGS = settings(
-    max_examples=examples(30), deadline=None, suppress_health_check=list(HealthCheck)
-)
+HYPOTHESIS_SETTINGS = settings(max_examples=examples(30), deadline=None, suppress_health_check=list(HealthCheck))
 
 
 @pytest.fixture(scope="module")
@@ -159,9 +155,7 @@ def subscribe_to_sensors(connect, **config):
     store, core = connect(endpoint_graphs_apart=True, **config)
     names = " . ".join(f"<urn:s{number}> <urn:name> 'sensor {number}'" for number in range(SENSORS))
     core.execute_request(Update(f"INSERT DATA {{ {names} }}"))
-    notifications = [
-        subscribe(core, f"SELECT ?o {{ <urn:s{number}> <urn:value> ?o }}") for number in range(SENSORS)
-    ]
+    notifications = [subscribe(core, f"SELECT ?o {{ <urn:s{number}> <urn:value> ?o }}") for number in range(SENSORS)]
     return core, [notification.spuid for notification in notifications], record_queries(store)
 
 
@@ -230,8 +224,6 @@ def test_affected_subscriptions_are_found_from_the_update_text_if_querying_its_w
     sent_queries.clear()
     outcome = core.execute_request(Update("DELETE { ?s <urn:p> ?o } WHERE { ?s <urn:p> ?o }"))
     assert ["DISTINCT" in text for text in sent_queries] == [True, False]
-    assert initial_results["results"]["bindings"], (
-        "the subscription had an answer, and has ended with an error"
-    )
+    assert initial_results["results"]["bindings"], "the subscription had an answer, and has ended with an error"
     assert outcome.update_result.notification_count == 1
     store.close()

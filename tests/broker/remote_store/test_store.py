@@ -73,9 +73,7 @@ def test_update_is_sent_with_its_using_graph_parameters_by_direct_or_form_post(s
     assert store.apply_update(Update("DELETE WHERE { ?s ?p 'ü&' }", ("http://x/g",), ("http://x/h",))) is None
     store.close()
     ((verb, path, _, body),) = stub.asked
-    pairs = parse_qsl(urlsplit(path).query) + (
-        parse_qsl(body) if method == "URL_ENCODED_POST" else [("update", body)]
-    )
+    pairs = parse_qsl(urlsplit(path).query) + (parse_qsl(body) if method == "URL_ENCODED_POST" else [("update", body)])
     assert verb == "POST"
     assert urlsplit(path).path == "/u"
     assert dict(pairs)["update"].endswith("DELETE WHERE { ?s ?p 'ü&' }")
@@ -88,9 +86,7 @@ def test_update_is_sent_with_its_using_graph_parameters_by_direct_or_form_post(s
 def test_real_oxigraph_server_accepts_the_requests_sent_by_get_direct_post_and_form_post(
     oxigraph, query_method, update_method
 ):
-    store = fill(
-        remote(oxigraph.query, oxigraph.update, query_method=query_method, update_method=update_method)
-    )
+    store = fill(remote(oxigraph.query, oxigraph.update, query_method=query_method, update_method=update_method))
     store.apply_update(Update(f"{PROLOGUE} INSERT DATA {{ :é :q 'ü+&%20' }}"))
     assert ask(store, "SELECT ?s ?o { ?s :q ?o }") == [f"{EX}é ü+&%20"]
     assert ask(store, "SELECT ?o { ?s :p ?o }", default_graphs=(f"{EX}g", f"{EX}h")) == ["1", "1", "2"]
@@ -111,9 +107,7 @@ def test_invalid_requests_never_reach_the_endpoint(stub, stub_store):
 # --- formats ----------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize(
-    "format_", [JSON_RESULTS_FORMAT, XML_RESULTS_FORMAT, CSV_RESULTS_FORMAT, TSV_RESULTS_FORMAT]
-)
+@pytest.mark.parametrize("format_", [JSON_RESULTS_FORMAT, XML_RESULTS_FORMAT, CSV_RESULTS_FORMAT, TSV_RESULTS_FORMAT])
 def test_json_results_are_converted_to_every_requested_format(stub, stub_store, format_):
     sink = MemoryResultSink()
     stub_store.write_query_results(SELECT, lambda _: format_, sink)
@@ -130,9 +124,9 @@ def test_json_results_are_converted_to_every_requested_format(stub, stub_store, 
 def test_ntriples_results_are_converted_to_every_requested_format(stub, stub_store, format_):
     stub.answer = (200, "application/n-triples", "<urn:a> <http://x/b> _:c .\n" * 2)
     sink = serialize_query_results(stub_store, CONSTRUCT.sparql, format_)
-    assert {
-        quad.subject.value for quad in pyoxigraph.parse(sink.getvalue(), format=format_.oxigraph_format)
-    } == {"urn:a"}
+    assert {quad.subject.value for quad in pyoxigraph.parse(sink.getvalue(), format=format_.oxigraph_format)} == {
+        "urn:a"
+    }
     assert len(stub_store.evaluate(CONSTRUCT).rows) == 1, "each triple once"
 
 

@@ -16,9 +16,7 @@ class LeaderAndFollowers:
         self.leader = self.lead()
 
     def lead(self, *arguments, port=0):
-        leader = RunningBroker.start(
-            "--data", str(self.directory), f"--set=http.port={port}", *arguments, memory=False
-        )
+        leader = RunningBroker.start("--data", str(self.directory), f"--set=http.port={port}", *arguments, memory=False)
         self.brokers.append(leader)
         return leader
 

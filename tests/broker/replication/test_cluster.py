@@ -66,9 +66,7 @@ def add_input(sharing, folder, name, url):
 
 
 def send_input_messages(sharing, count):
-    messages = [
-        {"value": b'{"room": "urn:kafka", "by": 1}', "partition": number % 3} for number in range(count)
-    ]
+    messages = [{"value": b'{"room": "urn:kafka", "by": 1}', "partition": number % 3} for number in range(count)]
     produce(sharing.kafka, f"{sharing.topic}-in", messages)
 
 
@@ -76,15 +74,11 @@ def get_delivered_rows(webhook):
     """Return the results that a receiver has which ignores repeated IDs, after checking that it missed no event."""
     notifications = deduplicate_notifications(list(webhook.came))
     assert [notification.sequence for notification in notifications] == list(range(len(notifications)))
-    return sorted(
-        tuple(term.value for term in row) for row in accumulate_notifications(notifications).elements()
-    )
+    return sorted(tuple(term.value for term in row) for row in accumulate_notifications(notifications).elements())
 
 
 def query_status(broker, token):
-    return httpx.get(
-        f"{broker.http}/query", params={"query": "ASK {}"}, headers=token, timeout=60
-    ).status_code
+    return httpx.get(f"{broker.http}/query", params={"query": "ASK {}"}, headers=token, timeout=60).status_code
 
 
 def test_clients_keys_and_revocations_are_shared_and_encrypted(sharing, kafka, tmp_path):
@@ -114,9 +108,7 @@ def test_clients_keys_and_revocations_are_shared_and_encrypted(sharing, kafka, t
     assert sharing.brokers.pop(0).stop() == 0
     newcomer = sharing.start()
     assert [query_status(newcomer, token) for token in (sensor, revoked)] == [200, 401]
-    httpx.delete(
-        f"{replica.http}/oauth/clients/sensor?readmit=true", headers=operator, timeout=60
-    ).raise_for_status()
+    httpx.delete(f"{replica.http}/oauth/clients/sensor?readmit=true", headers=operator, timeout=60).raise_for_status()
     assert query_status(replica, log_in(newcomer, register(newcomer, "sensor"))) == 200
     assert query_status(newcomer, sensor) == 401
 
@@ -129,9 +121,7 @@ def test_clients_keys_and_revocations_are_shared_and_encrypted(sharing, kafka, t
         sharing.start()
 
 
-def test_brokers_without_a_cluster_key_forward_updates_and_share_their_clients_once_they_get_one(
-    sharing, tmp_path
-):
+def test_brokers_without_a_cluster_key_forward_updates_and_share_their_clients_once_they_get_one(sharing, tmp_path):
     enable_security(sharing, tmp_path)
     sharing.configure("follow.identity=peer", f"follow.credentials={tmp_path}/credentials.json")
     for name in "writer", "replica":
@@ -148,9 +138,7 @@ def test_brokers_without_a_cluster_key_forward_updates_and_share_their_clients_o
     assert query_status(sharing.start(), log_in(sharing.brokers[-1], credentials)) == 200
 
 
-def test_inputs_and_outputs_run_once_and_continue_after_a_takeover(
-    sharing, kafka, mosquitto, webhook, tmp_path
-):
+def test_inputs_and_outputs_run_once_and_continue_after_a_takeover(sharing, kafka, mosquitto, webhook, tmp_path):
     create_topic(kafka, f"{sharing.topic}-in", 3)
     add_input(sharing, tmp_path, "kafka", f"kafka://{kafka.address}/{sharing.topic}-in")
     add_input(sharing, tmp_path, "mqtt", f"mqtt://127.0.0.1:{mosquitto.port}/rooms")
@@ -215,9 +203,7 @@ def count_in_sync_replicas(kafka):
 
 @pytest.mark.soak
 @pytest.mark.timeout(3600)
-def test_nothing_is_lost_or_doubled_while_brokers_and_kafka_nodes_are_killed_and_paused(
-    tmp_path, webhook, request
-):
+def test_nothing_is_lost_or_doubled_while_brokers_and_kafka_nodes_are_killed_and_paused(tmp_path, webhook, request):
     rng, nodes = random.Random(SEED), RunningKafka.start_three_nodes(tmp_path / "kafka")
     for node in nodes:
         request.addfinalizer(node.kill)
@@ -237,9 +223,7 @@ def test_nothing_is_lost_or_doubled_while_brokers_and_kafka_nodes_are_killed_and
     token, done = sharing.headers["Authorization"].split()[1], threading.Event()
     send_update(third, "INSERT DATA { :c0 :n 0 . :c1 :n 0 . :c2 :n 0 }", sharing.headers).raise_for_status()
     subscriptions = [FailoverSubscription([broker], COUNTERS, lambda: token) for broker in sharing.brokers]
-    clients = [
-        CountingClient(sharing, f"c{number}", random.Random(rng.random()), done, 0.3) for number in range(3)
-    ]
+    clients = [CountingClient(sharing, f"c{number}", random.Random(rng.random()), done, 0.3) for number in range(3)]
     for client, subscription in zip(clients, subscriptions, strict=True):
         request.addfinalizer(subscription.close)
         client.start()

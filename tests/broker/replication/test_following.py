@@ -38,21 +38,15 @@ def test_request_repeated_with_its_idempotency_key_is_deduplicated_across_leader
 def test_forwarded_write_is_visible_on_the_follower_when_it_responds(pair):
     follower = pair.follow()
     for number in range(20):
-        response = update(
-            follower, f"DELETE WHERE {{ :a :p ?o }} ; INSERT DATA {{ :a :p {number} }}", quads=""
-        )
+        response = update(follower, f"DELETE WHERE {{ :a :p ?o }} ; INSERT DATA {{ :a :p {number} }}", quads="")
         assert rows(follower, "SELECT ?o { :a :p ?o }") == [str(number)]
         assert rows(pair.leader, "SELECT ?o { :a :p ?o }") == [str(number)]
         assert response.json()["quads"]["added"][0]["object"]["value"] == str(number)
     assert update(follower, "DELETE DATA { :nobody :is :there }").status_code == 200
     graph = f"{follower.http}/rdf-graph-store?graph=http://example.org/g"
     turtle = {"Content-Type": "text/turtle"}
-    assert (
-        httpx.put(graph, content="<urn:s> <urn:p> <urn:o> .", headers=turtle, timeout=30).status_code == 201
-    )
-    assert (
-        httpx.put(graph, content="<urn:s> <urn:p> <urn:n> .", headers=turtle, timeout=30).status_code == 204
-    )
+    assert httpx.put(graph, content="<urn:s> <urn:p> <urn:o> .", headers=turtle, timeout=30).status_code == 201
+    assert httpx.put(graph, content="<urn:s> <urn:p> <urn:n> .", headers=turtle, timeout=30).status_code == 204
     assert "urn:n" in httpx.get(graph, timeout=30).text
     assert httpx.delete(graph, timeout=30).status_code == 204
     assert httpx.get(graph, timeout=30).status_code == 404
@@ -66,8 +60,7 @@ def test_follower_returns_the_error_response_of_the_leader(pair):
         "headers": {"Content-Type": "application/sparql-update"},
     }
     at_follower, at_leader = (
-        httpx.post(f"{broker.http}/update", **invalid_request, timeout=30)
-        for broker in (follower, pair.leader)
+        httpx.post(f"{broker.http}/update", **invalid_request, timeout=30) for broker in (follower, pair.leader)
     )
     assert (at_follower.status_code, at_follower.json()) == (at_leader.status_code, at_leader.json())
     missing_graph = httpx.delete(f"{follower.http}/rdf-graph-store?graph=urn:nowhere", timeout=30)
@@ -76,9 +69,7 @@ def test_follower_returns_the_error_response_of_the_leader(pair):
 
 def test_follower_can_be_set_to_reject_updates_and_names_the_leader(pair):
     follower = pair.follow("--set=follow.updates=refuse")
-    response = httpx.post(
-        f"{follower.http}/update", data={"update": "INSERT DATA { <a:a> <a:b> 1 }"}, timeout=30
-    )
+    response = httpx.post(f"{follower.http}/update", data={"update": "INSERT DATA { <a:a> <a:b> 1 }"}, timeout=30)
     assert response.status_code == 400
     assert pair.leader.http in response.json()["error_description"]
 
@@ -92,7 +83,9 @@ def test_follower_and_leader_send_the_same_notifications(pair, updates):
     pair.leader = pair.lead(long_evaluation)
     follower = pair.follow(long_evaluation)
     received = {}
-    query = "PREFIX : <http://example.org/> SELECT ?s ?o { ?s :p ?o OPTIONAL { ?o :q ?x } FILTER NOT EXISTS { ?s :no ?o } }"
+    query = (
+        "PREFIX : <http://example.org/> SELECT ?s ?o { ?s :p ?o OPTIONAL { ?o :q ?x } FILTER NOT EXISTS { ?s :no ?o } }"
+    )
     subscribers = []
     for name, broker in (("leader", pair.leader), ("follower", follower)):
         deltas = received[name] = []
@@ -103,11 +96,7 @@ def test_follower_and_leader_send_the_same_notifications(pair, updates):
         update(pair.leader, _random_update(rng, number))
     update(pair.leader, "DROP ALL ; INSERT DATA { :end :p :end }")
     wait_until_caught_up(pair.leader, follower)
-    wait_until(
-        lambda: all(
-            notifications and _is_end_marker(notifications[-1]) for notifications in received.values()
-        )
-    )
+    wait_until(lambda: all(notifications and _is_end_marker(notifications[-1]) for notifications in received.values()))
     for subscriber in subscribers:
         subscriber.close()
     formatted = {
@@ -151,9 +140,7 @@ def test_follower_answers_queries_while_the_leader_is_down_and_catches_up_after_
     port = int(pair.leader.http.rsplit(":", 1)[1])
     pair.leader.kill()
     assert rows(follower, "SELECT ?o { :a :p ?o }") == ["1"]
-    refused = httpx.post(
-        f"{follower.http}/update", data={"update": "INSERT DATA { <a:a> <a:b> 1 }"}, timeout=30
-    )
+    refused = httpx.post(f"{follower.http}/update", data={"update": "INSERT DATA { <a:a> <a:b> 1 }"}, timeout=30)
     assert refused.status_code == 502
     assert "can't be reached" in refused.json()["error_description"]
     leader = pair.lead(port=port)

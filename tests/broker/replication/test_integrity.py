@@ -52,11 +52,7 @@ def test_topics_that_are_deleted_and_recreated_by_kafka_stop_updates(sharing, ka
     assert "no damage" in republish(replica).stderr
     topics = [sharing.topic, f"{sharing.topic}-snapshots"]
     administer(kafka, lambda admin: admin.delete_topics(topics))
-    wait_until(
-        lambda: (
-            not any(t["error_code"] for t in administer(kafka, lambda admin: admin.describe_topics(topics)))
-        )
-    )
+    wait_until(lambda: not any(t["error_code"] for t in administer(kafka, lambda admin: admin.describe_topics(topics))))
     assert send_update(writer, "INSERT DATA { :a :p 99 }").status_code == 503
     for broker in sharing.brokers:
         wait_for_damage(sharing, broker)

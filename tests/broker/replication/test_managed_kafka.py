@@ -76,9 +76,7 @@ def kafka(tmp_path_factory, ports):
     authority = LocalAuthority(folder)
     (folder / "keys.pem").write_text(authority.key.read_text() + authority.certificate.read_text())
     (folder / "Policy.java").write_text(POLICY)
-    subprocess.run(
-        [program("javac"), "-cp", f"{require_kafka_jars()}/*", "Policy.java"], cwd=folder, check=True
-    )
+    subprocess.run([program("javac"), "-cp", f"{require_kafka_jars()}/*", "Policy.java"], cwd=folder, check=True)
     running = RunningKafka.start(folder, overrides=SETTINGS.format(**ports))
     yield running
     running.kill()
@@ -143,18 +141,14 @@ def test_broker_with_a_client_certificate_creates_topics_within_the_policy(shari
     assert_start_fails(sharing, "ask the platform team")
 
 
-def test_token_comes_from_an_oauth_server_and_a_deleted_topic_is_reported(
-    sharing, kafka, ports, tmp_path, request
-):
+def test_token_comes_from_an_oauth_server_and_a_deleted_topic_is_reported(sharing, kafka, ports, tmp_path, request):
     class TokenEndpoint(BaseHTTPRequestHandler):
         def do_POST(self):
             form = self.rfile.read(int(self.headers["Content-Length"]))
             is_valid = self.headers["Authorization"] == "Basic cm9vdDpyaWdodA==" and b"scope=kafka" in form
             self.send_response(200 if is_valid else 401)
             self.end_headers()
-            self.wfile.write(
-                f'{{"access_token": "{make_token("root")}"}}'.encode() if is_valid else b"invalid_client"
-            )
+            self.wfile.write(f'{{"access_token": "{make_token("root")}"}}'.encode() if is_valid else b"invalid_client")
 
     server = QuietServer(("127.0.0.1", 0), TokenEndpoint)
     threading.Thread(target=server.serve_forever, args=(0.02,)).start()
@@ -203,9 +197,7 @@ def test_update_over_the_limit_of_the_topic_gets_413_and_disturbs_no_other(shari
 
 async def test_cluster_that_names_no_controller_is_worth_waiting_for(kafka, monkeypatch):
     """An overloaded Kafka does this, but not on demand, so the client is made to forget the controller."""
-    monkeypatch.setattr(
-        ClusterMetadata, "controller", property(lambda _: None, lambda *_: None), raising=False
-    )
+    monkeypatch.setattr(ClusterMetadata, "controller", property(lambda _: None, lambda *_: None), raising=False)
     async with TopicAdmin.connect(KafkaJournalTopics(JournalConfig(kafka=kafka.address))) as admin:
         with pytest.raises(KafkaError) as failure:
             await admin.prepare_topics()

@@ -38,9 +38,7 @@ SEED = int(os.environ.get("TRIPLEWIRE_SEED", "1"))
 
 def test_every_broker_of_a_cluster_accepts_updates_and_all_reach_the_same_dataset(sharing):
     sharing.start(3)
-    update(
-        sharing.brokers[0], "INSERT DATA { :a :p [ :q 1 ] . GRAPH :g { :b :p 'x'@en } } ; CREATE GRAPH :empty"
-    )
+    update(sharing.brokers[0], "INSERT DATA { :a :p [ :q 1 ] . GRAPH :g { :b :p 'x'@en } } ; CREATE GRAPH :empty")
     for number in range(9):
         broker = sharing.brokers[number % 3]
         response = update(broker, f"DELETE WHERE {{ :c :p ?o }} ; INSERT DATA {{ :c :p {number} }}", quads="")
@@ -51,16 +49,12 @@ def test_every_broker_of_a_cluster_accepts_updates_and_all_reach_the_same_datase
         turtle = {"Content-Type": "text/turtle"}
         assert httpx.put(graph, content="<urn:s> <urn:p> 1 .", headers=turtle, timeout=30).status_code == 201
         assert "urn:s" in httpx.get(graph, timeout=30).text
-        invalid_response = httpx.post(
-            f"{broker.http}/update", data={"update": "INSERT DATA { oops"}, timeout=30
-        )
+        invalid_response = httpx.post(f"{broker.http}/update", data={"update": "INSERT DATA { oops"}, timeout=30)
         assert invalid_response.status_code == 400
     assert len(wait_for_same_dataset(sharing.brokers)) > 6
 
 
-@pytest.mark.parametrize(
-    "takeovers", [2, pytest.param(30, marks=[pytest.mark.soak, pytest.mark.timeout(3600)])]
-)
+@pytest.mark.parametrize("takeovers", [2, pytest.param(30, marks=[pytest.mark.soak, pytest.mark.timeout(3600)])])
 def test_updates_apply_exactly_once_while_writers_are_killed_or_paused(sharing, takeovers):
     rng = random.Random(SEED)
     sharing.start(3)
@@ -170,9 +164,7 @@ def test_paused_broker_catches_up_from_a_snapshot_without_sending_subscribers_du
                 for row in values(notified["removedResults"]):
                     current_rows.remove(row)
                 current_rows += values(notified["addedResults"])
-        assert sorted(int(row["n"]) for row in current_rows) == sorted(
-            [-1, *(client.made for client in clients)]
-        )
+        assert sorted(int(row["n"]) for row in current_rows) == sorted([-1, *(client.made for client in clients)])
     finally:
         sharing.stop()
 
@@ -227,13 +219,9 @@ def test_replaced_writer_does_not_answer_from_its_outdated_copy(sharing, kafka, 
     update(writer, "INSERT DATA { :door :is 'closed' }")
     wait_until(lambda: following(writer)["snapshots"])
     door, is_, new = (NamedNode(f"http://example.org/{name}") for name in ("door", "is", "new"))
-    change = QuadDelta(
-        frozenset([Quad(door, is_, door, new)]), frozenset([Quad(door, is_, Literal("closed"))])
-    )
+    change = QuadDelta(frozenset([Quad(door, is_, door, new)]), frozenset([Quad(door, is_, Literal("closed"))]))
     record = encode_record(JournalRecord.from_delta(change, 2, int(time.time() * 1000), ""))
-    produce(
-        kafka, sharing.topic, [{"value": record}], transactional_id=sharing.topic
-    )  # as a new writer would
+    produce(kafka, sharing.topic, [{"value": record}], transactional_id=sharing.topic)  # as a new writer would
     quads = update(writer, text, quads="").json()["quads"]
     assert len(quads["added"] + quads["removed"]) == 1
 

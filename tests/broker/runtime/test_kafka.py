@@ -42,8 +42,6 @@ async def test_aiokafka_has_the_private_attributes_that_we_use(client_class, att
     try:
         attrgetter(attribute)(client)
     except AttributeError:
-        pytest.fail(
-            f"{client_class.__name__}.{attribute} is gone: adapt broker/runtime/kafka.py to this aiokafka"
-        )
+        pytest.fail(f"{client_class.__name__}.{attribute} is gone: adapt broker/runtime/kafka.py to this aiokafka")
     finally:
         await client.stop()

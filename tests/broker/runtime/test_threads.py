@@ -143,9 +143,7 @@ def test_deepest_queries_within_the_nesting_limits_do_not_overflow_a_worker_stac
     assert run.returncode == 0, run.stdout[-500:] + run.stderr[-500:]
     lines = run.stdout.splitlines()
     assert lines[-1] == "done"
-    depths = {
-        name: int(number) for name, _, number in (line.rpartition(" ") for line in lines) if number.isdigit()
-    }
+    depths = {name: int(number) for name, _, number in (line.rpartition(" ") for line in lines) if number.isdigit()}
     assert len(depths) == 17
     assert all(depths.values()), "each kind is allowed at all"
     assert not run.stderr

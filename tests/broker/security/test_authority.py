@@ -30,7 +30,5 @@ class RecordingAuthenticator:
 
 async def test_cached_token_is_not_verified_again():
     authenticator = RecordingAuthenticator()
-    assert [await authenticate(authenticator, token) for token in ("known", "other", None)] == [
-        UNRESTRICTED_ACCESS
-    ] * 3
+    assert [await authenticate(authenticator, token) for token in ("known", "other", None)] == [UNRESTRICTED_ACCESS] * 3
     assert authenticator.asked == ["other", None]

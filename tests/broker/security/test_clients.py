@@ -153,9 +153,7 @@ def test_revoking_one_token_spares_the_others_and_is_forgotten_after_it_expires(
     assert list(clients._revoked_token_expiry_by_id) == ["three"]
 
 
-def test_revoking_a_token_when_the_revocation_list_is_full_revokes_all_of_the_clients_tokens(
-    clients, monkeypatch
-):
+def test_revoking_a_token_when_the_revocation_list_is_full_revokes_all_of_the_clients_tokens(clients, monkeypatch):
     monkeypatch.setattr(module, "MAX_REVOKED_TOKENS", 3)
     for number in range(5):
         clients.revoke_token("busy", f"jti {number}", NOW + 100)
@@ -213,9 +211,7 @@ def test_database_with_a_newer_schema_is_rejected(clients, folder):
     database = sqlite3.connect(folder / DATABASE_FILE_NAME)
     database.execute("PRAGMA user_version = 2")
     database.close()
-    with pytest.raises(
-        ConfigError, match="is of version 2, written by a newer broker; this one reads up to 1"
-    ):
+    with pytest.raises(ConfigError, match="is of version 2, written by a newer broker; this one reads up to 1"):
         OAuthClientDatabase(folder)
 
 

@@ -66,8 +66,7 @@ def test_malformed_token_is_rejected_as_invalid_request(token):
     assert caught.value.code == "invalid_request"
     assert caught.value.status == 401
     assert (
-        caught.value.www_authenticate_challenge
-        == f'Bearer error="invalid_token", error_description="{caught.value}"'
+        caught.value.www_authenticate_challenge == f'Bearer error="invalid_token", error_description="{caught.value}"'
     )
 
 
@@ -108,10 +107,7 @@ def test_www_authenticate_header_for_an_invalid_token_has_the_format_of_rfc_6750
 
 
 @settings(max_examples=examples(300), deadline=None)
-@given(
-    st.text(max_size=200)
-    | st.binary(max_size=60).map(lambda b: build_compact_token(b, b, encode_jwt_segment(b)))
-)
+@given(st.text(max_size=200) | st.binary(max_size=60).map(lambda b: build_compact_token(b, b, encode_jwt_segment(b))))
 def test_parsing_any_text_succeeds_or_raises_unauthorized(text):
     try:
         jws = Jws.parse(text)

@@ -146,9 +146,7 @@ async def test_token_with_an_unknown_key_id_is_rejected(world, stranger):
 
 
 async def test_token_signed_by_a_foreign_key_under_the_broker_key_id_is_rejected(world, stranger):
-    await assert_rejected(
-        world, world.signed(key=stranger, kid=world.keys.current_signing_key.kid), "signature"
-    )
+    await assert_rejected(world, world.signed(key=stranger, kid=world.keys.current_signing_key.kid), "signature")
 
 
 @pytest.mark.parametrize(
@@ -216,9 +214,7 @@ async def test_oversized_token_is_rejected_before_decoding(world):
 @pytest.mark.parametrize("change", [{"scope": "admin"}, {"sub": "b", "client_id": "b"}, {"exp": 9e9}])
 async def test_tampered_payload_is_rejected(world, change):
     header, _, signature = world.signed().split(".")
-    await assert_rejected(
-        world, f"{header}.{encode_jwt_segment(world.claims(**change))}.{signature}", "signature"
-    )
+    await assert_rejected(world, f"{header}.{encode_jwt_segment(world.claims(**change))}.{signature}", "signature")
 
 
 async def test_truncated_token_is_rejected(world):
@@ -345,8 +341,7 @@ def mutations(draw):
     kind = draw(st.sampled_from(["replace", "insert", "delete", "swap", "flip"]))
     position = draw(st.floats(0, 1, exclude_max=True))
     character = draw(
-        st.sampled_from("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_=.+/ \n")
-        | st.characters()
+        st.sampled_from("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_=.+/ \n") | st.characters()
     )
     return kind, position, character
 
@@ -384,12 +379,7 @@ def test_mutated_token_always_raises_unauthorized(shared_world, changes):
 @given(
     st.dictionaries(
         st.sampled_from(["iss", "sub", "aud", "client_id", "iat", "nbf", "exp", "jti", "scope"]),
-        st.none()
-        | st.booleans()
-        | st.integers()
-        | st.floats()
-        | st.text(max_size=10)
-        | st.lists(st.text(max_size=3)),
+        st.none() | st.booleans() | st.integers() | st.floats() | st.text(max_size=10) | st.lists(st.text(max_size=3)),
         min_size=1,
     )
 )

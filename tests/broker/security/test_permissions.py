@@ -54,8 +54,7 @@ def test_example_file_grants_what_its_comments_describe():
     assert (rights.readable_graphs, rights.writable_graphs) == (None, None)
     assert rights.may_append("http://example.org/anything")
     assert [
-        permissions.is_listed_for_registration(name)
-        for name in ("gateway", "anybody", "sensors", "reporting")
+        permissions.is_listed_for_registration(name) for name in ("gateway", "anybody", "sensors", "reporting")
     ] == [
         True,
         False,
@@ -123,10 +122,7 @@ def test_entry_for_an_identity_provider_client_does_not_apply_to_a_local_client_
 
 def test_clients_with_the_same_groups_share_one_rights_object(permissions):
     loaded = permissions("[groups.g]\nread = ['urn:g']\n")
-    assert (
-        loaded.get_client_scopes_and_rights("a", ["g"])[1]
-        is loaded.get_client_scopes_and_rights("b", ["g", "x"])[1]
-    )
+    assert loaded.get_client_scopes_and_rights("a", ["g"])[1] is loaded.get_client_scopes_and_rights("b", ["g", "x"])[1]
 
 
 @pytest.mark.parametrize(

@@ -71,9 +71,9 @@ def judge(clock):
 
 async def test_identity_provider_token_is_accepted_using_keys_found_by_openid_discovery(provider):
     before = int(time.time())
-    claims = await IdentityProvider(
-        SecurityConfig(provider=provider.issuer, provider_timeout_s=30.0)
-    ).verify_jws(Jws.parse(provider.token("query openid")))
+    claims = await IdentityProvider(SecurityConfig(provider=provider.issuer, provider_timeout_s=30.0)).verify_jws(
+        Jws.parse(provider.token("query openid"))
+    )
     assert (claims.issuer, claims.client_id, claims.scopes) == (provider.issuer, "app", {Scope.QUERY})
     assert before <= claims.issued_at <= time.time()
     assert claims.jti
@@ -82,7 +82,8 @@ async def test_identity_provider_token_is_accepted_using_keys_found_by_openid_di
 async def test_identity_provider_token_gets_its_groups_permissions_limited_to_its_scopes(provider, tmp_path):
     path = tmp_path / "permissions.toml"
     path.write_text(
-        "[groups.staff]\nscopes = ['query', 'update']\nread = ['urn:g']\n[clients.app]\nprovider = true\nread = ['urn:a']\n"
+        "[groups.staff]\nscopes = ['query', 'update']\nread = ['urn:g']\n[clients.app]\nprovider = true\n"
+        "read = ['urn:a']\n"
     )
     provider.control(claims={"groups": ["staff", "others"]})
     world = SecurityHarness(tmp_path / "security")
@@ -213,9 +214,7 @@ async def test_token_is_accepted_if_its_audience_names_the_broker_as_a_string_or
     assert (await judge(aud=aud)).client_id == "user"
 
 
-@pytest.mark.parametrize(
-    "aud", [None, "", "account", ["account"], [], 5, {"triplewire": 1}, "triplewire account"]
-)
+@pytest.mark.parametrize("aud", [None, "", "account", ["account"], [], 5, {"triplewire": 1}, "triplewire account"])
 async def test_token_for_another_audience_is_rejected(judge, aud):
     with pytest.raises(Unauthorized, match="audience"):
         await judge(aud=aud)
@@ -352,9 +351,7 @@ async def test_non_access_token_types_are_rejected(judge, typ):
 
 async def test_only_configured_asymmetric_algorithms_are_accepted(clock):
     keys = StaticProviderKeys()
-    judge = IdentityProvider(
-        SecurityConfig(provider=PROVIDER_URL, provider_algorithms=("RS256",)), clock, keys
-    )
+    judge = IdentityProvider(SecurityConfig(provider=PROVIDER_URL, provider_algorithms=("RS256",)), clock, keys)
     payload = {"iss": PROVIDER_URL, "aud": "triplewire", "exp": clock() + 60, "sub": "user"}
     signed = PyJWS().encode(
         json.dumps(payload).encode(),

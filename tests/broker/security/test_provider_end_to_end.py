@@ -59,11 +59,7 @@ def test_broker_accepts_tokens_issued_by_another_broker_configured_as_its_identi
         assert request_status(accepting_broker, token) == 200
         assert request_status(issuing_broker, token) == 200
         assert request_status(accepting_broker, token[:-4] + "AAAA") == 401
-        assert all(
-            part not in broker.log
-            for broker in (issuing_broker, accepting_broker)
-            for part in token.split(".")
-        )
+        assert all(part not in broker.log for broker in (issuing_broker, accepting_broker) for part in token.split("."))
     finally:
         issuing_broker.stop()
         accepting_broker.stop()

@@ -53,9 +53,7 @@ def running():
 def provider(running):
     """The module's running provider, reset after the test."""
     yield running
-    running.control(
-        issuer=None, jwks_uri=None, padding=None, compress=None, redirect=None, delay=None, status=None
-    )
+    running.control(issuer=None, jwks_uri=None, padding=None, compress=None, redirect=None, delay=None, status=None)
 
 
 def keys_for_provider(provider, clock, **settings):
@@ -66,9 +64,7 @@ def keys_for_provider(provider, clock, **settings):
 def keys_from_stub(stub, keys, clock, **settings):
     """Create an `IdentityProviderKeyCache` that fetches the JWK Set `keys` from the stub server."""
     stub.answer = (200, "application/json", json.dumps({"keys": keys}))
-    config = SecurityConfig(
-        provider="https://x.example", provider_jwks=stub.url, provider_timeout_s=30.0, **settings
-    )
+    config = SecurityConfig(provider="https://x.example", provider_jwks=stub.url, provider_timeout_s=30.0, **settings)
     return IdentityProviderKeyCache(config, clock)
 
 
@@ -248,9 +244,7 @@ async def test_unusable_provider_response_is_logged_and_hidden_from_the_client(
 
 async def test_key_fetch_from_a_provider_that_never_responds_times_out(clock, caplog):
     with socket.create_server(("127.0.0.1", 0)) as silent:
-        config = SecurityConfig(
-            provider=f"http://127.0.0.1:{silent.getsockname()[1]}", provider_timeout_s=0.3
-        )
+        config = SecurityConfig(provider=f"http://127.0.0.1:{silent.getsockname()[1]}", provider_timeout_s=0.3)
         with pytest.raises(Overloaded):
             await IdentityProviderKeyCache(config, clock).find("k", "RS256")
     assert "Timeout" in caplog.text
@@ -389,9 +383,7 @@ async def test_private_certificate_authority_is_trusted_only_if_configured(tmp_p
 
     async def answer(reader, writer):
         await reader.readuntil(b"\r\n\r\n")
-        writer.write(
-            b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\nConnection: close\r\n\r\n%b" % (len(content), content)
-        )
+        writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\nConnection: close\r\n\r\n%b" % (len(content), content))
         writer.close()
         await writer.wait_closed()
 

@@ -18,9 +18,7 @@ def secrets():
 def test_generated_secrets_are_unique_and_url_safe():
     generated = {SecretHasher.generate_secret() for _ in range(1000)}
     assert len(generated) == 1000
-    assert all(
-        len(secret) == 43 and secret.replace("-", "").replace("_", "").isalnum() for secret in generated
-    )
+    assert all(len(secret) == 43 and secret.replace("-", "").replace("_", "").isalnum() for secret in generated)
 
 
 def test_hash_is_salted_argon2id_with_the_configured_costs(secrets):
@@ -53,9 +51,7 @@ def test_secret_check_runs_argon2_with_the_same_costs_for_known_and_unknown_clie
     verified_hashes = []
     argon2 = type(secrets._argon2)
     verify = argon2.verify
-    monkeypatch.setattr(
-        argon2, "verify", lambda self, *args: verified_hashes.append(args[0]) or verify(self, *args)
-    )
+    monkeypatch.setattr(argon2, "verify", lambda self, *args: verified_hashes.append(args[0]) or verify(self, *args))
     known_hash = secrets.hash("right")
     assert not secrets.matches(known_hash, "wrong")
     assert not secrets.matches(None, "wrong")
@@ -79,9 +75,7 @@ def test_full_cache_of_verified_secrets_evicts_the_oldest_entry():
     secrets = SecretHasher(KIB, ROUNDS, cache_size=3)
     for number in range(5):
         secrets.cache_successful_verification(f"client {number}", "hash", "secret")
-    recalled = [
-        secrets.matches_cached_verification(f"client {number}", "hash", "secret") for number in range(5)
-    ]
+    recalled = [secrets.matches_cached_verification(f"client {number}", "hash", "secret") for number in range(5)]
     assert recalled == [False, False, True, True, True]
 
 

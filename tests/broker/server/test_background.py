@@ -76,9 +76,7 @@ def test_start_and_end_of_a_health_problem_are_each_logged_once(caplog):
     assert set(HEALTH_COMPONENTS) >= {"updates", "core"}
 
 
-@pytest.mark.parametrize(
-    ("by", "expected_text"), [(3600, "forward by 3600 s"), (-60, "back by 60 s"), (2, "")]
-)
+@pytest.mark.parametrize(("by", "expected_text"), [(3600, "forward by 3600 s"), (-60, "back by 60 s"), (2, "")])
 def test_system_clock_jump_is_reported_until_it_is_undone_or_ten_minutes_old(by, expected_text):
     now, offset = [100.0], [1e9]
     clock = ClockJumpDetector(lambda: now[0] + offset[0], lambda: now[0])

@@ -26,9 +26,7 @@ async def test_unreadable_ca_file_raises_an_error_that_names_the_setting():
 async def test_starting_a_relay_node_returns_the_configured_peer_url_or_else_its_listening_url():
     overlay = make_overlay_node(node="n1")
     try:
-        assert (
-            await overlay.start("http://127.0.0.1:8001") == f"ws://127.0.0.1:{overlay.relay_node.port}/links"
-        )
+        assert await overlay.start("http://127.0.0.1:8001") == f"ws://127.0.0.1:{overlay.relay_node.port}/links"
         assert overlay.relay_node.health()["node"] == "n1"
     finally:
         await overlay.relay_node.close()

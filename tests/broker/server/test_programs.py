@@ -26,9 +26,7 @@ def test_server_reloads_on_sighup_and_shuts_down_gracefully_on_sigterm_or_sigint
 
     def reread():
         steps.append("reread")
-        asyncio.get_running_loop().call_later(
-            0.05, lambda: (steps.append("signaled"), os.kill(os.getpid(), number))
-        )
+        asyncio.get_running_loop().call_later(0.05, lambda: (steps.append("signaled"), os.kill(os.getpid(), number)))
 
     @contextlib.asynccontextmanager
     async def program():

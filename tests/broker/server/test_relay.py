@@ -140,9 +140,7 @@ async def test_relay_serves_its_health_report_prometheus_metrics_and_list_of_str
         assert [dataset["@id"] for dataset in listed["dcat:dataset"]] == [get_stream_url(r2)]
 
 
-async def test_relay_health_and_metrics_show_a_stream_whose_history_cannot_be_stored(
-    start_relay, monkeypatch
-):
+async def test_relay_health_and_metrics_show_a_stream_whose_history_cannot_be_stored(start_relay, monkeypatch):
     monkeypatch.setattr(StreamHistory, "last_persistence_error", "the disk is full")
     relay = await start_relay("r1")
     async with httpx.AsyncClient(timeout=60) as client:
@@ -244,7 +242,7 @@ async def test_reconnecting_consumer_gets_each_missed_event_or_a_notice_that_it_
             await publisher.publish(make_event("a0"))
             await until(lambda: at_r2 == ["a0"])
         async with asyncio.timeout(60):
-            while await count_memberships(r2):  # noqa: ASYNC110 - the relay's state is visible only over HTTP
+            while await count_memberships(r2):
                 await asyncio.sleep(0.05)
         for number in range(1, 21):
             await publisher.publish(make_event(f"a{number}"))

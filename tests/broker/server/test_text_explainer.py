@@ -75,9 +75,7 @@ def test_preview_equals_what_the_update_removes(client, update):
 
 
 def test_preview_applies_the_dataset_parameters(client):
-    check_preview(
-        client, "DELETE { ?s ?p ?o } WHERE { ?s ?p ?o }", **{"using-graph-uri": "http://localhost/g"}
-    )
+    check_preview(client, "DELETE { ?s ?p ?o } WHERE { ?s ?p ?o }", **{"using-graph-uri": "http://localhost/g"})
 
 
 @pytest.mark.parametrize("update", ["INSERT DATA { <a> <p> 'DELETE' }", "ADD <g> TO <h>", "MOVE <g> TO <g>"])

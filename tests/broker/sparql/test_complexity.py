@@ -1,4 +1,7 @@
-"""The complexity estimate: brackets, operators, joins and planning work. It must never be below Oxigraph's real cost."""
+"""The complexity estimate: brackets, operators, joins and planning work.
+
+It must never be below Oxigraph's real cost.
+"""
 
 from __future__ import annotations
 
@@ -137,7 +140,17 @@ def test_operator_limit_applies_per_operation_but_planning_cost_adds_up():
     assert cost("INSERT DATA { <a> <b> 1 } ; CLEAR ALL ; DELETE DATA { <a> <b> 1 }") == 0
 
 
-@pytest.mark.parametrize(("path", "allowed"), [("<a>*", True), ("((<a>*)+/<b>)*", True), ("(((<a>*)*)*)*", False), ("((((<a>+/<b>)+|<c>)*)?)+", False), ("(<a>*)*/(<b>*)*/(<c>+)+", True)])  # fmt: skip
+# Fmt: skip.
+@pytest.mark.parametrize(
+    ("path", "allowed"),
+    [
+        ("<a>*", True),
+        ("((<a>*)+/<b>)*", True),
+        ("(((<a>*)*)*)*", False),
+        ("((((<a>+/<b>)+|<c>)*)?)+", False),
+        ("(<a>*)*/(<b>*)*/(<c>+)+", True),
+    ],
+)
 def test_path_closures_may_nest_at_most_three_deep(path, allowed):
     assert passes(f"SELECT * {{ ?s {path} ?o }}") is allowed
 
@@ -153,10 +166,7 @@ def test_each_step_of_a_branching_path_doubles_the_planning_cost():
 
 
 def test_each_enclosing_select_doubles_the_planning_cost():
-    costs = [
-        cost(f"SELECT * {'{ SELECT ?s {' * depth} ?s ?p ?o {'} GROUP BY ?s }' * depth} ")
-        for depth in (10, 11)
-    ]
+    costs = [cost(f"SELECT * {'{ SELECT ?s {' * depth} ?s ?p ?o {'} GROUP BY ?s }' * depth} ") for depth in (10, 11)]
     assert costs[1] > costs[0] * 2
 
 

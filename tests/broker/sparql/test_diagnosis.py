@@ -93,9 +93,7 @@ def store():
     ("marked", "advice", "is_update"),
     [*((*case, False) for case in QUERIES), *((*case, True) for case in UPDATES)],
 )
-def test_syntax_error_reports_line_and_column_of_the_mistake_and_advice_to_fix_it(
-    store, marked, advice, is_update
-):
+def test_syntax_error_reports_line_and_column_of_the_mistake_and_advice_to_fix_it(store, marked, advice, is_update):
     before, _, after = marked.partition("¦")
     with pytest.raises(SparqlSyntaxError) as caught:
         store.apply_update(Update(before + after)) if is_update else store.evaluate(Query(before + after))

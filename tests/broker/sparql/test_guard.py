@@ -32,9 +32,7 @@ def refused_by(check, text):
     return str(caught.value)
 
 
-@pytest.mark.parametrize(
-    ("check", "around"), [(check_query_limits, as_query), (check_update_limits, as_update)]
-)
+@pytest.mark.parametrize(("check", "around"), [(check_query_limits, as_query), (check_update_limits, as_update)])
 @pytest.mark.parametrize(
     "family", [*EXPRESSIONS.values(), *GROUPS.values(), *TERMS.values()], ids=[*EXPRESSIONS, *GROUPS, *TERMS]
 )
@@ -43,18 +41,14 @@ def test_nesting_5000_deep_is_rejected(check, around, family):
     refused_by(check, around(family(5000)))
 
 
-@pytest.mark.parametrize(
-    ("check", "around"), [(check_query_limits, as_query), (check_update_limits, as_update)]
-)
+@pytest.mark.parametrize(("check", "around"), [(check_query_limits, as_query), (check_update_limits, as_update)])
 @pytest.mark.parametrize("family", OPERATORS.values(), ids=OPERATORS)
 def test_chain_of_20000_operators_is_rejected(check, around, family):
     """A chain makes a deep tree although the text has no nesting."""
     refused_by(check, around(family(20_000)))
 
 
-@pytest.mark.parametrize(
-    ("check", "around"), [(check_query_limits, as_query), (check_update_limits, as_update)]
-)
+@pytest.mark.parametrize(("check", "around"), [(check_query_limits, as_query), (check_update_limits, as_update)])
 @pytest.mark.parametrize("family", JOINS.values(), ids=JOINS)
 @pytest.mark.parametrize("patterns", [160, 320])
 def test_too_many_joins_are_rejected(check, around, family, patterns):
@@ -62,9 +56,7 @@ def test_too_many_joins_are_rejected(check, around, family, patterns):
     refused_by(check, around(family(patterns)))
 
 
-@pytest.mark.parametrize(
-    ("check", "around"), [(check_query_limits, as_query), (check_update_limits, as_update)]
-)
+@pytest.mark.parametrize(("check", "around"), [(check_query_limits, as_query), (check_update_limits, as_update)])
 @pytest.mark.parametrize("family", TOGETHER.values(), ids=TOGETHER)
 def test_text_with_600_individually_small_groups_is_rejected_as_too_complex(check, around, family):
     with pytest.raises(QueryTooComplex):
@@ -140,17 +132,24 @@ def star(patterns):
     [
         star(60),
         "?s a <C> . " + " ".join(f"OPTIONAL {{ ?s <p{number}> ?o{number} }}" for number in range(40)),
-        "?s a <C> . " + " ".join(f"OPTIONAL {{ ?s <p{number}> ?o{number} . ?o{number} <l> ?l{number} FILTER(lang(?l{number}) = 'en') }}" for number in range(25)),
+        "?s a <C> . "
+        + " ".join(
+            (f"OPTIONAL {{ ?s <p{number}> ?o{number} . ?o{number} <l> ?l{number} FILTER(lang(?l{number}) = 'en') }}")
+            for number in range(25)
+        ),
         " UNION ".join(f"{{ ?s <p{number}> ?o . ?o <q> ?x . ?x a <C{number}> }}" for number in range(100)),
         f"?s ?p ?o FILTER(?o IN ({', '.join(map(str, range(5000)))}))",
         f"?s ?p ?o FILTER(?o NOT IN ({', '.join(f'<http://example.org/a(b)-{number}>' for number in range(5000))}))",
-        star(30) + f" VALUES (?s ?value1) {{ {' '.join(f'(<http://example.org/{number}> UNDEF)' for number in range(5000))} }}",
+        star(30)
+        + (
+            f" VALUES (?s ?value1) {{ {' '.join(f'(<http://example.org/{number}> UNDEF)' for number in range(5000))} }}"
+        ),
         "{ SELECT ?s (COUNT(*) AS ?n) { { SELECT ?s { ?s ?p ?o } GROUP BY ?s } ?s <q> ?x } GROUP BY ?s } " + star(10),
         "?list <rest>*/<first> ?x . ?s (<a>|<b>)+ ?list . ?s ((<a>/<b>)*|<c>/<d>)? ?z",
         f"?s ?p ?o FILTER({' || '.join(f'CONTAINS(?o, {number})' for number in range(300))})",
     ],
     ids=lambda body: body[:30],
-)  # fmt: skip
+)
 def test_realistic_large_queries_pass_the_complexity_check(body):
     check_query_limits(as_query(body), LIMITS)
     check_update_limits(as_update(body), LIMITS)
@@ -159,13 +158,19 @@ def test_realistic_large_queries_pass_the_complexity_check(body):
 @pytest.mark.parametrize(
     "text",
     [
-        lambda size: "INSERT DATA { " + "".join(f"<http://example.org/s{number}> <p> '(v) {number}' . " for number in range(size)) + " }",
+        lambda size: (
+            "INSERT DATA { "
+            + "".join(f"<http://example.org/s{number}> <p> '(v) {number}' . " for number in range(size))
+            + " }"
+        ),
         lambda size: "INSERT DATA {};" * 2 * size,
         lambda size: f"DELETE {{ {' . '.join(f'?s <p> {number}' for number in range(size))} }} WHERE {{ ?s ?p ?o }}",
-        lambda size: "DELETE { ?s ?p ?o } INSERT { ?s ?p 1 } WHERE { ?s ?p ?o OPTIONAL { ?s <q> ?x } } ;\n" * (size // 10),
+        lambda size: (
+            ("DELETE { ?s ?p ?o } INSERT { ?s ?p 1 } WHERE { ?s ?p ?o OPTIONAL { ?s <q> ?x } } ;\n") * (size // 10)
+        ),
     ],
     ids=["data", "operations", "template", "modifications"],
-)  # fmt: skip
+)
 @pytest.mark.slow
 def test_large_but_simple_updates_pass_the_complexity_check(text):
     """Size alone is no reason to refuse an update. Quadratic work would hit the test timeout."""
@@ -184,9 +189,7 @@ def sparql_texts_in(document):
 
 @pytest.mark.needs_data("jsap")
 def test_queries_and_updates_of_real_applications_pass_the_complexity_check():
-    texts = [
-        text for path in JSAP_DATA.rglob("*.jsap") for text in sparql_texts_in(json.loads(path.read_text()))
-    ]
+    texts = [text for path in JSAP_DATA.rglob("*.jsap") for text in sparql_texts_in(json.loads(path.read_text()))]
     assert len(texts) > 150
     for text in texts:
         check_query_limits(text, LIMITS)
@@ -214,9 +217,7 @@ def test_random_texts_pass_the_fast_and_the_full_check(query, update):
     ComplexityMeter(LIMITS).measure_and_check_limits(update)
 
 
-@pytest.mark.parametrize(
-    "family", [*GROUPS.values(), *TERMS.values(), *JOINS.values()], ids=[*GROUPS, *TERMS, *JOINS]
-)
+@pytest.mark.parametrize("family", [*GROUPS.values(), *TERMS.values(), *JOINS.values()], ids=[*GROUPS, *TERMS, *JOINS])
 def test_fast_complexity_check_accepts_only_what_the_full_check_accepts(family):
     """The fast check tolerates a few more joins, because it only counts characters."""
     around = LimitsConfig(joins=LIMITS.joins + 16)
@@ -234,9 +235,7 @@ def test_prefix_declarations_do_not_count_as_operators(check):
     declarations = " ".join(f"PREFIX p{number}: <http://x/{number}>" for number in range(3000))
     check(f"{declarations} DELETE WHERE {{ ?s p1:p ?o }}", LIMITS)
     for before in ("", declarations, "PREFIX p1: <http://x/>"):
-        refused_by(
-            check, f"{before} DESCRIBE" + " <http://x/>" * (LIMITS.operators + 2) + " WHERE { ?s ?p ?o }"
-        )
+        refused_by(check, f"{before} DESCRIBE" + " <http://x/>" * (LIMITS.operators + 2) + " WHERE { ?s ?p ?o }")
 
 
 # --- texts that differ in their constants only ------------------------------------------------------------------
@@ -254,9 +253,7 @@ def verdict(check, text, limits):
 @given(queries | updates, st.integers(1, 12))
 def test_cached_result_for_a_shape_equals_the_result_for_the_text(text, most):
     limits = LimitsConfig(nesting=most, operators=most, joins=most)
-    counted = verdict(
-        lambda text, limits: ComplexityMeter(limits).measure_and_check_limits(text), text, limits
-    )
+    counted = verdict(lambda text, limits: ComplexityMeter(limits).measure_and_check_limits(text), text, limits)
     for other in (
         text,
         text.replace("'x'", "'(((' "),

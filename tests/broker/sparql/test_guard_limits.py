@@ -34,12 +34,7 @@ pytestmark = pytest.mark.slow
 
 LIMITS = LimitsConfig()
 FAMILIES = (
-    EXPRESSIONS
-    | GROUPS
-    | TERMS
-    | OPERATORS
-    | {f"join of {name}": family for name, family in JOINS.items()}
-    | TOGETHER
+    EXPRESSIONS | GROUPS | TERMS | OPERATORS | {f"join of {name}": family for name, family in JOINS.items()} | TOGETHER
 )
 
 # Each predicate leads from each node to one other: patterns meet data, and have few answers.
@@ -134,10 +129,7 @@ def run(filled, texts):
 # The test of updates evaluates nearly the same patterns on an empty store.
 @pytest.mark.parametrize("filled", [pytest.param("empty", marks=pytest.mark.soak), "filled"])
 def test_largest_queries_within_the_complexity_limits_run_in_oxigraph_without_error(filled):
-    texts = [
-        (name, "query", as_query(FAMILIES[name](number)))
-        for name, number in largest_passing_queries().items()
-    ]
+    texts = [(name, "query", as_query(FAMILIES[name](number))) for name, number in largest_passing_queries().items()]
     found = run(filled, texts)
     errors = {name: error for name, error in found.items() if error}
     assert not errors, "each is SPARQL that can be evaluated, or it would prove nothing"

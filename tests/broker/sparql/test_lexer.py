@@ -80,15 +80,30 @@ def test_adjacent_terminals_are_split_by_longest_match(text, found):
 @pytest.mark.parametrize(
     ("together", "apart"),
     [
-        ("SELECTDISTINCT*{?s ?p ?o}ORDERBYASC(?s)LIMIT1OFFSET0", "SELECT DISTINCT * { ?s ?p ?o } ORDER BY ASC(?s) LIMIT 1 OFFSET 0"),
-        ("SELECTREDUCED?s{?s ?p ?o FILTERNOTEXISTS{?s ?p 7}}", "SELECT REDUCED ?s { ?s ?p ?o FILTER NOT EXISTS { ?s ?p 7 } }"),
-        ("SELECT ?s{?s ?p ?o FILTERBOUND(?s)FILTERSTRSTARTS('a','a')}", "SELECT ?s { ?s ?p ?o FILTER BOUND(?s) FILTER STRSTARTS('a','a') }"),
+        (
+            "SELECTDISTINCT*{?s ?p ?o}ORDERBYASC(?s)LIMIT1OFFSET0",
+            ("SELECT DISTINCT * { ?s ?p ?o } ORDER BY ASC(?s) LIMIT 1 OFFSET 0"),
+        ),
+        (
+            "SELECTREDUCED?s{?s ?p ?o FILTERNOTEXISTS{?s ?p 7}}",
+            ("SELECT REDUCED ?s { ?s ?p ?o FILTER NOT EXISTS { ?s ?p 7 } }"),
+        ),
+        (
+            ("SELECT ?s{?s ?p ?o FILTERBOUND(?s)FILTERSTRSTARTS('a','a')}"),
+            ("SELECT ?s { ?s ?p ?o FILTER BOUND(?s) FILTER STRSTARTS('a','a') }"),
+        ),
         ("SELECT ?s{?s ?p ?o FILTER(?o NOTIN(7))}", "SELECT ?s { ?s ?p ?o FILTER(?o NOT IN (7)) }"),
-        ("SELECT (COUNT(*)AS?n){?s ?p trueOPTIONAL{?s a?t}}GROUPBYSTR(?s)HAVINGCOUNT(*)", "SELECT (COUNT(*) AS ?n) { ?s ?p true OPTIONAL { ?s a ?t } } GROUP BY STR(?s) HAVING COUNT(*)"),
-        ("SELECT * FROMNAMED<http://a/g>{SERVICESILENT<http://localhost:1/>{}}", "SELECT * FROM NAMED <http://a/g> { SERVICE SILENT <http://localhost:1/> {} }"),
+        (
+            ("SELECT (COUNT(*)AS?n){?s ?p trueOPTIONAL{?s a?t}}GROUPBYSTR(?s)HAVINGCOUNT(*)"),
+            ("SELECT (COUNT(*) AS ?n) { ?s ?p true OPTIONAL { ?s a ?t } } GROUP BY STR(?s) HAVING COUNT(*)"),
+        ),
+        (
+            ("SELECT * FROMNAMED<http://a/g>{SERVICESILENT<http://localhost:1/>{}}"),
+            ("SELECT * FROM NAMED <http://a/g> { SERVICE SILENT <http://localhost:1/> {} }"),
+        ),
         ("CONSTRUCTWHERE{?s ?p ?o}", "CONSTRUCT WHERE { ?s ?p ?o }"),
     ],
-)  # fmt: skip
+)
 def test_query_keywords_need_no_space_between_them(together, apart):
     store = pyoxigraph.Store()
     assert words(together) == words(apart)
@@ -123,9 +138,7 @@ def test_tokens_and_skipped_text_reconstruct_the_input(text):
 @given(texts, st.integers(0, 5))
 def test_scan_from_any_token_gives_the_same_remaining_tokens(text, number):
     all_tokens = list(tokens(text))
-    if (
-        number < len(all_tokens) and all_tokens[number].kind != "word"
-    ):  # a word may have been cut from one with another
+    if number < len(all_tokens) and all_tokens[number].kind != "word":  # a word may have been cut from one with another
         assert list(tokens(text, all_tokens[number].start_offset)) == all_tokens[number:]
 
 
@@ -133,9 +146,7 @@ def test_scan_from_any_token_gives_the_same_remaining_tokens(text, number):
 @given(st.text(st.characters(exclude_categories=["Cs"])), st.sampled_from(["'", '"', "'''", '"""']))
 def test_lexer_and_oxigraph_agree_on_where_a_string_ends(value, quote):
     escaped = value.replace("\\", "\\\\").replace("'", "\\'").replace('"', '\\"')
-    literal = (
-        quote + (escaped if len(quote) == 3 else escaped.replace("\n", "\\n").replace("\r", "\\r")) + quote
-    )
+    literal = quote + (escaped if len(quote) == 3 else escaped.replace("\n", "\\n").replace("\r", "\\r")) + quote
     (row,) = pyoxigraph.Store().query(f"SELECT ({literal}AS ?x) {{}}")
     assert row["x"].value == value
     assert kinds(f"({literal}AS") == [("symbol", "("), ("string", literal), ("word", "AS")]
@@ -211,7 +222,11 @@ def test_unterminated_tokens_are_scanned_in_linear_time(text):
     assert sum(1 for _ in tokens(text)) <= len(text)
 
 
-@pytest.mark.parametrize(("name", "is_one"), [("x", True), ("1", True), ("é_·", True), ("", False), ("a-b", False), ("a b", False), ("·a", False)])  # fmt: skip
+# Fmt: skip.
+@pytest.mark.parametrize(
+    ("name", "is_one"),
+    [("x", True), ("1", True), ("é_·", True), ("", False), ("a-b", False), ("a b", False), ("·a", False)],
+)
 def test_variable_name_is_accepted_only_if_the_sparql_grammar_allows_it(name, is_one):
     assert is_variable_name(name) is is_one
 
@@ -240,9 +255,7 @@ def test_chunked_string_scan_matches_the_single_regex(parts):
     for token in tokens(text):
         if token.text[0] in "\"'":
             match = re.compile(STRING_REGEX, re.DOTALL).match(text, token.start_offset)
-            assert (token.kind, token.end_offset) == (
-                ("string", match.end()) if match else ("other", len(text))
-            )
+            assert (token.kind, token.end_offset) == (("string", match.end()) if match else ("other", len(text)))
 
 
 def test_scanning_a_long_string_lets_other_threads_run():

@@ -162,6 +162,4 @@ def test_restrictable_query_without_given_values_has_the_same_results(text, seed
     ],
 )
 def test_exists_patterns_are_reordered_to_start_from_bound_variables_only_where_safe(text, found):
-    assert ordered(PROLOGUE + text) == (
-        PROLOGUE + text if found is None else normal_spelling(PROLOGUE + found)
-    )
+    assert ordered(PROLOGUE + text) == (PROLOGUE + text if found is None else normal_spelling(PROLOGUE + found))

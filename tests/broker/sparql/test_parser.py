@@ -24,9 +24,7 @@ XSD = "http://www.w3.org/2001/XMLSchema#"
 @pytest.fixture
 def store():
     store = embedded()
-    store.apply_update(
-        Update(f"{PROLOGUE} INSERT DATA {{ :a :p :b ; a :C . :b :p 5 . <{EX}x.y.z> :q true }}")
-    )
+    store.apply_update(Update(f"{PROLOGUE} INSERT DATA {{ :a :p :b ; a :C . :b :p 5 . <{EX}x.y.z> :q true }}"))
     yield store
     store.close()
 
@@ -97,9 +95,9 @@ def test_update_that_would_store_a_reserved_internal_iri_fails_and_changes_nothi
 
 def test_optional_with_not_bound_filter_does_not_see_variables_bound_after_it(store):
     store.apply_update(Update(f"{PROLOGUE} DROP ALL ; INSERT DATA {{ :a :p 1 ; :q 5 ; :r 3 }}"))
-    assert ask(
-        store, "SELECT ?a { ?a :p ?b OPTIONAL { ?a :q ?x FILTER(?x > ?z) } ?a :r ?z FILTER(!BOUND(?x)) }"
-    ) == [f"{EX}a"]
+    assert ask(store, "SELECT ?a { ?a :p ?b OPTIONAL { ?a :q ?x FILTER(?x > ?z) } ?a :r ?z FILTER(!BOUND(?x)) }") == [
+        f"{EX}a"
+    ]
     assert ask(store, "SELECT ?a { ?a :p ?b OPTIONAL { ?x ?v 5 } ?a ?v 3 FILTER(!BOUND(?x)) }") == []
 
 
@@ -134,9 +132,7 @@ def test_parser_and_oxigraph_agree_on_w3c_queries_with_a_token_dropped_or_double
     rng = Random(0)
     texts = [path.read_text(encoding="utf-8", errors="replace") for path in sorted(W3C_DATA.rglob("*.rq"))]
     texts = [
-        text
-        for text in texts
-        if not any(word in text.upper() for word in ("SERVICE", "TRUE", "FALSE", "+", "- "))
+        text for text in texts if not any(word in text.upper() for word in ("SERVICE", "TRUE", "FALSE", "+", "- "))
     ]
     for text in rng.choices(texts, k=examples(5000)):
         token = rng.choice(list(tokens(text)))

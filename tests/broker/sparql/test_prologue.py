@@ -34,7 +34,8 @@ def quads_after(*updates):
             ["INSERT DATA { <a> <b> 1 }", "PREFIX ex: <http://x/> INSERT DATA { ex:a ex:b 2 }"],
         ),
         (
-            "PREFIX ex: <http://x/> INSERT DATA { ex:a ex:b 1 } ; # next\n PREFIX ex: <http://y/> INSERT DATA { ex:a ex:b 2 }"
+            "PREFIX ex: <http://x/> INSERT DATA { ex:a ex:b 1 } ; # next\n PREFIX ex: <http://y/> INSERT "
+            "DATA { ex:a ex:b 2 }"
             " ; INSERT DATA { ex:a ex:b 'ex:a PREFIX' }",
             [
                 "PREFIX ex: <http://x/> INSERT DATA { ex:a ex:b 1 }",
@@ -50,7 +51,10 @@ def quads_after(*updates):
             ],
         ),
         (
-            "INSERT DATA { <a> <b> 1 } ; prefix ex: <http://x/> DELETE { ?s ?p ?o } INSERT { ?s ex:p ?o } WHERE { ?s ?p ?o }",
+            (
+                "INSERT DATA { <a> <b> 1 } ; prefix ex: <http://x/> DELETE { ?s ?p ?o } INSERT { ?s ex:p ?o } "
+                "WHERE { ?s ?p ?o }"
+            ),
             [
                 "INSERT DATA { <a> <b> 1 }",
                 "PREFIX ex: <http://x/> DELETE { ?s ?p ?o } INSERT { ?s ex:p ?o } WHERE { ?s ?p ?o }",
@@ -87,9 +91,7 @@ def test_error_line_refers_to_the_original_text():
     [
         lambda size: "INSERT DATA {} ;" + "#;\n" * size,
         lambda size: "INSERT DATA {} " + ";\n#" * size,
-        lambda size: "".join(
-            f"INSERT DATA {{}} ; PREFIX a: <http://x/{number}> " for number in range(size // 16)
-        ),
+        lambda size: "".join(f"INSERT DATA {{}} ; PREFIX a: <http://x/{number}> " for number in range(size // 16)),
     ],
     ids=["comments", "semicolons", "prefixes"],
 )
@@ -110,16 +112,12 @@ def test_prefix_may_be_redeclared_many_times():
 def prologue(*declarations):
     """Build a prologue from these declarations, on top of one default prefix."""
     result = Prologue("http://base/x", {"set": "http://set/"})
-    result.apply_declarations(
-        " ".join(f"PREFIX {name} {iri}" if name else f"BASE {iri}" for name, iri in declarations)
-    )
+    result.apply_declarations(" ".join(f"PREFIX {name} {iri}" if name else f"BASE {iri}" for name, iri in declarations))
     return result
 
 
 def test_last_declaration_wins_and_relative_iris_use_the_preceding_base():
-    declared = prologue(
-        ("a:", "<a#>"), ("", "<http://b/c>"), ("b:", "<d/>"), ("", "<e/>"), ("c:", "<>"), ("a:", "<a>")
-    )
+    declared = prologue(("a:", "<a#>"), ("", "<http://b/c>"), ("b:", "<d/>"), ("", "<e/>"), ("c:", "<>"), ("a:", "<a>"))
     assert declared.base_declaration == "BASE <http://b/e/>"
     assert declared.prefixes == {
         "set": "http://set/",
@@ -141,9 +139,7 @@ def test_last_declaration_wins_and_relative_iris_use_the_preceding_base():
 )
 def test_prefixed_names_are_expanded_outside_strings_iris_and_comments(pattern, spelling):
     declared = prologue(*((f"{name}:", f"<http://{name}/>") for name in ("a", "b", "ab")))
-    assert (
-        SparqlTextRewriter(parse_query(f"ASK {{ {pattern}\n}}", declared)).text() == f"ASK {{ {spelling} }}"
-    )
+    assert SparqlTextRewriter(parse_query(f"ASK {{ {pattern}\n}}", declared)).text() == f"ASK {{ {spelling} }}"
 
 
 def test_prefix_declared_with_an_invalid_iri_expands_to_that_iri_unresolved():

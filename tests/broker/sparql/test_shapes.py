@@ -125,9 +125,7 @@ def test_texts_of_one_shape_differ_only_in_constant_tokens(first, second):
         ("a\0'b'", None, None),
     ],
 )
-def test_iris_literals_and_comments_are_extracted_from_a_text_unless_it_is_ambiguous(
-    text, between, constants
-):
+def test_iris_literals_and_comments_are_extracted_from_a_text_unless_it_is_ambiguous(text, between, constants):
     split = split_into_shape_and_constants(text)
     assert (
         (between, constants) == (None, None)
@@ -146,9 +144,7 @@ def test_texts_with_different_prefix_declarations_get_different_cache_keys():
 
 def test_texts_with_different_kinds_of_constant_get_different_cache_keys():
     constants = ["'a'", "1", "-1", "+1", "<a>", "'a'^^<b>", "'a'^^<c>"]
-    assert len({split_into_shape_and_constants(f"s p {constant} .")[0] for constant in constants}) == len(
-        constants
-    )
+    assert len({split_into_shape_and_constants(f"s p {constant} .")[0] for constant in constants}) == len(constants)
     assert (
         len(
             {

@@ -18,8 +18,7 @@ NUMBERS = Random(1).sample(range(300), 300)
 MIXED = {
     "strings": [f'"{n}"' if n % 2 else str(n) for n in NUMBERS],
     "zones": [
-        f'"2020-01-01T{n % 24:02}:{n // 24:02}:00{("", "Z", "+05:00")[n % 7 % 3]}"^^xsd:dateTime'
-        for n in NUMBERS
+        f'"2020-01-01T{n % 24:02}:{n // 24:02}:00{("", "Z", "+05:00")[n % 7 % 3]}"^^xsd:dateTime' for n in NUMBERS
     ],
 }
 
@@ -35,9 +34,7 @@ MIXED = {
 )
 @pytest.mark.parametrize("around", ["{}", "SELECT * {{ {} }}"])
 def test_order_by_rewritten_to_sort_by_type_first_keeps_the_order_of_comparable_values(order, around):
-    text = around.format(
-        f"SELECT ?v {{ VALUES ?v {{ {' '.join(map(str, NUMBERS))} 1.5 2.5e0 <urn:a> }} }} {order}"
-    )
+    text = around.format(f"SELECT ?v {{ VALUES ?v {{ {' '.join(map(str, NUMBERS))} 1.5 2.5e0 <urn:a> }} }} {order}")
     store = pyoxigraph.Store()
     translated = translate_query_for_oxigraph(text, Prologue.get_cached()).build_text()
     assert may_have_order_by(translated)
@@ -52,9 +49,7 @@ def test_broker_sorts_incomparable_values_in_subscriptions_updates_and_queries(k
         client.subscribe("SELECT ?v { ?s <urn:p> ?v } ORDER BY ?v OFFSET 1")
         sparql.update(f"INSERT DATA {{ <urn:s> <urn:p> {', '.join(MIXED[kind])} }}")
         assert len(values(client.notification()["addedResults"])) == 299
-        sparql.update(
-            "INSERT { <urn:s> <urn:q> ?v } WHERE { SELECT ?v { ?s <urn:p> ?v } ORDER BY DESC(?v) LIMIT 2 }"
-        )
+        sparql.update("INSERT { <urn:s> <urn:q> ?v } WHERE { SELECT ?v { ?s <urn:p> ?v } ORDER BY DESC(?v) LIMIT 2 }")
         assert len(sparql.rows("SELECT ?v { <urn:s> <urn:q> ?v }")) == 2
         assert len(sparql.rows("SELECT * { ?s <urn:p> ?v } ORDER BY ?v")) == 300
         # Whether Oxigraph notices the circle depends on the order in which values come, which only VALUES fixes

@@ -113,9 +113,7 @@ def test_subscription_to_todays_zoneless_date_switches_to_the_next_date_at_midni
     """This is the recipe of docs/use/time.md."""
     clocked = ManualClockCore(every_s=10**6)
     clocked.update("INSERT DATA { :today :on '2027-01-15'^^xsd:date . :tomorrow :on '2027-01-16'^^xsd:date }")
-    subscription = clocked.subscribe(
-        "SELECT ?s { ?s :on ?day FILTER(?day = xsd:date(SUBSTR(STR(NOW()), 1, 10))) }"
-    )
+    subscription = clocked.subscribe("SELECT ?s { ?s :on ?day FILTER(?day = xsd:date(SUBSTR(STR(NOW()), 1, 10))) }")
     assert [row[0].value for row in subscription.bag] == ["http://example.org/today"]
     clocked.pass_to(START + 16 * 3600 * SECOND)
     assert [row[0].value for row in subscription.bag] == ["http://example.org/tomorrow"]
@@ -126,9 +124,7 @@ numbers = st.sampled_from(
 )
 sums = st.recursive(
     st.sampled_from(["?a", "?b", "?c", "2"]),
-    lambda inner: st.builds(
-        str.format, st.sampled_from(["{} + {}", "({} + {})", "{} - {}", "{} * {}"]), inner, inner
-    ),
+    lambda inner: st.builds(str.format, st.sampled_from(["{} + {}", "({} + {})", "{} - {}", "{} * {}"]), inner, inner),
     max_leaves=4,
 )
 
@@ -142,6 +138,4 @@ def test_sums_of_numbers_keep_their_value(expression, a, b, c):
 
 @pytest.mark.parametrize("expression", [" + ".join(["?a"] * 500), "(?a + " * 100 + "?a" + ")" * 100])
 def test_sum_of_500_terms_or_100_nested_additions_evaluates_to_the_correct_total(store, expression):
-    assert ask(store, f"SELECT ({expression} AS ?sum) {{ VALUES ?a {{ 1 }} }}") == [
-        str(expression.count("?a"))
-    ]
+    assert ask(store, f"SELECT ({expression} AS ?sum) {{ VALUES ?a {{ 1 }} }}") == [str(expression.count("?a"))]

@@ -53,9 +53,7 @@ def test_timestamp_is_formatted_as_a_literal_with_nanoseconds():
 def test_now_call_in_any_spelling_is_replaced_by_the_given_timestamp(now):
     text = f"SELECT ({now} AS ?now) {{}}"
     assert translate_query_for_oxigraph(text, DEFAULTS).calls_now_function
-    ((now_value,),) = pyoxigraph.Store().query(
-        translate_query_for_oxigraph(text, DEFAULTS).build_text(MOMENT)
-    )
+    ((now_value,),) = pyoxigraph.Store().query(translate_query_for_oxigraph(text, DEFAULTS).build_text(MOMENT))
     assert str(now_value) == LITERAL
 
 
@@ -70,10 +68,7 @@ def test_now_call_in_any_spelling_is_replaced_by_the_given_timestamp(now):
 )
 def test_now_in_strings_names_and_comments_is_not_replaced(text):
     assert not translate_query_for_oxigraph(text, DEFAULTS).calls_now_function
-    assert (
-        translate_query_for_oxigraph(text, DEFAULTS).build_text(MOMENT).split()
-        == normal_spelling(text).split()
-    )
+    assert translate_query_for_oxigraph(text, DEFAULTS).build_text(MOMENT).split() == normal_spelling(text).split()
 
 
 # --- SELECT * ---------------------------------------------------------------------------------------------------
@@ -166,9 +161,7 @@ def test_translation_preserves_results_except_for_column_order(data, text):
     after = store.query(translated(text))
     names = [variable.value for variable in before.variables]
     assert sorted(names) == sorted(variable.value for variable in after.variables)
-    rows = (
-        [tuple(str(solution[name]) for name in names) for solution in answer] for answer in (before, after)
-    )
+    rows = ([tuple(str(solution[name]) for name in names) for solution in answer] for answer in (before, after))
     first, second = map(sorted, rows)
     assert first == second
 

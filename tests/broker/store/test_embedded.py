@@ -36,15 +36,11 @@ from triplewire.broker.wire.results import parse_results
         ("ASK { :a :p 9 }", Bindings(("boolean",), ((Literal(False),),))),
         (
             "CONSTRUCT { ?s :q 1 } WHERE { ?s :p ?o VALUES ?x { 1 2 } }",
-            Bindings(
-                ("subject", "predicate", "object"), ((NamedNode(f"{EX}a"), NamedNode(f"{EX}q"), Literal(1)),)
-            ),
+            Bindings(("subject", "predicate", "object"), ((NamedNode(f"{EX}a"), NamedNode(f"{EX}q"), Literal(1)),)),
         ),
         (
             "DESCRIBE :a",
-            Bindings(
-                ("subject", "predicate", "object"), ((NamedNode(f"{EX}a"), NamedNode(f"{EX}p"), Literal(0)),)
-            ),
+            Bindings(("subject", "predicate", "object"), ((NamedNode(f"{EX}a"), NamedNode(f"{EX}p"), Literal(0)),)),
         ),
     ],
 )
@@ -111,9 +107,7 @@ def test_syntax_error_reports_line_and_column_in_the_client_text(memory, text, l
     assert len(caught.value.description) < 500
 
 
-@pytest.mark.parametrize(
-    "text", ["INSERT DATA { :a :p }", "SELECT * { ?s ?p ?o }", "CLEAR", "DELETE WHERE { ?s ?p ?o"]
-)
+@pytest.mark.parametrize("text", ["INSERT DATA { :a :p }", "SELECT * { ?s ?p ?o }", "CLEAR", "DELETE WHERE { ?s ?p ?o"])
 def test_invalid_update_is_rejected_and_changes_nothing(any_store, text):
     before = ask(any_store, "SELECT * { ?s ?p ?o }")
     with pytest.raises(RequestError) as caught:
@@ -122,9 +116,7 @@ def test_invalid_update_is_rejected_and_changes_nothing(any_store, text):
     assert ask(any_store, "SELECT * { ?s ?p ?o }") == before
 
 
-@pytest.mark.parametrize(
-    "text", ["", "SELECT", "SELECT ?x { ?x", "INSERT DATA {}", "nonsense", "ASK { ?s ex:p ?o }"]
-)
+@pytest.mark.parametrize("text", ["", "SELECT", "SELECT ?x { ?x", "INSERT DATA {}", "nonsense", "ASK { ?s ex:p ?o }"])
 def test_invalid_query_is_rejected_before_any_output(any_store, text):
     sink = MemoryResultSink()
     for run_query in (
@@ -173,7 +165,10 @@ def test_failing_operation_rolls_back_the_whole_update(any_store):
 
 
 def test_using_graph_parameters_set_the_dataset_of_an_update_where_clause(any_store):
-    text = f"{PROLOGUE} INSERT {{ :new ?p ?o }} WHERE {{ ?s ?p ?o }} ; INSERT {{ ?g :has ?o }} WHERE {{ GRAPH ?g {{ ?s ?p ?o }} }}"
+    text = (
+        f"{PROLOGUE} INSERT {{ :new ?p ?o }} WHERE {{ ?s ?p ?o }} ; INSERT {{ ?g :has ?o }} WHERE {{ "
+        f"GRAPH ?g {{ ?s ?p ?o }} }}"
+    )
     any_store.apply_update(Update(text, (f"{EX}g",), (f"{EX}h",)))
     assert ask(any_store, "SELECT ?o { :new :p ?o }") == ["1"]
     assert ask(any_store, "SELECT ?s ?o { ?s :has ?o }") == [f"{EX}h 2"]
@@ -197,9 +192,7 @@ def test_row_limit_rejects_large_in_memory_results_but_not_serialized_results():
         store.evaluate(Query("SELECT ?o { ?s ?p ?o }"))
     assert (
         len(
-            parse_results(
-                serialize_query_results(store, "SELECT ?o { ?s ?p ?o }", JSON_RESULTS_FORMAT).getvalue()
-            ).rows
+            parse_results(serialize_query_results(store, "SELECT ?o { ?s ?p ?o }", JSON_RESULTS_FORMAT).getvalue()).rows
         )
         == 3
     )
@@ -218,9 +211,7 @@ def test_unknown_function_fails_the_query_with_status_400(memory):
     assert (caught.value.status, caught.value.code) == (400, "query_failed")
 
 
-@pytest.mark.parametrize(
-    "request_", [Query("ASK { ?s ?p '\ud800' }"), Update("INSERT DATA { <a> <b> '\ud800' }")]
-)
+@pytest.mark.parametrize("request_", [Query("ASK { ?s ?p '\ud800' }"), Update("INSERT DATA { <a> <b> '\ud800' }")])
 def test_query_or_update_with_a_lone_surrogate_is_rejected(memory, request_):
     with pytest.raises(RequestError):
         (memory.evaluate if isinstance(request_, Query) else memory.apply_update)(request_)

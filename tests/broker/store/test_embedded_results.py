@@ -47,9 +47,7 @@ def test_graph_store_write_changes_only_its_graph_and_reports_whether_it_created
     iri = graph and EX + graph
     assert any_store.write_graph(GraphStoreWrite(edit, iri, TRIPLES)) is created
     pattern = "{ ?s :p ?o }"
-    stored_values = ask(
-        any_store, f"SELECT ?o {pattern if iri is None else f'{{ GRAPH <{iri}> {pattern} }}'}"
-    )
+    stored_values = ask(any_store, f"SELECT ?o {pattern if iri is None else f'{{ GRAPH <{iri}> {pattern} }}'}")
     assert stored_values == values
     assert ask(any_store, "SELECT ?o { GRAPH :h { ?s :p ?o } }") == ["2"]
     if iri:
@@ -61,8 +59,7 @@ def test_dataset_write_merges_or_replaces_all_graphs(any_store):
     query = "SELECT ?o { { ?s :p ?o } UNION { GRAPH ?any { ?s :p ?o } } }"
     before = ask(any_store, query)
     assert (
-        any_store.write_graph(GraphStoreWrite(GraphStoreOperation.MERGE, None, quads, is_whole_dataset=True))
-        is False
+        any_store.write_graph(GraphStoreWrite(GraphStoreOperation.MERGE, None, quads, is_whole_dataset=True)) is False
     )
     assert ask(any_store, query) == sorted([*before, "in g", "new"])
     any_store.write_graph(GraphStoreWrite(GraphStoreOperation.REPLACE, None, quads, is_whole_dataset=True))
@@ -98,9 +95,7 @@ def test_serialized_results_parse_back_in_every_format(any_store):
             parsed = pyoxigraph.parse_query_results(sink.getvalue(), format=format_.oxigraph_format)
             assert sorted(str(row["s"]) for row in parsed) == [f"<{EX}a>", f"<{EX}b>"], format_
     for format_ in GRAPH_FORMATS:
-        sink = serialize_query_results(
-            any_store, "CONSTRUCT { ?s :p ?o } WHERE { GRAPH :g { ?s :p ?o } }", format_
-        )
+        sink = serialize_query_results(any_store, "CONSTRUCT { ?s :p ?o } WHERE { GRAPH :g { ?s :p ?o } }", format_)
         assert sink.format is format_
         assert sink.form.returns_triples
         parsed = {quad.triple for quad in pyoxigraph.parse(sink.getvalue(), format=format_.oxigraph_format)}

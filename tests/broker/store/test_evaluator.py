@@ -43,9 +43,7 @@ def test_all_where_evaluations_of_one_update_share_a_single_time_limit(store):
 
 def test_query_that_was_cheap_before_an_insertion_still_runs_in_a_reader_process_after_it(store):
     """Before the insertion, the subject's results are empty and fast. Afterward they are a large join."""
-    store.apply_update(
-        Update(f"INSERT DATA {{ {' '.join(f'<{EX}{n}> <{EX}p> {n} .' for n in range(100))} }}")
-    )
+    store.apply_update(Update(f"INSERT DATA {{ {' '.join(f'<{EX}{n}> <{EX}p> {n} .' for n in range(100))} }}"))
     run_query = store.query_evaluator.reader_pool.run_query
     observations = []
 
@@ -63,9 +61,7 @@ def test_query_that_was_cheap_before_an_insertion_still_runs_in_a_reader_process
 
 
 def test_update_with_too_many_where_solutions_is_rejected_naming_the_answer_bytes_setting(store):
-    store.apply_update(
-        Update(f"INSERT DATA {{ {' '.join(f'<{EX}{n}> <{EX}p> {n} .' for n in range(1000))} }}")
-    )
+    store.apply_update(Update(f"INSERT DATA {{ {' '.join(f'<{EX}{n}> <{EX}p> {n} .' for n in range(1000))} }}"))
     with pytest.raises(RequestTooLarge, match=r"limits\.answer_bytes"):
         store.apply_update(Update("DELETE { ?s ?p ?o } WHERE { ?s ?p ?o . ?s ?p ?q }"))
 
@@ -74,9 +70,7 @@ def test_snapshot_can_show_the_state_before_a_replicated_change_without_its_new_
     graph, term = NamedNode(f"{EX}graph"), NamedNode(EX)
     changes = []
     delta = QuadDelta(frozenset([Quad(term, term, term, graph)]), frozenset())
-    store.apply_replicated_delta(
-        JournalReplayRequest(delta, store.dataset.last_sequence_number + 1), changes.append
-    )
+    store.apply_replicated_delta(JournalReplayRequest(delta, store.dataset.last_sequence_number + 1), changes.append)
     for undo, graphs in ((changes[0], 0), (None, 1)):
         view = store.take_snapshot(lambda: None, undo)
         assert len(view.evaluate(Query("SELECT ?g { GRAPH ?g {} }")).rows) == graphs

@@ -80,9 +80,7 @@ def test_idempotency_keys_survive_journal_pruning_and_backup(open_store, tmp_pat
         store.close()
 
 
-def test_idempotency_keys_are_recovered_from_the_journal_if_their_file_is_damaged(
-    open_store, monkeypatch, tmp_path
-):
+def test_idempotency_keys_are_recovered_from_the_journal_if_their_file_is_damaged(open_store, monkeypatch, tmp_path):
     monkeypatch.setattr(idempotency, "MAX_RECORDS_BETWEEN_CHECKPOINTS", 10)
     store = open_store()
     for number in range(25):

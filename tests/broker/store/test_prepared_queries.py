@@ -85,10 +85,7 @@ def test_prepared_query_sorts_iris_like_oxigraph_and_returns_none_if_it_must_sor
     queries = PreparedQueryCache(SparqlConfig())
     text = "SELECT ?s { ?s <urn:p> <urn:o> } ORDER BY ?s"
     assert list(queries.try_answer_query(text, store).rows) == list(map(tuple, store.query(text)))
-    assert (
-        queries.try_answer_query("SELECT ?o { <urn:a> <urn:p> ?o } ORDER BY ?o", make_store(QUADS))
-        is not None
-    )
+    assert queries.try_answer_query("SELECT ?o { <urn:a> <urn:p> ?o } ORDER BY ?o", make_store(QUADS)) is not None
     assert queries.try_answer_query("SELECT ?o { <urn:a> <urn:a> ?o } ORDER BY ?o", make_store(QUADS)) is None
 
 

@@ -76,9 +76,7 @@ def test_concurrent_increments_and_reads_lose_no_values():
         assert counter.value <= 40_000
         histogram.collect()
     assert counter.value == 40_000
-    assert {sample.name: sample.value for sample in histogram.collect()[0].samples}[
-        "d_seconds_count"
-    ] == 40_000
+    assert {sample.name: sample.value for sample in histogram.collect()[0].samples}["d_seconds_count"] == 40_000
 
 
 def test_histogram_timer_records_the_duration_even_if_the_block_raises():

@@ -26,11 +26,7 @@ def test_uncommon_http_error_status_is_counted_under_the_label_4xx_or_5xx(status
 
 
 def test_every_defined_metric_is_exported_with_at_least_one_sample():
-    defined = [
-        metric
-        for metric in vars(metrics).values()
-        if isinstance(metric, Counter | LabeledCounter | Histogram)
-    ]
+    defined = [metric for metric in vars(metrics).values() if isinstance(metric, Counter | LabeledCounter | Histogram)]
     exported_names = {metric.collect()[0].name for metric in metrics.ALL_METRICS}
     assert {metric.collect()[0].name for metric in defined} == exported_names
     assert all(metric in metrics.ALL_METRICS for metric in defined if not isinstance(metric, Counter))

@@ -47,17 +47,11 @@ def span_counts():
 
 
 def span_counts_since(before):
-    return {
-        outcome: count - before[outcome]
-        for outcome, count in span_counts().items()
-        if count != before[outcome]
-    }
+    return {outcome: count - before[outcome] for outcome, count in span_counts().items() if count != before[outcome]}
 
 
 def make_config(**settings):
-    return TracingConfig(
-        **({"endpoint": "http://127.0.0.1:9", "interval_s": 0.01, "timeout_s": 30.0} | settings)
-    )
+    return TracingConfig(**({"endpoint": "http://127.0.0.1:9", "interval_s": 0.01, "timeout_s": 30.0} | settings))
 
 
 def trace_write(tracer, *, steps=1, traceparent=None, failure=None):

@@ -113,9 +113,7 @@ def test_updates_and_graph_writes_are_traced_but_queries_are_not(broker, collect
     httpx.post(sparql, data={"update": "INSERT DATA { <a:a> <a:b> 7 }"}, timeout=60).raise_for_status()
     collector.wait(1)
     store = f"{broker.http}/rdf-graph-store?graph=http://g"
-    httpx.put(
-        store, content="<a:a> <a:b> 1 .", headers={"Content-Type": "text/turtle"}, timeout=60
-    ).raise_for_status()
+    httpx.put(store, content="<a:a> <a:b> 1 .", headers={"Content-Type": "text/turtle"}, timeout=60).raise_for_status()
     assert len(collector.wait(2)) == 2
 
 
@@ -172,7 +170,9 @@ def test_unreachable_collector_blocks_neither_updates_nor_shutdown():
 def test_opentelemetry_sdk_is_not_imported_without_an_endpoint():
     # FastAPI depends on the OpenTelemetry API, but not on the SDK or the exporters.
     heavy_packages = "('opentelemetry.sdk', 'opentelemetry.exporter')"
-    script = f"import sys, triplewire.broker.server.app; sys.exit(any(n.startswith({heavy_packages}) for n in sys.modules))"
+    script = (
+        f"import sys, triplewire.broker.server.app; sys.exit(any(n.startswith({heavy_packages}) for n in sys.modules))"
+    )
     assert subprocess.run([sys.executable, "-P", "-c", script], check=False).returncode == 0
 
 

@@ -87,7 +87,10 @@ def test_update_touching_a_forbidden_graph_is_rejected_entirely(store, text):
         ("INSERT DATA { :x :q 7 } ; INSERT { :copy :p ?o } WHERE { GRAPH ?g { ?s :p ?o } }", 2, 0),
         ("INSERT DATA { :x :q 7 } ; INSERT { :copy :p ?o } WHERE { GRAPH :h { ?s :p ?o } }", 1, 0),
         (
-            "INSERT DATA { :x :q 7 } ; INSERT { :copy :p ?o } WHERE { ?x :q 7 GRAPH <http://example.org/h> { ?s :p ?o } }",
+            (
+                "INSERT DATA { :x :q 7 } ; INSERT { :copy :p ?o } WHERE { ?x :q 7 GRAPH <http://example.org/h> { ?s "
+                ":p ?o } }"
+            ),
             1,
             0,
         ),
@@ -97,14 +100,20 @@ def test_update_touching_a_forbidden_graph_is_rejected_entirely(store, text):
             0,
         ),
         (
-            "INSERT DATA { :x :q 7 } ; INSERT { :copy :q ?n } WHERE { SELECT (COUNT(*) AS ?n) { GRAPH ?g { ?s :p 2 } } }",
+            (
+                "INSERT DATA { :x :q 7 } ; INSERT { :copy :q ?n } WHERE { SELECT (COUNT(*) AS ?n) { "
+                "GRAPH ?g { ?s :p 2 } } }"
+            ),
             2,
             0,
         ),
         ("INSERT DATA { :x :q 7 } ; INSERT { :copy :p ?o } USING :h WHERE { ?s :p ?o }", 1, 0),
         ("INSERT DATA { :x :q 7 } ; WITH :h INSERT { GRAPH :g { :copy :p ?o } } WHERE { ?s :p ?o }", 1, 0),
         (
-            "INSERT DATA { :x :q 7 } ; INSERT { :copy :p ?o } USING NAMED :h USING NAMED :g WHERE { GRAPH ?g { ?s :p ?o } }",
+            (
+                "INSERT DATA { :x :q 7 } ; INSERT { :copy :p ?o } USING NAMED :h USING NAMED :g WHERE { "
+                "GRAPH ?g { ?s :p ?o } }"
+            ),
             2,
             0,
         ),
@@ -127,9 +136,7 @@ def test_count_in_an_update_covers_only_readable_graphs(store):
 def test_prefixed_name_that_oxigraph_reads_as_graph_keyword_is_rejected(store, name):
     """Oxigraph reads `GRAPHex:h { .. }` as GRAPH and a name, while the standard reads one name."""
     prefixes = "PREFIX ex: <http://example.org/> PREFIX graph: <http://example.org/> PREFIX GRAPHex: <urn:> "
-    text = (
-        f"{prefixes} INSERT DATA {{ :x :q 7 }} ; INSERT {{ :copy :p ?o }} WHERE {{ {name} {{ ?s :p ?o }} }}"
-    )
+    text = f"{prefixes} INSERT DATA {{ :x :q 7 }} ; INSERT {{ :copy :p ?o }} WHERE {{ {name} {{ ?s :p ?o }} }}"
     with pytest.raises(RequestError):
         apply_as_client(store, text)
     assert ask(store, "SELECT ?o { :copy :p ?o }") == []
@@ -138,9 +145,7 @@ def test_prefixed_name_that_oxigraph_reads_as_graph_keyword_is_rejected(store, n
 @pytest.mark.parametrize(("name", "copied"), [("GRAPH:h", []), ("GRAPH:g", ["1"])])
 def test_graph_keyword_without_a_space_before_the_name_still_reads_only_readable_graphs(store, name, copied):
     """Without a prefix called GRAPH, this is the keyword and the name of a graph."""
-    apply_as_client(
-        store, f"INSERT DATA {{ :x :q 7 }} ; INSERT {{ :copy :p ?o }} WHERE {{ {name} {{ :a :p ?o }} }}"
-    )
+    apply_as_client(store, f"INSERT DATA {{ :x :q 7 }} ; INSERT {{ :copy :p ?o }} WHERE {{ {name} {{ :a :p ?o }} }}")
     assert ask(store, "SELECT ?o { :copy :p ?o }") == copied
 
 
@@ -181,9 +186,7 @@ def test_whole_dataset_write_is_forbidden_without_rights_on_all_affected_graphs(
     for edit, graph in ((GraphStoreOperation.REPLACE, ""), (GraphStoreOperation.MERGE, f"<{H}>")):
         with pytest.raises(Forbidden):
             store.write_graph(
-                GraphStoreWrite(
-                    edit, None, f"<urn:s> <urn:p> <urn:o> {graph} .", CLIENT_RIGHTS, is_whole_dataset=True
-                )
+                GraphStoreWrite(edit, None, f"<urn:s> <urn:p> <urn:o> {graph} .", CLIENT_RIGHTS, is_whole_dataset=True)
             )
 
 
@@ -193,9 +196,7 @@ def test_dropping_a_missing_readable_graph_raises_not_found(store):
         store.write_graph(GraphStoreWrite(GraphStoreOperation.DROP, "urn:unknown", "", rights))
 
 
-@pytest.mark.parametrize(
-    "text", ["DROP GRAPH :{}", "CREATE GRAPH :{}", "INSERT DATA {{ :x :q 7 }} ; CLEAR GRAPH :{}"]
-)
+@pytest.mark.parametrize("text", ["DROP GRAPH :{}", "CREATE GRAPH :{}", "INSERT DATA {{ :x :q 7 }} ; CLEAR GRAPH :{}"])
 def test_graph_existence_is_revealed_only_to_clients_that_may_read_it(text):
     write_only, unrestricted = Rights(frozenset(), None, None), Rights()
 

@@ -86,8 +86,7 @@ misleading_texts = st.lists(st.sampled_from(['"', "> ", "\\", "\n", "1", f'"^^<{
 
 @given(
     st.lists(
-        (literals | st.builds(Literal, misleading_texts, datatype=datatypes)).map(quad_with_object)
-        | deltas.quads,
+        (literals | st.builds(Literal, misleading_texts, datatype=datatypes)).map(quad_with_object) | deltas.quads,
         max_size=3,
     )
 )
@@ -127,15 +126,11 @@ def test_typed_literal_is_converted_to_its_canonical_form_unless_it_is_ill_typed
 
 def test_literals_in_triple_terms_are_canonicalized_and_blank_nodes_kept():
     node = BlankNode("n")
-    (quad,) = canonicalize_quads(
-        [Quad(node, P, Triple(node, P, Literal("01", datatype=NamedNode(f"{XSD}integer"))))]
-    )
+    (quad,) = canonicalize_quads([Quad(node, P, Triple(node, P, Literal("01", datatype=NamedNode(f"{XSD}integer"))))])
     assert quad == Quad(node, P, Triple(node, P, Literal(1)))
 
 
-@pytest.mark.parametrize(
-    "value", [Literal("020.50"), Literal("X", language="en"), P, BlankNode("b"), Literal(5)]
-)
+@pytest.mark.parametrize("value", [Literal("020.50"), Literal("X", language="en"), P, BlankNode("b"), Literal(5)])
 def test_common_terms_are_canonicalized_without_creating_a_temporary_store(value, monkeypatch):
     monkeypatch.setattr(pyoxigraph, "Store", None)
     assert canonicalize_quads([quad_with_object(value)]) == [quad_with_object(value)]
@@ -173,9 +168,7 @@ def test_expression_cannot_store_a_term_that_is_too_long(before, made, isolation
     try:
         with pytest.raises(TermTooLong):
             store.apply_update(
-                Update(
-                    f"{before} INSERT {{ <urn:a> <urn:b> ?o }} WHERE {{ {long_bindings} BIND({made} AS ?o) }}"
-                )
+                Update(f"{before} INSERT {{ <urn:a> <urn:b> ?o }} WHERE {{ {long_bindings} BIND({made} AS ?o) }}")
             )
         assert not list(store.dataset.store)
     finally:

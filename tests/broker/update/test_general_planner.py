@@ -13,9 +13,7 @@ from triplewire.broker.model import Update
 from triplewire.broker.update.general_planner import GeneralUpdatePlanner
 from triplewire.broker.update.plain_data import InsertOrDeleteDataPlanner
 
-PLAIN_DATA_PLANNER = InsertOrDeleteDataPlanner(
-    SparqlConfig(base_iri="http://localhost/", prefixes={}), LimitsConfig()
-)
+PLAIN_DATA_PLANNER = InsertOrDeleteDataPlanner(SparqlConfig(base_iri="http://localhost/", prefixes={}), LimitsConfig())
 PROLOGUE = "PREFIX : <http://example.org/> "
 
 DATA = f"""{PROLOGUE} INSERT DATA {{
@@ -33,9 +31,7 @@ def quads_after_oxigraph(text):
 
 def quads_after_new_planner(update):
     """Return the quads of the test store after applying the delta that a new planner computes."""
-    return quads_after_planner(
-        GeneralUpdatePlanner("http://localhost/", {}, lambda _: []), update.sparql, update
-    )
+    return quads_after_planner(GeneralUpdatePlanner("http://localhost/", {}, lambda _: []), update.sparql, update)
 
 
 def quads_after_planner(planner, text, update=None):
@@ -48,9 +44,7 @@ def quads_after_planner(planner, text, update=None):
     return set(store)
 
 
-@pytest.mark.parametrize(
-    ("default", "named"), [(["g"], []), ([], ["h"]), (["g", "h"], []), (["g"], ["h", "i"])]
-)
+@pytest.mark.parametrize(("default", "named"), [(["g"], []), ([], ["h"]), (["g", "h"], []), (["g"], ["h", "i"])])
 @pytest.mark.parametrize(
     ("plain", "explicit"),
     [
@@ -70,7 +64,10 @@ def quads_after_planner(planner, text, update=None):
         ),
         ("DELETE\n# WHERE {}\nWHERE { ?s ?p 0 }", "DELETE { ?s ?p 0 } @ WHERE { ?s ?p 0 }"),
         (
-            "INSERT DATA { :n :p 'WHERE USING' } ; INSERT { :x :y ?s } WHERE { ?s :p ?o } ; DELETE WHERE { ?s :q ?o } ; CLEAR GRAPH :i",
+            (
+                "INSERT DATA { :n :p 'WHERE USING' } ; INSERT { :x :y ?s } WHERE { ?s :p ?o } ; DELETE "
+                "WHERE { ?s :q ?o } ; CLEAR GRAPH :i"
+            ),
             "INSERT DATA { :n :p 'WHERE USING' } ; INSERT { :x :y ?s } @ WHERE { ?s :p ?o } ; "
             "DELETE { ?s :q ?o } @ WHERE { ?s :q ?o } ; CLEAR GRAPH :i",
         ),
@@ -83,14 +80,10 @@ def quads_after_planner(planner, text, update=None):
         ("INSERT DATA { :new :p 1 }", "INSERT DATA { :new :p 1 }"),
     ],
 )
-def test_graphs_given_as_request_parameters_act_like_using_clauses_before_each_where(
-    plain, explicit, default, named
-):
+def test_graphs_given_as_request_parameters_act_like_using_clauses_before_each_where(plain, explicit, default, named):
     iri = "http://example.org/{}".format
     update = Update(PROLOGUE + plain, tuple(map(iri, default)), tuple(map(iri, named)))
-    clause = "".join(f"USING :{name} " for name in default) + "".join(
-        f"USING NAMED :{name} " for name in named
-    )
+    clause = "".join(f"USING :{name} " for name in default) + "".join(f"USING NAMED :{name} " for name in named)
     assert quads_after_new_planner(update) == quads_after_oxigraph(PROLOGUE + explicit.replace("@", clause))
 
 
@@ -186,7 +179,10 @@ def test_planning_time_is_linear_in_the_length_of_the_text(start, piece, end):
     "text",
     [
         "PREFIX {name}{number}: <http://x/{number}/> INSERT DATA {{ {name}{number}:s {name}{number}:p {number} }}",
-        "PREFIX {name}{number}: <http://x/{number}/> INSERT {{ ?s {name}{number}:p 1 }} WHERE {{ ?s {name}{number}:q 1 }}",
+        (
+            "PREFIX {name}{number}: <http://x/{number}/> INSERT {{ ?s {name}{number}:p 1 }} "
+            "WHERE {{ ?s {name}{number}:q 1 }}"
+        ),
         "PREFIX {name}{number}: <http://x/{number}/> CLEAR SILENT GRAPH {name}{number}:g",
         "PREFIX {name}{number}: <http://x/{number}/> INSERT {{}} WHERE {{ FILTER(1<{name}{number}:p&&2>1) }}",
     ],

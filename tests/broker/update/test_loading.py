@@ -36,9 +36,7 @@ def test_load_resolves_relative_iris_and_creates_fresh_blank_nodes(stub):
     stub.answer = (200, "text/turtle", TURTLE)
     first, second = load(stub), load(stub)
     assert {quad.object for quad in first} >= {Literal("a"), NamedNode(f"{stub.url}/rel")}
-    blanks = [
-        {quad.object for quad in quads if isinstance(quad.object, BlankNode)} for quads in (first, second)
-    ]
+    blanks = [{quad.object for quad in quads if isinstance(quad.object, BlankNode)} for quads in (first, second)]
     assert len(blanks[0] | blanks[1]) == 2
 
 

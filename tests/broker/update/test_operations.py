@@ -111,9 +111,7 @@ def test_parsed_where_clause_has_all_prefixes_expanded_and_keeps_the_base_declar
         DELETE { ?s a:p ?o } INSERT { ?s b:p ?o } WHERE { ?s b:q ?o FILTER(?o<c:a&&d:b>?s) }"""
     (operation,) = parse_operations(text, {"d": "http://d/"}, BASE)
     assert operation.base_declaration == "BASE <http://b/>"
-    assert (
-        operation.where_text == "{ ?s <http://b/b#q> ?o FILTER ( ?o < <http://c/a> && <http://d/b> > ?s ) }"
-    )
+    assert operation.where_text == "{ ?s <http://b/b#q> ?o FILTER ( ?o < <http://c/a> && <http://d/b> > ?s ) }"
 
 
 # --- splitting into operations ---
@@ -209,7 +207,7 @@ replacement_constants = st.sampled_from(
 
 
 def normalize_template(template):
-    """Return a template's quads with variables as IRIs and canonical blank nodes, because Oxigraph's order is undefined."""
+    """Return a template's quads with variables as IRIs and canonical blank nodes, as Oxigraph's order varies."""
     if template is None:
         return None
     values = {name: NamedNode(f"urn:v:{name}") for name in template.variables}
@@ -317,14 +315,10 @@ def test_updates_differing_in_constants_are_parsed_once_and_unicode_escapes_stil
     assert reader.parse(text("'a'", "1")) == first
     (operation,) = reader.parse(text('"b"', "2"))
     assert operation.where_text == "{ ?o <http://x/p> 2 }"
-    assert [quad.object for quad in operation.insert_template.instantiate_quads({"o": A}, DEFAULT)] == [
-        Literal("b")
-    ]
+    assert [quad.object for quad in operation.insert_template.instantiate_quads({"o": A}, DEFAULT)] == [Literal("b")]
     monkeypatch.undo()
     (operation,) = reader.parse(text(r"'\u0041'", "2"))
-    assert [quad.object for quad in operation.insert_template.instantiate_quads({"o": A}, DEFAULT)] == [
-        Literal("A")
-    ]
+    assert [quad.object for quad in operation.insert_template.instantiate_quads({"o": A}, DEFAULT)] == [Literal("A")]
 
 
 def test_parsed_update_cache_evicts_least_recently_used_and_skips_long_texts(monkeypatch):

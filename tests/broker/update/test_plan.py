@@ -66,9 +66,7 @@ def assert_plan_matches_oxigraph(store: Store, text: str, for_oxigraph: str | No
     assert not delta.inserted & before
     assert isomorphic(as_tuples((before - delta.deleted) | delta.inserted), as_tuples(reference)), text
     implied = {quad.graph_name for quad in delta.inserted if isinstance(quad.graph_name, NamedNode)}
-    assert graphs - delta.dropped_graphs | delta.created_graphs | implied == set(reference.named_graphs()), (
-        text
-    )
+    assert graphs - delta.dropped_graphs | delta.created_graphs | implied == set(reference.named_graphs()), text
 
 
 UPDATES = [
@@ -229,9 +227,7 @@ def test_lookup_matches_oxigraph_and_sees_earlier_operations(data, texts):
 def test_update_with_an_empty_pattern_on_a_missing_graph_has_the_same_effect_as_in_oxigraph():
     store = Store()
     store.update("INSERT DATA { <urn:a> <urn:p> 1 }")
-    assert_plan_matches_oxigraph(
-        store, "INSERT { <urn:a> <urn:q> ?o } WHERE { GRAPH <urn:no> {} <urn:a> <urn:p> ?o }"
-    )
+    assert_plan_matches_oxigraph(store, "INSERT { <urn:a> <urn:q> ?o } WHERE { GRAPH <urn:no> {} <urn:a> <urn:p> ?o }")
 
 
 def test_uuid_is_evaluated_once_per_solution():

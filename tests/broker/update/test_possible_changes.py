@@ -26,7 +26,7 @@ def make_predictor(*, apart=True):
 
 
 def predicted_patterns(text, *, apart=True):
-    """Return the predicted patterns as strings, with `*` for a wildcard, `_` for a blank node and `-` for the default graph."""
+    """Return the predicted patterns, with `*` for a wildcard, `_` for a blank node and `-` for the default graph."""
     prediction = make_predictor(apart=apart).predict_update(PROLOGUE + text)
     assert prediction is not None
     return {" ".join(map(format_term, pattern)) for pattern in prediction.possible_changes.quad_patterns}
@@ -117,9 +117,7 @@ def test_text_that_cannot_be_analyzed_has_no_prediction(text):
 
 def test_graph_merge_is_predicted_to_change_its_triples_and_replace_or_drop_the_whole_graph():
     triples = "<urn:a> <urn:p> _:b ."
-    merged = make_predictor().predict_graph_write(
-        GraphStoreWrite(GraphStoreOperation.MERGE, "urn:g", triples)
-    )
+    merged = make_predictor().predict_graph_write(GraphStoreWrite(GraphStoreOperation.MERGE, "urn:g", triples))
     ((subject, predicate, object_, graph),) = merged.quad_patterns
     assert (subject.value, predicate.value, graph.value) == ("urn:a", "urn:p", "urn:g")
     assert isinstance(object_, BlankNode)
@@ -183,16 +181,16 @@ def test_no_select_is_derived_from_an_update_if_it_is_useless_or_could_give_othe
 def predict_with_solutions(store, predictor, text, update):
     """Narrow a prediction by evaluating its solutions query on an embedded store."""
     prediction = predictor.predict_update(text)
-    query = (
-        predictor.build_where_solutions_query(prediction, update, 10**6) if prediction is not None else None
-    )
+    query = predictor.build_where_solutions_query(prediction, update, 10**6) if prediction is not None else None
     return None if query is None else predictor.narrow_with_where_solutions(prediction, store.evaluate(query))
 
 
 def test_where_solutions_narrow_the_predicted_changes_to_the_matched_subjects():
     store = embedded()
     store.apply_update(Update(PROLOGUE + "INSERT DATA { :a :name 'x' ; :value 1 . :b :name 'y' ; :value 2 }"))
-    template = "DELETE { ?s :value ?v } INSERT { ?s :value 5 ; :by [] } WHERE { ?s :name '%s' ; :value ?v } ; CLEAR GRAPH :g"
+    template = (
+        "DELETE { ?s :value ?v } INSERT { ?s :value 5 ; :by [] } WHERE { ?s :name '%s' ; :value ?v } ; CLEAR GRAPH :g"
+    )
     update = Update(PROLOGUE + template % "x")
     changes = predict_with_solutions(store, make_predictor(), update.sparql, update)
     assert {" ".join(map(format_term, pattern)) for pattern in changes.quad_patterns} == {

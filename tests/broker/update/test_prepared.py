@@ -63,16 +63,12 @@ UPDATE_TEMPLATES = [
     st.sampled_from(IRIS),
     st.sampled_from(IRIS + LITERALS),
 )
-def test_prepared_update_computes_the_same_delta_as_the_general_planner(
-    quads, form, subject, predicate, object_
-):
+def test_prepared_update_computes_the_same_delta_as_the_general_planner(quads, form, subject, predicate, object_):
     store = make_store(quads)
     text = form.format(subject, predicate, object_)
     planner = GeneralUpdatePlanner("http://localhost/", {}, lambda _: [])
     general_delta = planner.compute_delta(store, Update(text))
-    prepared_delta = PreparedUpdatePlanner(planner.parser.find_prepared_update).compute_delta(
-        store, Update(text)
-    )
+    prepared_delta = PreparedUpdatePlanner(planner.parser.find_prepared_update).compute_delta(store, Update(text))
     assert prepared_delta is None or (prepared_delta, prepared_delta.implicitly_created_graphs) == (
         general_delta,
         general_delta.implicitly_created_graphs,
@@ -91,7 +87,6 @@ def test_update_that_repeats_an_earlier_one_with_other_constants_uses_the_prepar
     ):
         planner.compute_delta(store, Update(template.format("<urn:a>", "<urn:b>", 5)))
         repeated = Update(template.format("<urn:c>", "<urn:a>", 6))
-        assert (
-            PreparedUpdatePlanner(planner.parser.find_prepared_update).compute_delta(store, repeated)
-            is not None
-        ), template
+        assert PreparedUpdatePlanner(planner.parser.find_prepared_update).compute_delta(store, repeated) is not None, (
+            template
+        )

@@ -31,12 +31,7 @@ quads = st.builds(
 
 @pytest.mark.parametrize("kind", [CompressedQuadSet, ShardedQuadSet])
 @given(st.lists(st.tuples(st.sampled_from(["update", "difference_update"]), st.lists(quads, max_size=8))))
-@example(
-    [
-        (step, [Quad(A, A, term) for term in UNUSUAL_TERMS])
-        for step in ("update", "difference_update", "update")
-    ]
-)
+@example([(step, [Quad(A, A, term) for term in UNUSUAL_TERMS]) for step in ("update", "difference_update", "update")])
 def test_large_quad_set_behaves_like_a_builtin_set(kind, steps):
     large_set, builtin_set, seen = kind(), set(), set()
     for step, batch in steps:
@@ -58,14 +53,10 @@ def test_subscriber_receives_each_row_of_a_large_delta_once(fresh_broker):
         httpx.post(f"{fresh_broker.http}/update", data={"update": update}, timeout=60).raise_for_status()
         received.hear(subscriber.hear(30)["notification"])
         assert received.rows.total() == 100
-        assert received.rows == bag(
-            httpx.get(f"{fresh_broker.http}/query", params={"query": query}, timeout=30).json()
-        )
+        assert received.rows == bag(httpx.get(f"{fresh_broker.http}/query", params={"query": query}, timeout=30).json())
         update = "DROP ALL ; INSERT DATA { <urn:s> <urn:r> 7 . <urn:a> <urn:p> <urn:b> . <urn:b> <urn:q> 1 }"
         httpx.post(f"{fresh_broker.http}/update", data={"update": update}, timeout=60).raise_for_status()
         received.hear(subscriber.hear(30)["notification"])
     assert received.rows.total() == 1
-    assert received.rows == bag(
-        httpx.get(f"{fresh_broker.http}/query", params={"query": query}, timeout=30).json()
-    )
+    assert received.rows == bag(httpx.get(f"{fresh_broker.http}/query", params={"query": query}, timeout=30).json())
     assert httpx.get(f"{fresh_broker.http}/health", timeout=30).json()["dataset"]["quads"] == 3

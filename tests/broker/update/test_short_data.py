@@ -56,9 +56,7 @@ stray_tokens = st.sampled_from(
         "\f",
     ]
 )
-blocks = st.builds(
-    "{} {} {}".format, stray_tokens, st.lists(triples, max_size=3).map(" . ".join), stray_tokens
-)
+blocks = st.builds("{} {} {}".format, stray_tokens, st.lists(triples, max_size=3).map(" . ".join), stray_tokens)
 graphs = st.builds(
     "GRAPH {} {{ {} }} {}".format,
     st.sampled_from(["<urn:g>", "<urn:new>", ":g", "_:g", "[]"]),

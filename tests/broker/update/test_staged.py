@@ -21,9 +21,7 @@ VALUES = (
     *(Literal(text, datatype=NamedNode(f"{XSD}integer")) for text in ("1", "01")),
     BlankNode("b"),
 )
-QUAD_POOL = [
-    Quad(S, P, value, graph) for value in VALUES for graph in (DefaultGraph(), *NAMED, BlankNode("g"))
-]
+QUAD_POOL = [Quad(S, P, value, graph) for value in VALUES for graph in (DefaultGraph(), *NAMED, BlankNode("g"))]
 quad_lists = st.lists(st.sampled_from(QUAD_POOL), max_size=4)
 graphs = st.sampled_from(NAMED)
 
@@ -77,9 +75,7 @@ class StagedChangesMatchACopy(RuleBasedStateMachine):
             staged_quads = self.staged.list_quads(graph)
             assert len(staged_quads) == len(set(staged_quads))
             assert set(staged_quads) == set(self.copy.quads_for_pattern(None, None, None, graph))
-        assert {*self.staged.named_graphs()} - {BlankNode("g")} == {*self.copy.named_graphs()} - {
-            BlankNode("g")
-        }
+        assert {*self.staged.named_graphs()} - {BlankNode("g")} == {*self.copy.named_graphs()} - {BlankNode("g")}
         for graph in NAMED:
             assert self.staged.has_graph(graph) == self.copy.contains_named_graph(graph)
         assert self.staged.has_graph(DefaultGraph())
@@ -91,9 +87,7 @@ class StagedChangesMatchACopy(RuleBasedStateMachine):
         assert delta.deleted == self.before.quads - after.quads
         assert self.staged.is_empty == (not delta)
         assert ModelDataset.of(self.store) == self.before
-        written_store = make_store(
-            self.before.quads, (graph for graph in self.before.graphs if graph in NAMED)
-        )
+        written_store = make_store(self.before.quads, (graph for graph in self.before.graphs if graph in NAMED))
         write_delta(written_store, delta)
         assert ModelDataset.of(written_store).quads == after.quads
         assert ModelDataset.of(written_store).graphs - {BlankNode("g")} == after.graphs - {BlankNode("g")}

@@ -287,9 +287,7 @@ def test_fast_constant_parser_rejects_relative_iris_dot_segments_and_unicode_esc
 
 
 def test_cached_template_with_constants_filled_in_equals_the_directly_parsed_template():
-    body = (
-        "?s {} {}@en . GRAPH {} {{ _:x :b {} }} ?s :b <<( {} :b ?o )>>, {}^^<http://x/date>, <<( :a :b {} )>>"
-    )
+    body = "?s {} {}@en . GRAPH {} {{ _:x :b {} }} ?s :b <<( {} :b ?o )>>, {}^^<http://x/date>, <<( :a :b {} )>>"
     constants = ["<http://x/p>", "'t'", "<http://x/g>", "1.5", "<http://x/s>", '"2026-01-01"', "-7"]
     text = wrap_in_insert(body.format(*constants))
     update_shape, shape_constants = split_into_shape_and_constants(text)
@@ -304,9 +302,7 @@ def test_splitting_a_text_at_a_placeholder_yields_its_index_between_the_surround
     assert placeholders.split_at_constants(f"a {placeholders.for_constant(kind, 12)} b") == ("a ", 12, " b")
 
 
-@pytest.mark.parametrize(
-    "body", ["{} :b :c", ":a {} :c", ":a :b 'x'^^{}", "GRAPH {} {{ :a :b :c }}", ":a :b {}@en"]
-)
+@pytest.mark.parametrize("body", ["{} :b :c", ":a {} :c", ":a :b 'x'^^{}", "GRAPH {} {{ :a :b :c }}", ":a :b {}@en"])
 def test_number_in_an_illegal_position_is_a_syntax_error_also_when_parsed_as_a_placeholder(body):
     text = wrap_in_insert(body.format("5"))
     for slots in (None, {text.rindex("5"): 0}):

@@ -118,9 +118,7 @@ def test_xml_entity_expansion_bombs_are_rejected(text):
 
 def test_simple_xml_entities_are_accepted():
     """Real RDF/XML declares namespaces this way."""
-    check_rdf_nesting_depth(
-        b'<!DOCTYPE a [<!ENTITY x "http://x/">]><a b="&x;c">&x;&amp;</a>', RdfFormat.RDF_XML, LIMIT
-    )
+    check_rdf_nesting_depth(b'<!DOCTYPE a [<!ENTITY x "http://x/">]><a b="&x;c">&x;&amp;</a>', RdfFormat.RDF_XML, LIMIT)
 
 
 def test_external_entities_are_not_fetched():
@@ -233,7 +231,5 @@ def test_long_malformed_json_is_rejected_in_linear_time(text):
 
 
 def test_long_json_string_counts_as_one_token():
-    assert parse_untrusted_json(json.dumps({"sparql": "ASK { ?s ?p 'x' }, " * 100_000}))["sparql"].startswith(
-        "ASK"
-    )
+    assert parse_untrusted_json(json.dumps({"sparql": "ASK { ?s ?p 'x' }, " * 100_000}))["sparql"].startswith("ASK")
     assert parse_untrusted_json(json.dumps([""] * (MAX_JSON_TOKENS // 2 - 2))) is not None

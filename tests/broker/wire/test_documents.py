@@ -61,10 +61,7 @@ def test_sample_documents_of_these_tests_cover_every_supported_rdf_format():
 @pytest.mark.parametrize("media_type", DOCUMENT_BY_MEDIA_TYPE)
 def test_each_format_is_converted_to_ntriples(media_type):
     assert ntriples(DOCUMENT_BY_MEDIA_TYPE[media_type].encode(), media_type) == TRIPLE
-    assert (
-        ntriples(DOCUMENT_BY_MEDIA_TYPE[media_type].encode(), f"{media_type.upper()}; charset=utf-8")
-        == TRIPLE
-    )
+    assert ntriples(DOCUMENT_BY_MEDIA_TYPE[media_type].encode(), f"{media_type.upper()}; charset=utf-8") == TRIPLE
 
 
 @pytest.mark.parametrize("media_type", DOCUMENT_BY_MEDIA_TYPE)
@@ -74,9 +71,7 @@ def test_empty_rdf_document_never_yields_triples(media_type):
 
 
 def test_multipart_form_with_parts_in_different_rdf_formats_is_parsed():
-    body, kind = multipart(
-        *((media_type, text.encode()) for media_type, text in DOCUMENT_BY_MEDIA_TYPE.items())
-    )
+    body, kind = multipart(*((media_type, text.encode()) for media_type, text in DOCUMENT_BY_MEDIA_TYPE.items()))
     assert [document.data.decode() for document in extract_rdf_documents(body, kind)] == list(
         DOCUMENT_BY_MEDIA_TYPE.values()
     )

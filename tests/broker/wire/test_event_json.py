@@ -48,12 +48,8 @@ LIMITS = EventSizeLimits(max_header_bytes=90, max_header_count=5, max_body_bytes
 # Bodies that survive a round trip through JSON: text, and JSON as Python writes it.
 text_bodies = st.text(max_size=20, alphabet=st.characters(exclude_categories=["Cs"])).map(str.encode)
 json_bodies = st.recursive(
-    st.one_of(
-        st.none(), st.booleans(), st.integers(), st.floats(allow_nan=False, allow_infinity=False), st.text()
-    ),
-    lambda inner: st.one_of(
-        st.lists(inner, max_size=3), st.dictionaries(st.text(max_size=3), inner, max_size=3)
-    ),
+    st.one_of(st.none(), st.booleans(), st.integers(), st.floats(allow_nan=False, allow_infinity=False), st.text()),
+    lambda inner: st.one_of(st.lists(inner, max_size=3), st.dictionaries(st.text(max_size=3), inner, max_size=3)),
 ).map(lambda document: json.dumps(document, separators=(",", ":")).encode())
 same_in_json = st.one_of(
     items(syntax=syntaxes.filter(lambda syntax: syntax != "application/json"), body=text_bodies),
@@ -262,10 +258,7 @@ def test_overlong_line_is_rejected_before_it_ends():
     with pytest.raises(ItemError, match=f"line 1, object: longer than {most} bytes"):
         JsonLinesReader(LIMITS).feed(b" " * (most + 1))
     assert read_lines(b" " * most + b"\n", LIMITS) == ([], None)
-    assert (
-        read_lines(b"\n" + b" " * (most + 1) + b"\n", LIMITS)[1]
-        == f"line 2, object: longer than {most} bytes"
-    )
+    assert read_lines(b"\n" + b" " * (most + 1) + b"\n", LIMITS)[1] == f"line 2, object: longer than {most} bytes"
 
 
 def test_long_line_fed_in_many_chunks_is_buffered_in_at_most_twice_its_size():
@@ -313,9 +306,9 @@ def test_any_event_encodes_as_one_json_line_with_its_headers(item):
     assert list(value)[-1] == "Body"
     assert "Body-Length" not in value
     (again,) = decode_json_events(line)
-    assert {
-        name: getattr(again, name) for name in EVENT_FIELD_BY_HEADER_NAME.values() if name != "body_length"
-    } == {name: getattr(item, name) for name in EVENT_FIELD_BY_HEADER_NAME.values() if name != "body_length"}
+    assert {name: getattr(again, name) for name in EVENT_FIELD_BY_HEADER_NAME.values() if name != "body_length"} == {
+        name: getattr(item, name) for name in EVENT_FIELD_BY_HEADER_NAME.values() if name != "body_length"
+    }
     assert again.headers == item.headers
 
 

@@ -27,9 +27,7 @@ def test_missing_events_notice_is_encoded_as_a_json_event_with_the_missing_range
         b"Syntax: application/json",
         b"Event-Type: Triplewire-Gap",
     ]
-    assert json.loads(body) == {
-        "gap": {"chain": "0011223344556677", "publisher": "client-1", "first": 7, "last": 9}
-    }
+    assert json.loads(body) == {"gap": {"chain": "0011223344556677", "publisher": "client-1", "first": 7, "last": 9}}
 
 
 @given(st.text("0123456789abcdef", min_size=1), st.text(), st.integers(1), st.integers(0))

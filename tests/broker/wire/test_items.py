@@ -78,9 +78,7 @@ def test_event_headers_are_encoded_in_a_fixed_order_with_body_length_last():
 
 
 def test_absent_optional_headers_are_not_encoded():
-    assert (
-        encode_event(item()) == b"Event-Id: e\r\nSource-Id: s\r\nSyntax: text/plain\r\nBody-Length: 0\r\n\r\n"
-    )
+    assert encode_event(item()) == b"Event-Id: e\r\nSource-Id: s\r\nSyntax: text/plain\r\nBody-Length: 0\r\n\r\n"
 
 
 def test_heartbeat_is_encoded_as_a_ztreamy_test_connection_command():
@@ -125,9 +123,7 @@ def test_event_has_a_command_name_only_if_its_syntax_is_ztreamy_command(name):
     assert item(syntax=ZTREAMY_TEST_EVENT_SYNTAX, body=name.encode()).command is None
 
 
-@pytest.mark.parametrize(
-    "name", ["Set-Compression", "test-connection", "Test-Connection\r\n", "Test-Connection ", ""]
-)
+@pytest.mark.parametrize("name", ["Set-Compression", "test-connection", "Test-Connection\r\n", "Test-Connection ", ""])
 def test_creating_an_event_for_an_unknown_ztreamy_command_is_rejected(name):
     """It would break every Ztreamy client."""
     with pytest.raises(ItemError, match="commands"):

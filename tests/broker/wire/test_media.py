@@ -144,9 +144,7 @@ def test_only_text_formats_declare_a_charset():
 
 @pytest.mark.parametrize("form", list(QueryForm))
 def test_construct_and_describe_offer_rdf_formats_and_select_and_ask_offer_results_formats(form):
-    assert formats_for_query(form) is (
-        GRAPH_FORMATS if form.name in {"CONSTRUCT", "DESCRIBE"} else RESULTS_FORMATS
-    )
+    assert formats_for_query(form) is (GRAPH_FORMATS if form.name in {"CONSTRUCT", "DESCRIBE"} else RESULTS_FORMATS)
 
 
 @pytest.mark.parametrize(

@@ -75,9 +75,9 @@ def test_literal_blank_node_and_triple_term_objects_round_trip_through_json(valu
 
 
 def test_created_and_dropped_empty_graphs_are_not_encoded():
-    assert encode_quad_delta(
-        delta(created_graphs=frozenset([G]), dropped_graphs=frozenset([S]))
-    ) == encode_quad_delta(delta())
+    assert encode_quad_delta(delta(created_graphs=frozenset([G]), dropped_graphs=frozenset([S]))) == encode_quad_delta(
+        delta()
+    )
 
 
 @given(st.frozensets(quads, max_size=5), st.frozensets(quads, max_size=5))

@@ -28,9 +28,7 @@ from triplewire.broker.wire.results import (
 XSD = "http://www.w3.org/2001/XMLSchema#"
 IRI = {"type": "uri", "value": "http://x/"}
 
-texts = st.text() | st.sampled_from(
-    ['"', "\\", "\x00", "\x1f\x7f\x80", "\u2028", "\U0001f600", "\r\n\t", "ქართული"]
-)
+texts = st.text() | st.sampled_from(['"', "\\", "\x00", "\x1f\x7f\x80", "\u2028", "\U0001f600", "\r\n\t", "ქართული"])
 iris = st.text("abz09-_~%é\U00010400/", max_size=8).map(
     lambda tail: NamedNode("http://example.org/" + tail.replace("%", "%41"))
 )
@@ -190,9 +188,7 @@ def test_arbitrary_bytes_give_rows_or_protocol_error(data):
         },
         {
             "head": {"vars": ["x"]},
-            "results": {
-                "bindings": [{"x": {"type": "literal", "value": "", "xml:lang": "en", "its:dir": "up"}}]
-            },
+            "results": {"bindings": [{"x": {"type": "literal", "value": "", "xml:lang": "en", "its:dir": "up"}}]},
         },
         {
             "head": {"vars": ["x"]},

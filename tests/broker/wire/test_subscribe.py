@@ -78,8 +78,7 @@ def expected_broker_message(entry):
         return Failure(**entry["failure"])
     reported = entry["notification"]
     added, removed = (
-        Counter(tuple(parse_term(text) for text in row) for row in reported[side])
-        for side in ("added", "removed")
+        Counter(tuple(parse_term(text) for text in row) for row in reported[side]) for side in ("added", "removed")
     )
     delta = BindingsDelta(tuple(reported["vars"]), added, removed)
     return Notification(reported["spuid"], reported["alias"], reported["sequence"], delta)
@@ -171,9 +170,7 @@ def test_malformed_broker_message_raises_protocol_error(text):
 
 def test_infinite_sequence_number_raises_protocol_error():
     with pytest.raises(ProtocolError):
-        decode_broker_message(
-            '{"notification":{"spuid":"s","sequence":1e999,"addedResults":{},"removedResults":{}}}'
-        )
+        decode_broker_message('{"notification":{"spuid":"s","sequence":1e999,"addedResults":{},"removedResults":{}}}')
 
 
 # Round trips
@@ -333,9 +330,7 @@ def test_lone_surrogates_are_decoded_unchanged():
 
 
 def test_escaped_surrogate_pair_decodes_to_one_character():
-    value = decode_client_message(
-        '{"subscribe":{"sparql":"ASK {} # \\ud83d\\uDE00","alias":"\\ud83d\\ude00"}}'
-    )
+    value = decode_client_message('{"subscribe":{"sparql":"ASK {} # \\ud83d\\uDE00","alias":"\\ud83d\\ude00"}}')
     assert value == SubscribeMessage(Query("ASK {} # \U0001f600"), "\U0001f600")
 
 

@@ -137,6 +137,4 @@ def test_default_path_follows_xdg_and_ignores_relative_config_home():
         "/home/x/conf/triplewire/credentials.json"
     )
     default_path = Path("~/.config/triplewire/credentials.json").expanduser()
-    assert (
-        default_credentials_path({}) == default_credentials_path({"XDG_CONFIG_HOME": "rel"}) == default_path
-    )
+    assert default_credentials_path({}) == default_credentials_path({"XDG_CONFIG_HOME": "rel"}) == default_path

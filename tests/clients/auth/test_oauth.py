@@ -44,12 +44,8 @@ def test_registration_posts_identity_as_json_and_returns_client_id_and_secret():
     call = first_call(flow)
 
     assert call.headers == {"content-type": "application/json", "accept": "application/json"}
-    assert json.loads(call.body) == {
-        "register": {"client_identity": "Ann", "grant_types": ["client_credentials"]}
-    }
-    response = reply(
-        201, {"credentials": {"client_id": "a", "client_secret": "b", "signature": {"kty": "RSA"}}}
-    )
+    assert json.loads(call.body) == {"register": {"client_identity": "Ann", "grant_types": ["client_credentials"]}}
+    response = reply(201, {"credentials": {"client_id": "a", "client_secret": "b", "signature": {"kty": "RSA"}}})
     assert finish(flow, response) == oauth.ClientSecret("a", "b")
 
 
@@ -175,9 +171,7 @@ def test_discovery_tries_openid_metadata_then_rfc_8414(issuer):
     assert first_call(flow).url == "https://idp/realms/one/.well-known/openid-configuration"
     second = flow.send(HttpReply(404))
     assert second.url == "https://idp/.well-known/oauth-authorization-server/realms/one"
-    assert finish(flow, reply(200, document)) == oauth.IdentityProviderEndpoints(
-        "https://idp/t", "https://idp/r"
-    )
+    assert finish(flow, reply(200, document)) == oauth.IdentityProviderEndpoints("https://idp/t", "https://idp/r")
 
 
 @pytest.mark.parametrize(

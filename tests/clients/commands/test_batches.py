@@ -21,9 +21,7 @@ def lines(batch):
 
 
 def labels(batch):
-    return {
-        node for _, line in lines(batch) for node in line.replace(")", " ").split() if node.startswith("_:")
-    }
+    return {node for _, line in lines(batch) for node in line.replace(")", " ").split() if node.startswith("_:")}
 
 
 @given(quads, st.integers(1, 400))
@@ -52,9 +50,7 @@ def test_insert_data_of_a_batch_inserts_all_its_quads(quads):
 
     # Labels are renamed, so compare what does not depend on them.
     assert len(loaded) == len(expected)
-    assert Counter(str(quad.graph_name) for quad in loaded) == Counter(
-        str(quad.graph_name) for quad in expected
-    )
+    assert Counter(str(quad.graph_name) for quad in loaded) == Counter(str(quad.graph_name) for quad in expected)
 
 
 def test_batches_without_blank_nodes_have_bounded_size():

@@ -51,9 +51,7 @@ def test_each_command_has_a_valid_example(words, capsys):
         check_shell_block(line)
 
 
-@pytest.mark.parametrize(
-    "words", [words for words, command in ALL.items() if isinstance(command, click.Group)]
-)
+@pytest.mark.parametrize("words", [words for words, command in ALL.items() if isinstance(command, click.Group)])
 def test_group_help_has_no_truncated_description(words, capsys):
     assert cli.run([*words, "--help"]) == 0
     _, _, below = capsys.readouterr().out.partition("\nCommands:\n")

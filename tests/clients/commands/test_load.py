@@ -59,9 +59,7 @@ def test_gzipped_file_is_loaded(fake, write):
 
 
 def test_graph_option_applies_to_all_files(fake, write):
-    assert (
-        load(fake, "--graph", "g:1", write("a.nt", FILES["a.nt"]), write("b.nt", b'<a:s> <a:p> "y" .')) == 0
-    )
+    assert load(fake, "--graph", "g:1", write("a.nt", FILES["a.nt"]), write("b.nt", b'<a:s> <a:p> "y" .')) == 0
 
     assert fake.store.query("ASK { GRAPH <g:1> { <a:s> <a:p> 'x', 'y' } }")
     assert [request["path"] for request in fake.requests] == ["/rdf-graph-store"] * 2
@@ -84,9 +82,7 @@ def test_large_file_is_sent_in_batches(fake, write):
 def test_relative_iris_resolve_against_the_file(fake, write, tmp_path):
     assert load(fake, write("a.ttl", b"<> <a:p> <b.ttl> .")) == 0
 
-    assert fake.store.query(
-        f"ASK {{ <{(tmp_path / 'a.ttl').as_uri()}> <a:p> <{(tmp_path / 'b.ttl').as_uri()}> }}"
-    )
+    assert fake.store.query(f"ASK {{ <{(tmp_path / 'a.ttl').as_uri()}> <a:p> <{(tmp_path / 'b.ttl').as_uri()}> }}")
 
 
 @pytest.mark.parametrize(
@@ -148,9 +144,7 @@ def test_second_offline_load_journals_only_new_quads(write, tmp_path):
     assert cli.run(["load", "--data", str(data), write("a.nt", both)]) == 0
 
     records = list(iter_journal_records(data))
-    assert [(record.client, record.inserted_nquads) for record in records] == [
-        ("load", b'<a:s> <a:p> "y" .\n')
-    ]
+    assert [(record.client, record.inserted_nquads) for record in records] == [("load", b'<a:s> <a:p> "y" .\n')]
 
 
 def test_offline_load_puts_default_graph_triples_into_target_graph(write, tmp_path):

@@ -109,9 +109,7 @@ def test_top_continues_after_a_broker_restart():
     assert process.errors == ""
 
 
-@pytest.mark.parametrize(
-    "arguments", [["--interval", "0"], ["--interval", "x"], ["--url", "localhost"], ["more"]]
-)
+@pytest.mark.parametrize("arguments", [["--interval", "0"], ["--interval", "x"], ["--url", "localhost"], ["more"]])
 def test_invalid_options_are_usage_errors(arguments):
     assert cli.run(["top", *arguments]) == 2
 

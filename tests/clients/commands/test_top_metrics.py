@@ -19,9 +19,7 @@ class Page:
         self.registry = CollectorRegistry()
         Gauge("triplewire_healthy", "h", registry=self.registry).set(1)
         self.errors = Counter("triplewire_errors", "e", ["gate", "status"], registry=self.registry)
-        self.times = Histogram(
-            "triplewire_update_seconds", "u", buckets=(0.1, 0.2, 0.4), registry=self.registry
-        )
+        self.times = Histogram("triplewire_update_seconds", "u", buckets=(0.1, 0.2, 0.4), registry=self.registry)
 
     def read(self, at):
         return MetricsSnapshot.parse(generate_latest(self.registry).decode(), at)
@@ -76,9 +74,9 @@ def test_quantile_is_capped_at_the_highest_finite_bucket(page):
     before = page.read(0)
     assert MetricsInterval(before, page.read(1)).histogram_quantile(0.5, "triplewire_update_seconds") is None
     page.times.observe(77)
-    assert MetricsInterval(before, page.read(1)).histogram_quantile(
-        0.5, "triplewire_update_seconds"
-    ) == pytest.approx(0.4)
+    assert MetricsInterval(before, page.read(1)).histogram_quantile(0.5, "triplewire_update_seconds") == pytest.approx(
+        0.4
+    )
     assert MetricsInterval(page.read(1), before).histogram_quantile(0.5, "triplewire_update_seconds") is None
 
 

@@ -42,9 +42,7 @@ triplewire_following_lag_seconds 12.5
 
 def shown(before=BEFORE, now=NOW):
     return list(
-        format_screen(
-            MetricsInterval(MetricsSnapshot.parse(before, 0), MetricsSnapshot.parse(now, 2)), "http://there"
-        )
+        format_screen(MetricsInterval(MetricsSnapshot.parse(before, 0), MetricsSnapshot.parse(now, 2)), "http://there")
     )
 
 

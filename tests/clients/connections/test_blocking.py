@@ -123,9 +123,7 @@ def test_following_a_query_by_a_misspelled_key_variable_raises_with_suggestion(p
 def test_python_values_round_trip_through_broker_and_errors_name_invalid_values(profile):
     timestamp = datetime(2026, 12, 24, 10, tzinfo=UTC)
     with connect(profile) as app:
-        app.update(
-            "INSERT DATA { ?s ex:at ?at ; ex:of ?of }", s=Iri(f"{EX}a"), at=timestamp, of=Iri(f"{EX}kitchen")
-        )
+        app.update("INSERT DATA { ?s ex:at ?at ; ex:of ?of }", s=Iri(f"{EX}a"), at=timestamp, of=Iri(f"{EX}kitchen"))
         (row,) = app.query("SELECT * { ?s ex:at ?at ; ex:of ?of }")
         assert (row.at, row.of) == (timestamp, f"{EX}kitchen")
         assert app.query("ASK { ?s ex:of ?of }", of=row.of)[0].boolean
@@ -182,9 +180,9 @@ def test_refused_update_is_reported_and_does_not_block_later_ones(profile):
         app.sent()
         assert [row.t for row in app.query("ROOMS")] == [1]
         assert was_reported.wait(30)
-    assert [
-        (text.endswith("INSERT nonsense"), status, query_result) for text, status, query_result in refusals
-    ] == [(True, 400, True)]
+    assert [(text.endswith("INSERT nonsense"), status, query_result) for text, status, query_result in refusals] == [
+        (True, 400, True)
+    ]
 
 
 def test_close_sends_queued_updates(profile):

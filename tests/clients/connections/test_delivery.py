@@ -21,9 +21,7 @@ from triplewire.broker.errors import BrokerRefused, ClientError
 from triplewire.clients import AsyncConnection, ClientSettings, Connection, Iri, connect
 from triplewire.clients.connections.outbox import UpdateOutbox
 
-FAST_RETRIES = ClientSettings(
-    retries=1, backoff_first_s=0.001, backoff_longest_s=0.02, retry_after_max_s=0.001
-)
+FAST_RETRIES = ClientSettings(retries=1, backoff_first_s=0.001, backoff_longest_s=0.02, retry_after_max_s=0.001)
 STATUSES = [200, 201, 202, 204, 302, 400, 401, 403, 404, 408, 409, 413, 422, 429, 500, 502, 503, 504, 521]
 BODIES = [
     PAGE,
@@ -50,9 +48,7 @@ def append(app, name, numbers):
 def assert_complete(url, name, count):
     with connect(url) as app:
         rows = app.query("SELECT ?item ?place { ?item ?list ?place } ORDER BY ?place", list=name)
-    assert [(row.item, row.place) for row in rows] == [
-        (f"urn:item:{number}", number) for number in range(count)
-    ]
+    assert [(row.item, row.place) for row in rows] == [(f"urn:item:{number}", number) for number in range(count)]
 
 
 def broker_error(status, code):
@@ -101,12 +97,8 @@ async def test_third_party_sparql_server_accepts_or_refuses_updates_by_status_co
     assert [request["path"] for request in fake.requests].count("/update") == 3
 
 
-@pytest.mark.parametrize(
-    ("status", "code"), [(400, "parsing failed"), (403, "forbidden"), (413, "too_large")]
-)
-async def test_on_refused_callback_for_a_refused_update_finishes_before_the_connection_closes(
-    fake, status, code
-):
+@pytest.mark.parametrize(("status", "code"), [(400, "parsing failed"), (403, "forbidden"), (413, "too_large")])
+async def test_on_refused_callback_for_a_refused_update_finishes_before_the_connection_closes(fake, status, code):
     refusals = []
 
     async def on_refused(update, error):
@@ -121,12 +113,8 @@ async def test_on_refused_callback_for_a_refused_update_finishes_before_the_conn
     assert len(fake.store) == 1
 
 
-@pytest.mark.parametrize(
-    ("status", "code"), [(401, "invalid_grant"), (403, "insufficient_scope"), (404, "not_found")]
-)
-async def test_denied_access_raises_for_awaited_updates_but_background_updates_are_retried(
-    fake, status, code
-):
+@pytest.mark.parametrize(("status", "code"), [(401, "invalid_grant"), (403, "insufficient_scope"), (404, "not_found")])
+async def test_denied_access_raises_for_awaited_updates_but_background_updates_are_retried(fake, status, code):
     fake.replies.extend([broker_error(status, code)] * 3)
     async with AsyncConnection(fake.http, settings=FAST_RETRIES) as app:
         with pytest.raises(BrokerRefused):
@@ -144,9 +132,7 @@ def test_resending_an_older_copy_of_the_outbox_file_applies_no_update_twice(brok
         append(app, name, range(15))
     shutil.copy(tmp_path / "out", tmp_path / "copy")
     for file in ("out", "copy"):
-        with connect(
-            broker.http, outbox=tmp_path / file, on_refused=lambda *args: refusals.append(args)
-        ) as app:
+        with connect(broker.http, outbox=tmp_path / file, on_refused=lambda *args: refusals.append(args)) as app:
             app.sent()
     assert refusals == []
     assert_complete(broker.http, name, 15)
@@ -154,9 +140,7 @@ def test_resending_an_older_copy_of_the_outbox_file_applies_no_update_twice(brok
 
 def test_updates_queued_for_an_old_broker_url_are_delivered_to_the_new_url(broker, tmp_path):
     name = create_list(broker.http, "urn:list:moved")
-    with connect(
-        f"http://127.0.0.1:{free_port()}/old/", outbox=tmp_path / "out", settings=FAST_RETRIES
-    ) as app:
+    with connect(f"http://127.0.0.1:{free_port()}/old/", outbox=tmp_path / "out", settings=FAST_RETRIES) as app:
         append(app, name, [0, 1])
     with connect(broker.http, outbox=tmp_path / "out", settings=FAST_RETRIES) as app:
         append(app, name, [2])
@@ -171,9 +155,7 @@ def test_queued_update_goes_to_new_endpoint_with_same_path_and_ambiguous_target_
     document = json.loads(profile.read_text())
     document["updates"]["ALARM"]["sparql11protocol"] = {"update": {"path": "/alarms/update"}}
     profile.write_text(json.dumps(document))
-    with connect(
-        f"http://127.0.0.1:{free_port()}{old_path}", outbox=tmp_path / "out", settings=FAST_RETRIES
-    ) as app:
+    with connect(f"http://127.0.0.1:{free_port()}{old_path}", outbox=tmp_path / "out", settings=FAST_RETRIES) as app:
         app.send("INSERT DATA { <urn:a> <urn:n> 1 }")
     if is_ambiguous:
         with pytest.raises(ClientError, match=old_path):

@@ -50,9 +50,7 @@ def registered(secure):
     addresses = EndpointUrls.from_url(broker.https)
 
     def register(identity):
-        ClientCredentials(
-            identity, addresses.oauth_register, addresses.oauth_token, settings=settings
-        ).register()
+        ClientCredentials(identity, addresses.oauth_register, addresses.oauth_token, settings=settings).register()
         return identity
 
     return register

@@ -19,7 +19,8 @@ from triplewire.clients.connections.outbox import UpdateOutbox
 
 FAST_RETRIES = ClientSettings(retries=1, backoff_first_s=0.01, backoff_longest_s=0.1)
 BUSY_RESPONSE = (503, {"Retry-After": "0"}, b"not now")
-APPEND_ITEM = """DELETE { <urn:c> <urn:next> ?place } INSERT { <urn:c> <urn:next> ?following . ?item <urn:place> ?place }
+APPEND_ITEM = """DELETE { <urn:c> <urn:next> ?place } INSERT { <urn:c> <urn:next> ?following .
+  ?item <urn:place> ?place }
   WHERE { <urn:c> <urn:next> ?place BIND(?place + 1 AS ?following) }"""
 
 
@@ -137,9 +138,7 @@ def test_updates_are_applied_once_and_in_order_across_restarts_and_kills(tmp_pat
             ended.set()
             publisher.join()
         app.sent()
-        places = {
-            row.item: row.place for row in app.query("SELECT ?item ?place { ?item <urn:place> ?place }")
-        }
+        places = {row.item: row.place for row in app.query("SELECT ?item ?place { ?item <urn:place> ?place }")}
     with suppress(AssertionError):
         broker.stop()
     assert places == {f"urn:item:{number}": number for number in range(sent)}

@@ -54,7 +54,7 @@ def parse_number(term):
 
 
 def present_quads(history, as_of):
-    """Map each quad to the (sequence, time) of its first addition or, with `as_of`, of the addition that was then in effect."""
+    """Map each quad to the (sequence, time) of its first addition or, with `as_of`, of the one then in effect."""
     quads = {}
     for change in sorted(history, key=lambda change: change.sequence_number):
         if as_of is None:
@@ -85,9 +85,7 @@ def observed(history, start, end, as_of=None):
 
 def replaced(history, start, end, as_of=None):
     if as_of is None:
-        additions = [
-            (change.quad, change.sequence_number, change.time) for change in history if change.is_addition
-        ]
+        additions = [(change.quad, change.sequence_number, change.time) for change in history if change.is_addition]
     else:
         additions = [(quad, *at) for quad, at in present_quads(history, as_of).items()]
     return {
@@ -108,9 +106,7 @@ def downsampled(values, every):
     buckets = defaultdict(list)
     for row in values:
         if (value := parse_number(row.value)) is not None:
-            buckets[row.time.replace(**_TRUNCATED_FIELDS[every]), row.sensor, row.property].append(
-                (row, value)
-            )
+            buckets[row.time.replace(**_TRUNCATED_FIELDS[every]), row.sensor, row.property].append((row, value))
     return {
         (
             *key,

@@ -77,9 +77,7 @@ def test_csv_dataframe_catalog_table_and_jdbc_table_give_the_same_quads_in_berli
     assert collect_lines(map_to_quads(berlin, mapping)) == expected
     get_jvm(berlin).System.setProperty("derby.stream.error.file", str(tmp_path / "derby.log"))
     url = "jdbc:derby:memory:readings;create=true"
-    reader.csv(str(tmp_path / "a.csv"), "station string, at timestamp_ntz, t double").write.jdbc(
-        url, "readings"
-    )
+    reader.csv(str(tmp_path / "a.csv"), "station string, at timestamp_ntz, t double").write.jdbc(url, "readings")
     write_mapping(tmp_path, MAPPING % f'format = "jdbc"\noptions = {{ url = "{url}", dbtable = "readings" }}')
     assert collect_lines(map_to_quads(berlin, mapping)) == expected
 
@@ -96,9 +94,7 @@ def test_zone_column_century_file_name_suffix_and_filter_apply_to_many_files(ber
     for name in names:
         text = "at,tz,ok,t\n" + "".join(f"{row},\u22121.5 \u00b0C\n" for row in rows)
         (tmp_path / f"{name}.csv.gz").write_bytes(gzip.compress(text.encode()))
-    time = (
-        'formats = "dd.MM.yy HH:mm"\nfirst_year = 1950\nzone = { column = "tz", names = { EST = "-05:00" } }'
-    )
+    time = 'formats = "dd.MM.yy HH:mm"\nfirst_year = 1950\nzone = { column = "tz", names = { EST = "-05:00" } }'
     text = (
         (MAPPING % 'path = "*.csv.gz"\ndrop = { ok = -1 }')
         .replace("station", "$file")
@@ -166,15 +162,10 @@ def test_thirty_columns_need_at_most_twice_the_java_calls_of_one(spark, tmp_path
             "station,at,t" + "".join(f",v{n}" for n in range(extra)) + "\na,2024-01-01,1" + ",1" * extra
         )
         observations = "".join(f'[[observation]]\nproperty = "p{n}"\nvalue = "v{n}"\n' for n in range(extra))
-        mapping = write_mapping(
-            tmp_path, MAPPING.replace("America/New_York", "UTC") % 'path = "a.csv"' + observations
-        )
-        with patch.object(
-            GatewayClient, "send_command", autospec=True, side_effect=GatewayClient.send_command
-        ) as send:
+        mapping = write_mapping(tmp_path, MAPPING.replace("America/New_York", "UTC") % 'path = "a.csv"' + observations)
+        with patch.object(GatewayClient, "send_command", autospec=True, side_effect=GatewayClient.send_command) as send:
             assert (
-                run_mapping(spark, read_mapping(mapping), {}, str(tmp_path / f"out{extra}")).observations
-                == extra + 1
+                run_mapping(spark, read_mapping(mapping), {}, str(tmp_path / f"out{extra}")).observations == extra + 1
             )
         # Commands that start with "m" release objects, whenever Python collects garbage.
         counts.append(sum(not call.args[1].startswith("m") for call in send.call_args_list))

@@ -20,7 +20,9 @@ HOT_DAYS_QUERY = f"""{PREFIXES} SELECT ?time ?value {{
   ?observation sosa:observedProperty ex:maximumTemperature ; sosa:resultTime ?time ; sosa:hasSimpleResult ?value
   FILTER (?value >= 33)
 }}"""
-COUNT_QUERY = f"{PREFIXES} SELECT (COUNT(*) AS ?n) {{ ?o a sosa:Observation ; sosa:observedProperty ex:maximumTemperature }}"
+COUNT_QUERY = (
+    f"{PREFIXES} SELECT (COUNT(*) AS ?n) {{ ?o a sosa:Observation ; sosa:observedProperty ex:maximumTemperature }}"
+)
 
 
 def count_hot_days():
@@ -33,9 +35,7 @@ def count_hot_days():
 @pytest.mark.timeout(600)
 def test_documented_load_command_fills_broker_and_notifies_subscriber(monkeypatch):
     added_rows, complete = [], threading.Event()
-    triplewire, history, *command = shlex.split(
-        find_documented_block("triplewire history load conf/historic")
-    )
+    triplewire, history, *command = shlex.split(find_documented_block("triplewire history load conf/historic"))
     assert (triplewire, history) == ("triplewire", "history")
     expected = count_hot_days()
     assert expected > 3

@@ -22,10 +22,7 @@ def is_valid_row(row):
     station, name, value, unit, time = row
     float(value)
     return (
-        bool(station)
-        and name in {p.name for p in MEASURED_PROPERTIES}
-        and datetime.fromisoformat(time).tzinfo
-        and unit
+        bool(station) and name in {p.name for p in MEASURED_PROPERTIES} and datetime.fromisoformat(time).tzinfo and unit
     )
 
 
@@ -44,9 +41,7 @@ def test_generated_rows_are_distinct_observations_of_several_stations_and_time_z
 def test_same_seed_generates_the_same_leading_rows_regardless_of_row_count():
     assert list(generate_sensor_csv_rows(500, 7, 0.1)) == list(generate_sensor_csv_rows(500, 7, 0.1))
     assert list(generate_sensor_csv_rows(500, 7)) != list(generate_sensor_csv_rows(500, 8))
-    assert list(islice(generate_sensor_csv_rows(10**9, 7, 0.1), 501)) == list(
-        generate_sensor_csv_rows(500, 7, 0.1)
-    )
+    assert list(islice(generate_sensor_csv_rows(10**9, 7, 0.1), 501)) == list(generate_sensor_csv_rows(500, 7, 0.1))
 
 
 def test_generator_corrupts_about_the_requested_fraction_of_rows_making_each_invalid():

@@ -62,15 +62,9 @@ def observation_mapping(path, **source):
         ),
         TermType.IRI,
     )
-    names = LookupTableExpression(
-        SourceFieldReference("property"), (("temperature", "http://e/temperature"),)
-    )
-    value = TermMap(
-        SourceFieldReference("value"), TermType.LITERAL, f"{XSD}decimal", value_format=NumberFormat()
-    )
-    note = TermMap(
-        SourceFieldReference("property"), TermType.LITERAL, language=SourceFieldReference("language")
-    )
+    names = LookupTableExpression(SourceFieldReference("property"), (("temperature", "http://e/temperature"),))
+    value = TermMap(SourceFieldReference("value"), TermType.LITERAL, f"{XSD}decimal", value_format=NumberFormat())
+    note = TermMap(SourceFieldReference("property"), TermType.LITERAL, language=SourceFieldReference("language"))
     sensor = TermMap(StringTemplate(("http://e/sensor/", SourceFieldReference("sensor"))), TermType.IRI)
     predicate_objects = (
         (constant_iri(f"{SOSA}madeBySensor"), sensor, True),
@@ -97,7 +91,9 @@ def observation_mapping(path, **source):
 
 
 def valid_line(number):
-    return f"s{number % 3},temperature,{number},http://e/x,en,2020-01-{number // 24 % 28 + 1:02}T{number % 24:02}:00:00Z"
+    return (
+        f"s{number % 3},temperature,{number},http://e/x,en,2020-01-{number // 24 % 28 + 1:02}T{number % 24:02}:00:00Z"
+    )
 
 
 def read_part_lines(out):
@@ -113,11 +109,7 @@ def read_part_lines(out):
 
 
 def read_quarantine(out):
-    rows = [
-        json.loads(line)
-        for file in (out / "quarantine").glob("*.json")
-        for line in file.read_text().splitlines()
-    ]
+    rows = [json.loads(line) for file in (out / "quarantine").glob("*.json") for line in file.read_text().splitlines()]
     return [(row["file"].rpartition("/")[2], row["line"], row["reasons"], row["raw"]) for row in rows]
 
 
@@ -165,11 +157,7 @@ def test_output_files_have_quads_of_all_valid_rows_and_none_of_invalid_rows(ran)
     assert lines == sorted(set(lines), key=str.encode)
     assert len(list(parse("\n".join(lines), RdfFormat.N_QUADS))) == len(lines) == report.quads
     times = {line for line in lines if f"<{SOSA}resultTime>" in line}
-    assert (
-        len(times)
-        == report.observations
-        == len({(valid_line(n)[:2], valid_line(n)[-20:]) for n in range(1200)})
-    )
+    assert len(times) == report.observations == len({(valid_line(n)[:2], valid_line(n)[-20:]) for n in range(1200)})
 
 
 def test_report_counts_rows_rejections_sensors_and_time_range(ran):
@@ -189,9 +177,7 @@ def test_report_counts_rows_rejections_sensors_and_time_range(ran):
 
 
 def test_run_with_too_many_rejected_rows_fails_and_writes_those_rows_but_no_manifest(spark, tmp_path):
-    (tmp_path / "x.csv").write_text(
-        "\n".join([HEADER, valid_line(1), INVALID_ROWS[0][0], INVALID_ROWS[1][0]])
-    )
+    (tmp_path / "x.csv").write_text("\n".join([HEADER, valid_line(1), INVALID_ROWS[0][0], INVALID_ROWS[1][0]]))
     left = tmp_path / "out" / "records-of-a-run-that-was-cut-off"
     left.mkdir(parents=True)
     settings = MappingRunSettings(rejected_row_limit=RejectedRowLimit(max_count=1))

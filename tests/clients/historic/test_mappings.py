@@ -26,10 +26,7 @@ def parse_csv_rows(text: str) -> list[dict[str, str | None]]:
 def test_file_suffix_selects_the_mapping_language(tmp_path):
     form = read_mapping(EXAMPLES / "seattle-weather.toml", "http://example.com/")
     assert form.base_iri == "https://example.org/seattle/"
-    assert (
-        read_mapping(EXAMPLES / "seattle-weather.ttl", "http://example.com/").base_iri
-        == "http://example.com/"
-    )
+    assert read_mapping(EXAMPLES / "seattle-weather.ttl", "http://example.com/").base_iri == "http://example.com/"
 
 
 @pytest.mark.parametrize("name", ["seattle-weather.toml", "seattle-weather.ttl", "seattle-temps.toml"])

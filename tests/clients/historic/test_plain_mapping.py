@@ -72,10 +72,7 @@ def test_numbers_are_written_in_canonical_form(text, kind, expected):
 @pytest.mark.parametrize(
     ("text", "kind"),
     [
-        *(
-            (text, "double")
-            for text in ("", "1e400", "inf", "nan", "Infinity", "1 2", "0x10", "1_000", "½", "\u0661")
-        ),
+        *((text, "double") for text in ("", "1e400", "inf", "nan", "Infinity", "1 2", "0x10", "1_000", "½", "\u0661")),
         *((text, "decimal") for text in ("1e5", "NaN", "--1", ".", "1,5")),
         *((text, "integer") for text in ("1.5", "1e3", "")),
     ],
@@ -261,9 +258,5 @@ def test_json_object_as_literal_rejects_row_and_missing_column_raises_source_err
 
 
 def test_blank_node_becomes_iri_derived_from_its_label():
-    term = TermMap(
-        StringTemplate((SourceFieldReference("a"), " ", SourceFieldReference("b"))), TermType.BLANK
-    )
-    assert evaluate_object_map({"a": "x", "b": "y"}, term)[0] == {
-        "<http://example.com/.well-known/genid/x%20y>"
-    }
+    term = TermMap(StringTemplate((SourceFieldReference("a"), " ", SourceFieldReference("b"))), TermType.BLANK)
+    assert evaluate_object_map({"a": "x", "b": "y"}, term)[0] == {"<http://example.com/.well-known/genid/x%20y>"}

@@ -66,9 +66,7 @@ assert spark.conf.getAll == before
 
 def find_free_ports(count):
     with ExitStack() as stack:
-        return [
-            stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(count)
-        ]
+        return [stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(count)]
 
 
 @pytest.fixture
@@ -105,9 +103,7 @@ def test_dataframe_and_file_over_spark_connect_give_the_quads_of_a_classic_sessi
     libraries = install(
         "spark-connect",
         " ".join(packages),
-        lambda target: run(
-            [sys.executable, "-m", "pip", "install", "-q", "--target", str(target), *packages]
-        ),
+        lambda target: run([sys.executable, "-m", "pip", "install", "-q", "--target", str(target), *packages]),
     )
     (folder / "a.csv").write_text(f"{READINGS},3,4\n")
     settings = {
@@ -166,11 +162,7 @@ def test_import_reads_the_current_version_of_a_delta_table(folder, fake):
 @contextmanager
 def run_seaweedfs(folder):
     """Start SeaweedFS with `a.csv` in the bucket `lake`. Yield its S3 endpoint, and the bucket's URL for uploads."""
-    names = [
-        f"{service}.{port}"
-        for service in ("master", "volume", "filer", "s3")
-        for port in ("port", "port.grpc")
-    ]
+    names = [f"{service}.{port}" for service in ("master", "volume", "filer", "s3") for port in ("port", "port.grpc")]
     ports = dict(zip(names, find_free_ports(len(names)), strict=True))
     endpoint, bucket = (
         f"http://127.0.0.1:{ports['s3.port']}",

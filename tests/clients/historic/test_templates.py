@@ -54,8 +54,7 @@ def test_any_escaped_template_round_trips(parts):
         return "".join(f"\\{c}" if c in "{}\\" else c for c in text)
 
     text = "".join(
-        f"{{{escaped(part.name)}}}" if isinstance(part, SourceFieldReference) else escaped(part)
-        for part in parts
+        f"{{{escaped(part.name)}}}" if isinstance(part, SourceFieldReference) else escaped(part) for part in parts
     )
     result = parse_template(text, SourceFieldReference)
     again = (result.value,) if isinstance(result, ConstantTerm) else result.parts

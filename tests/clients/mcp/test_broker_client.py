@@ -23,14 +23,10 @@ async def link():
 
 async def test_queries_and_updates_carry_token_of_caller(fake, link):
     await link.update(
-        OperationWithEndpoint(
-            Update("INSERT DATA { <x:s> <x:p> 1 }"), f"{fake.http}/update", Method.URL_ENCODED_POST
-        )
+        OperationWithEndpoint(Update("INSERT DATA { <x:s> <x:p> 1 }"), f"{fake.http}/update", Method.URL_ENCODED_POST)
     )
     assert fake.requests[-1]["form"]["update"] == ["INSERT DATA { <x:s> <x:p> 1 }"]
-    answer = await link.query(
-        OperationWithEndpoint(Query("SELECT ?o { ?s ?p ?o }"), f"{fake.http}/query"), 10
-    )
+    answer = await link.query(OperationWithEndpoint(Query("SELECT ?o { ?s ?p ?o }"), f"{fake.http}/query"), 10)
     assert answer["rows"] == [["1"]]
     assert [request["headers"]["Authorization"] for request in fake.requests] == ["Bearer the-token"] * 2
 
@@ -53,9 +49,7 @@ async def test_query_raises_for_html_response_for_refusal_and_for_unreachable_br
         await link.query(OperationWithEndpoint(Query("ASK {}"), "http://127.0.0.1:1/query"), 1)
 
 
-@pytest.mark.parametrize(
-    "body", [b"", b"[]", b"{}", b'{"dcat:dataset": [{}]}', b'{"dcat:dataset": 1}', b"[" * 900]
-)
+@pytest.mark.parametrize("body", [b"", b"[]", b"{}", b'{"dcat:dataset": [{}]}', b'{"dcat:dataset": 1}', b"[" * 900])
 async def test_invalid_stream_catalog_raises_broker_misbehaved(fake, link, body):
     fake.replies.append((200, {"Content-Type": "application/ld+json"}, body))
     with pytest.raises(BrokerMisbehaved, match="catalog"):

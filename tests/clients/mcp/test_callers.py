@@ -96,9 +96,7 @@ async def test_refused_subscription_does_not_count_against_limit(fake, make):
     await caller.subscribe(subscription_request(fake))
 
 
-async def test_long_unread_subscription_is_evicted_for_a_new_one_at_the_subscription_limit(
-    fake, make, monkeypatch
-):
+async def test_long_unread_subscription_is_evicted_for_a_new_one_at_the_subscription_limit(fake, make, monkeypatch):
     clock = SimpleNamespace(monotonic=lambda: 0.0)
     monkeypatch.setattr("triplewire.clients.mcp.callers.time", clock)
     caller = make(subscriptions=2, abandoned_s=300).get_or_create(None)
@@ -116,9 +114,7 @@ async def test_long_unread_subscription_is_evicted_for_a_new_one_at_the_subscrip
     await until(lambda: fake.subscriptions == 2)
 
 
-async def test_idle_subscription_ends_unless_exempt_from_expiry_or_a_client_listens_to_it(
-    fake, make, published
-):
+async def test_idle_subscription_ends_unless_exempt_from_expiry_or_a_client_listens_to_it(fake, make, published):
     caller = make().get_or_create(None)
     pinned, listened, idle = [await caller.subscribe(subscription_request(fake)) for _ in range(3)]
     caller.exempt_from_idle_expiry(pinned.id)

@@ -13,9 +13,7 @@ def test_override_changes_only_the_named_limit():
     assert (limits.rows, limits.wait_s, limits.items) == (7, 0.5, McpLimits().items)
 
 
-@pytest.mark.parametrize(
-    "given", ["rows=0", "rows=-1", "rows=1.5", "rows", "wait_s=nan", "wait_s=inf", "time_s=x"]
-)
+@pytest.mark.parametrize("given", ["rows=0", "rows=-1", "rows=1.5", "rows", "wait_s=nan", "wait_s=inf", "time_s=x"])
 def test_invalid_value_raises_with_name_of_limit(given):
     with pytest.raises(ConfigError, match=f"^{given.partition('=')[0]}: expected"):
         McpLimits.from_overrides([given])

@@ -9,9 +9,7 @@ from triplewire.clients.mcp.limits import McpLimits
 from triplewire.clients.mcp.schemas import define_built_in_tools
 
 
-@pytest.mark.parametrize(
-    "tool", define_built_in_tools(McpLimits(), read_only=False), ids=lambda tool: tool.name
-)
+@pytest.mark.parametrize("tool", define_built_in_tools(McpLimits(), read_only=False), ids=lambda tool: tool.name)
 def test_schemas_are_valid_and_allow_no_additional_arguments(tool):
     jsonschema.Draft202012Validator.check_schema(tool.input_schema)
     assert tool.input_schema["additionalProperties"] is False

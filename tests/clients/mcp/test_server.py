@@ -35,7 +35,10 @@ def url(broker):
 
 @pytest.fixture
 def connected(url):
-    """Provide a function that connects an agent and empties the dataset. The agent must be closed in the test's own task."""
+    """Provide a function that connects an agent and empties the dataset.
+
+    The agent must be closed in the test's own task.
+    """
 
     @asynccontextmanager
     async def connect(**client):
@@ -99,9 +102,7 @@ async def test_mcp_client_can_update_query_and_subscribe_and_is_notified_of_chan
 async def test_read_subscription_waits_for_next_change(connected):
     async with connected() as agent:
         first = await agent.call("subscribe", sparql=VALUES)
-        waiting = asyncio.create_task(
-            agent.call("read_subscription", subscription=first["subscription"], wait_s=20)
-        )
+        waiting = asyncio.create_task(agent.call("read_subscription", subscription=first["subscription"], wait_s=20))
         await agent.call("query", sparql="ASK {}")  # a later call is answered first
         assert not waiting.done()
         await agent.call("update", sparql="INSERT DATA { <http://x/a> <http://x/value> 'new' }")
@@ -185,9 +186,7 @@ async def test_long_results_are_truncated_and_counted(connected):
         assert "4 of the 300 rows" in first["note"]
 
 
-async def test_stream_tools_list_event_streams_and_return_latest_events_or_those_after_an_id(
-    connected, broker
-):
+async def test_stream_tools_list_event_streams_and_return_latest_events_or_those_after_an_id(connected, broker):
     async with connected() as agent:
         from triplewire.clients.streams import StreamPublisher, new_item
 
@@ -221,9 +220,7 @@ async def test_read_only_server_has_no_update_tool(options):
 @pytest.mark.slow
 async def test_limits_on_subscriptions_rows_and_bytes_are_enforced(options):
     limits = ("subscriptions=2", "subscription_rows=3", "sparql_bytes=200", "answer_bytes=60")
-    async with connect_over_stdio(
-        *options, *(part for limit in limits for part in ("--set", limit))
-    ) as agent:
+    async with connect_over_stdio(*options, *(part for limit in limits for part in ("--set", limit))) as agent:
         values = " ".join(map(str, range(4)))
         message = await agent.refused("subscribe", sparql=f"SELECT * {{ VALUES ?v {{ {values} }} }}")
         assert "more than the 3 rows" in message
@@ -232,7 +229,7 @@ async def test_limits_on_subscriptions_rows_and_bytes_are_enforced(options):
         assert "there are 2 subscriptions already" in await agent.refused("subscribe", sparql="ASK {}")
         await agent.call("update", sparql="INSERT DATA { <x:a> <http://x/grows> 1, 2, 3, 4 }")
         async with asyncio.timeout(30):
-            while "ended" not in (read := await agent.read(growing["resource"])):  # noqa: ASYNC110 - polls another process
+            while "ended" not in (read := await agent.read(growing["resource"])):
                 await asyncio.sleep(0.05)
         assert "more than the 3 rows" in read["ended"]
         await agent.call("subscribe", sparql="ASK {}")  # replaces the ended subscription

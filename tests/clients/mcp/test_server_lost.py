@@ -43,6 +43,6 @@ async def test_subscription_reports_lost_connection_and_continues_after_restart(
 
 async def until(agent, uri, condition, query=""):
     async with asyncio.timeout(30):
-        while not condition(read := await agent.read(uri + query)):  # noqa: ASYNC110 - polls another process
+        while not condition(read := await agent.read(uri + query)):
             await asyncio.sleep(0.1)
     return read

@@ -39,9 +39,7 @@ def tools(**limits):
         ("nothing", {}, "there is no tool 'nothing'"),
     ],
 )
-async def test_invalid_tool_arguments_are_refused_by_name_without_calling_the_broker(
-    name, arguments, expected
-):
+async def test_invalid_tool_arguments_are_refused_by_name_without_calling_the_broker(name, arguments, expected):
     with pytest.raises(ToolRefused, match=f"^{expected}"):
         await tools(sparql_bytes=100).call_tool(None, name, arguments)
 

@@ -38,6 +38,4 @@ async def test_overridden_method_is_still_the_paho_callback_with_the_same_parame
     method = getattr(client, name)
 
     assert getattr(client._client, name[1:]) == method, describe_break(f"paho no longer calls {name}")
-    assert list(inspect.signature(method).parameters) == parameters, describe_break(
-        f"{name} has other parameters"
-    )
+    assert list(inspect.signature(method).parameters) == parameters, describe_break(f"{name} has other parameters")

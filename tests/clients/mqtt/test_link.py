@@ -23,9 +23,7 @@ def link_to(mosquitto, quick):
 
     @asynccontextmanager
     async def start(**settings):
-        link = ReconnectingMqttSubscriber(
-            MqttSettings(host="127.0.0.1", port=mosquitto.port, **settings), quick
-        )
+        link = ReconnectingMqttSubscriber(MqttSettings(host="127.0.0.1", port=mosquitto.port, **settings), quick)
         async with run_service(link.run()):
             await asyncio.wait_for(link.connected_event.wait(), 30)
             yield link
@@ -60,9 +58,7 @@ async def test_only_messages_matching_topic_filters_arrive(mosquitto, link_to):
         assert link.received_message_queue.empty()
 
 
-async def test_server_holds_back_messages_while_the_limit_of_unacknowledged_ones_is_reached(
-    mosquitto, link_to
-):
+async def test_server_holds_back_messages_while_the_limit_of_unacknowledged_ones_is_reached(mosquitto, link_to):
     async with link_to(in_flight=5) as link, mosquitto.publisher() as publish:
         for number in range(50):
             await publish("a", str(number))
@@ -197,9 +193,7 @@ async def test_subscriber_falls_back_to_mqtt_3_1_1_if_server_closes_on_mqtt_5_co
 def test_without_aiomqtt_only_the_mqtt_adapter_fails_to_import_with_an_install_hint():
     blocked = "import sys; sys.modules['aiomqtt'] = None; import triplewire.conf.monitoring"
     program = [sys.executable, "-P", "-c"]
-    others = (
-        f"{blocked}.__main__, triplewire.conf.monitoring.storing, triplewire.conf.monitoring.topics_manager"
-    )
+    others = f"{blocked}.__main__, triplewire.conf.monitoring.storing, triplewire.conf.monitoring.topics_manager"
     subprocess.run([*program, others], check=True)
     done = subprocess.run([*program, f"{blocked}.adapter"], check=False, capture_output=True, text=True)
     assert "'triplewire[mqtt]'" in done.stderr

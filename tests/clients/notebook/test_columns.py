@@ -109,9 +109,7 @@ def test_timestamps_keep_nanoseconds_unless_a_year_out_of_range_makes_the_column
 def test_date_times_without_zone_stay_naive_but_become_utc_with_warning_among_zoned_ones():
     local, utc = "2026-05-04T12:00:00", "2026-05-04T12:00:00Z"
 
-    assert to_series(
-        [*typed_literals("dateTime", local), *typed_literals("date", "2026-05-04")]
-    ).tolist() == [
+    assert to_series([*typed_literals("dateTime", local), *typed_literals("date", "2026-05-04")]).tolist() == [
         pd.Timestamp("2026-05-04T12:00"),
         pd.Timestamp("2026-05-04"),
     ]

@@ -51,23 +51,18 @@ def test_notebook_starts_broker_and_draws_chart(monkeypatch, tmp_path):
     assert cells["close"].outputs[-1]["data"]["text/plain"] == "11"
 
 
-def test_notebook_uses_running_broker_and_updates_chart_from_another_cell(
-    monkeypatch, tmp_path, fresh_broker
-):
+def test_notebook_uses_running_broker_and_updates_chart_from_another_cell(monkeypatch, tmp_path, fresh_broker):
     monkeypatch.setenv("TRIPLEWIRE_URL", fresh_broker.http)
     notebook = nbformat.read(NOTEBOOK, as_version=4)
     code_cells = [cell for cell in notebook.cells if cell.cell_type == "code" and cell.id != "close"]
     # The number of images drawn so far depends on the machine's speed.
     redraw_code = (
-        "while picture.drawn < 4: add_reading('kitchen', 30, 20); time.sleep(0.2)\n"
-        "picture.stop(); picture.drawn"
+        "while picture.drawn < 4: add_reading('kitchen', 30, 20); time.sleep(0.2)\npicture.stop(); picture.drawn"
     )
     notebook.cells = [*code_cells, nbformat.v4.new_code_cell(redraw_code)]
     client = NotebookClient(notebook, timeout=60, resources={"metadata": {"path": str(tmp_path)}})
     first = []
-    client.on_cell_executed = lambda cell, **_: (
-        cell.id == "live" and first.append(cell.outputs[0]["data"]["image/png"])
-    )
+    client.on_cell_executed = lambda cell, **_: cell.id == "live" and first.append(cell.outputs[0]["data"]["image/png"])
 
     client.execute()
 

@@ -24,8 +24,6 @@ def test_import_without_pandas_fails_with_hint_to_install_the_notebook_extra():
 
 def test_importing_the_clients_package_loads_no_pandas_matplotlib_or_ipython():
     """They must stay small enough for sensors."""
-    script = (
-        "import sys, triplewire.clients; assert not {'pandas', 'matplotlib', 'IPython'} & set(sys.modules)"
-    )
+    script = "import sys, triplewire.clients; assert not {'pandas', 'matplotlib', 'IPython'} & set(sys.modules)"
 
     subprocess.run([sys.executable, "-P", "-c", script], check=True)

@@ -13,9 +13,7 @@ from triplewire.clients.notebook.live_state import NotebookSubscriptionState
 
 def notify(feed, *added, removed=()):
     rows = (Counter((Literal(value),) for value in values) for values in (added, removed))
-    feed.subscription_callbacks()["on_notification"](
-        Notification("urn:s", None, 1, BindingsDelta(("n",), *rows))
-    )
+    feed.subscription_callbacks()["on_notification"](Notification("urn:s", None, 1, BindingsDelta(("n",), *rows)))
 
 
 def test_wait_for_changes_counts_each_change_only_once_across_calls():

@@ -9,9 +9,7 @@ from triplewire.clients.notebook.plotting import ChartDataSelection
 DATA = pd.DataFrame(
     {
         "room": pd.array(["hall", "attic", "hall", None], dtype="string"),
-        "at": pd.to_datetime(
-            ["2026-05-04T12:02Z", "2026-05-04T12:01Z", "2026-05-04T12:00Z", "2026-05-04T12:03Z"]
-        ),
+        "at": pd.to_datetime(["2026-05-04T12:02Z", "2026-05-04T12:01Z", "2026-05-04T12:00Z", "2026-05-04T12:03Z"]),
         "t": pd.array([3, None, 1, 4], dtype="Int64"),
         "u": pd.array([0.5, 1.5, 2.5, 3.5], dtype="Float64"),
     }
@@ -34,8 +32,7 @@ def test_grouping_by_a_variable_gives_one_sorted_series_for_each_of_its_values()
         ("hall", [2.5, 0.5]),
     ]
     names = [
-        series.name
-        for series in ChartDataSelection("at", ("t", "u"), group_by_variable="room").build_series(DATA)
+        series.name for series in ChartDataSelection("at", ("t", "u"), group_by_variable="room").build_series(DATA)
     ]
     assert names == ["attic t", "attic u", "hall t", "hall u"]
 
@@ -54,9 +51,7 @@ def test_text_x_values_keep_their_order():
 
 
 def test_huge_integers_are_plotted_as_doubles():
-    data = pd.DataFrame(
-        {"x": np.array([2**70, 1], dtype=object), "y": np.array([pd.NA, 2**64], dtype=object)}
-    )
+    data = pd.DataFrame({"x": np.array([2**70, 1], dtype=object), "y": np.array([pd.NA, 2**64], dtype=object)})
     (series,) = ChartDataSelection("x", ("y",)).build_series(data)
 
     assert (series.x.tolist(), series.y.tolist()) == ([1.0], [2.0**64])

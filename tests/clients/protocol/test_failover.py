@@ -20,9 +20,7 @@ def test_request_url_is_rewritten_to_current_broker_only_if_several_brokers_are_
     assert failover.url_at_current_broker("http://a:8000/query?x=1") == "http://a:8000/query?x=1"
     failover.switch_to_next_broker()
     assert failover.url_at_current_broker("http://a:8000/query?x=1") == "http://b:8010/query?x=1"
-    assert (
-        failover.urls_at_all_brokers("ws://a:8000/subscribe") == "ws://b:8010/subscribe,ws://a:8000/subscribe"
-    )
+    assert failover.urls_at_all_brokers("ws://a:8000/subscribe") == "ws://b:8010/subscribe,ws://a:8000/subscribe"
     for single_url in ("", "http://a:8000"):
         assert (
             BrokerFailover(single_url).url_at_current_broker("http://x/query")

@@ -104,9 +104,7 @@ def test_update_with_get_raises_value_error():
 
 def test_add_to_graph_posts_n_triples():
     """Graph Store Protocol, 5.5."""
-    flow = SparqlRequestFlows().add_to_graph(
-        "http://broker/rdf-graph-store", "http://g/1", b"<a:> <b:> <c:> ."
-    )
+    flow = SparqlRequestFlows().add_to_graph("http://broker/rdf-graph-store", "http://g/1", b"<a:> <b:> <c:> .")
 
     call = next(flow)
 
@@ -235,9 +233,7 @@ def test_each_attempt_carries_current_token():
 
 
 def test_anonymous_request_has_no_authorization_header():
-    assert (
-        "authorization" not in next(SparqlRequestFlows(authorization=lambda: None).query(URL, QUERY)).headers
-    )
+    assert "authorization" not in next(SparqlRequestFlows(authorization=lambda: None).query(URL, QUERY)).headers
 
 
 def test_json_error_response_is_parsed_to_code_status_and_description():

@@ -48,9 +48,7 @@ def test_parameters_are_merged_with_query_string_of_url():
     driver = HttpDriver(SETTINGS, transport=transport)
 
     driver.run_flow(
-        single_step_flow(
-            HttpRequestStep("GET", "http://broker/query?apikey=1", (("query", "ASK {}"), ("query", "b")))
-        )
+        single_step_flow(HttpRequestStep("GET", "http://broker/query?apikey=1", (("query", "ASK {}"), ("query", "b"))))
     )
     driver.run_flow(single_step_flow(HttpRequestStep("POST", "http://broker/query?apikey=1", body=b"ASK {}")))
 
@@ -150,9 +148,7 @@ class BrokenBody(httpx.SyncByteStream, httpx.AsyncByteStream):
 def test_broken_streamed_body_raises_and_is_closed():
     body, got = BrokenBody(), []
     driver = HttpDriver(SETTINGS, transport=httpx.MockTransport(lambda _: httpx.Response(200, stream=body)))
-    reply = driver.run_flow(
-        single_step_flow(HttpRequestStep("GET", "http://broker/query", is_response_streamed=True))
-    )
+    reply = driver.run_flow(single_step_flow(HttpRequestStep("GET", "http://broker/query", is_response_streamed=True)))
 
     with pytest.raises(ConnectionLost):
         got.extend(driver.iter_response_body(reply))
@@ -180,9 +176,7 @@ def test_error_response_is_read_completely_for_streamed_call():
     transport = httpx.MockTransport(lambda _: httpx.Response(400, text="no"))
     driver = HttpDriver(SETTINGS, transport=transport)
 
-    reply = driver.run_flow(
-        single_step_flow(HttpRequestStep("GET", "http://broker/query", is_response_streamed=True))
-    )
+    reply = driver.run_flow(single_step_flow(HttpRequestStep("GET", "http://broker/query", is_response_streamed=True)))
 
     assert reply == HttpReply(400, reply.headers, b"no")
     driver.close()

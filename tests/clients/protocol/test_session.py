@@ -257,9 +257,7 @@ def test_unsubscribe_of_subscription_unknown_to_broker_succeeds(session):
     live = subscribe(session, "mine")
     session.unsubscribe(live)
 
-    assert receive_failure(session, "sid_not_found", 500, alias="mine") == [
-        SubscriptionEnded(live, "spuid:mine")
-    ]
+    assert receive_failure(session, "sid_not_found", 500, alias="mine") == [SubscriptionEnded(live, "spuid:mine")]
 
 
 def test_new_initial_results_after_reconnect_are_reported_as_difference(session):
@@ -344,9 +342,7 @@ def test_lost_connection_fails_subscriptions_if_reconnect_is_disabled():
     assert outgoing(session) == []
 
 
-@pytest.mark.parametrize(
-    ("code", "status"), [("too_many_requests", 500), ("shutting_down", 503), ("odd", 429)]
-)
+@pytest.mark.parametrize(("code", "status"), [("too_many_requests", 500), ("shutting_down", 503), ("odd", 429)])
 def test_resubscribe_at_busy_broker_is_postponed_and_retried(session, code, status):
     """A broker that has just restarted is often busy."""
     live = subscribe(session, "mine", ONE)
@@ -492,9 +488,7 @@ def test_resumed_subscription_gets_missed_changes_as_one_event(session):
     (next_,) = receive_notification(session, "spuid:mine", 3, [ONE])
 
     assert isinstance(changed, ResultsChanged)
-    assert changed.notification.delta == BindingsDelta(
-        ("x",), Bindings((), (THREE,)).bag(), Bindings((), (ONE,)).bag()
-    )
+    assert changed.notification.delta == BindingsDelta(("x",), Bindings((), (THREE,)).bag(), Bindings((), (ONE,)).bag())
     assert (changed.notification.sequence, next_.notification.sequence) == (2, 3)
     assert (live.state, live.spuid, live.sequence) == (SubscriptionState.LIVE, "spuid:mine", 3)
     assert {row["x"].value for row in live.answer} == {"1", "2", "3"}

@@ -28,7 +28,10 @@ queries = st.sampled_from(QUERIES)
 
 
 class ModelBroker:
-    """A model of a broker: the results of each query, and the subscriptions of one connection. Messages wait in a queue."""
+    """A model of a broker: the results of each query, and the subscriptions of one connection.
+
+    Messages wait in a queue.
+    """
 
     def __init__(self):
         self.results = {query: Counter() for query in QUERIES}
@@ -58,9 +61,7 @@ class ModelBroker:
     def resume(self, resume, alias):
         query, past_results = self.lost.pop(resume.spuid)
         assert 0 <= resume.last_sequence_number < len(past_results)
-        missed = BindingsDelta.between(
-            ("x", "y"), past_results[resume.last_sequence_number], self.results[query]
-        )
+        missed = BindingsDelta.between(("x", "y"), past_results[resume.last_sequence_number], self.results[query])
         self.subscriptions[resume.spuid] = [
             query,
             [*past_results[: resume.last_sequence_number + 1], self.results[query]],
@@ -110,7 +111,7 @@ class EventObserver:
 
 
 class ReconnectionMachine(RuleBasedStateMachine):
-    """A state machine that checks that the events add up to the broker's results, despite updates and lost connections."""
+    """A state machine in which the events add up to the broker's results, despite updates and lost connections."""
 
     @initialize(window=st.integers(1, 3))
     def begin(self, window):
@@ -195,9 +196,7 @@ class ReconnectionMachine(RuleBasedStateMachine):
                 assert live.state is SubscriptionState.LIVE
                 assert observer.first == 1
                 assert observer.rows == self.broker.results[live.query.sparql]
-        assert len(self.broker.subscriptions) == sum(
-            live.state is SubscriptionState.LIVE for live in self.observers
-        )
+        assert len(self.broker.subscriptions) == sum(live.state is SubscriptionState.LIVE for live in self.observers)
 
     @invariant()
     def session_results_match_events(self):

@@ -52,7 +52,10 @@ def suspend(step):
 
 
 class RunnerDriver:
-    """A fake socket and event loop for a `SubscriberSessionRunner`. `send` and `throw` return what the runner awaits next."""
+    """A fake socket and event loop for a `SubscriberSessionRunner`.
+
+    `send` and `throw` return what the runner awaits next.
+    """
 
     def __init__(self, *, is_connected=True, on_connection_change=None, **options):
         self.session = SubscriberSession(**options)
@@ -381,9 +384,7 @@ def test_expiring_token_is_renewed_on_same_connection(driver, tokens):
 
     assert driver.sent[1:] == [RenewTokenMessage("two", RENEWAL_REQUEST_ALIAS)]
     assert step == Receive(10.0)
-    assert driver.send(encode_broker_message(TokenRenewedMessage(100, RENEWAL_REQUEST_ALIAS))) == Receive(
-        100.0
-    )
+    assert driver.send(encode_broker_message(TokenRenewedMessage(100, RENEWAL_REQUEST_ALIAS))) == Receive(100.0)
     driver.send(notification(1, [TWO]))
     assert driver.recorded == [("added", [{"x": Literal(2)}])]
 
@@ -421,9 +422,7 @@ def test_repeated_token_expiry_sends_token_renewals_without_resubscribing(driver
         driver.send(tokens.issue(text))
         driver.send(encode_broker_message(TokenRenewedMessage(100, RENEWAL_REQUEST_ALIAS)))
 
-    assert driver.sent[1:] == [
-        RenewTokenMessage(text, RENEWAL_REQUEST_ALIAS) for text in ("two", "three", "four")
-    ]
+    assert driver.sent[1:] == [RenewTokenMessage(text, RENEWAL_REQUEST_ALIAS) for text in ("two", "three", "four")]
     assert driver.recorded == []
 
 
@@ -455,9 +454,7 @@ def test_subscription_dropped_for_expired_token_is_resubscribed_with_new_token(d
 
 
 @pytest.mark.parametrize("answered", [True, False])
-def test_client_resubscribes_with_new_token_if_broker_does_not_support_token_renewal(
-    driver, tokens, answered
-):
+def test_client_resubscribes_with_new_token_if_broker_does_not_support_token_renewal(driver, tokens, answered):
     tokens.cached, driver.now = None, 100.0
     driver.send(None)
     driver.send(tokens.issue("two", 200.0))

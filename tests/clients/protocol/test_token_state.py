@@ -14,7 +14,7 @@ class FakeTokenSource:
     def __init__(self, token=None):
         self.cached = token
 
-    def known(self, refused=None):  # noqa: ARG002 - the signature of `TokenSource`
+    def known(self, refused=None):
         return self.cached
 
 

@@ -1,4 +1,4 @@
-"""Property tests of a session against a model of a secure broker, with tokens that expire and connections that break."""
+"""Property tests of a session against a model of a secure broker, with expiring tokens and broken connections."""
 
 from collections import Counter, deque
 
@@ -54,7 +54,7 @@ class NumberedTokenSource:
 
 
 class SecureBroker:
-    """A model of a broker that may suspend subscriptions when their token expires (`mutes`), and may support renewals."""
+    """A model of a broker that may suspend subscriptions with expired tokens (`mutes`), and may support renewals."""
 
     def __init__(self, *, mutes, renews):
         self.mutes, self.renews = mutes, renews
@@ -92,9 +92,7 @@ class SecureBroker:
             now = self.results[query]
             self.subscriptions[spuid] = [query, message.alias, now, 0]
             self.send(
-                Notification(
-                    spuid, message.alias, 0, BindingsDelta.first(Bindings(("x",), tuple(now.elements())))
-                )
+                Notification(spuid, message.alias, 0, BindingsDelta.first(Bindings(("x",), tuple(now.elements()))))
             )
         elif isinstance(message, RenewTokenMessage):
             self.send(TokenRenewedMessage(5, message.alias))
@@ -304,9 +302,7 @@ class RenewalMachine(RuleBasedStateMachine):
             if not observer.ended:
                 assert live.state is SubscriptionState.LIVE
                 assert observer.rows == self.broker.results[live.query.sparql]
-        surplus = len(self.broker.subscriptions) - sum(
-            live.state is SubscriptionState.LIVE for live in self.observers
-        )
+        surplus = len(self.broker.subscriptions) - sum(live.state is SubscriptionState.LIVE for live in self.observers)
         assert 0 <= surplus <= self.broker.refused_unsubscribes
 
     @invariant()

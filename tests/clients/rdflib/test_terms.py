@@ -17,10 +17,13 @@ from triplewire.clients.rdflib import graph, rows, term
         (BlankNode("b1"), rdflib.BNode("b1")),
         (Literal("a"), rdflib.Literal("a")),
         (Literal("a", language="en"), rdflib.Literal("a", lang="en")),
-        (Literal("21.50", datatype=NamedNode(str(XSD.decimal))), rdflib.Literal("21.50", datatype=XSD.decimal, normalize=False)),
+        (
+            Literal("21.50", datatype=NamedNode(str(XSD.decimal))),
+            rdflib.Literal("21.50", datatype=XSD.decimal, normalize=False),
+        ),
         (Literal("many", datatype=NamedNode(str(XSD.integer))), rdflib.Literal("many", datatype=XSD.integer)),
     ],
-)  # fmt: skip
+)
 def test_term_keeps_kind_lexical_form_language_and_datatype(given, expected):
     converted = term(given)
     assert (type(converted), converted, str(converted)) == (type(expected), expected, str(expected))
@@ -33,10 +36,7 @@ def test_rows_converted_to_rdflib_terms_give_the_original_python_values():
 
 def test_triples_converted_to_an_rdflib_graph_serialize_as_n_triples():
     converted = graph([Triple(NamedNode("urn:a"), NamedNode("urn:b"), Literal(1))])
-    assert (
-        converted.serialize(format="nt")
-        == '<urn:a> <urn:b> "1"^^<http://www.w3.org/2001/XMLSchema#integer> .\n'
-    )
+    assert converted.serialize(format="nt") == '<urn:a> <urn:b> "1"^^<http://www.w3.org/2001/XMLSchema#integer> .\n'
 
 
 def test_converting_a_triple_term_to_rdflib_raises_value_error():

@@ -149,9 +149,7 @@ def test_consumer_raises_on_401_403_or_404_only_after_a_second_relay_also_refuse
     flow.send(tracker_assignment(TWO, "r2"))
     assert flow.send(OK) == ReadResponseChunkStep(OK)
     flow.send(b""), next(flow), flow.send(tracker_assignment(ONE, "r1"))
-    assert flow.send(HttpReply(403)) != ReadResponseChunkStep(OK), (
-        "a successful connection clears earlier refusals"
-    )
+    assert flow.send(HttpReply(403)) != ReadResponseChunkStep(OK), "a successful connection clears earlier refusals"
 
 
 def test_consumer_raises_if_the_tracker_itself_answers_403():
@@ -213,9 +211,7 @@ def test_consumer_raises_on_first_403_from_a_relay_if_reconnect_is_disabled():
         flow.send(HttpReply(403))
 
 
-@pytest.mark.parametrize(
-    "location", ["http://two/events/compressed", "https://tracker/consume/events/compressed"]
-)
+@pytest.mark.parametrize("location", ["http://two/events/compressed", "https://tracker/consume/events/compressed"])
 def test_consumer_asks_tracker_for_another_relay_after_an_insecure_or_circular_redirect(location):
     url = "https://tracker/consume/events/compressed"
     flow = make_tracked_flow(url=url)[0].iter_steps()

@@ -53,9 +53,7 @@ def follow(stream, quick):
     ("access", "coding"),
     [("", "deflate"), ("/compressed", "deflate"), ("/stream", "deflate"), ("/priority", None)],
 )
-def test_consumer_receives_events_from_compressed_stream_and_priority_endpoints(
-    stream, follow, item, access, coding
-):
+def test_consumer_receives_events_from_compressed_stream_and_priority_endpoints(stream, follow, item, access, coding):
     following = follow(url=stream.url + access)
     stream.publish(item(1))
     stream.until(lambda: following.items)
@@ -107,9 +105,7 @@ def test_first_request_is_retried_after_server_errors(stream, follow, item):
 
 
 def test_client_error_ends_iteration_with_servers_description(stream, quick):
-    stream.replies.append(
-        (403, {}, b'{"error": "forbidden", "status_code": 403, "error_description": "not you"}')
-    )
+    stream.replies.append((403, {}, b'{"error": "forbidden", "status_code": 403, "error_description": "not you"}'))
 
     with (
         StreamConsumer(stream.url, settings=quick) as consumer,

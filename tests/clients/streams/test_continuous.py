@@ -34,7 +34,7 @@ async def test_publisher_ends_each_post_request_at_its_event_count_or_time_limit
     async with AsyncContinuousPublisher(stream.url, settings=settings) as publisher:
         await publisher.publish(*map(item, range(25)))
         async with asyncio.timeout(30):
-            while publisher.unanswered:  # noqa: ASYNC110 - there is no event to wait for
+            while publisher.unanswered:
                 await asyncio.sleep(0.005)
 
     assert [len(post) for post in stream.posts] == [10, 10, 5]

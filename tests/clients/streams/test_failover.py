@@ -43,9 +43,7 @@ class FakeOverlay:
         """Publish one event of each publisher to every relay, `rounds` times."""
         for _ in range(rounds):
             number = self.published
-            items = [
-                Item(f"{name}-{number}", name, "text/plain", b"%d" % number) for name in ("left", "right")
-            ]
+            items = [Item(f"{name}-{number}", name, "text/plain", b"%d" % number) for name in ("left", "right")]
             for place, relay in enumerate(self.relays):
                 self._post(relay, items if place % 2 else items[::-1])
             self.published += 1
@@ -324,9 +322,7 @@ def test_curl_redirected_by_tracker_gets_earlier_events_requested_with_overlap_p
     with LoneStream() as one, FakeTracker({"one": one.base}) as tracker, FakeOverlay([one]) as overlay:
         overlay.publish(3)
         url = f"{tracker.url}/long-polling?last-seen=left-2&overlap=60&region=eu"
-        value = subprocess.run(
-            [program("curl"), "-s", "-L", url], capture_output=True, timeout=30, check=True
-        ).stdout
+        value = subprocess.run([program("curl"), "-s", "-L", url], capture_output=True, timeout=30, check=True).stdout
     assert [item.event_id for item in EventReader().feed(value)] == overlay_ids(3)
 
 

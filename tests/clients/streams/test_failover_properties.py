@@ -31,7 +31,7 @@ MAX_DELAY_S = MAX_RELAY_ARRIVAL_SKEW_S / 2 - 0.01
 class SimulatedRelay:
     """A relay that receives each publisher's events in order after a delay, or at the time given in `late`."""
 
-    def __init__(self, url, items, delays, *, dropped=(), late=None, most=100_000):  # noqa: PLR0913
+    def __init__(self, url, items, delays, *, dropped=(), late=None, most=100_000):
         self.url = url
         late = late or {}
         coming = sorted(
@@ -103,17 +103,11 @@ class Simulation:
         history = relay.history
         overlap_s = float(delivered.get("overlap", 0))
         away_s = float(delivered["away"]) if "away" in delivered else None
-        first = history.select_events_to_replay(
-            delivered.get("last-seen"), overlap_s=overlap_s, away_s=away_s
-        ).entries
+        first = history.select_events_to_replay(delivered.get("last-seen"), overlap_s=overlap_s, away_s=away_s).entries
         covered = (
-            history.seconds_retained_before_event(delivered["last-seen"], overlap_s)
-            if "overlap" in delivered
-            else None
+            history.seconds_retained_before_event(delivered["last-seen"], overlap_s) if "overlap" in delivered else None
         )
-        step = flow.send(
-            HttpReply(200, {"triplewire-overlap": f"{covered:.3f}"} if covered is not None else {})
-        )
+        step = flow.send(HttpReply(200, {"triplewire-overlap": f"{covered:.3f}"} if covered is not None else {}))
         self.replayed.append(len(first))
         return self._give(flow, step, [entry.event for entry in first[:cut]])
 
@@ -130,13 +124,13 @@ class Simulation:
 
 PUBLISHERS = 3
 BUSY_STREAM_EVENTS = 400  # in 40 s
-items_of = st.lists(
-    st.tuples(st.floats(0.0, 40.0), st.integers(0, PUBLISHERS - 1)), min_size=1, max_size=120
-).map(sorted)
+items_of = st.lists(st.tuples(st.floats(0.0, 40.0), st.integers(0, PUBLISHERS - 1)), min_size=1, max_size=120).map(
+    sorted
+)
 delays_of = st.lists(st.floats(0.0, MAX_DELAY_S), min_size=PUBLISHERS, max_size=PUBLISHERS)
 
 
-def build_simulation(items, delays, *, remembered=32_768, dropped=(), late=None, most=100_000):  # noqa: PLR0913
+def build_simulation(items, delays, *, remembered=32_768, dropped=(), late=None, most=100_000):
     """Build a simulation. `late` events are delayed at relay `a`, and `dropped` events reach only relay `a`."""
     relays = {
         name: SimulatedRelay(f"http://{name}/events/compressed", items, each, dropped=dropped, most=most)

@@ -5,9 +5,7 @@ import pytest
 from triplewire.clients.streams.filters import any_of, build_filters, event_quads, make_triple_pattern_filter
 from triplewire.clients.streams.new_items import new_item
 
-TURTLE = (
-    b'@prefix ex: <http://example.org/> . ex:s a ex:Sensor ; ex:value 3 ; ex:same ex:s ; ex:name "n"@en .'
-)
+TURTLE = b'@prefix ex: <http://example.org/> . ex:s a ex:Sensor ; ex:value 3 ; ex:same ex:s ; ex:name "n"@en .'
 
 
 def turtle(body=TURTLE, source="s", syntax="text/turtle", **fields):

@@ -98,9 +98,7 @@ def test_heartbeat_event_is_neither_delivered_nor_used_as_last_seen_id(item):
 
     assert next(flow).query_params == (("last-seen", "e1"),)
     flow.send(OK)
-    assert flow.send(
-        alive + encode_event(create_command_event("Stream-Finished", "f"))
-    ) == ReadResponseChunkStep(OK)
+    assert flow.send(alive + encode_event(create_command_event("Stream-Finished", "f"))) == ReadResponseChunkStep(OK)
     assert flow.send(serialize_items(item(2), item(3))) == (item(3),)
     assert gaps == []
 

@@ -156,9 +156,7 @@ def test_consumer_lagging_behind_the_relay_history_gets_all_of_it_replayed_on_re
     assert history.last_evicted_event_number == 1500, "the consumer has read only up to 1250"
     away_s, overlap_s = float(parameters["away"]), float(parameters["overlap"])
     assert (
-        history.select_events_to_replay(
-            parameters["last-seen"], overlap_s=overlap_s, away_s=away_s
-        ).first_event_number
+        history.select_events_to_replay(parameters["last-seen"], overlap_s=overlap_s, away_s=away_s).first_event_number
         == history.first_event_number
     )
 

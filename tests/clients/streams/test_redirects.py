@@ -97,9 +97,7 @@ def test_downgrade_to_http_is_rejected_in_any_letter_case(url):
 def test_relay_id_from_first_redirect_is_kept_after_a_rejected_or_further_redirect():
     route = new_route()
     with pytest.raises(BrokerRefused):
-        route.follow_redirect(
-            redirect_to("http://relay.example/events/stream", **{"triplewire-node": "r1"}), ()
-        )
+        route.follow_redirect(redirect_to("http://relay.example/events/stream", **{"triplewire-node": "r1"}), ())
     assert (route.url, route.was_redirected, route.relay_id) == (TRACKER, True, "r1")
     route = new_route()
     route.follow_redirect(redirect_to(RELAY, **{"triplewire-node": "r1"}), ())

@@ -41,9 +41,7 @@ async def test_copying_a_stream_advances_its_position_only_after_the_target_acce
     assert {error.status for error in lost} == {503}
 
 
-async def test_copying_a_stream_raises_and_keeps_its_position_if_the_target_rejects_events(
-    stream, target, quick, item
-):
+async def test_copying_a_stream_raises_and_keeps_its_position_if_the_target_rejects_events(stream, target, quick, item):
     stream.publish(item(1))
     target.replies.append((403, {}, b"not you"))
     async with (

@@ -127,7 +127,7 @@ def test_default_number_of_remembered_ids_covers_the_replay_period_at_653_events
     assert seen.choose_resume_point(settings.overlap_s).replay_before_event_s == settings.overlap_s
 
 
-def receive(seen, clock, at, event_id, origin, *, late_s=math.inf):  # noqa: PLR0913
+def receive(seen, clock, at, event_id, origin, *, late_s=math.inf):
     clock.now = 1000.0 + at
     seen.on_data_received()
     seen.add(event_id, origin, late_s)

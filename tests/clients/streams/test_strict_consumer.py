@@ -46,9 +46,7 @@ def test_emulated_ztreamy_parser_accepts_lf_line_ends_extra_headers_and_missing_
         (WHOLE.replace(b"text/plain", b"turtle"), "malformed Syntax"),
         (WHOLE.replace(b"text/plain", b"ztreamy-command"), "unsupported command"),
         (
-            WHOLE.replace(b"text/plain", b"ztreamy-command").replace(
-                b"2\r\n\r\nab", b"15\r\n\r\nSet-Compression"
-            ),
+            WHOLE.replace(b"text/plain", b"ztreamy-command").replace(b"2\r\n\r\nab", b"15\r\n\r\nSet-Compression"),
             "unsupported command",
         ),
         (WHOLE.replace(b"text/plain", b"text/n3"), "text/n3 that is none"),
@@ -98,9 +96,7 @@ def test_emulated_ztreamy_client_sends_pycurl_headers_and_unescaped_last_seen_id
 
 
 def test_emulated_ztreamy_client_gives_up_on_4xx_and_retries_5xx(stream):
-    stream.replies.extend(
-        [(503, {}, b""), (302, {"Location": f"{stream.url}/priority"}, b""), (429, {}, b"")]
-    )
+    stream.replies.extend([(503, {}, b""), (302, {"Location": f"{stream.url}/priority"}, b""), (429, {}, b"")])
     with StrictConsumer(f"{stream.url}/stream") as consumer:
         consumer.reached(lambda: consumer.gave_up)
 
@@ -193,9 +189,7 @@ LINE = b'{"Event-Id": "e1", "Source-Id": "s", "Syntax": "text/plain", "Body": "a
 def test_emulated_json_client_splits_events_at_crlf_and_resumes_after_last_id(stream):
     lines = [LINE + b"\r\n" + LINE.replace(b"e1", b"e2") + b"\r\n" + LINE, LINE.replace(b"e1", b"e3") + b"\n"]
     pieces = [zlib.compressobj() for _ in lines]
-    bodies = [
-        each.compress(line) + each.flush(zlib.Z_SYNC_FLUSH) for each, line in zip(pieces, lines, strict=True)
-    ]
+    bodies = [each.compress(line) + each.flush(zlib.Z_SYNC_FLUSH) for each, line in zip(pieces, lines, strict=True)]
     head = b"Content-Type: application/x-ldjson\r\nContent-Encoding: deflate\r\n"
     with CannedServer(head, *bodies) as server, LineJsonConsumer(f"{server.url}?last-seen=") as consumer:
         consumer.reached(lambda: len(server.asked) == 2)

@@ -266,9 +266,7 @@ def test_clients_lose_no_events_when_workers_are_killed(item):
     broker = RunningBroker.start("--stream-workers", "2")
     url = f"{broker.streams.rstrip('/')}/events"
     gaps, lost = [], []
-    consumers = [
-        StreamConsumer(url, settings=QUICK, on_gap=gaps.append, on_disconnect=lost.append) for _ in range(6)
-    ]
+    consumers = [StreamConsumer(url, settings=QUICK, on_gap=gaps.append, on_disconnect=lost.append) for _ in range(6)]
     delivered = [[] for _ in consumers]
     threads = [
         threading.Thread(target=into.extend, args=[consumer])

@@ -48,9 +48,7 @@ def test_any_text_stays_text(text):
         ("21", "string", "21"),
     ],
 )
-def test_placeholder_outside_a_json_string_renders_as_a_number_boolean_or_quoted_string(
-    value, datatype, expected
-):
+def test_placeholder_outside_a_json_string_renders_as_a_number_boolean_or_quoted_string(value, datatype, expected):
     assert json.loads(render("[$v]", JSON, value, datatype)) == [expected]
 
 
@@ -70,9 +68,7 @@ async def test_invalid_webhook_body_template_raises_config_error_at_startup(conn
             pass
 
 
-async def test_templated_webhook_sends_one_signed_request_per_result_row(
-    connector, engine, receiver, tmp_path
-):
+async def test_templated_webhook_sends_one_signed_request_per_result_row(connector, engine, receiver, tmp_path):
     key = b"k" * 32
     (tmp_path / "secret").write_bytes(base64.b64encode(key))
     settings = {
@@ -91,10 +87,7 @@ async def test_templated_webhook_sends_one_signed_request_per_result_row(
     assert removed == {"resolved": "urn:a"}
     request = receiver.came[0]
     content = f"{request.id}.{request.headers['webhook-timestamp']}.".encode() + request.body
-    assert (
-        request.headers["webhook-signature"][3:]
-        == base64.b64encode(hmac.digest(key, content, "sha256")).decode()
-    )
+    assert request.headers["webhook-signature"][3:] == base64.b64encode(hmac.digest(key, content, "sha256")).decode()
     assert (request.headers["authorization"], request.headers["content-type"]) == ("Bearer x", JSON)
 
 
@@ -104,8 +97,6 @@ async def test_template_applies_to_events_that_were_queued_without_it(connector,
     async with connector("outputs", url=receiver.url, query=QUERY, rejections=0) as health:
         await until(lambda: health()["trouble"])
     receiver.answer = lambda _: 200
-    async with connector(
-        "outputs", url=receiver.url, query=QUERY, body="$t", content_type="text/plain"
-    ) as health:
+    async with connector("outputs", url=receiver.url, query=QUERY, body="$t", content_type="text/plain") as health:
         await until(lambda: not health()["waiting"])
     assert sorted(request.body for request in receiver.came) == [b"31", b"32", b"33"]

@@ -96,8 +96,6 @@ async def _is_delivered(running_connectors, server):
     """Check that the receiver has the value and that the queue is empty."""
     await until(
         lambda: (
-            server.came
-            and "1" in str(server.came[-1].body)
-            and not running_connectors.health()["outputs"]["waiting"]
+            server.came and "1" in str(server.came[-1].body) and not running_connectors.health()["outputs"]["waiting"]
         )
     )

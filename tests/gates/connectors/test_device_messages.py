@@ -84,9 +84,7 @@ async def test_common_device_payload_formats_are_stored_as_triples_using_only_co
     kind, mosquitto, connector, profile, engine
 ):
     payload, settings, expected = DEVICES[kind]
-    update = profile(
-        "INSERT DATA { [] <urn:name> ?name ; <urn:t> ?t ; <urn:at> ?at }", name={}, t=DECIMAL, at=TIME
-    )
+    update = profile("INSERT DATA { [] <urn:name> ?name ; <urn:t> ?t ; <urn:at> ?at }", name={}, t=DECIMAL, at=TIME)
     async with mosquitto.publisher() as publish:
         await publish("devices/C180", payload, retain=True)
     url = f"mqtt://127.0.0.1:{mosquitto.port}/devices/+"
@@ -126,18 +124,12 @@ def stored(engine):
 @pytest.mark.parametrize(
     ("path", "body"),
     [
-        *(
-            (path, '{"rx": [{"rssi": 7}]}')
-            for path in ("rx.0.rssi", "/rx/0/rssi", "$.rx[0].rssi", "$.rx[-1].rssi")
-        ),
+        *((path, '{"rx": [{"rssi": 7}]}') for path in ("rx.0.rssi", "/rx/0/rssi", "$.rx[0].rssi", "$.rx[-1].rssi")),
         *(
             (path, '{"rx": [{"rssi": 7}]}')
             for path in ("$message.rx.0.rssi", "$message.rx[0].rssi", "$message/rx/0/rssi")
         ),
-        *(
-            (path, '{"dust": {"PM2": 1, "PM2.5": 7}}')
-            for path in ("dust.PM2.5", "/dust/PM2.5", "$.dust['PM2.5']")
-        ),
+        *((path, '{"dust": {"PM2": 1, "PM2.5": 7}}') for path in ("dust.PM2.5", "/dust/PM2.5", "$.dust['PM2.5']")),
         ("a.b", '{"a.b": 1, "a": {"b": 7}}'),
         ("a.0", '{"a": {"0": 7}}'),
         ("temp[C]", '{"temp[C]": 7}'),
@@ -148,9 +140,7 @@ def stored(engine):
         ("$", "7"),
     ],
 )
-async def test_dotted_path_json_pointer_or_jsonpath_extracts_the_value_from_a_message(
-    template, stored, path, body
-):
+async def test_dotted_path_json_pointer_or_jsonpath_extracts_the_value_from_a_message(template, stored, path, body):
     assert await stored(template(path), body) == ["7"]
 
 
@@ -207,9 +197,7 @@ def test_invalid_each_zone_or_times_setting_raises_config_error(template, settin
         ('"2026-07-01T12:00:00"', {}, "2026-07-01T12:00:00"),
     ],
 )
-async def test_epoch_and_formatted_timestamps_are_stored_as_iso_date_times(
-    template, stored, value, settings, expected
-):
+async def test_epoch_and_formatted_timestamps_are_stored_as_iso_date_times(template, stored, value, settings, expected):
     assert await stored(template(declared=TIME, **settings), f'{{"v": {value}}}') == [expected]
 
 
@@ -220,10 +208,7 @@ async def test_epoch_and_formatted_timestamps_are_stored_as_iso_date_times(
         ({"declared": TIME, "times": ("epoch_s",)}, '{"v": 1798300000000}', "epoch_ms"),
         ({"declared": TIME, "times": ("epoch_s",)}, '{"v": -1}', "1970"),
         ({"declared": TIME, "zone": "Europe/Berlin"}, '{"v": "2026-03-29T02:30:00"}', "does not exist"),
-        *(
-            ({"path": "$body", "declared": DECIMAL}, body, "xsd:decimal")
-            for body in ("unavailable", "nan", "")
-        ),
+        *(({"path": "$body", "declared": DECIMAL}, body, "xsd:decimal") for body in ("unavailable", "nan", "")),
         ({}, '{"v": 1e9999999999999999999999}', "out of range"),
         ({"declared": {"datatype": "xsd:integer"}}, '{"v": 1e999999999}', "out of range"),
         ({"path": "$.a[*]"}, '{"a": [1, 2]}', "matches 2"),
@@ -243,9 +228,7 @@ def test_invalid_message_is_refused(template, settings, body, reason):
         template(**settings).convert(InputMessage("a/b", body.encode(), ARRIVAL))
 
 
-@pytest.mark.parametrize(
-    "number", ["0.0008333333333333334", "5.551115123125783e-17", "3.4028235e38", "1e-05"]
-)
+@pytest.mark.parametrize("number", ["0.0008333333333333334", "5.551115123125783e-17", "3.4028235e38", "1e-05"])
 @pytest.mark.parametrize("binding", [("$", {}), ("$", DECIMAL), ("$body", DECIMAL)])
 async def test_very_small_or_large_number_from_a_message_keeps_its_value_in_sparql_sum(
     template, stored, engine, number, binding
@@ -264,9 +247,7 @@ async def test_very_small_or_large_number_from_a_message_keeps_its_value_in_spar
         ("$.a[*].b[*]", "v", '{"a": [{"b": [{"v": 1}]}, {"b": [{"v": 2}]}]}'),
     ],
 )
-async def test_each_setting_stores_one_value_per_element_of_an_array_or_object(
-    template, stored, each, path, body
-):
+async def test_each_setting_stores_one_value_per_element_of_an_array_or_object(template, stored, each, path, body):
     assert await stored(template(path, each=each), body) == ["1", "2"]
 
 
@@ -296,7 +277,8 @@ async def test_each_setting_stores_all_elements_when_the_update_has_prefixes_or_
     ],
 )
 async def test_senml_base_fields_apply_to_later_records(template, stored, field, expected):
-    pack = """[{"bn": "urn:dev:a:", "bt": 1.276020076001e+09, "bu": "A", "bver": 5, "n": "voltage", "u": "V", "v": 120.1},
+    pack = """[{"bn": "urn:dev:a:", "bt": 1.276020076001e+09, "bu": "A", "bver": 5, "n": "voltage", "u": "V",
+      "v": 120.1},
                {"n": "current", "t": -5, "v": 1.2},
                {"bn": "urn:dev:b:", "bt": 0, "bv": 10, "t": -60, "v": 1.5}]"""
     assert await stored(template(field, format="senml"), pack) == expected

@@ -105,7 +105,8 @@ def test_second_process_cannot_open_the_queue_file(tmp_path):
     queue = UndeliveredEventQueue(tmp_path / "a.db", PLAIN)
     program = (
         "import sys; from pathlib import Path; from triplewire.broker.config.connectors import OutputConfig; "
-        "from triplewire.gates.connectors.event_queue import UndeliveredEventQueue; UndeliveredEventQueue(Path(sys.argv[1]), OutputConfig())"
+        "from triplewire.gates.connectors.event_queue import UndeliveredEventQueue; "
+        "UndeliveredEventQueue(Path(sys.argv[1]), OutputConfig())"
     )
     process = subprocess.run(
         [sys.executable, "-P", "-c", program, str(tmp_path / "a.db")],
@@ -152,11 +153,7 @@ def test_applying_all_events_gives_the_current_results(answers, key, size):
     for answer, is_initial in answers:
         one, other = Counter(answer), Counter(before)
         queue.enqueue_result_changes(
-            [
-                initial_results(answer)
-                if is_initial
-                else change((one - other).elements(), (other - one).elements())
-            ]
+            [initial_results(answer) if is_initial else change((one - other).elements(), (other - one).elements())]
         )
         before = answer
     events = drain(queue)

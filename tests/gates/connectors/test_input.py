@@ -68,9 +68,7 @@ class FaultyWrites:
         return await self._scheduler.submit(update)
 
 
-async def test_restarted_input_gets_missed_mqtt_messages_without_repeating_retained_ones(
-    server, counter, engine
-):
+async def test_restarted_input_gets_missed_mqtt_messages_without_repeating_retained_ones(server, counter, engine):
     await subscribed(counter, server)
     await publish(server, "site/a", add(1), add(2))
     async with counter(server) as health:
@@ -135,9 +133,7 @@ async def test_bad_mqtt_messages_are_refused_while_the_valid_ones_between_them_a
     assert caplog.text.count("refused the message") == 4
 
 
-async def test_input_applies_every_message_once_despite_temporary_disk_errors(
-    mosquitto, counter, engine, monkeypatch
-):
+async def test_input_applies_every_message_once_despite_temporary_disk_errors(mosquitto, counter, engine, monkeypatch):
     failures = {"state": 1, "store": 2}
 
     def fail(part):
@@ -197,17 +193,11 @@ async def test_dropped_messages_of_qos_0_are_counted(mosquitto, counter, engine)
         await until(lambda: health()["taken"] + health()["lost"] == 50)
 
 
-async def test_health_counts_skipped_messages_and_those_that_changed_no_triples(
-    mosquitto, connector, profile, caplog
-):
-    update = profile(
-        "INSERT { ?s <urn:t> ?t } WHERE { BIND(IRI(CONCAT('urn:', ?name)) AS ?s) }", name={}, t={}
-    )
+async def test_health_counts_skipped_messages_and_those_that_changed_no_triples(mosquitto, connector, profile, caplog):
+    update = profile("INSERT { ?s <urn:t> ?t } WHERE { BIND(IRI(CONCAT('urn:', ?name)) AS ?s) }", name={}, t={})
     settings = {"each": "$body", "retained": False, "bindings": {"name": "$topic"}}
     await publish(mosquitto, "old", '[{"t": 1}]', retain=True)
-    async with connector(
-        "inputs", url=f"mqtt://127.0.0.1:{mosquitto.port}/+", **update, **settings
-    ) as health:
+    async with connector("inputs", url=f"mqtt://127.0.0.1:{mosquitto.port}/+", **update, **settings) as health:
         await until(lambda: health()["skipped"] == 1)
         await publish(mosquitto, "room", '[{"t": 1}, {"battery": 80}]', "[]", retain=True)
         await publish(mosquitto, "Room 180", '[{"t": 1}]')
@@ -216,9 +206,7 @@ async def test_health_counts_skipped_messages_and_those_that_changed_no_triples(
     assert "changed nothing" in caplog.text
 
 
-async def test_input_subscribes_to_an_mqtt_server_that_requires_a_client_certificate(
-    mosquitto_with, counter, tmp_path
-):
+async def test_input_subscribes_to_an_mqtt_server_that_requires_a_client_certificate(mosquitto_with, counter, tmp_path):
     authority = LocalAuthority(tmp_path)
     files = (f"cafile {authority.ca}", f"certfile {authority.certificate}", f"keyfile {authority.key}")
     mosquitto = mosquitto_with(*files, "require_certificate true")

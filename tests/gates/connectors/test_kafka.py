@@ -27,9 +27,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
 
 def events(*numbers):
-    return [
-        OutputEvent(n, f"run-{n}", "triplewire.added", "2026", f"k{n % 3}", str(n).encode()) for n in numbers
-    ]
+    return [OutputEvent(n, f"run-{n}", "triplewire.added", "2026", f"k{n % 3}", str(n).encode()) for n in numbers]
 
 
 def sink_to(kafka, topic, timeout_s=30.0):
@@ -40,9 +38,7 @@ def sink_to(kafka, topic, timeout_s=30.0):
 
 def source_of(kafka, topic, timeout_s=30.0):
     url = f"kafka://{kafka.address}/{topic}"
-    return KafkaSource(
-        "inputs.a", InputConfig(url=url, timeout_s=timeout_s), TopicAddress.parse(url), f"group-{topic}"
-    )
+    return KafkaSource("inputs.a", InputConfig(url=url, timeout_s=timeout_s), TopicAddress.parse(url), f"group-{topic}")
 
 
 async def send_with_retries(sink, sent):
@@ -148,9 +144,7 @@ async def test_input_accepts_gzip_lz4_snappy_and_zstd_compressed_records(kafka, 
         assert (health()["refused"], health()["unchanged"]) == (0, 0)
 
 
-async def test_bad_kafka_records_are_refused_while_the_valid_ones_are_stored(
-    kafka, connector, profile, engine
-):
+async def test_bad_kafka_records_are_refused_while_the_valid_ones_are_stored(kafka, connector, profile, engine):
     await create_topic(kafka, "odd", **{"message.timestamp.after.max.ms": str(2**63 - 1)})
     async with AIOKafkaProducer(bootstrap_servers=kafka.address) as producer:
         for number in range(10):
@@ -216,10 +210,7 @@ async def test_killed_broker_neither_loses_nor_duplicates_kafka_messages(kafka, 
             f"--set=inputs.seen.{name}"
             for name in (f"url={place}/rooms", f"jsap={write_counter_profile(tmp_path)}", "id=SEEN")
         ),
-        *(
-            f"--set=outputs.all.{name}"
-            for name in (f"url={place}/all", "query=SELECT ?n { <urn:a> <urn:seen> ?n }")
-        ),
+        *(f"--set=outputs.all.{name}" for name in (f"url={place}/all", "query=SELECT ?n { <urn:a> <urn:seen> ?n }")),
     )
     producer = AIOKafkaProducer(bootstrap_servers=kafka.address)
     await producer.start()

@@ -13,9 +13,7 @@ from triplewire.gates.connectors.sink import EventDeliveryError
 
 
 def events(count, key=None):
-    return [
-        OutputEvent(n, f"run-{n}", "triplewire.added", "2026", key, str(n).encode()) for n in range(count)
-    ]
+    return [OutputEvent(n, f"run-{n}", "triplewire.added", "2026", key, str(n).encode()) for n in range(count)]
 
 
 def sink_to(mosquitto, topic="changes/all", **settings):

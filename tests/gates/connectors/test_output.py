@@ -60,8 +60,7 @@ def output(broker, server, tmp_path):
 
 def receiver_values(server):
     return sorted(
-        int(row[0].value)
-        for row in accumulate_notifications(deduplicate_notifications(server.came)).elements()
+        int(row[0].value) for row in accumulate_notifications(deduplicate_notifications(server.came)).elements()
     )
 
 

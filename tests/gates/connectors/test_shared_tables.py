@@ -63,10 +63,7 @@ def test_reused_delivery_id_replaces_its_shared_key():
     )
     _, key = InputConnectorStateFile(None, session=session).assign_idempotency_keys([message, message])
     redelivered = InputMessage("t", b"", None, delivery_id="1")
-    assert (
-        InputConnectorStateFile(None, session=session).assign_idempotency_keys([redelivered])[0].text
-        == key.text
-    )
+    assert InputConnectorStateFile(None, session=session).assign_idempotency_keys([redelivered])[0].text == key.text
 
 
 def test_key_of_one_partition_does_not_stand_for_the_messages_of_another():

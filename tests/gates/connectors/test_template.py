@@ -28,9 +28,7 @@ def template(tmp_path):
     path.write_text(json.dumps({"host": "h", "updates": {"PUT": update}, "queries": {}}))
 
     def make(update_id="PUT", **bindings):
-        return MessageToUpdateConverter(
-            "inputs.a", InputConfig(jsap=str(path), id=update_id, bindings=bindings)
-        )
+        return MessageToUpdateConverter("inputs.a", InputConfig(jsap=str(path), id=update_id, bindings=bindings))
 
     return make
 
@@ -40,9 +38,7 @@ def message(body, **more):
 
 
 def test_json_message_fields_are_substituted_for_the_variables_of_the_sparql_update(template):
-    text = (
-        template().convert(message('{"room": "urn:a", "t": 21.50, "by": null, "more": []}')).updates[0].sparql
-    )
+    text = template().convert(message('{"room": "urn:a", "t": 21.50, "by": null, "more": []}')).updates[0].sparql
     assert "<urn:a>" in text
     assert '"21.50"' in text
     assert '"nobody"' in text
@@ -94,9 +90,7 @@ def test_invalid_message_is_rejected_with_a_reason(template, body, expected):
 def test_unknown_update_or_binding_name_prevents_startup(template):
     with pytest.raises(ConfigError, match=r"inputs\.a\.id: there is no 'PUTT'.*did you mean PUT"):
         template("PUTT")
-    with pytest.raises(
-        ConfigError, match=r"inputs\.a\.bindings: PUT has no forced binding 'rom'; did you mean room"
-    ):
+    with pytest.raises(ConfigError, match=r"inputs\.a\.bindings: PUT has no forced binding 'rom'; did you mean room"):
         template(rom="x")
     with pytest.raises(ConfigError, match=r"inputs\.a\.bindings\.t = '\$payload'"):
         template(t="$payload")

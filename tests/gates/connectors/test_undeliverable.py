@@ -24,9 +24,7 @@ async def insert(engine, *values):
 
 
 def values_of(bodies):
-    return sorted(
-        row[0].value for row in accumulate_notifications(map(decode_broker_message, bodies)).elements()
-    )
+    return sorted(row[0].value for row in accumulate_notifications(map(decode_broker_message, bodies)).elements())
 
 
 def sequences_of(bodies):
@@ -69,9 +67,7 @@ async def test_event_refused_with_413_is_split_and_delivered_in_smaller_parts(co
     assert len({request.id for request in receiver.came}) == len(receiver.came)
 
 
-async def test_lowering_the_message_size_limit_splits_events_that_are_already_queued(
-    connector, engine, receiver
-):
+async def test_lowering_the_message_size_limit_splits_events_that_are_already_queued(connector, engine, receiver):
     receiver.check = lambda body: 500 if len(body) > 10_000 else None
     await insert(engine, *NUMBERS)
     async with connector("outputs", url=receiver.url, query=QUERY) as health:
@@ -159,9 +155,7 @@ async def test_events_over_the_mqtt_server_size_limit_are_split_or_skipped_as_un
 
 
 @pytest.mark.slow
-async def test_output_to_an_mqtt_311_server_skips_a_rejected_event_and_delivers_the_rest(
-    connector, engine, aedes
-):
+async def test_output_to_an_mqtt_311_server_skips_a_rejected_event_and_delivers_the_rest(connector, engine, aedes):
     url = f"mqtt://127.0.0.1:{aedes.port}/a"
     async with subscriber(aedes) as messages, connector("outputs", url=url, query=QUERY) as health:
         await until(lambda: messages)
@@ -174,9 +168,7 @@ async def test_output_to_an_mqtt_311_server_skips_a_rejected_event_and_delivers_
 
 async def test_retained_output_reaches_a_later_subscriber(connector, engine, mosquitto):
     await insert(engine, "a")
-    async with connector(
-        "outputs", url=f"mqtt://127.0.0.1:{mosquitto.port}/a", query=QUERY, retain=True
-    ) as health:
+    async with connector("outputs", url=f"mqtt://127.0.0.1:{mosquitto.port}/a", query=QUERY, retain=True) as health:
         await until(lambda: health()["sent"])
     async with subscriber(mosquitto) as messages:
         await until(lambda: messages)

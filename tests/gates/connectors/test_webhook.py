@@ -49,9 +49,7 @@ async def test_event_attributes_are_sent_as_percent_encoded_headers(server, hook
     await hook.send([EVENT])
     (came,) = server.came
     assert came.body == EVENT.body
-    event_headers = {
-        name: value for name, value in came.headers.items() if name.startswith(("ce-", "content-type"))
-    }
+    event_headers = {name: value for name, value in came.headers.items() if name.startswith(("ce-", "content-type"))}
     assert event_headers == {
         "content-type": "application/json",
         "ce-specversion": "1.0",
@@ -73,9 +71,7 @@ async def test_event_attributes_are_sent_as_percent_encoded_headers(server, hook
         ({"retry-after": "soon"}, 0),
     ],
 )
-async def test_error_response_is_raised_with_its_retry_after(
-    server, hook, monkeypatch, headers, retry_after_s
-):
+async def test_error_response_is_raised_with_its_retry_after(server, hook, monkeypatch, headers, retry_after_s):
     monkeypatch.setattr(webhook, "time", SimpleNamespace(time=lambda: NOW))
     server.answer = lambda _: (503, headers)
     with pytest.raises(EventDeliveryError, match=r"127\.0\.0\.1 answered 503 not now") as raised:

@@ -61,7 +61,10 @@ def test_webhook_receives_every_change_across_broker_kills(start, server):
         with httpx.Client(base_url=broker.http, timeout=30) as http:
             for _ in range(rng.randint(8, 20)):
                 update_count += 1
-                text = f"DELETE {{ ?s <urn:n> ?n }} INSERT {{ <urn:counter> <urn:n> {update_count} }} WHERE {{ OPTIONAL {{ ?s <urn:n> ?n }} }}"
+                text = (
+                    f"DELETE {{ ?s <urn:n> ?n }} INSERT {{ <urn:counter> <urn:n> {update_count} }} WHERE {{ "
+                    f"OPTIONAL {{ ?s <urn:n> ?n }} }}"
+                )
                 assert http.post("/update", data={"update": text}).is_success
         broker.kill()
     broker = start(*settings)

@@ -371,9 +371,7 @@ def test_half_closed_client_gets_the_response_to_a_persistent_update(broker_with
     for number in range(3):  # a repeated head takes the fast path
         update = f"INSERT DATA {{ <urn:s> <urn:p> {number} }}"
         with RawHttpConnection(persistent.http) as raw:
-            send_and_half_close(
-                raw, f"{POST.replace('query', 'update')}Content-Length: {len(update)}\r\n\r\n{update}"
-            )
+            send_and_half_close(raw, f"{POST.replace('query', 'update')}Content-Length: {len(update)}\r\n\r\n{update}")
             assert raw.response()[0] == 200
             assert raw.rest() == b""
 

@@ -43,12 +43,7 @@ def decompress_all(coding, data, size=None):
 def test_compressed_data_round_trips_however_it_is_split(data, coding, size):
     sent = CODINGS[coding](data)
 
-    assert (
-        decompress_all(coding, sent)
-        == decompress_all(coding, sent, size)
-        == decompress_all(coding, sent, 1)
-        == data
-    )
+    assert decompress_all(coding, sent) == decompress_all(coding, sent, size) == decompress_all(coding, sent, 1) == data
 
 
 @pytest.mark.parametrize("coding", CODINGS)

@@ -87,9 +87,7 @@ async def serve_empty_broker(*, has_fast_path: bool):
         asgi_paths.append(scope["path"])
         await router(scope, receive, send)
 
-    connection_class = (
-        partial(FastPathConnection, HttpFastPathState(router)) if has_fast_path else HttpConnection
-    )
+    connection_class = partial(FastPathConnection, HttpFastPathState(router)) if has_fast_path else HttpConnection
     create_connection = partial(
         connection_class,
         ConnectionLimits(600, 10, RequestBodyMemoryBudget(2**20)),
@@ -119,9 +117,7 @@ async def run_random_requests(seed: int, *, has_fast_path: bool):
             for data in split_into_writes(rng, b"".join(pipelined)):
                 writer.write(data)
                 await run_ready_tasks()
-            exchanges += [
-                (request, await asyncio.wait_for(read_response(reader), 30)) for request in pipelined
-            ]
+            exchanges += [(request, await asyncio.wait_for(read_response(reader), 30)) for request in pipelined]
     return exchanges, len(asgi_paths)
 
 

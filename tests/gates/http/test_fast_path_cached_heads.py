@@ -153,9 +153,7 @@ def send_slow_update(raw: RawHttpConnection) -> None:
     raw.send(
         build_post(
             "/update",
-            f"INSERT {{ <urn:s> <urn:p> ?n }} WHERE {{ SELECT (COUNT(*) AS ?n) {{ {product} }} }}".ljust(
-                len(data)
-            ),
+            f"INSERT {{ <urn:s> <urn:p> ?n }} WHERE {{ SELECT (COUNT(*) AS ?n) {{ {product} }} }}".ljust(len(data)),
         )
     )
     time.sleep(0.1)

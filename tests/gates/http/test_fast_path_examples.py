@@ -12,9 +12,7 @@ from support.raw import RawHttpConnection
 from support.sparql import Sparql
 
 SELECT = "SELECT ?o { <urn:quick> <urn:p> ?o }"
-REPLACE = (
-    "DELETE { <urn:quick> <urn:q> ?o } INSERT { <urn:quick> <urn:q> 5 } WHERE { <urn:quick> <urn:q> ?o }"
-)
+REPLACE = "DELETE { <urn:quick> <urn:q> ?o } INSERT { <urn:quick> <urn:q> 5 } WHERE { <urn:quick> <urn:q> ?o }"
 QUERY, UPDATE = "application/sparql-query", "application/sparql-update"
 FORM = "application/x-www-form-urlencoded"
 # Any Content-Encoding header sends a request to the general path.
@@ -114,9 +112,7 @@ def test_pipelined_fast_request_does_not_overtake_a_slow_one(populated_broker):
 
 
 def test_request_counts_once_against_the_rate_limit_on_either_path(broker_with):
-    with RawHttpConnection(
-        broker_with("limits.address_requests_s=0.001", "limits.address_burst=6").http
-    ) as raw:
+    with RawHttpConnection(broker_with("limits.address_requests_s=0.001", "limits.address_burst=6").http) as raw:
         statuses = []
         for number in range(8):
             raw.send(build_post("/query", QUERY, SELECT if number % 2 else "ASK {}"))

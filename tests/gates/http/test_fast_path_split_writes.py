@@ -21,7 +21,7 @@ HEAD = b"POST /update HTTP/1.1\r\nHost: x\r\nContent-Length: 4\r\n\r\n"
 
 
 class EchoApplication:
-    """An application that echoes the body with 200 on the fast path and 201 over ASGI. /early gets 404 without a read."""
+    """An application that echoes the body: 200 on the fast path, 201 over ASGI. /early gets 404 without a read."""
 
     def create_fast_path_handler(self, _):
         return lambda body, *_: EncodedResponse(200, b"content-length: 4\r\n", body)
@@ -60,9 +60,7 @@ def connect_client(monkeypatch):
     async def connect(wait_s, keep_alive_s=60):
         monkeypatch.setattr(fast_path, "_MAX_BODY_WAIT_S", wait_s)
         application, state = EchoApplication(), ServerState()
-        config = uvicorn.Config(
-            application, log_config=None, access_log=False, timeout_keep_alive=keep_alive_s
-        )
+        config = uvicorn.Config(application, log_config=None, access_log=False, timeout_keep_alive=keep_alive_s)
         limits = ConnectionLimits(600, 10, RequestBodyMemoryBudget(2**20))
         protocol = partial(
             FastPathConnection,

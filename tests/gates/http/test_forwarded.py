@@ -56,9 +56,7 @@ async def apply_proxy_headers(peer, *headers):
         (PROXY, [(b"x-forwarded-for", b'";,=')], (PROXY, "http", "inner")),
     ],
 )
-async def test_forwarded_headers_are_believed_only_as_far_as_trusted_proxies_added_them(
-    peer, headers, expected
-):
+async def test_forwarded_headers_are_believed_only_as_far_as_trusted_proxies_added_them(peer, headers, expected):
     assert await apply_proxy_headers(peer, *headers) == expected
 
 

@@ -11,9 +11,7 @@ from hypothesis import strategies as st
 from triplewire.gates.http import parameters
 from triplewire.gates.http.parameters import BODY_DECODE_CHUNK_BYTES, unquote_in_chunks
 
-PARTS = st.lists(
-    st.one_of(st.sampled_from([b"%41", b"%", b"%4", b"+", b"%%", b"%zz"]), st.binary(max_size=4))
-)
+PARTS = st.lists(st.one_of(st.sampled_from([b"%41", b"%", b"%4", b"+", b"%%", b"%zz"]), st.binary(max_size=4)))
 
 
 @pytest.fixture(autouse=True, scope="module")

@@ -34,9 +34,7 @@ def make_request(*parts: bytes | None, path: str = "/query", **headers: str) -> 
             return {"type": "http.disconnect"}
         return {"type": "http.request", "body": part, "more_body": bool(remaining)}
 
-    header_list = [
-        (name.replace("_", "-").encode(), value.encode("latin-1")) for name, value in headers.items()
-    ]
+    header_list = [(name.replace("_", "-").encode(), value.encode("latin-1")) for name, value in headers.items()]
     scope = {
         "method": "POST",
         "path": path,
@@ -69,9 +67,7 @@ def test_arbitrary_bytes_parse_as_parameters_or_raise_malformed_request(data):
 
 
 FIELDS = st.lists(
-    st.sampled_from(
-        ["a", "=", "&", "%", "%41", "%C3%A9", "%c3", "%A9", "+", "é", "%zz", "%4", "%26", "\ufffd"]
-    )
+    st.sampled_from(["a", "=", "&", "%", "%41", "%C3%A9", "%c3", "%A9", "+", "é", "%zz", "%4", "%26", "\ufffd"])
 ).map("".join)
 
 
@@ -128,9 +124,7 @@ async def test_body_is_the_concatenation_of_its_parts():
         ((b"x",), {"content_encoding": "identity, br"}, UnsupportedMediaType),
     ],
 )
-async def test_oversized_interrupted_or_badly_compressed_body_raises_its_specific_error(
-    parts, headers, error
-):
+async def test_oversized_interrupted_or_badly_compressed_body_raises_its_specific_error(parts, headers, error):
     with pytest.raises(error):
         await make_request(*parts, **headers).read_body()
 

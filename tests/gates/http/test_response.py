@@ -19,9 +19,7 @@ PATHS = [
     "/nowhere",
 ]
 LARGE_RESULTS_QUERY = (
-    "SELECT ?x { VALUES ?x { "
-    + " ".join(f"<http://example.org/thing/{number}>" for number in range(300))
-    + " } }"
+    "SELECT ?x { VALUES ?x { " + " ".join(f"<http://example.org/thing/{number}>" for number in range(300)) + " } }"
 )
 
 

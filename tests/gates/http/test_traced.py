@@ -23,7 +23,7 @@ class RecordingTracer:
         self.begun.append((traceparent, tracestate))
         return Trace(10) if self.samples else None
 
-    def end_trace(self, trace, failure=None):  # noqa: ARG002 - the tracer's signature
+    def end_trace(self, trace, failure=None):
         self.ended.append(failure)
 
 
@@ -34,7 +34,7 @@ class RecordingGate:
         self.error = error
         self.courses = []
 
-    async def serve(self, request, response):  # noqa: ARG002 - the gate's signature
+    async def serve(self, request, response):
         self.courses.append(CURRENT_TRACE.get())
         if self.error is not None:
             raise self.error

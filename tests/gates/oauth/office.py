@@ -130,9 +130,7 @@ class Office:
     async def register(self, identity: str) -> str:
         """Register a client and return its secret."""
         # Administrators may register only from this machine.
-        response = await self.post(
-            "/oauth/register", json=registration_of(identity), headers=JSON, address="127.0.0.1"
-        )
+        response = await self.post("/oauth/register", json=registration_of(identity), headers=JSON, address="127.0.0.1")
         assert response.status_code == 201, response.text
         return str(response.json()["credentials"]["client_secret"])
 

@@ -113,9 +113,7 @@ async def test_readmitted_client_can_register_again_but_old_tokens_stay_invalid(
     assert (await office.token("sensor", await office.register("sensor"))).status_code == 201
 
 
-@pytest.mark.parametrize(
-    "identity", ["http://example.org/a?b=c#d", "a b", "ü/%2F", "'; DROP TABLE clients; --"]
-)
+@pytest.mark.parametrize("identity", ["http://example.org/a?b=c#d", "a b", "ü/%2F", "'; DROP TABLE clients; --"])
 async def test_client_with_special_characters_in_its_id_can_be_revoked(offices, identity):
     office = offices(registration="open")
     headers = await office.bearer("boss")

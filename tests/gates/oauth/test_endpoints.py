@@ -119,9 +119,7 @@ async def test_exactly_one_of_concurrent_registrations_succeeds(office):
         (json.dumps(json.dumps(json.dumps(SENSOR))), "invalid_client_metadata"),
     ],
 )
-async def test_invalid_registration_gets_400_with_invalid_grant_or_invalid_client_metadata(
-    office, document, code
-):
+async def test_invalid_registration_gets_400_with_invalid_grant_or_invalid_client_metadata(office, document, code):
     assert is_error(await register(office, document), 400, code)
 
 
@@ -177,9 +175,7 @@ async def test_sepatest_client_id_is_treated_like_any_other_unless_test_identity
 
 @pytest.mark.parametrize("path", ["/oauth/token", "/secure/oauth/token", "/oauth/register"])
 @pytest.mark.parametrize("body", ["", '""', "null", "{}", '{"grant_type": 1}', "[" * 10_000, "nonsense"])
-async def test_json_token_request_with_valid_basic_credentials_gets_201_regardless_of_its_body(
-    office, path, body
-):
+async def test_json_token_request_with_valid_basic_credentials_gets_201_regardless_of_its_body(office, path, body):
     secret = await office.register("sensor")
     headers = JSON | {"Authorization": basic("sensor", secret)}
     response = await office.post(path, headers=headers, content=body)
@@ -326,15 +322,9 @@ FORM = "application/x-www-form-urlencoded"
     ],
 )
 @pytest.mark.parametrize("path", ["/oauth/token", "/oauth/revoke"])
-async def test_missing_or_wrong_credentials_get_401_with_a_basic_challenge(
-    office, path, authorization, fields
-):
+async def test_missing_or_wrong_credentials_get_401_with_a_basic_challenge(office, path, authorization, fields):
     await office.register("sensor")
-    headers = (
-        {}
-        if authorization is None or authorization.startswith("Bearer")
-        else {"Authorization": authorization}
-    )
+    headers = {} if authorization is None or authorization.startswith("Bearer") else {"Authorization": authorization}
     form = {"grant_type": "client_credentials", "token": "x"} | fields
     response = await office.post(path, data=form, headers=headers)
     assert is_error(response, 401, "invalid_client")
@@ -472,7 +462,5 @@ async def test_revocation_survives_a_restart(offices):
 )
 async def test_administrator_can_register_only_directly_from_this_machine(office, address, headers, status):
     registration = registration_of("boss")
-    response = await office.post(
-        "/oauth/register", json=registration, headers=JSON | headers, address=address
-    )
+    response = await office.post("/oauth/register", json=registration, headers=JSON | headers, address=address)
     assert response.status_code == status

@@ -11,9 +11,7 @@ from triplewire.gates.oauth.routes import build_metadata_document
 from .office import ISSUER, Office
 
 
-@pytest.mark.parametrize(
-    "path", ["/.well-known/oauth-authorization-server", "/.well-known/openid-configuration"]
-)
+@pytest.mark.parametrize("path", ["/.well-known/oauth-authorization-server", "/.well-known/openid-configuration"])
 async def test_metadata_urls_are_based_on_the_issuer_and_not_the_host_header(office, path):
     async with office.http() as http:
         response = await http.get(path, headers={"Host": "evil.example", "X-Forwarded-Host": "evil.example"})

@@ -17,16 +17,13 @@ from triplewire.gates.oauth.responses import (
     with_error_responses,
 )
 
-REQUEST = Request(
-    {"type": "http", "method": "POST", "path": "/oauth/token", "headers": [], "query_string": b""}
-)
+REQUEST = Request({"type": "http", "method": "POST", "path": "/oauth/token", "headers": [], "query_string": b""})
 
 
 def test_response_is_not_cacheable_by_default():
     assert build_json_response({}).headers["cache-control"] == "no-store"
     assert (
-        build_json_response({}, cache_control="public, max-age=300").headers["cache-control"]
-        == "public, max-age=300"
+        build_json_response({}, cache_control="public, max-age=300").headers["cache-control"] == "public, max-age=300"
     )
 
 
@@ -62,9 +59,7 @@ def test_error_response_has_www_authenticate_for_401_and_retry_after_for_429():
         (RuntimeError("hidden detail"), 500, "ERROR"),
     ],
 )
-async def test_only_internal_errors_log_a_traceback_and_no_details_reach_the_client(
-    error, status, level, caplog
-):
+async def test_only_internal_errors_log_a_traceback_and_no_details_reach_the_client(error, status, level, caplog):
     caplog.set_level("INFO", "triplewire.gates.oauth")
 
     async def fail(_):

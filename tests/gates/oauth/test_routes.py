@@ -30,12 +30,8 @@ ADMIN_ROUTES = {
 
 async def test_openapi_describes_every_route_once(office):
     description = office.application.openapi()
-    assert {
-        path: set(methods) for path, methods in description["paths"].items()
-    } == PUBLIC_ROUTES | ADMIN_ROUTES
-    operations = [
-        method_entry for methods in description["paths"].values() for method_entry in methods.values()
-    ]
+    assert {path: set(methods) for path, methods in description["paths"].items()} == PUBLIC_ROUTES | ADMIN_ROUTES
+    operations = [method_entry for methods in description["paths"].values() for method_entry in methods.values()]
     assert len({operation["operationId"] for operation in operations}) == len(operations)
     assert all(len(operation["description"]) > 20 for operation in operations)
     body = description["paths"]["/oauth/register"]["post"]["requestBody"]["content"]
@@ -64,11 +60,7 @@ BODY = (
     | st.dictionaries(
         st.sampled_from(["grant_type", "client_id", "client_secret", "scope", "token"]) | st.text(max_size=5),
         st.sampled_from(["client_credentials", "query", "sensor"]) | st.text(max_size=20),
-    ).map(
-        lambda fields: "&".join(f"{name}={value}" for name, value in fields.items()).encode(
-            "utf-8", "replace"
-        )
-    )
+    ).map(lambda fields: "&".join(f"{name}={value}" for name, value in fields.items()).encode("utf-8", "replace"))
 )
 
 
@@ -80,9 +72,7 @@ LATIN = st.text(st.characters(min_codepoint=32, max_codepoint=255, exclude_chara
 AUTHORIZATION = (
     LATIN.map(to_latin)
     | st.binary(max_size=40).map(lambda data: b"Basic " + base64.b64encode(data))
-    | st.text(max_size=20).map(
-        lambda text: b"Basic " + base64.b64encode(f"sensor:{text}".encode("utf-8", "replace"))
-    )
+    | st.text(max_size=20).map(lambda text: b"Basic " + base64.b64encode(f"sensor:{text}".encode("utf-8", "replace")))
 )
 MEDIA = st.sampled_from(["application/json", "application/x-www-form-urlencoded", "text/plain", "a;b=c;", ""])
 

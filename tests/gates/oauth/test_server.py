@@ -19,9 +19,7 @@ def verified_hashes(monkeypatch):
     """The list of the hashes against which secrets were verified."""
     hashes = []
     verify = PasswordHasher.verify
-    monkeypatch.setattr(
-        PasswordHasher, "verify", lambda self, *args: hashes.append(args[0]) or verify(self, *args)
-    )
+    monkeypatch.setattr(PasswordHasher, "verify", lambda self, *args: hashes.append(args[0]) or verify(self, *args))
     return hashes
 
 
@@ -31,9 +29,7 @@ async def test_unknown_client_and_wrong_secret_both_cost_one_argon2_verification
     for name in ("sensor", "nobody", "x%20y", "sensor%20"):
         verified_hashes.clear()
         assert is_error(await office.token(name, "wrong"), 400, "unauthorized_client")
-        assert [hashed.split("$")[1:4] for hashed in verified_hashes] == [
-            ["argon2id", "v=19", "m=64,t=1,p=1"]
-        ]
+        assert [hashed.split("$")[1:4] for hashed in verified_hashes] == [["argon2id", "v=19", "m=64,t=1,p=1"]]
 
 
 async def test_correct_secret_is_cached_but_a_wrong_one_is_verified_each_time(office, verified_hashes):
@@ -71,7 +67,7 @@ async def test_concurrent_guesses_cannot_exceed_the_attempt_limit(offices, verif
 
 
 async def _wait_until_full(pool):
-    while pool._remaining_capacity:  # noqa: ASYNC110 - there is no event for this
+    while pool._remaining_capacity:
         await asyncio.sleep(0.01)
 
 

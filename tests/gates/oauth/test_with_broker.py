@@ -146,9 +146,7 @@ def test_openapi_document_lists_the_oauth_paths(secured, secrets):
         session.fetch_token(f"{secured.base}/oauth/token")
         response = session.get("/openapi.json")
     assert response.status_code == 200
-    assert {"/oauth/token", "/oauth/register", "/oauth/revoke"} <= json.loads(response.content)[
-        "paths"
-    ].keys()
+    assert {"/oauth/token", "/oauth/register", "/oauth/revoke"} <= json.loads(response.content)["paths"].keys()
 
 
 def test_revoked_tokens_stay_revoked_and_others_stay_valid_after_the_broker_is_killed(secured, secrets):
@@ -172,9 +170,7 @@ def test_revoked_tokens_stay_revoked_and_others_stay_valid_after_the_broker_is_k
         assert http.get("/oauth/clients").status_code == 401
         response = http.post("/oauth/token", headers=JSON | {"Authorization": basic("boss", boss)})
         assert response.status_code == 201
-    assert_secrets_are_hidden(
-        secured, boss, sensor, *(header["Authorization"][7:] for header in headers.values())
-    )
+    assert_secrets_are_hidden(secured, boss, sensor, *(header["Authorization"][7:] for header in headers.values()))
 
 
 def assert_secrets_are_hidden(secured, *secrets):

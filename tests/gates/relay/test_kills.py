@@ -160,9 +160,7 @@ async def test_nodes_fail_over_to_the_second_tracker_and_back_without_loss(monke
             links = links_of(overlay)
             port = kill_tracker(running[0])
             await join(overlay, "early")
-            await soon(
-                lambda: tracker_matches_overlay(second, overlay), "not all nodes are at the next tracker"
-            )
+            await soon(lambda: tracker_matches_overlay(second, overlay), "not all nodes are at the next tracker")
             # The new node was inserted into two links.
             assert count_lost_links(links, links_of(overlay)) <= 2
             await join(overlay, "late")

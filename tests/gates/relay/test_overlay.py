@@ -77,8 +77,7 @@ async def test_lossy_links_and_killed_nodes_lose_no_event():
         await overlay.grow(16)
         sent = {name: items(300, name) for name in ("n00", "n03")}
         publishing = [
-            asyncio.create_task(publish(overlay, name, some, together=1, apart_s=0.006))
-            for name, some in sent.items()
+            asyncio.create_task(publish(overlay, name, some, together=1, apart_s=0.006)) for name, some in sent.items()
         ]
         for name in ("n15", "n11"):
             await asyncio.sleep(0.5)
@@ -155,9 +154,7 @@ async def test_all_nodes_end_up_with_the_same_events_after_the_publishing_node_i
         assert all(overlay.sinks[name].ids == wanted for name in overlay.nodes)
 
 
-@pytest.mark.parametrize(
-    ("node_count", "replacements"), [(12, 4), pytest.param(64, 32, marks=pytest.mark.soak)]
-)
+@pytest.mark.parametrize(("node_count", "replacements"), [(12, 4), pytest.param(64, 32, marks=pytest.mark.soak)])
 async def test_overlay_stays_connected_and_loses_no_event_while_nodes_are_replaced(node_count, replacements):
     """Nodes are killed or leave in turn. The overlay stays connected, regains its degree, and loses no event."""
     async with tracker() as url, LocalOverlay(url, delayed=True) as overlay, TrackerProbe(url) as asked:

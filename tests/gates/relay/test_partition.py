@@ -1,4 +1,4 @@
-"""Tests of a network partition that cuts a third of the relays off from the others and from the tracker, and then heals.
+"""A network partition that cuts a third of the relays off from the others and from the tracker, and then heals.
 
 The relays are processes in two network namespaces, with HTTP consumers and publishers on both sides. The relays of one
 stream cache events for longer than the partition lasts, and those of the other stream do not.
@@ -52,7 +52,10 @@ class PartitionSide:
 
 
 class TwoSiteSetup:
-    """A tracker and two streams at two sites. Each side has a publisher, a consumer per relay, and a redirected consumer."""
+    """A tracker and two streams at two sites.
+
+    Each side has a publisher, a consumer per relay, and a redirected consumer.
+    """
 
     def __init__(self, sites: Sites, stack: AsyncExitStack) -> None:
         self.sites = sites
@@ -160,10 +163,7 @@ async def run_partition() -> PartitionOutcome:
                     await until(lambda: all(last in reader.times for last in lasts))  # noqa: B023
             return PartitionOutcome(
                 {stream: world.sent(stream) for stream in RELAY_COUNTS},
-                {
-                    stream: {letter: world.sides[stream, letter].readers for letter in "ab"}
-                    for stream in RELAY_COUNTS
-                },
+                {stream: {letter: world.sides[stream, letter].readers for letter in "ab"} for stream in RELAY_COUNTS},
                 cut,
                 healed,
             )
@@ -193,7 +193,10 @@ def test_each_side_receives_only_its_own_events_during_the_partition(outcome):
 def test_cached_events_reach_all_consumers_after_the_partition(outcome):
     for letter, readers in outcome.readers[LONG].items():
         for number, reader in enumerate(readers):
-            who = f"consumer {number} of {letter}, which reconnected {reader.reconnections} times; gaps: {reader.reported_gaps}"
+            who = (
+                f"consumer {number} of {letter}, which reconnected {reader.reconnections} times; gaps: "
+                f"{reader.reported_gaps}"
+            )
             assert_complete(reader.ids, outcome.sent[LONG], is_late=True, who=who)
             assert not reader.gaps
             assert not reader.reported_gaps

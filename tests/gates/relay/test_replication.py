@@ -295,9 +295,7 @@ async def test_close_waits_until_accepted_events_are_sent(carrier):
 
 
 FAULTS = st.sampled_from([None, None, None, "refused", "lost", "abandoned"])
-ROUNDS = st.lists(
-    st.lists(st.tuples(st.integers(0, 2), st.integers(1, 3), FAULTS), min_size=1, max_size=4), max_size=6
-)
+ROUNDS = st.lists(st.lists(st.tuples(st.integers(0, 2), st.integers(1, 3), FAULTS), min_size=1, max_size=4), max_size=6)
 
 
 @given(rounds=ROUNDS, history=st.sampled_from([100, 2048]))
@@ -310,15 +308,12 @@ async def _check_exactly_once(rounds, history):
     overlay = InProcessOverlay()
     carriers = [overlay.node() for _ in range(3)]
     feeds = [
-        ReplicatedStreamFeed(open_memory_stream(history_items=history), round_, RETRY_DELAY_S)
-        for round_ in carriers
+        ReplicatedStreamFeed(open_memory_stream(history_items=history), round_, RETRY_DELAY_S) for round_ in carriers
     ]
     received_by_node = [[] for _ in feeds]
     for feed, received_ids in zip(feeds, received_by_node, strict=True):
         feed.add_batch_listener(
-            lambda batch, received_ids=received_ids: received_ids.extend(
-                ids(entry.event for entry in batch.entries)
-            )
+            lambda batch, received_ids=received_ids: received_ids.extend(ids(entry.event for entry in batch.entries))
         )
     sent = {node: [] for node in range(3)}
     faulty = set()

@@ -31,9 +31,7 @@ def test_service_description_lists_the_endpoint_languages_and_formats(broker, sp
 def test_service_description_defaults_to_turtle_for_get_and_head(sparql):
     get_response, head = sparql.http.get("/sparql"), sparql.http.head("/sparql")
 
-    assert (
-        get_response.headers["content-type"] == head.headers["content-type"] == "text/turtle; charset=utf-8"
-    )
+    assert get_response.headers["content-type"] == head.headers["content-type"] == "text/turtle; charset=utf-8"
     assert head.headers["content-length"] == str(len(get_response.content))
     assert head.content == b""
 

@@ -33,9 +33,7 @@ def test_explain_reports_the_same_evaluation_strategy_as_a_running_subscription_
         "GET", "/subscribe", params={"query": text}, headers={"Accept": "text/event-stream"}
     ) as stream:
         assert next(stream.iter_lines())
-        (unit,) = [
-            entry for entry in sparql.http.get("/units").json()["units"] if "urn:said" in entry["query"]
-        ]
+        (unit,) = [entry for entry in sparql.http.get("/units").json()["units"] if "urn:said" in entry["query"]]
     assert followed.partition(";")[0] == unit["followed"]
 
 
@@ -88,6 +86,4 @@ def test_each_explain_path_requires_its_scope(tmp_path):
         assert secured.http.get("/explain/patterns", **options, headers=reader).status_code == 200
         form = {"update": "CLEAR DEFAULT"}
         assert secured.http.post("/explain/removals", data=form, headers=reader).status_code == 403
-        assert secured.http.post("/explain/removals", data=form, headers=secured.headers("some")).json()[
-            "caveats"
-        ]
+        assert secured.http.post("/explain/removals", data=form, headers=secured.headers("some")).json()["caveats"]

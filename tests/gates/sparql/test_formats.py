@@ -91,9 +91,7 @@ def test_select_results_use_the_format_that_the_accept_header_prefers(sparql, ac
 
 
 @pytest.mark.parametrize(("accept", "content_type"), GRAPHS.items())
-def test_construct_and_describe_results_use_the_format_that_the_accept_header_prefers(
-    sparql, accept, content_type
-):
+def test_construct_and_describe_results_use_the_format_that_the_accept_header_prefers(sparql, accept, content_type):
     for query in (CONSTRUCT, "DESCRIBE <http://ex/s>"):
         response = query_with_accept(sparql, query, accept)
 

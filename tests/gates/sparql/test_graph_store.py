@@ -19,9 +19,7 @@ def empty_dataset(sparql):
 @pytest.fixture
 def put(sparql):
     """A function that sends a Turtle document by PUT."""
-    return lambda text, url=STORE, **graph: sparql.http.put(
-        url, content=text, params=graph or None, headers=TURTLE
-    )
+    return lambda text, url=STORE, **graph: sparql.http.put(url, content=text, params=graph or None, headers=TURTLE)
 
 
 def get_objects(sparql, graph=None):
@@ -141,9 +139,9 @@ def test_multipart_form_loads_several_documents_with_separate_blank_nodes(sparql
     response = sparql.http.post(STORE, params=G, files=parts)
 
     assert response.status_code == 201, response.text
-    assert sparql.rows(
-        "SELECT (COUNT(*) AS ?n) (COUNT(DISTINCT ?s) AS ?m) { GRAPH <http://ex/g> { ?s ?p ?o } }"
-    ) == [{"n": "3", "m": "2"}]
+    assert sparql.rows("SELECT (COUNT(*) AS ?n) (COUNT(DISTINCT ?s) AS ?m) { GRAPH <http://ex/g> { ?s ?p ?o } }") == [
+        {"n": "3", "m": "2"}
+    ]
     assert "é" in get_objects(sparql, "http://ex/g")
 
 
@@ -186,9 +184,7 @@ def test_every_rdf_format_can_be_uploaded(sparql, media_type, text):
         ),
     ],
 )
-def test_invalid_rdf_upload_gets_400_with_the_cause_and_changes_nothing(
-    sparql, put, media_type, text, expected_text
-):
+def test_invalid_rdf_upload_gets_400_with_the_cause_and_changes_nothing(sparql, put, media_type, text, expected_text):
     put("<s> <p> 'before' .", graph="http://ex/g")
     response = sparql.http.put(STORE, params=G, content=text, headers={"Content-Type": media_type})
 

@@ -78,9 +78,7 @@ def test_failed_request_does_not_use_up_its_key(broker):
 def test_update_retried_as_a_form_is_recognized_as_a_repeat_of_the_direct_post(broker):
     text = build_insert("form") + " " * 300_000
     post(broker, "form", text)
-    again = httpx.post(
-        f"{broker.http}/sparql", data={"update": text}, headers={"Idempotency-Key": "form"}, timeout=30
-    )
+    again = httpx.post(f"{broker.http}/sparql", data={"update": text}, headers={"Idempotency-Key": "form"}, timeout=30)
     assert again.headers[REPLAYED] == "true"
 
 
@@ -94,9 +92,7 @@ def test_concurrent_retries_are_applied_once(broker):
 
 def test_repeated_graph_store_put_and_delete_get_their_original_status(broker):
     def send(method, key, body=""):
-        return post(
-            broker, key, body, "/rdf-graph-store?graph=urn:replaced", "text/turtle", method
-        ).status_code
+        return post(broker, key, body, "/rdf-graph-store?graph=urn:replaced", "text/turtle", method).status_code
 
     assert [send("PUT", "put", "[] <urn:p> 1 ."), send("DELETE", "delete")] == [201, 204]
     assert [send("PUT", "put", "[] <urn:p> 1 ."), send("DELETE", "delete")] == [201, 204]
@@ -109,9 +105,7 @@ def test_multipart_upload_retried_with_another_boundary_is_applied_once(broker):
         {"a": ("a.ttl", "[] <urn:parts> 1 .", "text/turtle")},
     )
     for _ in range(2):
-        assert (
-            httpx.post(url, files=files, headers={"Idempotency-Key": "parts"}, timeout=30).status_code == 204
-        )
+        assert httpx.post(url, files=files, headers={"Idempotency-Key": "parts"}, timeout=30).status_code == 204
     assert count_inserted(broker, "parts") == 1
 
 

@@ -17,9 +17,7 @@ pytestmark = pytest.mark.slow
 
 DIGITS = "0 1 2 3 4 5 6 7 8 9"
 ROWS = 300_000
-LARGE_QUERY = (
-    f"SELECT * {{ {' '.join(f'VALUES ?{name} {{ {DIGITS} }}' for name in 'abcde')} VALUES ?f {{ 0 1 2 }} }}"
-)
+LARGE_QUERY = f"SELECT * {{ {' '.join(f'VALUES ?{name} {{ {DIGITS} }}' for name in 'abcde')} VALUES ?f {{ 0 1 2 }} }}"
 REQUEST = f"GET /query?query={quote(LARGE_QUERY)} HTTP/1.1\r\nHost: x\r\n"
 # 30 million rows: no test waits long enough for the end of this result.
 ENDLESS_QUERY = LARGE_QUERY.removesuffix("}") + f"VALUES ?g {{ {DIGITS} }} VALUES ?h {{ {DIGITS} }} }}"
@@ -62,9 +60,7 @@ def test_slow_client_does_not_fill_the_brokers_memory(broker, sparql):
 
 
 def test_large_results_are_chunked_and_complete(sparql):
-    with sparql.http.stream(
-        "POST", "/query", data={"query": LARGE_QUERY}, headers={"Accept": "text/csv"}
-    ) as response:
+    with sparql.http.stream("POST", "/query", data={"query": LARGE_QUERY}, headers={"Accept": "text/csv"}) as response:
         lines = list(response.iter_lines())
 
     assert response.headers["transfer-encoding"] == "chunked"
@@ -87,10 +83,7 @@ def test_large_results_are_compressed_while_streaming(sparql):
 
 def test_large_construct_results_are_streamed(sparql):
     number = "BIND(?a*10000 + ?b*1000 + ?c*100 + ?d*10 + ?e + ?f*100000 AS ?n) }"
-    query = (
-        LARGE_QUERY.replace("SELECT *", "CONSTRUCT { <http://ex/s> <http://ex/p> ?n }").removesuffix("}")
-        + number
-    )
+    query = LARGE_QUERY.replace("SELECT *", "CONSTRUCT { <http://ex/s> <http://ex/p> ?n }").removesuffix("}") + number
     with sparql.http.stream(
         "POST", "/query", data={"query": query}, headers={"Accept": "application/n-triples"}
     ) as response:

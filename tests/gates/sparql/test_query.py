@@ -101,9 +101,7 @@ def test_form_value_is_percent_decoded_exactly_once(sparql):
 )
 @pytest.mark.parametrize("path", ["/query", "/sparql"])
 def test_media_type_parameters_and_case_are_ignored(sparql, path, media_type):
-    response = sparql.http.post(
-        path, content="SELECT ('é' AS ?o) {}".encode(), headers={"Content-Type": media_type}
-    )
+    response = sparql.http.post(path, content="SELECT ('é' AS ?o) {}".encode(), headers={"Content-Type": media_type})
 
     assert get_values(response) == ["é"]
 
@@ -176,9 +174,7 @@ def test_body_longer_than_any_allowed_query_gets_413_without_being_read():
     broker = RunningBroker.start("--set", "limits.query_chars=1000")
     try:
         for media in ("application/sparql-query", "application/x-www-form-urlencoded"):
-            head = (
-                f"POST /query HTTP/1.1\r\nHost: x\r\nContent-Type: {media}\r\nContent-Length: 1000000\r\n\r\n"
-            )
+            head = f"POST /query HTTP/1.1\r\nHost: x\r\nContent-Type: {media}\r\nContent-Length: 1000000\r\n\r\n"
             with RawHttpConnection(broker.http) as raw:
                 raw.send(head)
                 status, _, body = raw.response("POST")

@@ -66,9 +66,7 @@ def test_update_with_a_byte_order_mark_is_accepted(sparql, encoding):
 
 @EVERY_PATH_AND_ENCODING
 def test_using_graph_uri_sets_the_default_graph_of_where(sparql, send):
-    assert (
-        send(sparql.http, COPY_UPDATE, {"using-graph-uri": ["http://ex/a", "http://ex/b"]}).status_code == 200
-    )
+    assert send(sparql.http, COPY_UPDATE, {"using-graph-uri": ["http://ex/a", "http://ex/b"]}).status_code == 200
     assert get_copied_values(sparql) == ["a", "b"]
     assert send(sparql.http, COPY_UPDATE, {}).status_code == 200
     assert get_copied_values(sparql) == ["a", "b", "default"]
@@ -127,14 +125,10 @@ def test_media_type_parameters_and_case_are_ignored(sparql, path, media_type):
     assert get_copied_values(sparql) == ["é"]
 
 
-@pytest.mark.parametrize(
-    "accept", ["application/json", "application/sparql-results+json", "text/html", "text/csv"]
-)
+@pytest.mark.parametrize("accept", ["application/json", "application/sparql-results+json", "text/html", "text/csv"])
 def test_update_response_is_json_for_any_accept_header(sparql, accept):
     """Clients send the Accept header of their queries with updates too."""
-    response = sparql.http.post(
-        "/update", content="INSERT DATA {}", headers={"Content-Type": UPDATE, "Accept": accept}
-    )
+    response = sparql.http.post("/update", content="INSERT DATA {}", headers={"Content-Type": UPDATE, "Accept": accept})
 
     assert response.status_code == 200
     assert response.json()["response"]["isJson"] is False
@@ -171,9 +165,7 @@ def test_response_lists_the_changed_quads_on_request(broker, request_options):
     httpx.post(url, data={"update": "DROP ALL ; INSERT DATA { <urn:a> <urn:p> 1 }"}, timeout=30)
     text = "DELETE DATA { <urn:a> <urn:p> 1, 5 } ; INSERT DATA { GRAPH <urn:g> { <urn:a> <urn:p> 2 } }"
     headers = {"Content-Type": "application/sparql-update", **request_options.get("headers", {})}
-    result = httpx.post(
-        url, content=text, params=request_options.get("params"), headers=headers, timeout=30
-    ).json()
+    result = httpx.post(url, content=text, params=request_options.get("params"), headers=headers, timeout=30).json()
     (added,), (removed,) = result["quads"]["added"], result["quads"]["removed"]
     assert added["graph"] == {"type": "uri", "value": "urn:g"}
     assert added["object"]["value"] == "2"
@@ -186,9 +178,7 @@ def test_quads_count_parameter_returns_only_the_numbers_of_added_and_removed_qua
     update = "DELETE { ?s ?p ?o } INSERT { <http://ex/n> <http://ex/p> 1 , 2 } WHERE { ?s ?p ?o }"
     params = {"quads": "count"}
     counts = [
-        httpx.post(f"{broker.http}/update", params=params, data={"update": update}, timeout=30).json()[
-            "quads"
-        ]
+        httpx.post(f"{broker.http}/update", params=params, data={"update": update}, timeout=30).json()["quads"]
         for _ in range(2)
     ]
     assert counts == [{"added": 2, "removed": 1}, {"added": 0, "removed": 0}]

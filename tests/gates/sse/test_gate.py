@@ -176,9 +176,7 @@ def test_failed_subscription_ends_the_stream_with_an_error_event(client):
 
 def test_client_read_timeout_ends_its_subscription(client):
     with pytest.raises(httpx.ReadTimeout):
-        client.http.get(
-            "/subscribe", params={"query": ALL}, headers=EVENTS, timeout=httpx.Timeout(30, read=0.05)
-        )
+        client.http.get("/subscribe", params={"query": ALL}, headers=EVENTS, timeout=httpx.Timeout(30, read=0.05))
 
     client.wait_for_health(subscriptions=0, sockets=0)
 

@@ -24,9 +24,7 @@ def loop():
 def feeds_of(loop, *names, **settings):
     config = stream_of(loop, **settings).config
     return {
-        name: stream_of(
-            loop, history=StreamHistory(name, config, loop.wall), source_id=f"id-{name}", **settings
-        )
+        name: stream_of(loop, history=StreamHistory(name, config, loop.wall), source_id=f"id-{name}", **settings)
         for name in names
     }
 
@@ -39,9 +37,7 @@ def catalogue(feeds, loop, access=UNRESTRICTED_ACCESS, accept="application/ld+js
 
 def test_list_of_streams_is_a_dcat_catalog_in_json_ld(loop):
     feeds = feeds_of(loop, "events", title="What happens")
-    feeds["events"].accept_events(
-        [item(f"e{number}", source_id=f"s{number % 2}") for number in range(6)], "us"
-    )
+    feeds["events"].accept_events([item(f"e{number}", source_id=f"s{number % 2}") for number in range(6)], "us")
     store = Store()
     body, _ = StreamListRenderer(feeds, loop.wall).render(BASE, "*/*", UNRESTRICTED_ACCESS)
     store.load(body, format=RdfFormat.JSON_LD)
@@ -114,10 +110,7 @@ def test_directory_lists_only_readable_streams(loop):
     feeds = feeds_of(loop, "a", "b")
     some = Access("x", rights=Rights(consumable_streams=frozenset({"b"})))
     assert [each["@id"] for each in catalogue(feeds, loop, some)["dcat:dataset"]] == [f"{BASE}/b"]
-    assert (
-        catalogue(feeds, loop, Access("x", rights=Rights(consumable_streams=frozenset())))["dcat:dataset"]
-        == []
-    )
+    assert catalogue(feeds, loop, Access("x", rights=Rights(consumable_streams=frozenset())))["dcat:dataset"] == []
 
 
 def test_directory_reflects_added_and_removed_streams(loop):
@@ -142,9 +135,7 @@ def test_directory_reflects_added_and_removed_streams(loop):
     ],
 )
 def test_accept_header_selects_html_for_browsers(loop, accept, html):
-    _, media_type = StreamListRenderer(feeds_of(loop, "a"), loop.wall).render(
-        BASE, accept, UNRESTRICTED_ACCESS
-    )
+    _, media_type = StreamListRenderer(feeds_of(loop, "a"), loop.wall).render(BASE, accept, UNRESTRICTED_ACCESS)
     assert media_type.startswith("text/html") is html
 
 

@@ -9,19 +9,13 @@ from triplewire.gates.stream.entry import StreamEntry, StreamEntryBatch
 
 
 def batch_of(*numbers):
-    return StreamEntryBatch(
-        "events", tuple(StreamEntry(number, item(f"e{number}"), 1.0) for number in numbers)
-    )
+    return StreamEntryBatch("events", tuple(StreamEntry(number, item(f"e{number}"), 1.0) for number in numbers))
 
 
 def test_batch_in_ztreamy_format_has_no_separator_between_events():
     batch = batch_of(1, 2)
-    assert batch.ztreamy_format_bytes == encode_event(batch.entries[0].event) + encode_event(
-        batch.entries[1].event
-    )
-    assert batch.ztreamy_format_bytes.startswith(
-        b"Event-Id: e1\r\nSource-Id: src-1\r\nSyntax: text/turtle\r\n"
-    )
+    assert batch.ztreamy_format_bytes == encode_event(batch.entries[0].event) + encode_event(batch.entries[1].event)
+    assert batch.ztreamy_format_bytes.startswith(b"Event-Id: e1\r\nSource-Id: src-1\r\nSyntax: text/turtle\r\n")
     assert batch.ztreamy_format_bytes.endswith(b"Body-Length: 13\r\n\r\n<a> <b> <c> .")
 
 

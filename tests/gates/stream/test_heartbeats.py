@@ -138,9 +138,7 @@ def test_idle_time_never_exceeds_announced_heartbeat_interval(silence_s, least_s
 def test_replicated_stream_uses_the_shorter_nonzero_of_general_and_relay_heartbeat_interval(
     overlay, everywhere_s, overlay_s, silence_s
 ):
-    config = Config(
-        stream=StreamGateConfig(heartbeat_s=everywhere_s), relay=RelayConfig(sign_of_life_s=overlay_s)
-    )
+    config = Config(stream=StreamGateConfig(heartbeat_s=everywhere_s), relay=RelayConfig(sign_of_life_s=overlay_s))
     assert configured_heartbeat_interval_s(config, StreamConfig(overlay=overlay)) == silence_s
 
 
@@ -169,7 +167,7 @@ async def test_stream_cut_off_from_other_relays_ends_responses_and_returns_503_u
                 assert (refused.status, refused.headers["content-length"]) == (503, "0")
         there = True
         async with asyncio.timeout(30):
-            while (await port.request("HEAD", "/events/stream")).status != 200:  # noqa: ASYNC110 - polls the server
+            while (await port.request("HEAD", "/events/stream")).status != 200:
                 await asyncio.sleep(0.01)
         for path in paths:
             await port.follow(f"/events/{path}")

@@ -89,9 +89,7 @@ async def test_configured_streams_of_every_kind_are_created_in_dependency_order(
     await until(lambda: len(hub.feeds_by_stream_name["answers"].history) == 2)
 
 
-async def test_rdf_events_of_published_and_filtered_streams_are_stored_in_their_configured_graphs(
-    hub_of, broker
-):
+async def test_rdf_events_of_published_and_filtered_streams_are_stored_in_their_configured_graphs(hub_of, broker):
     hub = hub_of(
         events=StreamConfig(store_graph="urn:g"),
         alarms=StreamConfig(kind="filter", of=("events",), only=("event-type=alarm",), store_graph="urn:h"),
@@ -208,9 +206,7 @@ async def test_invalid_stream_setting_fails_startup(hub_of):
         hub_of(a=StreamConfig(kind="relay", url="nonsense"))
 
 
-async def test_task_that_fills_a_derived_stream_is_restarted_after_an_error_without_losing_events(
-    hub_of, monkeypatch
-):
+async def test_task_that_fills_a_derived_stream_is_restarted_after_an_error_without_losing_events(hub_of, monkeypatch):
     hub = hub_of(events=StreamConfig(), copy=StreamConfig(kind="join", of=("events",)))
     monkeypatch.setattr("triplewire.gates.stream.hub._FAILED_TASK_RESTART_DELAY_S", 0.01)
     source = hub._streams_by_name["copy"].event_source

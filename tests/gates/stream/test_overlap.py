@@ -65,9 +65,7 @@ async def test_overlap_parameter_replays_earlier_events_in_ldjson_sse_websocket_
             url = f"ws://127.0.0.1:{port.number}/events/{access}?{SEEN}"
             async with connect(url, subprotocols=["ztreamy-stream"], proxy=None) as socket:
                 assert socket.response.headers[OVERLAP] == "10.000"
-                results = EventReader(CONSUMED_EVENT_SIZE_LIMITS).feed(
-                    await asyncio.wait_for(socket.recv(), 30)
-                )
+                results = EventReader(CONSUMED_EVENT_SIZE_LIMITS).feed(await asyncio.wait_for(socket.recv(), 30))
                 assert [each.event_id for each in results] == ["1", "2", "3", "4", "5"]
         poll = await port.request("GET", f"/events/long-polling?{SEEN}", "Accept: application/json")
         assert [each["Event-Id"] for each in json.loads(await poll.body())] == ["1", "2", "3", "4", "5"]

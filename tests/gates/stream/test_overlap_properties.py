@@ -44,9 +44,7 @@ def test_overlap_replay_matches_list_model(steps, most, tenths):
     for entry in model.all:
         event_id = entry.event.event_id
         if model.history.find_last_seen_event_number(event_id) is None:
-            assert ids(model.history.select_events_to_replay(event_id, overlap_s=overlap_s)) == ids(
-                model.kept
-            )
+            assert ids(model.history.select_events_to_replay(event_id, overlap_s=overlap_s)) == ids(model.kept)
             assert model.history.seconds_retained_before_event(event_id, overlap_s) is None
             continue
         expected = (

@@ -42,9 +42,7 @@ def test_chunk_has_hex_length_and_empty_data_gives_no_chunk():
 
 
 def test_streaming_response_headers_declare_encoding_allow_cors_and_forbid_caching():
-    status, headers, body = parsed(
-        build_streaming_response_head(ZTREAMY_WIRE_FORMAT, deflate=True, chunked=True)
-    )
+    status, headers, body = parsed(build_streaming_response_head(ZTREAMY_WIRE_FORMAT, deflate=True, chunked=True))
     assert (status, body) == (200, b"")
     assert headers.pop("Date").endswith("GMT")
     assert headers == {
@@ -87,9 +85,7 @@ def test_adding_a_header_to_an_encoded_response_keeps_its_other_headers():
         (TooManyRequests("x"), 503, "Retry-After", "1"),
     ],
 )
-def test_error_response_has_the_errors_status_and_headers_and_a_json_body_only_below_500(
-    error, status, header, value
-):
+def test_error_response_has_the_errors_status_and_headers_and_a_json_body_only_below_500(error, status, header, value):
     actual_status, headers, body = parsed(build_error_response(error))
     assert actual_status == status
     if status < 500:

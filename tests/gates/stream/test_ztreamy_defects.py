@@ -133,11 +133,7 @@ async def test_connected_consumer_holds_no_asyncio_task_or_http_request_objects_
         gc.collect()
         assert len(asyncio.all_tasks()) == before
         assert not port.server._connections
-        alive = [
-            each
-            for each in gc.get_objects()
-            if type(each).__name__ in {"StreamPortConnection", "StreamRequest"}
-        ]
+        alive = [each for each in gc.get_objects() if type(each).__name__ in {"StreamPortConnection", "StreamRequest"}]
         assert not [each for each in alive if type(each).__module__.startswith("triplewire.gates.stream")]
 
 
@@ -151,12 +147,8 @@ async def test_decompression_bomb_is_rejected():
         )
         assert await port.post(head) == 200
         assert await sent in {400, 413}
-        whole = gzip.compress(
-            head.replace(b"Body-Length: 13", b"Body-Length: 99000000")[:-13] + bytes(99_000_000)
-        )
-        status = await port.post(
-            whole, "/events/publish", "application/ztreamy-event", "Content-Encoding: gzip"
-        )
+        whole = gzip.compress(head.replace(b"Body-Length: 13", b"Body-Length: 99000000")[:-13] + bytes(99_000_000))
+        status = await port.post(whole, "/events/publish", "application/ztreamy-event", "Content-Encoding: gzip")
         assert status in {400, 413}
         assert len(port.stream.history) == 1
 
@@ -184,9 +176,7 @@ async def test_disconnected_consumers_are_freed():
 async def test_sse_response_starts_with_a_resume_id_and_last_event_id_resumes_after_that_event():
     async with serving() as port:
         page = await port.follow("/events/stream", "Accept: text/event-stream")
-        assert (await page.text()).startswith(b"id: alive:"), (
-            "the start position comes before the first event"
-        )
+        assert (await page.text()).startswith(b"id: alive:"), "the start position comes before the first event"
         await port.publish(1)
         event = (await page.text()).decode()
         assert event.startswith("id: 1\ndata: {")
@@ -243,7 +233,10 @@ def test_package_supports_this_python_without_ztreamy_dependencies():
     running = f"Programming Language :: Python :: {sys.version_info.major}.{sys.version_info.minor}"
     assert running in about.get_all("Classifier")
     assert about["License-Expression"] == "Apache-2.0"
-    names = "triplewire.broker.server.app, triplewire.gates.stream.workers.worker, triplewire.clients.streams, triplewire.clients.cli"
+    names = (
+        "triplewire.broker.server.app, triplewire.gates.stream.workers.worker, triplewire.clients.streams, "
+        "triplewire.clients.cli"
+    )
     look = f"import sys, {names}; print(*(sys.modules.keys() & {{'tornado', 'pycurl', 'ztreamy'}}))"
     asked = [sys.executable, "-P", "-c", look]
     assert subprocess.run(asked, capture_output=True, text=True, check=True).stdout == "\n"

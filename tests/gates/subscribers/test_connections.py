@@ -22,9 +22,7 @@ def test_websocket_and_sse_connections_are_listed_and_can_be_disconnected(fresh_
     query = {"query": "SELECT * { ?s <urn:connections> ?o }"}
     with (
         connect(fresh_broker.ws) as socket,
-        httpx.stream(
-            "GET", f"{fresh_broker.http}/subscribe", params=query, headers=events, timeout=30
-        ) as stream,
+        httpx.stream("GET", f"{fresh_broker.http}/subscribe", params=query, headers=events, timeout=30) as stream,
     ):
         socket.send(SUBSCRIBE)
         socket.recv()
@@ -45,7 +43,5 @@ def test_websocket_and_sse_connections_are_listed_and_can_be_disconnected(fresh_
         with pytest.raises(httpx.TransportError):
             list(lines)
     wait_until(lambda: not list_connections(fresh_broker))
-    second_response = httpx.delete(
-        f"{fresh_broker.http}/connections/{connections['events']['id']}", timeout=30
-    )
+    second_response = httpx.delete(f"{fresh_broker.http}/connections/{connections['events']['id']}", timeout=30)
     assert (second_response.status_code, "no such connection" in second_response.text) == (404, True)

@@ -35,9 +35,7 @@ def test_sent_notifications_are_renumbered_consecutively():
     state = SubscriptionDeliveryState(make_line_notification(5), resumable=True)
     first = make_line_notification(5)
     assert state.assign_next_sequence_number(first) is first
-    assert [
-        state.assign_next_sequence_number(make_line_notification(number)).sequence for number in (9, 12)
-    ] == [6, 7]
+    assert [state.assign_next_sequence_number(make_line_notification(number)).sequence for number in (9, 12)] == [6, 7]
 
 
 @pytest.mark.parametrize(("sequence", "change"), [(4, delta([5, 6, 7])), (5, delta([6, 7])), (6, delta([7]))])

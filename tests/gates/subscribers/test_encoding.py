@@ -18,9 +18,7 @@ def make_delta(count):
 async def test_large_result_change_is_serialized_once_for_all_waiting_subscribers(monkeypatch):
     calls = []
     encode = send_queue.encode_added_and_removed_rows
-    monkeypatch.setattr(
-        send_queue, "encode_added_and_removed_rows", lambda delta: (calls.append(1), encode(delta))[1]
-    )
+    monkeypatch.setattr(send_queue, "encode_added_and_removed_rows", lambda delta: (calls.append(1), encode(delta))[1])
     delta = make_delta(2000)
     await asyncio.gather(*(send_queue.encode_delta_in_thread(delta) for _ in range(20)))
 
@@ -32,9 +30,7 @@ async def test_large_result_change_is_serialized_once_for_all_waiting_subscriber
 async def test_only_large_result_changes_not_yet_serialized_need_a_background_thread():
     delta = make_delta(send_queue.MAX_ROWS_ENCODED_ON_EVENT_LOOP + 1)
     assert send_queue.is_too_large_to_encode_on_loop(delta)
-    assert not send_queue.is_too_large_to_encode_on_loop(
-        make_delta(send_queue.MAX_ROWS_ENCODED_ON_EVENT_LOOP)
-    )
+    assert not send_queue.is_too_large_to_encode_on_loop(make_delta(send_queue.MAX_ROWS_ENCODED_ON_EVENT_LOOP))
     await send_queue.encode_delta_in_thread(delta)
 
     assert not send_queue.is_too_large_to_encode_on_loop(delta)

@@ -173,9 +173,7 @@ async def test_subscribing_again_after_an_explicit_token_renewal_keeps_the_old_s
 
 
 @pytest.mark.parametrize(("alias", "query"), [("y", QUERY), ("x", OTHER), (None, QUERY)])
-async def test_subscribing_with_another_alias_or_query_keeps_the_subscription_whose_token_expired(
-    leased, alias, query
-):
+async def test_subscribing_with_another_alias_or_query_keeps_the_subscription_whose_token_expired(leased, alias, query):
     leased.subscribe(access(1010), "a", alias="x")
     leased.at(1010)
     leased.subscribe(access(1020, jti="2"), "b", query, alias)

@@ -182,9 +182,7 @@ async def test_unsubscribed_or_error_message_is_sent_after_the_subscriptions_mer
 
     sent = [message for message, _ in await drain_outbox(queue)]
     assert sent.index(Unsubscribed("a")) > max(
-        index
-        for index, message in enumerate(sent)
-        if isinstance(message, Notification) and message.spuid == "a"
+        index for index, message in enumerate(sent) if isinstance(message, Notification) and message.spuid == "a"
     )
     assert sent[-1] == Failure("broken", 500, "no", spuid="b")
 
@@ -299,9 +297,7 @@ def encodings(monkeypatch):
     """A list with one entry for each call that encodes rows. Encoding a delta takes two calls."""
     calls = []
     encode_rows = results.encode_rows
-    monkeypatch.setattr(
-        results, "encode_rows", lambda *arguments: (calls.append(1), encode_rows(*arguments))[1]
-    )
+    monkeypatch.setattr(results, "encode_rows", lambda *arguments: (calls.append(1), encode_rows(*arguments))[1])
     return calls
 
 
@@ -428,9 +424,7 @@ async def test_subscription_cannot_be_resumed_if_changes_missed_while_disconnect
     queue.mark_lost()
     queue.put(notification(1, delta_of(40)))
     assert queue.can_replay_from(SPUID, 0)
-    queue.put(
-        notification(2, BindingsDelta(("x",), Counter((Literal(-n),) for n in range(1, 20)), Counter()))
-    )
+    queue.put(notification(2, BindingsDelta(("x",), Counter((Literal(-n),) for n in range(1, 20)), Counter())))
 
     assert not queue.can_replay_from(SPUID, 0)
     assert queue.pop_missed_changes(SPUID, 0) is None

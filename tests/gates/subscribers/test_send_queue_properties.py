@@ -1,4 +1,4 @@
-"""For any updates, slow reads and disconnects, the notifications add up to the results and are numbered consecutively."""
+"""For any updates, slow reads and disconnects, the notifications add up to the results, numbered without gaps."""
 
 from __future__ import annotations
 

@@ -81,9 +81,7 @@ async def test_empty_initial_results_are_released_but_an_empty_change_is_not():
     queue.put(Notification(A, None, 1, BindingsDelta(("x",), Counter(), delta_of(1).added)))
     queue.withhold_notifications({A: make_expiry_notice(A)})
     queue.release_withheld_notifications([A])
-    assert [(message.sequence, bool(message.delta)) for message in (await send_until_idle(queue))[1:]] == [
-        (0, False)
-    ]
+    assert [(message.sequence, bool(message.delta)) for message in (await send_until_idle(queue))[1:]] == [(0, False)]
 
     queue.withhold_notifications({A: make_expiry_notice(A)})
     queue.put(notification(2, delta_of(1), A))

@@ -11,9 +11,7 @@ import yaml
 from triplewire.gates.web.alerts import AlertEvaluator
 from triplewire.gates.web.promql import UnsupportedPromqlError, compile_promql
 
-EXAMPLES = yaml.safe_load(
-    (Path(__file__).parents[2] / "conf" / "alerts_test.yml").read_text(encoding="utf-8")
-)
+EXAMPLES = yaml.safe_load((Path(__file__).parents[2] / "conf" / "alerts_test.yml").read_text(encoding="utf-8"))
 _SERIES = re.compile(r"([\w:]+)(?:\{(.*)\})?")
 _LABEL = re.compile(r'(\w+)="([^"]*)"')
 _VALUE = re.compile(r"(-?[\d.e]+)(?:([+-][\d.e]+))?(?:x(\d+))?$")
@@ -21,9 +19,7 @@ _VALUE = re.compile(r"(-?[\d.e]+)(?:([+-][\d.e]+))?(?:x(\d+))?$")
 
 def parse_duration(text):
     """Convert a duration such as 1m, 2h or 1h5m to seconds."""
-    return sum(
-        int(count) * {"s": 1, "m": 60, "h": 3600}[unit] for count, unit in re.findall(r"(\d+)([smh])", text)
-    )
+    return sum(int(count) * {"s": 1, "m": 60, "h": 3600}[unit] for count, unit in re.findall(r"(\d+)([smh])", text))
 
 
 def expand_values(text):
@@ -74,11 +70,7 @@ def test_built_in_alert_evaluator_fires_the_same_alerts_as_prometheus(example):
             )
             for expected_alert in case.get("exp_alerts", [])
         ]
-        firing = [
-            alert
-            for alert in firing_by_time[parse_duration(case["eval_time"])]
-            if alert[0] == case["alertname"]
-        ]
+        firing = [alert for alert in firing_by_time[parse_duration(case["eval_time"])] if alert[0] == case["alertname"]]
         assert sorted(firing, key=str) == sorted(expected, key=str), case
 
 

@@ -31,9 +31,7 @@ def test_html_page_revalidates_with_304_and_the_same_content_security_policy(spa
 
 
 def test_content_security_policy_allows_only_own_origin_and_the_event_stream_port(sparql):
-    policy = dict(
-        part.split(" ", 1) for part in sparql.http.get("/").headers["content-security-policy"].split("; ")
-    )
+    policy = dict(part.split(" ", 1) for part in sparql.http.get("/").headers["content-security-policy"].split("; "))
     directory = sparql.http.get("/streams", headers={"Accept": "application/ld+json"}).json()
     (events_url,) = [
         distribution["dcat:accessURL"]
@@ -79,15 +77,11 @@ def test_subscriptions_whose_queries_differ_only_in_constants_are_listed_as_one_
     with contextlib.ExitStack() as stack:
         for text in texts:
             stream = stack.enter_context(
-                sparql.http.stream(
-                    "GET", "/subscribe", params={"query": text}, headers={"Accept": "text/event-stream"}
-                )
+                sparql.http.stream("GET", "/subscribe", params={"query": text}, headers={"Accept": "text/event-stream"})
             )
             lines.append(stream.iter_lines())  # dropping the iterator would close the stream
             assert next(lines[-1])
-        (unit,) = [
-            entry for entry in sparql.http.get("/units").json()["units"] if "urn:listed" in entry["query"]
-        ]
+        (unit,) = [entry for entry in sparql.http.get("/units").json()["units"] if "urn:listed" in entry["query"]]
         subscriptions = sparql.http.get("/subscriptions").json()["subscriptions"]
     assert unit["query"] in texts
     assert unit["followed"]

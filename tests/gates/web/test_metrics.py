@@ -53,9 +53,7 @@ def assert_naming_conventions(page):
         names = {sample.name for sample in family.samples}
         assert not any(name.endswith("_created") for name in names)
         assert all(name.endswith("_total") == (family.type == "counter") for name in names)
-        assert family.type == "histogram" or not any(
-            name.endswith(("_count", "_sum", "_bucket")) for name in names
-        )
+        assert family.type == "histogram" or not any(name.endswith(("_count", "_sum", "_bucket")) for name in names)
         assert family.name == family.name.lower()
         assert not {"ms", "s", "kb", "mb", "milliseconds", "minutes"} & set(family.name.split("_"))
         assert len(family.samples) < 100
@@ -67,18 +65,14 @@ def update(broker, text):
 
 @pytest.fixture
 def persistent_broker(request, tmp_path):
-    broker = RunningBroker.start(
-        "--data", str(tmp_path / "data"), *getattr(request, "param", ()), memory=False
-    )
+    broker = RunningBroker.start("--data", str(tmp_path / "data"), *getattr(request, "param", ()), memory=False)
     yield broker
     broker.stop()
 
 
 def test_updates_queries_and_journal_records_are_counted(persistent_broker):
     for number in range(5):
-        update(
-            persistent_broker, f"DELETE WHERE {{ <a:a> <a:b> ?o }} ; INSERT DATA {{ <a:a> <a:b> {number} }}"
-        )
+        update(persistent_broker, f"DELETE WHERE {{ <a:a> <a:b> ?o }} ; INSERT DATA {{ <a:a> <a:b> {number} }}")
     httpx.get(f"{persistent_broker.http}/query", params={"query": "ASK {}"}, timeout=30).raise_for_status()
     samples = scrape(persistent_broker)
     assert samples["triplewire_healthy"] == 1
@@ -122,16 +116,12 @@ def test_every_declared_metric_is_exported_by_a_leader_or_follower(persistent_br
     follower = RunningBroker.start("--follow", persistent_broker.http, memory=False)
     try:
         exported = scrape(persistent_broker).keys() | scrape(follower).keys()
-        pages = [
-            httpx.get(f"{broker.http}/metrics", timeout=30).text for broker in (persistent_broker, follower)
-        ]
+        pages = [httpx.get(f"{broker.http}/metrics", timeout=30).text for broker in (persistent_broker, follower)]
     finally:
         follower.stop()
     for page in pages:
         assert_naming_conventions(page)
-    declared = {
-        f"triplewire_{name}" for path, name, _ in _BROKER_METRIC_DEFINITIONS if not path.startswith("relay.")
-    }
+    declared = {f"triplewire_{name}" for path, name, _ in _BROKER_METRIC_DEFINITIONS if not path.startswith("relay.")}
     assert declared <= exported  # tests/broker/server/test_relay.py checks the relay metrics
 
 
@@ -176,18 +166,14 @@ def test_errors_are_counted_by_protocol_and_status_code(persistent_broker):
     with Subscriber(persistent_broker.ws) as subscriber:
         assert subscriber.exchange({"subscribe": {}})["status_code"] == 400
     counts = {
-        key: value
-        for key, value in scrape_by_labels(persistent_broker, "triplewire_errors_total").items()
-        if value
+        key: value for key, value in scrape_by_labels(persistent_broker, "triplewire_errors_total").items() if value
     }
     assert counts == {("http", "400"): 1, ("stream", "404"): 1, ("websocket", "400"): 1}
 
 
 def test_metrics_report_query_latency_and_the_number_and_size_of_stream_events(persistent_broker):
     for _ in range(3):
-        httpx.get(
-            f"{persistent_broker.http}/query", params={"query": "ASK {}"}, timeout=30
-        ).raise_for_status()
+        httpx.get(f"{persistent_broker.http}/query", params={"query": "ASK {}"}, timeout=30).raise_for_status()
     body = b"Event-Id: 1\r\nSource-Id: s\r\nSyntax: text/plain\r\nBody-Length: 5\r\n\r\nhello"
     headers = {"Content-Type": "application/ztreamy-event"}
     httpx.post(

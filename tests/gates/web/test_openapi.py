@@ -36,11 +36,7 @@ def find_references(node):
         return [value for key, value in node.items() if key == "$ref"] + [
             reference for value in node.values() for reference in find_references(value)
         ]
-    return (
-        [reference for value in node for reference in find_references(value)]
-        if isinstance(node, list)
-        else []
-    )
+    return [reference for value in node for reference in find_references(value)] if isinstance(node, list) else []
 
 
 def test_openapi_document_lists_the_sparql_paths_and_all_fastapi_routes(document):
@@ -80,9 +76,7 @@ def test_every_operation_lists_authentication_and_rate_limit_errors(document):
 def test_path_configured_for_both_queries_and_updates_is_documented_with_both_media_types():
     path_item = build_openapi(FastAPI(), PathsConfig(query="/sparql", update="/sparql"))["paths"]["/sparql"]
 
-    assert {"application/sparql-query", "application/sparql-update"} < set(
-        path_item["post"]["requestBody"]["content"]
-    )
+    assert {"application/sparql-query", "application/sparql-update"} < set(path_item["post"]["requestBody"]["content"])
 
 
 def test_broker_serves_the_openapi_document(broker):

@@ -39,10 +39,7 @@ async def test_html_is_revalidated_on_each_request(http):
 
 
 async def test_static_files_are_cached_forever_under_a_content_hash(http):
-    assert (
-        build_bundle([("b.js", b"export {};"), ("a.css", b"p { color: blue }")]).base_url_path
-        != FILES.base_url_path
-    )
+    assert build_bundle([("b.js", b"export {};"), ("a.css", b"p { color: blue }")]).base_url_path != FILES.base_url_path
     response = await http.get(f"{FILES.base_url_path}/b.js")
     assert response.text == "export {};"
     assert response.headers["cache-control"] == "public, max-age=31536000, immutable"

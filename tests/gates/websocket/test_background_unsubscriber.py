@@ -33,9 +33,7 @@ def no_retry_delay(monkeypatch):
 
 
 async def test_unsubscribe_is_retried_while_the_scheduler_is_overloaded():
-    scheduler = ScriptedScheduler(
-        TooManyRequests("full"), TooManyRequests("full"), UnknownSubscription("gone")
-    )
+    scheduler = ScriptedScheduler(TooManyRequests("full"), TooManyRequests("full"), UnknownSubscription("gone"))
     unsubscriber = BackgroundUnsubscriber(scheduler)
     unsubscriber.subscriber_id = 7
     unsubscriber.queue_unsubscribes(["a", "b"])

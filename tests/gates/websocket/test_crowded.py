@@ -23,9 +23,7 @@ async def crowded_scheduler(monkeypatch):
     """A scheduler whose core is blocked, and a client that has sent more subscribe requests than fit into its queue."""
     monkeypatch.setattr(gate_module, "_MAX_PREVIOUS_MESSAGE_WAIT_S", 0.01)
     running, limits = SchedulerHarness(queue_size=6), LimitsConfig()
-    gate = gate_module.WebSocketGate(
-        running.scheduler, PathsConfig(), limits, AllowAllAuthority(), Quotas(limits), 0
-    )
+    gate = gate_module.WebSocketGate(running.scheduler, PathsConfig(), limits, AllowAllAuthority(), Quotas(limits), 0)
     port = await server.listen(gate.serve_connection, WebSocketConfig(host="127.0.0.1", port=0), 2**20)
     url = f"ws://127.0.0.1:{port.sockets[0].getsockname()[1]}/subscribe"
     async with port, connect(url, proxy=None) as client:

@@ -29,9 +29,7 @@ def test_ask_subscription_notifies_only_when_its_value_flips(subscriber, sparql)
         sparql.update(text)
     sparql.update("CLEAR DEFAULT")
     flips = [message["notification"] for message in subscriber.all_so_far()]
-    assert [
-        (get_ask_values(flip["addedResults"]), get_ask_values(flip["removedResults"])) for flip in flips
-    ] == [
+    assert [(get_ask_values(flip["addedResults"]), get_ask_values(flip["removedResults"])) for flip in flips] == [
         (["true"], ["false"]),
         (["false"], ["true"]),
     ]
@@ -109,10 +107,7 @@ def test_notification_encodes_literals_iris_and_blank_nodes_as_sparql_results_js
     sparql.update("INSERT DATA { <a> <p> 'x', 'x'@EN, 1, <i>, _:b }")
 
     added = subscriber.notification()["addedResults"]["results"]["bindings"]
-    terms = {
-        row["o"]["type"] + row["o"].get("datatype", "") + row["o"].get("xml:lang", ""): row["o"]
-        for row in added
-    }
+    terms = {row["o"]["type"] + row["o"].get("datatype", "") + row["o"].get("xml:lang", ""): row["o"] for row in added}
     assert terms.pop("bnode")["value"]
     assert terms == {
         "literal": {"type": "literal", "value": "x"},
@@ -126,9 +121,7 @@ def test_notification_encodes_literals_iris_and_blank_nodes_as_sparql_results_js
 def test_default_graph_uri_sets_the_default_graph_of_a_subscription(subscriber, sparql, graphs):
     """sepy sends a string instead of an array."""
     sparql.update("INSERT DATA { <a> <p> 'default' GRAPH <http://ex/g> { <a> <p> 'g' } }")
-    first = subscriber.subscribe(
-        "SELECT ?o FROM <http://ex/h> { ?s <p> ?o }", **{"default-graph-uri": graphs}
-    )
+    first = subscriber.subscribe("SELECT ?o FROM <http://ex/h> { ?s <p> ?o }", **{"default-graph-uri": graphs})
     assert values(first["addedResults"]) == [{"o": "g"}]
 
     sparql.update("INSERT DATA { <a> <p> 'default 2' GRAPH <http://ex/h> { <a> <p> 'h' } }")

@@ -51,9 +51,7 @@ def test_pipelined_valid_and_invalid_messages_are_answered_in_order(subscriber):
         subscriber.say({"subscribe": {"sparql": text, "alias": str(number)}})
     received = [subscriber.hear() for _ in range(50)]
 
-    assert [message.get("notification", message)["alias"] for message in received] == [
-        str(n) for n in range(50)
-    ]
+    assert [message.get("notification", message)["alias"] for message in received] == [str(n) for n in range(50)]
     assert ["error" in message for message in received] == [number % 3 == 0 for number in range(50)]
 
 
@@ -94,9 +92,7 @@ def test_all_subscriptions_of_a_socket_get_one_update_before_the_next(broker, su
         updating.result()
 
     seen = [
-        int(row["n"])
-        for message in subscriber.all_so_far()
-        for row in values(message["notification"]["addedResults"])
+        int(row["n"]) for message in subscriber.all_so_far() for row in values(message["notification"]["addedResults"])
     ]
     assert seen == sorted(seen)
     assert seen.count(59) == 23
@@ -109,9 +105,7 @@ def test_no_notification_follows_the_unsubscribed_message(broker, subscriber, sp
         active_spuids, received, subscribes = [], [], 0
         while not updating.done() or active_spuids or subscribes <= 5:
             if active_spuids and (updating.done() or rng.random() < 0.5):
-                subscriber.say(
-                    {"unsubscribe": {"spuid": active_spuids.pop(rng.randrange(len(active_spuids)))}}
-                )
+                subscriber.say({"unsubscribe": {"spuid": active_spuids.pop(rng.randrange(len(active_spuids)))}})
             else:
                 subscriber.say({"subscribe": {"sparql": ALL, "alias": "x"}})
                 subscribes += 1

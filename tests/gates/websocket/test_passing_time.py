@@ -17,9 +17,7 @@ def names(results):
     return sorted(row["s"].rpartition("/")[2] for row in values(results))
 
 
-def test_rows_that_start_matching_a_now_filter_reach_connected_and_resumed_subscribers_once(
-    subscriber, sparql, url
-):
+def test_rows_that_start_matching_a_now_filter_reach_connected_and_resumed_subscribers_once(subscriber, sparql, url):
     lost = Subscriber(url)
     spuid = lost.subscribe(DUE, resume={})["spuid"]
     subscriber.subscribe(DUE)

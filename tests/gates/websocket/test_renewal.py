@@ -87,9 +87,7 @@ def test_token_without_bearer_prefix_at_the_top_level_of_the_message_is_accepted
 
 
 def test_token_without_the_subscribe_scope_gets_403(client, broker):
-    received = client.exchange(
-        {"subscribe": {"sparql": QUERY, "alias": "a", "authorization": broker.token("reader")}}
-    )
+    received = client.exchange({"subscribe": {"sparql": QUERY, "alias": "a", "authorization": broker.token("reader")}})
 
     assert (received["error"], received["status_code"], received["alias"]) == ("insufficient_scope", 403, "a")
 
@@ -132,10 +130,7 @@ def test_new_token_in_a_subscribe_or_unsubscribe_message_also_renews_other_subsc
     first_spuid = subscribe_and_lapse(client, broker, alias="one")
     broker.update("INSERT DATA { <a> <p> 1 }")
     client.say({"subscribe": {"sparql": "ASK {}", "alias": "two", "authorization": broker.token()}})
-    by_alias = {
-        message["notification"]["alias"]: message["notification"]
-        for message in (client.hear(), client.hear())
-    }
+    by_alias = {message["notification"]["alias"]: message["notification"] for message in (client.hear(), client.hear())}
     assert (by_alias["one"]["spuid"], by_alias["one"]["sequence"]) == (first_spuid, 1)
     revoke(broker, broker.tokens[-1])
     assert client.hear()["status_code"] == client.hear()["status_code"] == 401

@@ -74,9 +74,7 @@ def test_resume_without_missed_changes_gets_an_empty_notification(subscriber, sp
     assert received == {"spuid": spuid, "sequence": 1, "addedResults": empty, "removedResults": empty}
 
 
-def test_resuming_closes_the_old_connection_if_still_open_and_continues_its_subscription(
-    subscriber, sparql, url
-):
+def test_resuming_closes_the_old_connection_if_still_open_and_continues_its_subscription(subscriber, sparql, url):
     with Subscriber(url) as half_open:
         spuid = half_open.subscribe(ALL, resume={})["spuid"]
         received = subscriber.subscribe(ALL, resume={"spuid": spuid, "sequence": 0})
@@ -87,9 +85,7 @@ def test_resuming_closes_the_old_connection_if_still_open_and_continues_its_subs
 
 
 @pytest.mark.parametrize("resume", [None, True])
-def test_subscription_not_marked_as_resumable_ends_as_soon_as_its_connection_is_lost(
-    subscriber, sparql, url, resume
-):
+def test_subscription_not_marked_as_resumable_ends_as_soon_as_its_connection_is_lost(subscriber, sparql, url, resume):
     lost = Subscriber(url)
     spuid = lost.subscribe(ALL, resume=resume)["spuid"]
     drop_connection(lost)

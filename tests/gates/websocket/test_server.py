@@ -37,9 +37,7 @@ def low_limit_url(request, low_limit_broker):
     with Sparql(low_limit_broker.http) as sparql:
         sparql.wait_for_health(sockets=0, subscriptions=0)
     return (
-        low_limit_broker.ws
-        if request.param == "ws"
-        else f"{low_limit_broker.http.replace('http', 'ws', 1)}/subscribe"
+        low_limit_broker.ws if request.param == "ws" else f"{low_limit_broker.http.replace('http', 'ws', 1)}/subscribe"
     )
 
 
@@ -108,9 +106,7 @@ def send_oversized_message(client, parts):
 @pytest.mark.parametrize("parts", [1, 10])
 def test_message_over_the_size_limit_closes_with_1009(low_limit_url, parts):
     with Subscriber(low_limit_url) as client:
-        assert (
-            client.exchange({"subscribe": {"sparql": ALL, "x": "x" * 900}})["notification"]["sequence"] == 0
-        )
+        assert client.exchange({"subscribe": {"sparql": ALL, "x": "x" * 900}})["notification"]["sequence"] == 0
         with pytest.raises(ConnectionClosed) as closed:
             send_oversized_message(client, parts)
     assert closed.value.rcvd.code == 1009

@@ -137,9 +137,7 @@ def test_only_the_owning_connection_may_unsubscribe(subscriber, sparql, url):
         ({"unsubscribe": {}}, "Exception", 400, "spuid member not found"),
     ],
 )
-def test_error_message_has_code_status_description_and_alias(
-    subscriber, message, error, status, expected_text
-):
+def test_error_message_has_code_status_description_and_alias(subscriber, message, error, status, expected_text):
     """sepa-js matches an error to its request by the alias, and otherwise waits forever."""
     [(_, body)] = message.items()
     body["alias"] = "my alias"

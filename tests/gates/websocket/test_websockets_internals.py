@@ -25,9 +25,7 @@ from websockets.asyncio.server import serve
         ),
     ],
 )
-async def test_websockets_has_every_attribute_that_a_module_uses(
-    module, connection_attributes, protocol_attributes
-):
+async def test_websockets_has_every_attribute_that_a_module_uses(module, connection_attributes, protocol_attributes):
     accepted = asyncio.Queue()
     async with serve(accepted.put, "127.0.0.1", 0) as server:
         url = f"ws://127.0.0.1:{server.sockets[0].getsockname()[1]}"

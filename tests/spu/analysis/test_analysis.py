@@ -34,10 +34,7 @@ def analyze_text(text, default=(), named=(), **more):
 
 def key_names(text):
     """Return the names of each pattern's keys."""
-    return [
-        " ".join(key.value for key in analysis.key_variables)
-        for analysis in analyze_text(text).triple_patterns
-    ]
+    return [" ".join(key.value for key in analysis.key_variables) for analysis in analyze_text(text).triple_patterns]
 
 
 # --- occurrences --------------------------------------------------------------------------------------------------
@@ -91,9 +88,7 @@ def test_creating_an_empty_graph_affects_only_queries_whose_graph_clause_can_mat
     assert analyze_text("SELECT * { GRAPH ?g {} }").is_affected_by(created)
     assert analyze_text("SELECT * { GRAPH :g { OPTIONAL { ?s :p ?o } } }").is_affected_by(created)
     assert not analyze_text("SELECT * { GRAPH :h {} }").is_affected_by(created)
-    assert not analyze_text("SELECT * { GRAPH ?g { ?s :p ?o OPTIONAL { ?s :q ?x } } }").is_affected_by(
-        created
-    )
+    assert not analyze_text("SELECT * { GRAPH ?g { ?s :p ?o OPTIONAL { ?s :q ?x } } }").is_affected_by(created)
 
 
 def test_zero_length_path_matches_quads_that_mention_its_end_nodes():
@@ -196,15 +191,9 @@ def test_unparsable_query_is_affected_by_every_write():
 
 
 def test_queries_that_differ_in_pattern_constants_share_a_template():
-    one = analyze_text(
-        'SELECT ?m { ?m :to <urn:a> ; :text "x"@en FILTER(?m != <urn:z>) }'
-    ).parameterized_query
-    two = analyze_text(
-        'SELECT ?m { ?m :to <urn:b> ; :text "y"@en FILTER(?m != <urn:z>) }'
-    ).parameterized_query
-    other = analyze_text(
-        'SELECT ?m { ?m :to <urn:b> ; :text "y"@en FILTER(?m != <urn:a>) }'
-    ).parameterized_query
+    one = analyze_text('SELECT ?m { ?m :to <urn:a> ; :text "x"@en FILTER(?m != <urn:z>) }').parameterized_query
+    two = analyze_text('SELECT ?m { ?m :to <urn:b> ; :text "y"@en FILTER(?m != <urn:z>) }').parameterized_query
+    other = analyze_text('SELECT ?m { ?m :to <urn:b> ; :text "y"@en FILTER(?m != <urn:a>) }').parameterized_query
 
     assert one.template_query == two.template_query != other.template_query
     assert one.parameter_values == (NamedNode("urn:a"), Literal("x", language="en"))

@@ -132,9 +132,7 @@ class SmallDataset:
             raise
 
     def restricted(self, query: Query, values: str = "", **more) -> Bindings:
-        text = translate_query_for_oxigraph(query.sparql, Prologue.get_cached(self.base_iri)).build_text(
-            values=values
-        )
+        text = translate_query_for_oxigraph(query.sparql, Prologue.get_cached(self.base_iri)).build_text(values=values)
         answer = self.store.query(text, **self.options(query), **more)
         if isinstance(answer, QueryBoolean):
             return Bindings(("boolean",), ((Literal(bool(answer)),),))
@@ -209,7 +207,7 @@ def check_query(dataset: SmallDataset, query: Query, rng: random.Random, deltas:
             dataset.undo(delta)
 
 
-def check_keys(analysis, key_values, before: Bindings, after: Bindings, query, delta):  # noqa: PLR0913, PLR0917 - the comparison needs all six
+def check_keys(analysis, key_values, before: Bindings, after: Bindings, query, delta):  # noqa: PLR0917 - the comparison needs all six
     """Check that every changed row agrees with the key values of some changed quad."""
     assert before.vars == after.vars
     column_indexes = {name: index for index, name in enumerate(before.vars)}
@@ -288,9 +286,7 @@ parts = st.one_of(
     st.builds("{} {} {} .".format, ends, predicates, terms),
     st.builds("{} {} {} .".format, full_iris, predicates, variables),
     st.builds("{} {} {} .".format, ends, closures, ends),
-    st.builds(
-        "{} {} [ {} {} ; {} {} ] .".format, variables, predicates, predicates, variables, predicates, terms
-    ),
+    st.builds("{} {} [ {} {} ; {} {} ] .".format, variables, predicates, predicates, variables, predicates, terms),
     st.builds("_:b {} {} ; {} {} .".format, predicates, variables, predicates, variables),
     st.builds("[] {} {} , {} .".format, predicates, variables, terms),
     st.builds("{} {} <<( {} {} {} )>> .".format, variables, predicates, variables, predicates, variables),
@@ -342,9 +338,7 @@ simple = st.one_of(
     ),
 )
 plain = st.lists(simple, min_size=1, max_size=4).map(" ".join)
-first = st.sampled_from(
-    ["?s :p ?o .", "?s :q ?o .", "?s ?p ?o .", "GRAPH ?g { ?s :p ?o }", "?s :p ?o ; :q ?x ."]
-)
+first = st.sampled_from(["?s :p ?o .", "?s :q ?o .", "?s ?p ?o .", "GRAPH ?g { ?s :p ?o }", "?s :p ?o ; :q ?x ."])
 easy = st.builds("{} {}".format, first, st.lists(st.one_of(simple, parts), max_size=1).map(" ".join))
 wheres = st.one_of(bodies, plain, easy, easy, easy)
 more = st.one_of(
@@ -398,12 +392,13 @@ RELAXED = settings(
 
 @RELAXED
 @given(st.one_of(queries, more, more, more), datasets, st.booleans(), st.integers(0, 2**32))
-@example(
-    "SELECT ?s FROM :g FROM :h FROM NAMED :h { ?s :p ?o . ?s :p <<( ?o :p ?s )>> . }", ((), ()), False, 1
-)
+@example("SELECT ?s FROM :g FROM :h FROM NAMED :h { ?s :p ?o . ?s :p <<( ?o :p ?s )>> . }", ((), ()), False, 1)
 @example(
     PROLOGUE
-    + "SELECT * { ?s :q ?o . { SELECT ?s (COUNT(*) AS ?n1) { ?o :p ?o . { ?s :p ?s . } UNION { ?o :p ?o . } } GROUP BY ?s } }",
+    + (
+        "SELECT * { ?s :q ?o . { SELECT ?s (COUNT(*) AS ?n1) { ?o :p ?o . { ?s :p ?s . } UNION { ?o :p ?o . } } "
+        "GROUP BY ?s } }"
+    ),
     ((), ()),
     False,
     0,
@@ -492,7 +487,5 @@ def test_analysis_of_w3c_queries_never_misses_a_result_row_that_an_update_change
 def test_analysis_can_parse_and_analyze_every_w3c_evaluation_query():
     assert CASES
     assert [
-        case.name
-        for case in CASES
-        if analyze_query(Query(case.text), case.sparql, {})._shape_analysis is None
+        case.name for case in CASES if analyze_query(Query(case.text), case.sparql, {})._shape_analysis is None
     ] == []

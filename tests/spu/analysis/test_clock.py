@@ -135,7 +135,5 @@ def test_now_comparisons_are_extracted_only_if_all_filters_compare_a_variable_wi
 
 
 def test_text_of_an_extracted_now_comparison_has_its_prefixes_expanded():
-    (usage,) = find_now_comparisons(
-        parse("ASK { ?s ?p ?t FILTER(x:dateTime(?t) < NOW() - 'PT1S'^^x:duration) }")
-    )
+    (usage,) = find_now_comparisons(parse("ASK { ?s ?p ?t FILTER(x:dateTime(?t) < NOW() - 'PT1S'^^x:duration) }"))
     assert "".join(usage.sparql_text.split()) == f"(<{XSD}dateTime>(?t)<NOW()-'PT1S'^^<{XSD}duration>)"

@@ -22,16 +22,12 @@ KEY = Variable("s")
 def compare_with_store(query, store, neighbors, name):
     """Check the rows for one value of ?s. Return their number, or None if the evaluator declined."""
     term = NamedNode(EX + name)
-    results = LookupEvaluator(analyze_query(query), query, neighbors).try_evaluate(
-        [{KEY: term}], store.match_quads
-    )
+    results = LookupEvaluator(analyze_query(query), query, neighbors).try_evaluate([{KEY: term}], store.match_quads)
     if results is None:
         return None
     expected = store.evaluate(query)
     assert results.vars == expected.vars
-    assert results.bag() == Counter(row for row in expected.rows if row[expected.vars.index("s")] == term), (
-        query.sparql
-    )
+    assert results.bag() == Counter(row for row in expected.rows if row[expected.vars.index("s")] == term), query.sparql
     return len(results.rows)
 
 

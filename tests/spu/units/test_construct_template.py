@@ -125,11 +125,7 @@ def test_same_solution_gets_the_same_blank_nodes_in_every_evaluation(data, text,
 def test_blank_node_labels_are_equal_across_stores_with_the_same_data(text):
     query = Query(PROLOGUE + text)
     rows = [
-        set(
-            StableBlankNodeConstruct.from_query(query)
-            .evaluate(make_store(":a :p 1, 'x' . :b :p 2 ; :q :a"))
-            .rows
-        )
+        set(StableBlankNodeConstruct.from_query(query).evaluate(make_store(":a :p 1, 'x' . :b :p 2 ; :q :a")).rows)
         for _ in range(2)
     ]
     assert rows[0] == rows[1]
@@ -137,9 +133,7 @@ def test_blank_node_labels_are_equal_across_stores_with_the_same_data(text):
 
 def test_each_duplicate_solution_gets_its_own_blank_nodes():
     store = make_store(DATA)
-    query = Query(
-        f"{PROLOGUE} CONSTRUCT {{ _:x :of ?s . _:x :in _:y }} WHERE {{ ?s :q ?o VALUES ?z {{ 1 2 3 }} }}"
-    )
+    query = Query(f"{PROLOGUE} CONSTRUCT {{ _:x :of ?s . _:x :in _:y }} WHERE {{ ?s :q ?o VALUES ?z {{ 1 2 3 }} }}")
     rows = StableBlankNodeConstruct.from_query(query).evaluate(store).rows
     assert len(rows) == 6
     assert len({row[0] for row in rows}) == 3

@@ -52,9 +52,7 @@ PATTERNS = [
     "?s :p ?o . ?s :q ?x",
 ]
 queries = st.one_of(
-    st.builds(
-        "CONSTRUCT {{ {} }} WHERE {{ {} }}".format, st.sampled_from(TEMPLATES), st.sampled_from(PATTERNS)
-    ),
+    st.builds("CONSTRUCT {{ {} }} WHERE {{ {} }}".format, st.sampled_from(TEMPLATES), st.sampled_from(PATTERNS)),
     st.builds("CONSTRUCT {{ {} }} {{ {} }}".format, st.sampled_from(TEMPLATES), st.sampled_from(PATTERNS)),
     st.sampled_from(
         [
@@ -129,9 +127,7 @@ def test_deltas_and_initial_results_agree_with_naive_spu(asked_queries, data, te
             deltas = apply_update(store, text, *(spu for pair in pairs for spu in pair))
         except BrokerError:
             continue  # refused: nothing has changed
-        for query, ours, theirs, (spu, naive) in zip(
-            asked_queries, deltas[::2], deltas[1::2], pairs, strict=True
-        ):
+        for query, ours, theirs, (spu, naive) in zip(asked_queries, deltas[::2], deltas[1::2], pairs, strict=True):
             assert ours == theirs, query.sparql
             first = spu.current_results(store)
             assert (first.vars, first.bag()) == (ours.vars, naive.current_results(store).bag()), query.sparql

@@ -49,9 +49,7 @@ rooms = st.sampled_from(
 cases = st.builds(lambda shape, room: PROLOGUE + shape.format(room=room), st.sampled_from(SHAPES), rooms)
 triples = st.one_of(
     st.builds(":o{} :by :s{}".format, st.integers(0, 4), st.integers(0, 2)),
-    st.builds(
-        ":o{} :value {}".format, st.integers(0, 4), st.sampled_from(["0", "1", "2.5", "3", "'x'", "1e0"])
-    ),
+    st.builds(":o{} :value {}".format, st.integers(0, 4), st.sampled_from(["0", "1", "2.5", "3", "'x'", "1e0"])),
     st.builds(":s{} :room {}".format, st.integers(0, 2), rooms),
 )
 blocks = st.lists(triples, min_size=1, max_size=6).map(" . ".join)
@@ -109,10 +107,19 @@ ORDER_DEPENDENT_QUERIES = [
     "SELECT (SUM(?v) AS ?x) { ?o :by ?s ; :value ?v VALUES ?s { :s0 UNDEF } } GROUP BY ?s",
 ]
 LATEST_VALUE_QUERIES = [
-    "SELECT ?s ?t ?v { { SELECT ?s (MAX(?x) AS ?t) { ?y :by ?s ; :at ?x } GROUP BY ?s } ?o :by ?s ; :at ?t ; :value ?v }",
+    (
+        "SELECT ?s ?t ?v { { SELECT ?s (MAX(?x) AS ?t) { ?y :by ?s ; :at ?x } GROUP BY ?s } ?o :by ?s ; :at ?t ; "
+        ":value ?v }"
+    ),
     "SELECT ?s ?t ?v { ?o :by ?s ; :at ?t ; :value ?v FILTER NOT EXISTS { ?p :by ?s ; :at ?u FILTER(?u > ?t) } }",
-    "SELECT ?s ?t ?v { ?o :by ?s ; :at ?t ; :value ?v OPTIONAL { ?p :by ?s ; :at ?u FILTER(?u > ?t) } FILTER(!BOUND(?p)) }",
-    "SELECT ?s ?t { ?s a :S { SELECT ?s (MAX(?x) AS ?t) { ?y :by ?s ; :at ?x } GROUP BY ?s } FILTER(?t > '2026-05-04T02:00:00Z'^^xsd:dateTime) }",
+    (
+        "SELECT ?s ?t ?v { ?o :by ?s ; :at ?t ; :value ?v OPTIONAL { ?p :by ?s ; :at ?u FILTER(?u > ?t) } "
+        "FILTER(!BOUND(?p)) }"
+    ),
+    (
+        "SELECT ?s ?t { ?s a :S { SELECT ?s (MAX(?x) AS ?t) { ?y :by ?s ; :at ?x } GROUP BY ?s } "
+        "FILTER(?t > '2026-05-04T02:00:00Z'^^xsd:dateTime) }"
+    ),
     "SELECT ?s (MAX(?x) AS ?t) { ?y :by ?s ; :at ?x } GROUP BY ?s",
 ]
 moments = st.sampled_from([f"'2026-05-04T0{hour}:00:00Z'^^xsd:dateTime" for hour in range(5)])
@@ -172,9 +179,7 @@ def _round_numbers(bag):
 @given(
     fickle_blocks,
     st.lists(
-        st.one_of(
-            fickle_blocks.map("INSERT DATA {{ {} }}".format), fickle_blocks.map("DELETE DATA {{ {} }}".format)
-        ),
+        st.one_of(fickle_blocks.map("INSERT DATA {{ {} }}".format), fickle_blocks.map("DELETE DATA {{ {} }}".format)),
         min_size=1,
         max_size=6,
     ),
@@ -196,9 +201,7 @@ def change_value(operation, number):
 @pytest.mark.parametrize("function", ["MIN", "MAX"])
 @pytest.mark.parametrize("is_tied_initially", [False, True])
 @pytest.mark.parametrize("deleted", EQUAL_NUMBERS, ids=["integer", "decimal"])
-@pytest.mark.parametrize(
-    "numbers", [EQUAL_NUMBERS, EQUAL_NUMBERS[::-1]], ids=["integer first", "decimal first"]
-)
+@pytest.mark.parametrize("numbers", [EQUAL_NUMBERS, EQUAL_NUMBERS[::-1]], ids=["integer first", "decimal first"])
 def test_extreme_of_two_equal_numbers_is_the_one_that_remains(function, is_tied_initially, deleted, numbers):
     core = Core(embedded(), SubscriptionRegistry(LimitsConfig(), analyze=ANALYSE))
     query = Query(f"{PROLOGUE} SELECT ({function}(?v) AS ?extreme) {{ ?o :value ?v }}")
@@ -224,11 +227,7 @@ def test_reference_comparison_accepts_either_of_two_equal_numbers_while_both_are
         core.take(step)
     monkeypatch.setattr(RunningTotals, "compute_aggregate", lambda *_: decimal)
     with pytest.raises(NotificationMismatch):
-        core.take(
-            Update(
-                f"{PROLOGUE} DELETE DATA {{ :o :value {decimal} }} ; INSERT DATA {{ :o :value {integer} }}"
-            )
-        )
+        core.take(Update(f"{PROLOGUE} DELETE DATA {{ :o :value {decimal} }} ; INSERT DATA {{ :o :value {integer} }}"))
 
 
 def test_reference_comparison_rejects_an_equal_number_in_a_column_other_than_min_or_max(monkeypatch):
@@ -275,9 +274,7 @@ def test_update_of_300_groups_notifies_300_rows_that_agree_with_a_new_evaluation
     bag = Counter(first.delta.added)
     for value in (1, 2):
         block = " . ".join(f":o{i}x{value} :by :s{i} ; :value {value}" for i in range(300))
-        ((_, message),) = core.execute_request(
-            Update(f"{PROLOGUE} INSERT DATA {{ {block} }}")
-        ).subscriber_messages
+        ((_, message),) = core.execute_request(Update(f"{PROLOGUE} INSERT DATA {{ {block} }}")).subscriber_messages
         assert message.delta.added.total() == 300
         bag = message.delta.apply(bag)
     assert bag == store.evaluate(query).bag()

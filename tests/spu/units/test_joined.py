@@ -28,10 +28,7 @@ M, K = BlankNode("m"), BlankNode("k")
 UNIVERSE = [
     *(Quad(s, p, o, DEFAULT) for s in (A, B, C, M) for p in (P, Q) for o in (A, B, C, M, Literal(1))),
     *(Quad(s, R, o, DEFAULT) for s in (A, B) for o in (A, C, M, Literal(1))),
-    *(
-        Quad(s, p, o, DEFAULT)
-        for s, p, o in ((P, P, A), (P, Q, P), (A, P, P), (B, Q, P), (P, P, P), (A, Q, Q))
-    ),
+    *(Quad(s, p, o, DEFAULT) for s, p, o in ((P, P, A), (P, Q, P), (A, P, P), (B, Q, P), (P, P, P), (A, Q, Q))),
     *(Quad(s, p, o, G) for s in (A, B) for p in (P, Q) for o in (A, B, Literal(1))),
     *(Quad(s, p, o, g) for s, p, o in ((A, P, B), (B, Q, A), (A, Q, Literal(1))) for g in (H, K)),
 ]
@@ -276,9 +273,7 @@ def test_quads_that_match_no_pattern_cause_no_further_lookup():
 
 def test_join_looks_up_a_lone_pattern_on_another_subject_by_subject_and_predicate():
     store, finder = embedded(), make_finder(Query(f"{PROLOGUE} SELECT * {{ ?s :p ?o . ?o :q ?x }}"))
-    store.apply_replicated_delta(
-        JournalReplayRequest(insertion(Quad(B, Q, C, DEFAULT)), 0, allows_sequence_gap=True)
-    )
+    store.apply_replicated_delta(JournalReplayRequest(insertion(Quad(B, Q, C, DEFAULT)), 0, allows_sequence_gap=True))
     counting = CountingStore(store)
     delta = insertion(Quad(A, P, B, DEFAULT))
     store.apply_replicated_delta(
@@ -317,9 +312,7 @@ def test_failed_write_does_not_affect_the_changed_rows_found_for_the_next_write(
 def test_join_that_reads_too_many_quads_stops_and_raises_time_budget_exceeded(where):
     store, finder = embedded(), make_finder(Query(f"{PROLOGUE} SELECT * {{ {where} }}"), 100_000)
     store.apply_replicated_delta(
-        JournalReplayRequest(
-            insertion(*(Quad(A, Q, Literal(n)) for n in range(12_000))), 0, allows_sequence_gap=True
-        )
+        JournalReplayRequest(insertion(*(Quad(A, Q, Literal(n)) for n in range(12_000))), 0, allows_sequence_gap=True)
     )
     counting = CountingStore(store)
     with pytest.raises(TimeBudgetExceeded):
@@ -333,9 +326,7 @@ def test_join_raises_too_large_if_more_rows_change_than_the_row_limit_allows(com
     four, three = (frozenset(Quad(A, Q, Literal(i), DEFAULT) for i in range(count)) for count in (4, 3))
     stored = frozenset(Quad(A, P, Literal(i), DEFAULT) for i in range(4))
     store.apply_replicated_delta(
-        JournalReplayRequest(
-            QuadDelta(stored if comes else stored | four, frozenset()), 0, allows_sequence_gap=True
-        )
+        JournalReplayRequest(QuadDelta(stored if comes else stored | four, frozenset()), 0, allows_sequence_gap=True)
     )
     with pytest.raises(RequestTooLarge, match=r"limits\.answer_rows"):
         apply_delta(store, QuadDelta(four, frozenset()) if comes else QuadDelta(frozenset(), four), finder)

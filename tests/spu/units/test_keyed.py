@@ -38,9 +38,7 @@ SHAPES = [
     "CONSTRUCT { ?s :made ?x } { ?s :p ?o OPTIONAL { ?o :q ?x } }",
     "SELECT ?s ?k { ?s :p ?o , ?x BIND(STR(?o) AS ?k) }",
 ]
-texts = st.one_of(
-    st.sampled_from(SHAPES).map(PROLOGUE.__add__), st.sampled_from(SHAPES).map(PROLOGUE.__add__), queries
-)
+texts = st.one_of(st.sampled_from(SHAPES).map(PROLOGUE.__add__), st.sampled_from(SHAPES).map(PROLOGUE.__add__), queries)
 blocks = st.lists(data_blocks(), min_size=1, max_size=4).map(" . ".join)
 changes = st.one_of(
     updates,
@@ -62,11 +60,7 @@ def has_keys(analysis):
 def query_with_all_keys(analysis):
     """Return the query that the row finder evaluates, which has all keys among its columns."""
     return analysis.select_with_key_columns(
-        tuple(
-            dict.fromkeys(
-                key for occurrence in analysis.triple_patterns for key in occurrence.all_key_variables
-            )
-        )
+        tuple(dict.fromkeys(key for occurrence in analysis.triple_patterns for key in occurrence.all_key_variables))
     )
 
 
@@ -77,9 +71,7 @@ def query_with_all_keys(analysis):
     st.lists(data_blocks(), max_size=4),
     st.lists(changes, min_size=1, max_size=5),
 )
-def test_keyed_evaluation_finds_the_difference_between_two_evaluations(
-    query_texts, whole_in_keys, data, updates_
-):
+def test_keyed_evaluation_finds_the_difference_between_two_evaluations(query_texts, whole_in_keys, data, updates_):
     store = embedded()
     for block in data:
         store.apply_update(Update(f"{PROLOGUE} INSERT DATA {{ {block} }}"))
@@ -100,9 +92,7 @@ def test_keyed_evaluation_finds_the_difference_between_two_evaluations(
             continue  # refused, so the next `before_write` starts afresh
         for query, finder in finders.items():
             after = store.evaluate(query).bag()
-            assert finder.after_write(delta, store) == (after - bags[query], bags[query] - after), (
-                query.sparql
-            )
+            assert finder.after_write(delta, store) == (after - bags[query], bags[query] - after), query.sparql
             bags[query] = after
 
 
@@ -130,9 +120,7 @@ class RecordingStore:
     def apply_update(self, text, finder):
         """Apply an update. Return the added and removed rows, and the key values evaluated before the write."""
         self.given.clear()
-        delta = self.store.apply_update(
-            Update(PROLOGUE + text), lambda change: finder.before_write(change, self)
-        )
+        delta = self.store.apply_update(Update(PROLOGUE + text), lambda change: finder.before_write(change, self))
         before = self.given.copy()
         changes = finder.after_write(delta, self)
         assert self.given == before * 2, "the same key values are evaluated before and after"
@@ -146,9 +134,7 @@ def make_finder(text, *settings_):
 
 def test_row_reached_from_several_changed_quads_is_reported_as_added_once():
     store_spy, finder = RecordingStore(), make_finder("SELECT ?s { ?s :p ?o . ?o :q ?x FILTER(?s != :z) }")
-    (added, removed), given = store_spy.apply_update(
-        "INSERT DATA { :a :p :b . :b :q 1 , 2 . :c :p :b }", finder
-    )
+    (added, removed), given = store_spy.apply_update("INSERT DATA { :a :p :b . :b :q 1 , 2 . :c :p :b }", finder)
     assert sorted(added.values()) == [1, 1, 1, 1]
     assert not removed
     assert {tuple(sorted(keys, key=str)) for keys in given} == {
@@ -209,9 +195,7 @@ def test_write_with_unknown_changes_reevaluates_the_whole_query():
 )
 def test_change_reevaluates_only_the_resources_linked_to_the_changed_quad(pattern, change, came):
     store_spy, finder = RecordingStore(), make_finder(f"SELECT DISTINCT ?d {{ {pattern} }}")
-    store_spy.apply_update(
-        "INSERT DATA { :d1 a :D ; :state :s1 . :d2 a :D ; :state :s2 . :s1 :value 1 }", finder
-    )
+    store_spy.apply_update("INSERT DATA { :d1 a :D ; :state :s1 . :d2 a :D ; :state :s2 . :s1 :value 1 }", finder)
     (rows, _), given = store_spy.apply_update(f"INSERT DATA {{ {change} }}", finder)
     assert {row[0].value.rpartition("/")[2] for row in rows} <= came
     terms = {term.value.rpartition("/")[2] for keys in given for term in keys.values()}

@@ -32,9 +32,7 @@ PATTERNS = [
 ]
 values = st.one_of(st.integers(0, 9), st.integers(0, 200), st.sampled_from(["2.5", "1e0", "'x'", "7.25"]))
 blocks = st.lists(
-    st.builds(
-        ":s{0} :value {1} ; :in {2}".format, st.integers(0, 30), values, st.sampled_from([":hall", ":attic"])
-    ),
+    st.builds(":s{0} :value {1} ; :in {2}".format, st.integers(0, 30), values, st.sampled_from([":hall", ":attic"])),
     min_size=1,
     max_size=25,
 ).map(" . ".join)
@@ -97,13 +95,9 @@ def test_top_rows_loaded_before_later_updates_are_brought_up_to_date(data, updat
     spu.add_template_instance(instance)
     loaded = spu.load_initial_state(query, instance, store)
     for update in updates:
-        delta = store.apply_update(
-            Update(f"{PROLOGUE} {update}"), lambda delta: spu.before_write(delta, store)
-        )
+        delta = store.apply_update(Update(f"{PROLOGUE} {update}"), lambda delta: spu.before_write(delta, store))
         assert not spu.after_write(delta, store), "no change is reported before the state is installed"
-    assert_valid_top_rows(
-        spu.install_initial_state(instance, loaded, store).bag(), text, "DESC(?v)", 3, store
-    )
+    assert_valid_top_rows(spu.install_initial_state(instance, loaded, store).bag(), text, "DESC(?v)", 3, store)
 
 
 def test_new_row_that_ties_at_the_limit_does_not_displace_a_row_already_in_the_results():

@@ -46,9 +46,7 @@ cases = st.builds(
     terms,
     st.sampled_from([P, Q]),
 )
-rows = st.builds(
-    "{} {} {}".format, st.sampled_from([A, B, C, "_:x"]), st.sampled_from([P, Q]), terms | st.just("_:x")
-)
+rows = st.builds("{} {} {}".format, st.sampled_from([A, B, C, "_:x"]), st.sampled_from([P, Q]), terms | st.just("_:x"))
 changes = st.one_of(
     updates,
     rows.map(lambda row: f"{PROLOGUE} INSERT DATA {{ {row} }}"),
@@ -98,11 +96,7 @@ def is_shared(text):
     """Check whether a query shares its SPU with queries that differ in constants."""
     analysis = ANALYSE(Query(PROLOGUE + text))
     choice = choose_spu(analysis, ANALYSE, 1000)
-    return (
-        choice is not None
-        and isinstance(choice.spu, QueryTemplateSpu)
-        and choice.sharing_key != analysis.query
-    )
+    return choice is not None and isinstance(choice.spu, QueryTemplateSpu) and choice.sharing_key != analysis.query
 
 
 @pytest.mark.parametrize("shape", SHAPES[:3] + SHAPES[4:5] + SHAPES[11:12])
@@ -147,13 +141,9 @@ def test_update_of_500_subjects_notifies_all_500_added_or_removed_rows():
     core = Core(embedded(), SubscriptionRegistry(LimitsConfig(), analyze=ANALYSE))
     core.execute_request(SubscribeRequest(Query(f"{PROLOGUE} SELECT ?s ?n {{ ?s :p {A} ; :q ?n }}"), 1))
     block = " ".join(f":s{i} :p {A} ; :q {i % 3} ." for i in range(500))
-    ((_, message),) = core.execute_request(
-        Update(f"{PROLOGUE} INSERT DATA {{ {block} }}")
-    ).subscriber_messages
+    ((_, message),) = core.execute_request(Update(f"{PROLOGUE} INSERT DATA {{ {block} }}")).subscriber_messages
     assert message.delta.added.total() == 500
-    ((_, message),) = core.execute_request(
-        Update(f"{PROLOGUE} DELETE WHERE {{ ?s :p {A} }}")
-    ).subscriber_messages
+    ((_, message),) = core.execute_request(Update(f"{PROLOGUE} DELETE WHERE {{ ?s :p {A} }}")).subscriber_messages
     assert message.delta.removed.total() == 500
 
 
@@ -163,9 +153,7 @@ def test_update_with_100000_rows_takes_linear_time():
     core = Core(embedded(), SubscriptionRegistry(LimitsConfig(), analyze=ANALYSE))
     core.execute_request(SubscribeRequest(Query(f"{PROLOGUE} SELECT ?s ?o {{ ?s :p ?o }}"), 1))
     numbers = ",".join(map(str, range(100_000)))
-    ((_, message),) = core.execute_request(
-        Update(f"{PROLOGUE} INSERT DATA {{ :s :p {numbers} }}")
-    ).subscriber_messages
+    ((_, message),) = core.execute_request(Update(f"{PROLOGUE} INSERT DATA {{ :s :p {numbers} }}")).subscriber_messages
     assert message.delta.added.total() == 100_000
 
 

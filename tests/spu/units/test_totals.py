@@ -28,9 +28,7 @@ def literal(text, datatype):
 numbers = st.one_of(
     st.integers(-(10**6), 10**6).map(Literal),
     st.decimals(-1000, 1000, places=3).map(lambda value: literal(f"{value:f}", "decimal")),
-    st.sampled_from(["0.000000000000000001", "-0.5", "333333333333.1", "1.0"]).map(
-        lambda one: literal(one, "decimal")
-    ),
+    st.sampled_from(["0.000000000000000001", "-0.5", "333333333333.1", "1.0"]).map(lambda one: literal(one, "decimal")),
 )
 moments = st.datetimes().map(lambda one: literal(f"{one.isoformat()}Z", "dateTime"))
 zoned = st.sampled_from(["2020-01-01T00:00:00+02:00", "2019-12-31T22:00:00Z", "2020-01-01T00:00:00.25Z"]).map(

@@ -1,4 +1,4 @@
-"""On random queries of the kinds that applications use, every subscription gets exactly the changes that `NaiveSpu` computes."""
+"""On random, typical queries, every subscription gets exactly the changes that `NaiveSpu` computes."""
 
 from __future__ import annotations
 
@@ -52,9 +52,7 @@ NAMED_GRAPHS = [NamedNode("http://example.org/g"), NamedNode("http://example.org
 INITIAL_DATA = Update(f"{PROLOGUE}INSERT DATA {{ {FULL} }}")
 # `1.0` is left out, because it ties with `1`.
 EXACT_NUMBERS = tuple(
-    number
-    for number in NUMBERS
-    if number.datatype.value.endswith(("integer", "decimal")) and number.value != "1.0"
+    number for number in NUMBERS if number.datatype.value.endswith(("integer", "decimal")) and number.value != "1.0"
 )
 seeds, unions = st.integers(0, 2**32), st.booleans()
 plain = st.sampled_from(PLAIN_NUMBERS)
@@ -68,12 +66,12 @@ def tally_name(spu_class, finder_class):
 
 
 def can_tie(term):
-    """Check whether a term is a double, a float or an integral decimal, for which two values of an aggregate can be correct."""
+    """Check whether a term is a double, a float or an integral decimal, for which an aggregate has two right values."""
     datatype = term.datatype.value.rpartition("#")[2] if isinstance(term, Literal) else ""
     return datatype in {"double", "float"} or (datatype == "decimal" and float(term.value).is_integer())
 
 
-def run_scenario(tally, subscribed, steps, seed, union, numbers):  # noqa: PLR0913, PLR0917
+def run_scenario(tally, subscribed, steps, seed, union, numbers):  # noqa: PLR0917
     """Load data, subscribe, run the given steps, and then apply random updates that affect the queries."""
     judged = CheckedCore(tally, union=union)
     rng = Random(seed)
@@ -82,9 +80,7 @@ def run_scenario(tally, subscribed, steps, seed, union, numbers):  # noqa: PLR09
             judged.take(step)
         quads = list(judged.store.dataset.store)
         wanted = [
-            wish
-            for query in judged.queries
-            for wish in find_wanted_patterns(judged.analyse(query), NAMED_GRAPHS)
+            wish for query in judged.queries for wish in find_wanted_patterns(judged.analyse(query), NAMED_GRAPHS)
         ]
         if numbers is EXACT_NUMBERS:  # the queries' own constants must not bring ties into the data either
             wanted = [wish for wish in wanted if not can_tie(wish.object)]
@@ -101,7 +97,7 @@ def run_scenario(tally, subscribed, steps, seed, union, numbers):  # noqa: PLR09
 
 
 def run_examples(query_lists, step_lists, numbers=NUMBERS):
-    """Run generated examples, check that they compared enough, and return the names of the SPUs whose results changed."""
+    """Run generated examples, check that they compared enough, and name the SPUs whose results changed."""
     tally = CoverageCounts()
 
     @RELAXED

@@ -36,6 +36,4 @@ class ZeroMQ(Peer):
         port, publish_port = free_port(), free_port()
         command = [sys.executable, "-c", _PROGRAM, str(port), str(publish_port)]
         self._process = start_server(command, port, log=BUILD / "zeromq.log")
-        return Address(
-            pids=[self._process.pid], port=port, protocol="zeromq", sink="zeromq", publish_port=publish_port
-        )
+        return Address(pids=[self._process.pid], port=port, protocol="zeromq", sink="zeromq", publish_port=publish_port)

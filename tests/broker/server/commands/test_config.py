@@ -20,9 +20,7 @@ def test_config_command_prints_the_defaults_as_a_commented_loadable_toml_file(ca
 def test_config_command_annotates_changed_settings_with_their_default_values(capsys, tmp_path, monkeypatch):
     monkeypatch.setenv("TRIPLEWIRE_LIMITS__QUERY_S", "7")
     file = tmp_path / "broker.toml"
-    file.write_text(
-        "[http]\nport = 8010\n[streams.hot]\nkind = 'subscription'\nquery = 'ASK { ?s ?p \"a\" }'\n"
-    )
+    file.write_text("[http]\nport = 8010\n[streams.hot]\nkind = 'subscription'\nquery = 'ASK { ?s ?p \"a\" }'\n")
     arguments = [
         "--config",
         str(file),

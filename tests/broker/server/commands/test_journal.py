@@ -113,9 +113,7 @@ def test_backup_of_empty_directory_fails(tmp_path, capsys):
 
 def test_backup_fsyncs_every_file_and_folder(data, tmp_path, monkeypatch):
     synced = set()
-    monkeypatch.setattr(
-        os, "fsync", lambda descriptor: synced.add(Path(f"/proc/self/fd/{descriptor}").readlink())
-    )
+    monkeypatch.setattr(os, "fsync", lambda descriptor: synced.add(Path(f"/proc/self/fd/{descriptor}").readlink()))
     out = tmp_path / "backup"
 
     assert cli.run(["journal", "backup", str(data), str(out)]) == 0

@@ -15,9 +15,7 @@ def item(number, **fields):
     return Item(f"e{number}", "s", "text/plain", f"body {number}".encode(), **fields)
 
 
-def test_relay_command_copies_each_event_to_the_target_once_despite_disconnects_and_restarts(
-    stream, tmp_path
-):
+def test_relay_command_copies_each_event_to_the_target_once_despite_disconnects_and_restarts(stream, tmp_path):
     state = str(tmp_path / "seen")
     with FakeStream() as target:
         target.replies.append((503, {"Retry-After": "0"}, b""))

@@ -20,10 +20,7 @@ def test_serve_exits_with_an_error_that_lists_every_port_already_in_use(taken, c
     ports = ["--http-port", str(taken[0]), "--ws-port", str(taken[1]), "--stream-port", "0"]
     assert cli.run(["serve", *ports]) == 1
     stderr = capsys.readouterr().err
-    assert (
-        f"ports {taken[0]}, {taken[1]} are in use, perhaps by another broker: --http-port, --ws-port"
-        in stderr
-    )
+    assert f"ports {taken[0]}, {taken[1]} are in use, perhaps by another broker: --http-port, --ws-port" in stderr
 
 
 def test_tracker_and_relay_commands_exit_with_an_error_naming_the_option_of_a_port_in_use(taken, capsys):

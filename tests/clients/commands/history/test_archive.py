@@ -34,8 +34,7 @@ def run_history(*arguments):
 def insert_observation(broker, number, time, value):
     update(
         broker,
-        SOSA
-        + f"INSERT DATA {{ :o{number} a sosa:Observation ; sosa:madeBySensor :s ; sosa:observedProperty :heat ;"
+        SOSA + f"INSERT DATA {{ :o{number} a sosa:Observation ; sosa:madeBySensor :s ; sosa:observedProperty :heat ;"
         f' sosa:resultTime "{time}"^^xsd:dateTime ; sosa:hasSimpleResult {value} }}',
     )
 
@@ -71,9 +70,7 @@ def test_archive_reports_the_new_and_the_total_number_of_quads(tmp_path, capsys)
     with start_persistent_broker(tmp_path / "data") as broker:
         for value, counts in ((1, ["1", "1"]), (2, ["2", "3"])):
             replace_room_temperature(broker, value)
-            assert (
-                run_history("archive", "--data", tmp_path / "data", "--out", tmp_path / "out", "--once") == 0
-            )
+            assert run_history("archive", "--data", tmp_path / "data", "--out", tmp_path / "out", "--once") == 0
             assert [word for word in capsys.readouterr().err.split() if word.isdigit()] == counts
 
 
@@ -94,12 +91,7 @@ def test_query_prints_observations_hourly_statistics_and_replaced_values(archive
         ("30.5", "30.5", "30.5", "1", "30.5"),
     ]
     subject_options = ["--subject", "http://example.org/room", "--predicate", "http://example.org/heat"]
-    assert (
-        run_history(
-            "query", "--archive", archive, *subject_options, "--from", "2020-01-01", "--format", "csv"
-        )
-        == 0
-    )
+    assert run_history("query", "--archive", archive, *subject_options, "--from", "2020-01-01", "--format", "csv") == 0
     assert [row["value"] for row in csv.DictReader(io.StringIO(capsys.readouterr().out))] == ["1", "2"]
     assert (
         run_history(
@@ -119,9 +111,7 @@ def test_query_prints_observations_hourly_statistics_and_replaced_values(archive
     assert capsys.readouterr().out.splitlines()[1].split()[-2:] == ["2", "6"]
 
 
-def test_rollup_command_stores_hourly_statistics_and_changes_them_only_after_late_data(
-    archived_broker, tmp_path
-):
+def test_rollup_command_stores_hourly_statistics_and_changes_them_only_after_late_data(archived_broker, tmp_path):
     broker, archive, _ = archived_broker
     rollup = ["rollup", "--archive", archive, "--url", broker.http, "--from", "2020-05-04", "--grace", "0s"]
     rollup += ["--statistic", "mean", "--statistic", "count", "--base", "http://example.org/"]
@@ -155,9 +145,7 @@ def test_rollup_command_stores_hourly_statistics_and_changes_them_only_after_lat
     insert_observation(broker, 4, "2020-05-04T10:30:00Z", 41.0)
     assert run_history("archive", "--url", broker.http, "--out", archive, "--once") == 0
     assert run_history(*rollup) == 0
-    assert rows(broker, query)[:2] == sorted(
-        [f"2020-05-04T10:00:00Z,{mean},26", f"2020-05-04T10:00:00Z,{count},4"]
-    )
+    assert rows(broker, query)[:2] == sorted([f"2020-05-04T10:00:00Z,{mean},26", f"2020-05-04T10:00:00Z,{count},4"])
     assert len(rows(broker, query)) == 4
 
     parts = tmp_path / "parts"
@@ -183,10 +171,7 @@ def test_query_rejects_contradictory_options_as_usage_error(tmp_path, capsys, ar
 
 
 def test_missing_archive_and_unreachable_broker_are_reported(tmp_path, capsys):
-    assert (
-        run_history("query", "--archive", tmp_path, "--sensor", "urn:s", "--from", "2020-01-01")
-        == EXIT_REFUSED
-    )
+    assert run_history("query", "--archive", tmp_path, "--sensor", "urn:s", "--from", "2020-01-01") == EXIT_REFUSED
     assert "there is no archive" in capsys.readouterr().err
     out = tmp_path / "out"
     assert run_history("archive", "--url", "http://127.0.0.1:9", "--out", out, "--once") == EXIT_REFUSED

@@ -65,10 +65,7 @@ def test_parts_command_uploads_everything_again_if_broker_lost_the_data(fake, tm
 
 def test_parts_command_sends_token_without_printing_it_and_loads_into_given_graph(fake, tmp_path, capsys):
     write_parts(tmp_path / "parts", LINES)
-    assert (
-        run_history("parts", tmp_path / "parts", "--url", fake.http, "--graph", "g:1", "--token", "s3cret")
-        == 0
-    )
+    assert run_history("parts", tmp_path / "parts", "--url", fake.http, "--graph", "g:1", "--token", "s3cret") == 0
 
     assert {quad.graph_name.value for quad in fake.store} == {"g:1"}
     assert {request["headers"]["authorization"] for request in fake.requests} == {"Bearer s3cret"}

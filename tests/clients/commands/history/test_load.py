@@ -61,9 +61,7 @@ def read_stderr(capsys):
 
 def test_load_reports_all_mapping_problems_before_starting_spark(form, tmp_path, capsys):
     form.write_text(
-        SHORT_MAPPING.replace('column = "time"', 'colum = "time"').replace(
-            'value = "value"', 'valeu = "value"'
-        )
+        SHORT_MAPPING.replace('column = "time"', 'colum = "time"').replace('value = "value"', 'valeu = "value"')
     )
     assert run_load(tmp_path / "a.csv", "--mapping", form) == 1
 

@@ -57,9 +57,7 @@ def test_lost_connection_is_reported_and_reopened(stream):
         ("ldjson", None),
     ],
 )
-def test_format_option_prints_whole_events_only_bodies_or_line_delimited_json(
-    stream, capsysbinary, form, printed
-):
+def test_format_option_prints_whole_events_only_bodies_or_line_delimited_json(stream, capsysbinary, form, printed):
     stream.publish(item(1), item(2))
 
     assert consume(stream, "--last-seen", "none", "--count", "1", "--format", form) == 0
@@ -82,9 +80,7 @@ def test_state_file_resumes_after_the_last_printed_event(stream, tmp_path, capsy
 
 
 @pytest.mark.parametrize("here", [True, False])
-def test_filters_are_sent_to_the_server_or_applied_locally_with_filter_here_option(
-    stream, capsysbinary, here
-):
+def test_filters_are_sent_to_the_server_or_applied_locally_with_filter_here_option(stream, capsysbinary, here):
     stream.publish(item(1), item(2, event_type="é T"))
 
     arguments = ["--filter", "event-type=é T", "--filter", "source=s", *(["--filter-here"] if here else [])]

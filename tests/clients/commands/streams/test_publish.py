@@ -39,9 +39,7 @@ def test_syntax_option_publishes_a_file_as_one_event(stream, tmp_path):
 
 
 def test_lines_from_a_pipe_are_published_as_they_arrive(stream):
-    with run_cli_process(
-        "publish", "--syntax", "text/plain", "--source", "s", "--lines", stream.url
-    ) as process:
+    with run_cli_process("publish", "--syntax", "text/plain", "--source", "s", "--lines", stream.url) as process:
         process.stdin.write(b"one\n")
         process.stdin.flush()
         stream.until(lambda: stream.items)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
+from pyspark.sql import functions as F
 
 from triplewire.clients.historic.archive.archive import (
     SPARK_SINK_LOG_FOLDER,
@@ -46,9 +46,7 @@ def write_sink_log(path, **texts):
 
 def test_files_of_moved_archive_are_listed_from_newest_compacted_spark_log_onward(tmp_path):
     old = f"file:///old%20place/{FOLDER}/day=2026-05-04"
-    write_sink_log(
-        tmp_path, _8=[f"{old}/z"], _9__compact=[f"{old}/a", f"{old}/b%20c"], _10=[f"{old}/d", f"-{old}/a"]
-    )
+    write_sink_log(tmp_path, _8=[f"{old}/z"], _9__compact=[f"{old}/a", f"{old}/b%20c"], _10=[f"{old}/d", f"-{old}/a"])
     assert list_sink_files_if_moved(FakeHadoopFolder(tmp_path), FOLDER) == [
         "day=2026-05-04/b c",
         "day=2026-05-04/d",
@@ -70,10 +68,5 @@ def test_moved_archive_reads_only_files_in_spark_log_and_keeps_their_day_column(
     first, _ = sorted((changes / "day=2026-05-04").glob("*.parquet"))
     write_sink_log(tmp_path, _0=[f"file:///old/{FOLDER}/day=2026-05-04/{first.name}"])
     manifest = ArchiveManifest("urn:a", 1, JournalPosition(0, "e"), 0, ())
-    result = (
-        Archive(spark, str(tmp_path))
-        .read_uncompacted_rows(manifest)
-        .select(F.col("day").cast("string"))
-        .collect()
-    )
+    result = Archive(spark, str(tmp_path)).read_uncompacted_rows(manifest).select(F.col("day").cast("string")).collect()
     assert [day for (day,) in result] == ["2026-05-04"]

@@ -78,9 +78,7 @@ def test_archive_equals_journal_and_can_be_continued_after_moving(spark, tmp_pat
     assert read_archive_rows(Archive(spark, str(moved)).read_changes()) == read_journal_rows(data)
     with start_persistent_broker(data) as broker:
         send_sample_updates(broker, 3, first=5)
-        assert read_archive_rows(run_archiver(spark, options, moved).read_changes()) == read_journal_rows(
-            data
-        )
+        assert read_archive_rows(run_archiver(spark, options, moved).read_changes()) == read_journal_rows(data)
 
 
 def test_archive_of_trimmed_journal_starts_with_dataset_from_snapshot(spark, tmp_path):
@@ -98,9 +96,7 @@ def test_archive_of_trimmed_journal_starts_with_dataset_from_snapshot(spark, tmp
         assert replay_changes(rows) == everything
         assert not [count for count in Counter(rows).values() if count > 1]
     first = list_segment_start_sequences(data)[0]
-    rows = read_archive_rows(
-        run_archiver(spark, JournalSourceOptions(data=str(data)), tmp_path / "out").read_changes()
-    )
+    rows = read_archive_rows(run_archiver(spark, JournalSourceOptions(data=str(data)), tmp_path / "out").read_changes())
     assert [row for row in rows if row[0] >= first] == read_journal_rows(data, first - 1)
     assert {row[0] for row in rows if row[0] < first} <= {first - 1}
     assert replay_changes(rows) == everything
@@ -148,9 +144,7 @@ def test_missing_journal_is_reported_and_creates_no_archive(spark, tmp_path):
         Archive(spark, str(tmp_path / "out")).read_changes()
 
 
-def test_continuous_archiver_resumes_after_broker_restart_and_has_all_changes_when_stopped(
-    spark, tmp_path, caplog
-):
+def test_continuous_archiver_resumes_after_broker_restart_and_has_all_changes_when_stopped(spark, tmp_path, caplog):
     data, out = tmp_path / "data", tmp_path / "out"
     with start_persistent_broker(data) as broker:
         send_sample_updates(broker, 2)
@@ -191,9 +185,7 @@ def test_continuous_archiver_retries_when_a_spark_worker_does_not_connect_back(s
     archive, stopped = Archive(spark, str(tmp_path / "out")), threading.Event()
     launcher.write_text(script.replace("\n", f"\n{fail_once}\n", 1))
     try:
-        JournalArchiver(archive, JournalSourceOptions(data=str(data)), ArchiveSettings(1), stopped.set).run(
-            stopped
-        )
+        JournalArchiver(archive, JournalSourceOptions(data=str(data)), ArchiveSettings(1), stopped.set).run(stopped)
     finally:
         launcher.write_text(script)
     assert marker.exists()

@@ -30,7 +30,10 @@ def numbered_quad(number):
 
 
 def write_trimmed_journal(directory, steps, seen):
-    """Write records that toggle quads, add a fuzzy snapshot, and trim the journal. Return the state after each record."""
+    """Write records that toggle quads, add a fuzzy snapshot, and trim the journal.
+
+    Return the state after each record.
+    """
     states = [frozenset()]
     journal = Journal.open(directory, SMALL_JOURNAL)
     JournalEpochHistory.start_new_epoch(directory, 0)
@@ -59,9 +62,7 @@ def write_trimmed_journal(directory, steps, seen):
 
 @settings(max_examples=4, deadline=None, suppress_health_check=list(HealthCheck), database=None)
 @given(STEPS, st.sets(st.integers(18, 30), min_size=3, max_size=3))
-def test_initial_dataset_equals_state_before_oldest_record_for_any_snapshot(
-    spark, tmp_path_factory, steps, seen
-):
+def test_initial_dataset_equals_state_before_oldest_record_for_any_snapshot(spark, tmp_path_factory, steps, seen):
     directory = tmp_path_factory.mktemp("data")
     states = write_trimmed_journal(directory, steps, seen)
     first = list_segment_start_sequences(directory)[0]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import UTC, datetime
 
 import pytest
-from pyspark.sql import functions as F  # noqa: N812
+from pyspark.sql import functions as F
 
 from triplewire.clients.historic.archive.slices import (
     format_iri_term,
@@ -48,9 +48,7 @@ def test_only_valid_xsd_numbers_and_times_are_parsed(spark):
         "term", parse_number_literal(term).alias("number"), parse_time_literal(term).alias("moment")
     ).collect()
     assert {row.term: row.number for row in result if row.term in NUMBERS} == NUMBERS
-    moments = {
-        row.term: row.moment and row.moment.astimezone(UTC) for row in result if row.term in TIMESTAMPS
-    }
+    moments = {row.term: row.moment and row.moment.astimezone(UTC) for row in result if row.term in TIMESTAMPS}
     assert moments == TIMESTAMPS
 
 

@@ -31,9 +31,7 @@ def test_batched_deletes_remove_only_outdated_statistics_from_the_target_graph(g
     store.extend(remaining)
     store.extend([Quad(example_iri(number), RESULT, Literal(99.5), *at) for number in (0, 700, 1199)])
     updates = list(
-        build_outdated_value_deletes(
-            [(str(example_iri(number)), number / 4) for number in range(1200)], graph
-        )
+        build_outdated_value_deletes([(str(example_iri(number)), number / 4) for number in range(1200)], graph)
     )
     assert len(updates) == 3
     for update in updates:

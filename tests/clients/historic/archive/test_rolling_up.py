@@ -43,12 +43,8 @@ def test_hourly_statistics_omit_partial_hours_and_hours_still_open_for_late_data
     JournalArchiver(archive, JournalSourceOptions(data=str(data)), ArchiveSettings()).run(threading.Event())
     assert read_last_change_time(archive) == NOON + timedelta(hours=5, minutes=30)
     selection = ArchiveQueryFilter(start=NOON + timedelta(minutes=10), end=NOON + timedelta(days=9))
-    rollups = compute_rollups(
-        archive, selection, RollupSettings("hour", "", "http://example.org/"), timedelta(hours=1)
-    )
-    result = {
-        (row.start.astimezone(UTC).hour, row["count"]) for row in rollups.statistics_per_period.collect()
-    }
+    rollups = compute_rollups(archive, selection, RollupSettings("hour", "", "http://example.org/"), timedelta(hours=1))
+    result = {(row.start.astimezone(UTC).hour, row["count"]) for row in rollups.statistics_per_period.collect()}
     assert result == {(13, 2), (14, 2), (15, 2)}
     assert rollups.settings.archive_urn == archive.require_manifest().name
     assert len(list(rollups.iter_observation_values())) == 15

@@ -23,7 +23,9 @@ TIME = "http://www.w3.org/2006/time#"
 BASE = "http://example.org/"
 ARCHIVE = "urn:uuid:0"
 HOUR = datetime(2026, 5, 4, 10, tzinfo=UTC)
-SCHEMA = "start timestamp, sensor string, property string, min double, max double, mean double, count bigint, last double"
+SCHEMA = (
+    "start timestamp, sensor string, property string, min double, max double, mean double, count bigint, last double"
+)
 SAMPLES = [
     (HOUR, "<http://example.org/s>", "<http://example.org/heat>", 1.0, 1e10, 2.5, 3, -0.1),
     (HOUR, "<http://example.org/s>", None, 1.0, 2.0, 1.5, 2, 2.0),
@@ -47,11 +49,7 @@ def test_each_statistic_is_an_observation_with_interval_procedure_and_provenance
     samples = spark.createDataFrame(SAMPLES, SCHEMA)
     quads = parse_lines(build_rollup_ntriples(samples, RollupSettings("hour", ARCHIVE, BASE)))
     result = index_by_subject(quads)
-    observed = {
-        subject: properties
-        for subject, properties in result.items()
-        if f"{SOSA}hasSimpleResult" in properties
-    }
+    observed = {subject: properties for subject, properties in result.items() if f"{SOSA}hasSimpleResult" in properties}
     assert len(observed) == 2 * len(ALL_STATISTIC_NAMES)
     with_property = {
         next(iter(properties[f"{SOSA}usedProcedure"])).value: properties
@@ -60,8 +58,7 @@ def test_each_statistic_is_an_observation_with_interval_procedure_and_provenance
     }
     expected = {"min": 1.0, "max": 1e10, "mean": 2.5, "last": -0.1}
     results_ = {
-        name: with_property[f"{BASE}procedure/{name}-of-hour"][f"{SOSA}hasSimpleResult"]
-        for name in ALL_STATISTIC_NAMES
+        name: with_property[f"{BASE}procedure/{name}-of-hour"][f"{SOSA}hasSimpleResult"] for name in ALL_STATISTIC_NAMES
     }
     assert {name: float(next(iter(results_[name])).value) for name in expected} == expected
     assert all(next(iter(results_[name])).datatype.value == f"{XSD}double" for name in expected)
@@ -74,9 +71,7 @@ def test_each_statistic_is_an_observation_with_interval_procedure_and_provenance
         assert result[activity][f"{PROV}used"] == {NamedNode(ARCHIVE), NamedNode("http://example.org/s")}
         assert result[activity][f"{TIME}hasTime"] == {interval}
         times = [
-            next(
-                iter(result[next(iter(result[interval][f"{TIME}{bound}"]))][f"{TIME}inXSDDateTimeStamp"])
-            ).value
+            next(iter(result[next(iter(result[interval][f"{TIME}{bound}"]))][f"{TIME}inXSDDateTimeStamp"])).value
             for bound in ("hasBeginning", "hasEnd")
         ]
         assert times == ["2026-05-04T10:00:00Z", "2026-05-04T11:00:00Z"]
@@ -89,9 +84,7 @@ def test_rollup_rdf_is_deterministic_and_hourly_and_daily_rollups_have_distinct_
     quads = parse_lines(build_rollup_ntriples(samples, hourly))
     assert parse_lines(build_rollup_ntriples(samples, hourly)) == quads
     day = parse_lines(build_rollup_ntriples(samples, RollupSettings("day", ARCHIVE, BASE, ("mean",))))
-    assert not {quad.subject for quad in day if "/rollup/" in str(quad.subject)} & {
-        quad.subject for quad in quads
-    }
+    assert not {quad.subject for quad in day if "/rollup/" in str(quad.subject)} & {quad.subject for quad in quads}
     assert "2026-05-05T10:00:00Z" in str(day)
     (row,) = select_observation_values(samples, hourly).collect()
     assert row.number == 2.5

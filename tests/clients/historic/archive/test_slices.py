@@ -15,7 +15,10 @@ from ..plain_slices import PROPERTY, SENSOR, TIME, VALUE, Change, Value
 
 XSD = "http://www.w3.org/2001/XMLSchema#"
 DAY = datetime(2026, 5, 4, tzinfo=UTC)
-SCHEMA = "sequence bigint, time timestamp, client string, added boolean, graph string, subject string, predicate string, object string, day date"
+SCHEMA = (
+    "sequence bigint, time timestamp, client string, added boolean, graph string, subject string, predicate string, "
+    "object string, day date"
+)
 TIMES = [
     f'"2026-05-0{day}T{clock}"^^<{XSD}dateTime>'
     for day in (3, 4, 5)
@@ -41,9 +44,7 @@ PARTS = st.one_of(
 STEPS = st.lists(
     st.tuples(
         st.integers(0, 30 * 3600),  # seconds since the last change
-        st.lists(
-            st.tuples(st.sampled_from([None, "<http://g>"]), st.integers(1, 2), PARTS), min_size=1, max_size=8
-        ),
+        st.lists(st.tuples(st.sampled_from([None, "<http://g>"]), st.integers(1, 2), PARTS), min_size=1, max_size=8),
     ),
     min_size=1,
     max_size=6,

@@ -48,9 +48,7 @@ STATIONS = (
 )
 ID = TermMap(StringTemplate(("http://e/", SourceFieldReference("id"))), TermType.IRI)
 SITE = TermMap(StringTemplate(("http://site/", SourceFieldReference("site", ("site",)))), TermType.IRI)
-RAW_SITE = TermMap(
-    StringTemplate(("http://site/", SourceFieldReference("site", ("site",)))), TermType.LITERAL
-)
+RAW_SITE = TermMap(StringTemplate(("http://site/", SourceFieldReference("site", ("site",)))), TermType.LITERAL)
 NAME = SourceFieldReference("name", ("name",))
 STATION = SourceFieldReference("station")
 
@@ -78,9 +76,7 @@ RULES = (
         ),
     ),
     join_rule(2, SITE, SourceJoin("stations"), skip_if_null_fields=(SourceFieldReference("kind"),)),
-    join_rule(
-        3, SITE, SourceJoin("stations", ((StringTemplate(("s-", STATION)), StringTemplate(("s-", NAME))),))
-    ),
+    join_rule(3, SITE, SourceJoin("stations", ((StringTemplate(("s-", STATION)), StringTemplate(("s-", NAME))),))),
     join_rule(
         4,
         SITE,
@@ -124,9 +120,7 @@ def test_spark_joins_give_same_quads_and_rejected_rows_as_python_reference(made)
     expected, rejections = map_sources({"readings": nulled, "stations": STATIONS}, mapping)
     assert {line for line in result if line.startswith("<")} == expected
     rejected = [json.loads(line) for line in result if not line.startswith("<")]
-    assert [
-        (row["source"], row["place"] - 1, row["reasons"]) for row in rejected if row["reasons"] != ["header"]
-    ] == [(name, number, [str(reason)]) for name, number, reason in rejections]
-    assert {f"urn:{number}" for number in range(6)} <= {
-        line.split("> <")[1].partition(">")[0] for line in expected
-    }
+    assert [(row["source"], row["place"] - 1, row["reasons"]) for row in rejected if row["reasons"] != ["header"]] == [
+        (name, number, [str(reason)]) for name, number, reason in rejections
+    ]
+    assert {f"urn:{number}" for number in range(6)} <= {line.split("> <")[1].partition(">")[0] for line in expected}

@@ -1,4 +1,4 @@
-"""Property tests that Spark's expressions match the reference evaluator: odd characters, nulls, zones and huge numbers."""
+"""Spark's expressions match the reference evaluator: odd characters, nulls, zones and huge numbers."""
 
 from __future__ import annotations
 
@@ -45,9 +45,7 @@ ANY_CHARACTER = st.characters(exclude_categories=["Cs"])
 TEXTS = st.one_of(
     st.text(ANY_CHARACTER, max_size=12),
     st.text(string.printable, max_size=12),
-    st.text(
-        "abc -_.~/:%?#[]@!$&'()*+,;=\"<>\\^`{|}\t\n\r\x00\x7f\u00e4\u65e5\U0001f600\ue000\ufffe", max_size=8
-    ),
+    st.text("abc -_.~/:%?#[]@!$&'()*+,;=\"<>\\^`{|}\t\n\r\x00\x7f\u00e4\u65e5\U0001f600\ue000\ufffe", max_size=8),
 )
 IRIS = st.one_of(
     st.builds(
@@ -56,9 +54,7 @@ IRIS = st.one_of(
         st.text("ab/:?#[]%@2F\u00e4 <", max_size=10),
     ),
     st.builds("http://{}/{}".format, st.text("a.:@1[]%", max_size=6), st.text("a%2f?#", max_size=5)),
-    st.sampled_from(
-        ["http://[::1]/", "http://[1:2:3:4:5:6:7:8]/x", "http://[1]/", "a", "", "//a", "x:y#z", "x:y#z#"]
-    ),
+    st.sampled_from(["http://[::1]/", "http://[1:2:3:4:5:6:7:8]/x", "http://[1]/", "a", "", "//a", "x:y#z", "x:y#z#"]),
 )
 DIGITS = st.text("0123456789", min_size=1, max_size=40)
 NUMBERS = st.one_of(
@@ -142,7 +138,10 @@ TIME_TEXTS = st.one_of(
 
 
 def lists_of(values, size):
-    """Return a strategy for lists of `size` values. It skips Hypothesis's first example, in which all values are equal."""
+    """Return a strategy for lists of `size` values.
+
+    It skips Hypothesis's first example, in which all values are equal.
+    """
     return st.lists(values, min_size=size, max_size=size).filter(lambda rows: len(set(map(repr, rows))) > 10)
 
 
@@ -162,7 +161,7 @@ def column_literal(name="x", **more):
 
 
 def assert_matches_reference(table, mapping, rows):
-    """Assert that Spark and the reference evaluator produce the same quads, and reject the same rows for the same reasons."""
+    """Assert that Spark and the reference evaluator agree on quads, rejected rows and their reasons."""
     result = lines_in(build_quad_records(apply_mapping_rules(table, mapping)))
     lines = {line for line in result if line.startswith("<")}
     expected, rejections = plain_mapping(rows, mapping)
@@ -210,9 +209,7 @@ def test_escaping_and_percent_encoding_match_reference(spark, values):
                 TermType.IRI,
                 percent_encoding=PercentEncoding.URI,
             ),
-            TermMap(
-                StringTemplate((SourceFieldReference("x"), "-", SourceFieldReference("n"))), TermType.IRI
-            ),
+            TermMap(StringTemplate((SourceFieldReference("x"), "-", SourceFieldReference("n"))), TermType.IRI),
             TermMap(StringTemplate(("a", SourceFieldReference("x"))), TermType.LITERAL),
             TermMap(SourceFieldReference("x"), TermType.BLANK),
             subject=SUBJECT,
@@ -239,9 +236,7 @@ def test_number_parsing_matches_reference_for_each_datatype(spark, values):
     for datatype in ("integer", "decimal", "double", None):
         datatype_iri = f"{XSD}{datatype}" if datatype else None
         mapping = csv_mapping(
-            rules_for_objects(
-                column_literal(datatype=datatype_iri, value_format=NumberFormat()), subject=SUBJECT
-            )
+            rules_for_objects(column_literal(datatype=datatype_iri, value_format=NumberFormat()), subject=SUBJECT)
         )
         assert_matches_reference(string_table(spark, mapping, rows), mapping, rows)
 
@@ -288,9 +283,7 @@ EPOCHS = st.one_of(
 def test_epoch_seconds_and_milliseconds_match_reference(spark, values):
     rows = numbered_rows(values)
     for format_ in ("epoch_s", "epoch_ms"):
-        mapping = csv_mapping(
-            rules_for_objects(column_literal(value_format=TimeFormat((format_,))), subject=SUBJECT)
-        )
+        mapping = csv_mapping(rules_for_objects(column_literal(value_format=TimeFormat((format_,))), subject=SUBJECT))
         assert_matches_reference(string_table(spark, mapping, rows), mapping, rows)
 
 
@@ -305,10 +298,7 @@ def test_spark_parses_times_with_alternative_patterns_like_the_python_reference(
         "01.03.2020 02:03+02:00",
         "x",
     ]
-    rows = [
-        {"n": str(number), "x": value, "y": value[:10], "z": value[11:]}
-        for number, value in enumerate(values)
-    ]
+    rows = [{"n": str(number), "x": value, "y": value[:10], "z": value[11:]} for number, value in enumerate(values)]
     reading = TimeFormat(
         ("dd.MM.yyyy HH:mm", "yyyy/MM/dd h:mm a", "yyyy/MM/dd", "dd.MM.yyyy HH:mmXXX"), "Europe/Berlin"
     )
@@ -328,9 +318,7 @@ SCALARS = st.one_of(
     TEXTS,
     st.sampled_from(["en", "de-AT", "x-y", "english", "1"]),
 )
-VALUES = st.one_of(
-    SCALARS, st.lists(SCALARS, max_size=3), st.dictionaries(st.sampled_from("ab"), SCALARS, max_size=2)
-)
+VALUES = st.one_of(SCALARS, st.lists(SCALARS, max_size=3), st.dictionaries(st.sampled_from("ab"), SCALARS, max_size=2))
 JSON_ROWS = st.fixed_dictionaries(
     {"x": VALUES},
     optional={"y": SCALARS, "tag": SCALARS, "deep": st.fixed_dictionaries({"x y": SCALARS})},
@@ -344,9 +332,7 @@ def json_mapping(path):
         TermMap(y, TermType.LITERAL),
         TermMap(SourceFieldReference("deep", ("deep", "x y")), TermType.LITERAL, language=tag),
         TermMap(SourceFieldReference("all", ("x", None)), TermType.LITERAL),
-        TermMap(
-            StringTemplate(("http://o/", SourceFieldReference("all", ("x", None)), "/", y)), TermType.IRI
-        ),
+        TermMap(StringTemplate(("http://o/", SourceFieldReference("all", ("x", None)), "/", y)), TermType.IRI),
         TermMap(SourceFieldReference("first", ("x", 0)), TermType.LITERAL, datatype=f"{XSD}string"),
         TermMap(LookupTableExpression(tag, (("en", "English"), ("1", "one"))), TermType.LITERAL),
         subject=subject,

@@ -1,7 +1,7 @@
 """Runs RML's test cases on Spark.
 
-Spark needs over a second to plan each case. So `make test-all` has the cases for features that other tests do not run on
-Spark, and `make soak` has the rest. `rml/test_mapping_cases.py` runs all cases without Spark.
+Spark needs over a second to plan each case. So `make test-all` has the cases for features that other tests do not run
+on Spark, and `make soak` has the rest. `rml/test_mapping_cases.py` runs all cases without Spark.
 """
 
 from __future__ import annotations
@@ -34,9 +34,7 @@ def lines_from_spark(spark, mapping):
     used = {rule.source_name for rule in mapping.rules} | {
         rule.join.parent_source_name for rule in mapping.rules if rule.join is not None
     }
-    tables = {
-        source.name: open_source_table(spark, source) for source in mapping.sources if source.name in used
-    }
+    tables = {source.name: open_source_table(spark, source) for source in mapping.sources if source.name in used}
     lines = []
     for table in tables.values():
         rows = apply_mapping_rules(table, mapping)

@@ -43,9 +43,7 @@ def test_valid_lines_are_canonicalized_and_invalid_lines_are_rejected(spark, tmp
     ]
     assert sum(row.rows for row in produced.collect()) == 8
     broken = [json.loads(line) for line in result if not line.startswith("<")]
-    assert {row["raw"]: row["reasons"] for row in broken} == {
-        LINES[number]: ["bad line"] for number in (4, 7, 8, 9)
-    }
+    assert {row["raw"]: row["reasons"] for row in broken} == {LINES[number]: ["bad line"] for number in (4, 7, 8, 9)}
     lines = add_line_numbers(table.dataframe, table).select("line", "raw").collect()
     assert {row.line: row.raw for row in lines} == {
         number: line for number, line in enumerate(LINES, 1) if line and not line.startswith("#")
@@ -59,9 +57,7 @@ def test_equally_named_files_in_two_directories_get_distinct_blank_node_iris(spa
     names = {}
     for path in (str(tmp_path), f"{tmp_path}/*/x.nt", f"{tmp_path}/a", f"{tmp_path}/a/x.nt"):
         lines = lines_in(
-            parse_lines_to_quad_records(
-                read_rdf_table(spark, MappingSource("s", path, "ntriples")), "http://base/"
-            )
+            parse_lines_to_quad_records(read_rdf_table(spark, MappingSource("s", path, "ntriples")), "http://base/")
         )
         names[path.removeprefix(str(tmp_path))] = [line.split("genid/")[1].split(">")[0] for line in lines]
     assert {path: sorted(result) for path, result in names.items()} == {
@@ -75,9 +71,7 @@ def test_equally_named_files_in_two_directories_get_distinct_blank_node_iris(spa
 def test_ntriples_source_is_converted_without_mapping_rules_and_deduplicated(spark, tmp_path):
     (tmp_path / "in").mkdir()
     (tmp_path / "in" / "a.nt").write_text(f"{LINES[1]}\n{LINES[4]}\n")
-    (tmp_path / "in" / "b.nt.gz").write_bytes(
-        gzip.compress(f"{LINES[1]}\n".encode() + b'<a:a> <a:b> "\xff" .\n')
-    )
+    (tmp_path / "in" / "b.nt.gz").write_bytes(gzip.compress(f"{LINES[1]}\n".encode() + b'<a:a> <a:b> "\xff" .\n'))
     mapping = MappingPlan((MappingSource("s", str(tmp_path / "in"), "ntriples"),), ())
     report = run_mapping(spark, mapping, {}, str(tmp_path / "out"))
     assert (report.rows, report.quads, report.duplicates) == (4, 1, 1)

@@ -36,7 +36,5 @@ def test_subject_observation_type_sensor_and_time_are_extracted_from_nquads_line
     frame = spark.createDataFrame([(line,) for line in RECORDS], "line string")
     result = records_from_nquads_lines(frame, rows=3).collect()
     assert [row.quads for row in result] == [line if line.startswith("<") else None for line in RECORDS]
-    assert [(row.subject, row.made, row.typed, row.sensor, row.time) for row in result] == list(
-        RECORDS.values()
-    )
+    assert [(row.subject, row.made, row.typed, row.sensor, row.time) for row in result] == list(RECORDS.values())
     assert {row.rows for row in result} == {3}

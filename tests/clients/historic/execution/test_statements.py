@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from pyspark.sql import functions as F  # noqa: N812 - the name by which all know it
+from pyspark.sql import functions as F
 from support.record_lines import lines_of
 
 from triplewire.clients.historic.execution.statements import QuadColumns, build_subject_quads_record
@@ -33,9 +33,7 @@ def quad_factory(*terms, given=None):
 def build_record(spark, row, *factories):
     steps = IntermediateSparkColumns()
     record = build_subject_quads_record(F.col("s"), [factory() for factory in factories], steps, "key")
-    frame = steps.add_to_dataframe(spark.createDataFrame([row], COLUMNS)).select(
-        *record.to_named_columns(F.lit(1))
-    )
+    frame = steps.add_to_dataframe(spark.createDataFrame([row], COLUMNS)).select(*record.to_named_columns(F.lit(1)))
     (result,) = frame.collect()
     return result
 

@@ -31,9 +31,7 @@ TERMS = (
 @pytest.mark.parametrize("term", TERMS)
 def test_constant_term_is_serialized_as_by_python_reference_or_is_none_if_invalid(term):
     subject = TermMap(ConstantTerm("urn:s"), TermType.IRI)
-    lines, rejections = plain_mapping(
-        [{}], mapping_of("x", "csv", QuadMappingRule("s", subject, subject, term))
-    )
+    lines, rejections = plain_mapping([{}], mapping_of("x", "csv", QuadMappingRule("s", subject, subject, term)))
     produced = build_constant_term(term, BASE)
     assert (produced is None) == bool(rejections)
     assert {f"<urn:s> <urn:s> {produced} ."} == lines or (produced is None and not lines)

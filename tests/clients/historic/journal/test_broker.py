@@ -88,18 +88,14 @@ def origin_with_mock_transport(monkeypatch, answer):
     def create_client(self):
         from triplewire.clients.historic.journal.broker import _BearerTokenAuth
 
-        return client(
-            transport=httpx.MockTransport(answer), auth=_BearerTokenAuth(self._token_source, self._base_url)
-        )
+        return client(transport=httpx.MockTransport(answer), auth=_BearerTokenAuth(self._token_source, self._base_url))
 
     monkeypatch.setattr(HttpJournalSource, "_create_client", create_client)
     return origin
 
 
 def test_response_that_is_not_a_journal_raises_read_error(monkeypatch):
-    origin = origin_with_mock_transport(
-        monkeypatch, lambda _: httpx.Response(200, content=iter([b"<html>" * 100]))
-    )
+    origin = origin_with_mock_transport(monkeypatch, lambda _: httpx.Response(200, content=iter([b"<html>" * 100])))
     with pytest.raises(JournalReadError, match="invalid journal feed"):
         origin.find_batch_end(JournalPosition(0, ""), UNLIMITED_BYTES)
     with pytest.raises(JournalReadError, match="not a snapshot"):

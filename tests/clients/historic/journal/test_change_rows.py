@@ -18,9 +18,7 @@ from triplewire.clients.historic.journal.change_rows import (
     split_nquads_into_terms,
 )
 
-IRIS = st.sampled_from(
-    [NamedNode("http://example.org/a"), NamedNode("http://example.org/ü?x=_:b"), NamedNode("u:'")]
-)
+IRIS = st.sampled_from([NamedNode("http://example.org/a"), NamedNode("http://example.org/ü?x=_:b"), NamedNode("u:'")])
 TEXTS = st.text(st.characters(exclude_categories=["Cs"]) | st.sampled_from('"\\\n\r\t <>.\u2028\x85\x00'))
 LITERALS = st.one_of(
     st.builds(Literal, TEXTS),
@@ -61,11 +59,7 @@ def test_journal_record_yields_rows_for_removed_quads_before_added_quads():
         QuadChangeRow(7, 1_000, "who", True, expected_texts(new)),
     ]
     assert (
-        list(
-            iter_change_rows(
-                JournalRecord.from_delta(QuadDelta(frozenset(), frozenset(), frozenset({p})), 8, 1, "")
-            )
-        )
+        list(iter_change_rows(JournalRecord.from_delta(QuadDelta(frozenset(), frozenset(), frozenset({p})), 8, 1, "")))
         == []
     )
 

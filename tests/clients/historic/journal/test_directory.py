@@ -59,9 +59,7 @@ def test_split_ranges_cover_every_record_exactly_once(tmp_path):
     assert origin.find_batch_end(end, UNLIMITED_BYTES) == end
     pieces = origin.split_record_range(JournalPosition(3, ""), 38)
     assert len(pieces) > 5
-    assert [number for after, upto in pieces for number in read_sequences(origin, after, upto)] == [
-        *range(4, 39)
-    ]
+    assert [number for after, upto in pieces for number in read_sequences(origin, after, upto)] == [*range(4, 39)]
     assert origin.split_record_range(end, 40) == []
 
 
@@ -109,9 +107,7 @@ def test_reading_trimmed_records_raises_gap_error_and_oldest_position_moves_forw
         assert first > 20
         with pytest.raises(JournalGap, match=f"no longer retained; it begins with record {first}"):
             list(late)
-        with pytest.raises(
-            JournalGap, match=rf"record 11 .* it begins with record {first}.*journal\.keep_bytes"
-        ):
+        with pytest.raises(JournalGap, match=rf"record 11 .* it begins with record {first}.*journal\.keep_bytes"):
             origin.find_batch_end(JournalPosition(10, ""), UNLIMITED_BYTES)
         begin = DirectoryJournalSource(tmp_path).find_oldest_state()
         assert (begin.position.sequence, begin.snapshot_sequence, begin.snapshot_end_sequence) == (
@@ -137,10 +133,7 @@ def test_sequence_number_reused_by_a_diverged_journal_copy_raises_gap_error(tmp_
     with pytest.raises(JournalGap, match="lost record 6"):
         DirectoryJournalSource(tmp_path / "b").find_batch_end(place, UNLIMITED_BYTES)
     assert (
-        DirectoryJournalSource(tmp_path / "b")
-        .find_batch_end(place._replace(epoch=""), UNLIMITED_BYTES)
-        .sequence
-        == 13
+        DirectoryJournalSource(tmp_path / "b").find_batch_end(place._replace(epoch=""), UNLIMITED_BYTES).sequence == 13
     )
 
 

@@ -26,9 +26,7 @@ def sharing(kafka):
 
 
 def create_origin(sharing):
-    return JournalSourceOptions(
-        url=f"kafka://{sharing.kafka.address}/{sharing.topic}"
-    ).create_journal_source()
+    return JournalSourceOptions(url=f"kafka://{sharing.kafka.address}/{sharing.topic}").create_journal_source()
 
 
 def expire_all_records(sharing):

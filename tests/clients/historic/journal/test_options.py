@@ -45,11 +45,7 @@ def test_options_create_directory_or_http_journal_source_and_hide_token_in_repr(
 def test_token_file_is_read_again_for_each_request(tmp_path):
     """A renewed token must work without a restart."""
     path = tmp_path / "token"
-    source = (
-        JournalSourceOptions(url="http://localhost:1", token_file=str(path))
-        .create_journal_source()
-        ._token_source
-    )
+    source = JournalSourceOptions(url="http://localhost:1", token_file=str(path)).create_journal_source()._token_source
     path.write_text("one\n")
     assert source.token().text == "one"
     path.write_text("two\n")

@@ -51,10 +51,7 @@ def test_token_does_not_appear_in_query_plan(spark, tmp_path):
     register_spark_data_sources(spark)
     append_records(tmp_path, PAST, 1)
     frame = (
-        spark.read.format(JOURNAL_SPARK_FORMAT_NAME)
-        .option("data", str(tmp_path))
-        .option("token", "very-secret")
-        .load()
+        spark.read.format(JOURNAL_SPARK_FORMAT_NAME).option("data", str(tmp_path)).option("token", "very-secret").load()
     )
     assert frame.count() == 2
     assert "very-secret" not in describe_plans(frame)

@@ -66,15 +66,11 @@ def test_spark_available_now_trigger_ignores_records_appended_after_its_start(tm
 def test_pickled_reader_and_partitions_read_the_requested_records(tmp_path):
     append_records(tmp_path, PAST, 6)
     reader = pickle.loads(pickle.dumps(create_reader(tmp_path)))
-    pieces = pickle.loads(
-        pickle.dumps(reader.partitions({"sequence": 1, "epoch": ""}, {"sequence": 5, "epoch": ""}))
-    )
+    pieces = pickle.loads(pickle.dumps(reader.partitions({"sequence": 1, "epoch": ""}, {"sequence": 5, "epoch": ""})))
     rows = [row for piece in pieces for batch in reader.read(piece) for row in batch.to_pylist()]
     assert sorted({row["sequence"] for row in rows}) == [2, 3, 4, 5]
     assert len(rows) == 8
-    again = read_partition(
-        JournalSourceOptions(data=str(tmp_path)), RecordRangePartition(JournalPosition(1, ""), 5)
-    )
+    again = read_partition(JournalSourceOptions(data=str(tmp_path)), RecordRangePartition(JournalPosition(1, ""), 5))
     assert [row for batch in again for row in batch.to_pylist()] == rows
 
 

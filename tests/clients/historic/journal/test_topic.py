@@ -38,7 +38,8 @@ writer = stream.writeStream.format("parquet").option("checkpointLocation", f"{fo
 writer.trigger(availableNow=True).start(f"{folder}/rows").awaitTermination()
 streamed = spark.read.schema(rows.schema).parquet(f"{folder}/rows")
 for found in (rows, streamed):
-    changes = found.selectExpr("sequence", "unix_millis(time)", "client", "added", "graph", "subject", "predicate", "object")
+    changes = found.selectExpr("sequence", "unix_millis(time)", "client", "added", "graph", "subject", "predicate",
+      "object")
     print(json.dumps(sorted(map(list, changes.collect()), key=str)))
 """
 
@@ -72,8 +73,7 @@ def install_kafka_source_jars():
 def two_records():
     """Yield a record that adds a quad, and a record that replaces that quad."""
     old, new = (
-        Quad(NamedNode("urn:a"), NamedNode("urn:t"), Literal(text), NamedNode("urn:g"))
-        for text in ("é\n1", "2")
+        Quad(NamedNode("urn:a"), NamedNode("urn:t"), Literal(text), NamedNode("urn:g")) for text in ("é\n1", "2")
     )
     yield JournalRecord.from_delta(QuadDelta(frozenset([old]), frozenset()), 1, 1_700_000_000_000, "me")
     yield JournalRecord.from_delta(QuadDelta(frozenset([new]), frozenset([old])), 2, 1_700_000_000_500, "")
@@ -95,9 +95,7 @@ async def test_kafka_source_yields_committed_changes_in_batch_and_streaming_mode
         await producer.stop()
         arguments = [kafka.address, "dataset", jars, str(tmp_path)]
         command = [sys.executable, "-P", "-c", PROGRAM, *arguments]
-        process = await asyncio.to_thread(
-            subprocess.run, command, capture_output=True, text=True, check=False
-        )
+        process = await asyncio.to_thread(subprocess.run, command, capture_output=True, text=True, check=False)
     finally:
         kafka.kill()
     assert process.returncode == 0, process.stderr[-3000:]

@@ -11,9 +11,7 @@ def converged_size(line_s, overhead_s=0.0):
     """Return the chunk size after 50 responses, if each line takes the broker `line_s` seconds."""
     size = UploadChunkSizer(SETTINGS, overhead_s)
     for _ in range(50):
-        size.record_chunk_duration(
-            size.next_chunk_line_count, overhead_s + size.next_chunk_line_count * line_s
-        )
+        size.record_chunk_duration(size.next_chunk_line_count, overhead_s + size.next_chunk_line_count * line_s)
     return size.next_chunk_line_count
 
 

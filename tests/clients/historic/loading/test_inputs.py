@@ -21,9 +21,7 @@ def files(tmp_path):
 
 
 def fingerprint_of(files, *sources, more=()):
-    return fingerprint_mapping_inputs(
-        files / "mapping.toml", [str(files / source) for source in sources], *more
-    )
+    return fingerprint_mapping_inputs(files / "mapping.toml", [str(files / source) for source in sources], *more)
 
 
 @pytest.mark.parametrize("source", ["one.csv", "*.csv", "folder", "f*/deep"])
@@ -71,9 +69,7 @@ def test_extra_options_change_the_fingerprint(files):
 
 
 def test_remote_sources_are_fingerprinted_by_path(files):
-    one, same, other = (
-        fingerprint_mapping_inputs(files / "mapping.toml", [f"hdfs://a/{name}"]) for name in "bbc"
-    )
+    one, same, other = (fingerprint_mapping_inputs(files / "mapping.toml", [f"hdfs://a/{name}"]) for name in "bbc")
     assert one == same != other
 
 

@@ -8,12 +8,8 @@ from pyoxigraph import Literal, NamedNode, Quad, RdfFormat, Store, serialize
 from triplewire.broker.update.plain_data import parse_single_data_block
 from triplewire.clients.historic.loading.insert_data import UnloadableLineError, build_insert_updates
 
-TEXTS = st.text(max_size=20) | st.sampled_from(
-    ["{", "} }", "PREFIX a: <b>", "version 1", "a\\u007B", "@base <a> ."]
-)
-IRIS = st.sampled_from(["http://a.example/x", "urn:prefix:base", "http://a.example/version/1", "urn:é"]).map(
-    NamedNode
-)
+TEXTS = st.text(max_size=20) | st.sampled_from(["{", "} }", "PREFIX a: <b>", "version 1", "a\\u007B", "@base <a> ."])
+IRIS = st.sampled_from(["http://a.example/x", "urn:prefix:base", "http://a.example/version/1", "urn:é"]).map(NamedNode)
 LITERALS = st.one_of(
     TEXTS.map(Literal),
     TEXTS.map(lambda text: Literal(text, language="en-GB")),
@@ -45,9 +41,7 @@ def test_updates_insert_exactly_the_given_quads(quads):
 def test_updates_take_the_brokers_fast_path(quads):
     """Braces and keywords are escaped, except after @, where a keyword may be a language tag."""
     quads = [quad for quad in quads if "@base" not in str(quad)]
-    lines = [
-        serialize_quad(Quad(quad.subject, quad.predicate, quad.object, NamedNode("g:1"))) for quad in quads
-    ]
+    lines = [serialize_quad(Quad(quad.subject, quad.predicate, quad.object, NamedNode("g:1"))) for quad in quads]
     (update,) = build_insert_updates(lines)
     result = parse_single_data_block(update.decode(), "", "http://localhost/")
 

@@ -44,9 +44,9 @@ def test_load_into_existing_data_directory_journals_only_new_quads(tmp_path):
     assert list(iter_journal_records(tmp_path / "data")) == []
 
     load_into_data_directory(write_parts(tmp_path / "b", LINES), tmp_path / "data")
-    assert parse_quads(
-        [record.inserted_nquads for record in iter_journal_records(tmp_path / "data")]
-    ) == parse_quads(LINES[300:])
+    assert parse_quads([record.inserted_nquads for record in iter_journal_records(tmp_path / "data")]) == parse_quads(
+        LINES[300:]
+    )
     assert read_stored_quads(tmp_path / "data") == parse_quads(LINES)
 
 

@@ -97,9 +97,7 @@ def test_resumed_load_skips_acknowledged_lines(fake, client, tmp_path):
     assert not loaded.restarted_after_data_loss
 
 
-@pytest.mark.parametrize(
-    "position", [LoadPosition(0, 1), LoadPosition(1), LoadPosition(1, 250), LoadPosition(3)]
-)
+@pytest.mark.parametrize("position", [LoadPosition(0, 1), LoadPosition(1), LoadPosition(1, 250), LoadPosition(3)])
 def test_load_restarts_if_broker_lost_acknowledged_lines(fake, client, tmp_path, position):
     files = write_parts(tmp_path, LINES, 3)
     progress_file_for(files).save(position)
@@ -133,9 +131,7 @@ def test_load_resumes_at_saved_position_if_its_verification_query_gets_403(fake,
 def test_retryable_status_is_retried_with_backoff(fake, client, tmp_path, status):
     waits = []
     on_progress = reply_after_lines(fake, 0, [(status, {}, b"not now")] * 5)
-    loaded = create_loader(
-        client, write_parts(tmp_path, LINES), sleep=waits.append, on_progress=on_progress
-    ).run()
+    loaded = create_loader(client, write_parts(tmp_path, LINES), sleep=waits.append, on_progress=on_progress).run()
 
     assert set(fake.store) == parse_quads(LINES)
     assert len(waits) == 5
@@ -180,9 +176,7 @@ def test_client_error_status_ends_load_and_saves_progress(fake, client, tmp_path
 
 def test_chunk_rejected_as_too_large_is_halved(fake, client, tmp_path):
     files = write_parts(tmp_path, LINES, 1)
-    loaded = create_loader(
-        client, files, on_progress=reply_after_lines(fake, 0, [(413, {}, b"too much")] * 2)
-    ).run()
+    loaded = create_loader(client, files, on_progress=reply_after_lines(fake, 0, [(413, {}, b"too much")] * 2)).run()
 
     assert set(fake.store) == parse_quads(LINES)
     sizes = [request["body"].count(" .\n") for request in fake.requests[3:]]
@@ -199,9 +193,7 @@ def test_single_line_rejected_as_too_large_ends_the_load(fake, client, tmp_path)
 
 def test_invalid_line_is_reported_by_part_and_line_number(fake, client, tmp_path):
     files = write_parts(tmp_path, [*LINES[:250], b"nonsense\n", *LINES[250:]], 1)
-    with pytest.raises(
-        PartFilesError, match=r"part-00000\.nq, line 251: .*N-Quads.*200 of 1201 lines are loaded"
-    ):
+    with pytest.raises(PartFilesError, match=r"part-00000\.nq, line 251: .*N-Quads.*200 of 1201 lines are loaded"):
         create_loader(client, files).run()
 
     assert set(fake.store) == parse_quads(LINES[:200])

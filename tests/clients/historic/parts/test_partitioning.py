@@ -37,13 +37,10 @@ def test_partition_count_grows_with_estimated_size_and_large_input_gets_one_per_
     lines = [(f"{subject} <p> <o> .",) for subject in SUBJECTS] + [('{"raw":"x"}',)] * 50
     frame = records_from_nquads_lines(spark.createDataFrame(lines, "line string"))
     size = sum(len(line) + 1 for (line,) in lines[:100])
-    assert (
-        len(choose_partitioning_from_sample(PartitioningSample(frame, 0.1), size, cores=2).boundary_subjects)
-        == 9
+    assert len(choose_partitioning_from_sample(PartitioningSample(frame, 0.1), size, cores=2).boundary_subjects) == 9
+    assert choose_partitioning_from_sample(PartitioningSample(frame, 1.0), size, cores=2) == SubjectRangePartitioning(
+        [], []
     )
-    assert choose_partitioning_from_sample(
-        PartitioningSample(frame, 1.0), size, cores=2
-    ) == SubjectRangePartitioning([], [])
     assert choose_partitioning_from_sample(None, size, cores=2) == SubjectRangePartitioning()
     # A large input gets one part for each core, even if one part could hold it.
     assert (
@@ -60,9 +57,9 @@ def test_only_subject_with_many_distinct_quads_is_flagged_as_oversized(spark):
     lines = [f"<a> <p> <o{number}> ." for number in range(30)]
     lines += [f"<b> <p> <o{number}> ." for number in range(29)] + ["<c> <p> <o> ."] * 500
     frame = records_from_nquads_lines(spark.createDataFrame([(line,) for line in lines], "line string"))
-    assert choose_partitioning_from_sample(
-        PartitioningSample(frame, 1.0), 1 << 20, cores=1
-    ).oversized_subjects == ["<a>"]
+    assert choose_partitioning_from_sample(PartitioningSample(frame, 1.0), 1 << 20, cores=1).oversized_subjects == [
+        "<a>"
+    ]
 
 
 def test_subject_equal_to_a_boundary_belongs_to_the_following_partition(spark):
@@ -79,6 +76,5 @@ def test_subject_equal_to_a_boundary_belongs_to_the_following_partition(spark):
         "<z> .": 3,
     }
     assert {
-        row.bucket
-        for row in frame.select(find_subject_partition_number(frame.line, []).alias("bucket")).collect()
+        row.bucket for row in frame.select(find_subject_partition_number(frame.line, []).alias("bucket")).collect()
     } == {0}

@@ -28,9 +28,7 @@ from triplewire.clients.historic.parts.sorting import (
 )
 
 LINES = [
-    f'<http://e/{number:03}> <urn:p> "{text}" .'
-    for number in range(100)
-    for text in ("a", "\u00e4", "\U0001f600")
+    f'<http://e/{number:03}> <urn:p> "{text}" .' for number in range(100) for text in ("a", "\u00e4", "\U0001f600")
 ]
 REJECTION_LINES = ['{"raw":"x"}', '{"raw":"y"}']
 
@@ -56,14 +54,10 @@ def read_parts(out):
 
 
 @pytest.mark.spark_smoke_test
-def test_output_files_are_globally_sorted_and_deduplicated_and_keep_subjects_together(
-    spark, tmp_path, monkeypatch
-):
+def test_output_files_are_globally_sorted_and_deduplicated_and_keep_subjects_together(spark, tmp_path, monkeypatch):
     monkeypatch.setattr(sorting, "_MIN_BYTES_WORTH_PARTITIONING", 1)
     monkeypatch.setattr(sorting, "_MIN_BYTES_WORTH_SAMPLING", 1)
-    frame = records_from_nquads_lines(
-        lines_frame(spark, shuffled(LINES + LINES[:50] + REJECTION_LINES)), rows=1
-    )
+    frame = records_from_nquads_lines(lines_frame(spark, shuffled(LINES + LINES[:50] + REJECTION_LINES)), rows=1)
     settings = PartFileSettings(target_file_bytes=2000)
     written = write_sorted_quad_records(frame, str(tmp_path), settings, PartitioningSample(frame, 1.0))
     parts, report = summarize_mapping_output(spark, written)
@@ -141,9 +135,7 @@ def test_unknown_compression_is_rejected_with_valid_choices():
 
 
 def test_manifest_sums_lines_and_mapping_hash_depends_on_content():
-    assert (
-        PartsManifest((PartFileManifestEntry("a", 2, 20), PartFileManifestEntry("b", 3, 30))).total_lines == 5
-    )
+    assert PartsManifest((PartFileManifestEntry("a", 2, 20), PartFileManifestEntry("b", 3, 30))).total_lines == 5
     assert (
         hash_mapping_plan(PartFileManifestEntry("a", 2, 20))
         == hash_mapping_plan(PartFileManifestEntry("a", 2, 20))

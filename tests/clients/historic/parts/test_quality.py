@@ -75,7 +75,5 @@ def test_report_notes_observations_with_conflicting_values(spark, tmp_path):
 
 def test_output_without_quads_gives_empty_report(spark, tmp_path):
     frame = spark.createDataFrame([('{"raw":"x"}',)], "line string")
-    written = write_sorted_quad_records(
-        records_from_nquads_lines(frame), str(tmp_path), PartFileSettings(), None
-    )
+    written = write_sorted_quad_records(records_from_nquads_lines(frame), str(tmp_path), PartFileSettings(), None)
     assert summarize_mapping_output(spark, written) == ((), MappingReport())

@@ -29,22 +29,21 @@ LONG_CELL = "z" * (MAX_REJECTED_ROW_TEXT_CHARS + 5)
 def build_quarantine(spark, folder, out, *names):
     """Map the same two columns of each named source, and return the run's quarantine."""
     sources = tuple(MappingSource(name, str(folder / name), "csv") for name in names)
-    rules = tuple(
-        QuadMappingRule(name, SUBJECT, SUBJECT, VALUE, rejects_row_on_null_term=True) for name in names
-    )
+    rules = tuple(QuadMappingRule(name, SUBJECT, SUBJECT, VALUE, rejects_row_on_null_term=True) for name in names)
     mapping = MappingPlan(sources, rules)
     tables = [open_source_table(spark, source) for source in sources]
     first, *others = [build_quad_records(apply_mapping_rules(table, mapping)) for table in tables]
     for frame in others:
         first = first.unionByName(frame)
-    return RejectedRowQuarantine(
-        spark, write_sorted_quad_records(first, str(out), PartFileSettings(), None), tables
-    )
+    return RejectedRowQuarantine(spark, write_sorted_quad_records(first, str(out), PartFileSettings(), None), tables)
 
 
 @pytest.fixture(scope="module")
 def found(spark, tmp_path_factory):
-    """Return the quarantine of two sources and its folder. One source has two files, and one file repeats its header."""
+    """Return the quarantine of two sources and its folder.
+
+    One source has two files, and one file repeats its header.
+    """
     folder = tmp_path_factory.mktemp("quarantine")
     (folder / "one").mkdir()
     (folder / "one" / "a.csv").write_text(f"x,y\n1,1\n2,bad\nx,y\n3,\n,bad\n4,{LONG_CELL}\n")
@@ -68,8 +67,7 @@ def test_rejected_rows_are_written_sorted_with_line_numbers_and_truncated_text(f
     (file,) = (folder / "rejected").glob("*.json")
     rows = [json.loads(line) for line in file.read_text().splitlines()]
     assert [
-        (row["file"].rpartition("/")[2], row["line"], row["source"], row["reasons"], row["raw"][:9])
-        for row in rows
+        (row["file"].rpartition("/")[2], row["line"], row["source"], row["reasons"], row["raw"][:9]) for row in rows
     ] == [
         ("a.csv", 3, "one", ["bad number"], "2,bad"),
         ("a.csv", 5, "one", ["missing value"], "3,"),

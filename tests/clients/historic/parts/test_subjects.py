@@ -26,7 +26,10 @@ from triplewire.clients.historic.parts.sorting import REJECTED_ROWS_OUTPUT_KIND,
 
 SOSA = "http://www.w3.org/ns/sosa/"
 TYPE = "<http://www.w3.org/1999/02/22-rdf-syntax-ns#type>"
-SCHEMA = f"{SUBJECT_COLUMN} string, {QUADS_COLUMN} string, {QUAD_COUNT_COLUMN} int, {IS_OBSERVATION_COLUMN} boolean, {SENSOR_IRI_COLUMN} string, {OBSERVATION_TIME_COLUMN} bigint, {SOURCE_ROW_COUNT_COLUMN} int"
+SCHEMA = (
+    f"{SUBJECT_COLUMN} string, {QUADS_COLUMN} string, {QUAD_COUNT_COLUMN} int, {IS_OBSERVATION_COLUMN} boolean, "
+    f"{SENSOR_IRI_COLUMN} string, {OBSERVATION_TIME_COLUMN} bigint, {SOURCE_ROW_COUNT_COLUMN} int"
+)
 
 
 def random_records(rng, subjects, rows):
@@ -54,12 +57,8 @@ def random_records(rng, subjects, rows):
     return rng.sample(result, len(result))
 
 
-@pytest.mark.parametrize(
-    "how", [(3, 200, 10_000), (40, 150, 3), pytest.param((2, 300, 5), marks=pytest.mark.soak)]
-)
-def test_merging_quads_by_subject_gives_sorted_distinct_lines_even_for_huge_subjects(
-    spark, tmp_path, monkeypatch, how
-):
+@pytest.mark.parametrize("how", [(3, 200, 10_000), (40, 150, 3), pytest.param((2, 300, 5), marks=pytest.mark.soak)])
+def test_merging_quads_by_subject_gives_sorted_distinct_lines_even_for_huge_subjects(spark, tmp_path, monkeypatch, how):
     subjects, rows, large = how
     monkeypatch.setattr("triplewire.clients.historic.parts.sorting._OVERSIZED_SUBJECT_MIN_RECORDS", large)
     rng = random.Random(subjects)
@@ -83,8 +82,7 @@ def test_merging_quads_by_subject_gives_sorted_distinct_lines_even_for_huge_subj
     assert report.observations == len(typed)
     sensor_by_subject = {subject: sensor for subject, _, _, _, sensor, *_ in with_quads if sensor}
     assert {entry.sensor: entry.observations for entry in report.sensors} == {
-        sensor: sum(other == sensor for other in sensor_by_subject.values())
-        for sensor in sensor_by_subject.values()
+        sensor: sum(other == sensor for other in sensor_by_subject.values()) for sensor in sensor_by_subject.values()
     }
     # If an observation has several times, the latest counts.
     times = {}

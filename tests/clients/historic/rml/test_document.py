@@ -7,7 +7,10 @@ import pytest
 from triplewire.clients.historic.errors import MappingError, MappingProblem
 from triplewire.clients.historic.rml.document import RmlDocument
 
-RML = "@prefix rml: <http://w3id.org/rml/> . @prefix rr: <http://www.w3.org/ns/r2rml#> . @prefix ex: <http://example.com/> .\n"
+RML = (
+    "@prefix rml: <http://w3id.org/rml/> . @prefix rr: <http://www.w3.org/ns/r2rml#> . @prefix ex: "
+    "<http://example.com/> .\n"
+)
 
 
 def parse_document(directory, text: str) -> RmlDocument:
@@ -35,13 +38,9 @@ def test_triples_maps_are_recognized_by_type_or_properties(tmp_path):
 
 
 def test_non_rml_properties_are_ignored_and_misspelled_rml_properties_rejected(tmp_path):
-    (node,) = parse_document(
-        tmp_path, "<#A> a rml:TriplesMap ; ex:note 'x' ; rml:subjectMap [] ."
-    ).list_triples_maps()
+    (node,) = parse_document(tmp_path, "<#A> a rml:TriplesMap ; ex:note 'x' ; rml:subjectMap [] .").list_triples_maps()
     node.validate_properties()
-    (node,) = parse_document(
-        tmp_path, "<#A> rml:subjectMap [] ; rml:predicateObjectMaps [] ."
-    ).list_triples_maps()
+    (node,) = parse_document(tmp_path, "<#A> rml:subjectMap [] ; rml:predicateObjectMaps [] .").list_triples_maps()
     with pytest.raises(
         MappingProblem, match="predicateObjectMaps is not allowed here; did you mean predicateObjectMap"
     ):

@@ -27,7 +27,8 @@ def test_each_predicate_object_and_graph_combination_gives_one_rule(tmp_path):
         <#A> {CSV} ;
             rml:subjectMap [ rml:template "http://example.com/{{id}}" ; rml:class ex:A ; rml:graph ex:g ] ;
             rml:predicateObjectMap [
-                rml:predicate ex:p , ex:q ; rml:object "x" ; rml:objectMap [ rml:reference "v" ] ; rml:graph rml:defaultGraph
+                rml:predicate ex:p , ex:q ; rml:object "x" ; rml:objectMap [ rml:reference "v" ] ;
+                  rml:graph rml:defaultGraph
             ] .
         """,
     )
@@ -106,9 +107,7 @@ def test_parent_map_without_join_condition_uses_the_same_row(tmp_path):
     )
     (rule,) = mapping.rules
     assert rule.join is None
-    assert rule.object == TermMap(
-        StringTemplate(("http://example.com/b/", SourceFieldReference("id"))), TermType.IRI
-    )
+    assert rule.object == TermMap(StringTemplate(("http://example.com/b/", SourceFieldReference("id"))), TermType.IRI)
 
 
 def test_json_array_elements_keep_their_natural_datatypes(tmp_path):

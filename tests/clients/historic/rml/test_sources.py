@@ -18,25 +18,21 @@ def logical_source(text: str) -> str:
 
 
 def test_source_path_is_relative_to_mapping_and_name_is_as_written(tmp_path):
-    result = parse_source(
-        tmp_path, 'rml:logicalSource [ rml:source "d/a.csv" ; rml:referenceFormulation ql:CSV ]'
-    )
+    result = parse_source(tmp_path, 'rml:logicalSource [ rml:source "d/a.csv" ; rml:referenceFormulation ql:CSV ]')
     assert (result.name, result.path, result.format) == ("d/a.csv", str(tmp_path / "d/a.csv"), "csv")
     assert result.nulls == ("",)
 
 
 def test_rml_root_selects_the_base_directory(tmp_path):
-    assert parse_source(
-        tmp_path, logical_source("rml:root rml:MappingDirectory ; rml:path 'a.csv'")
-    ).path == str(tmp_path / "a.csv")
+    assert parse_source(tmp_path, logical_source("rml:root rml:MappingDirectory ; rml:path 'a.csv'")).path == str(
+        tmp_path / "a.csv"
+    )
     assert (
         parse_source(tmp_path, logical_source("rml:root rml:CurrentWorkingDirectory ; rml:path 'a.csv'")).path
         == "a.csv"
     )
     assert parse_source(tmp_path, logical_source("rml:root '/data' ; rml:path 'a.csv'")).path == "/data/a.csv"
-    assert (
-        parse_source(tmp_path, logical_source("rml:path 's3a://bucket/a.csv'")).path == "s3a://bucket/a.csv"
-    )
+    assert parse_source(tmp_path, logical_source("rml:path 's3a://bucket/a.csv'")).path == "s3a://bucket/a.csv"
 
 
 def test_rml_source_has_no_null_values_by_default_and_csvw_source_has_empty_string(tmp_path):
@@ -74,7 +70,10 @@ def test_format_is_chosen_by_formulation_and_file_suffix(tmp_path, path, formula
 
 
 def test_equal_logical_sources_are_merged_unless_iterators_differ(tmp_path):
-    text = '<#%s> rml:logicalSource [ rml:source "a.json" ; rml:referenceFormulation rml:JSONPath ; rml:iterator "%s" ] ; rml:subject ex:s .'
+    text = (
+        '<#%s> rml:logicalSource [ rml:source "a.json" ; rml:referenceFormulation rml:JSONPath ; rml:iterator "%s" ] ; '
+        "rml:subject ex:s ."
+    )
     mapping = rml(tmp_path, text % ("A", "$.a[*]") + text % ("B", "$.b[*]") + text % ("C", "$.a[*]"))
     assert [result.name for result in mapping.sources] == ["a.json $.a[*]", "a.json $.b[*]"]
 
@@ -92,7 +91,10 @@ def test_equal_logical_sources_are_merged_unless_iterators_differ(tmp_path):
         ("rr:logicalTable [ rr:sqlQuery 'SELECT 1' ]", "sqlQuery is not supported"),
         ("rr:logicalTable []", "tableName is missing"),
         (
-            "rml:logicalSource [ rml:source [ rml:path 'a.json' ; rml:null '' ] ; rml:referenceFormulation rml:JSONPath ]",
+            (
+                "rml:logicalSource [ rml:source [ rml:path 'a.json' ; rml:null '' ] ; "
+                "rml:referenceFormulation rml:JSONPath ]"
+            ),
             "null is for cells of tables",
         ),
         (logical_source("rml:root rml:Elsewhere ; rml:path 'a'"), "root must be"),

@@ -115,18 +115,14 @@ def test_object_shortcut_equals_constant_object_map(tmp_path):
 
 
 def test_subject_reference_is_an_iri_by_default(tmp_path):
-    assert parse_subject_map(tmp_path, "rml:reference 'v'") == TermMap(
-        SourceFieldReference("v"), TermType.IRI
-    )
+    assert parse_subject_map(tmp_path, "rml:reference 'v'") == TermMap(SourceFieldReference("v"), TermType.IRI)
 
 
 def test_dotted_reference_is_a_path_in_json_and_a_name_in_csv(tmp_path):
     assert parse_object_map(
         tmp_path, "rml:objectMap [ rml:reference '$.a.b' ]", JSON
     ).expression == SourceFieldReference("$.a.b", ("a", "b"))
-    assert parse_object_map(
-        tmp_path, "rml:objectMap [ rml:reference 'a.b' ]"
-    ).expression == SourceFieldReference("a.b")
+    assert parse_object_map(tmp_path, "rml:objectMap [ rml:reference 'a.b' ]").expression == SourceFieldReference("a.b")
 
 
 def test_base_iri_of_triples_map_applies_to_its_terms(tmp_path):

@@ -61,9 +61,7 @@ def test_sensor_metadata_given_as_constants_yields_triples_without_its_own_sourc
         HEAD + 'sensor = "sensor/roof"\nlabel = { text = "Roof" }\nlatitude = 52.5\naltitude = 34\n',
     )
     lines, _ = map_sources({"a.csv": [{"s": "7", "t": "2026-07-01", "v": "1"}]}, mapping)
-    assert {
-        line.split(" ", 2)[2] for line in lines if line.startswith("<https://example.org/sensor/roof>")
-    } == {
+    assert {line.split(" ", 2)[2] for line in lines if line.startswith("<https://example.org/sensor/roof>")} == {
         '"Roof" .',
         f'"52.5"^^<{XSD}decimal> .',
         f'"34"^^<{XSD}decimal> .',

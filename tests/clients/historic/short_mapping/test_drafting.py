@@ -121,9 +121,7 @@ def test_drafting_a_mapping_fails_for_a_file_without_times_or_numbers(tmp_path, 
 
 @pytest.mark.parametrize("header", ["Raum", '"Raum\nName"'])
 @pytest.mark.parametrize(("rooms", "is_suggested"), [("aabb", True), ("aaaa", False), ("abcd", False)])
-def test_unused_column_whose_values_differ_and_repeat_is_suggested_as_sensor(
-    tmp_path, header, rooms, is_suggested
-):
+def test_unused_column_whose_values_differ_and_repeat_is_suggested_as_sensor(tmp_path, header, rooms, is_suggested):
     rows = "".join(f"2024-01-0{day},{room},3.5\n" for day, room in enumerate(rooms, 1))
     (tmp_path / "data.csv").write_text(f"t,{header},v\n{rows}", encoding="utf-8")
     draft = draft_mapping_from_csv(tmp_path / "data.csv")
@@ -193,9 +191,7 @@ def test_draft_command_prints_the_mapping_drafted_from_a_csv_file(tmp_path, caps
 
 def test_date_order_and_zones_are_settled_by_rows_beyond_the_sample(tmp_path, monkeypatch):
     monkeypatch.setattr("triplewire.clients.historic.short_mapping.sheet._MAX_SAMPLE_BYTES", 100)
-    (tmp_path / "data.csv").write_text(
-        "t,tz,v\n" + "03/04/2024 10:00,EST,5\n" * 20 + "03/14/2024 10:00,EDT,5\n"
-    )
+    (tmp_path / "data.csv").write_text("t,tz,v\n" + "03/04/2024 10:00,EST,5\n" * 20 + "03/14/2024 10:00,EDT,5\n")
     draft = draft_mapping_from_csv(tmp_path / "data.csv")
     assert 'formats = ["MM/dd/yyyy HH:mm"]' in draft.splitlines()
     assert set(tomllib.loads(draft)["time"]["zone"]["names"]) == {"EST", "EDT"}

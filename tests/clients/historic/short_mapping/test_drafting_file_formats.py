@@ -62,7 +62,8 @@ FILES_BY_PRODUCER = {
         [("USW1", "PRCP", NEW_YEAR, 3, ""), ("USW1", "TMAX", NEW_YEAR, 67, "")],
     ),
     "Environment Canada, hourly": (
-        '"Longitude (x)","Latitude (y)","Station Name","Climate ID","Date/Time (LST)","Year","Month","Day","Time (LST)",'
+        '"Longitude (x)","Latitude (y)","Station Name","Climate ID","Date/Time (LST)","Year","Month","Day",'
+        '"Time (LST)",'
         '"Temp (\u00b0C)","Temp Flag","Stn Press (kPa)","Stn Press Flag","Weather"\n'
         '"-75.67","45.32","OTTAWA","6106001","2024-01-01 00:00","2024","01","01","00:00","-1.2","","100.91","","NA"\n'
         '"-75.67","45.32","OTTAWA","6106001","2024-01-01 01:00","2024","01","01","01:00","","M","100.95","","Snow"\n',
@@ -125,12 +126,16 @@ FILES_BY_PRODUCER = {
         ],
     ),
     "Ambient Weather": (
-        '"Date","Simple Date","Outdoor Temperature (\u00b0F)"\n"2024-01-01T00:05:00-05:00","2024-01-01 00:05:00","34.2"\n',
+        (
+            '"Date","Simple Date","Outdoor Temperature (\u00b0F)"\n"2024-01-01T00:05:00-05:00","2024-01-01 '
+            '00:05:00","34.2"\n'
+        ),
         [("data", "Outdoor-Temperature", "2024-01-01T05:05:00Z", 34.2, "DEG_F")],
     ),
     "Netatmo": (
         'Name;Long;Lat;ModuleName;ModuleType\r\n"Home";"8.1";"50.1";"Indoor";"Indoor"\r\n'
-        'Timestamp;"Timezone : Europe/Berlin";Temperature;Humidity;CO2\r\n1704067200;"2024/01/01 01:00:00";21.4;45;612\r\n'
+        'Timestamp;"Timezone : Europe/Berlin";Temperature;Humidity;CO2\r\n'
+        '1704067200;"2024/01/01 01:00:00";21.4;45;612\r\n'
         '1704067500;"2024/01/01 01:05:00";21.5;45;618\r\n',
         [
             ("data", "CO2", NEW_YEAR, 612, ""),
@@ -155,9 +160,11 @@ FILES_BY_PRODUCER = {
         [("Norte-2178", "pm10", "2024-01-01T08:00:00Z", 9, "MicroGM-PER-M3")],
     ),
     "EPA, Air Quality System": (
-        '"State Code","County Code","Site Num","Parameter Code","POC","Latitude","Longitude","Parameter Name","Date Local",'
+        '"State Code","County Code","Site Num","Parameter Code","POC","Latitude","Longitude","Parameter '
+        'Name","Date Local",'
         '"Time Local","Date GMT","Time GMT","Sample Measurement","Units of Measure","MDL"\n'
-        '"06","037","1103","44201",1,34.06,-118.22,"Ozone","2024-01-01","00:00","2024-01-01","08:00",0.021,"Parts per million",0.005\n',
+        '"06","037","1103","44201",1,34.06,-118.22,"Ozone","2024-01-01","00:00","2024-01-01","08:00",0.021,"Parts per '
+        'million",0.005\n',
         [("data", "Ozone", "2024-01-01T08:00:00Z", 0.021, "PPM")],
     ),
     "UK-AIR": (
@@ -270,7 +277,10 @@ FILES_BY_PRODUCER = {
         [],
     ),
     "Thermochron iButton": (
-        "1-Wire/iButton Part Number: DS1922L\nIs Mission Active?  false\n\nDate/Time,Unit,Value\n13/02/24 10:00:01,C,21.5\n",
+        (
+            "1-Wire/iButton Part Number: DS1922L\nIs Mission Active?  false\n\nDate/Time,Unit,Value\n"
+            "13/02/24 10:00:01,C,21.5\n"
+        ),
         [("data", "Value", "2024-02-13T10:00:01Z", 21.5, "DEG_C")],
     ),
     "SMHI, without its header": (
@@ -390,7 +400,10 @@ FILES_BY_PRODUCER = {
 
 
 def map_with_draft(path):
-    """Map a file with its drafted mapping. Return (sensor, property, time, value, unit) tuples and the rejected rows."""
+    """Map a file with its drafted mapping.
+
+    Return (sensor, property, time, value, unit) tuples and the rejected rows.
+    """
     mapping_file = path.with_suffix(".toml")
     mapping_file.write_text(draft_mapping_from_csv(path), encoding="utf-8")
     mapping = read_mapping(mapping_file)
@@ -407,9 +420,7 @@ def map_with_draft(path):
     for line in quad_lines:
         subject, predicate, value = line.removesuffix(" .").split(" ", 2)
         key = subject.partition("/observation/")[2] or subject.partition("/result/")[2]
-        properties_by_key.setdefault(key, {})[predicate.strip("<>").replace("#", "/").rpartition("/")[2]] = (
-            value
-        )
+        properties_by_key.setdefault(key, {})[predicate.strip("<>").replace("#", "/").rpartition("/")[2]] = value
     result = []
     for key, properties in properties_by_key.items():
         sensor, kind, _ = key.rsplit("/", 2)

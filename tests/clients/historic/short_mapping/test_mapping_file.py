@@ -39,8 +39,7 @@ def test_all_problems_of_a_toml_mapping_are_reported_in_one_error(tmp_path):
     with pytest.raises(MappingError) as raised:
         form(
             tmp_path,
-            SHORT_MAPPING.replace('"https://example.org/"', '"example.org"').replace("value", "valeu")
-            + "extra = 1\n",
+            SHORT_MAPPING.replace('"https://example.org/"', '"example.org"').replace("value", "valeu") + "extra = 1\n",
         )
     text = str(raised.value)
     assert "base: must be an IRI that ends in /, # or :, and is 'example.org'" in text

@@ -57,9 +57,7 @@ def test_sensor_given_as_column_gives_iri_template_of_base_sensor_and_cell_value
 
 
 def test_sensor_given_as_iri_column_uses_the_cell_value_as_its_iri():
-    assert parse_sensor_name({"iri": "s"}) == ResourceIriSpec(
-        SourceFieldReference("s"), (SourceFieldReference("s"),)
-    )
+    assert parse_sensor_name({"iri": "s"}) == ResourceIriSpec(SourceFieldReference("s"), (SourceFieldReference("s"),))
 
 
 def test_sensor_iri_template_is_resolved_against_the_base_iri_or_its_prefix():
@@ -67,9 +65,7 @@ def test_sensor_iri_template_is_resolved_against_the_base_iri_or_its_prefix():
     assert parse_sensor_name({"template": "x/{a}-{b}"}) == ResourceIriSpec(
         StringTemplate((BASE + "x/", a, "-", b)), (a, "/", b)
     )
-    assert parse_sensor_name({"template": "ex:{a}"}) == ResourceIriSpec(
-        StringTemplate((BASE + "vocabulary#", a)), (a,)
-    )
+    assert parse_sensor_name({"template": "ex:{a}"}) == ResourceIriSpec(StringTemplate((BASE + "vocabulary#", a)), (a,))
     assert parse_sensor_name({"template": "{a}"}) == ResourceIriSpec(StringTemplate((BASE, a)), (a,))
 
 
@@ -84,9 +80,7 @@ def test_unit_symbol_resolves_to_qudt_iri_both_as_constant_and_as_cell_value():
     degrees = "http://qudt.org/vocab/unit/DEG_C"
     assert parse_sensor_name("°C", UNIT_IRI_BY_SYMBOL).iri_expression == ConstantTerm(degrees)
     assert parse_sensor_name("unit:DEG_C", UNIT_IRI_BY_SYMBOL).iri_expression == ConstantTerm(degrees)
-    result = parse_sensor_name(
-        {"column": "u", "names": {"Grad": "unit:DEG_C"}}, UNIT_IRI_BY_SYMBOL
-    ).iri_expression
+    result = parse_sensor_name({"column": "u", "names": {"Grad": "unit:DEG_C"}}, UNIT_IRI_BY_SYMBOL).iri_expression
     assert isinstance(result, LookupTableExpression)
     table = dict(result.table)
     assert table["°C"] == table["Grad"] == degrees
@@ -111,9 +105,7 @@ def test_invalid_iri_setting_raises_an_error_with_its_cause(value, known, proble
 
 
 def test_unknown_key_and_invalid_lookup_entry_are_reported_in_one_error():
-    with pytest.raises(
-        MappingError, match=r"sensor\.colum: is not a valid key; did you mean column"
-    ) as raised:
+    with pytest.raises(MappingError, match=r"sensor\.colum: is not a valid key; did you mean column") as raised:
         parse_sensor_name({"column": "a", "colum": "b", "names": {"x": "q:x"}})
     assert "sensor.names.x: the prefix q: is not known" in str(raised.value)
 

@@ -36,9 +36,7 @@ def map_rows(directory, text: str, *rows: dict[str, str | None]):
 def describe_subject(lines, subject: str) -> set[tuple[str, str]]:
     """Return the (predicate, object) pairs of a subject below the base."""
     start = f"<https://example.org/{subject}> "
-    pairs = (
-        line.removeprefix(start).removesuffix(" .").split(" ", 1) for line in lines if line.startswith(start)
-    )
+    pairs = (line.removeprefix(start).removesuffix(" .").split(" ", 1) for line in lines if line.startswith(start))
     return {(predicate[1:-1], object_) for predicate, object_ in pairs}
 
 
@@ -61,9 +59,7 @@ def test_unit_adds_qudt_quantity_value(tmp_path):
     text = HEAD + TEMPERATURE_OBSERVATION + 'unit = "°C"\ndatatype = "decimal"\n'
     lines, _ = map_rows(tmp_path, text, {"s": "a", "t": "2026-07-01 10:00", "v": "20.50"})
     end = "a/temperature/2026-07-01T08%3A00%3A00Z"
-    assert (SOSA + "hasResult", f"<https://example.org/result/{end}>") in describe_subject(
-        lines, f"observation/{end}"
-    )
+    assert (SOSA + "hasResult", f"<https://example.org/result/{end}>") in describe_subject(lines, f"observation/{end}")
     assert describe_subject(lines, f"result/{end}") == {
         (RDF + "type", f"<{QUDT}QuantityValue>"),
         (QUDT + "numericValue", f'"20.5"^^<{XSD}decimal>'),
@@ -165,9 +161,7 @@ def test_property_and_unit_can_come_from_columns(tmp_path):
     lines, rejections = map_rows(tmp_path, LONG_FORMAT_MAPPING, *rows)
     assert not rejections
     time = "2026-06-30T22%3A00%3A00Z"
-    assert (QUDT + "unit", "<http://qudt.org/vocab/unit/PERCENT>") in describe_subject(
-        lines, f"result/a/rh/{time}"
-    )
+    assert (QUDT + "unit", "<http://qudt.org/vocab/unit/PERCENT>") in describe_subject(lines, f"result/a/rh/{time}")
     assert (SOSA + "observedProperty", "<https://example.org/temperature>") in describe_subject(
         lines, f"observation/a/t/{time}"
     )
@@ -276,8 +270,7 @@ def test_name_setting_gives_distinct_iris_to_two_observations_of_one_property(tm
 
 def test_date_and_time_columns_are_joined_into_one_timestamp(tmp_path):
     text = (
-        HEAD.replace('column = "t"', 'template = "{day} {hour}"\nformats = "d.M.yyyy H:mm"')
-        + TEMPERATURE_OBSERVATION
+        HEAD.replace('column = "t"', 'template = "{day} {hour}"\nformats = "d.M.yyyy H:mm"') + TEMPERATURE_OBSERVATION
     )
     rows = [
         {"s": "a", "day": "1.7.2026", "hour": "10:00", "v": "1"},

@@ -35,6 +35,4 @@ def test_no_symbol_is_listed_for_two_units():
 
 
 def test_unit_iris_need_no_percent_encoding():
-    assert all(
-        re.fullmatch("[A-Za-z0-9_-]+", iri.removeprefix(QUDT_UNIT)) for iri in UNIT_IRI_BY_SYMBOL.values()
-    )
+    assert all(re.fullmatch("[A-Za-z0-9_-]+", iri.removeprefix(QUDT_UNIT)) for iri in UNIT_IRI_BY_SYMBOL.values())

@@ -28,8 +28,7 @@ def test_multibyte_shifting_and_ebcdic_encodings_are_not_single_byte(name):
 
 def test_utf_8_and_ascii_names_are_normalized_to_utf_8(spark):
     assert {
-        validate_source_charset(spark, MappingSource("s", "", "csv", encoding=name))
-        for name in ("utf8", "US-ASCII")
+        validate_source_charset(spark, MappingSource("s", "", "csv", encoding=name)) for name in ("utf8", "US-ASCII")
     } == {UTF_8}
 
 

@@ -32,17 +32,13 @@ LITERALS_BY_TYPE = {
 
 
 @pytest.mark.parametrize("format_", ["parquet", "orc"])
-def test_parquet_and_orc_columns_give_literals_of_matching_xsd_type_and_nulls_give_none(
-    spark, tmp_path, format_
-):
+def test_parquet_and_orc_columns_give_literals_of_matching_xsd_type_and_nulls_give_none(spark, tmp_path, format_):
     columns = ", ".join(f"{expression} AS `{name}`" for name, (expression, _) in LITERALS_BY_TYPE.items())
     nulls = ", ".join(f"NULLIF({expression}, {expression})" for expression, _ in LITERALS_BY_TYPE.values())
     frame = spark.sql(f"SELECT 1 AS n, {columns} UNION ALL SELECT 2, {nulls}")
     frame.write.format(format_).save(str(tmp_path / "in"))
     mapping = mapping_of(tmp_path / "in", format_, *literals(*LITERALS_BY_TYPE), nulls=())
-    produced = lines_in(
-        build_quad_records(apply_mapping_rules(open_source_table(spark, mapping.sources[0]), mapping))
-    )
+    produced = lines_in(build_quad_records(apply_mapping_rules(open_source_table(spark, mapping.sources[0]), mapping)))
     assert set(produced) == {
         f"<http://e/1> <urn:{name}> {literal} ." for name, (_, literal) in LITERALS_BY_TYPE.items()
     }
@@ -63,9 +59,7 @@ def test_rows_are_numbered_per_file_and_include_partition_columns(spark, tmp_pat
 def test_mapping_an_array_column_to_a_literal_rejects_the_row(spark, tmp_path):
     spark.sql("SELECT 1 AS n, array(1, 2) AS list").write.parquet(str(tmp_path / "in"))
     mapping = mapping_of(tmp_path / "in", "parquet", *literals("list"))
-    (line,) = lines_in(
-        build_quad_records(apply_mapping_rules(open_source_table(spark, mapping.sources[0]), mapping))
-    )
+    (line,) = lines_in(build_quad_records(apply_mapping_rules(open_source_table(spark, mapping.sources[0]), mapping)))
     assert '"reasons":["not a value"]' in line
 
 

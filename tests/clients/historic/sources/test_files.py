@@ -43,9 +43,7 @@ def list_relative_names(spark, path, folder):
 
 
 def test_listing_expands_directories_and_globs_and_skips_hidden_files(spark, folder):
-    assert list_relative_names(spark, folder, folder) == sorted(
-        [GLOB_LIKE_NAME, "a.csv", "b.csv", "deep/er/c.csv"]
-    )
+    assert list_relative_names(spark, folder, folder) == sorted([GLOB_LIKE_NAME, "a.csv", "b.csv", "deep/er/c.csv"])
     assert list_relative_names(spark, folder / "[ab].csv", folder) == ["a.csv", "b.csv"]
     assert list_relative_names(spark, folder / "{a,b}.csv", folder) == ["a.csv", "b.csv"]
     assert list_relative_names(spark, folder / "deep" / "*", folder) == ["deep/er/c.csv"]

@@ -75,9 +75,7 @@ def test_mapping_can_reference_members_of_json_body(spark, tmp_path):
         subject=("http://e/", SourceFieldReference("event_id")),
     )
     mapping = mapping_of(tmp_path / "a.items", "items", *rules)
-    produced = lines_in(
-        build_quad_records(apply_mapping_rules(open_source_table(spark, mapping.sources[0]), mapping))
-    )
+    produced = lines_in(build_quad_records(apply_mapping_rules(open_source_table(spark, mapping.sources[0]), mapping)))
     assert set(produced) == {
         '<http://e/e1> <urn:t> "2.15E1"^^<http://www.w3.org/2001/XMLSchema#double> .',
         '<http://e/e1> <urn:tag> "a" .',

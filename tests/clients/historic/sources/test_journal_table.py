@@ -43,14 +43,10 @@ def test_boolean_journal_column_is_mapped_to_an_xsd_boolean_literal(spark, data)
     subject = ("http://e/", SourceFieldReference("sequence"))
     mapping = mapping_of(data, "journal", *literals("added", "object", subject=subject))
     produced = set(
-        lines_in(
-            build_quad_records(apply_mapping_rules(open_source_table(spark, mapping.sources[0]), mapping))
-        )
+        lines_in(build_quad_records(apply_mapping_rules(open_source_table(spark, mapping.sources[0]), mapping)))
     )
     number = read_journal_rows(data)[-1][0]
-    assert (
-        f'<http://e/{number}> <urn:added> "false"^^<http://www.w3.org/2001/XMLSchema#boolean> .' in produced
-    )
+    assert f'<http://e/{number}> <urn:added> "false"^^<http://www.w3.org/2001/XMLSchema#boolean> .' in produced
     assert any(line.startswith(f"<http://e/{number}> <urn:object>") for line in produced)
 
 

@@ -128,9 +128,7 @@ def test_mixed_type_json_values_are_mapped_by_spark_as_by_the_python_reference(s
     paths = {"v": ("v",), "each": ("deep", "list", None), "first": ("deep", "list", 0), "extra": ("extra",)}
     rules = literals(*(SourceFieldReference(name, steps) for name, steps in paths.items()), subject=subject)
     mapping = mapping_of(path, "jsonl", *rules)
-    produced = lines_in(
-        build_quad_records(apply_mapping_rules(open_source_table(spark, mapping.sources[0]), mapping))
-    )
+    produced = lines_in(build_quad_records(apply_mapping_rules(open_source_table(spark, mapping.sources[0]), mapping)))
     expected, rejections = plain_mapping(rows, mapping)
     assert {line for line in produced if line.startswith("<")} == expected
     rejected = [json.loads(line) for line in produced if not line.startswith("<")]
@@ -148,9 +146,7 @@ def test_missing_json_file_raises_source_error(spark, tmp_path):
 def test_json_is_decoded_with_the_sources_encoding(spark, tmp_path):
     """RFC 8259 requires UTF-8 for interchange, but RML lets a source declare another encoding."""
     (tmp_path / "a.json").write_bytes(json.dumps(DOCUMENT).encode("utf-16"))
-    rows = read_source_rows(
-        spark, tmp_path / "a.json", "json", iterator="$.stations[*].readings[*]", encoding="UTF-16"
-    )
+    rows = read_source_rows(spark, tmp_path / "a.json", "json", iterator="$.stations[*].readings[*]", encoding="UTF-16")
     assert [(row.line, row.row["t"]) for row in rows] == [(number, number) for number in range(1, 6)]
     (tmp_path / "a.jsonl").write_bytes('{"a": "21 °C"}\n{"a": "€"}\n'.encode("windows-1252"))
     rows = read_source_rows(spark, tmp_path / "a.jsonl", "jsonl", encoding="windows-1252")

@@ -22,7 +22,10 @@ def short_mapping_text(time, *values, sensor='"s"', source=""):
         for number, value in enumerate(values)
     )
     time_section = time if "=" in time else f'column = "{time}"\n'
-    return f'base = "http://e/"\nsensor = {sensor}\n[source]\npath = "data.csv"\n{source}[time]\n{time_section}{observations}'
+    return (
+        f'base = "http://e/"\nsensor = {sensor}\n[source]\npath = "data.csv"\n{source}[time]\n'
+        f"{time_section}{observations}"
+    )
 
 
 def write_files(folder, text, **files):
@@ -45,9 +48,7 @@ def map_files(spark, folder, text, **files):
         subject, predicate, value = line.split(" ", 2)
         if (key := predicate.rpartition("/")[2].rstrip(">")) in KEYS:
             result.setdefault(subject, {})[key] = value.split('"')[1]
-    rows = [
-        (subject.split("/")[-2], *[properties[key] for key in KEYS]) for subject, properties in result.items()
-    ]
+    rows = [(subject.split("/")[-2], *[properties[key] for key in KEYS]) for subject, properties in result.items()]
     return [(name, time, float(value)) for name, time, value in sorted(rows)], preview
 
 
@@ -150,7 +151,8 @@ def test_report_names_the_file_and_column_of_rejections_and_notes(spark, tmp_pat
     file = Path(tmp_path, "data", "data.csv")
     assert report.examples == {
         "bad number": f"{file}:2: t: '12,5' is not a number with a decimal point",
-        "impossible time": f"{file}:3: when: '1.2.2024' is not a time of the form ISO 8601, such as 2024-03-31T06:30:00, "
+        "impossible time": f"{file}:3: when: '1.2.2024' is not a time of the form ISO 8601, "
+        "such as 2024-03-31T06:30:00, "
         "or does not exist in UTC",
     }
 
@@ -170,9 +172,7 @@ def test_preview_shows_first_quads_and_rejections_without_writing(spark, tmp_pat
 def test_preview_notes_repeated_daylight_saving_hour_as_ambiguous_but_not_skipped_hour(spark, tmp_path):
     """A logger that ignores daylight saving time also writes the skipped spring hour."""
     text = short_mapping_text('column = "when"\nformats = ["yyyy-MM-dd HH:mm"]\n' + BERLIN, "v")
-    rows, preview = map_files(
-        spark, tmp_path, text, a__csv="when,v\n2024-03-31 02:30,1\n2024-10-27 02:30,2\n"
-    )
+    rows, preview = map_files(spark, tmp_path, text, a__csv="when,v\n2024-03-31 02:30,1\n2024-10-27 02:30,2\n")
     assert rows == [("p0", "2024-10-27T00:30:00Z", 2)]
     (note,) = preview.warnings
     assert note.startswith("1 time is in an hour that came twice")

@@ -12,9 +12,7 @@ PINNED = "spark.sql.files.minPartitionNum"
 
 
 def test_unknown_format_is_rejected_with_valid_choices(spark):
-    with pytest.raises(
-        SourceError, match="xls: the format is not one of csv, json, jsonl, parquet, orc, items"
-    ):
+    with pytest.raises(SourceError, match="xls: the format is not one of csv, json, jsonl, parquet, orc, items"):
         open_source_table(spark, MappingSource("s", "x.xls", "xls"))
 
 

@@ -31,9 +31,9 @@ def test_field_references_read_structs_arrays_and_json_and_turn_no_data_values_t
     }
     cells = {name: table.resolve_field_reference(reference) for name, reference in references.items()}
     numbers = [
-        table.resolve_field_reference(
-            SourceFieldReference("y.d", ("y", "d", place), missing_value_markers=("-999",))
-        )[0]
+        table.resolve_field_reference(SourceFieldReference("y.d", ("y", "d", place), missing_value_markers=("-999",)))[
+            0
+        ]
         for place in range(3)
     ]
     columns = [column.alias(name) for name, (column, _) in cells.items()]

@@ -19,11 +19,7 @@ def read_unpacked_files(path):
     """Unpack a source, and return the texts of its files by name and its delimiter."""
     with unpack_sources(MappingPlan((MappingSource("s", str(path), "csv", delimiter=";"),), ())) as mapping:
         folder = Path(mapping.sources[0].path)
-        result = (
-            {file.name: file.read_text(encoding="utf-8") for file in folder.iterdir()}
-            if folder.is_dir()
-            else {}
-        )
+        result = {file.name: file.read_text(encoding="utf-8") for file in folder.iterdir()} if folder.is_dir() else {}
         return result, mapping.sources[0].delimiter
 
 
@@ -36,9 +32,7 @@ def test_spreadsheet_becomes_csv_with_iso_dates_and_padded_rows(tmp_path):
     ]
     write_spreadsheet(tmp_path / "a.xlsx", rows)
     files, delimiter = read_unpacked_files(tmp_path / "a.xlsx")
-    assert files == {
-        "a.csv": "Messwerte,,\nZeit,T (\u00b0C),rF\n2024-03-31 02:30:00,21.3,\n2024-04-01 00:00:00,,48\n"
-    }
+    assert files == {"a.csv": "Messwerte,,\nZeit,T (\u00b0C),rF\n2024-03-31 02:30:00,21.3,\n2024-04-01 00:00:00,,48\n"}
     assert delimiter == ","
     assert 'unit = "\u00b0C"' in draft_mapping_from_csv(tmp_path / "a.xlsx")
 

@@ -5,7 +5,7 @@ import sys
 
 import pyspark
 import pytest
-from pyspark.sql import functions
+from pyspark.sql import functions as F
 
 from triplewire.clients.historic.spark import internals
 
@@ -29,7 +29,7 @@ def test_spark_session_still_has_the_private_attributes_we_rely_on(spark, name):
 
 
 def test_pyspark_function_call_fills_our_cache_of_jvm_function_lookups(spark):
-    functions.soundex("name")
+    F.soundex("name")
     cached_class = getattr(internals.get_jvm(spark), "org.apache.spark.sql.functions")
     assert set(vars(cached_class)) > {"_java_class"}, "PySpark no longer uses cache_function_lookups"
 

@@ -13,9 +13,7 @@ from triplewire.gates.relay.chains.batch_cache import BatchCache
 
 def cached_ranges(cache, since=None):
     """Return the cached range of each chain that has any batches."""
-    ranges = {
-        chain: cache.get_event_number_range(chain, since) for chain in (CHAIN, *map(make_chain_id, range(8)))
-    }
+    ranges = {chain: cache.get_event_number_range(chain, since) for chain in (CHAIN, *map(make_chain_id, range(8)))}
     return {chain: head for chain, head in ranges.items() if head is not None}
 
 
@@ -167,9 +165,7 @@ class ListModel:
         old = [each for each in self.entries if each[0] < now - self.seconds]
         lasts = [each for each in old if each[1] == self.find_batches(each[1].chain_id, 1, 100)[-1]]
         young = [each for each in self.entries if each not in old]
-        self.lasts = [each for each in self.lasts if each in lasts] + [
-            each for each in lasts if each not in self.lasts
-        ]
+        self.lasts = [each for each in self.lasts if each in lasts] + [each for each in lasts if each not in self.lasts]
         self.entries = self.lasts + young
         while sum(len(each.wire_bytes) for _, each in self.entries) > self.most_bytes:
             del self.entries[0]
@@ -217,8 +213,6 @@ def test_cache_agrees_with_a_list_model(most_bytes, seconds, parcels):
         for number in range(2):
             found = naive.find_batches(make_chain_id(number), 1, 40)
             assert kept.find_batches(make_chain_id(number), 1, 40) == found
-            assert kept.find_batches(make_chain_id(number), 10, 20) == naive.find_batches(
-                make_chain_id(number), 10, 20
-            )
+            assert kept.find_batches(make_chain_id(number), 10, 20) == naive.find_batches(make_chain_id(number), 10, 20)
             head = (found[0].first_event_number, found[-1].last_event_number) if found else None
             assert kept.get_event_number_range(make_chain_id(number)) == head

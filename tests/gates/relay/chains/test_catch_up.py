@@ -41,7 +41,10 @@ def make_batch(first, count=1, chain=CHAIN):
 
 
 class FakeNeighbor:
-    """A neighbor that answers resend requests from single-event batches. `newest` is the last event that it knows of."""
+    """A neighbor that answers resend requests from single-event batches.
+
+    `newest` is the last event that it knows of.
+    """
 
     queued_bytes = 0
     rtt_ms = 1.0
@@ -67,14 +70,10 @@ class FakeNeighbor:
                 self.forwarding.handle_resent_batch(self.kept[number], self)
         for number in range(want.first_event_number, want.last_event_number + 1):
             if number not in self.kept:
-                self.forwarding.handle_events_unavailable(
-                    EventsUnavailableReply(want.chain_id, number, number), self
-                )
+                self.forwarding.handle_events_unavailable(EventsUnavailableReply(want.chain_id, number, number), self)
         if len(self.kept) < want.last_event_number - want.first_event_number + 1:
             oldest = min(self.kept, default=self.newest + 1)
-            self.forwarding.handle_cached_ranges(
-                CachedEventRangesMessage({want.chain_id: (oldest, self.newest)}), self
-            )
+            self.forwarding.handle_cached_ranges(CachedEventRangesMessage({want.chain_id: (oldest, self.newest)}), self)
 
 
 def requested_ranges(link):
@@ -98,9 +97,7 @@ class RestartedNode:
             self.sink,
             RelayConfig(gap_tries=1),
             RelayNodeCounters(),
-            lambda _, want: self.origin.append(
-                (want.chain_id, want.first_event_number, want.last_event_number)
-            ),
+            lambda _, want: self.origin.append((want.chain_id, want.first_event_number, want.last_event_number)),
             lambda _: None,
             lambda: False,
             places,
@@ -116,9 +113,7 @@ class RestartedNode:
         assert self.forwarding.add_publisher_certificate(found, "a.b.c", source)
 
     def tell(self, oldest, newest, chain=CHAIN, link=0):
-        self.forwarding.handle_cached_ranges(
-            CachedEventRangesMessage({chain: (oldest, newest)}), self.links[link]
-        )
+        self.forwarding.handle_cached_ranges(CachedEventRangesMessage({chain: (oldest, newest)}), self.links[link])
 
     async def settled(self):
         """Wait until the catch-up has finished and no gap is open."""
@@ -204,9 +199,7 @@ async def test_events_reported_as_possibly_lost_are_still_accepted_when_they_arr
 
 @pytest.mark.usefixtures("simulated_time")
 async def test_restarted_node_catches_up_on_a_new_publisher_from_its_first_event(places_of):
-    back = RestartedNode(
-        places_of(4), FakeNeighbor("a", [make_batch(number, chain=OTHER) for number in (3, 4)], 4)
-    )
+    back = RestartedNode(places_of(4), FakeNeighbor("a", [make_batch(number, chain=OTHER) for number in (3, 4)], 4))
     back.certify(OTHER)
     back.tell(4, 4, OTHER)
     await until(lambda: len(back.sink.ids) == 2)
@@ -368,9 +361,7 @@ def test_every_missed_event_is_delivered_or_reported(tmp_path_factory, data):
         before.set_next_event_number(CHAIN, following)
         before.write()
         parcels = [make_batch(number) for number in range(1, newest + 2)]
-        number_of = {
-            item.event_id: each.first_event_number for each in parcels for item in unpack_events(each)
-        }
+        number_of = {item.event_id: each.first_event_number for each in parcels for item in unpack_events(each)}
         links = [
             FakeNeighbor("abc"[at], [parcels[number - 1] for number in kept], newest)
             for at, kept in enumerate(neighbours)

@@ -48,9 +48,7 @@ def test_gaps_agree_with_a_set_of_missing_numbers(parts):
         fresh, _ = made.mark_events_received(first, first + count - 1)
         assert fresh == bool(numbers & missing)
         missing -= numbers
-        assert [number for begin, end in gap_ranges(made) for number in range(begin, end + 1)] == sorted(
-            missing
-        )
+        assert [number for begin, end in gap_ranges(made) for number in range(begin, end + 1)] == sorted(missing)
 
 
 def test_missing_event_range_can_be_split_only_at_a_number_inside_it():

@@ -12,9 +12,7 @@ from support.signed_batches import make_chain_id
 from triplewire.gates.relay.chains.duplicates import DuplicateEventFilter
 
 STEPS = st.lists(
-    st.tuples(
-        st.sampled_from(("new", "look", "begin")), st.integers(0, 2), st.integers(1, 40), st.integers(1, 6)
-    ),
+    st.tuples(st.sampled_from(("new", "look", "begin")), st.integers(0, 2), st.integers(1, 40), st.integers(1, 6)),
     max_size=60,
 )
 
@@ -32,9 +30,7 @@ class SetModel:
 
     def find_unseen_ranges(self, first, last):
         return [
-            number
-            for number in range(first, last + 1)
-            if self.is_duplicate is None or number not in self.is_duplicate
+            number for number in range(first, last + 1) if self.is_duplicate is None or number not in self.is_duplicate
         ]
 
     def mark_seen(self, first, last):
@@ -64,14 +60,12 @@ def test_filter_agrees_with_a_set_of_numbers(steps):
             duplicates.start_after_event_number(chain, first - 1, time)
             model.start_after_event_number(first - 1)
         elif what == "look":
-            assert expand_ranges(
-                duplicates.find_unseen_ranges(chain, first, last)
-            ) == model.find_unseen_ranges(first, last)
-            assert duplicates.is_duplicate(chain, first, last) == (not model.find_unseen_ranges(first, last))
-        else:
-            assert expand_ranges(duplicates.mark_seen(chain, first, last, time)) == model.mark_seen(
+            assert expand_ranges(duplicates.find_unseen_ranges(chain, first, last)) == model.find_unseen_ranges(
                 first, last
             )
+            assert duplicates.is_duplicate(chain, first, last) == (not model.find_unseen_ranges(first, last))
+        else:
+            assert expand_ranges(duplicates.mark_seen(chain, first, last, time)) == model.mark_seen(first, last)
         assert expand_ranges(duplicates.find_unseen_ranges(chain, 1, 50)) == model.find_unseen_ranges(1, 50)
 
 
@@ -90,7 +84,5 @@ def test_small_limits_never_make_an_event_new_twice(steps, chains, gaps, idle_s)
             assert chains == 1 or not had[which].intersection(found)
             had[which].update(found)
         # The last unseen range of each started chain is its future, not a gap.
-        unseen = [
-            duplicates.find_unseen_ranges(make_chain_id(number), 1, 50) for number in range(3) if had[number]
-        ]
+        unseen = [duplicates.find_unseen_ranges(make_chain_id(number), 1, 50) for number in range(3) if had[number]]
         assert sum(len(ranges) - 1 for ranges in unseen if ranges != [(1, 50)]) <= gaps

@@ -61,9 +61,7 @@ class ForwarderHarness:
 
     def certify(self, chain, key=KEY, expires=None, source="a", node="origin", **more):
         expires = time.time() + 100 if expires is None else expires
-        found = PublisherChainCertificate(
-            "news", chain, key.public_key(), "me", node, "ws://x:1/links", expires
-        )
+        found = PublisherChainCertificate("news", chain, key.public_key(), "me", node, "ws://x:1/links", expires)
         return self.forwarding.add_publisher_certificate(found, "a.b.c", source, **more)
 
 
@@ -217,9 +215,7 @@ async def test_new_neighbor_gets_certificates_of_active_publishers_and_must_requ
     here.forwarding.handle_certificate_request(CHAIN, stranger := FakeLink("x"))
     here.forwarding.handle_certificate_request(b"mine....", stranger)
     assert stranger.sent_messages == [begun]
-    assert here.forwarding.is_certificate_expiring(
-        b"ended..."
-    ) and not here.forwarding.is_certificate_expiring(CHAIN)
+    assert here.forwarding.is_certificate_expiring(b"ended...") and not here.forwarding.is_certificate_expiring(CHAIN)
 
 
 async def test_certificate_requests_are_rate_limited():
@@ -310,7 +306,7 @@ async def test_rejoining_node_at_once_reports_events_that_are_no_longer_cached_a
 
 
 async def test_publishers_start_number_is_announced_before_its_batches_are_forwarded():
-    """A publisher's new neighbor fetches the first events while later ones flow, and its own neighbors need them too."""
+    """A publisher's new neighbor fetches the first events while later ones flow, and its neighbors need them too."""
     here = ForwarderHarness()
     a, b, c = here.links
     b.sent_messages.clear()
@@ -359,9 +355,7 @@ async def test_first_received_batch_sets_the_announced_start_of_a_publisher_if_n
     await here.forwarding.close()
 
 
-async def test_first_events_arriving_out_of_order_long_after_the_certificate_are_all_delivered(
-    here, monkeypatch
-):
+async def test_first_events_arriving_out_of_order_long_after_the_certificate_are_all_delivered(here, monkeypatch):
     loop = asyncio.get_running_loop()
     now = loop.time
     monkeypatch.setattr(loop, "time", lambda: now() + 60)
@@ -419,9 +413,7 @@ async def test_events_that_left_the_cache_during_a_disconnection_are_reported_as
 
 
 @pytest.mark.parametrize(("is_new", "first"), [(True, 3), (False, 1)])
-async def test_newly_joined_node_requests_only_recent_events_and_an_established_node_requests_all(
-    is_new, first
-):
+async def test_newly_joined_node_requests_only_recent_events_and_an_established_node_requests_all(is_new, first):
     here = ForwarderHarness("ab", kept_s=0.2, backfill_s=0.1)
     if not is_new:
         await asyncio.sleep(0.11)
@@ -645,9 +637,7 @@ async def test_missing_event_is_requested_from_other_neighbors_if_its_announcer_
     here.forwarding.handle_cached_ranges(CachedEventRangesMessage({CHAIN: (1, 10**9)}), a)
     here.forwarding.handle_received_batch(make_batch(3), b)
     await until(
-        lambda: (
-            ResendRequest(CHAIN, 2, 2) in b.sent_messages and ResendRequest(CHAIN, 2, 2) in c.sent_messages
-        ),
+        lambda: ResendRequest(CHAIN, 2, 2) in b.sent_messages and ResendRequest(CHAIN, 2, 2) in c.sent_messages,
         5,
     )
     assert ResendRequest(CHAIN, 2, 2) in a.sent_messages

@@ -31,9 +31,7 @@ def make_chain(sent, **settings_):
 
 
 @settings(max_examples=examples(30), deadline=None)
-@given(
-    st.lists(st.tuples(st.integers(1, 8), st.integers(0, 600), st.sampled_from([0, 0, 0.002])), max_size=20)
-)
+@given(st.lists(st.tuples(st.integers(1, 8), st.integers(0, 600), st.sampled_from([0, 0, 0.002])), max_size=20))
 def test_published_events_are_sent_once_in_order_and_within_the_batch_size(calls):
 
     async def publish():
@@ -98,9 +96,7 @@ async def test_flush_sends_pending_events_once():
 
 async def test_oversized_event_raises_an_error_without_using_up_a_sequence_number(monkeypatch):
     seal = publishing.sign_batch
-    monkeypatch.setattr(
-        publishing, "sign_batch", lambda *given: seal(*given, BatchLimits(max_events_bytes=1_000))
-    )
+    monkeypatch.setattr(publishing, "sign_batch", lambda *given: seal(*given, BatchLimits(max_events_bytes=1_000)))
     sent = []
     chain = make_chain(sent)
     with pytest.raises(EngineError, match="cannot send"):

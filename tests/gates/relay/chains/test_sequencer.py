@@ -317,9 +317,7 @@ def test_missing_events_are_reported_as_lost_after_the_last_resend_attempt():
     while (due := into.next_deadline()) is not None:
         now = due
         given += into.pop_ready_deliveries(now)
-        asked += [
-            (want.first_event_number, want.failed_attempt_count) for want in into.pop_due_resend_requests(now)
-        ]
+        asked += [(want.first_event_number, want.failed_attempt_count) for want in into.pop_due_resend_requests(now)]
 
     assert delivered_numbers(given) == [(2, 3), 4, 5, (6, 6), 7]
     assert sorted(asked) == [(2, 0), (2, 1), (2, 2), (6, 0), (6, 1), (6, 2)]
@@ -457,9 +455,7 @@ def test_false_range_announcements_do_not_use_up_the_retries_for_really_missing_
     run_until(into, 1.5)
     assert add_batches(into, 5, now=1.5) == []
 
-    (want,) = [
-        want for want in into.pop_due_resend_requests(1.5 + PATIENCE_S) if want.are_events_known_to_exist
-    ]
+    (want,) = [want for want in into.pop_due_resend_requests(1.5 + PATIENCE_S) if want.are_events_known_to_exist]
     assert (want.first_event_number, want.last_event_number, want.failed_attempt_count) == (2, 4, 0)
 
 

@@ -76,9 +76,7 @@ class ChainModel:
     def take(self, delivery, now):
         """Check that a delivery is next in order, and that a marker covers only events that have not arrived."""
         last = (
-            delivery.last_event_number
-            if isinstance(delivery, LostEventsMarker)
-            else delivery.batch.last_event_number
+            delivery.last_event_number if isinstance(delivery, LostEventsMarker) else delivery.batch.last_event_number
         )
         assert self.next is None or delivery.first_event_number == self.next
         assert delivery.first_event_number <= last
@@ -152,9 +150,7 @@ class SequencerSimulation:
                 if self.rng.random() < conditions.keeps:
                     self._schedule(at, lambda peer=peer, one=parcel: self.kept[peer][chain].append(one))
                 if self.rng.random() < conditions.tells_heads:
-                    self._schedule(
-                        at + self.rng.uniform(0, 0.5), lambda peer=peer: self._send_heads(peer, chain)
-                    )
+                    self._schedule(at + self.rng.uniform(0, 0.5), lambda peer=peer: self._send_heads(peer, chain))
         self.published[chain] = first - 1
 
     def _schedule(self, at, action):
@@ -208,10 +204,7 @@ class SequencerSimulation:
                 if at < parcel.first_event_number and at <= want.last_event_number:
                     self._send_absent(name, want.chain_id, at, parcel.first_event_number - 1, answer_at)
                 at = parcel.last_event_number + 1
-                if (
-                    parcel.first_event_number <= want.last_event_number
-                    and self.rng.random() >= self.weather.deaf
-                ):
+                if parcel.first_event_number <= want.last_event_number and self.rng.random() >= self.weather.deaf:
                     self._schedule(answer_at, lambda one=parcel: self._receive_batch(one))
         if at <= want.last_event_number:
             self._send_absent(name, want.chain_id, at, want.last_event_number, answer_at)
@@ -219,9 +212,7 @@ class SequencerSimulation:
     def _send_absent(self, name, chain, first, last, at):
         """Report a range as absent, just after the resent batches."""
         if self.weather.says_absent:
-            self._schedule(
-                at + 0.001, lambda: self.into.record_peer_lacks_events(chain, first, last, name, self.now)
-            )
+            self._schedule(at + 0.001, lambda: self.into.record_peer_lacks_events(chain, first, last, name, self.now))
 
     def _record_deliveries(self, deliveries):
         for each in deliveries:
@@ -259,7 +250,8 @@ def test_every_event_is_delivered_once_or_reported_as_lost(weather):
     world.run()
     check_final_state(world)
     event(
-        f"markers: {bool(world.into.counters.markers)}, asked: {bool(world.asks)}, early: {bool(world.into.counters.early)}"
+        f"markers: {bool(world.into.counters.markers)}, asked: {bool(world.asks)}, early: "
+        f"{bool(world.into.counters.early)}"
     )
 
 
@@ -296,6 +288,5 @@ def test_nothing_is_requested_without_loss(weather):
     check_final_state(world)
     assert (world.asks, world.into.counters.markers) == (0, 0)
     assert all(
-        model.delivered == set(range(1, world.published[chain] + 1))
-        for chain, model in world.chain_models.items()
+        model.delivered == set(range(1, world.published[chain] + 1)) for chain, model in world.chain_models.items()
     )

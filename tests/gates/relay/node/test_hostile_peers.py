@@ -47,9 +47,7 @@ async def attacked(overlay, *, publishes=False, ignored=None):
         async with PublishingFlow(overlay, *PUBLISHERS) as flow:
             yield attacker
             await flow.stop()
-            await flow.assert_all_received(
-                but=(attacker.name, attacker.chain.hex()) if publishes else ignored
-            )
+            await flow.assert_all_received(but=(attacker.name, attacker.chain.hex()) if publishes else ignored)
 
 
 async def wait_for_batch(wire, chain=None):
@@ -93,9 +91,7 @@ async def test_forged_certificates_are_refused_and_close_their_link(three):
         assert three.nodes["n01"].counters.certificates_refused == 0
 
 
-_JOIN_BOMB = (
-    json.dumps({"stream": STREAM, "ticket": "x"}).replace('"x"', "[" * 20_000 + "]" * 20_000).encode()
-)
+_JOIN_BOMB = json.dumps({"stream": STREAM, "ticket": "x"}).replace('"x"', "[" * 20_000 + "]" * 20_000).encode()
 MALFORMED_FRAMES = {
     "random bytes": bytes(range(200, 256)) * 10,
     "nothing": b"",
@@ -166,9 +162,7 @@ async def test_flood_of_valid_certificates_is_refused_beyond_the_configured_publ
             for _ in range(600):
                 signer = Ed25519PrivateKey.generate()
                 token, chain = make_certificate(key, signer, later)
-                await wire.say(
-                    CertificateMessage(token), attacker.parcel(1, items(1, "x"), chain=chain, key=signer)
-                )
+                await wire.say(CertificateMessage(token), attacker.parcel(1, items(1, "x"), chain=chain, key=signer))
             await until(lambda: overlay.nodes["n00"].counters.certificates_refused >= 300)
             for node in overlay.nodes.values():
                 assert len(node._stream_memberships_by_chain_id) <= 200
@@ -196,4 +190,7 @@ def _alter_claims(token, **claims):
 
 
 def _strip_signature(token, **claims):
-    return f"{_encode_jwt_part(_decode_jwt_part(token, 0) | {'alg': 'none'})}.{_encode_jwt_part(_decode_jwt_part(token, 1) | claims)}.AA"
+    return (
+        f"{_encode_jwt_part(_decode_jwt_part(token, 0) | {'alg': 'none'})}."
+        f"{_encode_jwt_part(_decode_jwt_part(token, 1) | claims)}.AA"
+    )

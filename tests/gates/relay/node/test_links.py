@@ -201,7 +201,10 @@ async def test_invalid_frame_closes_only_its_own_link(pair, frame):
 
 async def test_data_sent_before_authorization_finishes_aborts_the_connection(pair):
     port = pair.b.links.port
-    head = f"GET /links HTTP/1.1\r\nHost: x\r\n{NODE_ID_HEADER}: c\r\nAuthorization: Bearer {VALID_TICKET}\r\nConnection: Upgrade\r\n"
+    head = (
+        f"GET /links HTTP/1.1\r\nHost: x\r\n{NODE_ID_HEADER}: c\r\nAuthorization: Bearer {VALID_TICKET}\r\nConnection: "
+        "Upgrade\r\n"
+    )
     head += f"Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Protocol: {WEBSOCKET_SUBPROTOCOL}\r\n"
     head += "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n"
     slow = asyncio.Event()
@@ -226,9 +229,7 @@ async def test_data_sent_before_authorization_finishes_aborts_the_connection(pai
 @pytest.mark.slow
 async def test_pongs_to_a_peer_that_does_not_read_are_bounded(pair):
     headers = {NODE_ID_HEADER: "c", "Authorization": f"Bearer {VALID_TICKET}"}
-    async with connect(
-        pair.b.at, additional_headers=headers, subprotocols=[WEBSOCKET_SUBPROTOCOL]
-    ) as stranger:
+    async with connect(pair.b.at, additional_headers=headers, subprotocols=[WEBSOCKET_SUBPROTOCOL]) as stranger:
         await until(lambda: pair.b.links.get("c"))
         link = pair.b.links.get("c")
         stranger.transport.pause_reading()

@@ -155,9 +155,7 @@ async def test_neighbors_that_the_tracker_removes_without_replacement_are_droppe
     assert set(member.event_forwarder.neighbor_links) == {"a", "b"}
 
 
-async def test_joining_peer_that_the_tracker_never_assigns_gets_a_leave_message_after_a_timeout(
-    member, monkeypatch
-):
+async def test_joining_peer_that_the_tracker_never_assigns_gets_a_leave_message_after_a_timeout(member, monkeypatch):
     monkeypatch.setattr(membership, "_UNASSIGNED_PEER_JOIN_TIMEOUT_S", 0.05)
     x, y = FakeLink("x"), FakeLink("y")
     member.handle_join_message(x)
@@ -195,9 +193,7 @@ async def test_repeated_joins_to_one_peer_are_rate_limited(member, monkeypatch):
     await until(let_in)
 
 
-async def test_join_message_is_resent_to_a_departed_peer_only_after_new_tracker_instructions(
-    member, monkeypatch
-):
+async def test_join_message_is_resent_to_a_departed_peer_only_after_new_tracker_instructions(member, monkeypatch):
     monkeypatch.setattr(membership, "_MIN_JOIN_MESSAGE_INTERVAL_S", 0.0)
     a = FakeLink("a")
     member.handle_join_message(a)

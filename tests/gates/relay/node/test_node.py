@@ -46,9 +46,7 @@ async def overlay():
 def add_trusted_key(overlay, name) -> TrackerSigningKey:
     """Create a tracker key, and make the node trust it."""
     key = TrackerSigningKey(Ed25519PrivateKey.generate())
-    overlay.nodes[name]._tracker_sessions.trusted_public_keys.add_tracker_keys(
-        key.export_jwks(), "http://a-test"
-    )
+    overlay.nodes[name]._tracker_sessions.trusted_public_keys.add_tracker_keys(key.export_jwks(), "http://a-test")
     return key
 
 
@@ -172,18 +170,14 @@ async def test_resend_request_for_an_unjoined_stream_is_ignored(overlay):
         assert stranger.heard == []
 
 
-async def test_announced_event_range_is_recorded_after_the_certificates_signing_key_is_fetched(
-    overlay, monkeypatch
-):
+async def test_announced_event_range_is_recorded_after_the_certificates_signing_key_is_fetched(overlay, monkeypatch):
     node, later = overlay.nodes["n00"], time.time() + 600
     newer, publisher = (
         TrackerSigningKey(Ed25519PrivateKey.generate()),
         Ed25519PrivateKey.generate().public_key(),
     )
     chain = derive_chain_id(STREAM, "x", publisher.public_bytes_raw())
-    token = newer.sign_publisher_certificate(
-        STREAM, publisher.public_bytes_raw(), "", "x", "ws://x:1/links", later
-    )
+    token = newer.sign_publisher_certificate(STREAM, publisher.public_bytes_raw(), "", "x", "ws://x:1/links", later)
 
     async def learn():
         await asyncio.sleep(0.05)
@@ -213,14 +207,10 @@ async def test_event_range_announced_for_an_unknown_publisher_triggers_a_certifi
     chain = derive_chain_id(STREAM, "x", public)
     ticket = key.sign_link_ticket(STREAM, "x", "n00", "e", later)
     for name in ("n01", "n02"):
-        overlay.nodes[name]._tracker_sessions.trusted_public_keys.add_tracker_keys(
-            key.export_jwks(), "http://a-test"
-        )
+        overlay.nodes[name]._tracker_sessions.trusted_public_keys.add_tracker_keys(key.export_jwks(), "http://a-test")
     async with RawPeer(node, "x", ticket) as stranger:
         await stranger.say(CachedEventRangesMessage({chain: (3, 4)}))
-        await stranger.say(
-            JoinStreamMessage(STREAM, ticket), CachedEventRangesMessage({chain: (3, 4)}, {chain: 4})
-        )
+        await stranger.say(JoinStreamMessage(STREAM, ticket), CachedEventRangesMessage({chain: (3, 4)}, {chain: 4}))
         await until(lambda: stranger.heard == [CertificateRequest((chain,))])
         token = key.sign_publisher_certificate(STREAM, public, "", "x", "ws://x:1/links", later)
         await stranger.say(CertificateMessage(token, has_published_events=True))
@@ -248,9 +238,7 @@ async def test_batch_from_an_unknown_publisher_triggers_a_certificate_request(ov
         await stranger.say(JoinStreamMessage(STREAM, ticket), sign_batch(chain, 1, items(1), mine))
         await until(lambda: stranger.heard == [CertificateRequest((chain,))])
         token = key.sign_publisher_certificate(STREAM, public, "", "x", "ws://x:1/links", later)
-        await stranger.say(
-            CertificateMessage(token, has_published_events=True), sign_batch(chain, 2, items(1), mine)
-        )
+        await stranger.say(CertificateMessage(token, has_published_events=True), sign_batch(chain, 2, items(1), mine))
         await until(lambda: len(overlay.sinks["n00"].ids) == 1)
         assert node.counters.uncertified == 1
 
@@ -261,9 +249,7 @@ async def test_new_node_fetches_more_certificates_than_fit_into_a_send_queue():
         key, member, size = add_trusted_key(overlay, "n00"), one._memberships_by_stream[STREAM], 0
         for _ in range(700):
             public = Ed25519PrivateKey.generate().public_key().public_bytes_raw()
-            token = key.sign_publisher_certificate(
-                STREAM, public, "", "x", "ws://x:1/links", time.time() + 600
-            )
+            token = key.sign_publisher_certificate(STREAM, public, "", "x", "ws://x:1/links", time.time() + 600)
             certificate = one._tracker_sessions.trusted_public_keys.verify_certificate(token, time.time())
             member.event_forwarder.add_publisher_certificate(certificate, token, "x", has_events=True)
             member.event_forwarder._publisher_chains_by_id[certificate.chain_id].newest_event_number = 5
@@ -407,9 +393,7 @@ async def test_events_that_no_neighbor_has_are_fetched_from_the_publishing_node(
         far = next(name for name in overlay.nodes if name not in neighbors_of(overlay.nodes["n00"]))
         if far == "n00":
             far = next(
-                name
-                for name in overlay.nodes
-                if name != "n00" and name not in neighbors_of(overlay.nodes["n00"])
+                name for name in overlay.nodes if name != "n00" and name not in neighbors_of(overlay.nodes["n00"])
             )
         # Only the origin will have the middle batch.
         await overlay.nodes["n00"].wait_until_allowed_to_publish(STREAM)
@@ -489,7 +473,7 @@ async def get_publish_error(node, stream=STREAM):
 async def wait_for_publish_error(node, expected):
     """Wait until the node's publish error contains `expected`, or until publishing works if that is ""."""
     async with asyncio.timeout(30):
-        while (error := await get_publish_error(node)) != expected and not (expected and expected in error):  # noqa: ASYNC110
+        while (error := await get_publish_error(node)) != expected and not (expected and expected in error):
             await asyncio.sleep(0.02)
 
 
@@ -624,9 +608,7 @@ async def test_expired_token_keeps_the_link_but_a_forged_one_closes_it(overlay):
         await until(lambda: (node.counters.links_refused, node.counters.certificates_refused) == (1, 1))
         await until(lambda: stranger.heard == [LeaveStreamMessage(STREAM)])
         with suppress(ConnectionClosed):
-            await stranger.say(
-                JoinStreamMessage(STREAM, forger.sign_link_ticket(STREAM, "x", "n00", "e", later))
-            )
+            await stranger.say(JoinStreamMessage(STREAM, forger.sign_link_ticket(STREAM, "x", "n00", "e", later)))
         await until(lambda: stranger.link.close_code == 1002)
     assert node.counters.links_refused == 2
 
@@ -690,9 +672,7 @@ async def test_one_link_carries_all_streams_of_two_nodes(overlay):
         overlay.nodes[name].add_stream("more", RecordingSink())
         overlay.nodes[name].set_consumer_count("more", 1)
     links = overlay.nodes["n00"]._link_manager
-    await until(
-        lambda: "n01" in overlay.nodes["n00"]._memberships_by_stream["more"].event_forwarder.neighbor_links
-    )
+    await until(lambda: "n01" in overlay.nodes["n00"]._memberships_by_stream["more"].event_forwarder.neighbor_links)
     assert len(links) == 2
     link = links.get("n01")
     await overlay.nodes["n00"].remove_stream("more")

@@ -298,9 +298,7 @@ async def test_tracker_with_two_urls_gets_only_one_session(monkeypatch):
         assert "triplewire_tracker_joins_total 1.0" in figures
 
 
-async def test_node_registers_at_the_new_url_of_a_tracker_that_moved_with_its_signing_key(
-    monkeypatch, tmp_path
-):
+async def test_node_registers_at_the_new_url_of_a_tracker_that_moved_with_its_signing_key(monkeypatch, tmp_path):
     monkeypatch.setattr(tracked, "_FAILBACK_INTERVAL_S", 0.3)
     registered = []
 

@@ -211,9 +211,7 @@ def test_understating_a_round_trip_never_lowers_the_estimate(regions, reports):
 
 @given(
     st.lists(
-        st.tuples(
-            st.sampled_from(["place", "forget", "report", "cut"]), node_names, node_names, st.floats(0, 500)
-        )
+        st.tuples(st.sampled_from(["place", "forget", "report", "cut"]), node_names, node_names, st.floats(0, 500))
     )
 )
 def test_estimates_are_symmetric_and_positive(calls):

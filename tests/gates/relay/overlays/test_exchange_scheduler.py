@@ -25,7 +25,7 @@ def make_overlay(nodes=20, **more):
     return SimpleNamespace(**{**defaults, **more})
 
 
-def count_rounds(scheduler, overlays, seconds, *, start=0.0, changes=lambda _: False, tries=1):  # noqa: PLR0913
+def count_rounds(scheduler, overlays, seconds, *, start=0.0, changes=lambda _: False, tries=1):
     """Run the scheduler every 50 ms, with `tries` attempts per round, and return each overlay's number of rounds."""
     turns = dict.fromkeys(overlays, 0)
     for step in range(int(seconds * 20)):
@@ -60,9 +60,7 @@ def test_link_optimization_skips_overlays_that_are_tiny_too_large_or_awaiting_no
     }
     turns = count_rounds(LinkSwapScheduler(CONFIG), streams, 10, start=10.0)
     assert {name for name, count in turns.items() if count} == {"first", "last"}
-    assert not any(
-        count_rounds(LinkSwapScheduler(replace(CONFIG, improve_s=0.0)), streams, 10, start=10.0).values()
-    )
+    assert not any(count_rounds(LinkSwapScheduler(replace(CONFIG, improve_s=0.0)), streams, 10, start=10.0).values())
 
 
 def test_scheduler_optimizes_the_overlays_of_all_streams_equally_often():
@@ -78,9 +76,7 @@ def test_expensive_link_optimization_rounds_are_followed_by_longer_pauses():
     # 64 searches over 100 nodes take about 5 ms, and 224 take more than three times as long.
     turns = count_rounds(LinkSwapScheduler(CONFIG), streams, 30, start=10.0, changes=lambda _: True)["S"]
     assert 250 <= turns <= 350
-    fewer = count_rounds(LinkSwapScheduler(CONFIG), streams, 30, start=50.0, changes=lambda _: True, tries=6)[
-        "S"
-    ]
+    fewer = count_rounds(LinkSwapScheduler(CONFIG), streams, 30, start=50.0, changes=lambda _: True, tries=6)["S"]
     assert 100 <= fewer <= 180
 
 
@@ -92,9 +88,7 @@ def test_path_search_budget_per_optimization_round_shrinks_as_the_overlay_grows(
 
 def test_overlay_awaiting_round_trip_measurements_is_not_picked_for_link_optimization():
     measuring = []
-    streams = {
-        "S": make_overlay(is_awaiting_rtt_measurements=lambda now: measuring.append(now) or now < 10.5)
-    }
+    streams = {"S": make_overlay(is_awaiting_rtt_measurements=lambda now: measuring.append(now) or now < 10.5)}
     assert count_rounds(LinkSwapScheduler(CONFIG), streams, 0.5, start=10.0)["S"] == 0
     assert measuring
     assert count_rounds(LinkSwapScheduler(CONFIG), streams, 0.5, start=10.5)["S"] > 0

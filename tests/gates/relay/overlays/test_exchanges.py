@@ -48,9 +48,7 @@ def test_link_swap_that_shortens_path_delays_is_kept(judges):
 
 def test_link_swap_that_does_not_shorten_path_delays_is_undone():
     graph = make_ring()
-    improved = try_link_swaps(
-        graph, lambda _a, _b: 1.0, graph.nodes, lambda: ("a", "A", "b", "B"), hop_ms=0.5
-    )
+    improved = try_link_swaps(graph, lambda _a, _b: 1.0, graph.nodes, lambda: ("a", "A", "b", "B"), hop_ms=0.5)
     assert links(graph) == {frozenset(pair) for pair in RING}
     assert improved.nodes_with_new_neighbors == frozenset()
 
@@ -105,9 +103,7 @@ def count_attempts_and_searches(graph, judges, proposed, *most):
 
 def test_link_swap_attempts_after_the_first_run_only_four_shortest_path_searches_each():
     turned = ("0", "1", "4", "5")  # This gives the same ring again, so nothing gets faster.
-    assert count_attempts_and_searches(
-        make_cycle(), [str(number) for number in range(8)], 3 * [turned], 9
-    ) == (
+    assert count_attempts_and_searches(make_cycle(), [str(number) for number in range(8)], 3 * [turned], 9) == (
         3,
         8 + 8 + 2 * 4,
     )
@@ -134,9 +130,7 @@ def test_link_swapping_stops_after_the_first_successful_swap():
         return ("a", "A", "b", "B")
 
     assert (
-        try_link_swaps(
-            make_ring(), delay_by_case, ["a"], propose, hop_ms=0.5, budget=LinkSwapBudget(9)
-        ).attempt_count
+        try_link_swaps(make_ring(), delay_by_case, ["a"], propose, hop_ms=0.5, budget=LinkSwapBudget(9)).attempt_count
         == 1
     )
     assert asked == [1]
@@ -147,18 +141,10 @@ def test_total_path_delay_from_a_node_equals_the_sum_over_its_shortest_routes():
     graph = make_cycle(20, degree=4)
     for number in range(0, 20, 3):
         graph.add_link(str(number), str((number + 9) % 20))
-    ms = {
-        frozenset((a, b)): rng.uniform(1, 50)
-        for a in graph.neighbors_by_node
-        for b in graph.neighbors_by_node[a]
-    }
-    links = {
-        a: [(b, ms[frozenset((a, b))]) for b in graph.neighbors_by_node[a]] for a in graph.neighbors_by_node
-    }
+    ms = {frozenset((a, b)): rng.uniform(1, 50) for a in graph.neighbors_by_node for b in graph.neighbors_by_node[a]}
+    links = {a: [(b, ms[frozenset((a, b))]) for b in graph.neighbors_by_node[a]] for a in graph.neighbors_by_node}
     for source in graph.nodes:
-        routes = find_shortest_routes(
-            graph.neighbors_by_node.__getitem__, lambda a, b: ms[frozenset((a, b))], source
-        )
+        routes = find_shortest_routes(graph.neighbors_by_node.__getitem__, lambda a, b: ms[frozenset((a, b))], source)
         assert _sum_shortest_path_delays_ms(links, source) == pytest.approx(
             sum(route.delay_ms for route in routes.values())
         )

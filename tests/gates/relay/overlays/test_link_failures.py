@@ -63,9 +63,7 @@ def test_peers_that_one_node_can_block_by_reporting_link_failures_are_rate_limit
     assert found.block_peers_with_failed_links("a", peers, reported_links, 0.0) == []
     assert found.block_peers_with_failed_links("a", peers, reported_links, AFTER_S) == ["b", "c", "d"]
     assert found.block_peers_with_failed_links("a", ["e", "f"], {"e": None, "f": None}, AFTER_S + 29.0) == []
-    assert found.block_peers_with_failed_links("a", ["e", "f"], {"e": None, "f": None}, AFTER_S + 30.0) == [
-        "e"
-    ]
+    assert found.block_peers_with_failed_links("a", ["e", "f"], {"e": None, "f": None}, AFTER_S + 30.0) == ["e"]
 
 
 def test_link_failure_reported_by_both_ends_uses_up_the_blocking_quota_of_both_nodes():

@@ -81,16 +81,12 @@ def test_delay_statistics_count_each_connected_node_pair_in_both_directions():
     """Four pairs are one link apart and two are two apart. A link takes 1 ms, and forwarding 0.5 ms."""
     found = compute_delay_statistics(list(LINE), LINE.__getitem__, unit_delay, 0.5)
 
-    assert found == DelayStatistics(
-        mean_ms=2.0, p50_ms=1.5, p99_ms=3.0, most_ms=3.0, diameter_hops=2, pairs=6
-    )
+    assert found == DelayStatistics(mean_ms=2.0, p50_ms=1.5, p99_ms=3.0, most_ms=3.0, diameter_hops=2, pairs=6)
 
 
 @pytest.mark.parametrize("nodes", [[], ["lone"]])
 def test_delay_statistics_are_zero_for_fewer_than_two_nodes(nodes):
-    assert compute_delay_statistics(nodes, LINE.__getitem__, unit_delay) == DelayStatistics(
-        0.0, 0.0, 0.0, 0.0, 0, 0
-    )
+    assert compute_delay_statistics(nodes, LINE.__getitem__, unit_delay) == DelayStatistics(0.0, 0.0, 0.0, 0.0, 0, 0)
 
 
 def test_sampled_statistics_are_reproducible_and_close_to_the_full_ones():

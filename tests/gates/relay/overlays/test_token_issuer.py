@@ -68,9 +68,7 @@ def test_ticket_is_renewed_after_the_clock_is_set_back():
     issuer, clock, keys = make_issuer()
     issuer.get_link_ticket("a", "b")
     clock.now -= 3600
-    assert (
-        keys.verify_link_ticket(issuer.get_link_ticket("a", "b"), clock.now).expires_at == clock.now + LIFE_S
-    )
+    assert keys.verify_link_ticket(issuer.get_link_ticket("a", "b"), clock.now).expires_at == clock.now + LIFE_S
 
 
 def test_discarded_ticket_is_signed_again():

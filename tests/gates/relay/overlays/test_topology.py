@@ -56,8 +56,7 @@ def has_perfect_matching(nodes, linked):
         return True
     first, *others = nodes
     return any(
-        frozenset((first, other)) not in linked
-        and has_perfect_matching([n for n in others if n != other], linked)
+        frozenset((first, other)) not in linked and has_perfect_matching([n for n in others if n != other], linked)
         for other in others
     )
 
@@ -173,9 +172,7 @@ def test_different_seeds_build_different_overlays():
 def test_uniform_choice_links_all_pairs_equally_often():
     """In 600 overlays of 12 nodes, each pair is linked 4/11 of the time, within five standard deviations."""
     runs = 600
-    counts = Counter(
-        link for seed in range(runs) for link in links_of(make_topology(12, seed=seed, choice="uniform"))
-    )
+    counts = Counter(link for seed in range(runs) for link in links_of(make_topology(12, seed=seed, choice="uniform")))
     expected = runs * 4 / 11
     deviation = (runs * 4 / 11 * 7 / 11) ** 0.5
     assert len(counts) == 66
@@ -400,8 +397,6 @@ def test_node_leaving_while_links_are_being_reported_does_not_displace_the_other
     for node in nodes[16:]:
         again.add_node_with_reported_links(node, sorted(first.get_neighbors(node)))
     again.repair_links()
-    kept = [
-        (node, peer) for node in nodes for peer in first.get_neighbors(node) if nodes[3] not in {node, peer}
-    ]
+    kept = [(node, peer) for node in nodes for peer in first.get_neighbors(node) if nodes[3] not in {node, peer}]
     assert all(peer in again.get_neighbors(node) for node, peer in kept)
     assert {len(again.get_neighbors(node)) for node in again} == {4}

@@ -24,14 +24,10 @@ class TopologyMachine(RuleBasedStateMachine):
     A change that the topology does not report makes these differ from the real neighbors.
     """
 
-    @initialize(
-        degree=st.integers(2, 6), choice=st.sampled_from(["detour", "uniform"]), seed=st.integers(0, 9)
-    )
+    @initialize(degree=st.integers(2, 6), choice=st.sampled_from(["detour", "uniform"]), seed=st.integers(0, 9))
     def begin(self, degree, choice, seed):
         self.degree = degree
-        self.topology = OverlayTopology(
-            delay_by_region, degree=degree, choice=choice, seed=seed, sample_size=4
-        )
+        self.topology = OverlayTopology(delay_by_region, degree=degree, choice=choice, seed=seed, sample_size=4)
         self.assigned_neighbors = {}
         self.refused = set()
         self.is_adopting = False
@@ -56,9 +52,7 @@ class TopologyMachine(RuleBasedStateMachine):
         peers = self.topology.get_neighbors(node)
         changed = self.topology.remove_node(node)
         if not self.refused and not self.is_adopting:
-            assert peers <= changed | {
-                p for p in peers if self.topology.get_neighbors(p) == self.assigned_neighbors[p]
-            }
+            assert peers <= changed | {p for p in peers if self.topology.get_neighbors(p) == self.assigned_neighbors[p]}
         self.tell(changed)
         self.settle()
 
@@ -96,9 +90,7 @@ class TopologyMachine(RuleBasedStateMachine):
     def improve(self, tries):
         self.settle()
         before = {node: self.topology.get_neighbors(node) for node in self.topology}
-        changed = self.topology.swap_links_to_reduce_delay(
-            budget=LinkSwapBudget(tries)
-        ).nodes_with_new_neighbors
+        changed = self.topology.swap_links_to_reduce_delay(budget=LinkSwapBudget(tries)).nodes_with_new_neighbors
         assert len(changed) in {0, 4}
         assert all(len(self.topology.get_neighbors(node)) == len(before[node]) for node in before)
         self.tell(changed)

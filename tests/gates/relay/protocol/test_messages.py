@@ -48,9 +48,7 @@ MESSAGES = st.one_of(
     st.builds(LeaveStreamMessage, NAMES),
     st.builds(CachedEventRangesMessage, st.dictionaries(CHAINS, RANGES.map(tuple), max_size=5)),
     st.tuples(CHAINS, st.lists(NUMBERS, min_size=3, max_size=3, unique=True).map(sorted)).map(
-        lambda parts: CachedEventRangesMessage(
-            {parts[0]: (parts[1][0], parts[1][2])}, {parts[0]: parts[1][1]}
-        )
+        lambda parts: CachedEventRangesMessage({parts[0]: (parts[1][0], parts[1][2])}, {parts[0]: parts[1][1]})
     ),
     st.tuples(CHAINS, RANGES).map(lambda parts: ResendRequest(parts[0], *parts[1])),
     st.tuples(CHAINS, RANGES).map(lambda parts: EventsUnavailableReply(parts[0], *parts[1])),
@@ -86,9 +84,7 @@ def test_cached_ranges_message_with_empty_ranges_round_trips():
 
 @given(st.lists(st.binary(min_size=1, max_size=60), max_size=30), st.integers(1, 100), st.integers(1, 8))
 def test_messages_are_coalesced_into_as_few_frames_as_the_limits_allow(encoded, joined, most):
-    found = list(
-        coalesce_messages(encoded, LinkFrameLimits(max_coalesced_bytes=joined, max_messages_per_frame=most))
-    )
+    found = list(coalesce_messages(encoded, LinkFrameLimits(max_coalesced_bytes=joined, max_messages_per_frame=most)))
 
     assert b"".join(found) == b"".join(encoded)
     rest = list(encoded)
@@ -111,13 +107,9 @@ def test_oversized_cached_ranges_message_is_split_into_several_without_losing_en
 
     assert len(messages) == 3
     assert all(decode_frame(encode_message(message)) == [message] for message in messages)
+    assert {chain: head for message in messages for chain, head in message.ranges_by_chain_id.items()} == heads
     assert {
-        chain: head for message in messages for chain, head in message.ranges_by_chain_id.items()
-    } == heads
-    assert {
-        chain: number
-        for message in messages
-        for chain, number in message.backfill_start_numbers_by_chain.items()
+        chain: number for message in messages for chain, number in message.backfill_start_numbers_by_chain.items()
     } == recent
     assert list(split_cached_ranges_message(CachedEventRangesMessage({}))) == []
 
@@ -210,9 +202,7 @@ def test_decoding_too_many_event_ranges_or_certificate_requests_raises_protocol_
     with pytest.raises(ProtocolError, match="more than 1500"):
         decode_frame(_control_message(5, heads))
     with pytest.raises(ProtocolError, match="201 chains"):
-        decode_frame(
-            _control_message(9, b"".join(map(make_chain_id, range(MAX_CERTIFICATES_PER_REQUEST + 1))))
-        )
+        decode_frame(_control_message(9, b"".join(map(make_chain_id, range(MAX_CERTIFICATES_PER_REQUEST + 1)))))
 
 
 @pytest.mark.parametrize(

@@ -28,9 +28,7 @@ from triplewire.gates.relay.protocol.signed_batches import (
 PUBLIC_KEY = KEY.public_key()
 
 
-@given(
-    first=st.integers(1, MAX_VARINT - 60), count=st.integers(1, 50), chain=st.binary(min_size=8, max_size=8)
-)
+@given(first=st.integers(1, MAX_VARINT - 60), count=st.integers(1, 50), chain=st.binary(min_size=8, max_size=8))
 def test_signed_batch_round_trips(first, count, chain):
     sent = numbered_events(first, count)
 
@@ -100,9 +98,7 @@ def test_batch_signature_made_without_the_domain_separation_prefix_is_invalid():
 
 
 def _raw_batch(first=1, count=1, length=0, rest=bytes(64)):
-    return (
-        BATCH_TYPE_BYTE + CHAIN + encode_varint(first) + encode_varint(count) + encode_varint(length) + rest
-    )
+    return BATCH_TYPE_BYTE + CHAIN + encode_varint(first) + encode_varint(count) + encode_varint(length) + rest
 
 
 @pytest.mark.parametrize(

@@ -229,9 +229,7 @@ def test_stream_instructions_without_a_required_field_are_refused(name):
 def test_optional_fields_get_defaults_and_unknown_fields_are_ignored():
     """Older and newer nodes send such statuses. The node ID comes from the URL, never from the body."""
     body = b'{"node":"x","instance":"i","links_at":"ws://h/","capacity":1,"streams":{"S":{"neighbours":{},"new":1}}}'
-    expected = NodeStatus(
-        node="n", instance="i", links_at="ws://h", capacity=1, streams={"S": NodeStreamStatus()}
-    )
+    expected = NodeStatus(node="n", instance="i", links_at="ws://h", capacity=1, streams={"S": NodeStreamStatus()})
     assert NodeStatus.parse("n", body, LIMITS) == expected
 
 
@@ -256,10 +254,7 @@ FIELD_PATHS = [
     )
 ] + [
     ["streams", "S"],
-    *[
-        ["streams", "S", name]
-        for name in ("epoch", "counter", "neighbours", "consumers", "publishes", "key", "proof")
-    ],
+    *[["streams", "S", name] for name in ("epoch", "counter", "neighbours", "consumers", "publishes", "key", "proof")],
     ["streams", "S", "neighbours", "m"],
 ]
 

@@ -132,9 +132,7 @@ def test_ticket_signed_with_another_algorithm_or_key_is_refused():
     unsigned = altered_ticket(key=None, algorithm="none")
     secret = altered_ticket(key=PRIVATE.public_key().public_bytes_raw().hex(), algorithm="HS256")
     elliptic = altered_ticket(key=ec.generate_private_key(ec.SECP256R1()), algorithm="ES256")
-    large = altered_ticket(
-        key=rsa.generate_private_key(public_exponent=65537, key_size=2048), algorithm="RS256"
-    )
+    large = altered_ticket(key=rsa.generate_private_key(public_exponent=65537, key_size=2048), algorithm="RS256")
     for token in (unsigned, secret, elliptic, large, altered_ticket(key=Ed25519PrivateKey.generate())):
         with pytest.raises(Unauthorized):
             trusted_keys().verify_link_ticket(token, NOW)
@@ -172,9 +170,7 @@ def test_malformed_token_is_refused(token):
 def test_cached_ticket_expires_after_the_allowed_clock_skew():
     keys = trusted_keys()
     token = make_ticket()
-    assert keys.verify_link_ticket(token, NOW) is keys.verify_link_ticket(
-        token, NOW + 300 + MAX_CLOCK_SKEW_S - 1
-    )
+    assert keys.verify_link_ticket(token, NOW) is keys.verify_link_ticket(token, NOW + 300 + MAX_CLOCK_SKEW_S - 1)
     with pytest.raises(Unauthorized, match="expired"):
         keys.verify_link_ticket(token, NOW + 300 + MAX_CLOCK_SKEW_S)
 
@@ -235,9 +231,7 @@ def test_tracker_urls_with_the_same_key_are_aliases_and_a_copied_key_id_is_refus
         ["http://two"],
         [TRACKER_URL],
     )
-    assert (
-        keys.find_other_tracker_urls("http://three") == keys.find_other_tracker_urls("http://unknown") == []
-    )
+    assert keys.find_other_tracker_urls("http://three") == keys.find_other_tracker_urls("http://unknown") == []
     for _ in range(2):
         keys.add_tracker_keys(TrackerSigningKey.load_or_create(None).export_jwks(), TRACKER_URL)
     assert keys.has_key_for_token(make_ticket())
@@ -300,9 +294,7 @@ def test_key_is_stored_in_a_private_file(tmp_path):
     assert TrackerSigningKey.load_or_create(None).kid != first.kid
 
 
-@pytest.mark.parametrize(
-    "content", [b"", b"no key", b"-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n"]
-)
+@pytest.mark.parametrize("content", [b"", b"no key", b"-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n"])
 def test_invalid_key_file_is_a_config_error_and_stays_untouched(tmp_path, content):
     file = tmp_path / "tracker-key.pem"
     file.write_bytes(content)

@@ -178,9 +178,7 @@ async def test_changed_permissions_apply_at_once_and_notify_listeners(world, acc
 
 
 async def test_clients_see_only_their_streams_and_admins_see_all(world, access):
-    relay, sensor, admin = [
-        await authenticate_client(world, access, client) for client in ("relay", "sensor", "admin")
-    ]
+    relay, sensor, admin = [await authenticate_client(world, access, client) for client in ("relay", "sensor", "admin")]
     streams = ["news", "secrets", "traffic"]
 
     assert access.filter_visible_streams(streams, relay) == ["news", "traffic"]

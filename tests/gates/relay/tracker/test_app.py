@@ -176,9 +176,7 @@ STATUS_FIELDS = (
 )
 
 
-@settings(
-    max_examples=examples(60), suppress_health_check=[HealthCheck.function_scoped_fixture], deadline=None
-)
+@settings(max_examples=examples(60), suppress_health_check=[HealthCheck.function_scoped_fixture], deadline=None)
 @given(member=st.sampled_from(STATUS_FIELDS), value=any_json())
 def test_any_json_in_a_status_field_gives_200_or_400(member, value):
 
@@ -188,9 +186,7 @@ def test_any_json_in_a_status_field_gives_200_or_400(member, value):
             document[member] = value
             answer = await tracker.http.put("/nodes/n", content=json.dumps(document).encode())
             if answer.status_code != 200:
-                assert_error(
-                    answer, 400, "bad_request" if answer.json()["error"] != "too_complex" else "too_complex"
-                )
+                assert_error(answer, 400, "bad_request" if answer.json()["error"] != "too_complex" else "too_complex")
 
     asyncio.run(check())
 
@@ -390,9 +386,7 @@ async def test_topology_and_streams_endpoints_list_the_nodes_and_links_of_each_s
     async with running_harness() as tracker:
         assert (await tracker.get("/streams")).json() == {"streams": []}
         await tracker.crowd(3)
-        await tracker.put(
-            make_node_status("n0", streams={"S": NodeStreamStatus(consumers=7), "T": NodeStreamStatus()})
-        )
+        await tracker.put(make_node_status("n0", streams={"S": NodeStreamStatus(consumers=7), "T": NodeStreamStatus()}))
         one = (await tracker.get("/topology/S")).json()
         assert {name: set(node["neighbours"]) for name, node in one["nodes"].items()} == {
             "n0": {"n1", "n2"},
@@ -434,9 +428,7 @@ async def test_stream_that_ends_while_a_request_authenticates_is_omitted_from_th
             ("/streams", lambda body: [one["stream"] for one in body["streams"]]),
             ("/topology", lambda body: list(body["streams"])),
         ):
-            await tracker.put(
-                make_node_status("a", streams={"S": NodeStreamStatus(), "T": NodeStreamStatus()}), "ann"
-            )
+            await tracker.put(make_node_status("a", streams={"S": NodeStreamStatus(), "T": NodeStreamStatus()}), "ann")
 
             async def ends(token):
                 await tracker.put(make_node_status("a", streams={"T": NodeStreamStatus()}), "ann")
@@ -587,14 +579,12 @@ async def test_clients_see_only_the_streams_that_they_may_consume():
 
 async def test_client_without_publish_rights_gets_no_certificate():
     async with running_harness(NameAuthority()) as tracker:
-        document = (
-            await tracker.put(make_node_status("a", streams=publisher_statuses("a", "S", "T")), "bob")
-        ).json()["streams"]
+        document = (await tracker.put(make_node_status("a", streams=publisher_statuses("a", "S", "T")), "bob")).json()[
+            "streams"
+        ]
         assert document["S"]["certificate"] == ""
         assert "may not follow" in document["T"]["refused"]
-        document = (
-            await tracker.put(make_node_status("b", streams=publisher_statuses("b", "S")), "ann")
-        ).json()
+        document = (await tracker.put(make_node_status("b", streams=publisher_statuses("b", "S")), "ann")).json()
         assert document["streams"]["S"]["certificate"]
 
 
@@ -604,9 +594,7 @@ async def test_revoked_right_removes_the_node_from_the_overlay_at_once():
         await tracker.put(make_node_status("a"), "ann")
         await tracker.put(make_node_status("b"), "bob")
         assert set(tracker.tracking.describe_topology("S")["nodes"]) == {"a", "b"}
-        tokens.accesses["bob"] = replace(
-            tokens.accesses["bob"], rights=Rights(consumable_streams=frozenset())
-        )
+        tokens.accesses["bob"] = replace(tokens.accesses["bob"], rights=Rights(consumable_streams=frozenset()))
         for changed in tokens.notify_permissions_changed:
             changed()
         assert set(tracker.tracking.describe_topology("S")["nodes"]) == {"a"}

@@ -26,9 +26,7 @@ NO_GRACE_PERIOD = ("--set", "tracker.collect_s=0")
 @pytest.fixture(scope="module")
 def running():
     """Provide one tracker process for all tests of this module."""
-    process = RunningTracker.start(
-        *NO_GRACE_PERIOD, "--set", "tracker.silent_s=600", "--set", "tracker.gone_s=0.3"
-    )
+    process = RunningTracker.start(*NO_GRACE_PERIOD, "--set", "tracker.silent_s=600", "--set", "tracker.gone_s=0.3")
     yield process
     assert process.stop() == 0
 
@@ -58,7 +56,7 @@ async def put(http, status):
 async def put_when_id_is_free(http, status):
     """Send a status once the tracker has noticed that the node's previous process is gone."""
     async with asyncio.timeout(30):
-        while (await http.put(f"/nodes/{status.node}", content=status.encode())).status_code in {409, 429}:  # noqa: ASYNC110
+        while (await http.put(f"/nodes/{status.node}", content=status.encode())).status_code in {409, 429}:
             await asyncio.sleep(0.2)
     return await put(http, status)
 

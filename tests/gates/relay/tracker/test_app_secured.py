@@ -58,9 +58,7 @@ def test_protected_route_gives_401_without_a_valid_token(site, method, path):
     else:
         assert_refused(answer, 401, "invalid_request")
     if method != "HEAD":
-        assert_refused(
-            site.ask(method, path, headers={"Authorization": "Bearer x.y.z"}), 401, "invalid_request"
-        )
+        assert_refused(site.ask(method, path, headers={"Authorization": "Bearer x.y.z"}), 401, "invalid_request")
 
 
 @pytest.mark.parametrize("path", ["/", "/health", "/keys"])
@@ -120,9 +118,7 @@ def test_clients_see_only_their_streams_and_admins_see_all(site):
     assert set(site.ask("GET", "/topology", "admin").json()["streams"]) == {"news", "traffic"}
     moved = site.ask("GET", "/consume/news/compressed?last-seen=x", "reader")
     assert moved.status_code == 307
-    assert re.fullmatch(
-        r"http://eu-[12]\.example:8001/news/compressed\?last-seen=x", moved.headers["location"]
-    )
+    assert re.fullmatch(r"http://eu-[12]\.example:8001/news/compressed\?last-seen=x", moved.headers["location"])
 
 
 def test_stream_route_lists_the_registered_trackers_in_order(site):
@@ -139,9 +135,7 @@ def test_stream_route_lists_the_registered_trackers_in_order(site):
 
 def request_certificate(site, client, stream, node):
     """Return the certificate that a client's node gets for its chain in a stream."""
-    instructions = (
-        site.put(node, client, stream, is_publisher=True).raise_for_status().json()["streams"][stream]
-    )
+    instructions = site.put(node, client, stream, is_publisher=True).raise_for_status().json()["streams"][stream]
     assert instructions["refused"] == ""
     return instructions["certificate"]
 
@@ -191,9 +185,7 @@ def test_tracker_with_only_an_issuer_refuses_expired_tokens_and_writes_no_files(
         )
         running = RunningTracker.start(*(part for setting in given for part in ("--set", setting)))
         stack.callback(running.stop)
-        http = stack.enter_context(
-            httpx.Client(base_url=running.http, headers=broker.headers("other"), timeout=30)
-        )
+        http = stack.enter_context(httpx.Client(base_url=running.http, headers=broker.headers("other"), timeout=30))
         time.sleep(3.1)  # the lifetime and the leeway, in whole seconds
         answer = http.get("/streams")
         assert_refused(answer, 401, "invalid_grant")

@@ -144,9 +144,7 @@ async def test_link_delay_snapshots_are_kept_only_for_the_four_most_recent_strea
 async def test_too_many_waiting_requests_raise_overloaded():
     world, found = make_world()
     await found.get_statistics("S")
-    asked = [
-        asyncio.ensure_future(found.get_shortest_routes("S", f"n{number % 20}")) for number in range(200)
-    ]
+    asked = [asyncio.ensure_future(found.get_shortest_routes("S", f"n{number % 20}")) for number in range(200)]
     await asyncio.sleep(0)
     assert (await found.get_statistics("S")).pairs == 380
     answers = await asyncio.gather(*asked, return_exceptions=True)

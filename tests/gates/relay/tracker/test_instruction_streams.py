@@ -162,9 +162,7 @@ async def test_sse_connection_ends_when_its_node_is_removed_or_replaced():
         listening = tracker.open()
         await listening.until(2)
         tracker.world.tracking.remove_node("a", tracker.world.now)
-        tracker.world.tracking.handle_node_status(
-            make_node_status("a", "2"), UNRESTRICTED_ACCESS, tracker.world.now
-        )
+        tracker.world.tracking.handle_node_status(make_node_status("a", "2"), UNRESTRICTED_ACCESS, tracker.world.now)
         tracker.listeners.wake_streams_of_nodes(["a"])
         async with asyncio.timeout(30):
             await listening.task

@@ -83,9 +83,7 @@ def test_node_id_belongs_to_one_process_while_that_is_alive():
 def test_status_with_a_new_link_url_requires_replacing_the_nodes_record():
     found = make_table()
     found.store_status(make_node_status("a"), UNRESTRICTED_ACCESS, 0.0)
-    assert found.must_replace_node_record(
-        make_node_status("a", links_at="ws://elsewhere/links"), UNRESTRICTED_ACCESS
-    )
+    assert found.must_replace_node_record(make_node_status("a", links_at="ws://elsewhere/links"), UNRESTRICTED_ACCESS)
 
 
 def test_new_nodes_beyond_the_total_node_limit_are_refused():
@@ -130,9 +128,7 @@ def test_node_status_with_an_outdated_sequence_number_is_ignored():
     found = make_table()
     found.store_status(make_node_status("a", number=7, region="eu"), UNRESTRICTED_ACCESS, 0.0)
     for number in (6, 7):
-        node, is_new = found.store_status(
-            make_node_status("a", number=number, region="us"), UNRESTRICTED_ACCESS, 1.0
-        )
+        node, is_new = found.store_status(make_node_status("a", number=number, region="us"), UNRESTRICTED_ACCESS, 1.0)
         assert not is_new
         assert (node.last_reported_status.region, node.last_seen_at) == ("eu", 0.0)
     node, is_new = found.store_status(make_node_status("a", number=8, region="us"), UNRESTRICTED_ACCESS, 1.0)
@@ -287,21 +283,14 @@ def test_estimated_delay_from_a_consumer_is_lower_to_a_node_in_its_own_region():
 def test_node_load_counts_consumers_of_all_streams_plus_recent_redirects():
     found = make_table()
     streams = {"S": NodeStreamStatus(consumers=30), "T": NodeStreamStatus(consumers=10)}
-    node, _ = found.store_status(
-        make_node_status("a", capacity=100, streams=streams), UNRESTRICTED_ACCESS, 0.0
-    )
+    node, _ = found.store_status(make_node_status("a", capacity=100, streams=streams), UNRESTRICTED_ACCESS, 0.0)
     assert node.consumer_load_fraction == 0.4
     node.redirect_count_since_last_status += 10
     assert node.consumer_load_fraction == 0.5
-    found.store_status(
-        make_node_status("a", capacity=100, streams=streams, number=1), UNRESTRICTED_ACCESS, 1.0
-    )
+    found.store_status(make_node_status("a", capacity=100, streams=streams, number=1), UNRESTRICTED_ACCESS, 1.0)
     assert node.consumer_load_fraction == 0.4
     assert (
-        found.store_status(make_node_status("b", capacity=0), UNRESTRICTED_ACCESS, 0.0)[
-            0
-        ].consumer_load_fraction
-        >= 1.0
+        found.store_status(make_node_status("b", capacity=0), UNRESTRICTED_ACCESS, 0.0)[0].consumer_load_fraction >= 1.0
     )
 
 
@@ -317,13 +306,9 @@ def test_redirects_count_as_load_even_if_the_node_reports_none():
     found.store_status(make_node_status("a", capacity=2**53 - 1, number=200), UNRESTRICTED_ACCESS, 30.99)
     assert node.consumer_load_fraction == pytest.approx(0.05, rel=0.03)
     full = {"S": NodeStreamStatus(consumers=40)}
-    found.store_status(
-        make_node_status("a", capacity=100, streams=full, number=201), UNRESTRICTED_ACCESS, 31.0
-    )
+    found.store_status(make_node_status("a", capacity=100, streams=full, number=201), UNRESTRICTED_ACCESS, 31.0)
     assert node.consumer_load_fraction == pytest.approx(0.5, rel=0.03)
-    found.store_status(
-        make_node_status("a", capacity=100, streams=full, number=202), UNRESTRICTED_ACCESS, 90.0
-    )
+    found.store_status(make_node_status("a", capacity=100, streams=full, number=202), UNRESTRICTED_ACCESS, 90.0)
     assert node.consumer_load_fraction == 0.4
 
 
@@ -353,9 +338,7 @@ def test_offered_streams_are_limited_per_node_and_in_total():
     found.store_status(make_node_status("a", carries=("A", "B", "C")), UNRESTRICTED_ACCESS, 0.0)
     assert [bool(found.list_nodes_offering_stream(stream)) for stream in "ABC"] == [True, True, False]
     for number in range(50):
-        found.store_status(
-            make_node_status(f"n{number}", carries=(f"S{number}", "A")), UNRESTRICTED_ACCESS, 0.0
-        )
+        found.store_status(make_node_status(f"n{number}", carries=(f"S{number}", "A")), UNRESTRICTED_ACCESS, 0.0)
     assert len(found._offering_nodes_by_stream) == 10 * 3
     assert len(found.list_nodes_offering_stream("A")) == 51
     for name in list(found):

@@ -58,9 +58,7 @@ def test_crowd_of_consumers_is_spread_evenly():
 def test_marginally_better_node_does_not_get_all_consumers():
     honest = [make_node(f"n{number}", consumers=1) for number in range(3)]
     liar = make_node("liar", capacity=20_000)
-    sent = Counter(
-        rank_nodes_by_delay_and_load([*honest, liar], lambda _: 0.0, RNG)[0][0] for _ in range(400)
-    )
+    sent = Counter(rank_nodes_by_delay_and_load([*honest, liar], lambda _: 0.0, RNG)[0][0] for _ in range(400))
     assert 100 <= sent["liar"] <= 320
     assert all(sent[name] > 10 for name, _ in honest)
 

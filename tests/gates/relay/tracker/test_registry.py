@@ -94,9 +94,7 @@ async def test_example_registry_parses_without_problems(fresh_broker):
     async with registry.keep_subscribed():
         bridges = frozenset({"bridge-north", "bridge-south"})
         at = ("http://tracker-1.example.org:8003", "http://tracker-2.example.org:8003")
-        assert registry.get_entry("traffic") == RegisteredStream(
-            "traffic", "Traffic over the bridges", bridges, at, 4
-        )
+        assert registry.get_entry("traffic") == RegisteredStream("traffic", "Traffic over the bridges", bridges, at, 4)
         assert registry.get_entry("news") == RegisteredStream("news", "News", None)
         assert (registry.get_tracker_urls("traffic"), registry.get_neighbors_per_node("traffic")) == (at, 4)
         assert registry.validation_problems == []
@@ -108,9 +106,7 @@ async def test_registry_changes_apply_at_once_and_notify_listeners(fresh_broker)
     observed_permissions = []
     async with registry.keep_subscribed():
         assert registry.is_loaded
-        end = registry.add_change_listener(
-            lambda: observed_permissions.append(registry.may_publish("s", "a"))
-        )
+        end = registry.add_change_listener(lambda: observed_permissions.append(registry.may_publish("s", "a")))
         assert not registry.allows_stream("s")
         assert not registry.may_publish("s", "a")
         await run_update(fresh_broker, f"INSERT DATA {{ GRAPH <{GRAPH}> {{ {stream('s', 'a', 'b')} }} }}")

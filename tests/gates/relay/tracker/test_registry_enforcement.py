@@ -50,9 +50,7 @@ async def try_publish(publisher):
 
 @pytest.mark.slow
 async def test_publisher_removed_from_the_registry_gets_403(site):
-    one, two = await asyncio.gather(
-        *(asyncio.to_thread(start_relay, site, name) for name in ("other", "another"))
-    )
+    one, two = await asyncio.gather(*(asyncio.to_thread(start_relay, site, name) for name in ("other", "another")))
     got = []
 
     async def follow():
@@ -78,7 +76,7 @@ async def test_publisher_removed_from_the_registry_gets_403(site):
                 return refused is not None and refused.status == 403
 
             async with asyncio.timeout(30):
-                while not await is_out():  # noqa: ASYNC110 - there is no event to wait for
+                while not await is_out():
                     await asyncio.sleep(0.05)
     finally:
         following.cancel()

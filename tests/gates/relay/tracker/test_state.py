@@ -87,9 +87,7 @@ def test_link_tickets_are_renewed_without_changing_neighbors_or_the_instruction_
     world.now += world.config.ticket_s / 2 + 1
     after = stream_instructions(world, "n000")
     assert after.counter == before.counter
-    assert {neighbour.node for neighbour in after.neighbours} == {
-        neighbour.node for neighbour in before.neighbours
-    }
+    assert {neighbour.node for neighbour in after.neighbours} == {neighbour.node for neighbour in before.neighbours}
     assert {neighbour.ticket for neighbour in after.neighbours}.isdisjoint(
         neighbour.ticket for neighbour in before.neighbours
     )
@@ -255,9 +253,7 @@ def test_tracker_restart_keeps_at_least_95_percent_of_the_links(count):
     world.settle()
     assert len(world.links() & before) >= 0.95 * len(before)
     assert set(world.degrees().values()) == {min(DEGREE, count - 1)}
-    assert {epoch for node in world.nodes.values() for epoch, _ in node.taken.values()} == {
-        world.tracking.epoch
-    }
+    assert {epoch for node in world.nodes.values() for epoch, _ in node.taken.values()} == {world.tracking.epoch}
 
 
 def test_new_node_gets_no_neighbors_until_a_restarted_tracker_has_collected_existing_links():
@@ -822,9 +818,7 @@ def test_same_key_gives_a_different_publisher_id_for_each_node_and_stream():
     chains = {
         keys.verify_certificate(one.certificate, WALL_CLOCK_START + world.now).chain_id
         for name in "ab"
-        for one in world.tracking.handle_node_status(
-            *publisher_status(name, streams="ST"), world.now
-        ).streams.values()
+        for one in world.tracking.handle_node_status(*publisher_status(name, streams="ST"), world.now).streams.values()
     }
     assert len(chains) == 4
 
@@ -860,9 +854,7 @@ def test_consumers_are_redirected_to_nodes_in_the_stream_before_nodes_that_only_
     world.tracking.handle_node_status(carrier, UNRESTRICTED_ACCESS, world.now)
     assert world.tracking.consumer_redirector.choose_node("S") == ("carrier", "http://carrier.example:8001")
     assert world.tracking.consumer_redirector.choose_node("S", avoid=["carrier"]) is None
-    world.tracking.handle_node_status(
-        make_node_status("silent", streams_at=""), UNRESTRICTED_ACCESS, world.now
-    )
+    world.tracking.handle_node_status(make_node_status("silent", streams_at=""), UNRESTRICTED_ACCESS, world.now)
     assert world.tracking.consumer_redirector.choose_node("S") == ("carrier", "http://carrier.example:8001")
     world.tracking.handle_node_status(make_node_status("member"), UNRESTRICTED_ACCESS, world.now)
     assert world.tracking.consumer_redirector.choose_node("S") == ("member", "http://member.example:8001")
@@ -1054,9 +1046,7 @@ def test_link_swaps_within_half_a_second_involve_different_nodes():
 def test_link_swap_uses_more_of_a_nodes_quota_if_only_that_node_reports_the_link_as_slow():
     world = make_overlay(24, improve_s=0.5, choice="uniform")
     for node in world.nodes.values():
-        node.rtt_ms = lambda one, other: (
-            59_999.0 if one == "n007" else 10.0 + abs(int(one[1:]) - int(other[1:]))
-        )
+        node.rtt_ms = lambda one, other: 59_999.0 if one == "n007" else 10.0 + abs(int(one[1:]) - int(other[1:]))
     for name in world.nodes:
         world.speak(name)
     found = Counter(name for _, nodes in record_exchanges(world, 20) for name in nodes)
@@ -1159,13 +1149,14 @@ def test_client_that_rejoins_under_new_node_ids_is_rate_limited():
         world.tracking.remove_node("y", world.now)
     assert "S" in world.tracking.handle_node_status(make_node_status("b"), bob, world.now).streams
     streams = {"S": NodeStreamStatus(), "T": NodeStreamStatus()}
-    assert set(
-        world.tracking.handle_node_status(make_node_status("a", streams=streams), ann, world.now).streams
-    ) == {"T"}
+    assert set(world.tracking.handle_node_status(make_node_status("a", streams=streams), ann, world.now).streams) == {
+        "T"
+    }
     world.run(2.0)
-    assert set(
-        world.tracking.handle_node_status(make_node_status("a", streams=streams), ann, world.now).streams
-    ) == {"S", "T"}
+    assert set(world.tracking.handle_node_status(make_node_status("a", streams=streams), ann, world.now).streams) == {
+        "S",
+        "T",
+    }
     world.run(25.0)
     assert not len(world.tracking._client_join_rate_limiter)
 
@@ -1183,9 +1174,7 @@ def test_nodes_that_return_together_with_their_links_are_not_rate_limited():
                 stream_status = NodeStreamStatus(
                     instructions_by_node[name].epoch, one.counter, {peer.node: 1.0 for peer in one.neighbours}
                 )
-            world.tracking.handle_node_status(
-                make_node_status(name, streams={"S": stream_status}), ann, world.now
-            )
+            world.tracking.handle_node_status(make_node_status(name, streams={"S": stream_status}), ann, world.now)
         for _ in range(6):
             world.step(0.25)
         instructions_by_node = {name: world.tracking.get_instructions_for_node(name) for name in names}
@@ -1246,9 +1235,7 @@ def test_unregistered_streams_per_client_are_limited():
         assert bool(refused) == (number > 1)
     assert "tracker.client_streams" in refused
     for name in "abc":
-        assert not any(
-            result.refused for result in report_streams(name, name, f"{name}0", f"{name}1").values()
-        )
+        assert not any(result.refused for result in report_streams(name, name, f"{name}0", f"{name}1").values())
     found = report_streams("e2", "evil", "a0", "registered-1")
     assert not any(result.refused for result in found.values())
     assert "tracker.streams" in report_streams("z", "zoe", "z")["z"].refused
@@ -1281,9 +1268,7 @@ def test_redirect_checks_the_permission_of_only_the_chosen_node():
     asked.clear()
     world.judge.allowed = frozenset()  # The offering nodes lose their permission.
     assert (
-        world.tracking.consumer_redirector.choose_node(
-            "T", avoid=[f"n{number}" for number in range(40) if number != 5]
-        )
+        world.tracking.consumer_redirector.choose_node("T", avoid=[f"n{number}" for number in range(40) if number != 5])
         is None
     )
     assert len(asked) == 1

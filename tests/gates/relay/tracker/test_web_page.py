@@ -58,14 +58,8 @@ async def test_every_referenced_file_is_served_and_no_other(http):
 
 
 def test_shared_files_are_identical_to_those_of_the_brokers_page():
-    theirs = {
-        path.rpartition("/")[2]: asset.content
-        for path, asset in load_page_assets().assets_by_url_path.items()
-    }
-    ours = {
-        path.rpartition("/")[2]: asset.content
-        for path, asset in get_web_page_assets().assets_by_url_path.items()
-    }
+    theirs = {path.rpartition("/")[2]: asset.content for path, asset in load_page_assets().assets_by_url_path.items()}
+    ours = {path.rpartition("/")[2]: asset.content for path, asset in get_web_page_assets().assets_by_url_path.items()}
     own = {entry.name for entry in files("triplewire.gates.relay.tracker").joinpath("page").iterdir()}
 
     assert not own & theirs.keys()

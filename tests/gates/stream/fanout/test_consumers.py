@@ -18,7 +18,7 @@ class FakeTransport:
         self.written = []
         self.protocol = None
 
-    def get_extra_info(self, name):  # noqa: ARG002 - there is no extra info
+    def get_extra_info(self, name):
         return None
 
     def get_write_buffer_size(self):

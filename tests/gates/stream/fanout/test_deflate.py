@@ -85,9 +85,7 @@ CORPUS = text(1, 200_000)
 steps = st.one_of(
     st.tuples(st.just("join"), st.sampled_from([0, 0, 1, 500, 40_000])),
     st.tuples(st.just("leave"), st.integers(0, 50)),
-    st.tuples(
-        st.just("send"), st.sampled_from([0, 1, 100, 3000, 9000, 32_767, 32_768, 32_769, 40_000, 70_000])
-    ),
+    st.tuples(st.just("send"), st.sampled_from([0, 1, 100, 3000, 9000, 32_767, 32_768, 32_769, 40_000, 70_000])),
 )
 
 
@@ -167,12 +165,8 @@ def test_next_oldest_compressor_becomes_the_shared_one_when_the_oldest_loses_its
 def test_compressing_small_batches_as_one_stream_halves_their_size_versus_separately():
     world = CompressedStream()
     consumer = world.join()
-    item = (
-        b'@prefix dc: <http://purl.org/dc/elements/1.1/> .\n<http://example.org/%d> dc:content "%d" .\n' * 5
-    )
+    item = b'@prefix dc: <http://purl.org/dc/elements/1.1/> .\n<http://example.org/%d> dc:content "%d" .\n' * 5
     batches = [item % tuple(range(n * 10, n * 10 + 10)) for n in range(100)]
     for batch in batches:
         world.send(batch)
-    assert sum(map(len, consumer.blocks)) * 2 < sum(
-        len(compress_self_contained_blocks(batch, 6)) for batch in batches
-    )
+    assert sum(map(len, consumer.blocks)) * 2 < sum(len(compress_self_contained_blocks(batch, 6)) for batch in batches)

@@ -94,9 +94,7 @@ def test_each_consumer_gets_each_event_once_and_in_order(walk, window_s, now):  
                 if seen is None:
                     await asyncio.sleep(0)
                 since = fanout.last_sent_event_number if seen is None else seen + 1
-                fanout.add_consumer(
-                    transport, BARE, ReplayParameters(None if seen is None else str(seen), None)
-                )
+                fanout.add_consumer(transport, BARE, ReplayParameters(None if seen is None else str(seen), None))
                 readers.append((transport, since))
             elif what == "read" and readers:
                 readers[value % len(readers)][0].read()

@@ -76,9 +76,7 @@ async def test_writes_to_a_slow_consumer_pause_and_it_later_receives_every_event
         assert await _ids(consumer, 120, lines="ldjson" in header) == [str(n) for n in range(120)]
         await port.publish("live")
         assert await _ids(consumer, 1, lines="ldjson" in header) == ["live"]
-        assert not any(
-            output._catching_up_consumers for fanout in fanouts(port) for output in fanout._broadcasters
-        )
+        assert not any(output._catching_up_consumers for fanout in fanouts(port) for output in fanout._broadcasters)
 
 
 async def _ids(consumer, count, *, lines=False):
@@ -234,9 +232,7 @@ async def test_compressed_replay_cache_drops_evicted_events_and_obeys_the_histor
         (output,) = fanout._broadcasters
         await (await port.follow("/events/compressed?last-seen=unknown")).ids(600)
         assert [*output._cached_replay_chunks] == [0, 256]
-        assert output._replay_cache_bytes == sum(
-            len(piece.data) for piece in output._cached_replay_chunks.values()
-        )
+        assert output._replay_cache_bytes == sum(len(piece.data) for piece in output._cached_replay_chunks.values())
         await publish_small(port, range(600, 700))
         assert [*output._cached_replay_chunks] == [256]
         await publish_small(port, range(700, 1300))

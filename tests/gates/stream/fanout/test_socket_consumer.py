@@ -96,9 +96,7 @@ async def test_websocket_delivers_json_text_by_default_and_binary_with_the_ztrea
 async def test_priority_websocket_has_no_batching_delay():
     async with (
         serving({"window_s": 600.0, "window_most_s": 600.0}) as port,
-        connect_websocket(
-            port, "/events/priority?access_token=unused", subprotocols=[NATIVE_SUBPROTOCOL]
-        ) as now,
+        connect_websocket(port, "/events/priority?access_token=unused", subprotocols=[NATIVE_SUBPROTOCOL]) as now,
         connect_websocket(port) as later,
     ):
         await port.publish("first")  # starts the window
@@ -121,9 +119,7 @@ def test_websocket_and_http_consumers_receive_the_same_events(steps):
         async with serving(gate={"unread_bytes": 4096}) as port, AsyncExitStack() as stack:
             number, seen = 0, []
             chunked = await port.follow("/events/stream?last-seen=none")
-            socket = await stack.enter_async_context(
-                connect_websocket(port, subprotocols=[NATIVE_SUBPROTOCOL])
-            )
+            socket = await stack.enter_async_context(connect_websocket(port, subprotocols=[NATIVE_SUBPROTOCOL]))
             there = True
             expected = []
             for step, contents in steps:
@@ -180,9 +176,9 @@ async def test_ping_gets_pong_and_close_is_echoed():
         for byte in Frame(Opcode.PING, b"slow").serialize(mask=True):
             client.writer.write(bytes([byte]))
             await run_ready_tasks()
-        assert await asyncio.wait_for(client.reader.readexactly(6), 30) == Frame(
-            Opcode.PONG, b"slow"
-        ).serialize(mask=False)
+        assert await asyncio.wait_for(client.reader.readexactly(6), 30) == Frame(Opcode.PONG, b"slow").serialize(
+            mask=False
+        )
         await until(lambda: port.server.consumer_count == 1)
         await client.close()
         await until(lambda: not port.server.consumer_count)
@@ -319,9 +315,7 @@ async def test_handshake_over_consumer_limit_gets_503():
 
 @on_uvloop
 @pytest.mark.parametrize("reads_again", [True, False])
-async def test_slow_websocket_is_closed_with_1013_if_the_policy_for_unread_data_is_close(
-    monkeypatch, reads_again
-):
+async def test_slow_websocket_is_closed_with_1013_if_the_policy_for_unread_data_is_close(monkeypatch, reads_again):
     monkeypatch.setattr(consumers, "_WEBSOCKET_CLOSE_TIMEOUT_S", 3600 if reads_again else 0.05)
     async with serving(gate={"unread": "close", "unread_bytes": 1000}) as port:
         client = await raw_websocket(port)
@@ -346,9 +340,7 @@ async def test_slow_websocket_is_closed_with_1013_if_the_policy_for_unread_data_
 @on_uvloop
 async def test_slow_websocket_consumer_catches_up_from_history():
     async with serving({"history_items": 1000}, gate={"unread_bytes": 1000}) as port:
-        async with connect_websocket(
-            port, "/events/stream", subprotocols=[NATIVE_SUBPROTOCOL], max_queue=1
-        ) as slow:
+        async with connect_websocket(port, "/events/stream", subprotocols=[NATIVE_SUBPROTOCOL], max_queue=1) as slow:
             await until(lambda: port.server.consumer_count == 1)
             slow.transport.pause_reading()
             for number in range(150):
@@ -403,9 +395,7 @@ async def test_websocket_handshake_pipelined_after_a_post_succeeds():
         body = encode_event(item(1))
         await client.ask("POST", "/events/publish", "Content-Type: application/ztreamy-event", body=body)
         upgrade = ("Connection: Upgrade", "Upgrade: websocket", "Sec-WebSocket-Version: 13")
-        await client.ask(
-            "GET", "/events/stream?last-seen=x", *upgrade, "Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ=="
-        )
+        await client.ask("GET", "/events/stream?last-seen=x", *upgrade, "Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==")
         assert [await client.head(), await client.head()] == [200, 101]
         assert (await asyncio.wait_for(client.reader.readexactly(1), 30)) == b"\x81"
         poster = await port.request(

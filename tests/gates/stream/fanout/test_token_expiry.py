@@ -22,7 +22,7 @@ class FakeAuthority:
         self.asked = 0
         self.notify_permissions_changed = None
 
-    def get_cached_token_access(self, token):  # noqa: ARG002 - signature of `Authority`
+    def get_cached_token_access(self, token):
         return None
 
     async def verify_token(self, token):

@@ -44,9 +44,7 @@ def test_event_passes_the_filter_only_if_the_ask_query_is_true_for_its_rdf_body(
 
 
 def test_event_without_rdf_fails_ask_filter():
-    assert not parse_ask_filter("ASK { }", LIMITS).accepts_event(
-        ParsedEvent(item("e", b"", syntax="text/plain"))
-    )
+    assert not parse_ask_filter("ASK { }", LIMITS).accepts_event(ParsedEvent(item("e", b"", syntax="text/plain")))
 
 
 @pytest.mark.parametrize(
@@ -106,9 +104,7 @@ def test_estimated_number_of_triple_patterns_in_a_query_is_exact_or_one_too_high
 
 
 def test_event_is_filtered_out_if_evaluating_the_ask_query_on_it_would_cost_too_much():
-    product = (
-        "ASK { " + " . ".join(f"?a{n} ?b{n} ?c{n}" for n in range(6)) + " FILTER(?c0 = ?c5 && ?c1 = 7) }"
-    )
+    product = "ASK { " + " . ".join(f"?a{n} ?b{n} ?c{n}" for n in range(6)) + " FILTER(?c0 = ?c5 && ?c1 = 7) }"
     body = b"".join(b"<urn:s%d> <urn:p> %d .\n" % (n, n) for n in range(100))
     ask_filter = parse_ask_filter(product, LIMITS)
     assert not ask_filter.accepts_event(ParsedEvent(item("e", body)))
@@ -118,9 +114,7 @@ def test_event_is_filtered_out_if_evaluating_the_ask_query_on_it_would_cost_too_
 
 
 def test_ask_filter_with_an_oversized_regular_expression_rejects_the_event():
-    ask_filter = parse_ask_filter(
-        "ASK { ?s ?p ?o FILTER(REGEX(STR(?o), '(((a{100}){100}){100}){100}')) }", LIMITS
-    )
+    ask_filter = parse_ask_filter("ASK { ?s ?p ?o FILTER(REGEX(STR(?o), '(((a{100}){100}){100}){100}')) }", LIMITS)
     assert not ask_filter.accepts_event(ParsedEvent(item("e", READING)))
 
 
@@ -143,9 +137,7 @@ def groups(draw, depth=2):
             count += sum(map(len, lists)) + parts[-1].count("[")
         elif kind == "filter":
             parts.append(
-                draw(
-                    st.sampled_from(["FILTER(?x > 1)", "FILTER(?x IN (1, 2))", "FILTER(STRLEN(STR(?x)) = 2)"])
-                )
+                draw(st.sampled_from(["FILTER(?x > 1)", "FILTER(?x IN (1, 2))", "FILTER(STRLEN(STR(?x)) = 2)"]))
             )
         elif depth:
             inside, more = draw(groups(depth - 1))

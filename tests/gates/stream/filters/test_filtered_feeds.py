@@ -107,9 +107,7 @@ def test_new_filtered_stream_includes_matching_events_still_waiting_to_be_batche
 
 
 @given(
-    st.lists(
-        st.tuples(st.sampled_from("ab"), st.sampled_from(["take", "settle", "advance", "join"])), max_size=30
-    ),
+    st.lists(st.tuples(st.sampled_from("ab"), st.sampled_from(["take", "settle", "advance", "join"])), max_size=30),
     st.sampled_from([0.0, 1.0]),
 )
 def test_each_consumer_gets_matching_events_once_and_in_order(steps, window_s):
@@ -130,9 +128,7 @@ def test_each_consumer_gets_matching_events_once_and_in_order(steps, window_s):
             first, position = join(filtered, None, 1000)
             got = ids(first)
             filtered.add_batch_listener(
-                lambda batch, got=got, position=position: got.extend(
-                    ids(batch.slice_after_event_number(position))
-                )
+                lambda batch, got=got, position=position: got.extend(ids(batch.slice_after_event_number(position)))
             )
             readers.append((kind, got))
     loop.advance(5.0)

@@ -61,18 +61,13 @@ def test_empty_filter_passes_every_event():
 
 
 @given(
-    st.lists(
-        st.sampled_from([("source", "a"), ("source", "b"), ("event-type", "x=&y"), ("vocabulary", "urn:")])
-    ),
+    st.lists(st.sampled_from([("source", "a"), ("source", "b"), ("event-type", "x=&y"), ("vocabulary", "urn:")])),
     st.randoms(),
 )
 def test_filter_key_ignores_order_and_repetition(pairs, random):
     other = [*pairs, *pairs]
     random.shuffle(other)
-    assert (
-        parse_filter(pairs, LIMITS).canonical_query_string
-        == parse_filter(other, LIMITS).canonical_query_string
-    )
+    assert parse_filter(pairs, LIMITS).canonical_query_string == parse_filter(other, LIMITS).canonical_query_string
 
 
 def test_different_filters_have_different_canonical_query_strings():

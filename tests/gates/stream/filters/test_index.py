@@ -45,9 +45,7 @@ PATHS = ["?p", ":a", ":ab", "^:a", ":a*", ":a?", ":a+", ":a|:ab", ":a/:ab", "!:a
 
 def random_event(rng, event_id):
     objects = [*IRIS, *LITERALS, "[]", "<<( <urn:a> <urn:a> 1 )>>"]
-    triples = [
-        f"{rng.choice(IRIS)} {rng.choice(IRIS[:3])} {rng.choice(objects)} ." for _ in range(rng.randrange(4))
-    ]
+    triples = [f"{rng.choice(IRIS)} {rng.choice(IRIS[:3])} {rng.choice(objects)} ." for _ in range(rng.randrange(4))]
     return item(
         event_id,
         " ".join(triples).encode(),
@@ -78,9 +76,7 @@ def create_cache(loop, **config):
     return FilteredFeedCache(StreamGateConfig(**config), LimitsConfig(), loop.time)
 
 
-@pytest.mark.parametrize(
-    "seed", [*range(6), *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(6, 30))]
-)
+@pytest.mark.parametrize("seed", [*range(6), *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(6, 30))])
 def test_indexed_filters_pass_exactly_the_events_that_each_filter_accepts(seed):
     rng, loop = Random(seed), SteppedLoop()
     stream, cache = stream_of(loop, window_s=seed % 2), create_cache(loop)
@@ -171,9 +167,7 @@ async def test_compressed_consumers_of_many_filters_receive_their_events():
         devices = [*range(70), *[69] * 20]  # enough for formats with and without a compressor, and with both
         consumers = [await port.follow(f"/events/compressed?source={device}") for device in devices]
         for size in (0, 100, 20_000):
-            port.stream.accept_events(
-                [item(f"{n}-{size}", b"ab" * size, source_id=str(n)) for n in range(70)], "us"
-            )
+            port.stream.accept_events([item(f"{n}-{size}", b"ab" * size, source_id=str(n)) for n in range(70)], "us")
             for device, consumer in zip(devices, consumers, strict=True):
                 (event,) = await consumer.items(1)
                 assert (event.event_id, event.body) == (f"{device}-{size}", b"ab" * size)

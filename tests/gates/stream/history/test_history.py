@@ -147,9 +147,7 @@ def test_history_has_no_age_limit_by_default():
 
 def test_heartbeats_are_numbered_but_not_retained():
     history = history_of(2)
-    history.add(
-        [StreamEntry(3, create_command_event(HEARTBEAT_COMMAND, "t"), 0.0), StreamEntry(4, item("e4"), 0.0)]
-    )
+    history.add([StreamEntry(3, create_command_event(HEARTBEAT_COMMAND, "t"), 0.0), StreamEntry(4, item("e4"), 0.0)])
     assert history.find_entry_by_event_id("t") is None
     assert ids(history.select_events_to_replay("e2").entries) == ["e4"]
     assert ids(history.entries_after_event_number(3)) == ["e4"]
@@ -158,9 +156,7 @@ def test_heartbeats_are_numbered_but_not_retained():
 
 def test_replay_after_a_recent_heartbeat_id_returns_only_later_events():
     history = history_of(2)
-    history.add(
-        [StreamEntry(3, create_command_event(HEARTBEAT_COMMAND, "t3"), 0.0), StreamEntry(4, item("e4"), 0.0)]
-    )
+    history.add([StreamEntry(3, create_command_event(HEARTBEAT_COMMAND, "t3"), 0.0), StreamEntry(4, item("e4"), 0.0)])
     assert ids(history.select_events_to_replay("t3").entries) == ["e4"]
     for number in range(5, 1005):
         history.add([StreamEntry(number, create_command_event(HEARTBEAT_COMMAND, f"t{number}"), 0.0)])
@@ -322,9 +318,7 @@ def test_paged_replay_returns_oldest_events_first_and_resent_ones_do_not_fill_th
     clock = Clock()
     history = history_of(7, clock, each_s=1.0)
     assert ids(history.select_events_to_replay("x", max_events=3)) == ["e1", "e2", "e3"]
-    assert history.select_events_to_replay("x", max_events=3) is history.select_events_to_replay(
-        "x", max_events=3
-    )
+    assert history.select_events_to_replay("x", max_events=3) is history.select_events_to_replay("x", max_events=3)
     assert ids(history.select_events_to_replay("e3", max_events=3)) == ["e4", "e5", "e6"]
     assert ids(history.select_events_to_replay("e6", max_events=3)) == ["e7"]
     assert ids(history.select_events_to_replay("e7", max_events=3)) == []

@@ -188,9 +188,7 @@ def test_failed_rewrite_is_retried_with_next_event(path, monkeypatch, caplog):
     with monkeypatch.context() as patched:
         patched.setattr(history_file, "_write_records", full)
         add(history, *range(1, 1001))
-        wait_until(
-            lambda: "No space left on device" in caplog.text and history._pending_rewrite_snapshot is None
-        )
+        wait_until(lambda: "No space left on device" in caplog.text and history._pending_rewrite_snapshot is None)
     large = path.stat().st_size
     add(history, 1001)
     wait_until(lambda: path.stat().st_size < large)

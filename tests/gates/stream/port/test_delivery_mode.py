@@ -79,7 +79,5 @@ def test_websocket_is_rejected_on_compressed_and_long_polling(access):
     there = request()
     with pytest.raises(MalformedRequest, match="/events/stream and /priority"):
         choose_delivery_mode(
-            StreamRequest(
-                "GET", f"/events/{access}", "", there.headers, "1.1", keep_alive=False, is_websocket=True
-            )
+            StreamRequest("GET", f"/events/{access}", "", there.headers, "1.1", keep_alive=False, is_websocket=True)
         )

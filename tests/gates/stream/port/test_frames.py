@@ -26,9 +26,7 @@ from ..serving import item
 
 
 def batch_of(items):
-    return StreamEntryBatch(
-        "events", tuple(StreamEntry(number, each, 0.0) for number, each in enumerate(items, 1))
-    )
+    return StreamEntryBatch("events", tuple(StreamEntry(number, each, 0.0) for number, each in enumerate(items, 1)))
 
 
 def messages(data):
@@ -67,9 +65,7 @@ def test_batch_is_packed_into_fewest_messages_of_whole_events(sizes):
 
 
 def test_text_message_has_one_json_object_per_line():
-    ((_, data),) = messages(
-        WEBSOCKET_TEXT_FORMAT.encode_batch(batch_of([item(1, b"one"), item(2, "zwölf".encode())]))
-    )
+    ((_, data),) = messages(WEBSOCKET_TEXT_FORMAT.encode_batch(batch_of([item(1, b"one"), item(2, "zwölf".encode())])))
     results = [json.loads(line) for line in data.decode().splitlines()]
     assert [each["Event-Id"] for each in results] == ["1", "2"]
 

@@ -20,18 +20,14 @@ async def port(request):
     stream, gate = {"history_items": 2}, {"selections": 1, "poll_s": 0.01}
     select = FilteredFeedCache(StreamGateConfig(**gate), LimitsConfig()).get_feed
     async with (
-        working(1, stream=stream, gate=gate)
-        if request.param
-        else serving(stream, gate=gate, select=select) as port
+        working(1, stream=stream, gate=gate) if request.param else serving(stream, gate=gate, select=select) as port
     ):
         yield port
 
 
 async def test_ignored_parameters_are_named_in_the_response(port):
     for method, endpoint in (("GET", "stream"), ("HEAD", "compressed"), ("GET", "long-polling")):
-        client = await port.request(
-            method, f"/events/{endpoint}?sourse=a&source=&a%0D%0Ab=1&event-type=t&away=1"
-        )
+        client = await port.request(method, f"/events/{endpoint}?sourse=a&source=&a%0D%0Ab=1&event-type=t&away=1")
         assert client.status == 200
         assert client.headers["triplewire-ignored-parameters"] == "sourse, source, a%0D%0Ab"
     assert "triplewire-ignored-parameters" not in (await port.follow("/events/stream?source=a")).headers
@@ -51,9 +47,7 @@ async def test_publisher_is_told_the_number_of_duplicates(port):
         ("publish-cont", "ab", "2"),
     ):
         body = b"".join(encode_event(item(name)) for name in names)
-        client = await port.request(
-            "POST", f"/events/{endpoint}", "Content-Type: application/ztreamy-event", body=body
-        )
+        client = await port.request("POST", f"/events/{endpoint}", "Content-Type: application/ztreamy-event", body=body)
         assert (client.status, client.headers.get("triplewire-duplicates")) == (200, count)
 
 
@@ -71,9 +65,7 @@ async def test_gap_is_reported_only_if_events_may_be_missing(port):
 async def test_browser_can_ask_for_a_gap_event_and_resume_from_it(port):
     await port.post([item(name) for name in "abcd"])
     path = "/events/stream?gap-event=1&last-seen="
-    assert (
-        b"Triplewire-History-Gap" in await (await port.follow(f"{path}a", "Accept: text/event-stream")).text()
-    )
+    assert b"Triplewire-History-Gap" in await (await port.follow(f"{path}a", "Accept: text/event-stream")).text()
     async with connect(f"ws://127.0.0.1:{port.number}{path}a", proxy=None) as websocket:
         event = json.loads(await websocket.recv())
     assert event["Event-Type"] == "Triplewire-History-Gap"

@@ -86,9 +86,7 @@ def test_json_long_poll_without_events_returns_an_empty_array_and_head_request_h
 
 def test_poll_body_is_encoded_once_per_format(monkeypatch):
     created = []
-    monkeypatch.setattr(
-        polls, "encode_events_as_json_array", lambda items: created.append(len(list(items))) or b"[]"
-    )
+    monkeypatch.setattr(polls, "encode_events_as_json_array", lambda items: created.append(len(list(items))) or b"[]")
     monkeypatch.setattr(polls, "gzip_body", lambda body: created.append("gzip") or body)
     batch = StreamEntryBatch("e", (StreamEntry(1, item(1), 0.0),))
     for keep_alive in (True, False, True):

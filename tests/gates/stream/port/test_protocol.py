@@ -15,7 +15,10 @@ from triplewire.broker.wire.items import encode_event
 
 from ..serving import item, serving
 
-POST = b"POST /events/publish HTTP/1.1\r\nHost: x\r\nContent-Type: application/ztreamy-event\r\nContent-Length: %d\r\n\r\n%b"
+POST = (
+    b"POST /events/publish HTTP/1.1\r\nHost: x\r\nContent-Type: application/ztreamy-event\r\nContent-Length: "
+    b"%d\r\n\r\n%b"
+)
 
 
 def post(event_id):

@@ -145,9 +145,7 @@ async def test_line_delimited_json_has_the_same_events_plain_and_compressed():
 async def test_server_sent_events_resume_from_last_event_id():
     async with serving() as port:
         await port.publish(1, 2)
-        page = await port.follow(
-            "/events/stream?last-seen=0", "Accept: text/event-stream", "Last-Event-ID: 1", DEFLATE
-        )
+        page = await port.follow("/events/stream?last-seen=0", "Accept: text/event-stream", "Last-Event-ID: 1", DEFLATE)
         assert page.headers["content-type"] == "text/event-stream"
         assert "content-encoding" not in page.headers
         first, second = (await page.text()).decode().split("\n")[:2]
@@ -358,9 +356,7 @@ async def test_closing_stream_ends_its_consumers():
 
 ACCESS_BY_TOKEN = {
     "all": Access("ann"),
-    "other": Access(
-        "bob", rights=Rights(consumable_streams=frozenset({"x"}), publishable_streams=frozenset({"x"}))
-    ),
+    "other": Access("bob", rights=Rights(consumable_streams=frozenset({"x"}), publishable_streams=frozenset({"x"}))),
     "query": Access("cyd", scopes=frozenset({Scope.QUERY})),
 }
 
@@ -368,7 +364,7 @@ ACCESS_BY_TOKEN = {
 class FixedTokenAuthority:
     """An authority that knows three tokens."""
 
-    def get_cached_token_access(self, token):  # noqa: ARG002 - signature of `Authority`
+    def get_cached_token_access(self, token):
         return None
 
     async def verify_token(self, token):
@@ -376,13 +372,11 @@ class FixedTokenAuthority:
             raise Unauthorized("no token")
         return ACCESS_BY_TOKEN[token]
 
-    def add_permission_change_listener(self, changed):  # noqa: ARG002 - signature of `Authority`
+    def add_permission_change_listener(self, changed):
         return lambda: None
 
 
-@pytest.mark.parametrize(
-    ("token", "status"), [("all", 200), ("other", 403), ("query", 403), ("wrong", 401), ("", 401)]
-)
+@pytest.mark.parametrize(("token", "status"), [("all", 200), ("other", 403), ("query", 403), ("wrong", 401), ("", 401)])
 async def test_stream_request_gets_401_without_a_valid_token_and_403_without_scope_or_rights(token, status):
     async with serving(authority=FixedTokenAuthority()) as port:
         header = f"Authorization: Bearer {token}" if token else "X-No: token"
@@ -404,9 +398,7 @@ async def test_fast_and_slow_tls_consumers_receive_all_events(tmp_path):
 
         async def connect():
             client = Client(
-                *await asyncio.open_connection(
-                    "127.0.0.1", numbers[0], ssl=authority.context(), limit=1 << 20
-                )
+                *await asyncio.open_connection("127.0.0.1", numbers[0], ssl=authority.context(), limit=1 << 20)
             )
             port.clients.append(client)
             return client

@@ -84,9 +84,7 @@ async def test_filtered_stream_passes_only_events_accepted_by_its_conditions_and
     module.once = EachSourceOnce
     sys.modules[module.__name__] = module
     try:
-        chosen = configured_filter(
-            only=("event-type=alarm", "event-type=fire"), python="filters_for_a_test:once"
-        )
+        chosen = configured_filter(only=("event-type=alarm", "event-type=fire"), python="filters_for_a_test:once")
     finally:
         del sys.modules[module.__name__]
     events, alarms = open_memory_stream(), open_memory_stream("alarms")
@@ -124,9 +122,7 @@ async def test_events_evicted_before_merging_are_counted_and_replaced_by_a_lost_
 async def test_notice_of_lost_events_is_forwarded_even_if_it_does_not_match_the_filter():
     news, some = open_memory_stream("a"), open_memory_stream("b")
     marker = create_gap_marker(MissingEvents("ab", "them", 1, 2), news.source_id)
-    async with run_background_task(
-        MergedStreamsSource(some, [news], configured_filter(only=("source=other",))).run()
-    ):
+    async with run_background_task(MergedStreamsSource(some, [news], configured_filter(only=("source=other",))).run()):
         news.accept_events([item("e1"), marker, item("e2", source_id="other")], "us")
         await until(lambda: "e2" in history_ids(some))
     assert history_ids(some) == [marker.event_id, "e2"]

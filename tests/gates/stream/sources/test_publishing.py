@@ -35,9 +35,7 @@ async def test_publishing_retries_while_the_stream_is_overloaded_and_skips_an_in
     assert history_ids(target) == ["e1", "e3"]
 
 
-async def test_publishing_is_retried_while_the_disk_is_full_and_the_error_is_logged_once(
-    tmp_path, monkeypatch, caplog
-):
+async def test_publishing_is_retried_while_the_disk_is_full_and_the_error_is_logged_once(tmp_path, monkeypatch, caplog):
     monkeypatch.setattr(joined_source, "_STORE_ERROR_RETRY_S", 0.001)
     write, left = os.write, [20]
 

@@ -59,9 +59,7 @@ async def test_relay_mirrors_events_and_commands_with_their_ids():
     assert [entry.event.event_id for entry in entries] == ["e1", "c1", "e2"]
     assert entries[0].event.aggregator_ids == (upstream.source_id, local.source_id)
     assert (entries[0].event.event_type, entries[0].event.body) == ("T", b"<a> <b> <c> .")
-    assert (
-        entries[0].event.timestamp == upstream.history.select_events_to_replay("?").entries[0].event.timestamp
-    )
+    assert entries[0].event.timestamp == upstream.history.select_events_to_replay("?").entries[0].event.timestamp
 
 
 async def test_relay_loses_no_events_when_upstream_restarts():
@@ -154,9 +152,7 @@ async def test_two_relays_that_mirror_each_other_accept_each_event_only_once():
         url_two, server_two = await stack.enter_async_context(served(two))
         object.__setattr__(one.config, "url", f"{url_two}/two")
         for stream in (one, two):
-            await stack.enter_async_context(
-                run_background_task(RemoteStreamSource(stream, PathsConfig()).run())
-            )
+            await stack.enter_async_context(run_background_task(RemoteStreamSource(stream, PathsConfig()).run()))
         await until(lambda: server_one.consumer_count and server_two.consumer_count)
         for number in range(5):
             one.accept_events([item(f"e{number}")], "us")
@@ -235,9 +231,7 @@ def test_invalid_upstream_url_raises_config_error():
         upstream_url("r", StreamConfig(kind="relay", url="ftp://x/events"))
 
 
-@pytest.mark.parametrize(
-    "given", ["events", "events/", "events/stream", "events/compressed", "events/priority"]
-)
+@pytest.mark.parametrize("given", ["events", "events/", "events/stream", "events/compressed", "events/priority"])
 def test_any_stream_url_resolves_to_priority_endpoint(given):
     settings = StreamConfig(kind="relay", url=f"https://x:1/there/{given}")
     assert upstream_url("r", settings) == "https://x:1/there/events/priority"

@@ -28,9 +28,7 @@ def test_blank_nodes_get_the_same_iris_for_the_same_event_and_different_ones_for
     assert read() != read()
     named = skolemize(read(), "1 e1")
     assert named == skolemize(read(), "1 e1")
-    assert not set(re.findall("urn:uuid:[^>]*", named)) & set(
-        re.findall("urn:uuid:.*", skolemize(read(), "2 e1"))
-    )
+    assert not set(re.findall("urn:uuid:[^>]*", named)) & set(re.findall("urn:uuid:.*", skolemize(read(), "2 e1")))
 
 
 def test_skolemized_graph_is_isomorphic_to_original():
@@ -63,9 +61,7 @@ def test_skolemization_is_deterministic_for_json_ld_and_rdf_xml():
         b"<r:Description><e:p r:parseType='Resource'><e:q>1</e:q></e:p></r:Description></r:RDF>",
     }
     for format_, body in documents.items():
-        assert (
-            skolemize(read(body, format_), "1") == skolemize(read(body, format_), "1") != read(body, format_)
-        )
+        assert skolemize(read(body, format_), "1") == skolemize(read(body, format_), "1") != read(body, format_)
 
 
 @given(st.lists(st.tuples(st.integers(0, 5), st.integers(0, 5)), min_size=1))

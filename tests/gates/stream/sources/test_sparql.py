@@ -85,9 +85,7 @@ async def test_construct_changes_become_removed_and_added_turtle_events(broker):
 async def test_select_of_subject_predicate_object_is_published_as_json_results_not_as_rdf(broker):
     stream = open_memory_stream("rows")
     query = Query("SELECT ?subject ?predicate ?object { ?subject ?predicate ?object }")
-    async with run_background_task(
-        SparqlSubscriptionSource(stream, query, broker.scheduler, LimitsConfig()).run()
-    ):
+    async with run_background_task(SparqlSubscriptionSource(stream, query, broker.scheduler, LimitsConfig()).run()):
         await until(lambda: len(stream.history) == 1)
     assert items(stream)[0].syntax == "application/sparql-results+json"
 
@@ -150,9 +148,9 @@ def test_query_is_loaded_from_a_jsap_file_and_settings_override_its_bindings_and
     results = load_configured_query("streams.s", StreamConfig(**settings, bindings={"s": "urn:s9"}))
     assert "<urn:s9>" in results.sparql
     assert results.default_graphs == ("urn:g",)
-    assert load_configured_query(
-        "streams.s", StreamConfig(**settings, default_graphs=("urn:h",))
-    ).default_graphs == ("urn:h",)
+    assert load_configured_query("streams.s", StreamConfig(**settings, default_graphs=("urn:h",))).default_graphs == (
+        "urn:h",
+    )
     for wrong in ({"id": "W"}, {"bindings": {"x": "y"}}, {"jsap": str(tmp_path / "none.jsap")}):
         with pytest.raises(ConfigError, match=r"streams\.s\.jsap"):
             load_configured_query("streams.s", StreamConfig(**settings | wrong))

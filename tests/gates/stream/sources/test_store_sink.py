@@ -40,7 +40,7 @@ class FakeWriter:
         self.gate = asyncio.Event()
         self.gate.set()
 
-    async def submit(self, request, *, bulk=False):  # noqa: ARG002
+    async def submit(self, request, *, bulk=False):
         await self.gate.wait()
         if self.failures:
             raise self.failures.pop(0)
@@ -197,9 +197,7 @@ class PersistentSink:
 
     def __init__(self, folder, writes, **settings):
         config = StreamConfig(keep=True, **settings)
-        self.stream = open_stream(
-            "events", config, asyncio.get_running_loop(), folder=folder, heartbeat_after_s=0
-        )
+        self.stream = open_stream("events", config, asyncio.get_running_loop(), folder=folder, heartbeat_after_s=0)
         last = self.stream.history.last_event_number
         self.mark = StoredEventsCheckpoint(folder / "events.stored", f"{self.stream.source_id} {GRAPH}", last)
         self.feed = StoreSink(self.stream, GRAPH, writes, 100, self.mark)

@@ -73,15 +73,11 @@ def test_copy_created_at_any_time_delivers_same_events_as_stream(walk, kept):  #
                 stream._notify_event_listeners()
                 stream._send_batch()
             else:
-                copy = WorkerFeed(
-                    build_stream_opened_message("events", stream), FakeMainProcess(), FakeMainProcess()
-                )
+                copy = WorkerFeed(build_stream_opened_message("events", stream), FakeMainProcess(), FakeMainProcess())
                 received = {"batches": [], "now": []}
                 copy.add_batch_listener(received["batches"].append)
                 copy.add_event_listener(received["now"].append)
-                pairs.append(
-                    (copy, received, stream.last_sent_event_number, stream.history.last_event_number)
-                )
+                pairs.append((copy, received, stream.last_sent_event_number, stream.history.last_event_number))
                 copies.append(copy)
         stream._notify_event_listeners()
         stream._send_batch()

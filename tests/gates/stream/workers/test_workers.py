@@ -133,9 +133,7 @@ class ReconnectingConsumer:
 
 async def test_consumers_get_each_event_once_while_workers_are_killed():
     async with working() as port:
-        consumers = [
-            ReconnectingConsumer(port, ("stream", "compressed", "priority")[n % 3]) for n in range(24)
-        ]
+        consumers = [ReconnectingConsumer(port, ("stream", "compressed", "priority")[n % 3]) for n in range(24)]
         following = [asyncio.create_task(consumer.follow(150)) for consumer in consumers]
         for number in range(150):
             await port.publish(number)
@@ -206,7 +204,7 @@ class RevocableAuthority:
         self.asked = 0
         self.notify_permissions_changed = []
 
-    def get_cached_token_access(self, token):  # noqa: ARG002 - signature of `Authority`
+    def get_cached_token_access(self, token):
         return None
 
     async def verify_token(self, token):
@@ -267,9 +265,7 @@ asyncio.run(main())
 
 
 async def test_workers_exit_when_main_process_is_killed():
-    main = await asyncio.create_subprocess_exec(
-        sys.executable, "-P", "-c", MAIN, stdout=asyncio.subprocess.PIPE
-    )
+    main = await asyncio.create_subprocess_exec(sys.executable, "-P", "-c", MAIN, stdout=asyncio.subprocess.PIPE)
     pids = [int(pid) for pid in (await asyncio.wait_for(main.stdout.readline(), 30)).split()]
     assert len(pids) == 2
     main.kill()
