@@ -114,9 +114,11 @@ def resolve_readable_dataset(
     if any(request_graphs):
         default, named = request_graphs
     elif any(from_graphs):
-        default, named = all_readable if union else from_graphs[0], from_graphs[1]
+        default = all_readable if union else from_graphs[0]
+        named = from_graphs[1]
     else:
-        default, named = all_readable if union else (DEFAULT_GRAPH,), all_named
+        default = all_readable if union else (DEFAULT_GRAPH,)
+        named = all_named
     return tuple(filter(readable_graphs.__contains__, default)), tuple(filter(all_named.__contains__, named))
 
 

@@ -121,7 +121,8 @@ class AsyncSubscriber(AsyncClosing):
         """Close the connection, which ends all subscriptions. A running callback may finish first."""
         self._session_runner.is_closed = True
         async with self._open_lock:
-            task, socket = self._websocket_reader_task, self._session_runner.socket
+            task = self._websocket_reader_task
+            socket = self._session_runner.socket
         if socket is not None:
             await socket.close()
         if task is None or self._is_in_callback():

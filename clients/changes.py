@@ -81,7 +81,8 @@ class Change:
         removed_by_key: dict[tuple[object, ...], deque[Row]] = {}
         for row in self.removed:
             removed_by_key.setdefault(_get_key_variable_terms(row, key), deque()).append(row)
-        added, self.added = self.added, []
+        added = self.added
+        self.added = []
         for row in added:
             old_rows = removed_by_key.get(_get_key_variable_terms(row, key))
             if old_rows:

@@ -23,7 +23,10 @@ from triplewire.broker.errors import (
 )
 from triplewire.clients.commands.help import LazyCommand, LazyGroup
 
-EXIT_REFUSED, EXIT_USAGE, EXIT_UNREACHABLE, EXIT_INTERRUPTED = 1, 2, 3, 130
+EXIT_REFUSED = 1
+EXIT_USAGE = 2
+EXIT_UNREACHABLE = 3
+EXIT_INTERRUPTED = 130
 HTTP_UNAUTHORIZED = 401
 _LOGIN_HINT = "; give --identity NAME, which `triplewire login` registers, or --token-file FILE"
 _POSIX_ONLY_MODULES = ("fcntl", "resource")

@@ -95,7 +95,8 @@ class ClientCredentials:
         self._oauth_scope = scope
         self._settings = settings or ClientSettings()
         self._httpx_transport = transport
-        self._monotonic_clock, self._wall_clock = now, clock
+        self._monotonic_clock = now
+        self._wall_clock = clock
         self._client_secret: ClientSecret | None = None
         self._credentials_file: CredentialsFile | None = CredentialsFile(file) if remember else None
         if client_secret is not None:
@@ -215,9 +216,11 @@ class ClientCredentials:
             token = self._restore_stored_token(stored)
             if token is not None and self._monotonic_clock() < token.renew_at:
                 return token
-        secret, is_newly_registered = self._client_secret, False
+        secret = self._client_secret
+        is_newly_registered = False
         if secret is None:
-            secret, is_newly_registered = (yield from self._register_identity()), True
+            secret = yield from self._register_identity()
+            is_newly_registered = True
         requested_at = self._monotonic_clock()
         try:
             grant = yield from self._request_access_token(secret)

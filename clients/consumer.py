@@ -93,7 +93,8 @@ class Consumer(_ConsumerBase[Subscriber], Closing):
         Raises:
             ConnectionLost: The broker did not confirm in time.
         """
-        live, self.live = self.live, None
+        live = self.live
+        self.live = None
         if live is not None and self._subscriber is not None:
             self._subscriber.unsubscribe(live)
 
@@ -119,7 +120,8 @@ class AsyncConsumer(_ConsumerBase[AsyncSubscriber], AsyncClosing):
 
     async def unsubscribe(self) -> None:
         """End the subscription, if there is one, and wait for the broker's confirmation."""
-        live, self.live = self.live, None
+        live = self.live
+        self.live = None
         if live is not None and self._subscriber is not None:
             await self._subscriber.unsubscribe(live)
 

@@ -154,7 +154,8 @@ class LiveQuery:
 
         If `error` is given, that caller raises it.
         """
-        waiter, self.waiter = self.waiter, None
+        waiter = self.waiter
+        self.waiter = None
         if waiter is None or waiter.done():
             return False
         if error is None:

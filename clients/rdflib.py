@@ -282,7 +282,8 @@ class _SubscribedTripleStore(SimpleMemory):
         if self.is_closed:
             return
         try:
-            added_triples, removed_triples = _rows_to_triples(added), _rows_to_triples(removed)
+            added_triples = _rows_to_triples(added)
+            removed_triples = _rows_to_triples(removed)
         except ValueError as error:  # the graph would be incorrect from now on
             self.mark_subscription_ended(error)
             return

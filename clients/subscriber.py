@@ -249,7 +249,8 @@ class _ThreadedSubscriber(AsyncSubscriber):
         await _current_callback_queue.get().run_callback_on_thread(callback, argument)
 
     async def _run_websocket_reader(self) -> None:
-        loop, task = asyncio.get_running_loop(), asyncio.current_task()
+        loop = asyncio.get_running_loop()
+        task = asyncio.current_task()
         assert task is not None
         self._owner_pid = os.getpid()
         self.callback_thread = threading.Thread(

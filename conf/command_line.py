@@ -22,7 +22,10 @@ from triplewire.clients.protocol.addresses import EndpointUrls, to_websocket_url
 
 CommandT = TypeVar("CommandT", bound="Callable[..., object]")
 
-EXIT_FAILED, EXIT_USAGE, EXIT_UNREACHABLE, EXIT_INTERRUPTED = 1, 2, 3, 130
+EXIT_FAILED = 1
+EXIT_USAGE = 2
+EXIT_UNREACHABLE = 3
+EXIT_INTERRUPTED = 130
 _DEFAULT_PORTS = {"http": 80, "https": 443, "ws": 80, "wss": 443}
 
 

@@ -124,7 +124,8 @@ class JournalReplicationGate:
 
     async def _serve_records(self, request: HttpRequest, response: HttpResponse, journal: Journal) -> None:
         parameters = request.url_parameters()
-        epoch, after = parameters.get_single("epoch") or "", parameters.get_single("after") or ""
+        epoch = parameters.get_single("epoch") or ""
+        after = parameters.get_single("after") or ""
         if not after.isascii() or not after.isdigit():
             raise MalformedRequest("after must be the number of a record")
         sequence = int(after)
@@ -180,7 +181,8 @@ class JournalReplicationGate:
                     size += len(data)
                     if size >= _RESPONSE_CHUNK_BYTES:
                         await response.send_chunk(b"".join(parts))
-                        parts, size = [], 0
+                        parts = []
+                        size = 0
                 parts.append(encode_heartbeat(journal.committed_sequence_number))
                 await response.send_chunk(b"".join(parts))
                 self._last_sent_sequence_by_follower[wakeup] = reader.next_sequence_number - 1

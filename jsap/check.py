@@ -81,7 +81,8 @@ def read_namespaces_or_placeholders(document: JsonMembers) -> dict[str, str]:
 
 def check_graph_iris(parent: JsonMembers, path: str) -> Iterator[Problem]:
     """Report invalid IRIs and unknown keys in the `graphs` member of a profile, or of one of its queries or updates."""
-    graphs, graphs_path = get_object(parent, "graphs", path), join_dotted_path(path, "graphs")
+    graphs = get_object(parent, "graphs", path)
+    graphs_path = join_dotted_path(path, "graphs")
     yield from warn_about_unknown_keys(graphs, GRAPH_URI_KEYS, graphs_path)
     for name in GRAPH_URI_KEYS:
         for graph in get_strings(graphs, name, graphs_path) or ():
@@ -93,10 +94,8 @@ def check_http_protocol(parent: JsonMembers, path: str) -> Iterator[Problem]:
 
     `parent` is a profile, or one of its queries or updates.
     """
-    http, protocol_path = (
-        get_object(parent, HTTP_PROTOCOL_KEY, path),
-        join_dotted_path(path, HTTP_PROTOCOL_KEY),
-    )
+    http = get_object(parent, HTTP_PROTOCOL_KEY, path)
+    protocol_path = join_dotted_path(path, HTTP_PROTOCOL_KEY)
     yield from _check_value_is_in_choices(
         http, "protocol", (*URL_SCHEMES_BY_PROTOCOL[HTTP_PROTOCOL_KEY], "jena_api", "jena-api"), protocol_path
     )
@@ -123,15 +122,11 @@ def check_subscribe_protocol(parent: JsonMembers, path: str) -> Iterator[Problem
 
     `parent` is a profile, or one of its queries or updates.
     """
-    protocol, protocol_path = (
-        get_object(parent, SUBSCRIBE_PROTOCOL_KEY, path),
-        join_dotted_path(path, SUBSCRIBE_PROTOCOL_KEY),
-    )
+    protocol = get_object(parent, SUBSCRIBE_PROTOCOL_KEY, path)
+    protocol_path = join_dotted_path(path, SUBSCRIBE_PROTOCOL_KEY)
     get_boolean(protocol, "reconnect", protocol_path, default=True)
-    available, available_path = (
-        get_object(protocol, "availableProtocols", protocol_path),
-        join_dotted_path(protocol_path, "availableProtocols"),
-    )
+    available = get_object(protocol, "availableProtocols", protocol_path)
+    available_path = join_dotted_path(protocol_path, "availableProtocols")
     for name in available:
         settings = get_object(available, name, available_path)
         yield from _check_value_is_in_choices(

@@ -197,7 +197,8 @@ def _find_undeclared_prefixes(sparql: str, namespaces: Mapping[str, str], path: 
 
 
 def _check_syntax_after_binding(entry: Entry, namespaces: Mapping[str, str], *, is_update: bool) -> Iterator[Problem]:
-    path, values = join_dotted_path(entry.path, "sparql"), make_sample_binding_values(entry, namespaces)
+    path = join_dotted_path(entry.path, "sparql")
+    values = make_sample_binding_values(entry, namespaces)
     try:
         edits = compute_binding_edits(
             entry.sparql, entry.forced_bindings, values, namespaces, path=f"{entry.path}.forcedBindings"

@@ -307,10 +307,8 @@ def _convert_legacy_parameters(parameters: JsonMembers) -> ProfileDocument:
     """Convert the `parameters` object of an old-style profile to today's top-level host, protocol and OAuth members."""
     if not parameters:
         return {}
-    ports, paths = (
-        get_object(parameters, "ports", "parameters"),
-        get_object(parameters, "paths", "parameters"),
-    )
+    ports = get_object(parameters, "ports", "parameters")
+    paths = get_object(parameters, "paths", "parameters")
     converted_names = ("ports", "paths", "methods", "formats", "security")
     document: ProfileDocument = {name: value for name, value in parameters.items() if name not in converted_names}
     if any(name in parameters for name in converted_names):
@@ -323,10 +321,8 @@ def _convert_legacy_parameters(parameters: JsonMembers) -> ProfileDocument:
 
 
 def _convert_legacy_http_protocol(parameters: JsonMembers, ports: JsonMembers, paths: JsonMembers) -> ProfileDocument:
-    methods, formats = (
-        get_object(parameters, "methods", "parameters"),
-        get_object(parameters, "formats", "parameters"),
-    )
+    methods = get_object(parameters, "methods", "parameters")
+    formats = get_object(parameters, "formats", "parameters")
     operations = {
         name: _drop_none_values(path=paths.get(name), method=methods.get(name), format=formats.get(name))
         for name in ("query", "update")

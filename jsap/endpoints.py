@@ -12,7 +12,8 @@ from triplewire.broker.errors import ProfileError
 
 from .json_members import JsonMembers, get_object, get_string, join_dotted_path
 
-HTTP_PROTOCOL_KEY, SUBSCRIBE_PROTOCOL_KEY = "sparql11protocol", "sparql11seprotocol"
+HTTP_PROTOCOL_KEY = "sparql11protocol"
+SUBSCRIBE_PROTOCOL_KEY = "sparql11seprotocol"
 URL_SCHEMES_BY_PROTOCOL = {HTTP_PROTOCOL_KEY: ("http", "https"), SUBSCRIBE_PROTOCOL_KEY: ("ws", "wss")}
 HTTP_METHODS_BY_OPERATION = {
     "query": ("GET", "POST", "URL_ENCODED_POST"),

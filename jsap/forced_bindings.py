@@ -95,7 +95,8 @@ def compute_binding_edits(
     single_terms: dict[str, str] = {}
     term_lists: dict[str, list[str]] = {}
     for name, value in resolved_values.items():
-        binding, binding_path = forced_bindings[name], join_dotted_path(path, name)
+        binding = forced_bindings[name]
+        binding_path = join_dotted_path(path, name)
         if isinstance(value, list | tuple):
             term_lists[name] = [format_term(item, binding, namespaces, binding_path) for item in value]
         elif isinstance(value, set | frozenset):
@@ -253,7 +254,8 @@ class _SingleValueVariableBinder:
     def _build_token_replacement_edit(self, first: int, last: int, replacement: str) -> TextEdit:
         """Build the edit that replaces the tokens from `first` to `last`, adding spaces to separate adjacent tokens."""
         tokens = self.variable_scan.tokens
-        start, end = tokens[first].start_offset, tokens[last].end_offset
+        start = tokens[first].start_offset
+        end = tokens[last].end_offset
         touches_before = first > 0 and tokens[first - 1].end_offset == start and tokens[first - 1].text not in "({,"
         touches_after = (
             last + 1 < len(tokens) and tokens[last + 1].start_offset == end and tokens[last + 1].text not in ")},"
@@ -377,10 +379,12 @@ class _MultiValueVariableBinder:
 
     def _insert_values_block(self, scope: VariableScope, block: str) -> Iterator[TextEdit]:
         tokens = self.variable_scan.tokens
-        opening, closing = scope.where_opening_token_index, scope.where_closing_token_index
+        opening = scope.where_opening_token_index
+        closing = scope.where_closing_token_index
         if opening is None or closing is None:
             return  # unbalanced braces, which the parser reports later
-        start, end = tokens[opening].end_offset, tokens[closing].start_offset
+        start = tokens[opening].end_offset
+        end = tokens[closing].start_offset
         if scope.query_form == "CONSTRUCT" and scope.construct_template_token_index is None:
             # CONSTRUCT WHERE { } takes triples only; VALUES may end every query.
             yield tokens[-1].end_offset, tokens[-1].end_offset, block

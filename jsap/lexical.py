@@ -38,11 +38,13 @@ _MAX_DECIMAL: Final = Decimal(f"{2**127 - 1}e-{_MAX_DECIMAL_PLACES}")
 _ROUNDING_CONTEXT: Final = Context(prec=40, rounding=ROUND_HALF_EVEN)
 _TIME_ZONE_PATTERN = r"(?:Z|[+-](?:0\d|1[0-3]):[0-5]\d|[+-]14:00)"
 _YEAR_PATTERN = r"-?(?:[1-9]\d{3,}|0\d{3})"
-_MONTH_PATTERN, _DAY_PATTERN = "(?:0[1-9]|1[0-2])", r"(?:0[1-9]|[12]\d|3[01])"
+_MONTH_PATTERN = "(?:0[1-9]|1[0-2])"
+_DAY_PATTERN = r"(?:0[1-9]|[12]\d|3[01])"
 _TIME_PATTERN = r"(?:(?:[01]\d|2[0-3]):[0-5]\d:[0-5]\d(?:\.\d+)?|24:00:00(?:\.0+)?)"
 _DATE_PATTERN = f"{_YEAR_PATTERN}-{_MONTH_PATTERN}-{_DAY_PATTERN}"
 _DECIMAL_NUMBER_PATTERN = r"[+-]?(?:\d+(?:\.\d*)?|\.\d+)"
-_DURATION_DAYS_PATTERN, _DURATION_YEARS_MONTHS_PATTERN = r"\d+D", r"(?:\d+Y(?:\d+M)?|\d+M)"
+_DURATION_DAYS_PATTERN = r"\d+D"
+_DURATION_YEARS_MONTHS_PATTERN = r"(?:\d+Y(?:\d+M)?|\d+M)"
 _DURATION_TIME_PATTERN = r"T(?:\d+H(?:\d+M)?(?:\d+(?:\.\d+)?S)?|\d+M(?:\d+(?:\.\d+)?S)?|\d+(?:\.\d+)?S)"
 
 _PATTERN_BY_DATATYPE: Final = {

@@ -180,7 +180,8 @@ def _override_binding_from_json_term(binding: ForcedBinding, json_term: Mapping[
     If the term has a datatype or a language, neither the declared datatype nor the declared language is kept.
     """
     term_type = json_term.get("type") or binding.type
-    datatype, language = json_term.get("datatype"), json_term.get("language") or json_term.get("xml:lang")
+    datatype = json_term.get("datatype")
+    language = json_term.get("language") or json_term.get("xml:lang")
     for name, member in (("type", term_type), ("datatype", datatype), ("language", language)):
         if member is not None and not isinstance(member, str):
             raise ValueError(f"expected a string as {name}, not {member!r}")
@@ -198,7 +199,8 @@ def _expand_datatype_iri(binding: ForcedBinding, namespaces: Mapping[str, str]) 
 def _format_literal_of_declared_type(
     value: object, text: str, binding: ForcedBinding, namespaces: Mapping[str, str]
 ) -> str:
-    datatype, language = _expand_datatype_iri(binding, namespaces), binding.language
+    datatype = _expand_datatype_iri(binding, namespaces)
+    language = binding.language
     if language:
         if datatype not in {None, RDF + "langString"}:
             raise ValueError("a literal has a datatype or a language, not both")

@@ -226,7 +226,8 @@ class _VariableScanner:
         self._enter_clause(_SparqlClause.SELECT)
 
     def _handle_opening_brace(self, index: int) -> None:
-        scope, is_data = self._current_scope, self._current_clause is _SparqlClause.VALUES_VARIABLES
+        scope = self._current_scope
+        is_data = self._current_clause is _SparqlClause.VALUES_VARIABLES
         if len(self._states_saved_at_open_braces) == scope.brace_depth and not is_data and scope.query_form:
             if scope.query_form == "CONSTRUCT" and self.scan_result.has_keyword_at(index - 1, "CONSTRUCT"):
                 scope.construct_template_token_index = index
@@ -242,16 +243,15 @@ class _VariableScanner:
 
     def _handle_closing_brace(self, index: int) -> None:
         outer_state = self._states_saved_at_open_braces.pop()
-        self._current_clause, self._parenthesis_depth, self._current_scope_index = (
-            outer_state.clause,
-            outer_state.parenthesis_depth,
-            outer_state.scope_index,
-        )
+        self._current_clause = outer_state.clause
+        self._parenthesis_depth = outer_state.parenthesis_depth
+        self._current_scope_index = outer_state.scope_index
         if outer_state.opening_brace_token_index == self._current_scope.where_opening_token_index:
             self._current_scope.where_closing_token_index = index
 
     def _enter_clause(self, clause: _SparqlClause) -> None:
-        self._current_clause, self._parenthesis_depth = clause, 0
+        self._current_clause = clause
+        self._parenthesis_depth = 0
 
     @property
     def _current_scope(self) -> VariableScope:

@@ -146,7 +146,8 @@ class AutomatedCore(Core):
         result = outcome.update_result
         if result is not None and result.notification_count != len(messages):
             result = replace(result, notification_count=len(messages))
-        outputs, self._outputs = self._outputs, []
+        outputs = self._outputs
+        self._outputs = []
         return CoreRequestOutcome(result, messages, _concatenate(outputs) if outputs else None)
 
     # --- scheduled work -----------------------------------------------------------------------------------------
@@ -188,7 +189,8 @@ class AutomatedCore(Core):
     def _attempt(self, action: Callable[[], _T]) -> _T | BrokerError:
         """Call `action` with the store lock held, and return its result or its error."""
         with self._store_lock:
-            self._request_trace, self._request_time_ns = None, self._clock()
+            self._request_trace = None
+            self._request_time_ns = self._clock()
             return call_core_catching_errors(lambda _: action(), ClockTick())
 
     def _write_quads(self, deleted: Iterable[Quad], inserted: Iterable[Quad] = (), chain: TriggerChain = ()) -> None:
@@ -220,7 +222,8 @@ class AutomatedCore(Core):
 
     def _run_triggers(self, min_serial_number: int | None) -> None:
         """Run the triggers for their pending solutions, or only for the newer ones, until the time is used up."""
-        deadline, triggers = 0.0, self._triggers.copy()
+        deadline = 0.0
+        triggers = self._triggers.copy()
         elapsed_deadline = time.monotonic() + _MAX_ELAPSED_TO_CPU_RATIO * _MAX_TRIGGER_CPU_S
         while candidates := [
             (cause, subscriber)
@@ -301,7 +304,8 @@ class AutomatedCore(Core):
                     trigger.chain_of_unseen_write = chain
 
     def _route_background_output(self, outcome: CoreRequestOutcome) -> None:
-        output, triggers = outcome.background_query_output, self._triggers
+        output = outcome.background_query_output
+        triggers = self._triggers
         if output is None:
             return
         messages: list[tuple[SubscriberId, CoreOutputMessage | BrokerError]] = [
@@ -310,7 +314,8 @@ class AutomatedCore(Core):
         ]
         for subscriber, message in messages:
             if (trigger := triggers.get(subscriber)) is not None:
-                chain, trigger.chain_of_unseen_write = trigger.chain_of_unseen_write, ()
+                chain = trigger.chain_of_unseen_write
+                trigger.chain_of_unseen_write = ()
                 self._deliver(trigger, message, Cause(next(self._serial_numbers), chain))
         self._outputs.append(
             BackgroundQueryOutput(

@@ -50,7 +50,8 @@ class RetentionPolicy:
     """
 
     def __init__(self, name: str, config: RetentionConfig, prologue: Prologue, store: EmbeddedStore) -> None:
-        self.name, path = name, f"retention.{name}"
+        self.name = name
+        path = f"retention.{name}"
         self._store = store
         self._time_property = _parse_iri(f"{path}.time_property", config.time_property, prologue)
         self._graphs = {
@@ -84,7 +85,9 @@ class RetentionPolicy:
 
     def reset(self) -> None:
         """Forget all times until the next `expire_batch`, which reads them again."""
-        self._queue, self._is_loaded, self._earliest_expiry_s = ExpiryQueue(), False, None
+        self._queue = ExpiryQueue()
+        self._is_loaded = False
+        self._earliest_expiry_s = None
         self._invalid_time_count = 0
         self._spared_subjects.clear()
 
@@ -96,11 +99,13 @@ class RetentionPolicy:
         """
         if not self._is_loaded:
             self._load_times()
-        started_at, now_s = time.perf_counter(), now_ns // NS_PER_SECOND
+        started_at = time.perf_counter()
+        now_s = now_ns // NS_PER_SECOND
         catch_up_size = min(self._inserted_since_batch, _MAX_CATCH_UP_SIZE) if self._has_backlog else 0
         size = self._batch_size + catch_up_size
         times = self._queue.pop_due(now_s, size)
-        self._has_backlog, self._inserted_since_batch = len(times) == size, 0
+        self._has_backlog = len(times) == size
+        self._inserted_since_batch = 0
         try:
             candidates = {(quad.subject, quad.graph_name) for quad in times}
             spared = {subject for subject in candidates if self._has_recent_time(subject, now_s)}

@@ -34,5 +34,6 @@ class RetrySchedule:
 
     def reset(self) -> None:
         """Forget the error, because the task has succeeded or is no longer needed."""
-        self.error, self.retry_at_ns = "", 0
+        self.error = ""
+        self.retry_at_ns = 0
         self._backoff.reset()

@@ -74,7 +74,8 @@ class Trigger:
         """Apply a change of the solutions. Initial results are compared with those of an earlier subscription."""
         delta = notification.delta
         if not notification.sequence:
-            self.spuid, self.variables = notification.spuid, delta.vars
+            self.spuid = notification.spuid
+            self.variables = delta.vars
             self.subscribe_retry.reset()
             delta = BindingsDelta.between(delta.vars, self._rows, delta.added)
         self._pending.update((row, cause) for row in delta.added if row not in self._rows)
@@ -87,12 +88,15 @@ class Trigger:
 
     def record_subscription_failure(self, error: BrokerError, now_ns: int) -> None:
         """Suspend the trigger until it has subscribed again."""
-        self.is_subscribed, self.spuid = False, ""
+        self.is_subscribed = False
+        self.spuid = ""
         self.subscribe_retry.record_failure(error, now_ns)
 
     def reset(self) -> None:
         """Forget the subscription, its solutions and its errors."""
-        self.is_subscribed, self.spuid, self.chain_of_unseen_write = False, "", ()
+        self.is_subscribed = False
+        self.spuid = ""
+        self.chain_of_unseen_write = ()
         for rows in (self._rows, self._pending, self._failed, self._unconfirmed):
             rows.clear()
         self._run_retry.reset()

@@ -50,7 +50,8 @@ def load_trigger_update(name: str, trigger: TriggerConfig, config: Config) -> Tr
     except ProfileError as error:
         raise InvalidSetting(f"triggers.{name}.jsap", str(error)) from error
     except (RequestError, SyntaxError) as error:
-        reason, line = str(error), 1
+        reason = str(error)
+        line = 1
         if isinstance(error, SparqlSyntaxError):
             reason, line = error.reason or reason, error.line or 1
         if trigger.jsap:
@@ -70,7 +71,8 @@ class TriggerUpdate:
     """
 
     def __init__(self, update: Update, config: Config) -> None:
-        text, self._base_iri = update.sparql, config.sparql.base_iri
+        text = update.sparql
+        self._base_iri = config.sparql.base_iri
         prologue = Prologue.get_cached(self._base_iri, config.sparql.prefixes)
         validate_update(text, update, config.limits)
         check_syntax(text, prologue, update=True)
@@ -144,7 +146,8 @@ class TriggerUpdate:
 
     def _evaluate_deferred_binds(self, solutions: Sequence[Solution]) -> list[Solution]:
         """Extend each solution. Its values reach Oxigraph through a function, since text cannot name blank nodes."""
-        row, outputs = f"?{self._row_variable}", self._deferred_outputs
+        row = f"?{self._row_variable}"
+        outputs = self._deferred_outputs
         numbers = " ".join(map(str, range(len(solutions))))
         inputs = " ".join(f'BIND({_GET_VALUE_FUNCTION}({row}, "{name}") AS ?{name})' for name in self._deferred_inputs)
         binds = translate_pattern_for_oxigraph(f"{{ {self._deferred_text} }}").strip().removeprefix("{")

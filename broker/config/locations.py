@@ -28,7 +28,8 @@ def _find_line(text: str, error: InvalidSetting) -> int | None:
 
     `tomllib` reports no positions, so parse ever more lines until the setting appears.
     """
-    lines, first_line = text.split("\n"), 1
+    lines = text.split("\n")
+    first_line = 1
     for last_line in range(1, len(lines) + 1):
         try:
             value: Any = tomllib.loads("\n".join(lines[:last_line]) + "\n")

@@ -55,7 +55,8 @@ def check_setting_constraints(path: str, section: Any) -> None:
     `path` is the section's name, for the error message.
     """
     for setting in fields(section):
-        name, value = f"{path}.{setting.name}", getattr(section, setting.name)
+        name = f"{path}.{setting.name}"
+        value = getattr(section, setting.name)
         if isinstance(value, int | float) and value < 0:
             raise ConfigError(f"{name} must not be negative: {value}")
         for bound in getattr(setting.type, "__metadata__", ()):
@@ -97,7 +98,8 @@ def _join_setting_path(path: str, key: str) -> str:
 
 
 def _convert_setting_value(field_type: Any, value: Any, path: str) -> Any:
-    origin, arguments = get_origin(field_type), get_args(field_type)
+    origin = get_origin(field_type)
+    arguments = get_args(field_type)
     if origin is Annotated:
         return _convert_setting_value(arguments[0], value, path)
     if origin is tuple:

@@ -65,7 +65,8 @@ class MemoryStoreCompactor:
                 for delta in missed_deltas:
                     write_delta(copy, delta)
                 self.deltas_written_during_copy = None
-                self.old_store, self._store_swapped_at = current.store, time.monotonic()
+                self.old_store = current.store
+                self._store_swapped_at = time.monotonic()
                 current.replace_store(copy)
             return time.monotonic() - started_at
         finally:

@@ -78,7 +78,8 @@ def diff_stores(old: pyoxigraph.Store, new: pyoxigraph.Store) -> QuadDelta:
     """Return the delta that turns the store `old` into the store `new`."""
     inserted = frozenset(quad for quad in new if quad not in old)
     deleted = frozenset(quad for quad in old if quad not in new)
-    old_graphs, new_graphs = set(old.named_graphs()), set(new.named_graphs())
+    old_graphs = set(old.named_graphs())
+    new_graphs = set(new.named_graphs())
     created = new_graphs - old_graphs - {quad.graph_name for quad in inserted}
     return QuadDelta(inserted, deleted, frozenset(created), frozenset(old_graphs - new_graphs))  # type: ignore[arg-type]
 
@@ -118,7 +119,8 @@ class _NQuadsLoader:
         text = b"".join(self._chunks)
         end = text.rfind(b"\n") + 1
         complete_lines, partial_line = text[:end], text[end:]
-        self._chunks, self._buffered_bytes = [partial_line], len(partial_line)
+        self._chunks = [partial_line]
+        self._buffered_bytes = len(partial_line)
         plain, labeled = partition_lines_by_blank_nodes(complete_lines)
         load_without_blank_nodes(self._store, plain)
         load_with_blank_nodes(self._store, labeled)

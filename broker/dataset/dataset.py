@@ -268,7 +268,9 @@ class Dataset:
         """
         self._store_holder.is_closing = True
         with self._maintenance_lock:
-            persistence, self._durable_writer, self.persistent_storage = self._durable_writer, None, None
+            persistence = self._durable_writer
+            self._durable_writer = None
+            self.persistent_storage = None
             if persistence is not None:
                 persistence.close()
             self._store_holder.store = self._compactor.old_store = None

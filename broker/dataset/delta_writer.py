@@ -111,7 +111,8 @@ def _write_as_sparql_update(store: pyoxigraph.Store, delta: QuadDelta) -> None:
 
 
 def _build_delete_insert_operations(delta: QuadDelta) -> tuple[list[str], CustomSparqlFunctions]:
-    deleted, inserted = _serialize_quads(delta.deleted), _serialize_quads(delta.inserted)
+    deleted = _serialize_quads(delta.deleted)
+    inserted = _serialize_quads(delta.inserted)
     operations: list[str] = []
     functions: CustomSparqlFunctions = {}
     # Literals and IRIs may contain these characters too. The slower check is then unnecessary, but harmless.

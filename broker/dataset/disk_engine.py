@@ -125,11 +125,9 @@ class DiskStoreManager:
             self._reopen_error_message = error.description
         else:
             self._store_holder.store = store
-            self.needs_reopening, self._failed_write_delta, self._last_flushed_sequence_number = (
-                False,
-                None,
-                -1,
-            )
+            self.needs_reopening = False
+            self._failed_write_delta = None
+            self._last_flushed_sequence_number = -1
             log.warning("reopened the store after a failure")
             return
         if store is None:  # otherwise the replay stopped midway, and the files hold an outdated state

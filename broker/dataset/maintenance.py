@@ -87,7 +87,8 @@ class DatasetMaintenance:
         """
         if self._compactor.old_store is not None or self._quads_to_free or self._deleted_quad_tracker.is_compaction_due:
             return True
-        persistence, now = self._durable_writer, time.monotonic()
+        persistence = self._durable_writer
+        now = time.monotonic()
         return persistence is not None and (
             (persistence.has_write_failure and now >= self._next_write_recovery_at)
             or (persistence.disk_store_manager is not None and now >= self._next_flush_at)
@@ -165,7 +166,8 @@ class DatasetMaintenance:
         Raises:
             StoreError: The compaction failed. The store's content is unchanged.
         """
-        started_at, dead_quads = time.monotonic(), self._deleted_quad_tracker.deleted_quad_count
+        started_at = time.monotonic()
+        dead_quads = self._deleted_quad_tracker.deleted_quad_count
         if self._durable_writer is not None and self._durable_writer.disk_store_manager is not None:
             self._durable_writer.disk_store_manager.compact()
         else:

@@ -132,7 +132,8 @@ class DurableWriter:
     def write_snapshot(self) -> int:
         """Write a snapshot, delete the journal segments that it makes obsolete, and return its sequence number."""
         self.flush_store()  # the store's files must have every record that the journal is about to delete
-        current, config = self._store_holder, self.storage.config
+        current = self._store_holder
+        config = self.storage.config
         snapshot = take_snapshot(
             self._journal, current.require_store(), config, time.time(), current.write_snapshot_draft
         )
@@ -140,7 +141,8 @@ class DurableWriter:
 
     def list_health_problems(self) -> dict[str, str]:
         """Return a description of each current durability problem, by its name in the health report."""
-        journal, config = self._journal, self.storage.config
+        journal = self._journal
+        config = self.storage.config
         problems = {}
         if self.has_write_failure:
             problems["updates"] = (

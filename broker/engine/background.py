@@ -111,12 +111,10 @@ class BackgroundQueryCoordinator:
             tuple(self._subscribe_responses),
             tuple(self._tasks_to_start),
         )
-        (
-            self._outgoing_subscriber_messages,
-            self._subscribe_responses,
-            self._tasks_to_start,
-            self._new_tasks_by_snapshot,
-        ) = [], [], [], {}
+        self._outgoing_subscriber_messages = []
+        self._subscribe_responses = []
+        self._tasks_to_start = []
+        self._new_tasks_by_snapshot = {}
         return results
 
     def finish_task(self, task: OffloadedWork) -> None:
@@ -403,7 +401,8 @@ class BackgroundQueryCoordinator:
         retry is due.
         """
         task.pass_timestamps_to_query_clock(group)
-        subscriptions, pending = group.subscriptions, self._pending_subscribe_requests
+        subscriptions = group.subscriptions
+        pending = self._pending_subscribe_requests
         if group in task.result_changes_by_group:
             started = [subscription for subscription in subscriptions if subscription.spuid not in pending]
             self._notify_subscribers(started, task.result_changes_by_group[group])

@@ -207,7 +207,8 @@ class FullEvaluationTask(BackgroundQueryTask):
     def _evaluate(self, snapshot: DatasetSnapshot) -> None:
         for group in self.query_groups:
             self._restart_timeout()
-            self.current_query_group, self._query = group, group.query
+            self.current_query_group = group
+            self._query = group.query
             if group.spu.stored_results is None:
                 group.spu.current_results(snapshot)
             else:

@@ -211,7 +211,8 @@ class Core:
                     created_graph_iri=receipt.created_graph_iri,
                 )
             )
-        delta, trace = prepared.quad_delta, self._request_trace
+        delta = prepared.quad_delta
+        trace = self._request_trace
         if trace is not None:
             trace.end_span("commit", **_delta_span_attributes(delta))
         if delta is not None:
@@ -437,10 +438,8 @@ class Core:
         results = self._try_evaluate_initial_results(group, request.query, instance)
         if results is None:
             return None
-        subscription, initial_delta = (
-            self._subscriptions.add(group, instance, request),
-            BindingsDelta.first(results),
-        )
+        subscription = self._subscriptions.add(group, instance, request)
+        initial_delta = BindingsDelta.first(results)
         self._subscriptions.cache_initial_results(subscription, initial_delta)
         return subscription, initial_delta
 

@@ -52,7 +52,8 @@ class InlineUpdatePolicy:
 
     def try_update_on_event_loop(self, update: Update) -> CoreRequestOutcome | None:
         """Apply an update on the calling thread. Return None, with nothing changed, if the update could be slow."""
-        text, cooldowns = update.sparql, self._slow_update_cooldowns
+        text = update.sparql
+        cooldowns = self._slow_update_cooldowns
         if not self._store_supports_inline or len(text) > _MAX_INLINE_UPDATE_CHARS:
             return None
         shape = query_fingerprint(text) if cooldowns else None

@@ -24,7 +24,10 @@ from .query_group import QueryGroup
 
 DEFAULT_MAX_BYTES = 32 * 1024 * 1024
 # Estimates of memory use, including the encoded message.
-_BYTES_PER_ENTRY, _BYTES_PER_DELTA, _BYTES_PER_TERM, _BYTES_PER_CHARACTER = 16_000, 800, 300, 2
+_BYTES_PER_ENTRY = 16_000
+_BYTES_PER_DELTA = 800
+_BYTES_PER_TERM = 300
+_BYTES_PER_CHARACTER = 2
 
 
 @dataclass(slots=True)
@@ -82,10 +85,8 @@ class InitialResultCache:
             rows = entry.results.added.copy()  # earlier subscribers may not have received the old rows yet
             for change in entry.later_changes:
                 change.apply_in_place(rows)
-            entry.results, entry.later_changes = (
-                BindingsDelta(entry.results.vars, rows, new_row_counter()),
-                [],
-            )
+            entry.results = BindingsDelta(entry.results.vars, rows, new_row_counter())
+            entry.later_changes = []
         return entry
 
     def record_change(self, group: QueryGroup, instance: QueryTemplateInstance, change: BindingsDelta) -> None:

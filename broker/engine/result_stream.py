@@ -233,7 +233,8 @@ class QueryResultSink:
     def drain_buffer(self, *, is_last: bool = False) -> bytes:
         """Empty the buffer and return its bytes, compressed if compression has started."""
         chunk = b"".join(self._buffer)
-        self._buffer, self._buffered_bytes = [], 0
+        self._buffer = []
+        self._buffered_bytes = 0
         if self.compressor is None:
             return chunk
         return self.compressor.compress(chunk) + (self.compressor.flush() if is_last else b"")

@@ -221,7 +221,8 @@ class SubscriptionRegistry:
 
     def record_strategy_change(self, group: QueryGroup) -> None:
         """Count a group and its subscriptions under the evaluation strategy to which its SPU has switched."""
-        old_labels, group.counted_strategy = group.metric_labels, group.evaluation_strategy
+        old_labels = group.metric_labels
+        group.counted_strategy = group.evaluation_strategy
         for labels, sign in ((old_labels, -1), (group.metric_labels, 1)):
             self._query_group_counts_by_labels[labels] += sign
             self._subscription_counts_by_labels[labels] += sign * len(group.subscriptions)
@@ -285,7 +286,8 @@ class SubscriptionRegistry:
             return False
         self._remove_from_subscriber(spuid, subscription.subscriber)
         self._subscription_ids_by_subscriber.setdefault(request.subscriber, set()).add(spuid)
-        subscription.subscriber, subscription.alias = request.subscriber, request.alias
+        subscription.subscriber = request.subscriber
+        subscription.alias = request.alias
         return True
 
     def _get_subscription(self, spuid: str) -> Subscription:

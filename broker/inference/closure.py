@@ -59,7 +59,8 @@ class ClosureComputation:
     def apply_change(self, delta: QuadDelta) -> DeltaCorrection:
         """Compute the consequences of a change of the asserted triples."""
         graph, correction = self._graph, self._correction
-        asserted, retracted = self._read_insertions(delta.inserted), self._read_deletions(delta.deleted)
+        asserted = self._read_insertions(delta.inserted)
+        retracted = self._read_deletions(delta.deleted)
         doubtful = self._find_dependents(retracted, asserted)
         graph.removed = set(doubtful)
         for fact in asserted:
@@ -123,7 +124,8 @@ class ClosureComputation:
 
     def _find_dependents(self, retracted: set[Fact], asserted: set[Fact]) -> set[Fact]:
         """Return the retracted triples, and the inferred triples that have a derivation from them."""
-        doubtful, unprocessed = set(retracted), list(retracted)
+        doubtful = set(retracted)
+        unprocessed = list(retracted)
         while unprocessed:
             self._graph.count_step()
             fact = unprocessed.pop()
@@ -159,7 +161,8 @@ class ClosureComputation:
 
     def _apply_join(self, join: RuleJoin, fact: Fact | None) -> None:
         self._current_rule_location[0] = join.rule.location
-        graph, missing = self._graph, set()
+        graph = self._graph
+        missing = set()
         for derived in join.derive(fact, graph):
             if derived in graph or derived in missing:
                 continue

@@ -97,7 +97,8 @@ class RuleJoin:
 
     def _solve(self, depth: int, values: list[Any], graph: PendingGraph) -> Iterator[None]:
         """Yield once for each solution of the steps from `depth` on, while `values` holds that solution."""
-        step, is_last = self._steps[depth], depth + 1 == len(self._steps)
+        step = self._steps[depth]
+        is_last = depth + 1 == len(self._steps)
         for fact in graph.find(step.build_lookup(values)):
             if not step.bind(fact, values):
                 continue

@@ -48,7 +48,8 @@ class AssertedQuads:
     def __contains__(self, quad: Quad) -> bool:
         if quad not in self._store:
             return False
-        graph, index = quad.graph_name, self._index
+        graph = quad.graph_name
+        index = self._index
         if graph != DEFAULT_GRAPH:
             return graph != INFERRED_GRAPH
         return not (index.find_joins(quad.predicate).backward and index.stored_graph.is_inferred(to_fact(quad)))
@@ -127,7 +128,8 @@ class RuleReasoner:
 
     def _concerns_rules(self, delta: QuadDelta, *, is_dataset_import: bool) -> bool:
         """Return whether a rule can use or produce a changed quad, or the graph of inferred triples is changed."""
-        is_concerned, inserted_count = False, len(delta.inserted)
+        is_concerned = False
+        inserted_count = len(delta.inserted)
         for number, quad in enumerate(chain(delta.inserted, delta.deleted), 1):
             graph = quad.graph_name
             if graph == DEFAULT_GRAPH:

@@ -123,7 +123,8 @@ def _build_rule(location: str, parsed: ParsedSparql[tree.Select], base_iri: str)
             )
     query = parsed.syntax_tree
     assert query.construct_template is not None
-    head, body = _read_patterns(query.construct_template, base_iri), _read_patterns(query.where, base_iri)
+    head = _read_patterns(query.construct_template, base_iri)
+    body = _read_patterns(query.where, base_iri)
     offset = query.construct_template.start_offset
     if head.blank_node_variables:
         raise _InvalidRuleError(offset, "a rule cannot create blank nodes; use a trigger")

@@ -51,7 +51,8 @@ class ComputationRunner:
             RequestTooLarge: It infers too many triples.
             StoreError: The fork failed.
         """
-        evaluator, deadline = self._evaluator, time.monotonic() + timeout_s
+        evaluator = self._evaluator
+        deadline = time.monotonic() + timeout_s
         check_deadline = partial(_check_deadline, deadline, timeout_s)
         if evaluator is None:
             return compute(check_deadline)

@@ -89,7 +89,9 @@ def _verify_segment(
     directory: Path, first: int, expected_first: int | None, *, is_last: bool
 ) -> SegmentVerificationReport:
     path = segment_path(directory, first)
-    last_sequence, torn_bytes, problem = first - 1, 0, ""
+    last_sequence = first - 1
+    torn_bytes = 0
+    problem = ""
     try:
         with closing(SegmentReader(path)) as reader:
             for frame in reader.iter_record_frames():

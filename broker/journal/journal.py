@@ -135,7 +135,8 @@ class Journal:
             StoreError: The write failed. The journal is unchanged, and the next append may succeed.
         """
         sequence = self._last_sequence_number + 1
-        now_ms, last_ms = int(now * 1000), self._record_clock.last_timestamp_ms
+        now_ms = int(now * 1000)
+        last_ms = self._record_clock.last_timestamp_ms
         is_clock_corrected = now_ms < last_ms and self._record_clock.was_system_clock_ahead(
             now_ms, self._segment_files.list_segments()[0].first_record_time_ms
         )
@@ -216,7 +217,9 @@ class Journal:
             StoreError: The disk failed. It is unknown which records were lost, so appending fails until
                 `resume_after_failure` is called.
         """
-        segments, appended_bytes, started_at = self._segment_files, self._appended_bytes, time.monotonic()
+        segments = self._segment_files
+        appended_bytes = self._appended_bytes
+        started_at = time.monotonic()
         segments.sync()
         if segments is not self._segment_files:  # `restart_empty_after_snapshot` ran during the sync
             return

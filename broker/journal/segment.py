@@ -126,8 +126,11 @@ class SegmentReader:
     def _parse_frames(self, data: bytes, limit: int) -> Generator[RecordFrame, None, bool]:
         """Yield the undecoded records in `data` up to sequence number `limit`, and return whether more may follow."""
         # Locals are faster, and recovery reads millions of records.
-        unpack, crc32, header_bytes = RECORD_HEADER.unpack_from, zlib.crc32, RECORD_HEADER.size
-        position, last_header_start = 0, len(data) - header_bytes
+        unpack = RECORD_HEADER.unpack_from
+        crc32 = zlib.crc32
+        header_bytes = RECORD_HEADER.size
+        position = 0
+        last_header_start = len(data) - header_bytes
         while position <= last_header_start and self.next_sequence_number <= limit:
             magic, flags, length, payload_crc, sequence, time_ms, header_crc = unpack(data, position)
             payload_start = position + header_bytes

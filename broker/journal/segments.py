@@ -286,7 +286,8 @@ class SegmentFiles:
 
     def _delete_oldest(self, count: int) -> int:
         with self._segments_lock:
-            dropped, self._stored_segments[:count] = self._stored_segments[:count], []
+            dropped = self._stored_segments[:count]
+            self._stored_segments[:count] = []
         for segment in dropped:
             segment_path(self._directory, segment.first_sequence_number).unlink(missing_ok=True)
         if dropped:

@@ -47,7 +47,9 @@ class UnsentDeltaBacklog:
 
     def drain(self) -> list[QuadDelta]:
         """Remove and return all deltas, oldest first."""
-        deltas, self._deltas, self._quad_count = self._deltas, [], 0
+        deltas = self._deltas
+        self._deltas = []
+        self._quad_count = 0
         return deltas
 
 

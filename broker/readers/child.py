@@ -37,7 +37,8 @@ _RESULT_FRAME_BYTES = 64 * 1024
 _STALE_FILE_ERROR_MESSAGES = ("No such file", "Corruption")
 # Queries that use Oxigraph's random generator, which reseeds itself after `_RANDOM_BYTES_BEFORE_RESEED` bytes.
 _RANDOMNESS_KEYWORDS = ("UUID", "BNODE", "RAND", "CONSTRUCT")
-_RANDOM_BYTES_BEFORE_RESEED, _RANDOM_BYTES_PER_BLANK_NODE = 64 * 1024, 16
+_RANDOM_BYTES_BEFORE_RESEED = 64 * 1024
+_RANDOM_BYTES_PER_BLANK_NODE = 16
 _STORE_REOPEN_DELAY_S = 0.02
 
 
@@ -205,7 +206,9 @@ class _QueryResultFrameWriter:
 
     def discard_unsent_output(self) -> bool:
         """Discard the buffered output, and return whether the query can be retried because nothing was sent yet."""
-        self._frames_to_send_before_data, self._chunks, self._buffered_bytes = [], [], 0
+        self._frames_to_send_before_data = []
+        self._chunks = []
+        self._buffered_bytes = 0
         return not self._has_sent_frames
 
     def write(self, data: bytes) -> int:
@@ -222,12 +225,10 @@ class _QueryResultFrameWriter:
         """Send the buffered output and the given final frames in one write."""
         data_frames: list[Frame] = [(wire.RESULT_DATA_FRAME, b"".join(self._chunks))] if self._chunks else []
         frames = (*self._frames_to_send_before_data, *data_frames, *final_frames)
-        self._frames_to_send_before_data, self._chunks, self._buffered_bytes, self._has_sent_frames = (
-            [],
-            [],
-            0,
-            True,
-        )
+        self._frames_to_send_before_data = []
+        self._chunks = []
+        self._buffered_bytes = 0
+        self._has_sent_frames = True
         try:
             self._channel.send(*frames)
         except wire.ChannelClosed:

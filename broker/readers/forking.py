@@ -151,7 +151,8 @@ def _fork_without_gc() -> int:
         # Python warns that forking a multithreaded process can deadlock. The module's docstring explains why this
         # is safe.
         warnings.simplefilter("ignore", DeprecationWarning)
-        was_gc_enabled, parent_pid = gc.isenabled(), os.getpid()
+        was_gc_enabled = gc.isenabled()
+        parent_pid = os.getpid()
         gc.disable()
         try:
             return os.fork()

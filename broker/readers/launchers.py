@@ -38,7 +38,8 @@ _SECONDS_TO_SEND_LITERAL_CHAR = 40e-9  # per character of a literal, mostly with
 _FORK_COST_TO_DURATION_RATIO = 2
 _MIN_FORK_DURATION_S = 0.003
 # The corresponding costs for an on-disk store: sending a quad, and starting a new process.
-_SECONDS_PER_DISK_READER_QUAD, _SECONDS_TO_START_DISK_READER = 30e-6, 0.4
+_SECONDS_PER_DISK_READER_QUAD = 30e-6
+_SECONDS_TO_START_DISK_READER = 0.4
 # A sibling of the store's folder, in which each process has a subfolder.
 READER_STORE_COPIES_FOLDER = "readers"
 

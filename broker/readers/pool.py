@@ -399,7 +399,8 @@ class ReaderProcessPool:
             self._state_changed.notify_all()
             while (self._running_processes or self._starting_process_count) and time.monotonic() < deadline:
                 self._state_changed.wait(CANCEL_CHECK_INTERVAL_S)
-            dying, self._killed_unreaped_processes = self._killed_unreaped_processes, []
+            dying = self._killed_unreaped_processes
+            self._killed_unreaped_processes = []
         for process in dying:
             process.reap(max(0.0, deadline - time.monotonic()))
 

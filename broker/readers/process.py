@@ -194,7 +194,8 @@ class ReaderProcess:
                 query.max_cpu_s,
             )
         )
-        catch_up_frames, self._unsent_catch_up_frames = self._unsent_catch_up_frames, ()
+        catch_up_frames = self._unsent_catch_up_frames
+        self._unsent_catch_up_frames = ()
         channel.send(
             *catch_up_frames,
             (wire.DRY_RUN_UPDATE_FRAME if query.is_update_dry_run else wire.QUERY_FRAME, request),

@@ -81,7 +81,8 @@ class RetryingEndpointView:
             RequestError, EndpointError: The query failed for good.
         """
         assert given is None, "an endpoint does not support substitutions"
-        backoff, error_responses = Backoff(_FIRST_RETRY_DELAY_S, _MAX_RETRY_DELAY_S, jitter=False), 0
+        backoff = Backoff(_FIRST_RETRY_DELAY_S, _MAX_RETRY_DELAY_S, jitter=False)
+        error_responses = 0
         while True:
             try:
                 return self._run_query(query)

@@ -96,7 +96,8 @@ class EndpointConnection:
 
     def send_update(self, text: str, dataset_parameters: list[tuple[str, str]]) -> None:
         """Send an update and wait for its response. This raises the same exceptions as `send_query`."""
-        method, operation = self._config.update_method, ("update", text)
+        method = self._config.update_method
+        operation = ("update", text)
         request = self._build_request(
             self._update_url, method, operation, dataset_parameters, "application/json, */*;q=0.5"
         )
@@ -162,7 +163,8 @@ class EndpointConnection:
             response = self._http.send(request, auth=auth, stream=True)
             self.server_name = response.headers.get("server", self.server_name)
             if not response.is_server_error:
-                self.last_error, self.next_availability_probe_at = "", math.inf
+                self.last_error = ""
+                self.next_availability_probe_at = math.inf
             if response.is_success:
                 return _reject_partial_results(response)
             body = response.read().decode("utf-8", "replace").strip()

@@ -158,7 +158,8 @@ class _ResponseStream:
             self.transport_error = error
             raise
         size = len(self._unread_bytes) if size < 0 else size
-        data, self._unread_bytes = self._unread_bytes[:size], self._unread_bytes[size:]
+        data = self._unread_bytes[:size]
+        self._unread_bytes = self._unread_bytes[size:]
         self._last_bytes_read = (self._last_bytes_read + data[-_TRUNCATION_CHECK_TAIL_BYTES:])[
             -_TRUNCATION_CHECK_TAIL_BYTES:
         ]

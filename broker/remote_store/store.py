@@ -413,16 +413,17 @@ def translate_graph_write_to_sparql(write: GraphStoreWrite, *, graph_exists: boo
         GraphNotFound: The graph to delete does not exist.
     """
     if write.is_whole_dataset:
-        drop, create, data = (
-            "DROP SILENT ALL",
-            "",
-            f"INSERT DATA {{ {_convert_nquads_to_data_block(write.triples)} }}",
-        )
+        drop = "DROP SILENT ALL"
+        create = ""
+        data = f"INSERT DATA {{ {_convert_nquads_to_data_block(write.triples)} }}"
     elif write.graph is None:
-        drop, create, data = "DROP SILENT DEFAULT", "", f"INSERT DATA {{ {write.triples} }}"
+        drop = "DROP SILENT DEFAULT"
+        create = ""
+        data = f"INSERT DATA {{ {write.triples} }}"
     else:
         graph_clause = f"GRAPH <{parse_absolute_iri(write.graph).value}>"
-        drop, create = f"DROP SILENT {graph_clause}", f"CREATE SILENT {graph_clause} ;"
+        drop = f"DROP SILENT {graph_clause}"
+        create = f"CREATE SILENT {graph_clause} ;"
         data = f"INSERT DATA {{ {graph_clause} {{ {write.triples} }} }}"
     if write.operation is GraphStoreOperation.DROP:
         if not graph_exists:
@@ -452,7 +453,8 @@ def build_default_dataset_parameters(sparql: str, default_graph: str) -> list[tu
     try:
         has_dataset, names = _find_dataset_and_graph_clauses(sparql)
     except SparqlSyntaxError:  # perhaps the endpoint's own dialect
-        has_dataset, names = any(token.is_keyword("FROM", "USING", "GRAPH") for token in tokens(sparql)), []
+        has_dataset = any(token.is_keyword("FROM", "USING", "GRAPH") for token in tokens(sparql))
+        names = []
     graphs = constants_to_iris(name for name in names if isinstance(name, Constant))
     if has_dataset or (graphs and any(isinstance(name, str) for name in names)):
         return []

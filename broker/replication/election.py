@@ -124,7 +124,9 @@ class WriterElection:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_LAST_PROGRESS_TIMEOUT_S):
                 await self._store_progress()
-        consumer, self._consumer, self.is_elected = self._consumer, None, False
+        consumer = self._consumer
+        self._consumer = None
+        self.is_elected = False
         if consumer is not None:
             await close_consumer(consumer)
 

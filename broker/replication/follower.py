@@ -260,10 +260,8 @@ class Follower:
             self._mark_record_applied(frame.sequence_number, frame.time_ms, result)
 
     def _mark_record_applied(self, sequence: int, time_ms: int, result: UpdateResult | None) -> None:
-        self.replication_state.applied_sequence_number, self.replication_state.last_applied_record_time_ms = (
-            sequence,
-            time_ms,
-        )
+        self.replication_state.applied_sequence_number = sequence
+        self.replication_state.last_applied_record_time_ms = time_ms
         self.applied_record_tracker.mark_applied(sequence, result)
 
     async def _resync_from_snapshot(self, scheduler: Scheduler) -> None:

@@ -108,7 +108,8 @@ class UpdateForwarder:
 
         With a `shared` journal, use the routes on which the receiving broker does not forward them again.
         """
-        base, paths = url.rstrip("/"), self._url_paths
+        base = url.rstrip("/")
+        paths = self._url_paths
         self._leader_url = url
         self._state_url = f"{base}{paths.journal}/state"
         self._restricted_write_url = f"{base}{paths.journal}{restricted_writes.SUBPATH}"
@@ -221,7 +222,8 @@ def _response_confirms_write(request: Update | GraphStoreWrite, response: httpx.
 def _error_from_response(response: httpx.Response) -> BrokerError:
     try:
         document = json.loads(response.content)
-        code, description = str(document["error"]), str(document["error_description"])
+        code = str(document["error"])
+        description = str(document["error_description"])
     except (ValueError, KeyError, TypeError):
         return EndpointError(f"the leader answered {response.status_code} {response.text[:200]}")
     if code == GraphNotFound.code:  # the Graph Store hides this error from clients that may not read the graph

@@ -43,7 +43,8 @@ class TopicSurvey(NamedTuple):
 
     def check_completeness(self) -> None:
         """Raise `JournalTopicDamaged` unless the newest snapshot and all messages after it are retained."""
-        manifest, name = self.manifest, self.journal_topic.name
+        manifest = self.manifest
+        name = self.journal_topic.name
         start = 0 if manifest is None else manifest.offset
         if self.journal_range.start > start:
             raise JournalTopicDamaged(
@@ -149,7 +150,8 @@ class TopicInspector:
     async def _survey(self, connections: _Connections) -> TopicSurvey:
         admin, committed, uncommitted = connections
         topics = self._topics
-        records, chunks = topics.journal_records_partition, topics.snapshot_chunks_partition
+        records = topics.journal_records_partition
+        chunks = topics.snapshot_chunks_partition
         manifests = topics.snapshot_manifests_partition
         journal_topic, snapshot_topic = await admin.describe_topics()
         # In this order, a snapshot that is published meanwhile does not look like damage.
@@ -170,12 +172,14 @@ class TopicInspector:
 
     async def _has_last_message(self, connections: _Connections, survey: TopicSurvey, position: TopicPosition) -> bool:
         """Read the broker's last message again, after a reconnect and whenever new messages have stopped arriving."""
-        previous, self._previous_position = self._previous_position, position
+        previous = self._previous_position
+        self._previous_position = position
         is_idle = previous is not None and previous.last_offset == position.last_offset
         is_due = self._verified_end is None or (is_idle and self._verified_end != survey.journal_range.stop)
         if not is_due or position.last_offset not in survey.journal_range:
             return True
-        consumer, partition = connections.uncommitted_consumer, self._topics.journal_records_partition
+        consumer = connections.uncommitted_consumer
+        partition = self._topics.journal_records_partition
         batches = read_message_batches(consumer, partition, position.last_offset, position.last_offset + 1)
         checksums = [zlib.crc32(message.value or b"") async for batch in batches for message in batch]
         consumer.pause(partition)

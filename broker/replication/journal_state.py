@@ -25,7 +25,8 @@ def encode_state_changes(namespace: str, changes: StateChanges) -> Iterator[byte
         size += len(key) + len(value or "")
         if size >= _MAX_LINE_CHARS or count == len(changes):
             yield json.dumps([namespace, part], separators=(",", ":")).encode() + b"\n"
-            part, size = {}, 0
+            part = {}
+            size = 0
 
 
 class JournalState:

@@ -64,7 +64,8 @@ class LocalCopy:
         await asyncio.to_thread(self.store.idempotency_tracker.restore_receipts, content.receipts)
         self.state.replace_with(content.state)
         self.move_to(content.position)
-        self.needs_reload, self.bytes_at_snapshot = False, 0
+        self.needs_reload = False
+        self.bytes_at_snapshot = 0
         self.progress.last_applied_record_time_ms = content.last_record_time_ms
         self.applied_records.skip_to_sequence_number(content.position.sequence)
 
@@ -75,11 +76,13 @@ class LocalCopy:
             JournalTopicDamaged, JournalRepublished: See `read_next_record`. The earlier messages are applied.
             BrokerError: The core cannot apply a record.
         """
-        position, failure = self.position, None
+        position = self.position
+        failure = None
         pending: list[tuple[Any, TopicPosition, asyncio.Future[UpdateResult | None] | None]] = []
         try:
             for message in messages:
-                sequence, future = position.sequence, None
+                sequence = position.sequence
+                future = None
                 if (record := read_next_record(message, position)) is not None:
                     sequence, client = record.sequence_number, record.receipt_and_client
                     future = self._enqueue(

@@ -95,7 +95,9 @@ class KafkaReplica:
         Raises:
             StoreError: Kafka refuses this broker, or the topics do not hold a complete dataset.
         """
-        backoff, damage_count, url = Backoff(max_s=MAX_RETRY_DELAY_S), 0, self._topics.address.display_url
+        backoff = Backoff(max_s=MAX_RETRY_DELAY_S)
+        damage_count = 0
+        url = self._topics.address.display_url
         while True:
             try:
                 content = await self._prepare_and_load_topics()
@@ -137,7 +139,8 @@ class KafkaReplica:
         return content
 
     async def _reload(self) -> None:
-        content, own = await self._load_topics(), self.copy.position
+        content = await self._load_topics()
+        own = self.copy.position
         if (content.position.generation, content.position.sequence) < (own.generation, own.sequence):
             raise describe_lost_records(self._survey, own.sequence)
         await self.copy.replace(content)
@@ -192,7 +195,8 @@ class KafkaReplica:
             await self._read_messages()
 
     async def _read_messages(self) -> None:
-        partition, copy = self._topics.journal_records_partition, self.copy
+        partition = self._topics.journal_records_partition
+        copy = self.copy
         if self._consumer is None:
             self._consumer = await self._topics.open_consumer(max_wait_ms=_READ_TIMEOUT_MS)
             self._consumer.assign([partition])
@@ -211,7 +215,8 @@ class KafkaReplica:
 
     async def _take_over(self) -> None:
         """Fence the previous writer, apply its remaining messages, and start accepting writes."""
-        copy, survey = self.copy, await self._check_topics(thorough=True)
+        copy = self.copy
+        survey = await self._check_topics(thorough=True)
         known_sequence = self.election.known_sequence
         producer = JournalProducer(self._topics, survey.journal_topic.max_value_bytes)
         try:
@@ -255,7 +260,8 @@ class KafkaReplica:
             await writer.producer.close()
 
     async def _close_consumer(self) -> None:
-        consumer, self._consumer = self._consumer, None
+        consumer = self._consumer
+        self._consumer = None
         if consumer is not None:
             await close_consumer(consumer)
 
@@ -274,7 +280,8 @@ class KafkaReplica:
             generation = self.copy.position.generation
             try:
                 await self._check_topics()
-                self._checked_damage, damage_count = "", 0
+                self._checked_damage = ""
+                damage_count = 0
             except JournalRepublished:
                 self.copy.needs_reload |= generation == self.copy.position.generation
             except JournalTopicDamaged as error:
@@ -297,11 +304,9 @@ class KafkaReplica:
         self._survey = survey
         self.copy.journal_queue.max_record_bytes = survey.journal_topic.max_value_bytes
         state.connection_count += not state.connected
-        state.connected, state.last_received_at, self.last_error = (
-            True,
-            time.monotonic(),
-            self._transition_error,
-        )
+        state.connected = True
+        state.last_received_at = time.monotonic()
+        self.last_error = self._transition_error
         state.leader_time_ms = int(time.time() * 1000)
         state.leader_sequence_number = state.applied_sequence_number + is_behind
 
@@ -342,7 +347,8 @@ class KafkaReplica:
         else:
             if self.writer is None and not (self._skipped_damage or self._read_damage):
                 raise Conflict("this broker has found no damage, and is not the writer")
-        progress, own = await read_writer_progress(admin), self.copy.position
+        progress = await read_writer_progress(admin)
+        own = self.copy.position
         latest = max(self.election.known_sequence, progress.sequence if progress.generation == own.generation else 0)
         if own.sequence < latest:
             raise Conflict(

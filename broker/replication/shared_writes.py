@@ -101,7 +101,8 @@ class ElectedWriterRouter:
             NotTheJournalWriter: No attempt has reached a writer within that time.
             BrokerError: The writer rejected the request, or the journal is damaged.
         """
-        deadline, is_in_doubt = time.monotonic() + self._timeout_s, False
+        deadline = time.monotonic() + self._timeout_s
+        is_in_doubt = False
         while True:
             try:
                 return await self._attempt(apply, forward)
@@ -124,7 +125,8 @@ class ElectedWriterRouter:
         apply: Callable[[JournalWriter], Awaitable[_T]],
         forward: Callable[[UpdateForwarder], Awaitable[_T]],
     ) -> _T:
-        member, election = self._member, self._member.election
+        member = self._member
+        election = self._member.election
         if member.damage:
             raise JournalTopicDamaged(member.damage)
         if member.writer is not None:

@@ -73,7 +73,9 @@ async def write_snapshot(
     Raises:
         KafkaError, OSError, StoreError: The snapshot cannot be written.
     """
-    name, dataset, state_lines = secrets.token_hex(8), store.dataset, state.export()
+    name = secrets.token_hex(8)
+    dataset = store.dataset
+    state_lines = state.export()
     quads_key, receipts_key, state_key = _make_message_keys(name)
     _, receipts = await asyncio.to_thread(store.idempotency_tracker.export_receipts)
     async with contextlib.AsyncExitStack() as stack:
@@ -137,7 +139,8 @@ class TopicContent:
         """
         with self.handle_damage():
             survey.check_completeness()
-        partition, consumer = topics.journal_records_partition, await topics.open_consumer()
+        partition = topics.journal_records_partition
+        consumer = await topics.open_consumer()
         try:
             if (manifest := survey.manifest) is not None:
                 self.position = TopicPosition(manifest.generation, manifest.sequence, manifest.offset)
@@ -166,7 +169,8 @@ class TopicContent:
         self, topics: KafkaJournalTopics, consumer: Any, manifest: KafkaSnapshotManifest, retained: range
     ) -> None:
         quads_key, receipts_key, state_key = _make_message_keys(manifest.name)
-        first, end = max(manifest.first, retained.start), min(manifest.end, retained.stop)
+        first = max(manifest.first, retained.start)
+        end = min(manifest.end, retained.stop)
         self.receipts += convert_legacy_key_counters(manifest.known)
         try:
             with tempfile.SpooledTemporaryFile(max_size=_MAX_IN_MEMORY_SNAPSHOT_BYTES) as file:
@@ -189,7 +193,8 @@ class TopicContent:
             sequence = self.position.sequence
             if (record := self._read_message(message)) is not None:
                 records.append(record)
-                sequence, self.last_record_time_ms = max(sequence, record.sequence_number), record.time_ms
+                sequence = max(sequence, record.sequence_number)
+                self.last_record_time_ms = record.time_ms
                 self.receipts.append(decode_receipt_from_record(record.receipt_and_client, sequence, record.time_ms))
             self.position = self.position.advance(message.offset, message.value or b"", sequence)
         apply_deltas(self.store, (record.to_quad_delta() for record in records))

@@ -29,7 +29,9 @@ from triplewire.clients.kafka.journal import KafkaJournalTopics, parse_journal_r
 
 from .topic_admin import MAX_MESSAGE_BYTES
 
-STATE_KEY, MARK_KEY, REPUBLISHED_KEY = b"state", b"mark", b"republished"
+STATE_KEY = b"state"
+MARK_KEY = b"mark"
+REPUBLISHED_KEY = b"republished"
 KAFKA_TIMEOUT_S = 10.0  # for one request, and for a commit
 MAX_BATCH_BYTES = 512 * 1024
 

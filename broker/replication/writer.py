@@ -161,7 +161,8 @@ class JournalWriter:
 
     async def _publish_snapshot(self, survey: TopicSurvey, *, prune: bool) -> None:
         """Write a snapshot for brokers that start later. With `prune`, delete the messages that it makes obsolete."""
-        copy, position = self._copy, self._copy.position
+        copy = self._copy
+        position = self._copy.position
         try:
             manifest = await write_snapshot(
                 self._topics, copy.store, copy.state, position, survey.snapshot_topic.max_value_bytes
@@ -169,7 +170,8 @@ class JournalWriter:
             # The snapshot may hold any write so far, so all of them must be queued for the manifest's transaction.
             await asyncio.to_thread(self._wait_for_write_in_progress)
             manifest_offset = await self.commit(manifest)
-            self._has_published_snapshot, copy.bytes_at_snapshot = True, position.total_bytes
+            self._has_published_snapshot = True
+            copy.bytes_at_snapshot = position.total_bytes
             copy.progress.snapshot_count += 1
             if prune:
                 retained_offset = await self._find_first_retained_offset(manifest)
@@ -184,7 +186,8 @@ class JournalWriter:
             pass
 
     async def _find_first_retained_offset(self, manifest: KafkaSnapshotManifest) -> int:
-        partition, consumer = self._topics.journal_records_partition, await self._topics.open_consumer()
+        partition = self._topics.journal_records_partition
+        consumer = await self._topics.open_consumer()
         try:
             time_ms = max(0, int((time.time() - self._config.keep_s) * 1000))
             oldest = (await consumer.offsets_for_times({partition: time_ms}))[partition]

@@ -19,7 +19,8 @@ class ClockJumpDetector:
     """A detector for jumps of the system clock, which would silently falsify journal times and token lifetimes."""
 
     def __init__(self, wall: Callable[[], float] = time.time, steady: Callable[[], float] = seconds_since_boot) -> None:
-        self._wall_clock, self._monotonic_clock = wall, steady
+        self._wall_clock = wall
+        self._monotonic_clock = steady
         self._accepted_wall_clock_offset_s = self._last_wall_clock_offset_s = wall() - steady()
         self._jumped_at = 0.0
 
@@ -28,7 +29,8 @@ class ClockJumpDetector:
         now = self._monotonic_clock()
         offset = self._wall_clock() - now
         if abs(offset - self._last_wall_clock_offset_s) > _MIN_CLOCK_JUMP_S:
-            self._last_wall_clock_offset_s, self._jumped_at = offset, now
+            self._last_wall_clock_offset_s = offset
+            self._jumped_at = now
         if now - self._jumped_at > _ACCEPT_JUMP_AFTER_S:
             self._accepted_wall_clock_offset_s = offset
         jump_s = offset - self._accepted_wall_clock_offset_s

@@ -195,7 +195,8 @@ class SigningKeyStore(SigningKeys):
     @property
     def current_signing_key(self) -> SigningKey:
         """The key that signs new tokens. It is rotated once it is older than `security.key_s`."""
-        newest, now = self._keys[-1], self._wall_clock()
+        newest = self._keys[-1]
+        now = self._wall_clock()
         if 0 < self._config.key_s <= now - newest.created_at and now >= self._retry_rotation_at:
             self._rotate_expired_key(newest)
         self._delete_expired_keys()

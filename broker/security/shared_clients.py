@@ -32,7 +32,8 @@ class SharedClientRegistry:
 
     def is_revoked(self, client_id: str, jti: str, issued_at: float) -> bool:
         """Return whether a token or its client was revoked."""
-        client, cutoff = self._clients.get(client_id), self._cutoffs.get(client_id)
+        client = self._clients.get(client_id)
+        cutoff = self._cutoffs.get(client_id)
         return (
             jti in self._revoked_tokens
             or (client is not None and client["revoked_at"] is not None)

@@ -52,7 +52,8 @@ class SharedSigningKeys(SigningKeys):
 
     async def maintain(self) -> None:
         """Delete the expired keys, and create a key if the newest is missing, too old, or for another algorithm."""
-        keys, config = self.list_active_keys(), self._config
+        keys = self.list_active_keys()
+        config = self._config
         expired_ids = self._stored_keys.keys() - {key.kid for key in keys}
         changes: EntryChanges = {(EntryKind.SIGNING_KEY, kid): None for kid in expired_ids}
         is_due = (

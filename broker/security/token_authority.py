@@ -155,10 +155,8 @@ class TokenAuthority:
         if self._is_revoked(entry.claims):
             del self._token_cache[key]
             return False
-        entry.granted_access, entry.permissions_version = (
-            self._compute_access(entry.claims),
-            self._permissions_version,
-        )
+        entry.granted_access = self._compute_access(entry.claims)
+        entry.permissions_version = self._permissions_version
         return True
 
     def _cache_token(self, token: str, claims: TokenClaims, valid_until: float) -> Access:

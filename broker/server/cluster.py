@@ -66,7 +66,8 @@ class KafkaCluster:
 
     def add_routes(self, router: Router, query_gate: query.QueryGate) -> None:
         """Add the route for republishing, and those for forwarded requests, which must not be forwarded again."""
-        base, scheduler = self._config.paths.journal, self._scheduler
+        base = self._config.paths.journal
+        scheduler = self._scheduler
         graph_gate = graph_store.GraphStoreGate(scheduler, scheduler, query_gate, f"{base}/graphs")
         router.add_route(f"{base}/graphs", graph_gate, graph_store.METHODS, Scope.ADMIN)
         router.add_route(f"{base}/update", update.UpdateGate(scheduler), update.METHODS, Scope.ADMIN)

@@ -64,7 +64,9 @@ def run(program: AbstractAsyncContextManager[_Program], format_banner: Callable[
 async def _run_until_stopped(
     program: AbstractAsyncContextManager[_Program], format_banner: Callable[[_Program], Iterable[str]]
 ) -> None:
-    loop, stop, main_task = asyncio.get_running_loop(), asyncio.Event(), asyncio.current_task()
+    loop = asyncio.get_running_loop()
+    stop = asyncio.Event()
+    main_task = asyncio.current_task()
     assert main_task is not None
     for signal_number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(signal_number, stop.set)

@@ -112,10 +112,8 @@ class RelayServer:
         loop = asyncio.get_running_loop()
         for name in self.stream_names:
             config = self._config.streams[name]
-            folder, heartbeat_s = (
-                ensure_stream_folder(self._config, config),
-                configured_heartbeat_interval_s(self._config, config),
-            )
+            folder = ensure_stream_folder(self._config, config)
+            heartbeat_s = configured_heartbeat_interval_s(self._config, config)
             stream = open_stream(name, config, loop, folder=folder, heartbeat_after_s=heartbeat_s)
             self._streams[name] = stream
             self._replicated_feeds_by_stream[name] = replicate_stream(

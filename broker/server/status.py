@@ -62,7 +62,8 @@ class BrokerStatus:
     def health(self) -> dict[str, Any]:
         """Return the status and counters of the broker, for /health."""
         broker = self._broker
-        scheduler, statistics = broker.scheduler, broker.scheduler.statistics
+        scheduler = broker.scheduler
+        statistics = broker.scheduler.statistics
         health: dict[str, Any] = {
             **self.health_monitor.report(),
             "uptime_s": round(time.time() - self._started_at, 1),
@@ -113,7 +114,8 @@ class BrokerStatus:
     def _find_component_problems(self) -> dict[str, str]:
         """Return an error description for each component of the broker that is failing now, by component name."""
         broker = self._broker
-        scheduler, timeout_s = broker.scheduler, broker.config.scheduler.timeout_s
+        scheduler = broker.scheduler
+        timeout_s = broker.config.scheduler.timeout_s
         problems = {
             "clock": self._clock_jump_detector.describe_jump(),
             "files": check_file_descriptors(),
@@ -147,7 +149,8 @@ class BrokerStatus:
 
 def format_startup_banner(config: Config, addresses: ListeningAddresses) -> list[str]:
     """Return the lines to print at the start: one for each URL, one for the location of the data, then `ready`."""
-    paths, http = config.paths, addresses.http
+    paths = config.paths
+    http = addresses.http
     lines = [
         f"page       http://{http}/",
         f"sparql     http://{http}{paths.sparql}   ({paths.query}, {paths.update}, {paths.graph_store})",

@@ -88,7 +88,8 @@ class Broker:
         self.quotas = Quotas(config.limits)
         self.origin_policy = create_origin_policy(config)
         timetable = QueryDeadlineSchedule(poll_interval_s=config.scheduler.revisit_s)
-        background, max_concurrent = None, config.scheduler.evaluators
+        background = None
+        max_concurrent = config.scheduler.evaluators
         if isinstance(store, EmbeddedStore):
             self.subscriptions = SubscriptionRegistry(
                 config.limits,
@@ -140,7 +141,8 @@ class Broker:
         if config.journal.kafka and isinstance(store, EmbeddedStore):
             self.cluster = _create_kafka_cluster(config, store, self.scheduler, access_control)
             self.follower = replica = self.cluster.replica
-            self.update_forwarder, self.writer_role = replica.write_router, replica.writer_role
+            self.update_forwarder = replica.write_router
+            self.writer_role = replica.writer_role
         self.streams = BrokerEventStreams(
             config,
             self.scheduler,
@@ -193,7 +195,9 @@ class Broker:
 
     def create_in_process_gates(self) -> HostedGates:
         """Create the query, update and subscribe gates for in-process use, at the default paths and without tokens."""
-        config, paths, authority = self.config, PathsConfig(), AllowAllAuthority()
+        config = self.config
+        paths = PathsConfig()
+        authority = AllowAllAuthority()
         router = Router(config.http, config.limits, authority, LazyApplication(self._create_web_application))
         router.add_route(paths.query, query.QueryGate(self.scheduler, config.limits), query.METHODS, None)
         update_gate = self._wrap_with_tracing(update.UpdateGate(self.write_executor))
@@ -211,8 +215,10 @@ class Broker:
 
     def create_router(self) -> Router:
         """Create the ASGI application of the HTTP port."""
-        config, paths = self.config, self.config.paths
-        access_control, authority = self.access_control, self.access_control.token_authority
+        config = self.config
+        paths = self.config.paths
+        access_control = self.access_control
+        authority = self.access_control.token_authority
         # The stream directory is not only for administrators, and checks the client's rights itself.
         unprotected_paths = (
             public_paths() | access_control.unauthenticated_paths | {BrokerEventStreams.STREAM_LISTING_URL_PATH}

@@ -41,7 +41,8 @@ def syntax_error(text: str, offset: int, reason: str) -> SparqlSyntaxError:
     error = SparqlSyntaxError(
         f"Parsing failed: line {line}, column {column}, {location}: {reason}", line=line, column=column
     )
-    error.offset, error.reason = offset, reason
+    error.offset = offset
+    error.reason = reason
     return error
 
 
@@ -91,9 +92,11 @@ def _explain_non_sparql_operator(text: str, token: Token) -> tuple[int, str] | N
     if token.kind == "word":
         start, spelling = _find_enclosing_word(text, token)
     elif token.text in {"=", ">"} and text[token.start_offset - 1 : token.end_offset] in _OPERATORS_OF_OTHER_LANGUAGES:
-        start, spelling = token.start_offset - 1, text[token.start_offset - 1 : token.end_offset]
+        start = token.start_offset - 1
+        spelling = text[token.start_offset - 1 : token.end_offset]
     else:
-        start, spelling = token.start_offset, token.text if token.kind == "symbol" else ""
+        start = token.start_offset
+        spelling = token.text if token.kind == "symbol" else ""
     operator = _OPERATORS_OF_OTHER_LANGUAGES.get(spelling.upper())
     return None if operator is None else (start, f"use {operator} instead of {spelling}")
 

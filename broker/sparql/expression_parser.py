@@ -136,7 +136,8 @@ class ExpressionParser(TripleParser, ABC):
             expression = Exists(self.read_group_pattern(), is_negated=key == "NOT")
         else:
             expression = self._read_literal_aggregate_or_triple()
-        expression.start_offset, expression.end_offset = first.start_offset, self.previous_token.end_offset
+        expression.start_offset = first.start_offset
+        expression.end_offset = self.previous_token.end_offset
         return expression
 
     def _read_literal_aggregate_or_triple(self) -> Expression:
@@ -200,7 +201,8 @@ class ExpressionParser(TripleParser, ABC):
                 part: Expression = Term(Constant(TermKind.IRI, RDF_TYPE))
             else:
                 part = Term(self.read_iri()) if self.lookahead in IRI_START_TOKENS else self._read_primary_expression()
-            part.start_offset, part.end_offset = token.start_offset, self.previous_token.end_offset
+            part.start_offset = token.start_offset
+            part.end_offset = self.previous_token.end_offset
             parts.append(part)
         self.expect(")>>")
         return FunctionCall("TRIPLE", tuple(parts))

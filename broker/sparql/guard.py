@@ -116,10 +116,8 @@ class _JoinScopeCounters:
         """Estimate Oxigraph's work to plan these patterns. For k plain patterns, it is about the fourth power of k."""
         if not self.join_and_optional_count:
             return 0
-        joins, terms = (
-            self.join_and_optional_count**2 * self.pattern_and_operator_count**2,
-            self.join_and_optional_count**2 * (self.join_and_optional_count + 16) * self.values_and_path_cost // 16,
-        )
+        joins = self.join_and_optional_count**2 * self.pattern_and_operator_count**2
+        terms = self.join_and_optional_count**2 * (self.join_and_optional_count + 16) * self.values_and_path_cost // 16
         return (joins + terms + 64) << self.sub_select_depth
 
 
@@ -181,7 +179,8 @@ class ComplexityMeter:
                 self._visit_keyword(text.upper())
             else:
                 self._visit_term(kind)
-            self.previous_text, self.previous_kind = text, kind
+            self.previous_text = text
+            self.previous_kind = kind
         self._finish_query_or_operation()
 
     def _visit_symbol(self, symbol: str) -> None:
@@ -217,17 +216,10 @@ class ComplexityMeter:
                 bracket.join_scope = _JoinScopeCounters(
                     outer.join_scope.sub_select_depth, is_optional=self.pending_scope_keyword == "OPTIONAL"
                 )
-            (
-                self.pending_scope_keyword,
-                self.current_clause_keyword,
-                self.next_braces_hold_data,
-                self.is_after_filter_or_bind,
-            ) = (
-                "",
-                "",
-                False,
-                False,
-            )
+            self.pending_scope_keyword = ""
+            self.current_clause_keyword = ""
+            self.next_braces_hold_data = False
+            self.is_after_filter_or_bind = False
         elif symbol == "(":
             # After the predicate `a`, a parenthesis opens a list and not arguments.
             is_call = self.previous_kind == "word" and self.previous_text.upper() not in _RDF_TERM_KEYWORDS
@@ -254,7 +246,8 @@ class ComplexityMeter:
             self.current_clause_keyword = ""
         if len(self.open_brackets) == 1:
             return
-        closed, outer = self.open_brackets.pop(), self.open_brackets[-1]
+        closed = self.open_brackets.pop()
+        outer = self.open_brackets[-1]
         self.last_path_repetition_depth = closed.path_repetition_depth
         outer.path_repetition_depth = max(outer.path_repetition_depth, closed.path_repetition_depth)
         if closed.join_scope is not outer.join_scope:
@@ -286,7 +279,8 @@ class ComplexityMeter:
         elif word in _DATA_BLOCK_KEYWORDS:
             self.next_braces_hold_data = True
         elif word == "WHERE":  # DELETE WHERE and CONSTRUCT WHERE are patterns
-            self.next_braces_hold_data, self.current_clause_keyword = False, ""
+            self.next_braces_hold_data = False
+            self.current_clause_keyword = ""
         elif word in _RDF_TERM_KEYWORDS:
             self._visit_term("word")
         if word in {"VALUES", "SERVICE"}:
@@ -327,7 +321,8 @@ class ComplexityMeter:
     def _finish_property_path(self) -> None:
         if self.property_path_has_branches and self.property_path_step_count:
             self.open_brackets[-1].join_scope.values_and_path_cost += 8 << min(self.property_path_step_count, 64)
-        self.property_path_step_count, self.property_path_has_branches = 0, False
+        self.property_path_step_count = 0
+        self.property_path_has_branches = False
 
     def _finish_query_or_operation(self) -> None:
         self._finish_property_path()

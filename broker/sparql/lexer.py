@@ -169,7 +169,8 @@ class Token(NamedTuple):
 
 def tokens(text: str, start: int = 0) -> Iterator[Token]:
     """Yield the tokens of `text`, without white space and comments. `start` must lie outside any expression."""
-    context, outer_contexts = _CONTEXT_GRAPH_PATTERN, []
+    context = _CONTEXT_GRAPH_PATTERN
+    outer_contexts = []
     previous = Token("symbol", "", start, start)
     while True:
         for token in _iter_longest_match_tokens(text, start):
@@ -212,7 +213,8 @@ def _iter_longest_match_tokens(text: str, start: int) -> Iterator[Token]:
             kind: str = match.lastgroup  # type: ignore[assignment]  # each terminal has a group
             if kind == "space":
                 continue
-            start, end = match.start(), match.end(kind)
+            start = match.start()
+            end = match.end(kind)
             if kind == "quotes":
                 string = _scan_string(text, start)
                 yield string

@@ -63,7 +63,8 @@ def _regroup_into_growing_chunks(texts: Iterable[str]) -> Iterator[str]:
             size += len(chunk)
             if size > next_yield_size + CHUNK_CHARS:
                 yield "".join(pending)
-                pending, next_yield_size = [], size + size // 16
+                pending = []
+                next_yield_size = size + size // 16
     yield "".join(pending)
 
 

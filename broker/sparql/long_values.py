@@ -56,7 +56,8 @@ class LargeValuesBlock(NamedTuple):
             count += 1
             if count == _ROWS_PER_BATCH:
                 yield f"{before}{self.rows_text[start : row.end()]}{after}"
-                start, count = row.end(), 0
+                start = row.end()
+                count = 0
         if count:
             yield f"{before}{self.rows_text[start:]}{after}"
 

@@ -78,7 +78,8 @@ def rewrite_for_given_variables(parsed: ParsedSparql[Select], given: Collection[
 
     Return None if the query must stay as it is.
     """
-    select, rewriter = parsed.syntax_tree, SparqlTextRewriter(parsed)
+    select = parsed.syntax_tree
+    rewriter = SparqlTextRewriter(parsed)
     assigned = _reorder_joins(parsed, rewriter, frozenset(given)) if select.where_end_offset else None
     if assigned is None or select.is_construct_where:
         return None
@@ -123,10 +124,8 @@ class _ReorderablePattern(NamedTuple):
         """Estimate how selective the pattern is when `bound` have values. Other patterns require quads with `nodes`."""
         if not path_always_matches_quad(self.property_path) and nodes.isdisjoint((self.subject, self.object)):
             return -1  # last, when its ends are known to be nodes of the graph
-        subject, object_ = (
-            binding_of_node(self.subject, bound),
-            binding_of_node(self.object, bound),
-        )
+        subject = binding_of_node(self.subject, bound)
+        object_ = binding_of_node(self.object, bound)
         if not is_predicate_chain(self.property_path):
             return path_selectivity(subject, object_)
         predicate = (
@@ -155,7 +154,8 @@ class _JoinPlanner:
 
     def plan_select(self, select: Select, given: frozenset[str] | None) -> set[str]:
         """Collect the edits that fix the join order of a query or subquery, and return the variables that it binds."""
-        outer, self._in_select_star = self._in_select_star, select.star_text_span is not None
+        outer = self._in_select_star
+        self._in_select_star = select.star_text_span is not None
         bound = self._plan_group_pattern(select.where, given)
         self._in_select_star = outer
         for expression in select.expressions_outside_where:
@@ -217,10 +217,8 @@ class _JoinPlanner:
                 return set.intersection(*[self._plan_group_pattern(group, given, exists=exists) for group in groups])
             case NamedGraphPattern(name, group):
                 # With a variable, Oxigraph would go through all graphs for each LATERAL inside.
-                outer, self._is_inside_graph_with_variable = (
-                    self._is_inside_graph_with_variable,
-                    isinstance(name, str),
-                )
+                outer = self._is_inside_graph_with_variable
+                self._is_inside_graph_with_variable = isinstance(name, str)
                 bound_inside = self._plan_group_pattern(
                     group, None if self._is_inside_graph_with_variable else given, exists=exists
                 )

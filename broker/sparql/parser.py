@@ -160,7 +160,8 @@ class SparqlTextRewriter:
 
     def replace(self, start: int, end: int, text: str) -> None:
         """Replace the tokens that begin between `start` and `end` with `text`. There must be at least one."""
-        first, last = self._token_index_at_offset(start), self._token_index_at_offset(end)
+        first = self._token_index_at_offset(start)
+        last = self._token_index_at_offset(end)
         self._token_texts[first:last] = [text, *[""] * (last - first - 1)]
 
     def insert_before(self, offset: int, text: str) -> None:

@@ -122,7 +122,8 @@ class Prologue:
                 continue
             iri = self.resolve_iri(declaration.iri)[1:-1]
             if declaration.prefix is None:
-                self.base_iri, self.declares_base = iri, True
+                self.base_iri = iri
+                self.declares_base = True
             else:
                 self.prefixes[declaration.prefix] = iri
         return start

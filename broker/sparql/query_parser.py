@@ -214,10 +214,8 @@ class QueryParser(ExpressionParser):
             return
         else:
             self.raise_expected("WHERE and a pattern in braces")
-        select.where_body_start_offset, select.where_end_offset = (
-            select.where.start_offset + 1,
-            select.where.end_offset,
-        )
+        select.where_body_start_offset = select.where.start_offset + 1
+        select.where_end_offset = select.where.end_offset
 
     def _read_select_columns(self, select: Select) -> None:
         select.distinct = self.accept("DISTINCT")
@@ -303,7 +301,8 @@ class QueryParser(ExpressionParser):
                 select.offset = self._read_unsigned_integer()
 
     def _read_sort_key(self) -> SortKey:
-        start, descending = self.token.start_offset, self.lookahead == "DESC"
+        start = self.token.start_offset
+        descending = self.lookahead == "DESC"
         if self.accept("ASC") or self.accept("DESC"):
             if self.lookahead != "(":
                 self.raise_syntax_error(

@@ -159,7 +159,8 @@ def _constants_match_lexer_tokens(candidate: SparqlTextShape) -> bool:
                 continue
         if expected_end not in {None, token.end_offset}:
             return False
-        previous, expected_end = token.text, None
+        previous = token.text
+        expected_end = None
     return not ends
 
 

@@ -80,7 +80,8 @@ class TermParser:
 
     def seek(self, offset: int) -> None:
         """Continue with the token at `offset`, which must lie outside any expression."""
-        self._token_stream, self._pushed_back_tokens = tokens(self.text, offset), []
+        self._token_stream = tokens(self.text, offset)
+        self._pushed_back_tokens = []
         self._advance()
 
     def _advance(self) -> None:
@@ -224,7 +225,8 @@ class TermParser:
 
     def read_literal(self) -> Constant:
         """Read a string, a number or a boolean."""
-        start, slot = self.token.start_offset, self._constant_indexes_by_offset.get(self.token.start_offset)
+        start = self.token.start_offset
+        slot = self._constant_indexes_by_offset.get(self.token.start_offset)
         if self.lookahead == "string":
             self.consume()
             suffix = self._read_language_tag_or_datatype()

@@ -163,14 +163,10 @@ def _build_subtraction(left: _Operand, right: _Operand) -> _Operand:
 
 
 def _build_order_independent_addition(left: _Operand, right: _Operand) -> _Operand:
-    result_type, copies = (
-        _result_type(left.static_type, "+", right.static_type),
-        max(left.duplication_count, right.duplication_count),
-    )
-    time_first, time_second = (
-        f"{left.sparql_text} - -( {right.sparql_text} )",
-        f"{right.sparql_text} - -( {left.sparql_text} )",
-    )
+    result_type = _result_type(left.static_type, "+", right.static_type)
+    copies = max(left.duplication_count, right.duplication_count)
+    time_first = f"{left.sparql_text} - -( {right.sparql_text} )"
+    time_second = f"{right.sparql_text} - -( {left.sparql_text} )"
     if left.static_type is _StaticType.TIME or right.static_type is _StaticType.DURATION:
         return _Operand(time_first, result_type, copies)
     if right.static_type is _StaticType.TIME or left.static_type is _StaticType.DURATION:

@@ -99,7 +99,8 @@ def _apply_oxigraph_workarounds(parsed: ParsedSparql[Select]) -> str:
     for node in walk(parsed.syntax_tree):
         if isinstance(node, FunctionCall) and node.name == "NOW":
             rewriter.replace(node.start_offset, node.end_offset, f"( {_NOW_PLACEHOLDER} )")
-    columns, sums = SelectAliasInliner(parsed, rewriter), DateTimeSumRewriter(rewriter)
+    columns = SelectAliasInliner(parsed, rewriter)
+    sums = DateTimeSumRewriter(rewriter)
     for node in walk(parsed.syntax_tree, services=False):  # another endpoint evaluates those, and needs no workarounds
         if isinstance(node, Expression):
             columns.replace_alias_with_expression(node)

@@ -89,7 +89,8 @@ class TripleParser(TermParser):
 
     def read_subject_or_object(self, into: TriplesBlock) -> SubjectOrObject:
         """Read a subject or an object. The triples that it implies are added to `into`."""
-        key, start = self.lookahead, self.token.start_offset
+        key = self.lookahead
+        start = self.token.start_offset
         if key == "variable":
             return self.read_variable()
         if key in IRI_START_TOKENS:
@@ -130,7 +131,8 @@ class TripleParser(TermParser):
     def read_triple_term(self) -> TripleTerm | Constant:
         """Read `<<( subject predicate object )>>`."""
         self.syntax_extensions.add(SyntaxExtension.TRIPLE_TERM)
-        first_piece, start = len(self.normalized_token_texts), self.consume().start_offset
+        first_piece = len(self.normalized_token_texts)
+        start = self.consume().start_offset
         term = self._read_quoted_triple_content(TriplesBlock())
         self.expect(")>>")
         if term.variables or any(

@@ -57,7 +57,8 @@ class UpdateParser(QueryParser):
         return operations
 
     def _read_operation(self) -> UpdateOperation:
-        keyword, start = self.lookahead, self.token.start_offset
+        keyword = self.lookahead
+        start = self.token.start_offset
         if keyword in QUERY_KEYWORDS:
             self.raise_syntax_error(start, "this is a query, where an update is expected")
         if keyword not in UPDATE_KEYWORDS:
@@ -65,7 +66,8 @@ class UpdateParser(QueryParser):
         self.consume()
         if keyword == "WITH":
             graph = self.read_iri()
-            keyword, start = self.lookahead, self.token.start_offset
+            keyword = self.lookahead
+            start = self.token.start_offset
             if not (self.accept("DELETE") or self.accept("INSERT")):
                 self.raise_expected("DELETE or INSERT")
             return self._read_delete_insert_where(keyword, start, graph)
@@ -156,7 +158,8 @@ class UpdateParser(QueryParser):
         self._expect_closing_brace()
         self.normalized_token_texts[-1] = ""
         self._flush_tokens_to_trig_chunk(block)
-        self._open_quad_block, self.is_in_template_or_data = None, False
+        self._open_quad_block = None
+        self.is_in_template_or_data = False
         self._earlier_blank_node_labels |= block.blank_node_labels
         return QuadBlock(tuple(block.trig_chunks))
 

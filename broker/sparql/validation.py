@@ -109,7 +109,8 @@ def explain_oxigraph_syntax_error(
 
 
 def _find_invalid_terms(sparql: str, defaults: Prologue) -> Iterator[tuple[int, str]]:
-    prologue, checked = defaults.copy(), set[str]()
+    prologue = defaults.copy()
+    checked = set[str]()
     body_start = prologue.apply_declarations(sparql)
     for token in tokens(sparql):
         term = (

@@ -66,7 +66,8 @@ class TimeLimitedQueryEvaluator:
             StoreError: Oxigraph failed.
             TimeBudgetExceeded: The query takes longer than the core's budget.
         """
-        budget, live_quads = self._time_budget, self._dataset.deleted_quad_tracker.current_quad_count
+        budget = self._time_budget
+        live_quads = self._dataset.deleted_quad_tracker.current_quad_count
         value_count = None if given is None else len(given)
         cost_key = (
             query.query_fingerprint if given is None else (query.query_fingerprint, self.are_changed_quads_in_store)
@@ -133,11 +134,9 @@ class TimeLimitedQueryEvaluator:
         """
         if self.is_on_event_loop:
             raise CannotRunInline
-        budget, live_quads, cost_key = (
-            self._time_budget,
-            self._dataset.deleted_quad_tracker.current_quad_count,
-            (query_fingerprint(update), is_dry_run),
-        )
+        budget = self._time_budget
+        live_quads = self._dataset.deleted_quad_tracker.current_quad_count
+        cost_key = (query_fingerprint(update), is_dry_run)
         started_at = time.perf_counter()
         try:
             # A dry run also scans the quads that it has written itself. Each of those takes at least two

@@ -168,10 +168,8 @@ class IdempotencyTracker:
         except OSError as error:
             path = storage.directory / RECEIPT_CHECKPOINT_FILE_NAME
             raise StoreError(f"{path} can't be written: {error.strerror}") from error
-        self._checkpoint_sequence_number, self._journal_bytes_at_checkpoint = (
-            sequence,
-            storage.journal.appended_bytes,
-        )
+        self._checkpoint_sequence_number = sequence
+        self._journal_bytes_at_checkpoint = storage.journal.appended_bytes
 
     def _load_receipts(self, storage: PersistentStorage) -> None:
         try:
@@ -181,7 +179,8 @@ class IdempotencyTracker:
         except (OSError, ValueError) as error:
             path = storage.directory / RECEIPT_CHECKPOINT_FILE_NAME
             log.warning("%s can't be read, so only the keys in the journal are known: %s", path, error)
-            sequence, receipts = 0, []
+            sequence = 0
+            receipts = []
         journal = storage.journal
         last_sequence = journal.last_sequence_number
         # A repair may have cut records off the journal. Their requests count as not applied.

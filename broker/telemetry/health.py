@@ -59,7 +59,8 @@ class HealthMonitor:
 
     def poll_component_failures(self) -> dict[str, ComponentFailure]:
         """Poll and return the current failures, and log new failures and recoveries."""
-        previous, now = self._failures_by_component, time.time()
+        previous = self._failures_by_component
+        now = time.time()
         reasons = self._get_failure_reasons()
         assert reasons.keys() <= set(HEALTH_COMPONENTS), reasons
         self._failures_by_component = {

@@ -144,7 +144,8 @@ class Histogram(Collector):
 
         self._add_pending_values_to_buckets()
         with self._lock:
-            counts, total = list(accumulate(self._bucket_counts)), self._sum
+            counts = list(accumulate(self._bucket_counts))
+            total = self._sum
         bounds = [*map(floatToGoString, self._bucket_upper_bounds), "+Inf"]
         buckets = list(zip(bounds, counts, strict=True))
         return [HistogramMetricFamily(self._name, self._description, buckets=buckets, sum_value=total)]

@@ -70,7 +70,8 @@ class Tracer:
         `failure` is the error code and HTTP status that the client received.
         """
         assert isinstance(trace, _SampledTrace)
-        child_spans, span = tuple(trace.spans), trace.root_span
+        child_spans = tuple(trace.spans)
+        span = trace.root_span
         if not child_spans and failure is None:
             return
         parent_context = set_span_in_context(span)

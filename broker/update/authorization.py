@@ -81,7 +81,8 @@ def _compute_visible_graphs(operation: ModifyOperation, readable_graphs: frozens
     named_graphs: Iterable[NamedNode] = [NamedNode(name) for name in sorted(readable_graphs) if name != DEFAULT_GRAPH]
     default_graphs: Iterable[GraphRef]
     if operation.using_graphs or operation.using_named_graphs:
-        default_graphs, named_graphs = operation.using_graphs, operation.using_named_graphs
+        default_graphs = operation.using_graphs
+        named_graphs = operation.using_named_graphs
     else:
         default_graphs = (operation.with_graph or DefaultGraph(),)
     return VisibleGraphs(

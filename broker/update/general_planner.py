@@ -81,7 +81,8 @@ class GeneralUpdatePlanner:
             RequestError: The text is not an update, or one of its operations fails.
             SyntaxError: Oxigraph rejects a term or a pattern.
         """
-        operations, evaluator = self.parser.parse(update.sparql), self._where_evaluator
+        operations = self.parser.parse(update.sparql)
+        evaluator = self._where_evaluator
         is_inline = evaluator is not None and evaluator.is_on_event_loop
         if is_inline and not all(
             isinstance(operation, InsertOrDeleteDataOperation | ModifyOperation) for operation in operations

@@ -44,7 +44,8 @@ def _download(url: str, max_bytes: int) -> tuple[str | None, bytes]:
 
     accept = ", ".join(format_.media_type for format_ in GRAPH_FORMATS)
     chunks: list[bytes] = []
-    size, deadline = 0, time.monotonic() + _LOAD_TIMEOUT_S / 2
+    size = 0
+    deadline = time.monotonic() + _LOAD_TIMEOUT_S / 2
     with httpx.stream("GET", url, headers={"Accept": accept}, timeout=_LOAD_TIMEOUT_S / 2) as response:
         if not response.is_success:
             raise RequestError(f"LOAD <{url:.200}> was answered by {response.status_code}", code="update_failed")

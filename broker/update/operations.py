@@ -168,7 +168,8 @@ def _build_graph_operation(node: tree.GraphUpdate) -> Operation:
             else _build_graph_ref(node.target_graph)
         )
         return ClearOperation(target, node.operation_keyword == "DROP", node.silent)
-    source, graph = _build_graph_ref(node.source_graph), _build_graph_ref(node.target_graph)
+    source = _build_graph_ref(node.source_graph)
+    graph = _build_graph_ref(node.target_graph)
     if node.operation_keyword == "CREATE" and isinstance(graph, NamedNode):
         return CreateOperation(graph, node.silent)
     if node.operation_keyword == "LOAD" and isinstance(source, NamedNode):

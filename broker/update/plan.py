@@ -354,17 +354,16 @@ def _serialize_to_record_solutions(index: int, operation: ModifyOperation) -> st
 
 def _build_using_clauses(operation: ModifyOperation) -> tuple[list[str], str]:
     """Return an operation's USING and USING NAMED clauses, and its WHERE clause restricted to visible graphs."""
-    default_graphs, named_graphs = operation.using_graphs, operation.using_named_graphs
+    default_graphs = operation.using_graphs
+    named_graphs = operation.using_named_graphs
     if operation.visible_graphs is not None:
         if DefaultGraph() in operation.visible_graphs.default_graphs:  # USING can't name the default graph
             return [], restrict_named_graphs(operation.where_text, operation.visible_graphs.named_graphs)
         default_graphs = tuple(
             graph for graph in operation.visible_graphs.default_graphs if isinstance(graph, NamedNode)
         )
-        default_graphs, named_graphs = (
-            default_graphs or (UNREADABLE_GRAPH_PLACEHOLDER,),
-            operation.visible_graphs.named_graphs,
-        )
+        default_graphs = default_graphs or (UNREADABLE_GRAPH_PLACEHOLDER,)
+        named_graphs = operation.visible_graphs.named_graphs
     using = [f"USING {graph}" for graph in default_graphs] + [f"USING NAMED {graph}" for graph in named_graphs]
     return using, operation.where_text
 

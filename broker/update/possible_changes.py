@@ -132,7 +132,8 @@ class ChangePredictor:
         pattern = parse_group_pattern(first_operation.where_text)
         if not _is_deterministic(pattern.syntax_tree):
             return None
-        default_graphs, named_graphs = update.using_graphs, update.using_named_graphs
+        default_graphs = update.using_graphs
+        named_graphs = update.using_named_graphs
         if default_graphs or named_graphs:
             if first_operation.has_dataset_clause:
                 return None

@@ -96,10 +96,8 @@ class PreparedUpdate:
         allocator = TermIndexAllocator(DEFAULT_GRAPH if with_graph is None else decode_constant_placeholder(with_graph))
         try:
             where = CompiledQuadPattern.compile(lookup.triple_pattern.quads[0], allocator)
-            delete_slots, insert_slots = (
-                allocator.assign_template_indexes(delete),
-                allocator.assign_template_indexes(insert),
-            )
+            delete_slots = allocator.assign_template_indexes(delete)
+            insert_slots = allocator.assign_template_indexes(insert)
         except UnsupportedPatternError:
             return None
         table = allocator.build_term_table()
@@ -167,7 +165,10 @@ def _build_quad(quad: QuadTermIndexes, slots: Sequence[Any]) -> Iterable[Quad]:
 
     The tuple is empty if a term is unbound or illegal in its position (SPARQL 1.1 Update, 3.1.3).
     """
-    subject, predicate, object_, graph = slots[quad[0]], slots[quad[1]], slots[quad[2]], slots[quad[3]]
+    subject = slots[quad[0]]
+    predicate = slots[quad[1]]
+    object_ = slots[quad[2]]
+    graph = slots[quad[3]]
     if subject is None or predicate is None or object_ is None:
         return ()
     try:  # passing the default graph explicitly doubles the time

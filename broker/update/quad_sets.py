@@ -126,7 +126,9 @@ class _AmendedQuadSet(_LargeQuadSet):
     """A view of a large set without some of its quads, and with some others."""
 
     def __init__(self, base: AbstractSet[Quad], removed: AbstractSet[Quad], added: AbstractSet[Quad]) -> None:
-        self._base, self._removed, self._added = base, removed, added
+        self._base = base
+        self._removed = removed
+        self._added = added
 
     def __contains__(self, quad: object) -> bool:
         return quad in self._added or (quad not in self._removed and quad in self._base)

@@ -34,7 +34,8 @@ _SHORT_INSERT_DATA_REGEX = re.compile(
     rf"(?:(\{{{_DATA_BLOCK_BODY_PATTERN})|\{{{_OPTIONAL_WHITESPACE_PATTERN}({GRAPH_BLOCK_START_PATTERN}{_DATA_BLOCK_BODY_PATTERN}){_OPTIONAL_WHITESPACE_PATTERN}\.?{_OPTIONAL_WHITESPACE_PATTERN}\}}){_OPTIONAL_WHITESPACE_PATTERN};?{_OPTIONAL_WHITESPACE_PATTERN}",
     re.IGNORECASE | re.ASCII,
 )
-_OPENING_BRACKETS, _ENCLOSING_BRACE_DEPTH = ("(", "[", "<<"), 2
+_OPENING_BRACKETS = ("(", "[", "<<")
+_ENCLOSING_BRACE_DEPTH = 2
 _TRIG_FORMAT = RdfFormat.TRIG
 _NO_QUADS: frozenset[pyoxigraph.Quad] = frozenset()
 
@@ -55,7 +56,8 @@ class ShortInsertDataPlanner:
         if match is None or update.using_graphs or update.using_named_graphs:
             return None
         prologue, default_graph_block, named_graph_block = match.groups()
-        block, text_contains = default_graph_block or named_graph_block, text.__contains__
+        block = default_graph_block or named_graph_block
+        text_contains = text.__contains__
         if sum(map(block.count, _OPENING_BRACKETS)) > self._max_opening_bracket_count or any(
             map(text_contains, JENA_EXTENSION_IRI_SUBSTRINGS)
         ):

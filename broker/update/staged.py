@@ -64,7 +64,8 @@ class PendingQuadChanges:
                 if isinstance(graph, NamedNode):
                     self.create_graph(graph)
             if isinstance(self._inserted_quads, set) and len(self._inserted_quads) > _MAX_QUADS_IN_BUILTIN_SET:
-                plain_set, self._inserted_quads = self._inserted_quads, CompressedQuadSet()
+                plain_set = self._inserted_quads
+                self._inserted_quads = CompressedQuadSet()
                 for packed_batch in self._split_into_batches(plain_set.pop() for _ in range(len(plain_set))):
                     self._inserted_quads.update(packed_batch)
 
@@ -93,7 +94,8 @@ class PendingQuadChanges:
     def _mark_deleted(self, stored_quads: list[Quad]) -> None:
         self._deleted_quads.update(stored_quads)
         if isinstance(self._deleted_quads, set) and len(self._deleted_quads) > _MAX_QUADS_IN_BUILTIN_SET:
-            plain_set, self._deleted_quads = self._deleted_quads, ShardedQuadSet()
+            plain_set = self._deleted_quads
+            self._deleted_quads = ShardedQuadSet()
             self._deleted_quads.update(plain_set)
 
     def list_quads(self, graph: GraphName) -> list[Quad]:
@@ -120,7 +122,8 @@ class PendingQuadChanges:
         if self._inserted_quads:
             if isinstance(object_, Literal):
                 ((_, _, object_, _),) = canonicalize_quads([Quad(subject, predicate or _DUMMY_IRI, object_)])
-            pattern, stored_matches = (subject, predicate, object_, graph), set(matches)
+            pattern = (subject, predicate, object_, graph)
+            stored_matches = set(matches)
             matches += [
                 quad
                 for quad in self._inserted_quads

@@ -141,7 +141,9 @@ class QuadTemplate:
         opening = closing = ""
         match group.elements:
             case [tree.NamedGraphPattern(name, inner)]:
-                opening, closing, group = f"GRAPH {_format_as_trig(name)} {{", "}", inner
+                opening = f"GRAPH {_format_as_trig(name)} {{"
+                closing = "}"
+                group = inner
         match group.elements:
             case [tree.TriplesBlock(items)] if all(map(tree.is_plain_triple_pattern, items)):
                 triples = [
@@ -199,11 +201,9 @@ class QuadTemplate:
                 **{name: BlankNode() for name in self.blank_node_variables if name not in solution},
             }
         for subject, predicate, object_, graph in self.quads:
-            s, p, o = (
-                _substitute_variables(subject, solution),
-                _substitute_variables(predicate, solution),
-                _substitute_variables(object_, solution),
-            )
+            s = _substitute_variables(subject, solution)
+            p = _substitute_variables(predicate, solution)
+            o = _substitute_variables(object_, solution)
             g = default_graph if isinstance(graph, DefaultGraph) else _substitute_variables(graph, solution)
             if isinstance(s, _SUBJECT_TYPES) and isinstance(p, NamedNode) and isinstance(o, _OBJECT_TYPES):
                 if isinstance(g, DefaultGraph):
@@ -285,7 +285,8 @@ def _decode_literal_placeholder(term: Literal) -> TemplateTerm:
     text = term.value  # each access copies the string
     if not text.startswith(placeholders.CONSTANT_IRI_PREFIX):
         return term
-    index, datatype = text.removeprefix(placeholders.CONSTANT_IRI_PREFIX), term.datatype
+    index = text.removeprefix(placeholders.CONSTANT_IRI_PREFIX)
+    datatype = term.datatype
     if datatype not in _IMPLICIT_LITERAL_DATATYPES and datatype.value.startswith(placeholders.IRI_NAMESPACE):
         # Nothing would fill it in. Shapes exclude this case, and prepared updates rely on that.
         raise EngineError("the update was not applied: a datatype is an internal placeholder")

@@ -158,7 +158,9 @@ class EventReader(IncrementalEventReader):
         return []
 
     def _clear_buffers(self) -> None:
-        self._partial_header_bytes, self._current_event_headers, self._partial_body = b"", None, bytearray()
+        self._partial_header_bytes = b""
+        self._current_event_headers = None
+        self._partial_body = bytearray()
 
     def _describe_error_location(self) -> str:
         return f"event {self.current_event_number} at byte {self._consumed_bytes}"
@@ -182,7 +184,8 @@ class EventReader(IncrementalEventReader):
             head = parse_event_headers(data[position:end], self._limits)
             position = end + head.body_length
             if position > len(data):
-                self._current_event_headers, self._partial_body = head, bytearray(data[end:])
+                self._current_event_headers = head
+                self._partial_body = bytearray(data[end:])
                 return
             self._complete_event(head, data[end:position], events)
 
@@ -192,7 +195,8 @@ class EventReader(IncrementalEventReader):
         self._partial_body += data[:missing_bytes]
         if len(data) >= missing_bytes:
             body = bytes(self._partial_body)
-            self._current_event_headers, self._partial_body = None, bytearray()
+            self._current_event_headers = None
+            self._partial_body = bytearray()
             self._complete_event(head, body, events)
         return missing_bytes
 

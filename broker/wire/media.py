@@ -83,7 +83,8 @@ def negotiate_response_format(accept: str | None, formats: ResponseFormats) -> R
     if accept is None or not accept.strip():
         return formats[0]
     ranges = _parse_accept(accept)
-    best, best_rank = None, (0.0, 0)
+    best = None
+    best_rank = (0.0, 0)
     for index, format_ in enumerate(formats):
         rank = (_accept_quality_for_format(ranges, format_), -index)
         if rank[0] > 0 and (best is None or rank > best_rank):
@@ -117,7 +118,8 @@ def _parse_quality(value: str) -> float:
 
 def _accept_quality_for_format(ranges: list[tuple[str, float]], format_: ResponseFormat) -> float:
     """Return the quality of the most specific media range that matches a format (RFC 9110, 12.5.1)."""
-    specificity, quality = -1, 0.0
+    specificity = -1
+    quality = 0.0
     major = format_.media_type.partition("/")[0]
     for name, range_quality in ranges:
         if name == format_.media_type:

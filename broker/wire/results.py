@@ -37,7 +37,8 @@ def _encode_triple(term: Triple) -> str:
     parts: list[str] = []
     object_: Term = term
     while isinstance(object_, Triple):  # Not recursive: updates can nest stored terms to any depth.
-        subject, predicate = encode_term(object_.subject), encode_term(object_.predicate)
+        subject = encode_term(object_.subject)
+        predicate = encode_term(object_.predicate)
         parts.append(f'{{"type":"triple","value":{{"subject":{subject},"predicate":{predicate},"object":')
         object_ = object_.object
     return "".join(parts) + encode_term(object_) + "}}" * len(parts)
@@ -150,7 +151,8 @@ def decode_bindings(document: Any) -> Bindings:
     if isinstance(document.get("boolean"), bool):
         return Bindings(("boolean",), ((Literal(document["boolean"]),),))
     try:
-        variables, json_rows = document["head"].get("vars", []), document["results"]["bindings"]
+        variables = document["head"].get("vars", [])
+        json_rows = document["results"]["bindings"]
     except (KeyError, TypeError, AttributeError) as error:
         raise ProtocolError("SPARQL results must have head.vars and results.bindings") from error
     if not isinstance(variables, list) or not all(isinstance(name, str) and name for name in variables):

@@ -70,7 +70,8 @@ def register_client(url: str, identity: str, settings: ClientSettings) -> HttpFl
     document = yield from _request_json(call, settings, f"{identity!r} can't register at {url}")
     credentials = document.get("credentials", document)
     if isinstance(credentials, dict):
-        client_id, secret = credentials.get("client_id"), credentials.get("client_secret")
+        client_id = credentials.get("client_id")
+        secret = credentials.get("client_secret")
         if isinstance(client_id, str) and isinstance(secret, str):
             return ClientSecret(client_id, secret)
     raise BrokerMisbehaved(f"the registration response from {url} has no client_id and client_secret")
@@ -121,7 +122,8 @@ def discover_provider_endpoints(issuer: str, settings: ClientSettings) -> HttpFl
         )
     if str(document.get("issuer", "")).rstrip("/") != issuer.rstrip("/"):
         raise BrokerMisbehaved(f"the metadata of {issuer} is another issuer's")  # RFC 8414, 3.3
-    url, revoke_url = document.get("token_endpoint"), document.get("revocation_endpoint")
+    url = document.get("token_endpoint")
+    revoke_url = document.get("revocation_endpoint")
     if not isinstance(url, str) or urlsplit(url).scheme not in {"http", "https"}:
         raise BrokerMisbehaved(f"the metadata of {issuer} names no token_endpoint")
     return IdentityProviderEndpoints(url, revoke_url if isinstance(revoke_url, str) else None)
@@ -158,7 +160,8 @@ def _describe_token_refusal(url: str, secret: ClientSecret) -> str:
 def _parse_token_response(document: dict[str, Any], url: str) -> TokenGrant:
     nested = document.get("token")
     body = nested if isinstance(nested, dict) else document
-    access_token, expires_in = body.get("access_token"), body.get("expires_in")
+    access_token = body.get("access_token")
+    expires_in = body.get("expires_in")
     if not isinstance(access_token, str) or not access_token.isascii() or not access_token.isprintable():
         raise BrokerMisbehaved(f"the response from {url} has no access_token")
     try:
@@ -182,7 +185,8 @@ def _request_json(call: HttpRequestStep, settings: ClientSettings, error_context
 
 def _request_with_retries(call: HttpRequestStep, settings: ClientSettings, error_context: str) -> HttpFlow[HttpReply]:
     """Send a request, and return its successful response. Retry while the server is unreachable or busy."""
-    retries, backoff = 0, create_retry_backoff(settings)
+    retries = 0
+    backoff = create_retry_backoff(settings)
     while True:
         try:
             reply: HttpReply = yield call

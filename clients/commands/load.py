@@ -232,7 +232,8 @@ def split_into_batches(
     batch = LoadBatch()
     components = _BlankNodeUnionFind()
     for quad in quads:
-        graph, line = _target_graph(quad, into), f"{quad.triple} ."
+        graph = _target_graph(quad, into)
+        line = f"{quad.triple} ."
         nodes = tuple(_find_blank_nodes(quad.subject, quad.object))
         if nodes:
             components.add(nodes, graph, line)

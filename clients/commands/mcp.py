@@ -136,7 +136,8 @@ def _create_server(
     limits = McpLimits.from_overrides(limit_options)
     if profile is None:
         assert url is not None  # Without a profile, --url always applies.
-        application, settings = None, access.apply_tls_options()
+        application = None
+        settings = access.apply_tls_options()
         authorization = access.create_token_source(EndpointUrls.from_url(url))
         base = url
     else:

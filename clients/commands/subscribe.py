@@ -38,7 +38,9 @@ from .common import (
 from .help import SectionedCommand, format_examples
 from .operations import ProfileEntry, SparqlText, operation_options, override_query_dataset
 
-_GREEN, _RED, _RESET_COLOR = "\x1b[32m", "\x1b[31m", "\x1b[0m"
+_GREEN = "\x1b[32m"
+_RED = "\x1b[31m"
+_RESET_COLOR = "\x1b[0m"
 
 
 class NotificationPrinter(Callbacks):

@@ -128,7 +128,8 @@ def _format_journal_metrics(now: MetricsSnapshot) -> str:
 
     free = value("free_bytes")
     free_space = "" if free is None else f", {format_size(free)} free"
-    followers, behind = format_number(value("followers")), format_number(value("followers_behind_records"))
+    followers = format_number(value("followers"))
+    behind = format_number(value("followers_behind_records"))
     return (
         f"journal        {format_size(value('bytes'))}, {format_size(value('unsynced_bytes'))} not synced{free_space}; "
         f"{followers} followers, {behind} records behind"
@@ -139,10 +140,8 @@ def _format_process_metrics(interval: MetricsInterval) -> str:
     now = interval.end_snapshot
     busy = interval.counter_rate("process_cpu_seconds_total")
     cpu = "-" if busy is None else f"{busy * 100:.0f} %"
-    files, max_files = (
-        format_number(now.sum_matching_samples("process_open_fds")),
-        format_number(now.sum_matching_samples("process_max_fds")),
-    )
+    files = format_number(now.sum_matching_samples("process_open_fds"))
+    max_files = format_number(now.sum_matching_samples("process_max_fds"))
     return (
         f"process        {cpu} of a core, {format_size(now.sum_matching_samples('process_resident_memory_bytes'))}, "
         f"{files} of {max_files} files"
@@ -180,8 +179,11 @@ def format_size(value: float | None) -> str:
 
 
 # ANSI escape sequences. Full screen is the alternate screen with a hidden cursor.
-_ENTER_FULL_SCREEN, _LEAVE_FULL_SCREEN = "\x1b[?1049h\x1b[?25l", "\x1b[?25h\x1b[?1049l"
-_CURSOR_HOME, _CLEAR_REST_OF_LINE, _CLEAR_REST_OF_SCREEN = "\x1b[H", "\x1b[K", "\x1b[J"
+_ENTER_FULL_SCREEN = "\x1b[?1049h\x1b[?25l"
+_LEAVE_FULL_SCREEN = "\x1b[?25h\x1b[?1049l"
+_CURSOR_HOME = "\x1b[H"
+_CLEAR_REST_OF_LINE = "\x1b[K"
+_CLEAR_REST_OF_SCREEN = "\x1b[J"
 
 
 @click.command(cls=SectionedCommand, epilog=format_examples("triplewire top --once"))

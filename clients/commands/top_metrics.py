@@ -77,10 +77,8 @@ class MetricsInterval:
 
     def counter_rate(self, name: str, **labels: str) -> float | None:
         """Return a counter's increase per second, or None if the counter is missing or the broker has restarted."""
-        before, now = (
-            self.start_snapshot.sum_matching_samples(name, **labels),
-            self.end_snapshot.sum_matching_samples(name, **labels),
-        )
+        before = self.start_snapshot.sum_matching_samples(name, **labels)
+        now = self.end_snapshot.sum_matching_samples(name, **labels)
         if before is None or now is None or now < before or self.duration_s <= 0:
             return None
         return (now - before) / self.duration_s
@@ -99,10 +97,8 @@ class MetricsInterval:
         As in Prometheus, values are assumed to be spread evenly within a bucket, and to end at the highest
         finite bound.
         """
-        before, now = (
-            self.start_snapshot.sum_by_labels(f"{name}_bucket", "le"),
-            self.end_snapshot.sum_by_labels(f"{name}_bucket", "le"),
-        )
+        before = self.start_snapshot.sum_by_labels(f"{name}_bucket", "le")
+        now = self.end_snapshot.sum_by_labels(f"{name}_bucket", "le")
         counts = sorted((float(key[0]), value - before.get(key, 0.0)) for key, value in now.items())
         if not counts or counts[-1][1] <= 0 or any(count < 0 for _, count in counts):
             return None

@@ -118,7 +118,8 @@ class AsyncConnection(AsyncClosing):
             self._broker_failover = BrokerFailover(broker)
             broker = self._broker_failover.urls[0]
             authorization = resolve_authorization(broker, identity, authorization, settings)
-            identity, broker = None, create_profile_for_url(broker)
+            identity = None
+            broker = create_profile_for_url(broker)
         self._request_builder = JsapRequestBuilder(broker)
         self._settings = self._request_builder.resolve_settings(settings)
         self._authorization = self._request_builder.resolve_authorization(authorization, identity, self._settings)
@@ -136,7 +137,8 @@ class AsyncConnection(AsyncClosing):
             self._broker_failover,
             self._find_query_url,
         )
-        self._on_disconnect, self._on_reconnect = on_disconnect, on_reconnect
+        self._on_disconnect = on_disconnect
+        self._on_reconnect = on_reconnect
         self._subscribers_by_url: dict[str, AsyncSubscriber] = {}
         self._subscription_change_queues: set[SubscriptionChangeQueue] = set()
 
@@ -282,7 +284,8 @@ class AsyncConnection(AsyncClosing):
                 on_disconnect=self._on_disconnect,
                 on_reconnect=self._on_reconnect,
             )
-        subscriber, change_queue = self._subscribers_by_url[request.url], SubscriptionChangeQueue(key)
+        subscriber = self._subscribers_by_url[request.url]
+        change_queue = SubscriptionChangeQueue(key)
         self._subscription_change_queues.add(change_queue)
         subscription = None
         try:

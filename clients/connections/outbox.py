@@ -64,7 +64,8 @@ class UpdateOutbox:
             )
             totals = self._database.execute("SELECT COUNT(*), TOTAL(LENGTH(CAST(sparql AS BLOB))) FROM updates")
             count, size = totals.fetchone()
-            self._update_count, self._size_bytes = int(count), int(size)
+            self._update_count = int(count)
+            self._size_bytes = int(size)
         if self.is_stored_in_file:
             _open_file_outboxes.add(self)
 

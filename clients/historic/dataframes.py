@@ -178,7 +178,9 @@ def load_quads(
 
 
 def _write_local_part(rows: Iterable[Sequence[object]], folder: Path) -> None:
-    name, line_count, byte_count = "part.nq.gz", 0, 0
+    name = "part.nq.gz"
+    line_count = 0
+    byte_count = 0
     with gzip.open(folder / name, "wb", compresslevel=1) as part:
         for row in rows:
             line_count += 1

@@ -109,7 +109,8 @@ class _ConcatenatedPartsReader:
     def read(self, size: int = -1) -> bytes:
         self._buffer = self._buffer or next(self._chunk_iterator, b"")
         size = len(self._buffer) if size < 0 else size
-        data, self._buffer = self._buffer[:size], self._buffer[size:]
+        data = self._buffer[:size]
+        self._buffer = self._buffer[size:]
         if data:
             self._on_read(len(data))
         return data
@@ -146,7 +147,9 @@ def _parse_manifest(data: bytes, location: str) -> tuple[PartFileManifestEntry, 
 
 
 def _parse_part_entry(entry: dict[str, Any]) -> PartFileManifestEntry:
-    name, lines, size = entry["name"], entry["lines"], entry["bytes"]
+    name = entry["name"]
+    lines = entry["lines"]
+    size = entry["bytes"]
     if not isinstance(name, str) or not isinstance(lines, int) or not isinstance(size, int):
         raise TypeError("a part must have a name, lines and bytes")
     if Path(name).is_absolute() or ".." in Path(name).parts:

@@ -121,7 +121,8 @@ class KafkaJournalTopics:
 
 async def read_partition_offset_range(consumer: Any, partition: TopicPartition) -> tuple[int, int]:
     """Return the first offset of a partition, and the offset after its last committed message. Raises `KafkaError`."""
-    first, end = await consumer.beginning_offsets([partition]), await consumer.end_offsets([partition])
+    first = await consumer.beginning_offsets([partition])
+    end = await consumer.end_offsets([partition])
     return first[partition], end[partition]
 
 

@@ -282,7 +282,8 @@ class McpCallerRegistry:
 
     async def close(self) -> None:
         """Close the broker connections of every MCP client, and empty the registry."""
-        callers, self._callers_by_token_hash = tuple(self._callers_by_token_hash.values()), {}
+        callers = tuple(self._callers_by_token_hash.values())
+        self._callers_by_token_hash = {}
         for caller in callers:
             await caller.close()
 

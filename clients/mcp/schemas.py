@@ -273,7 +273,8 @@ def _define_jsap_operation_tool(
 
 def _reserve_unique_tool_name(preferred_name: str, names: set[str]) -> str:
     base = _INVALID_TOOL_NAME_CHARS_PATTERN.sub("_", preferred_name)[:_MAX_TOOL_NAME_CHARS]
-    name, number = base, 1
+    name = base
+    number = 1
     while name in names:
         number += 1
         suffix = f"_{number}"
@@ -297,7 +298,8 @@ def _choose_tool_annotations(kind: OperationKind, sparql: str) -> ToolAnnotation
 def _variable_argument_schema(binding: ForcedBinding, profile: Profile) -> dict[str, Any]:
     if binding.type == "uri":
         prefixes = ", ".join(f"{prefix}:" for prefix in list(profile.namespaces)[:20])
-        json_type, description = "string", f"An IRI, or a name with one of the prefixes {prefixes}"
+        json_type = "string"
+        description = f"An IRI, or a name with one of the prefixes {prefixes}"
     elif binding.type == "bnode":
         json_type, description = "string", "The label of a blank node."
     else:

@@ -153,7 +153,8 @@ class McpSubscription(Callbacks):
         if delta.added.total() + delta.removed.total() > self._limits.history_rows:
             self._change_history.skip_oversized_change()
         else:
-            added, removed = _format_rows(delta.added.elements()), _format_rows(delta.removed.elements())
+            added = _format_rows(delta.added.elements())
+            removed = _format_rows(delta.removed.elements())
             self._change_history.add(
                 FormattedResultsChange(
                     number,
@@ -179,7 +180,8 @@ class McpSubscription(Callbacks):
     def on_reconnect(self, _: None) -> None:
         """Record that the connection is restored."""
         if self._disconnected_at is not None:
-            self._disconnected_at, self._has_reconnected = None, True
+            self._disconnected_at = None
+            self._has_reconnected = True
             self._notify_readers()
 
     def end(self, reason: str) -> None:
@@ -248,7 +250,8 @@ class McpSubscription(Callbacks):
         self, start_after: int, max_rows: int
     ) -> tuple[list[dict[str, Any]], dict[str, Any] | None]:
         gap = self._change_history.describe_dropped_changes(start_after)
-        remaining_bytes, remaining_rows = self._limits.answer_bytes // 2, min(max_rows, self._limits.rows)
+        remaining_bytes = self._limits.answer_bytes // 2
+        remaining_rows = min(max_rows, self._limits.rows)
         documents: list[dict[str, Any]] = []
         for change in self._change_history.changes_after(start_after):
             document, used_bytes = _build_change_json_object(change, remaining_rows, remaining_bytes)

@@ -147,7 +147,8 @@ class SessionTokenState:
         if token is None:
             return True
         was_refused = self.refused_token is not None and token.text == self.refused_token
-        self.needs_token, self.refused_token = False, None
+        self.needs_token = False
+        self.refused_token = None
         return not was_refused
 
     def mark_token_refused(self, text: str | None) -> bool:
@@ -158,7 +159,8 @@ class SessionTokenState:
         if text is None:
             return False
         if self._sent_token is None or self._sent_token.text == text:
-            self.refused_token, self.needs_token = text, True
+            self.refused_token = text
+            self.needs_token = True
         return True
 
     def start_renewal(self, *, has_suspended: bool) -> str | None:

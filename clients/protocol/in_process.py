@@ -106,7 +106,8 @@ class InProcessWebSocket:
         await asyncio.wait({self._next_message}, timeout=timeout_s)
         if not self._next_message.done():
             return None
-        message, self._next_message = self._next_message.result(), None
+        message = self._next_message.result()
+        self._next_message = None
         if isinstance(message, ConnectionLost):
             raise message
         return message

@@ -194,7 +194,8 @@ class SubscriberSession:
 
     def retry_subscribe_requests(self) -> None:
         """Request again the subscriptions that the broker was too busy for."""
-        postponed, self._subscribes_to_retry = self._subscribes_to_retry, {}
+        postponed = self._subscribes_to_retry
+        self._subscribes_to_retry = {}
         for subscription in postponed.values():
             self._queue_subscribe(subscription)
 
@@ -248,7 +249,8 @@ class SubscriberSession:
         if self.is_connected:
             self._send_token_renewal()
             self._unsubscribe_old_subscription_ids()
-            goodbyes, self._queued_unsubscribes = self._queued_unsubscribes, {}
+            goodbyes = self._queued_unsubscribes
+            self._queued_unsubscribes = {}
             for subscription in goodbyes.values():
                 self._send_unsubscribe(subscription)
             self._send_queued_subscribes()
@@ -266,7 +268,8 @@ class SubscriberSession:
 
     def pop_outgoing_messages(self) -> list[str]:
         """Remove and return the WebSocket messages that are queued for the broker, in order."""
-        outgoing, self._outgoing_messages = self._outgoing_messages, []
+        outgoing = self._outgoing_messages
+        self._outgoing_messages = []
         return outgoing
 
     def handle_broker_message(self, text: str | bytes) -> list[SubscriptionEvent]:
@@ -431,7 +434,8 @@ class SubscriberSession:
                 continue
             self._subscriptions_by_id.pop(subscription.spuid, None)
             self._old_ids_to_unsubscribe.append(subscription.spuid)
-            subscription.state, subscription.resume_point = SubscriptionState.WAITING, None
+            subscription.state = SubscriptionState.WAITING
+            subscription.resume_point = None
             self._queue_subscribe(subscription)
         self._unsubscribe_old_subscription_ids()
 

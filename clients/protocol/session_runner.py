@@ -132,7 +132,8 @@ class SubscriberSessionRunner:
     async def close_socket(self) -> None:
         """Close the current WebSocket, if there is one."""
         if self.socket is not None:
-            socket, self.socket = self.socket, None
+            socket = self.socket
+            self.socket = None
             await socket.close()
 
     async def send_outgoing_messages(self) -> None:
@@ -226,7 +227,8 @@ class SubscriberSessionRunner:
 
     async def _fetch_token(self) -> None:
         """Fetch a bearer token for the subscriptions. Retry later after a temporary error, or else fail them all."""
-        source, refused = self._session.token_source, self._session.refused_token
+        source = self._session.token_source
+        refused = self._session.refused_token
         try:
             token = source.known(refused) or await source.token_async(refused)
         except ClientError as error:

@@ -131,7 +131,8 @@ class StreamConnector:
                 except BrokerRefused as error:
                     return reply, error
             elif reply.status == 401 and token.text is not None and refusal is None:
-                refusal, refused_token = reply, token.text
+                refusal = reply
+                refused_token = token.text
             else:
                 return reply, None if 200 <= reply.status < 300 else self._build_refusal_error(reply, route)
 

@@ -141,7 +141,8 @@ class ConsumerHttpDriver:
                 self.stop()
 
     def _close_response(self) -> None:
-        response, self._response = self._response, None
+        response = self._response
+        self._response = None
         if response is not None:
             response.close()
 
@@ -229,7 +230,8 @@ class AsyncConsumerHttpDriver:
         return b""
 
     async def _close_response(self) -> None:
-        response, self._response = self._response, None
+        response = self._response
+        self._response = None
         if response is not None:
             await response.aclose()
 

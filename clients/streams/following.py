@@ -203,7 +203,8 @@ class ConsumerSession:
 
     def mark_delivered_events_processed(self) -> None:
         """Advance the resume position to the last event that the application has finished with."""
-        delivered, self._event_being_processed = self._event_being_processed, None
+        delivered = self._event_being_processed
+        self._event_being_processed = None
         while delivered is not None and self._unprocessed_events:
             event = self._unprocessed_events.popleft()
             self._record_processed_event(event)
@@ -339,7 +340,8 @@ class StreamDecompressor:
 
     def _inflate_chunk(self, data: bytes) -> bytes:
         assert self._inflater is not None
-        had_input, self._has_received_input = self._has_received_input, self._has_received_input or bool(data)
+        had_input = self._has_received_input
+        self._has_received_input = self._has_received_input or bool(data)
         try:
             return self._inflater.decompress(data, _MAX_INFLATED_CHUNK_BYTES)
         except zlib.error as error:

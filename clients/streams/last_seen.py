@@ -56,7 +56,9 @@ class LastSeenPositionFile:
             return None
         try:
             document = json.loads(text)
-            last, before, relay = document["last_seen"], document["before"], document.get("relay")
+            last = document["last_seen"]
+            before = document["before"]
+            relay = document.get("relay")
             at = document.get("at")
         except (ValueError, RecursionError, KeyError, TypeError, AttributeError):
             last = before = relay = at = 0

@@ -113,7 +113,8 @@ class ConsumerProgress:
 
         The connection must have been opened with the most recent `build_resume_query_parameters`.
         """
-        last_position, resume_point = self._last_seen_position, self._resume_point
+        last_position = self._last_seen_position
+        resume_point = self._resume_point
         overlap_header = reply.headers.get(_REPLAY_OVERLAP_HEADER)
         # If the server knows the `last-seen` event, it also has all later events.
         self._first_event_may_follow_gap = (
@@ -152,7 +153,8 @@ class ConsumerProgress:
 
         This must be called for every received event except gap markers.
         """
-        first_may_follow_gap, self._first_event_may_follow_gap = self._first_event_may_follow_gap, False
+        first_may_follow_gap = self._first_event_may_follow_gap
+        self._first_event_may_follow_gap = False
         origin = _get_origin_stream_id(event)
         is_outside_overlap = origin in self._origin_streams_with_possible_gap
         self._origin_streams_with_possible_gap.discard(origin)

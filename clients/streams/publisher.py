@@ -64,9 +64,11 @@ class PublishRequestFlows(HttpRequestFlows):
 
     def _build_request(self, url: str, events: Sequence[Item]) -> HttpRequestStep:
         if self._sends_json:
-            body, media_type = encode_events_as_json_array(events), "application/json"
+            body = encode_events_as_json_array(events)
+            media_type = "application/json"
         else:
-            body, media_type = b"".join(map(encode_event, events)), EVENT_MEDIA_TYPE
+            body = b"".join(map(encode_event, events))
+            media_type = EVENT_MEDIA_TYPE
         headers = {"content-type": media_type}
         if self._uses_gzip:
             body = gzip.compress(body, 6, mtime=0)
@@ -82,7 +84,8 @@ def split_into_batches(events: Iterable[Item], max_events: int, max_bytes: int) 
         length = len(encode_event(event))
         if batch and (len(batch) >= max_events or size + length > max_bytes):
             yield batch
-            batch, size = [], 0
+            batch = []
+            size = 0
         batch.append(event)
         size += length
     if batch:

@@ -203,11 +203,9 @@ class SeenEvents:
 
         The age plus the overlap never reaches back beyond the remembered events.
         """
-        received_at, published_at, overlap_s = (
-            self._last_event_received_at,
-            self._last_event_published_at,
-            0.0,
-        )
+        received_at = self._last_event_received_at
+        published_at = self._last_event_published_at
+        overlap_s = 0.0
         if resume_point is not None:
             received_at, published_at = self._arrival_and_publish_times_by_id[resume_point.event_id]
             overlap_s = resume_point.replay_before_event_s

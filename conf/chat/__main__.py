@@ -114,7 +114,8 @@ async def _read_lines(file: IO[str]) -> AsyncIterator[str]:
 
     A daemon thread reads the lines, because a read from a terminal cannot be canceled and must not delay the exit.
     """
-    loop, lines = asyncio.get_running_loop(), asyncio.Queue[str | None]()
+    loop = asyncio.get_running_loop()
+    lines = asyncio.Queue[str | None]()
 
     def forward_lines() -> None:
         with contextlib.suppress(RuntimeError):  # the event loop closed before the input ended

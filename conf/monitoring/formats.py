@@ -38,7 +38,8 @@ _MAX_PAYLOAD_BYTES = 64 * 1024
 _MAX_DECIMAL_DIGITS = 18
 _MAX_DOUBLE_EXPONENT = 308  # 1e308 is the largest power of ten that fits in a double
 
-_XSD_DECIMAL, _XSD_DOUBLE = NamedNode(XSD + "decimal"), NamedNode(XSD + "double")
+_XSD_DECIMAL = NamedNode(XSD + "decimal")
+_XSD_DOUBLE = NamedNode(XSD + "double")
 _NUMBER_PATTERN = re.compile(r"[-+]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][-+]?[0-9]+)?")
 _PLACEHOLDER_PATTERN = re.compile(r"\{(\w+)\}")
 # Other languages write (?<name>...) for Python's (?P<name>...); (?<= and (?<! are the same in all of them.
@@ -105,14 +106,13 @@ class PayloadFormat:
             ProfileError: The entry is invalid.
         """
         topic = _compile_pattern(get_string(item, "topic", path) or ".*", join_dotted_path(path, "topic"))
-        pattern, paths = get_string(item, "value", path), get_object(item, "json", path)
+        pattern = get_string(item, "value", path)
+        paths = get_object(item, "json", path)
         if bool(pattern) == bool(paths):
             raise ProfileError(path, "expected either value or json")
         if pattern:
-            value, name = (
-                _compile_pattern(pattern, join_dotted_path(path, "value")),
-                get_string(item, "name", path) or "{topic}",
-            )
+            value = _compile_pattern(pattern, join_dotted_path(path, "value"))
+            name = get_string(item, "name", path) or "{topic}"
             if "value" not in value.groupindex:
                 raise ProfileError(join_dotted_path(path, "value"), "it has no group (?<value>...)")
             _check_template_placeholders(

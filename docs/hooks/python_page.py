@@ -180,7 +180,8 @@ def _format_parameters(function: griffe.Function) -> list[str]:
             if parameter.kind is griffe.ParameterKind[kind]
         ]
 
-    positional_only, keyword_only = of_kind("positional_only"), of_kind("keyword_only")
+    positional_only = of_kind("positional_only")
+    keyword_only = of_kind("keyword_only")
     return [
         *positional_only,
         *(["/"] if positional_only else []),

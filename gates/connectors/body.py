@@ -49,7 +49,9 @@ class WebhookBodyTemplate:
         encode = _encode_json_value if is_json else _choose_encoder_for_media_type(path, media_type)
         # Literal text, then a variable and its encoder.
         self._text_and_placeholder_parts: list[tuple[str, str, TermEncoder]] = []
-        literal, position, is_in_string = "", 0, False
+        literal = ""
+        position = 0
+        is_in_string = False
         for match in _PlaceholderSyntax.pattern.finditer(template):
             literal += template[position : match.start()]
             position = match.end()
@@ -103,7 +105,8 @@ def _encode_in_json_string(term: SparqlJsonTerm | None) -> str:
 def _encode_json_value(term: SparqlJsonTerm | None) -> str:
     if term is None:
         return "null"
-    text, datatype = term_text(term), term.get("datatype")
+    text = term_text(term)
+    datatype = term.get("datatype")
     if datatype in _NUMERIC_XSD_DATATYPES and _NUMBER_PATTERN.fullmatch(text):
         return str(Decimal(text))  # JSON allows none of +1, 01 and .5
     if datatype == XSD + "boolean" and text in {"true", "1", "false", "0"}:

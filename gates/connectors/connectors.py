@@ -101,7 +101,8 @@ class Connectors:
 
     async def _close_connectors(self) -> None:
         connectors = self._all_connectors()
-        self._output_connectors, self._input_connectors = {}, {}
+        self._output_connectors = {}
+        self._input_connectors = {}
         try:
             await asyncio.gather(*(connector.close() for connector in connectors))
             with contextlib.suppress(Overloaded):  # the next writer then repeats the last events

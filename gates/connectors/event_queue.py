@@ -127,7 +127,8 @@ class UndeliveredEventQueue(ConnectorStateFile):
             self._database.executemany("INSERT INTO events VALUES (?, ?, ?, ?, ?, ?)", events)
             last_sequence = self._last_event_sequence_number + len(events)
             self._database.execute("UPDATE output SET sequence = ?, vars = ?", (last_sequence, json.dumps(variables)))
-        self._result_variables, self._last_event_sequence_number = variables, last_sequence
+        self._result_variables = variables
+        self._last_event_sequence_number = last_sequence
         self.event_count += len(events)
         self.queued_bytes += total_body_bytes(events)
 

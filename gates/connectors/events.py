@@ -38,7 +38,8 @@ class QueryResultsChange:
         The first notification of a subscription holds the initial results.
         """
         delta = notification.delta
-        added, removed = _serialize_rows(delta.vars, delta.added), _serialize_rows(delta.vars, delta.removed)
+        added = _serialize_rows(delta.vars, delta.added)
+        removed = _serialize_rows(delta.vars, delta.removed)
         return cls(delta.vars, added, removed, is_initial_results=not notification.sequence)
 
     def __bool__(self) -> bool:
@@ -104,12 +105,14 @@ def split_change_by_key_and_size(change: QueryResultsChange, key: str, max_bytes
 
 def split_rows_by_size(original: OutputMessageRows, max_bytes: int) -> Iterator[OutputMessageRows]:
     """Split one message's rows into messages with at most `max_bytes` of rows. A larger row is sent on its own."""
-    part, size = OutputMessageRows(original.partition_key), 0
+    part = OutputMessageRows(original.partition_key)
+    size = 0
     for position, row in enumerate((*original.removed, *original.added)):
         length = len(row.encode())
         if size and size + length > max_bytes:
             yield part
-            part, size = OutputMessageRows(original.partition_key), 0
+            part = OutputMessageRows(original.partition_key)
+            size = 0
         (part.removed if position < len(original.removed) else part.added).append(row)
         size += length
     yield part
@@ -152,7 +155,8 @@ class OutputEvent(NamedTuple):
     ) -> tuple[tuple[str, ...], list[dict[str, Any]], list[dict[str, Any]]]:
         """Parse the event's JSON body, and return the query variables, the removed rows and the added rows."""
         notification = json.loads(self.body)["notification"]
-        removed, added = notification["removedResults"], notification["addedResults"]
+        removed = notification["removedResults"]
+        added = notification["addedResults"]
         return tuple(added["head"]["vars"]), removed["results"]["bindings"], added["results"]["bindings"]
 
     def with_sequence_number(self, sequence: int) -> OutputEvent:

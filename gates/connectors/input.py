@@ -248,7 +248,8 @@ def _group_messages_into_batches(
             or batch[0].idempotency_key.is_from_earlier_delivery
         ):
             yield batch
-            batch, count = [], 0
+            batch = []
+            count = 0
         batch.append(item)
         count += len(item.updates)
     if batch:

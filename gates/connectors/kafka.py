@@ -77,12 +77,14 @@ class KafkaSink:
 
     async def close(self) -> None:
         """Stop the Kafka producer."""
-        producer, self._producer = self._producer, None
+        producer = self._producer
+        self._producer = None
         if producer is not None:
             await close_producer(producer)
 
     def _skip_committed_events(self, events: Sequence[OutputEvent]) -> Sequence[OutputEvent]:
-        last_id, self._last_committed_event_id = self._last_committed_event_id, ""
+        last_id = self._last_committed_event_id
+        self._last_committed_event_id = ""
         committed_count = next((count for count, event in enumerate(events, 1) if event.id == last_id), 0)
         return events[committed_count:]
 
@@ -188,7 +190,8 @@ class KafkaSource:
 
     async def close(self) -> None:
         """Stop the Kafka consumer."""
-        consumer, self._consumer = self._consumer, None
+        consumer = self._consumer
+        self._consumer = None
         if consumer is not None:
             await close_consumer(consumer)
 

@@ -44,7 +44,8 @@ _GENERIC_ERROR_REASON_CODES = {0x80, 0x81, 0x82, 0x83}
 _ALWAYS_ACCEPTED_PAYLOAD_BYTES = 4096  # a smaller message is not rejected for its size
 _MAX_MESSAGES_PER_RECEIVE = 256
 _POLL_TIMEOUT_S = 1.0
-_PERSISTENT_SESSION_EXPIRY_S, _TRANSIENT_SESSION_EXPIRY_S = 7 * 24 * 3600, 60
+_PERSISTENT_SESSION_EXPIRY_S = 7 * 24 * 3600
+_TRANSIENT_SESSION_EXPIRY_S = 60
 
 
 class MqttSink:
@@ -88,12 +89,14 @@ class MqttSink:
 
     async def close(self) -> None:
         """Disconnect from the MQTT server."""
-        client, self._client = self._client, None
+        client = self._client
+        self._client = None
         if client is not None:
             await client.close()
 
     async def _publish(self, client: MqttClient, events: Sequence[OutputEvent]) -> None:
-        acknowledgements, rejection = [], None
+        acknowledgements = []
+        rejection = None
         for event in events:
             try:
                 topic, properties = self._build_topic_and_properties(client, event)
@@ -160,10 +163,8 @@ class MqttSink:
         """Build the error for an event that the server refused or did not acknowledge."""
         if acknowledgement.done():
             code = acknowledgement.result()
-            reason, is_rejected = (
-                str(code),
-                code.value in _MESSAGE_REJECTED_REASON_CODES | _GENERIC_ERROR_REASON_CODES,
-            )
+            reason = str(code)
+            is_rejected = code.value in _MESSAGE_REJECTED_REASON_CODES | _GENERIC_ERROR_REASON_CODES
         elif client.closed_future.done():
             cause = client.disconnect_reason
             reason = "the connection was closed after a message" + (f": {cause}" if cause else "")
@@ -240,7 +241,8 @@ class MqttSource:
             finally:
                 first_message.cancel()
         if not received and self._connection_task.done():  # the link ends only with an error
-            error, self._connection_task = self._connection_task.exception(), None
+            error = self._connection_task.exception()
+            self._connection_task = None
             raise SourceUnavailable(f"{self._address.display_url}: {error}")
         while len(received) < _MAX_MESSAGES_PER_RECEIVE and not queue.empty():
             received.append(queue.get_nowait())

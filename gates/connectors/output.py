@@ -62,7 +62,8 @@ class OutputConnector(InternalSubscription):
         self._is_receiver_permanently_gone = False
         self._delivery_error = ""
         self._undelivered_events, self._sink = queue_and_sink
-        self._events_queued_signal, self._queue_has_room_signal = asyncio.Event(), asyncio.Event()
+        self._events_queued_signal = asyncio.Event()
+        self._queue_has_room_signal = asyncio.Event()
         self._queue_has_room_signal.set()
         self._backoff = Backoff()
         self._shared_event_count = 0  # of the oldest queued events, which a new writer would find
@@ -141,9 +142,11 @@ class OutputConnector(InternalSubscription):
         Kafka sink recognizes only a repetition of its last batch.
         """
         if self._sink.max_batch_size > 1 or not self._shared_event_count or time.monotonic() >= self._share_again_at:
-            event_count, started_at = self._undelivered_events.event_count, time.monotonic()
+            event_count = self._undelivered_events.event_count
+            started_at = time.monotonic()
             await self._undelivered_events.wait_until_shared()
-            self._shared_event_count, self._share_again_at = event_count, started_at + _SHARING_INTERVAL_S
+            self._shared_event_count = event_count
+            self._share_again_at = started_at + _SHARING_INTERVAL_S
         self._shared_event_count -= 1
 
     async def _send_events(self, events: list[OutputEvent]) -> None:

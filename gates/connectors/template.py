@@ -119,7 +119,8 @@ class MessageToUpdateConverter:
                 enumerate(senml.resolve_senml_records((record for _, record in elements), message.timestamp))
             )
         required = [name for name, variable in self._update_variables.items() if variable.is_required]
-        updates, missing = [], None
+        updates = []
+        missing = None
         for name, element in elements:
             try:
                 values = self._extract_variable_values(MessagePathContext(message, document, element, name))

@@ -222,7 +222,8 @@ class HttpConnection(HttpToolsProtocol):
         is_upgrade = self.parser.should_upgrade()
         if is_upgrade and not self._should_upgrade():
             return  # `_handle_upgrade` parses the request again
-        self._is_reading_headers, self._is_reading_body = False, not is_upgrade
+        self._is_reading_headers = False
+        self._is_reading_body = not is_upgrade
         self._received_header_bytes = 0
         self._cancel_header_timer()
         self._dispatch_request()
@@ -341,7 +342,8 @@ class HttpConnection(HttpToolsProtocol):
         super().on_headers_complete()
         if self.expect_100_continue and self._is_reading_body:
             # After an early response, it would be unknown whether the body or the next request follows.
-            self._keeps_alive_if_body_arrives, self.cycle.keep_alive = self.cycle.keep_alive, False
+            self._keeps_alive_if_body_arrives = self.cycle.keep_alive
+            self.cycle.keep_alive = False
         extensions = {
             asgi.ABORT_CONNECTION_EXTENSION: self._reset_connection,
             asgi.RESERVE_BODY_BYTES_EXTENSION: self._reserve_body_bytes,
@@ -352,7 +354,8 @@ class HttpConnection(HttpToolsProtocol):
         if self.scope["http_version"] == "1.0":
             extensions[asgi.DISABLE_CHUNKING_EXTENSION] = partial(_disable_chunking, self.cycle)
         scope: Any = self.scope
-        scope["extensions"], scope[asgi.RATE_LIMIT_COUNTED_SCOPE_KEY] = extensions, is_counted
+        scope["extensions"] = extensions
+        scope[asgi.RATE_LIMIT_COUNTED_SCOPE_KEY] = is_counted
 
     def on_response_complete(self) -> None:
         """Stop counting the request body against the memory budget, now that the response has been sent."""

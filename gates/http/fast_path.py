@@ -128,7 +128,8 @@ class FastPathConnection(HttpConnection):
     def _pop_headers_awaiting_body(self) -> bytes:
         if self._headers_awaiting_body is None:
             return b""
-        (head, timer), self._headers_awaiting_body = self._headers_awaiting_body, None
+        (head, timer) = self._headers_awaiting_body
+        self._headers_awaiting_body = None
         timer.cancel()
         return head
 
@@ -168,13 +169,15 @@ class FastPathConnection(HttpConnection):
         return True
 
     def _write_deferred_response(self) -> None:
-        response, self._deferred_response = self._deferred_response, None
+        response = self._deferred_response
+        self._deferred_response = None
         if response is not None and not self.transport.is_closing():
             self._write_response(response)
 
     def _write_awaited_response(self, pending: PendingHttpResponse[EncodedResponse], _future: object) -> None:
         """Write a response that has become ready, then process the input that arrived in the meantime."""
-        buffered_input, self._input_buffered_until_response = self._input_buffered_until_response, None
+        buffered_input = self._input_buffered_until_response
+        self._input_buffered_until_response = None
         response = pending.get_response()
         if self.transport.is_closing():
             return
@@ -221,7 +224,8 @@ class FastPathConnection(HttpConnection):
             )
             self._cached_handler_refusal = None
             if not isinstance(response, FastPathRefusal):
-                self._body_chunks, self._is_reading_body = None, False
+                self._body_chunks = None
+                self._is_reading_body = False
                 self._write_response(response)
                 return
             self._fall_back_to_asgi(is_counted=response is FastPathRefusal.COUNTED_AGAINST_RATE_LIMIT)
@@ -263,7 +267,8 @@ class FastPathConnection(HttpConnection):
 
     def _fall_back_to_asgi(self, *, is_counted: bool = False) -> None:
         """Pass a request that cannot be served directly to the ASGI application, with the body received so far."""
-        chunks, self._body_chunks = self._body_chunks, None
+        chunks = self._body_chunks
+        self._body_chunks = None
         self._start_asgi_application(is_counted=is_counted)
         for chunk in chunks or ():
             super().on_body(chunk)

@@ -94,7 +94,8 @@ async def unquote_in_chunks(data: bytes) -> bytes:
     chunks = [_unquote_chunk(data[:end])]
     while end < len(data):
         await asyncio.sleep(PAUSE_BETWEEN_DECODED_CHUNKS_S)
-        start, end = end, _find_split_outside_percent_escape(data, end + BODY_DECODE_CHUNK_BYTES)
+        start = end
+        end = _find_split_outside_percent_escape(data, end + BODY_DECODE_CHUNK_BYTES)
         chunks.append(_unquote_chunk(data[start:end]))
     return b"".join(chunks)
 

@@ -136,7 +136,8 @@ class AuthorizingFastPathHandler:
     def _execute_within_quotas(
         self, body: bytes, access: Access, address: str | None, may_queue: bool
     ) -> UnencodedHttpReply | PendingHttpResponse[UnencodedHttpReply] | None:
-        quotas, client = self._quotas, access.client_id
+        quotas = self._quotas
+        client = access.client_id
         is_declined = False
         try:
             quotas.count_request("", address)

@@ -43,7 +43,8 @@ class RequestHead:
     def __init__(self, scope: AsgiScope) -> None:
         self.headers: dict[str, str] = {}
         for key, value in scope["headers"]:
-            name, text = key.decode("latin-1"), value.decode("latin-1")
+            name = key.decode("latin-1")
+            text = value.decode("latin-1")
             self.headers[name] = f"{self.headers[name]}, {text}" if name in self.headers else text
         self._query_string = scope.get("query_string", b"")
 
@@ -132,7 +133,8 @@ class BodyReader:
 
     async def _read_chunks(self) -> bytes:
         chunks: list[bytes] = []
-        decompressor, has_more = self._decompressor, True
+        decompressor = self._decompressor
+        has_more = True
         while has_more:
             event = await self._asgi_receive()
             if event["type"] == "http.disconnect":

@@ -122,7 +122,8 @@ class OAuthEndpoints:
 
     async def _authenticate_form_request(self, request: Request, form: UrlParameters) -> AuthenticatedClient:
         """Authenticate the client by the Authorization header or by the form's fields (RFC 6749, 2.3.1)."""
-        client_id, secret = get_form_field(form, "client_id"), get_form_field(form, "client_secret")
+        client_id = get_form_field(form, "client_id")
+        secret = get_form_field(form, "client_secret")
         if has_basic_auth(request):
             candidates = _parse_rfc6749_basic_credentials(request)
             if secret is not None or client_id not in {None, *(name for name, _ in candidates)}:

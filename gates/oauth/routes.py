@@ -175,11 +175,9 @@ def create_oauth_routes(server: AuthorizationServer, paths: PathsConfig) -> APIR
     scope under the key `triplewire.access` of the ASGI scope.
     """
     router = APIRouter(tags=["oauth"])
-    endpoints, metadata, administration = (
-        OAuthEndpoints(server),
-        OAuthMetadata(server, paths),
-        OAuthAdministration(server),
-    )
+    endpoints = OAuthEndpoints(server)
+    metadata = OAuthMetadata(server, paths)
+    administration = OAuthAdministration(server)
     _add_route_also_under_secure_path(
         router,
         paths.register,

@@ -180,10 +180,8 @@ class AuthorizationServer:
             Overloaded: There are too many failed attempts, waiting requests or clients.
             EngineError: The client cannot be stored.
         """
-        components, allows_reregistration = (
-            self.components,
-            self.components.registration_policy.allows_reregistration,
-        )
+        components = self.components
+        allows_reregistration = self.components.registration_policy.allows_reregistration
         components.failed_attempt_limiter.check_address_not_blocked(address)
         try:
             components.registration_policy.check_identity_may_register(identity, local=local)

@@ -97,7 +97,8 @@ class GraphStoreGate:
     def _identify_target_graph(self, request: HttpRequest) -> tuple[bool, str | None]:
         """Return whether the request names a graph, and its IRI or None for the default (Graph Store Protocol, 4)."""
         parameters = request.url_parameters()
-        graph, is_default = parameters.get_single("graph"), "default" in parameters
+        graph = parameters.get_single("graph")
+        is_default = "default" in parameters
         if graph is not None and is_default:
             raise MalformedRequest("graph and default are both given; only one is allowed")
         if graph is not None:
@@ -124,7 +125,8 @@ class GraphStoreGate:
     async def _store_uploaded_rdf(
         self, request: HttpRequest, response: HttpResponse, graph: str | None, *, names_graph: bool
     ) -> None:
-        edit, rights = GraphStoreOperation(request.method), request.client_access.rights
+        edit = GraphStoreOperation(request.method)
+        rights = request.client_access.rights
         target = f"graph {graph or ''}" if names_graph else "store"
         if not names_graph and request.media_type in _DATASET_MEDIA_TYPES:
             quads, fingerprint = await self._read_rdf_body_and_fingerprint(request, target, request.url, to_nquads)
@@ -175,7 +177,8 @@ class GraphStoreGate:
         The hash is empty if the request has no idempotency key.
         """
         body = await request.read_body()
-        content_type, nesting = request.header("content-type"), request.limits.nesting
+        content_type = request.header("content-type")
+        nesting = request.limits.nesting
         has_key = read_idempotency_key(request) is not None
 
         def read() -> tuple[str, str]:
@@ -273,7 +276,8 @@ class DatasetDumpResponseBody:
         async for chunk in self._tsv_query_results.chunks():
             rows, newline, partial_row = (partial_row + chunk).rpartition(b"\n")
             if is_in_header and newline:
-                rows, is_in_header = (rows + newline).partition(b"\n")[2], False
+                rows = (rows + newline).partition(b"\n")[2]
+                is_in_header = False
             if rows:
                 yield await asyncio.to_thread(self._convert_tsv_rows_to_rdf, rows)
         if partial_row and not is_in_header:

@@ -50,7 +50,8 @@ class RequestIdempotencyKey(NamedTuple):
         sender = access.client_id
         if self.original_request_fingerprint is not None:
             access.require_scope(Scope.ADMIN)
-            sender, fingerprint = self.original_client_id, self.original_request_fingerprint
+            sender = self.original_client_id
+            fingerprint = self.original_request_fingerprint
         return replace(write, idempotency_key=self.text, sender_client_id=sender, request_digest=fingerprint)
 
 

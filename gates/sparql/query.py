@@ -113,7 +113,8 @@ class QueryGate:
         parse_query = _create_query_body_parser(request) if _prefers_json(request.header("accept")) else None
         if parse_query is None:
             return None
-        look_up, content_type = self._scheduler.try_query_inline, JSON_RESULTS_FORMAT.content_type
+        look_up = self._scheduler.try_query_inline
+        content_type = JSON_RESULTS_FORMAT.content_type
 
         def execute(body: bytes, access: Access, _may_queue: bool) -> UnencodedHttpReply | None:
             query = parse_query(body, access)
@@ -323,7 +324,9 @@ def _service_description_iri(name: str) -> NamedNode:
 
 def build_service_description(endpoint: str, languages: tuple[str, ...]) -> list[Triple]:
     """Return the triples that describe the service at `endpoint` (Service Description, 3)."""
-    service, dataset, graph = BlankNode("service"), BlankNode("dataset"), BlankNode("graph")
+    service = BlankNode("service")
+    dataset = BlankNode("dataset")
+    graph = BlankNode("graph")
     triples = [
         Triple(service, _RDF_TYPE, _service_description_iri("Service")),
         Triple(service, _service_description_iri("endpoint"), NamedNode(endpoint)),

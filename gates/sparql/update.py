@@ -68,11 +68,9 @@ class UpdateGate:
             return None
         if request.media_type not in {SPARQL_UPDATE, FORM_MEDIA_TYPE}:
             return None
-        is_form, key, encode_quads = (
-            request.media_type == FORM_MEDIA_TYPE,
-            read_idempotency_key(request),
-            _choose_changed_quads_encoder(request),
-        )
+        is_form = request.media_type == FORM_MEDIA_TYPE
+        key = read_idempotency_key(request)
+        encode_quads = _choose_changed_quads_encoder(request)
         using_graphs, using_named_graphs = _get_using_graphs(request.url_parameters())
 
         def execute(
@@ -105,7 +103,8 @@ class UpdateGate:
 
     async def _apply_update(self, update: Update, request: HttpRequest, response: HttpResponse) -> None:
         request.client_access.require_scope(Scope.UPDATE)
-        key, encode_quads = read_idempotency_key(request), _choose_changed_quads_encoder(request)
+        key = read_idempotency_key(request)
+        encode_quads = _choose_changed_quads_encoder(request)
         if key is not None:
             if len(update.sparql) > _MAX_EVENT_LOOP_HASH_CHARS:
                 fingerprint = await asyncio.to_thread(fingerprint_update, update)
@@ -127,11 +126,9 @@ def _build_response(
 ) -> UnencodedHttpReply:
     """Log an update and build its response, omitting graphs that the client may not read."""
     assert updated is not None, "an update has a reply"
-    delta, notification_count, took_ms = (
-        updated.delta,
-        updated.notification_count,
-        (time.perf_counter() - started_at) * 1e3,
-    )
+    delta = updated.delta
+    notification_count = updated.notification_count
+    took_ms = (time.perf_counter() - started_at) * 1e3
     if delta is None:
         log_request("update ok %.1fms quads unknown, %d notifications", took_ms, notification_count)
     else:

@@ -109,7 +109,8 @@ def _pack_events_into_messages(encoded_events: Iterator[bytes]) -> Iterator[byte
     for encoded_event in encoded_events:
         if message and size + len(encoded_event) > MAX_WEBSOCKET_MESSAGE_BYTES:
             yield b"".join(message)
-            message, size = [], 0
+            message = []
+            size = 0
         message.append(encoded_event)
         size += len(encoded_event)
     yield b"".join(message)

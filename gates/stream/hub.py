@@ -150,7 +150,8 @@ class StreamHub:
     async def close(self) -> None:
         """Close all streams: send the pending events, finish storing them, and end the consumers' responses."""
         self._is_closed = True
-        streams, self._streams_by_name = self._streams_by_name, {}
+        streams = self._streams_by_name
+        self._streams_by_name = {}
         for managed in streams.values():  # Derived streams come later, so they receive the last events.
             if isinstance(managed.event_source, MergedStreamsSource) and managed.event_source_task is not None:
                 await asyncio.wait([managed.event_source_task], timeout=_SHUTDOWN_DRAIN_TIMEOUT_S)
@@ -285,7 +286,8 @@ async def _close_stream(managed: _ManagedStream) -> None:
 
 
 def _build_stream_health_metrics(managed: _ManagedStream) -> dict[str, Any]:
-    stream, counts = managed.stream, managed.stream.event_counters
+    stream = managed.stream
+    counts = managed.stream.event_counters
     health: dict[str, Any] = {
         "kind": stream.config.kind,
         "taken": counts.taken,

@@ -175,7 +175,8 @@ class Stream(FeedListenersMixin):
         """
         now = self.history.clock()
         default_timestamp = format_timestamp(now)
-        number, loops = self.history.last_event_number, 0
+        number = self.history.last_event_number
+        loops = 0
         new_entries: dict[str, StreamEntry] = {}
         conflicts: list[Item] = []
         for event in events:

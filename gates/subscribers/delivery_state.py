@@ -44,7 +44,8 @@ class CoalescedNotification:
     def merge_delta(self, delta: BindingsDelta) -> None:
         """Merge a later change of the results into this notification. It must have the same query variables."""
         if not isinstance(self._accumulated_delta, CoalescedDelta):
-            first_delta, self._accumulated_delta = self._accumulated_delta, CoalescedDelta(delta.vars)
+            first_delta = self._accumulated_delta
+            self._accumulated_delta = CoalescedDelta(delta.vars)
             self._accumulated_delta.add(first_delta)
         self._accumulated_delta.add(delta)
 

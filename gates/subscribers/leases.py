@@ -117,11 +117,9 @@ class SubscriptionTokenGuard:
         self._expiry_timer: asyncio.TimerHandle | None = None
         self._unregister_revocation_listener: Callable[[], None] | None = None
         self.on_subscription_end: Callable[[str], None] = lambda _: None  # called with the client ID
-        send_queue.wall_clock, send_queue.on_token_expiry, send_queue.on_token_expiry_notice_sent = (
-            now,
-            self._check_token_expiry,
-            self._record_expiry_notice,
-        )
+        send_queue.wall_clock = now
+        send_queue.on_token_expiry = self._check_token_expiry
+        send_queue.on_token_expiry_notice_sent = self._record_expiry_notice
 
     # Requests from the client
 
@@ -154,11 +152,9 @@ class SubscriptionTokenGuard:
             is_expired = holder.expired_at is not None
             if key == _get_client_and_read_rights_key(access):
                 if is_expired or access.expires_at > holder.granted_access.expires_at:
-                    holder.granted_access, holder.expired_at, holder.was_notified_of_expiry = (
-                        access,
-                        None,
-                        False,
-                    )
+                    holder.granted_access = access
+                    holder.expired_at = None
+                    holder.was_notified_of_expiry = False
                     self._restart_expiry_timer()
                 if is_expired:
                     metrics.TOKENS_RENEWED.inc()
@@ -236,7 +232,8 @@ class SubscriptionTokenGuard:
         return self._send_queue.pop_missed_changes(spuid, sequence)
 
     def _track_subscription(self, notification: Notification) -> None:
-        pending, self._pending_subscribe_request = self._pending_subscribe_request, None
+        pending = self._pending_subscribe_request
+        self._pending_subscribe_request = None
         assert pending is not None
         access, lease = pending
         holder = self._client_token_states.get(_get_client_and_read_rights_key(access))

@@ -227,7 +227,8 @@ class BoundedSendQueue:
         """
         if not self._is_connection_lost and not self._has_overflowed:
             self._is_connection_lost = True
-            unsent, self._queue = self._queue, deque()
+            unsent = self._queue
+            self._queue = deque()
             self._queued_bytes = 0
             resumable_spuids = self.resumable_subscription_ids
             self._delivery_states_by_subscription = {
@@ -420,7 +421,8 @@ class BoundedSendQueue:
             assert state is not None
             if state.coalescing_notification is entry:
                 state.coalescing_notification = None
-            size, change = entry.estimated_bytes, entry.combined_delta()
+            size = entry.estimated_bytes
+            change = entry.combined_delta()
             if not change and state.has_sent_first_notification:  # the changes cancelled out
                 return None, size
             entry = Notification(

@@ -81,7 +81,8 @@ class WithholdingSendQueue(BoundedSendQueue):
 
         Changes that were held back because a token had expired are kept for resuming too.
         """
-        withheld, self._withheld_by_subscription_id = self._withheld_by_subscription_id, {}
+        withheld = self._withheld_by_subscription_id
+        self._withheld_by_subscription_id = {}
         self._unsent_token_expiry_notices.clear()
         for spuid in super().mark_lost() & withheld.keys():
             for change in withheld[spuid].coalesced_notifications:
@@ -159,7 +160,8 @@ class WithholdingSendQueue(BoundedSendQueue):
         self, spuids: Collection[str]
     ) -> list[tuple[str, Notification | CoalescedNotification]]:
         """Remove the queued notifications for the subscription IDs in `spuids`, and return each with its ID."""
-        entries, self._queue = self._queue, deque()
+        entries = self._queue
+        self._queue = deque()
         removed: list[tuple[str, Notification | CoalescedNotification]] = []
         for entry, state, size in entries:
             spuid = _get_notification_subscription_id(entry, state)

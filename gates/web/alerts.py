@@ -74,7 +74,8 @@ class AlertEvaluator:
             self._sample_retention_s_by_metric[name] = max(
                 span_s, LOOKBACK_S, self._sample_retention_s_by_metric.get(name, 0.0)
             )
-        duration, annotations = document.get("for", "0s"), document["annotations"]
+        duration = document.get("for", "0s")
+        annotations = document["annotations"]
         for_s = float(duration[:-1]) * _SECONDS_BY_DURATION_UNIT[duration[-1]]
         severity = document["labels"]["severity"]
         return AlertRule(

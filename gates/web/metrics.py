@@ -158,7 +158,8 @@ class BrokerMetrics:
     def __init__(self, state: Callable[[], dict[str, Any]], meters: tuple[Collector, ...]) -> None:
         self._get_broker_health = state
         exporter = MetricsExporter(self, meters)
-        self.render, self.collect_all = exporter.render, exporter.collect_all
+        self.render = exporter.render
+        self.collect_all = exporter.collect_all
 
     def collect(self) -> Iterator[Metric]:
         """Yield the current metrics. This is the interface of a Prometheus collector."""

@@ -47,7 +47,8 @@ class RecentErrors(logging.Handler):
         if last is not None and last["message"] == text:
             last |= {"time": timestamp, "count": last["count"] + 1}
         else:
-            level, source = record.levelname.lower(), record.name.removeprefix("triplewire.")
+            level = record.levelname.lower()
+            source = record.name.removeprefix("triplewire.")
             self._entries.append({"time": timestamp, "level": level, "source": source, "message": text, "count": 1})
 
     def list_entries(self) -> list[dict[str, Any]]:

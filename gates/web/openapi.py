@@ -95,7 +95,8 @@ def build_openapi(app: FastAPI, paths: PathsConfig) -> OpenApiObject:
 
 
 def _describe_sparql_paths(paths: PathsConfig) -> OpenApiObject:
-    query, update = _describe_query_endpoint(), _describe_update_endpoint()
+    query = _describe_query_endpoint()
+    update = _describe_update_endpoint()
     combined = {
         "get": query["get"],
         "post": _build_operation(
@@ -192,10 +193,8 @@ def _describe_explain_endpoint() -> OpenApiObject:
             "next": {"type": "string", "format": "date-time"},
         },
     }
-    summary, ok = (
-        "Explain how a subscription to a query would be evaluated",
-        _describe_content(schema, _JSON_MEDIA_TYPE),
-    )
+    summary = "Explain how a subscription to a query would be evaluated"
+    ok = _describe_content(schema, _JSON_MEDIA_TYPE)
     return {
         "get": _build_operation(
             summary,

@@ -115,9 +115,11 @@ class _PromqlParser:
         return lambda source, now: {labels: points[-1][1] for labels, points in series(source, now).items()}
 
     def _parse_aggregation(self, name: str) -> PromqlExpression:
-        modifier, label_names = "by", frozenset[str]()
+        modifier = "by"
+        label_names = frozenset[str]()
         if self.lookahead in {"by", "without"}:
-            modifier, label_names = self.consume(), self._parse_label_names()
+            modifier = self.consume()
+            label_names = self._parse_label_names()
         self.consume("(")
         inner = self.parse_expression()
         self.consume(")")
@@ -199,7 +201,9 @@ class _PromqlParser:
         if self.lookahead != "{":
             return matchers
         while self.consume() != "}" and self.lookahead != "}":
-            label, match_operator, value = self.consume(), self.consume(), self.consume()[1:-1]
+            label = self.consume()
+            match_operator = self.consume()
+            value = self.consume()[1:-1]
             matchers.append((label, re.compile(value if match_operator == "=~" else re.escape(value))))
         return matchers
 
@@ -215,7 +219,8 @@ class _PromqlParser:
 
 
 def _tokenize(text: str) -> Iterator[str]:
-    offset, text = 0, text.rstrip()
+    offset = 0
+    text = text.rstrip()
     while offset < len(text):
         match = _LEXER_TOKEN_PATTERN.match(text, offset)
         if match is None:

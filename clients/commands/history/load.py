@@ -157,7 +157,8 @@ def load(  # noqa: PLR0917 - one for each option
     should_load = out is None or _is_option_given("url") or _is_option_given("data")
     if out is None:
         temporary_folder = _choose_temporary_folder(mapping_file, paths, destination)
-        out, quarantine = str(temporary_folder / "parts"), quarantine or str(temporary_folder / "quarantine")
+        out = str(temporary_folder / "parts")
+        quarantine = quarantine or str(temporary_folder / "quarantine")
     job = _MappingJob(
         mapping_file,
         mapping,
@@ -296,7 +297,8 @@ def _parse_source_arguments(mapping: MappingPlan, sources: tuple[str, ...], spar
             if len(names) != 1:
                 available = ", ".join(names)
                 raise click.UsageError(f"{source}: which of the mapping's sources? NAME=SOURCE; there are {available}")
-            name, path = names[0], source
+            name = names[0]
+            path = source
         is_table = mapping.sources[names.index(name)].format == "table"
         paths_by_name.setdefault(name, []).append(_absolute_if_local(path) if spark.is_local and not is_table else path)
     return {name: _combine_into_glob(paths) for name, paths in paths_by_name.items()}

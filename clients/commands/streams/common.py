@@ -84,10 +84,8 @@ def warn_about_missed_events(gap: Gap) -> None:
             between = f"{_format_time(first)} and {_format_time(last)}"
             print(f"triplewire: events may be missing that were published between {between}", file=sys.stderr)
             return
-        count, of_publisher = (
-            last - first + 1,
-            f" of {escape_control_characters(publisher)}" if publisher else "",
-        )
+        count = last - first + 1
+        of_publisher = f" of {escape_control_characters(publisher)}" if publisher else ""
         numbers = f"{first} to {last}" if first < last else str(first)
         print(
             f"triplewire: {count} {'events are' if count > 1 else 'event is'} missing: {numbers} of the chain"

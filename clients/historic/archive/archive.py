@@ -118,7 +118,8 @@ class ArchiveManifest:
             content = json.loads(text)
             if content.pop("format") != ARCHIVE_FORMAT_VERSION:
                 raise ValueError(f"the manifest's format is not {ARCHIVE_FORMAT_VERSION}")
-            position, compacted = JournalPosition(**content.pop("place")), tuple(content.pop("folded"))
+            position = JournalPosition(**content.pop("place"))
+            compacted = tuple(content.pop("folded"))
             return cls(place=position, folded=compacted, **content)
         except (KeyError, TypeError, AttributeError) as error:
             raise ValueError(f"invalid manifest: {error!r}") from error

@@ -170,7 +170,8 @@ class _RollupTermColumns:
         format_iri_term(rollup.base_iri)
         start = F.col("start")
         stop = start + F.expr(f"INTERVAL 1 {rollup.period.upper()}")
-        self.period_start_text, self.period_end_text = _format_timestamp(start), _format_timestamp(stop)
+        self.period_start_text = _format_timestamp(start)
+        self.period_end_text = _format_timestamp(stop)
         self._sensor_period_key_columns = (
             F.col("sensor"),
             F.coalesce("property", F.lit("")),

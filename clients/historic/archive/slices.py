@@ -150,10 +150,8 @@ def _filter_candidate_days(changes: DataFrame, selection: ArchiveQueryFilter, ar
     """
     if selection.within is None:
         return changes
-    first_day, last_day = (
-        _day_literal(selection.start - selection.within),
-        _day_literal(selection.end + selection.within),
-    )
+    first_day = _day_literal(selection.start - selection.within)
+    last_day = _day_literal(selection.end + selection.within)
     return changes.filter(F.col("day").between(first_day, last_day) | (F.col("day") == F.lit(archive_start_day)))
 
 

@@ -184,7 +184,8 @@ def build_quad_records(rows: MappedRows) -> DataFrame:
 
 
 def _select_records(rows: MappedRows, position: Column) -> DataFrame:
-    frame, is_valid = rows.dataframe, F.col(_IS_ROW_VALID_COLUMN)
+    frame = rows.dataframe
+    is_valid = F.col(_IS_ROW_VALID_COLUMN)
     rejection = build_rejected_row_record(
         build_rejection_json(
             rows.source_table.mapping_source.name, rows.rejection_reasons, rows.rejection_messages, position

@@ -35,10 +35,8 @@ def normalize_number_text(text: Column, number_format: NumberFormat) -> Column:
     text = F.btrim(F.replace(text, F.lit("\u2212"), F.lit("-")), F.lit(XML_WHITESPACE))
     is_invalid: Column | None = None
     if number_format.thousands_separator:
-        group, point = (
-            re.escape(number_format.thousands_separator),
-            re.escape(number_format.decimal_separator),
-        )
+        group = re.escape(number_format.thousands_separator)
+        point = re.escape(number_format.decimal_separator)
         grouped_pattern = rf"^[+-]?[0-9]{{1,3}}(?:{group}[0-9]{{3}})+(?:{point}[0-9]*)?(?:[eE][+-]?[0-9]+)?\z"
         is_invalid = text.contains(number_format.thousands_separator) & ~text.rlike(grouped_pattern)
     if number_format.decimal_separator != ".":

@@ -88,7 +88,8 @@ def resolve_repeated_dst_hours(table: SourceTable, mapping: MappingPlan) -> Sour
     if table.has_row_order:
         second_hour_rows, ambiguous_rows = find_rows_in_second_occurrence(rows)
     else:
-        second_hour_rows, ambiguous_rows = set(), [row for row in rows if row.wall_time_occurs_twice]
+        second_hour_rows = set()
+        ambiguous_rows = [row for row in rows if row.wall_time_occurs_twice]
     notes = table.report_notes
     if ambiguous_rows:
         first = ambiguous_rows[0]
@@ -244,7 +245,8 @@ def can_be_dst_ambiguous(time_format: TimeFormat) -> bool:
 
 
 def _wall_time_occurs_twice(wall_time: datetime) -> bool:
-    first_offset, second_offset = wall_time.utcoffset(), wall_time.replace(fold=1).utcoffset()
+    first_offset = wall_time.utcoffset()
+    second_offset = wall_time.replace(fold=1).utcoffset()
     return first_offset is not None and second_offset is not None and first_offset > second_offset
 
 

@@ -64,7 +64,8 @@ def build_hour_24_regex(pattern: str) -> str | None:
 
 
 def _token_to_regex(token: str) -> str:
-    letter, count = token[0], len(token)
+    letter = token[0]
+    count = len(token)
     if letter in "Hk":
         return ")24("
     if letter == "'":

@@ -88,7 +88,8 @@ def _describe_group_shape(table: SourceTable, group: Sequence[QuadMappingRule]) 
 
 
 def _describe_term_shape(term: TermMap, value: SourceFieldReference) -> Hashable:
-    expression, settings = term.expression, replace(term, expression=ConstantTerm(""))
+    expression = term.expression
+    settings = replace(term, expression=ConstantTerm(""))
     if expression == value:
         return settings, "value"
     if isinstance(expression, StringTemplate):

@@ -36,7 +36,8 @@ from .origin import (
 MAX_RECORD_BYTES: Final = 1024 * 1024 * 1024  # A larger size can only be corrupt data.
 IDLE_TIMEOUT_S: Final = 15.0  # The broker sends a heartbeat every second.
 _RETRYABLE_STATUSES: Final = frozenset({429, 500, 502, 503, 504})
-_EPOCH_HEADER, _WRITER_VERSION_HEADER = "Triplewire-Epoch", "Triplewire-Writer"
+_EPOCH_HEADER = "Triplewire-Epoch"
+_WRITER_VERSION_HEADER = "Triplewire-Writer"
 _GZIP_WBITS: Final = 31
 
 
@@ -84,7 +85,8 @@ class HttpJournalSource(ReadableJournalSource):
 
         The records are downloaded to find this position, and again when they are read.
         """
-        last_sequence, size = after.sequence, 0
+        last_sequence = after.sequence
+        size = 0
         with self._open_record_stream(after) as (response, messages):
             epoch = response.headers.get(_EPOCH_HEADER, "")
             for message in messages:

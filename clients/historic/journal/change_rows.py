@@ -110,7 +110,8 @@ def iter_arrow_batches(rows: Iterable[QuadChangeRow]) -> Iterator[pa.RecordBatch
         pending_bytes += len(row.quad.object)
         if len(pending_rows) >= _MAX_BATCH_ROWS or pending_bytes >= _MAX_BATCH_BYTES:
             yield _build_arrow_batch(pending_rows)
-            pending_rows, pending_bytes = [], 0
+            pending_rows = []
+            pending_bytes = 0
     if pending_rows:
         yield _build_arrow_batch(pending_rows)
 

@@ -98,7 +98,8 @@ class DirectoryJournalSource(ReadableJournalSource):
         segment_starts = list_segment_start_sequences(self._directory)
         if segment_starts and after.sequence + 1 < segment_starts[0]:
             raise self._missing_record_error(after.sequence + 1)
-        last_sequence, size = after.sequence, 0
+        last_sequence = after.sequence
+        size = 0
         for first, next_start in pairwise(segment_starts):
             if next_start - 1 <= last_sequence:
                 continue

@@ -99,7 +99,8 @@ class KafkaJournalSource(ReadableJournalSource):
 
         The records are fetched to find this position, and again when they are read.
         """
-        last_position, size = after, 0
+        last_position = after
+        size = 0
         with contextlib.closing(self._iter_records_after(after)) as records:
             for bookmark, record in records:
                 last_position = bookmark.to_journal_position()
@@ -156,7 +157,8 @@ class KafkaJournalSource(ReadableJournalSource):
                 if stored_bookmark.sequence <= after.sequence
                 else first_offset
             )
-            is_bookmark_verified, sequence = stored_bookmark.offset < first_offset, after.sequence
+            is_bookmark_verified = stored_bookmark.offset < first_offset
+            sequence = after.sequence
             for bookmark, record in self._iter_records_in_offset_range(consumer, start, end_offset):
                 if not is_bookmark_verified and bookmark.offset >= stored_bookmark.offset:
                     if bookmark != stored_bookmark:

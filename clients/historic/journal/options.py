@@ -77,8 +77,10 @@ class JournalSourceOptions:
             from .kafka import KafkaJournalSource
         except ModuleNotFoundError as error:
             raise JournalReadError(describe_missing_extra("a journal in Kafka", "kafka")) from error
-        url, defaults = urlsplit(self.url), JournalConfig()
-        topic, sasl = url.path.strip("/") or defaults.topic, self.sasl or defaults.sasl
+        url = urlsplit(self.url)
+        defaults = JournalConfig()
+        topic = url.path.strip("/") or defaults.topic
+        sasl = self.sasl or defaults.sasl
         servers = f"{url.scheme}://{url.netloc}"
         return KafkaJournalSource(JournalConfig(kafka=servers, topic=topic, secret=self.secret, ca=self.ca, sasl=sasl))
 

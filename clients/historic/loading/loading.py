@@ -86,7 +86,8 @@ def load_into_data_directory(
     # Imported here, so that loading into a running broker does not import the store.
     from triplewire.broker.dataset.offline import OfflineRdfLoader
 
-    started_at, bytes_read = time.monotonic(), 0
+    started_at = time.monotonic()
+    bytes_read = 0
 
     def count_bytes(size: int) -> None:
         nonlocal bytes_read

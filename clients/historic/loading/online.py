@@ -28,7 +28,9 @@ from .resume import START_POSITION, LoadPosition, LoadProgressFile
 # Response times are smoothed, because a snapshot or a compaction can delay a single response.
 _RESPONSE_TIME_SMOOTHING_WEIGHT = 0.25
 _MAX_CHUNK_GROWTH_FACTOR, _MIN_CHUNK_SHRINK_FACTOR = 1.5, 0.5
-STATUS_TOO_LARGE, STATUS_TOO_MANY_REQUESTS, STATUS_SERVER_ERROR = 413, 429, 500
+STATUS_TOO_LARGE = 413
+STATUS_TOO_MANY_REQUESTS = 429
+STATUS_SERVER_ERROR = 500
 # Number of recently acknowledged lines that are looked up before a load continues.
 _DATA_LOSS_CHECK_LINE_COUNT = 8
 # A broker that has not responded for this long may have restarted.
@@ -195,12 +197,11 @@ class OnlineLoader:
         return self.summary
 
     def _restart_from_beginning(self) -> None:
-        self.summary.restarted_after_data_loss, self.summary.previously_loaded_line_count = True, 0
-        self._acknowledged_position, self._loaded_line_count, self._broker_may_have_restarted = (
-            START_POSITION,
-            0,
-            False,
-        )
+        self.summary.restarted_after_data_loss = True
+        self.summary.previously_loaded_line_count = 0
+        self._acknowledged_position = START_POSITION
+        self._loaded_line_count = 0
+        self._broker_may_have_restarted = False
         self._last_acknowledged_lines.clear()
         self._on_progress(0)
 
@@ -263,7 +264,8 @@ class OnlineLoader:
 
         This runs in a worker thread while the main thread waits for a response.
         """
-        max_lines, size = self._chunk_sizer.next_chunk_line_count, 0
+        max_lines = self._chunk_sizer.next_chunk_line_count
+        size = 0
         chunk: list[bytes] = []
         for line in islice(lines, max_lines):
             chunk.append(line)
@@ -305,7 +307,8 @@ class OnlineLoader:
             self._chunk_sizer.record_chunk_duration(len(chunk.nquads_lines), time.perf_counter() - started_at)
 
     def _send_with_retries(self, update: str) -> None:
-        backoff, first_attempt_at = Backoff(), time.monotonic()
+        backoff = Backoff()
+        first_attempt_at = time.monotonic()
         while True:
             try:
                 if (

@@ -66,7 +66,10 @@ class LoadProgressFile:
             manifest, destination = document["manifest"], document["destination"]
             part, lines = document["part"], document["lines"]
         except (ValueError, RecursionError, KeyError, TypeError):
-            manifest, destination, part, lines = "", None, -1, -1
+            manifest = ""
+            destination = None
+            part = -1
+            lines = -1
         if destination != self._destination or not _is_non_negative_int(part) or not _is_non_negative_int(lines):
             raise HistoryError(f"{self.path} is not a valid progress file for this load: remove it to start again")
         return LoadPosition(part, lines) if manifest == self._manifest_hash else START_POSITION

@@ -56,7 +56,8 @@ class OmissionCounter:
 
     def add_to_report(self, report: MappingReport) -> MappingReport:
         """Return the report with the omissions. The job that reads the observed tables must have ended."""
-        filtered, missing = 0, Counter[str]()
+        filtered = 0
+        missing = Counter[str]()
         for observation, names in self._observations:
             # Spark drops the observation from the plan if it finds the table to be empty.
             filtered_rows, *counts = map(int, observation.get.get("counts", "0").split())

@@ -95,7 +95,8 @@ def choose_partitioning_from_sample(
         return SubjectRangePartitioning()
     size = F.octet_length(QUADS_COLUMN) + 1
     sizes = sample.dataframe.select(SUBJECT_COLUMN, size.alias("size"), F.xxhash64(QUADS_COLUMN).alias("hash"))
-    subjects, sampled_bytes = [], 0
+    subjects = []
+    sampled_bytes = 0
     hashes_by_subject: defaultdict[str, set[int]] = defaultdict(set)
     for row in sizes.limit(_MAX_SAMPLED_RECORDS).collect():
         if row["size"] is None or row[SUBJECT_COLUMN] is None:
@@ -123,10 +124,8 @@ def _binary_search_boundaries(subject: Column, boundaries: Sequence[str], low: i
     if low == high:
         return F.lit(low)
     middle = (low + high) // 2
-    below, above = (
-        _binary_search_boundaries(subject, boundaries, low, middle),
-        _binary_search_boundaries(subject, boundaries, middle + 1, high),
-    )
+    below = _binary_search_boundaries(subject, boundaries, low, middle)
+    above = _binary_search_boundaries(subject, boundaries, middle + 1, high)
     return F.when(subject < boundaries[middle], below).otherwise(above)
 
 

@@ -96,7 +96,8 @@ class LogicalSourceRegistry:
     def _resolve_path(self, node: RmlNode) -> tuple[str, str, RmlNode | None]:
         """Return an RML source's file path as written, its resolved path, and the file's node, if any."""
         if isinstance(node.get_single_property_value("source"), Literal):
-            declared_path, access = node.get_property_text("source") or "", None
+            declared_path = node.get_property_text("source") or ""
+            access = None
             root = _RML_ROOT_DIRECTORY_NAMES[0]
         else:
             access = node.get_child("source", "source")

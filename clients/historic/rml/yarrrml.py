@@ -221,7 +221,8 @@ class _YarrrmlTranslator:
         value = _get_aliased_value(table, ("value", "v"))
         if not isinstance(value, str):
             raise MappingProblem("an object needs a value that is a text")
-        datatype, language = table.get_string("datatype"), table.get_string("language")
+        datatype = table.get_string("datatype")
+        language = table.get_string("language")
         type_ = table.get_string("type", "iri" if is_type else "literal")
         table.reject_unknown_keys()
         term = self._translate_template(value, is_iri=type_ == "iri")

@@ -50,7 +50,8 @@ def settle_date_order(cells: Iterable[str], header: str, *, has_points: bool, ha
 
 
 def _to_day_numbers(dates: Iterable[tuple[str, ...]], order: str) -> list[int]:
-    numbers, first_year = [], choose_first_year()
+    numbers = []
+    first_year = choose_first_year()
     for texts in dates:
         year, month, day = (int(texts[order.index(field)]) for field in "ymd")
         if len(texts[order.index("y")]) > 1:

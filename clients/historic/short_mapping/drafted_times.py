@@ -256,7 +256,8 @@ def _detect_cell_time_format(text: str) -> str | None:
     match = _DATE_TIME_REGEX.fullmatch(text)
     if match is None or not _is_plausible_date(match):
         return None
-    separator, year = match["mark"], "yyyy" if len(match["c"]) == 4 else "yy"
+    separator = match["mark"]
+    year = "yyyy" if len(match["c"]) == 4 else "yy"
     if len(match["a"]) == 4:
         date_format = f"yyyy{separator}MM{separator}dd"
     elif match["b"].isalpha():
@@ -294,7 +295,8 @@ def _add_date_order(times: DetectedTimeColumns, sheet: CsvSample) -> DetectedTim
     match = re.fullmatch(r"\?1(.)\?2.(y+)(.*)", times.format)
     if match is None:
         return times
-    (separator, year, time_of_day), index = match.groups(), times.indexes[0]
+    (separator, year, time_of_day) = match.groups()
+    index = times.indexes[0]
     header = " ".join(row[index] for row in (sheet.column_names, *sheet.unit_rows_below_header))
     order = settle_date_order(
         sheet.scan_column(index), header, has_points=separator == ".", has_am_pm="a" in time_of_day

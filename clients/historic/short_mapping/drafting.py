@@ -144,7 +144,8 @@ def _mark_guess(line: str, reason: str) -> str:
 def _draft_row_filter(sheet: CsvSample, roles: ColumnRoles) -> list[str]:
     """Draft `drop` if a column of validity flags has both positive and negative numbers."""
     for index in roles.unused_columns:
-        name, flags = sheet.column_names[index], sheet.distinct_column_cells(index)
+        name = sheet.column_names[index]
+        flags = sheet.distinct_column_cells(index)
         negative = [flag for flag in flags if re.fullmatch("-[1-9][0-9]*", flag)]
         if name.casefold().startswith("valid") and 0 < len(negative) < len(flags):
             return [
@@ -276,7 +277,8 @@ def _draft_observation_section(
     name = sheet.column_names[index]
     label, symbol = _split_name_and_unit(name)
     if _has_qualifier_in_place_of_unit(sheet, name):
-        label, symbol = name, ""
+        label = name
+        symbol = ""
     suffix = find_unit_suffix(sheet.column_cells(index))
     symbol = suffix or symbol
     if symbol not in UNIT_IRI_BY_SYMBOL:

@@ -157,7 +157,8 @@ def find_unit_suffix(cells: Iterable[str]) -> str:
 
 def _is_sensor_column(sheet: CsvSample, index: int, time_indexes: Sequence[int]) -> bool:
     """Return whether a column names the sensor. An `id` that differs at every time identifies the row instead."""
-    name, cells = sheet.column_names[index], sheet.column_cells(index)
+    name = sheet.column_names[index]
+    cells = sheet.column_cells(index)
     distinct_times = {tuple(row[time_index] for time_index in time_indexes) for row in sheet.first_data_rows}
     is_row_id = all(map(str.isdigit, cells)) and 2 < len(cells) == len(set(cells)) == len(distinct_times)
     return bool(_SENSOR_HEADER_REGEX.fullmatch(name)) and not (name.casefold() == "id" and is_row_id)

@@ -138,7 +138,8 @@ def read_csv_sample(path: Path) -> CsvSample:
 
 def _find_lines_above_data(text: str, sheet: CsvSample) -> tuple[str, ...]:
     lines = text.splitlines(keepends=True)
-    reader, count = create_csv_reader(lines, sheet.delimiter), 0
+    reader = create_csv_reader(lines, sheet.delimiter)
+    count = 0
     for record in reader:
         if tuple(record) == sheet.first_data_rows[0]:
             break

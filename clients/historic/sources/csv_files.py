@@ -114,7 +114,8 @@ def read_csv_table(spark: SparkSession, source: MappingSource, expected: Expecte
     names = list(dict.fromkeys(name for dialect in groups for name in dialect.columns))
     frame = _read_file_groups_as_dataframe(spark, source, groups, names, None)
     assert frame is not None
-    size, notes = sum(sizes.values()), _describe_missing_columns(groups, names, expected)
+    size = sum(sizes.values())
+    notes = _describe_missing_columns(groups, names, expected)
     if source.multiline:
         lines = frame.select(
             FILE_URI_COLUMN,
@@ -213,7 +214,8 @@ def _read_lines(
         sample = sample_lines(spark, uris, fraction, source.encoding)
         return None if sample is None else sample.withColumns({RAW_TEXT_COLUMN: value, "_encoding": F.lit(False)})
     if source.encoding == UTF_8:
-        text, has_invalid_bytes = F.make_valid_utf8(value), ~F.is_valid_utf8(value)
+        text = F.make_valid_utf8(value)
+        has_invalid_bytes = ~F.is_valid_utf8(value)
     else:
         text = decode_bytes(value.cast("binary"), source.encoding)
         has_invalid_bytes = text.contains(REPLACEMENT_CHARACTER)
@@ -225,7 +227,8 @@ def _parse_lines(
 ) -> DataFrame:
     line = F.col(RAW_TEXT_COLUMN)
     if source.delimiter == WHITESPACE_DELIMITER:
-        line, source = F.btrim(F.regexp_replace(line, "[ \t]+", " ")), replace(source, delimiter=" ")
+        line = F.btrim(F.regexp_replace(line, "[ \t]+", " "))
+        source = replace(source, delimiter=" ")
     # `from_csv` accepts a bare list of fields only after a failed parse, which loads all of Spark's error messages.
     frame = frame.withColumn(
         "_cells", F.from_csv(line, f"struct<{_build_csv_schema(columns)}>", _build_csv_options(source))
@@ -241,7 +244,8 @@ def _find_line_rejection_reason(
     source: MappingSource, raw: Column, corrupt_record: Column, column_count: int
 ) -> Column:
     """Return the reason why a line is not a valid row (bad quotes, too many or too few cells), or null."""
-    unquoted, has_bad_quotes = raw, F.lit(False)
+    unquoted = raw
+    has_bad_quotes = F.lit(False)
     if source.quote:
         quote, delimiter = re.escape(source.quote), re.escape(source.delimiter)
         # Replace each properly quoted text. A field that still starts with a quote is unclosed, and a field that

@@ -121,7 +121,8 @@ def _parse_records(lines: Sequence[str], delimiter: str, quote: str) -> Iterator
 def create_csv_reader(lines: Iterable[str], delimiter: str, **options: Any) -> Reader:
     """Return a `csv.reader` that also supports the delimiter `WHITESPACE_DELIMITER`."""
     if delimiter == WHITESPACE_DELIMITER:
-        lines, delimiter = (re.sub(r"[ \t]+", " ", line.strip()) for line in lines), " "
+        lines = (re.sub(r"[ \t]+", " ", line.strip()) for line in lines)
+        delimiter = " "
     return csv.reader(lines, delimiter=delimiter, **options)
 
 
@@ -159,7 +160,8 @@ def make_unique_column_names(cells: tuple[str, ...], names: Collection[str] = ()
         name_by_index.get(index) or _normalize_whitespace(cell) or f"column {index + 1}"
         for index, cell in enumerate(cells)
     ]
-    counts, seen = Counter(base_names), Counter[str]()
+    counts = Counter(base_names)
+    seen = Counter[str]()
     columns = []
     for name in base_names:
         seen[name] += 1

@@ -25,7 +25,8 @@ def build_missing_value_pattern(markers: Iterable[str]) -> str:
         if number is None:
             alternatives.append("[ \t\r\n]+".join(map(_escape_for_regex, text.split())))
             continue
-        sign, digits = ("[-\u2212]" if number < 0 else "[+]?"), f"{abs(number):f}"
+        sign = "[-\u2212]" if number < 0 else "[+]?"
+        digits = f"{abs(number):f}"
         integer_part, _, fraction = digits.partition(".")
         fraction = fraction.rstrip("0")
         fraction_pattern = f"[.,]{fraction}0*" if fraction else "(?:[.,]0*)?"

@@ -45,9 +45,11 @@ def read_parquet_or_orc_table(spark: SparkSession, source: MappingSource) -> Sou
         raise SourceError(f"{source.path}: there are no files in it")
     row = F.struct("*")
     if source.format == "parquet":
-        index, block = F.col("_metadata.row_index"), F.lit(0).cast("bigint")
+        index = F.col("_metadata.row_index")
+        block = F.lit(0).cast("bigint")
     else:
-        index, block = F.monotonically_increasing_id(), F.col("_metadata.file_block_start")
+        index = F.monotonically_increasing_id()
+        block = F.col("_metadata.file_block_start")
     frame = loaded.select(
         row.alias(PARSED_ROW_COLUMN),
         F.col("_metadata.file_path").alias(FILE_URI_COLUMN),

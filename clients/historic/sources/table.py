@@ -116,7 +116,8 @@ class SourceTable:
         type_: T.DataType
         if isinstance(row_type, T.VariantType):
             steps = path_steps_before_wildcard(reference.json_path_steps or (reference.name,))
-            cell, type_ = get_json_at_path(F.col(PARSED_ROW_COLUMN), steps, "variant"), row_type
+            cell = get_json_at_path(F.col(PARSED_ROW_COLUMN), steps, "variant")
+            type_ = row_type
         else:
             cell, type_ = self._resolve_field_in_struct_row(row_type, reference)
         return (
@@ -128,12 +129,15 @@ class SourceTable:
     def _resolve_field_in_struct_row(
         self, row_type: T.DataType, reference: SourceFieldReference
     ) -> tuple[Column, T.DataType]:
-        column, type_ = F.col(PARSED_ROW_COLUMN), row_type
+        column = F.col(PARSED_ROW_COLUMN)
+        type_ = row_type
         for step in path_steps_before_wildcard(reference.json_path_steps) or (reference.name,):
             if isinstance(type_, T.StructType) and step in type_.names:
-                column, type_ = column.getField(str(step)), type_[str(step)].dataType
+                column = column.getField(str(step))
+                type_ = type_[str(step)].dataType
             elif isinstance(type_, T.ArrayType) and isinstance(step, int):
-                column, type_ = F.get(column, F.lit(step)), type_.elementType
+                column = F.get(column, F.lit(step))
+                type_ = type_.elementType
             elif isinstance(type_, T.VariantType):
                 column = get_json_at_path(column, (step,), "variant")
             else:

@@ -51,7 +51,8 @@ class _ChainBatchCache:
 
     def insert(self, entry: _CachedBatch) -> bool:
         """Insert a batch in order of event number and return True, or return False if it overlaps a cached batch."""
-        batch, entries = entry.batch, self.entries
+        batch = entry.batch
+        entries = self.entries
         if not len(self) or entries[-1].batch.last_event_number < batch.first_event_number:
             entries.append(entry)
             return True
@@ -145,10 +146,8 @@ class BatchCache:
 
         A batch that is past the age limit, and stays cached only because it is the chain's newest, does not count.
         """
-        cached_range, expired_entry = (
-            self.get_event_number_range(chain, since),
-            self._expired_newest_batch_by_chain.get(chain),
-        )
+        cached_range = self.get_event_number_range(chain, since)
+        expired_entry = self._expired_newest_batch_by_chain.get(chain)
         return (
             cached_range[0]
             if cached_range is not None
@@ -259,7 +258,8 @@ class UnreplicatedEventTracker:
         if self._first_unreplicated_position is None:
             return []
         chain, first = self._last_resend_start_position = self._first_unreplicated_position
-        self._first_unreplicated_position, self._last_resent_at = None, now
+        self._first_unreplicated_position = None
+        self._last_resent_at = now
         oldest, newest = self._batch_cache.get_event_number_range(chain, now - self._max_batch_age_s) or (
             1,
             0,

@@ -91,7 +91,8 @@ class PublisherChainCheckpoints:
         self._is_dirty = self._has_stopped_updating = self._last_write_failed = False
         self._written_at = clock()
         self.last_had_neighbors_at: float | None = None
-        self.is_stream_new, self.is_file_valid = False, True
+        self.is_stream_new = False
+        self.is_file_valid = True
         try:
             data = path.read_bytes()
         except FileNotFoundError:
@@ -193,7 +194,8 @@ class PublisherChainCheckpoints:
 
     def _load(self, data: bytes, last: int) -> bool:
         """Load the checkpoints from `data`. Return False if it is damaged or newer than the stream's last event."""
-        body, checksum = data[: -_CHECKSUM_STRUCT.size], data[-_CHECKSUM_STRUCT.size :]
+        body = data[: -_CHECKSUM_STRUCT.size]
+        checksum = data[-_CHECKSUM_STRUCT.size :]
         if len(body) < _FILE_HEADER_STRUCT.size or checksum != _CHECKSUM_STRUCT.pack(self._compute_checksum(body)):
             return False
         magic, number, connected_at, chain_count = _FILE_HEADER_STRUCT.unpack_from(body)
@@ -275,11 +277,10 @@ class MissedEventRecovery:
         """
         self._checkpoints.write_if_due(has_neighbors=has_neighbors)
         if self._is_finished and not has_neighbors:
-            self._announced_numbers_by_chain_id, self._disconnected_since = (
-                {},
-                self._checkpoints.last_had_neighbors_at,
-            )
-            self._reconnected_at, self._is_finished = None, False
+            self._announced_numbers_by_chain_id = {}
+            self._disconnected_since = self._checkpoints.last_had_neighbors_at
+            self._reconnected_at = None
+            self._is_finished = False
         if self._is_finished or (self._reconnected_at is None and not has_neighbors):
             return [], []
         if self._reconnected_at is None:

@@ -255,7 +255,8 @@ class StreamForwarder:
         chain_id = certificate.chain_id
         chain = self._publisher_chains_by_id.get(chain_id)
         if chain is not None and certificate.expires_at > chain.certificate.expires_at:
-            chain.certificate, chain.certificate_jwt = certificate, token
+            chain.certificate = certificate
+            chain.certificate_jwt = token
             if sender:
                 chain.last_active_at = now  # A renewal shows that the publisher is alive.
             self._broadcast({sender}, chain.certificate_message)
@@ -266,7 +267,8 @@ class StreamForwarder:
                 and chain_id in self._informed_peers_by_new_chain_id
                 and not self._get_checkpoint_event_number(chain_id)
             ):
-                chain.is_known_before_first_event, chain.first_expected_event_number = True, 1
+                chain.is_known_before_first_event = True
+                chain.first_expected_event_number = 1
                 self._broadcast_new_certificate(chain_id, now)
         else:
             if len(self._publisher_chains_by_id) >= self._config.chains and not self._evict_idle_publisher_chains(now):
@@ -333,7 +335,8 @@ class StreamForwarder:
         if after is not None:
             if after:
                 chain = self._publisher_chains_by_id[chain_id]
-                chain.is_known_before_first_event, chain.first_expected_event_number = False, None
+                chain.is_known_before_first_event = False
+                chain.first_expected_event_number = None
             self._start_after_event_number(chain_id, after, now)
 
     def _get_checkpoint_event_number(self, chain_id: bytes) -> int | None:
@@ -474,10 +477,8 @@ class StreamForwarder:
             return
         now = self._loop.time()
         for chain_id in list(self._first_deferred_number_by_chain):
-            first, newest = (
-                self._first_deferred_number_by_chain.pop(chain_id),
-                self._publisher_chains_by_id[chain_id].newest_event_number,
-            )
+            first = self._first_deferred_number_by_chain.pop(chain_id)
+            newest = self._publisher_chains_by_id[chain_id].newest_event_number
             for batch in self._batch_cache.find_batches(chain_id, first, newest):
                 if self._delivery_queue.is_full:
                     self._first_deferred_number_by_chain[chain_id] = batch.first_event_number

@@ -215,12 +215,10 @@ class ResendRequestResponder:
         """
         if not self._try_charge_rate_limit(link, _RESEND_REQUEST_CHARGE_BYTES):
             return False
-        next_number, end = (
-            request.first_event_number,
-            min(
-                request.last_event_number,
-                request.first_event_number + DEFAULT_SEQUENCER_LIMITS.max_events_per_request - 1,
-            ),
+        next_number = request.first_event_number
+        end = min(
+            request.last_event_number,
+            request.first_event_number + DEFAULT_SEQUENCER_LIMITS.max_events_per_request - 1,
         )
         holes: list[tuple[int, int]] = []
         for batch in self._batch_cache.find_batches(request.chain_id, request.first_event_number, end):

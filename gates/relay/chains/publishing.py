@@ -99,7 +99,9 @@ class LocalPublisherChain:
         events, sent = self._pending_events, self._pending_events_sent_future
         if not events or sent is None:
             return
-        self._pending_events, self._pending_bytes, self._pending_events_sent_future = [], 0, None
+        self._pending_events = []
+        self._pending_bytes = 0
+        self._pending_events_sent_future = None
         self._last_sent_at = self._loop.time()
         try:
             batch = sign_batch(self.chain_id, self._next_event_number, events, self._private_key)

@@ -181,13 +181,8 @@ class EventSequencer:
         """Delay the request for events that peers have only announced, because none of those peers is linked yet."""
         state = self._publisher_chains_by_id.get(chain)
         if state is not None and state.announced_unreceived_range is not None:
-            (
-                state.announced_unreceived_range.resend_request_count,
-                state.announced_unreceived_range.next_attempt_at,
-            ) = (
-                self._resend_schedule.max_attempts,
-                now + _UNLINKED_PEER_ANNOUNCEMENT_TTL_S,
-            )
+            state.announced_unreceived_range.resend_request_count = self._resend_schedule.max_attempts
+            state.announced_unreceived_range.next_attempt_at = now + _UNLINKED_PEER_ANNOUNCEMENT_TTL_S
 
     def add_peer(self, peer: str, now: float) -> None:
         """Record that a neighbor is now linked, and soon request the missing events that it announced earlier."""
@@ -259,7 +254,8 @@ class EventSequencer:
     def pop_due_resend_requests(self, now: float) -> list[MissingEventsRequest]:
         """Return the resend requests that are due. A gap is returned again only when its next attempt is due."""
         self._retry_or_give_up_due_gaps(now)
-        gaps, self._gaps_to_request = self._gaps_to_request, {}
+        gaps = self._gaps_to_request
+        self._gaps_to_request = {}
         requests = [
             gap.build_resend_request(self._limits.max_events_per_request) for gap in gaps if gap.has_events_to_request
         ]
@@ -341,7 +337,8 @@ class EventSequencer:
 
         Events that the batch skips are recorded as gaps.
         """
-        first, last = chain.newest_event_number + 1, batch.first_event_number - 1
+        first = chain.newest_event_number + 1
+        last = batch.first_event_number - 1
         if batch.last_event_number < first:
             return False
         chain.newest_event_number = batch.last_event_number
@@ -428,7 +425,8 @@ class EventSequencer:
                 for peer, claim in chain.announced_ranges_by_peer.items()
                 if claim[1] >= chain.next_number_to_deliver
             }
-        claimed_range, tail = chain.get_announced_unreceived_range(), chain.announced_unreceived_range
+        claimed_range = chain.get_announced_unreceived_range()
+        tail = chain.announced_unreceived_range
         if claimed_range is None:
             if tail is not None:
                 tail.mark_empty()
@@ -442,10 +440,8 @@ class EventSequencer:
             )
             self._resend_schedule.schedule_gap(chain.announced_unreceived_range)
         else:
-            previous_first, (tail.first_event_number, tail.last_event_number) = (
-                tail.first_event_number,
-                claimed_range,
-            )
+            previous_first = tail.first_event_number
+            (tail.first_event_number, tail.last_event_number) = claimed_range
             if after_batch:
                 if tail.first_event_number > previous_first:
                     self._reschedule_partly_filled_gap(tail, now)
@@ -477,7 +473,8 @@ class EventSequencer:
     def _release_buffered_batches(self, chain: PublisherChainState) -> None:
         if not chain.missing_event_ranges and not chain.buffered_batches:
             return
-        batch_count, size = len(chain.buffered_batches), chain.buffered_bytes
+        batch_count = len(chain.buffered_batches)
+        size = chain.buffered_bytes
         for delivery in chain.pop_in_order_deliveries():
             self._ready_deliveries.append(
                 self._count_lost_events(delivery) if isinstance(delivery, LostEventsMarker) else delivery
@@ -504,7 +501,8 @@ class EventSequencer:
         )
 
     def _take_ready_deliveries(self) -> list[BatchSliceOrGapMarker]:
-        deliveries, self._ready_deliveries = self._ready_deliveries, []
+        deliveries = self._ready_deliveries
+        self._ready_deliveries = []
         return deliveries
 
     def _create_publisher_chain_state(self, chain_id: bytes, now: float) -> PublisherChainState:

@@ -272,7 +272,8 @@ class CertificateFetcher:
                 self._stop_requesting_from_link(chain, link)
 
     def _requeue_unanswered_requests(self, link: PeerLink, requests: _LinkCertificateRequests) -> None:
-        unanswered, requests.attempts_by_requested_chain_id = requests.attempts_by_requested_chain_id, {}
+        unanswered = requests.attempts_by_requested_chain_id
+        requests.attempts_by_requested_chain_id = {}
         for chain, attempts in unanswered.items():
             self._missing_certificates[chain].is_requested = False
             if attempts + 1 < _MAX_CERTIFICATE_REQUEST_ATTEMPTS:

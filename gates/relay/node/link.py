@@ -250,7 +250,8 @@ class RelayLink:
         connection = self._connection
         connection.link = self
         connection.last_received_at = connection.loop.time()  # The handshake may have taken long.
-        early_frames, connection.frames_before_link_start = connection.frames_before_link_start, []
+        early_frames = connection.frames_before_link_start
+        connection.frames_before_link_start = []
         for frame in early_frames:
             self.handle_frame(frame)
         ping_task = asyncio.create_task(self._run_pings())

@@ -149,7 +149,8 @@ class StreamMembership:
         if (epoch, instructions.counter) != (self._tracker_epoch, self._last_instruction_number):
             self._instructions_changed_at = self._loop.time()
             self.unreachable_neighbors.clear()
-        self._tracker_epoch, self._last_instruction_number = epoch, instructions.counter
+        self._tracker_epoch = epoch
+        self._last_instruction_number = instructions.counter
         self.join_refusal_reason = instructions.refused
         self._stream_node_count = instructions.nodes
         self.assigned_neighbors = {neighbor.node: neighbor for neighbor in instructions.neighbours}
@@ -200,7 +201,8 @@ class StreamMembership:
             if now - sent_at >= _MIN_JOIN_MESSAGE_INTERVAL_S
         ]:
             del self._join_sent_at_by_peer[peer]
-        postponed, self._links_with_postponed_join = self._links_with_postponed_join, {}
+        postponed = self._links_with_postponed_join
+        self._links_with_postponed_join = {}
         for link in postponed.values():
             if link.peer_id in self.assigned_neighbors:
                 self.offer_stream_to_peer(link)
@@ -276,7 +278,8 @@ class StreamMembership:
     def join_stream(self) -> None:
         """Become a member of the stream, and wait for the tracker's first instructions."""
         self.is_joined = True
-        self._tracker_epoch, self._last_instruction_number = "", 0
+        self._tracker_epoch = ""
+        self._last_instruction_number = 0
         self._last_connected_at = self._loop.time()
 
     def leave_stream(self) -> None:

@@ -192,7 +192,8 @@ class RelayNode:
         membership = self._memberships_by_stream.get(stream)
         if membership is None or self._is_closed or consumers == membership.consumer_count:
             return
-        had_consumers, membership.consumer_count = bool(membership.consumer_count), consumers
+        had_consumers = bool(membership.consumer_count)
+        membership.consumer_count = consumers
         membership.last_used_at = asyncio.get_running_loop().time()
         if consumers and not membership.is_joined:
             self._join_stream(membership)

@@ -184,12 +184,10 @@ class TrackerClient:
             self.answering_since = started_at
         if self.last_error:
             log.info("tracker %s is answering again", self.url)
-        self.last_error, self.is_access_denied, self.has_ever_answered, self._failing_since = (
-            "",
-            False,
-            True,
-            None,
-        )
+        self.last_error = ""
+        self.is_access_denied = False
+        self.has_ever_answered = True
+        self._failing_since = None
         self._registered_node_and_instance = (status.node, status.instance)
         return True
 
@@ -251,7 +249,8 @@ class TrackerClient:
                     await self._handle_instructions(
                         TrackerInstructions.parse("\n".join(data_lines), self._message_limits)
                     )
-                    data_lines, size = [], 0
+                    data_lines = []
+                    size = 0
 
     async def _send_request(self, method: str, path: str, **options: Any) -> tuple[int, bytes]:
         """Send a request and return the status code and body, within limits on time and size.

@@ -65,7 +65,8 @@ class UnverifiedMessageQueue:
         except Exception:  # Tokens whose keys stay unknown are refused.
             log.exception("cannot fetch the trackers' keys")
         self._key_refresh_task = None
-        messages, self._queue = self._queue, []
+        messages = self._queue
+        self._queue = []
         for link, message in messages:
             link.run_or_close_on_error(partial(self._handle_message, link, message))
 

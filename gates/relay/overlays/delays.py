@@ -138,13 +138,15 @@ class NodeDelayEstimator:
         links = self._reported_rtts.get(a)
         if links is None or b not in links:
             return self._estimate_from_regions(a, b)
-        rtt_at_a, rtt_at_b = links[b], self._reported_rtts[b][a]
+        rtt_at_a = links[b]
+        rtt_at_b = self._reported_rtts[b][a]
         if rtt_at_a is None or rtt_at_b is None:
             return max((rtt_at_a or rtt_at_b or 0.0) / 2, self._estimate_from_regions(a, b))
         return max(rtt_at_a, rtt_at_b, 2 * self._same_region_delay_ms) / 2
 
     def _estimate_from_regions(self, a: str, b: str) -> float:
-        region_a, region_b = self._region_by_node.get(a, ""), self._region_by_node.get(b, "")
+        region_a = self._region_by_node.get(a, "")
+        region_b = self._region_by_node.get(b, "")
         if not region_a or not region_b:
             return self._cross_region_delay_ms
         samples = self._samples_by_region_pair.get(

@@ -41,7 +41,8 @@ class OverlayGraph:
         for peer in peers:
             self.remove_link(node, peer)
         del self.neighbors_by_node[node], self.nodes_below_max_degree[node]
-        last_node, index = self.nodes.pop(), self._list_index_by_node.pop(node)
+        last_node = self.nodes.pop()
+        index = self._list_index_by_node.pop(node)
         if last_node != node:
             self.nodes[index] = last_node
             self._list_index_by_node[last_node] = index
@@ -77,7 +78,8 @@ class OverlayGraph:
 
     def pop_nodes_with_new_neighbors(self) -> frozenset[str]:
         """Return the nodes whose neighbors have changed since the last call."""
-        previous_peers, self._previous_neighbors_by_node = self._previous_neighbors_by_node, {}
+        previous_peers = self._previous_neighbors_by_node
+        self._previous_neighbors_by_node = {}
         return frozenset(
             node
             for node, peers in previous_peers.items()

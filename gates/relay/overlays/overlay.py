@@ -246,7 +246,8 @@ class StreamOverlay:
 
     def swap_links_to_reduce_delay(self, budget: LinkSwapBudget, now: float) -> LinkSwapResult:
         """Try swapping the ends of two links to lower the delay, sparing nodes whose links were swapped too often."""
-        disturbed_at, search_backoff = self.last_non_swap_link_change_at, self.link_swap_backoff
+        disturbed_at = self.last_non_swap_link_change_at
+        search_backoff = self.link_swap_backoff
         limiters = (self._link_swap_rate_limiter, self._post_swap_cooldown_limiter)
         excluded_nodes = [
             node for node in self.members_by_node_id if any(limiter.is_exhausted(node, now) for limiter in limiters)
@@ -260,7 +261,8 @@ class StreamOverlay:
             )
             self._post_swap_cooldown_limiter.consume_allowance(node, 1.0, now)
         self._assign_neighbors_from_topology(result.nodes_with_new_neighbors, now)
-        self.last_non_swap_link_change_at, self.link_swap_backoff = disturbed_at, search_backoff
+        self.last_non_swap_link_change_at = disturbed_at
+        self.link_swap_backoff = search_backoff
         return result
 
     def node_has_open_links(self, node: str) -> bool:
@@ -328,7 +330,8 @@ class StreamOverlay:
             member = self.members_by_node_id.get(node)
             if member is None:
                 continue
-            old_peers, new_peers = member.assigned_neighbors, self._topology.get_neighbors(node)
+            old_peers = member.assigned_neighbors
+            new_peers = self._topology.get_neighbors(node)
             # Both ends of a changed link pass through this loop. Count the link at the end with the smaller ID.
             for peer in old_peers - new_peers:
                 if node < peer:

@@ -137,7 +137,8 @@ class OverlayTopology:
         Returns:
             The nodes whose neighbors differ from their previous or reported ones.
         """
-        reports, self._reported_neighbors_by_node = self._reported_neighbors_by_node, {}
+        reports = self._reported_neighbors_by_node
+        self._reported_neighbors_by_node = {}
         self._graph.set_previous_neighbors(reports)
         pairs = [(node, peer) for node, reported in reports.items() for peer in reported if peer in self]
         existing_pairs: set[tuple[str, str]] = set()
@@ -312,7 +313,8 @@ class OverlayTopology:
 
     def _choose_link_to_replace(self, v: str, w: str) -> tuple[str, str] | None:
         """Choose a link p-q to replace with v-p and w-q, from a sample or, if the sample has none, from all links."""
-        graph, draw = self._graph, self._rng.random
+        graph = self._graph
+        draw = self._rng.random
         candidates: list[tuple[str, str]] = []
         for _ in range(2 * self._link_sample_size + EXTRA_RANDOM_LINK_SAMPLES):
             p = graph.nodes[int(draw() * len(graph.nodes))]

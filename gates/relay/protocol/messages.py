@@ -237,7 +237,8 @@ def coalesce_messages(encoded: Iterable[bytes], limits: LinkFrameLimits = DEFAUL
     for data in encoded:
         if parts and (size + len(data) > limits.max_coalesced_bytes or len(parts) >= limits.max_messages_per_frame):
             yield parts[0] if len(parts) == 1 else b"".join(parts)
-            parts, size = [], 0
+            parts = []
+            size = 0
         parts.append(data)
         size += len(data)
     if parts:

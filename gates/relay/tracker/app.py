@@ -153,7 +153,9 @@ class TrackerApp:
     def _build_app(self, routers: Iterable[APIRouter]) -> FastAPI:
         # FastAPI's interactive documentation loads from a CDN, which a tracker may not be able to reach.
         app = FastAPI(title="Triplewire tracker", version=version("triplewire"), docs_url=None, redoc_url=None)
-        tracker_state, guard, clock = self._tracker_state, self._request_guard, self._clock
+        tracker_state = self._tracker_state
+        guard = self._request_guard
+        clock = self._clock
         node_router = build_node_router(
             tracker_state, guard, self._instruction_sse_streams, self._periodic_work_wakeup_event.set, clock
         )

@@ -80,7 +80,8 @@ class NodeTable:
         self._node_counts_by_region: Counter[str] = Counter()
         self._offering_nodes_by_stream: dict[str, dict[str, OwnerIssuerAndClientId | None]] = {}
         self._offered_stream_quota = StreamNameQuota()
-        interval_s, burst = 1 / config.statuses_per_s, _RATE_LIMIT_BURST_WINDOW_S * config.statuses_per_s
+        interval_s = 1 / config.statuses_per_s
+        burst = _RATE_LIMIT_BURST_WINDOW_S * config.statuses_per_s
         self._node_status_rate_limiter = KeyedRateLimiter(interval_s, burst)
         self._client_status_rate_limiter = KeyedRateLimiter(interval_s, burst)
         self._node_request_rate_limiter = KeyedRateLimiter(interval_s, burst)
@@ -156,7 +157,8 @@ class NodeTable:
         if record is None:
             if len(self._nodes) >= self._config.nodes:
                 raise TooManyRequests(f"there are {self._config.nodes} nodes, and no more are allowed (tracker.nodes)")
-            owner, limit = get_node_owner(access), self._config.client_nodes
+            owner = get_node_owner(access)
+            limit = self._config.client_nodes
             if limit and owner is not None and self._node_counts_by_owner[owner] >= limit:
                 raise TooManyRequests(
                     f"the client {access.client_id!r:.80} has {limit} nodes, "
@@ -193,7 +195,9 @@ class NodeTable:
         record.decayed_earlier_redirect_count = (
             record.decayed_earlier_redirect_count + record.redirect_count_since_last_status
         ) * 0.5 ** ((now - record.last_seen_at) / _REDIRECT_COUNT_HALF_LIFE_S)
-        record.last_reported_status, record.client_access, record.last_seen_at = status, access, now
+        record.last_reported_status = status
+        record.client_access = access
+        record.last_seen_at = now
         record.consumer_capacity = min(status.capacity, self._config.capacity)
         record.consumer_count = sum(stream_status.consumers for stream_status in status.streams.values())
         record.redirect_count_since_last_status = 0
@@ -233,7 +237,8 @@ class NodeTable:
 
         Time during which the tracker itself was stalled does not count.
         """
-        stall_s, self._last_dead_node_check_at = now - self._last_dead_node_check_at, now
+        stall_s = now - self._last_dead_node_check_at
+        self._last_dead_node_check_at = now
         if stall_s > self._config.heartbeat_s:
             for record in self._nodes.values():
                 record.last_seen_at = min(record.last_seen_at + stall_s, now)

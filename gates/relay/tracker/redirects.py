@@ -65,10 +65,8 @@ class ConsumerRedirector:
 
         Next come a node that offers to join the stream, the least overloaded node, and a member without links.
         """
-        members, offering_nodes = (
-            self._overlay_manager.list_node_ids_in_stream(stream),
-            self._node_table.list_nodes_offering_stream(stream),
-        )
+        members = self._overlay_manager.list_node_ids_in_stream(stream)
+        offering_nodes = self._node_table.list_nodes_offering_stream(stream)
         overlay = self._overlay_manager.get_overlay(stream)
         has_links = overlay.node_has_open_links if overlay is not None else _accept_any_node
         if not any(map(has_links, members)):  # The members have just joined, or there is only one.

@@ -263,11 +263,9 @@ class StreamRegistry:
             for problem in problems:
                 log.warning("problem in the registry: %s", problem)
         has_changed = not self.is_loaded or entries != self._entries_by_stream
-        self._entries_by_stream, self.validation_problems, self.is_loaded = (
-            MappingProxyType(entries),
-            problems,
-            True,
-        )
+        self._entries_by_stream = MappingProxyType(entries)
+        self.validation_problems = problems
+        self.is_loaded = True
         if has_changed:
             log.info("the registry lists %d streams", len(entries))
             self._change_notifier.notify()

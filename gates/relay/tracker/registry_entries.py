@@ -33,7 +33,8 @@ RegistryTriples: TypeAlias = list[tuple[NamedNode | BlankNode, NamedNode, Term]]
 
 TRIPLEWIRE_NAMESPACE = "urn:triplewire:"
 _DCT_NAMESPACE = "http://purl.org/dc/terms/"
-DCT_IDENTIFIER, DCT_TITLE = NamedNode(f"{_DCT_NAMESPACE}identifier"), NamedNode(f"{_DCT_NAMESPACE}title")
+DCT_IDENTIFIER = NamedNode(f"{_DCT_NAMESPACE}identifier")
+DCT_TITLE = NamedNode(f"{_DCT_NAMESPACE}title")
 TW_MAY_PUBLISH_PREDICATE, TW_TRACKER_PREDICATE, TW_DEGREE_PREDICATE = (
     NamedNode(f"{TRIPLEWIRE_NAMESPACE}{name}") for name in ("mayPublish", "tracker", "degree")
 )

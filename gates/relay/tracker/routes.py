@@ -203,7 +203,8 @@ class OverlayRoutes:
         The response is 503 until the registry has been read for the first time.
         """
         # Every tracker serves this, so a node that knows one tracker can find the others.
-        name, registry = str(request.path_params["stream"]), self._stream_registry
+        name = str(request.path_params["stream"])
+        registry = self._stream_registry
         await self._request_guard.authorize_stream_read(request, name)
         if not registry.is_loaded:
             # A node that guessed the wrong tracker would end up in a separate overlay.
@@ -249,7 +250,8 @@ class OverlayRoutes:
         """Return estimated delivery delays: statistics for all pairs, those `from` a node, or its path `to` another."""
         stream = require_query_parameter(request, "stream")
         await self._request_guard.authorize_stream_read(request, stream)
-        source, target = request.query_params.get("from"), request.query_params.get("to")
+        source = request.query_params.get("from")
+        target = request.query_params.get("to")
         if source is None:
             if target is not None:
                 raise MalformedRequest("the parameter to needs the parameter from")

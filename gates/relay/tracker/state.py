@@ -154,7 +154,8 @@ class TrackerState:
 
     def pop_nodes_due_for_instructions(self, now: float) -> list[str]:
         """Remove and return the nodes whose debounce time is over, so that their new instructions should be pushed."""
-        quiet_since, overdue_since = now - self._config.debounce_s, now - self._config.debounce_most_s
+        quiet_since = now - self._config.debounce_s
+        overdue_since = now - self._config.debounce_most_s
         due_nodes = [
             node_id
             for node_id, (first, last) in self._unsent_change_times_by_node.items()
@@ -180,10 +181,8 @@ class TrackerState:
         for node_id in list(self.nodes):
             record = self.nodes.get(node_id)
             assert record is not None
-            previous_refusals, record.join_refusal_reasons_by_stream = (
-                record.join_refusal_reasons_by_stream,
-                {},
-            )
+            previous_refusals = record.join_refusal_reasons_by_stream
+            record.join_refusal_reasons_by_stream = {}
             for stream in record.last_reported_status.streams:
                 if refusal := self._get_join_refusal_reason(stream, record):
                     record.join_refusal_reasons_by_stream[stream] = refusal
@@ -262,7 +261,8 @@ class TrackerState:
 
         Every join changes other nodes' neighbors.
         """
-        overlay, owner = self.overlay_manager.get_overlay(stream), get_node_owner(record.client_access)
+        overlay = self.overlay_manager.get_overlay(stream)
+        owner = get_node_owner(record.client_access)
         # Joins during a grace period change no links, so a client's nodes may all return at once.
         is_counted = owner is not None and (overlay is None or overlay.link_reporting_grace_period is None)
         is_client_limited = is_counted and self._client_join_rate_limiter.is_exhausted((owner, stream), now)

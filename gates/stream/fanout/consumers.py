@@ -194,7 +194,9 @@ class ConsumerBroadcastSet:
 
     def _write_to_sockets(self, data: bytes) -> list[tuple[int, int]]:
         """Write directly to the sockets. Return (descriptor, bytes written, or -1 on error) for incomplete writes."""
-        write, data_size, incomplete_writes = os.write, len(data), []
+        write = os.write
+        data_size = len(data)
+        incomplete_writes = []
         for descriptor in self.fast_consumers_by_descriptor:
             try:
                 size = write(descriptor, data)
@@ -277,7 +279,8 @@ class WebSocketConsumer(HttpConsumer):
     def _exceeds_input_limit(self, size: int) -> bool:
         now = asyncio.get_running_loop().time()
         if now - self._rate_limit_period_started_at > _CLIENT_INPUT_LIMIT_PERIOD_S:
-            self._rate_limit_period_started_at, self._bytes_received_in_period = now, 0
+            self._rate_limit_period_started_at = now
+            self._bytes_received_in_period = 0
         self._bytes_received_in_period += size
         return self._bytes_received_in_period > _MAX_CLIENT_BYTES_PER_PERIOD
 

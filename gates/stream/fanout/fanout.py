@@ -231,7 +231,8 @@ class WireFormatBroadcaster:
             for consumer in audience.write(self._apply_transfer_encoding(data), self.max_write_buffer_bytes):
                 audience.remove(consumer)
                 self._skip_slow_consumer(consumer, previous_number)
-        ahead_consumers, self._consumers_ahead_of_last_batch = self._consumers_ahead_of_last_batch, []
+        ahead_consumers = self._consumers_ahead_of_last_batch
+        self._consumers_ahead_of_last_batch = []
         for consumer in ahead_consumers:
             if consumer in self._catching_up_consumers:
                 self.send_missed_events(consumer)

@@ -78,7 +78,8 @@ class FilteredFeedCache:
                 await asyncio.sleep(0)
 
     def _backfill_feed_from_history(self, feed: Feed, view: FilteredFeed, max_duration_s: float) -> bool:
-        backfill, started_at = view.backfill, self._clock()
+        backfill = view.backfill
+        started_at = self._clock()
         if backfill is None or view.closed:
             return True
         is_done = view.backfill_from_history(max_duration_s)

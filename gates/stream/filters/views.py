@@ -326,8 +326,10 @@ class FilterRouter:
 
     def _on_batch_sent(self, batch: StreamEntryBatch) -> None:
         self._on_events_accepted(batch)  # Heartbeats may arrive only with a batch.
-        started_at, last_number = self.clock(), batch.last_event_number
-        entries_by_view, self._unsent_entries_by_view = self._unsent_entries_by_view, {}
+        started_at = self.clock()
+        last_number = batch.last_event_number
+        entries_by_view = self._unsent_entries_by_view
+        self._unsent_entries_by_view = {}
         for view, entries in entries_by_view.items():
             due = tuple(entry for entry in entries if entry.event_number <= last_number)
             if len(due) < len(entries):
@@ -341,7 +343,8 @@ class FilterRouter:
 
     def _send_due_heartbeats(self, number: int) -> None:
         """Send a heartbeat to the views that would be idle for a whole heartbeat interval before the next check."""
-        interval_s, now = self.feed.heartbeat_interval_s, self.clock()
+        interval_s = self.feed.heartbeat_interval_s
+        now = self.clock()
         check_interval_s = interval_s / _HEARTBEAT_CHECKS_PER_INTERVAL
         if not interval_s or now - self._heartbeats_checked_at < check_interval_s:
             return

@@ -76,7 +76,8 @@ class HistoryFile:
                 _truncate_damaged_file(path, size)
             if contents is None:
                 _create_file(path, source_id)
-                contents, size = HistoryContents(source_id, [], 0), path.stat().st_size
+                contents = HistoryContents(source_id, [], 0)
+                size = path.stat().st_size
             return cls(path, os.open(path, os.O_RDWR | os.O_APPEND | os.O_CLOEXEC), size), contents
         except OSError as error:
             raise _to_store_error(path, error) from error
@@ -215,7 +216,8 @@ def _read_history_contents(path: Path) -> tuple[HistoryContents | None, int]:
             except (ProtocolError, ValueError):
                 break  # Written by a version of the broker with looser validation.
             entries.append(StreamEntry(number, event, accepted_at))
-            last_number, end = max(last_number, number), record_end
+            last_number = max(last_number, number)
+            end = record_end
         return HistoryContents(source_id.decode("utf-8", "replace"), entries, last_number), end
 
 

@@ -127,10 +127,8 @@ class PersistentHistory(StreamHistory):
                 self._sync_file_to_disk()
             except Exception as error:  # noqa: BLE001 - the file's state is unknown, as after a failed sync
                 _log.exception("failed to maintain the history of stream %s", self.name)
-                self._sync_error, self._pending_rewrite_snapshot = (
-                    StoreError(f"cannot persist the history: {error!r:.200}"),
-                    None,
-                )
+                self._sync_error = StoreError(f"cannot persist the history: {error!r:.200}")
+                self._pending_rewrite_snapshot = None
 
     def _rewrite_file_if_requested(self) -> None:
         if self._pending_rewrite_snapshot is not None:

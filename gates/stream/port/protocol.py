@@ -127,12 +127,10 @@ class StreamPortConnection(asyncio.Protocol):
 
     def on_message_begin(self) -> None:
         """Reset the parser state at the start of a request."""
-        self._url, self._headers, self._request_head_byte_count, self._is_parsing_request_head = (
-            b"",
-            {},
-            0,
-            True,
-        )
+        self._url = b""
+        self._headers = {}
+        self._request_head_byte_count = 0
+        self._is_parsing_request_head = True
         if self._current_request is None:
             self.abort_deadline = self._server.monotonic_time_s() + self._server.config.header_timeout_s
 
@@ -142,7 +140,8 @@ class StreamPortConnection(asyncio.Protocol):
 
     def on_header(self, name: bytes, value: bytes) -> None:
         """Collect a header. Repeated headers are joined with commas (RFC 9110, 5.3)."""
-        key, text = name.decode("latin-1").lower(), value.decode("latin-1")
+        key = name.decode("latin-1").lower()
+        text = value.decode("latin-1")
         previous = self._headers.get(key)
         self._headers[key] = text if previous is None else f"{previous}, {text}"
 
@@ -257,7 +256,8 @@ class StreamPortConnection(asyncio.Protocol):
 
     def _upgrade_to_websocket(self, trailing_data: bytes) -> None:
         """Queue a WebSocket handshake like any other request. If it is refused, the connection closes afterwards."""
-        self._is_parsing_request_head, self._is_upgrading_to_websocket = False, True
+        self._is_parsing_request_head = False
+        self._is_upgrading_to_websocket = True
         if trailing_data:
             self._stop_parsing_and_send_error(
                 MalformedRequest("a WebSocket client must wait for the handshake response before sending data")
@@ -296,14 +296,16 @@ class StreamPortConnection(asyncio.Protocol):
 
     def _stop_parsing_and_send_error(self, error: BrokerError) -> None:
         """Stop parsing, and send `error` after the responses to the earlier requests."""
-        self._is_discarding_input, self._pending_error = True, error
+        self._is_discarding_input = True
+        self._pending_error = error
         if self._incoming_request_body is not None:
             self._incoming_request_body.end(disconnected=True)
         self._serve_next_request()
 
     def _half_close(self) -> None:
         """Close the sending side, and discard any further input."""
-        self._is_discarding_input, self._pending_error = True, None
+        self._is_discarding_input = True
+        self._pending_error = None
         self.abort_deadline = self._server.monotonic_time_s() + self._server.config.header_timeout_s
         if self._incoming_request_body is not None:
             self._incoming_request_body.end(disconnected=True)

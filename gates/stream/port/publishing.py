@@ -143,7 +143,8 @@ class PublishHandler:
                 if reader.error is not None:
                     raise reader.error
                 if body.received_bytes - reported_bytes >= _BYTES_PER_QUOTA_CHECK:
-                    size, reported_bytes = body.received_bytes - reported_bytes, body.received_bytes
+                    size = body.received_bytes - reported_bytes
+                    reported_bytes = body.received_bytes
                     await on_bytes_received(size)
             return dropped_count + await self._publish_until_invalid_event(feed, reader.finish(), publisher)
         except ItemError as error:
@@ -157,7 +158,8 @@ class PublishHandler:
             try:
                 validate_event_body(event)
             except ItemError as error:
-                events, body_error = events[:index], error
+                events = events[:index]
+                body_error = error
                 break
         dropped_count = (await feed.publish(events, publisher)).dropped_event_count if events else 0
         if body_error is not None:
@@ -220,7 +222,8 @@ class RequestBodyQuotaMeter:
         Reading pauses instead of failing, because an error in the middle of the body would lose the events in
         transit.
         """
-        client, address = self._client, self._connection.client_address
+        client = self._client
+        address = self._connection.client_address
         if not self._quota_accounts.has_limits_for(client, address):
             return
         self._charged_bytes += size

@@ -216,7 +216,8 @@ class StreamServer:
     def _check_origin(self, connection: StreamPortConnection, request: StreamRequest) -> None:
         if self._origin_policy is None:
             return
-        headers, local_address = request.headers, connection.transport.get_extra_info("sockname")
+        headers = request.headers
+        local_address = connection.transport.get_extra_info("sockname")
         if error := self._origin_policy.find_refusal(headers.get("origin"), headers.get("host"), local_address):
             raise error
 
@@ -288,10 +289,8 @@ class StreamServer:
 
     def _feed_for_reading(self, request: StreamRequest) -> Feed:
         """Return the feed that a request reads, with the request's filter applied."""
-        feed, filter_parameters = (
-            self._find_feed(request.parse_stream_and_endpoint()),
-            request.filter_parameters(),
-        )
+        feed = self._find_feed(request.parse_stream_and_endpoint())
+        filter_parameters = request.filter_parameters()
         if feed.is_cut_off_from_relays:
             raise Overloaded(f"the other relays of the stream {feed.name:.100} are unreachable")
         return (
@@ -328,10 +327,12 @@ class StreamServer:
             return self._handle_long_poll(connection, request, self._feed_for_reading(request))
         mode = choose_delivery_mode(request)
         if request.method == "HEAD":
-            feed, replay = self._feed_for_reading(request), request.replay_parameters()
+            feed = self._feed_for_reading(request)
+            replay = request.replay_parameters()
             notices = self._ignored_parameters.report(request) + build_gap_notices(feed, replay)
             return add_exposed_headers(build_response_head(mode, feed, replay), notices)
-        client, address = access.client_id, connection.client_address
+        client = access.client_id
+        address = connection.client_address
         if not self._quota_accounts.has_limits_for(client, address):
             self._start_consumer(connection, request, access, mode)
             return None
@@ -352,11 +353,9 @@ class StreamServer:
         mode: DeliveryMode,
         *quota_slots: StreamQuotaReservation,
     ) -> None:
-        feed, replay, target = (
-            self._feed_for_reading(request),
-            request.replay_parameters(),
-            request.parse_stream_and_endpoint(),
-        )
+        feed = self._feed_for_reading(request)
+        replay = request.replay_parameters()
+        target = request.parse_stream_and_endpoint()
         if connection.is_disconnected:
             raise ClientDisconnected
         self._consumers.check_consumer_limit()
@@ -410,7 +409,8 @@ class StreamServer:
         scheme = "http" if connection.transport.get_extra_info("sslcontext") is None else "https"
         access = await self._authenticate(request)
         access.require_scope(Scope.SUBSCRIBE)
-        host, accept = request.headers.get("host", ""), request.headers.get("accept", "")
+        host = request.headers.get("host", "")
+        accept = request.headers.get("accept", "")
         body, media_type = directory(host, scheme, accept, access)
         headers = [("Vary", "Accept"), ("Cache-Control", "no-cache")]
         head_only = request.method == "HEAD"

@@ -39,7 +39,8 @@ class MergedStreamsSource:
                 tasks.create_task(self._forward_events(feed, reader))
 
     async def _forward_events(self, feed: Feed, reader: HistoryReader) -> None:
-        missed, since = reader.missed_event_count, feed.history.clock()
+        missed = reader.missed_event_count
+        since = feed.history.clock()
         async for entries in reader.iter_entry_batches(_READ_BATCH_SIZE):
             events = [entry.event for entry in entries if self._event_filter.accepts_event(entry.event)]
             if reader.missed_event_count > missed:

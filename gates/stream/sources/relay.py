@@ -97,7 +97,8 @@ class RemoteStreamSource:
         ) as consumer:
             self._on_connected()
             async for events in consumer.batches():
-                markers, self._pending_missed_event_markers = self._pending_missed_event_markers, []
+                markers = self._pending_missed_event_markers
+                self._pending_missed_event_markers = []
                 valid_events = [event for event in events if self._has_valid_event_body(event)]
                 await publish_with_retry(self._target_feed, markers + valid_events, self._upstream_url)
                 self._last_event_published_at = _earliest_event_time(events[-1], self._target_feed.history.clock())
@@ -126,7 +127,8 @@ class RemoteStreamSource:
         if not newest:
             return None
         self._last_event_published_at = _earliest_event_time(newest[0].event, newest[0].accepted_at)
-        last_id, previous_id = newest[0].event.event_id, newest[1].event.event_id if len(newest) > 1 else None
+        last_id = newest[0].event.event_id
+        previous_id = newest[1].event.event_id if len(newest) > 1 else None
         return LastSeen(last_id, previous_id, published_at=self._last_event_published_at)
 
     def _choose_replay_overlap_s(self) -> float:

@@ -235,10 +235,8 @@ class StreamWorker:
 
     async def _start_server(self, message: StartWorker) -> None:
         authority: Authenticator = AllowAllAuthority() if message.is_auth_disabled else self._authenticator
-        directory, url = (
-            StreamListRenderer(self._feeds_by_stream_name, trackers=message.tracker_urls),
-            message.config.url,
-        )
+        directory = StreamListRenderer(self._feeds_by_stream_name, trackers=message.tracker_urls)
+        url = message.config.url
         filtered_feeds = FilteredFeedCache(message.config, message.limits)
         self._server = StreamServer(
             self._feeds_by_stream_name,

@@ -347,7 +347,8 @@ class StreamWorkerPool:
 def build_stream_opened_message(name: str, feed: Feed) -> StreamOpened:
     """Build the message that gives a worker its initial copy of a stream."""
     entries = tuple(feed.history)
-    last_number, heartbeat_interval_s = feed.history.last_event_number, feed.heartbeat_interval_s
+    last_number = feed.history.last_event_number
+    heartbeat_interval_s = feed.heartbeat_interval_s
     return StreamOpened(
         name,
         feed.config,
