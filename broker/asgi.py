@@ -73,7 +73,7 @@ class BrokerApplication:
         if config.relay.trackers and not open_stream_port:
             raise ConfigError("relay.trackers needs the stream port: pass open_stream_port=True")
         self._config = config
-        self._opens_stream_port = open_stream_port
+        self._open_stream_port = open_stream_port
         self._gates: AsgiApplication | None = None
         self._transport: InProcessTransport | None = None
 
@@ -139,7 +139,7 @@ class BrokerApplication:
         public = HostedGates(broker.create_router(), broker.create_websocket_gate().serve_asgi, self._config.limits)
         private = broker.create_in_process_gates()
         policy = broker.origin_policy
-        async with broker.streams.serve(tls, open_port=self._opens_stream_port) as stream_addresses:
+        async with broker.streams.serve(tls, open_port=self._open_stream_port) as stream_addresses:
             self._gates = public if policy is None else OriginCheckMiddleware(public, policy)
             self._transport = InProcessTransport(private)
             try:

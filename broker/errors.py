@@ -4,52 +4,52 @@ A `BrokerError` has the code, the HTTP status and the description that the clien
 
 ::
 
-    BrokerError                      code, status, description
-      RequestError                   the client's fault: logged without a traceback
-        MalformedRequest         400
-        SparqlSyntaxError        400  with line and column, if known
-        UnsupportedOperation     400  well-formed, but disabled by a setting
-        QueryTooComplex          400  too deeply nested, too many operators or too many joins
-        Unauthorized             401  missing or invalid token
-        Forbidden                403  valid token without the needed scope or right
-        GraphNotFound            404
-        NotFound                 404
-        MethodNotAllowed         405
-        NotAcceptable            406
-        Conflict                 409
-          IdempotencyKeyOutOfOrder               a numbered idempotency key is lower than the last one
-        Gone                     410
-        RequestTooLarge          413
+    BrokerError                            code, status, description
+      RequestError                         the client's fault: logged without a traceback
+        MalformedRequest              400
+        SparqlSyntaxError             400  with line and column, if known
+        UnsupportedOperation          400  well-formed, but disabled by a setting
+        QueryTooComplex               400  too deeply nested, too many operators or too many joins
+        Unauthorized                  401  missing or invalid token
+        Forbidden                     403  valid token without the needed scope or right
+        GraphNotFound                 404
+        NotFound                      404
+        MethodNotAllowed              405
+        NotAcceptable                 406
+        Conflict                      409
+          IdempotencyKeyOutOfOrder         a numbered idempotency key is lower than the last one
+        Gone                          410
+        RequestTooLarge               413
           TermTooLong
-        UnsupportedMediaType     415
-        IdempotencyKeyReused                422  the idempotency key belongs to a different request
-        UnknownSubscription      500  the status that SEPA uses
-      Overloaded                     the client should retry after Retry-After
-        TooManyRequests          429
-        DeadlineExceeded         504
-        ShuttingDown             503
-        NotTheJournalWriter             503  another broker is the writer; nothing has changed
-        UpdateOutcomeUnknown           503  the writer changed; the update may have been applied
-        JournalTopicDamaged      503  the topics in Kafka have lost messages; nothing has changed
-      EngineError                500  the broker's fault: logged with a traceback
-        StoreError               500  a failure of disk or memory: logged without a traceback
-        EndpointError            502  the remote SPARQL endpoint refused the request
-          EndpointUnavailable         a retry may succeed
-        SubscriptionEvaluationFailed         500
-      TimeBudgetExceeded                     internal: too slow for the core, evaluate in the background
-    CannotRunInline                  internal: may be slow, run on the core thread
+        UnsupportedMediaType          415
+        IdempotencyKeyReused          422  the idempotency key belongs to a different request
+        UnknownSubscription           500  the status that SEPA uses
+      Overloaded                           the client should retry after Retry-After
+        TooManyRequests               429
+        DeadlineExceeded              504
+        ShuttingDown                  503
+        NotTheJournalWriter           503  another broker is the writer; nothing has changed
+        UpdateOutcomeUnknown          503  the writer changed; the update may have been applied
+        JournalTopicDamaged           503  the topics in Kafka have lost messages; nothing has changed
+      EngineError                     500  the broker's fault: logged with a traceback
+        StoreError                    500  a failure of disk or memory: logged without a traceback
+        EndpointError                 502  the remote SPARQL endpoint refused the request
+          EndpointUnavailable              a retry may succeed
+        SubscriptionEvaluationFailed  500
+      TimeBudgetExceeded                   internal: too slow for the core, evaluate in the background
+    CannotRunInline                        internal: may be slow, run on the core thread
     UpdateAlreadyApplied                   internal: the idempotency key has a receipt
     RemoteWritePending                     internal: a remote write continues while the core goes on
-    ProtocolError                    malformed bytes; a gate turns this into MalformedRequest
-    ConfigError                      an invalid setting
-      InvalidSetting                 one whose line in the settings file can be found
-    ProfileError                     an invalid JSAP file
-    JournalDamaged                   a corrupt journal file
-    ClientError                      raised by the clients
+    ProtocolError                          malformed bytes; a gate turns this into MalformedRequest
+    ConfigError                            an invalid setting
+      InvalidSetting                       one whose line in the settings file can be found
+    ProfileError                           an invalid JSAP file
+    JournalDamaged                         a corrupt journal file
+    ClientError                            raised by the clients
       ConnectionLost
-      BrokerRefused                  code, status and description as the broker sent them
-      BrokerMisbehaved               the broker's response violates the protocol
-      OutboxFull                     too many updates wait for an unreachable broker
+      BrokerRefused                        code, status and description as the broker sent them
+      BrokerMisbehaved                     the broker's response violates the protocol
+      OutboxFull                           too many updates wait for an unreachable broker
 """
 
 from __future__ import annotations
@@ -121,9 +121,11 @@ class Unauthorized(RequestError):
     code = "invalid_grant"
     status = 401
 
-    def __init__(self, description: str, *, code: str | None = None, challenge: str = "Bearer") -> None:
+    def __init__(
+        self, description: str, *, code: str | None = None, www_authenticate_challenge: str = "Bearer"
+    ) -> None:
         super().__init__(description, code=code)
-        self.www_authenticate_challenge = challenge
+        self.www_authenticate_challenge = www_authenticate_challenge
 
 
 class Forbidden(RequestError):
@@ -153,9 +155,9 @@ class MethodNotAllowed(RequestError):
     code = "method_not_allowed"
     status = 405
 
-    def __init__(self, description: str, *, allow: tuple[str, ...]) -> None:
+    def __init__(self, description: str, *, allowed_methods: tuple[str, ...]) -> None:
         super().__init__(description)
-        self.allowed_methods = allow
+        self.allowed_methods = allowed_methods
 
 
 class NotAcceptable(RequestError):
@@ -324,11 +326,11 @@ class UpdateAlreadyApplied(Exception):
     They are those of `model.UpdateResult`.
     """
 
-    def __init__(self, sequence: int | None, created: bool, graph: str) -> None:
+    def __init__(self, journal_sequence_number: int | None, was_graph_created: bool, created_graph_iri: str) -> None:
         super().__init__()
-        self.journal_sequence_number = sequence
-        self.was_graph_created = created
-        self.created_graph_iri = graph
+        self.journal_sequence_number = journal_sequence_number
+        self.was_graph_created = was_graph_created
+        self.created_graph_iri = created_graph_iri
 
 
 class RemoteWritePending(Exception):
@@ -337,10 +339,10 @@ class RemoteWritePending(Exception):
     When `future` is done, the core calls `finish_callback` to complete it.
     """
 
-    def __init__(self, future: Future[bool], finish: Callable[[Any], bool]) -> None:
+    def __init__(self, future: Future[bool], finish_callback: Callable[[Any], bool]) -> None:
         super().__init__()
         self.future = future
-        self.finish_callback = finish
+        self.finish_callback = finish_callback
 
 
 class ProtocolError(ValueError):
@@ -375,11 +377,11 @@ class JournalDamaged(Exception):
     The broker never skips a damaged part of the journal. It refuses to start instead.
     """
 
-    def __init__(self, path: str, offset: int, expected: str) -> None:
-        super().__init__(f"{path} is damaged at byte {offset}: expected {expected}")
+    def __init__(self, path: str, byte_offset: int, expected_content: str) -> None:
+        super().__init__(f"{path} is damaged at byte {byte_offset}: expected {expected_content}")
         self.path = path
-        self.byte_offset = offset
-        self.expected_content = expected
+        self.byte_offset = byte_offset
+        self.expected_content = expected_content
 
 
 class ClientError(Exception):

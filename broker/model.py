@@ -455,7 +455,7 @@ class Failure:
 
 
 SubscriberMessage: TypeAlias = Notification | Unsubscribed | Failure
-# The messages that the core produces. The send queue turns a Resumed into a Notification.
+# The messages that the core produces. The send queue turns a SubscriptionResumed into a Notification.
 CoreOutputMessage: TypeAlias = SubscriberMessage | SubscriptionResumed
 
 

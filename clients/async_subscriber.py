@@ -47,26 +47,28 @@ class AsyncSubscriber(AsyncClosing):
         on_reconnect: Callable[[None], object] = lambda _: None,
         patient: bool = False,
     ) -> None:
-        self._broker_failover = BrokerFailover(",".join(map(to_websocket_url, BrokerFailover(url).urls)))
+        self._failover = BrokerFailover(",".join(map(to_websocket_url, BrokerFailover(url).urls)))
         self._settings = settings or ClientSettings()
-        self._protocol_session = SubscriberSession(reconnect=self._settings.reconnect, authorization=authorization)
+        self._protocol_session = SubscriberSession(
+            should_reconnect=self._settings.reconnect, authorization=authorization
+        )
         self._session_runner = SubscriberSessionRunner(
             self._protocol_session,
             create_reconnect_backoff(self._settings, rng),
             open_socket=self._open_websocket,
-            call=self._call_callback_uninterrupted,
+            run_callback=self._call_callback_uninterrupted,
             on_disconnect=on_disconnect,
             on_reconnect=on_reconnect,
         )
         self._open_lock = asyncio.Lock()
-        self._waits_without_timeout = patient
+        self._wait_forever = patient
         self._websocket_reader_task: asyncio.Task[None] | None = None
         self._running_callback_count = 0  # in the reader task, where they can be nested
 
     @property
     def url(self) -> str:
         """The URL of the broker that the subscriber is connected to, or was last connected to."""
-        return self._broker_failover.urls[0]
+        return self._failover.urls[0]
 
     async def open(self) -> Self:
         """Connect to the broker, unless the subscriber is already open. See `Subscriber.open`."""
@@ -74,7 +76,7 @@ class AsyncSubscriber(AsyncClosing):
             if self._session_runner.is_closed:
                 raise ConnectionLost("this subscriber is closed")
             if self._websocket_reader_task is None or self._websocket_reader_task.done():
-                if not self._waits_without_timeout:
+                if not self._wait_forever:
                     await self._session_runner.connect()
                 self._websocket_reader_task = asyncio.create_task(
                     self._run_websocket_reader(), name="triplewire-subscriber"
@@ -151,7 +153,7 @@ class AsyncSubscriber(AsyncClosing):
             if waiter is not None:
                 # The future is shielded because another task may be waiting for it too.
                 # In Python 3.11, `wait_for` would swallow a cancellation that coincides with the response.
-                async with asyncio.timeout(None if self._waits_without_timeout else self._settings.timeout_s):
+                async with asyncio.timeout(None if self._wait_forever else self._settings.timeout_s):
                     await asyncio.shield(waiter)
         except (TimeoutError, asyncio.CancelledError) as error:
             live.waiter = None
@@ -208,7 +210,7 @@ class AsyncSubscriber(AsyncClosing):
 
     async def _open_websocket(self) -> MessageSocket:
         """Connect to the broker that was used last or, if that fails, to one of the others."""
-        for url in self._broker_failover:
+        for url in self._failover:
             try:
                 return await ClientWebSocket.open(url, self._settings)
             except ConnectionLost as error:

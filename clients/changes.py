@@ -102,9 +102,9 @@ def _get_key_variable_terms(row: Row, names: tuple[str, ...]) -> tuple[object, .
 class SubscriptionChangeQueue(Callbacks):
     """The changes of one subscription that the program has not read yet. A queue belongs to one event loop."""
 
-    def __init__(self, key: tuple[str, ...]) -> None:
+    def __init__(self, row_key_variables: tuple[str, ...]) -> None:
         super().__init__()
-        self._row_key_variables = key
+        self._row_key_variables = row_key_variables
         self._unread_changes: deque[tuple[CoalescedDelta, datetime]] = deque()
         self._queued_row_count = 0
         self._current_results = CurrentResults()

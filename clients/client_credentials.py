@@ -90,11 +90,11 @@ class ClientCredentials:
         self.identity = identity
         self._register_url = register_url
         self._token_url = token_url
-        self._issuer_url = issuer
+        self._issuer = issuer
         self._uses_form_encoded_request = form or issuer is not None or scope is not None
-        self._oauth_scope = scope
+        self._scope = scope
         self._settings = settings or ClientSettings()
-        self._httpx_transport = transport
+        self._transport = transport
         self._monotonic_clock = now
         self._wall_clock = clock
         self._client_secret: ClientSecret | None = None
@@ -111,7 +111,7 @@ class ClientCredentials:
     @property
     def at(self) -> str:
         """The URL of the issuer or token endpoint, under which the credentials file stores these credentials."""
-        return self._issuer_url or self._token_url or ""
+        return self._issuer or self._token_url or ""
 
     def known(self, refused: str | None = None) -> BearerToken | None:
         """Return the cached token without any request, or None if there is no usable one.
@@ -193,7 +193,7 @@ class ClientCredentials:
         return f"<ClientCredentials {self.identity!r} of {self.at}>"
 
     def _run_http_requests(self, flow: HttpFlow[T]) -> T:
-        with closing(HttpDriver(self._settings, transport=self._httpx_transport)) as driver:
+        with closing(HttpDriver(self._settings, transport=self._transport)) as driver:
             return driver.run_flow(flow)
 
     def _renew_token(self, refused: str | None) -> HttpFlow[BearerToken]:
@@ -266,15 +266,15 @@ class ClientCredentials:
 
     def _request_access_token(self, secret: ClientSecret) -> HttpFlow[TokenGrant]:
         if self._token_url is None:
-            assert self._issuer_url is not None  # the constructor requires one of the two
-            self._token_url = (yield from oauth.discover_provider_endpoints(self._issuer_url, self._settings)).token_url
+            assert self._issuer is not None  # the constructor requires one of the two
+            self._token_url = (yield from oauth.discover_provider_endpoints(self._issuer, self._settings)).token_url
         if self._uses_form_encoded_request:
-            return (yield from oauth.request_oauth2_token(self._token_url, secret, self._settings, self._oauth_scope))
+            return (yield from oauth.request_oauth2_token(self._token_url, secret, self._settings, self._scope))
         return (yield from oauth.request_sepa_token(self._token_url, secret, self._settings))
 
     def _revoke_token(self, token: str, url: str | None) -> HttpFlow[None]:
-        if url is None and self._issuer_url is not None:
-            url = (yield from oauth.discover_provider_endpoints(self._issuer_url, self._settings)).revoke_url
+        if url is None and self._issuer is not None:
+            url = (yield from oauth.discover_provider_endpoints(self._issuer, self._settings)).revoke_url
         if url is not None and self._client_secret is not None:
             yield from oauth.revoke_token(url, self._client_secret, token, self._settings)
 

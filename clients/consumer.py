@@ -36,8 +36,8 @@ class _ConsumerBase(Callbacks, Generic[SubscriberT]):
     ) -> None:
         super().__init__(**callbacks)
         self._request_builder = JsapRequestBuilder(profile)
-        self._profile_query_id = query_id
-        self._subscription_alias = alias
+        self._query_id = query_id
+        self._alias = alias
         self._client_options = self._request_builder.resolve_client_options(settings, authorization, identity)
         self._settings = self._client_options["settings"]  # for subclasses
         self._subscriber: SubscriberT | None = None
@@ -80,11 +80,11 @@ class Consumer(_ConsumerBase[Subscriber], Closing):
             BrokerRefused: The broker refused the subscription.
             ConnectionLost: The broker is unreachable, or sent no initial results in time.
         """
-        request = self._request_builder.build_subscription(self._profile_query_id, {**(values or {}), **bindings})
+        request = self._request_builder.build_subscription(self._query_id, {**(values or {}), **bindings})
         self.unsubscribe()
         if self._subscriber is None:
             self._subscriber = Subscriber(request.url, **self._client_options)
-        self.live = self._subscriber.follow(request.operation, self._subscription_alias or self._profile_query_id, self)
+        self.live = self._subscriber.follow(request.operation, self._alias or self._query_id, self)
         return self.live
 
     def unsubscribe(self) -> None:
@@ -109,13 +109,11 @@ class AsyncConsumer(_ConsumerBase[AsyncSubscriber], AsyncClosing):
 
     async def subscribe(self, values: Mapping[str, object] | None = None, /, **bindings: object) -> LiveQuery:
         """Subscribe to the query, and wait for the initial results. See `Consumer.subscribe`."""
-        request = self._request_builder.build_subscription(self._profile_query_id, {**(values or {}), **bindings})
+        request = self._request_builder.build_subscription(self._query_id, {**(values or {}), **bindings})
         await self.unsubscribe()
         if self._subscriber is None:
             self._subscriber = AsyncSubscriber(request.url, **self._client_options)
-        self.live = await self._subscriber.follow(
-            request.operation, self._subscription_alias or self._profile_query_id, self
-        )
+        self.live = await self._subscriber.follow(request.operation, self._alias or self._query_id, self)
         return self.live
 
     async def unsubscribe(self) -> None:

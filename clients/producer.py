@@ -32,7 +32,7 @@ class _ProducerBase(Generic[SparqlClientT]):
         identity: str | None = None,
     ) -> None:
         self._request_builder = JsapRequestBuilder(profile)
-        self._profile_update_id = update_id
+        self._update_id = update_id
         options = self._request_builder.resolve_client_options(settings, authorization, identity)
         self._sparql_client: SparqlClientT = self._sparql_client_class(**options)
 
@@ -65,12 +65,12 @@ class Producer(_ProducerBase[SparqlClient], Closing):
             BrokerRefused: The broker refused the update.
             ConnectionLost: The broker is unreachable, or did not respond in time.
         """
-        request = self._request_builder.build_update(self._profile_update_id, {**(values or {}), **bindings})
+        request = self._request_builder.build_update(self._update_id, {**(values or {}), **bindings})
         self._sparql_client.update(request.operation, request.http_method, endpoint=request.url)
 
     def update_many(self, rows: Iterable[Mapping[str, object]]) -> None:
         """Apply the update once for each row of values, atomically and in one request. Raises like `update`."""
-        request = self._request_builder.build_bulk_update(self._profile_update_id, rows)
+        request = self._request_builder.build_bulk_update(self._update_id, rows)
         self._sparql_client.update(request.operation, request.http_method, endpoint=request.url)
 
     def close(self) -> None:
@@ -85,12 +85,12 @@ class AsyncProducer(_ProducerBase[AsyncSparqlClient], AsyncClosing):
 
     async def update(self, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
         """Send the update, and wait until the broker has applied it. See `Producer.update`."""
-        request = self._request_builder.build_update(self._profile_update_id, {**(values or {}), **bindings})
+        request = self._request_builder.build_update(self._update_id, {**(values or {}), **bindings})
         await self._sparql_client.update(request.operation, request.http_method, endpoint=request.url)
 
     async def update_many(self, rows: Iterable[Mapping[str, object]]) -> None:
         """Apply the update once for each row of values, atomically and in one request."""
-        request = self._request_builder.build_bulk_update(self._profile_update_id, rows)
+        request = self._request_builder.build_bulk_update(self._update_id, rows)
         await self._sparql_client.update(request.operation, request.http_method, endpoint=request.url)
 
     async def close(self) -> None:

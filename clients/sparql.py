@@ -55,8 +55,8 @@ class SparqlClient(Closing):
         settings = settings or ClientSettings()
         self._endpoint_urls = EndpointUrls.from_url(url)
         self._update_url = update_url or self._endpoint_urls.update
-        self._request_flows = SparqlRequestFlows(settings, authorization)
-        self._http_driver = HttpDriver(settings, transport=transport)
+        self._flows = SparqlRequestFlows(settings, authorization)
+        self._driver = HttpDriver(settings, transport=transport)
 
     def query(
         self,
@@ -83,8 +83,8 @@ class SparqlClient(Closing):
             BrokerRefused: The broker refused the query.
             ConnectionLost: The broker is unreachable, or did not respond in time.
         """
-        return self._http_driver.run_flow(
-            self._request_flows.query(endpoint or self._endpoint_urls.query, as_query(query, values), method)
+        return self._driver.run_flow(
+            self._flows.query(endpoint or self._endpoint_urls.query, as_query(query, values), method)
         )
 
     def rows(self, query: str | Query, values: VariableValues | None = None) -> list[Row]:
@@ -118,10 +118,10 @@ class SparqlClient(Closing):
         Yields:
             An iterator over the chunks of the response body, valid within the `with` block.
         """
-        reply = self._http_driver.run_flow(
-            self._request_flows.download(endpoint or self._endpoint_urls.query, as_query(query), accept, method)
+        reply = self._driver.run_flow(
+            self._flows.download(endpoint or self._endpoint_urls.query, as_query(query), accept, method)
         )
-        chunks = self._http_driver.iter_response_body(reply)
+        chunks = self._driver.iter_response_body(reply)
         try:
             yield chunks
         finally:
@@ -141,17 +141,15 @@ class SparqlClient(Closing):
         The update is retried only if the broker responds that it has not started it (429 or 503). The
         arguments and exceptions are those of `query`.
         """
-        self._http_driver.run_flow(
-            self._request_flows.update(endpoint or self._update_url, as_update(update, values), method)
-        )
+        self._driver.run_flow(self._flows.update(endpoint or self._update_url, as_update(update, values), method))
 
     def add_to_graph(self, triples: bytes, graph: str | None = None) -> None:
         """Add N-Triples to a graph, or to the default graph, with the Graph Store Protocol. Raises like `query`."""
-        self._http_driver.run_flow(self._request_flows.add_to_graph(self._endpoint_urls.graph_store, graph, triples))
+        self._driver.run_flow(self._flows.add_to_graph(self._endpoint_urls.graph_store, graph, triples))
 
     def close(self) -> None:
         """Close the connections. The client cannot be used afterwards."""
-        self._http_driver.close()
+        self._driver.close()
 
 
 class AsyncSparqlClient(AsyncClosing):
@@ -169,8 +167,8 @@ class AsyncSparqlClient(AsyncClosing):
         settings = settings or ClientSettings()
         self._endpoint_urls = EndpointUrls.from_url(url)
         self._update_url = update_url or self._endpoint_urls.update
-        self._request_flows = SparqlRequestFlows(settings, authorization)
-        self._http_driver = AsyncHttpDriver(settings, transport=transport)
+        self._flows = SparqlRequestFlows(settings, authorization)
+        self._driver = AsyncHttpDriver(settings, transport=transport)
 
     async def query(
         self,
@@ -181,8 +179,8 @@ class AsyncSparqlClient(AsyncClosing):
         endpoint: str | None = None,
     ) -> QueryResults:
         """Run a query of any form. See `SparqlClient.query`."""
-        return await self._http_driver.run_flow(
-            self._request_flows.query(endpoint or self._endpoint_urls.query, as_query(query, values), method)
+        return await self._driver.run_flow(
+            self._flows.query(endpoint or self._endpoint_urls.query, as_query(query, values), method)
         )
 
     async def rows(self, query: str | Query, values: VariableValues | None = None) -> list[Row]:
@@ -206,10 +204,10 @@ class AsyncSparqlClient(AsyncClosing):
         self, query: str | Query, accept: str, method: Method = Method.POST, *, endpoint: str | None = None
     ) -> AsyncIterator[AsyncIterator[bytes]]:
         """Run a query, and stream its serialized results. See `SparqlClient.download`."""
-        reply = await self._http_driver.run_flow(
-            self._request_flows.download(endpoint or self._endpoint_urls.query, as_query(query), accept, method)
+        reply = await self._driver.run_flow(
+            self._flows.download(endpoint or self._endpoint_urls.query, as_query(query), accept, method)
         )
-        chunks = self._http_driver.iter_response_body(reply)
+        chunks = self._driver.iter_response_body(reply)
         try:
             yield chunks
         finally:
@@ -225,19 +223,15 @@ class AsyncSparqlClient(AsyncClosing):
         endpoint: str | None = None,
     ) -> None:
         """Send an update, and wait until the broker has applied it. See `SparqlClient.update`."""
-        await self._http_driver.run_flow(
-            self._request_flows.update(endpoint or self._update_url, as_update(update, values), method)
-        )
+        await self._driver.run_flow(self._flows.update(endpoint or self._update_url, as_update(update, values), method))
 
     async def add_to_graph(self, triples: bytes, graph: str | None = None) -> None:
         """Add N-Triples to a graph, or to the default graph, with the Graph Store Protocol."""
-        await self._http_driver.run_flow(
-            self._request_flows.add_to_graph(self._endpoint_urls.graph_store, graph, triples)
-        )
+        await self._driver.run_flow(self._flows.add_to_graph(self._endpoint_urls.graph_store, graph, triples))
 
     async def close(self) -> None:
         """Close the connections. The client cannot be used afterwards."""
-        await self._http_driver.close()
+        await self._driver.close()
 
 
 def as_query(query: str | Query, values: VariableValues | None = None) -> Query:

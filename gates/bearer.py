@@ -26,6 +26,6 @@ def parse_bearer_token(header: str | None) -> str | None:
         raise Unauthorized(
             "the Authorization header must be Bearer and one token",
             code="invalid_request",
-            challenge='Bearer error="invalid_request"',
+            www_authenticate_challenge='Bearer error="invalid_request"',
         )
     return token

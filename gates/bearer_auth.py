@@ -12,8 +12,8 @@ from triplewire.broker.runtime.token_source import TokenSource
 class BearerAuth(httpx.Auth):
     """httpx authentication that sends a bearer token, and retries once with a new token after a 401 response."""
 
-    def __init__(self, tokens: TokenSource) -> None:
-        self._token_source = tokens
+    def __init__(self, token_source: TokenSource) -> None:
+        self._token_source = token_source
 
     async def async_auth_flow(self, request: httpx.Request) -> AsyncGenerator[httpx.Request, httpx.Response]:
         """Add the token to a request. Raise ClientError if no token can be obtained."""

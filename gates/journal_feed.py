@@ -52,7 +52,7 @@ class JournalReplicationGate:
 
     def __init__(self, dataset: Dataset, config: JournalConfig, authority: Authority) -> None:
         self._dataset = dataset
-        self._token_authority = authority
+        self._authority = authority
         self._config = config
         self._loop = asyncio.get_running_loop()
         self._follower_wakeup_events: set[asyncio.Event] = set()
@@ -97,7 +97,7 @@ class JournalReplicationGate:
         """
         request.client_access.require_scope(Scope.ADMIN)
         if request.method not in {"GET", "HEAD"}:
-            raise MethodNotAllowed(f"{request.method} is not allowed for the journal", allow=METHODS)
+            raise MethodNotAllowed(f"{request.method} is not allowed for the journal", allowed_methods=METHODS)
         persistence = self._dataset.persistent_storage
         if persistence is None:
             raise NotFound("there is no journal to follow here: start with --data")
@@ -151,9 +151,7 @@ class JournalReplicationGate:
         log.info("a follower connected at record %d", sequence)
         send_task = asyncio.create_task(self._stream_records(response, journal, sequence))
         disconnect_task = asyncio.create_task(request.wait_for_disconnect())
-        expiry_task = asyncio.create_task(
-            wait_until_unauthorized(self._token_authority, request.client_access, Scope.ADMIN)
-        )
+        expiry_task = asyncio.create_task(wait_until_unauthorized(self._authority, request.client_access, Scope.ADMIN))
         try:
             await asyncio.wait({send_task, disconnect_task, expiry_task}, return_when=asyncio.FIRST_COMPLETED)
             if send_task.done():

@@ -40,12 +40,12 @@ class Quotas:
     def __init__(
         self,
         limits: LimitsConfig,
-        now: Callable[[], float] = time.monotonic,
+        clock: Callable[[], float] = time.monotonic,
         max_idle_accounts: int = MAX_IDLE_QUOTA_ACCOUNTS,
     ) -> None:
         clients = _QuotaAccountTable("this client", "client", _get_client_limits(limits), max_idle_accounts)
         addresses = _QuotaAccountTable("this address", "address", _get_ip_address_limits(limits), max_idle_accounts)
-        self._clock = now
+        self._clock = clock
         self._client_accounts = clients if clients.has_limits else None
         self._ip_address_accounts = addresses if addresses.has_limits else None
         self.has_ip_address_limits = addresses.has_limits
@@ -118,9 +118,9 @@ class QuotaReservation:
 
     __slots__ = ("_client_and_address", "_quotas", "_resource_type")
 
-    def __init__(self, quotas: Quotas, resource: QuotaResource, client: str, address: str | None) -> None:
+    def __init__(self, quotas: Quotas, resource_type: QuotaResource, client: str, address: str | None) -> None:
         self._quotas = quotas
-        self._resource_type: QuotaResource = resource
+        self._resource_type: QuotaResource = resource_type
         self._client_and_address = (client, address)
 
     def __enter__(self) -> Self:
@@ -193,23 +193,23 @@ class _AccountLimits(NamedTuple):
 
 def _get_client_limits(limits: LimitsConfig) -> _AccountLimits:
     return _AccountLimits(
-        limits.client_requests_s,
-        limits.client_burst,
-        limits.client_queries,
-        limits.client_subscriptions,
-        limits.client_sockets,
-        limits.client_bytes_s,
+        requests_per_s=limits.client_requests_s,
+        burst=limits.client_burst,
+        queries=limits.client_queries,
+        subscriptions=limits.client_subscriptions,
+        sockets=limits.client_sockets,
+        bytes_per_s=limits.client_bytes_s,
     )
 
 
 def _get_ip_address_limits(limits: LimitsConfig) -> _AccountLimits:
     return _AccountLimits(
-        limits.address_requests_s,
-        limits.address_burst,
-        limits.address_queries,
-        limits.address_subscriptions,
-        limits.address_sockets,
-        limits.address_bytes_s,
+        requests_per_s=limits.address_requests_s,
+        burst=limits.address_burst,
+        queries=limits.address_queries,
+        subscriptions=limits.address_subscriptions,
+        sockets=limits.address_sockets,
+        bytes_per_s=limits.address_bytes_s,
     )
 
 
@@ -226,8 +226,8 @@ class _QuotaAccount:
         "subscriptions",
     )
 
-    def __init__(self, key: str) -> None:
-        self.client_id_or_address = key
+    def __init__(self, client_id_or_address: str) -> None:
+        self.client_id_or_address = client_id_or_address
         self.request_allowance_used_until = self.byte_allowance_used_until = -math.inf
         self.queries = self.subscriptions = self.sockets = 0
         self.open_resource_count = 0
@@ -236,9 +236,11 @@ class _QuotaAccount:
 class _QuotaAccountTable:
     """The quota usage of all clients, or of all IP addresses, and the limits that apply to each of them."""
 
-    def __init__(self, subject: str, setting_prefix: str, limits: _AccountLimits, max_idle_accounts: int) -> None:
-        self._error_message_subject = subject
-        self._setting_name_prefix = setting_prefix
+    def __init__(
+        self, error_message_subject: str, setting_prefix: str, limits: _AccountLimits, max_idle_accounts: int
+    ) -> None:
+        self._error_message_subject = error_message_subject
+        self._setting_prefix = setting_prefix
         self._limits = limits
         self._max_idle_accounts = max_idle_accounts
         self._seconds_per_allowed_request = 1 / limits.requests_per_s if limits.requests_per_s else 0.0
@@ -320,7 +322,7 @@ class _QuotaAccountTable:
             self._idle_accounts.popitem(last=False)
 
     def _format_setting_name(self, setting: str) -> str:
-        return f"limits.{self._setting_name_prefix}_{setting}"
+        return f"limits.{self._setting_prefix}_{setting}"
 
     def _build_quota_error(self, violation: str, wait_s: float) -> TooManyRequests:
         error = TooManyRequests(f"{self._error_message_subject} {violation}")

@@ -128,8 +128,8 @@ class _ScanStateOutsideBraces(NamedTuple):
 class _VariableScanner:
     """State machine that fills a `VariableScanResult`. Call `visit_token` for each token in order."""
 
-    def __init__(self, scan: VariableScanResult) -> None:
-        self.scan_result = scan
+    def __init__(self, scan_result: VariableScanResult) -> None:
+        self.scan_result = scan_result
         self._current_clause = _SparqlClause.OTHER
         self._parenthesis_depth = 0
         self._current_scope_index = 0

@@ -76,13 +76,13 @@ class AutomatedCore(Core):
 
     def __init__(
         self,
-        store: EmbeddedStore,
+        embedded_store: EmbeddedStore,
         subscriptions: SubscriptionRegistry,
         background: BackgroundQueryCoordinator | None,
         config: Config,
     ) -> None:
-        super().__init__(store, subscriptions, background)
-        self._embedded_store = store
+        super().__init__(embedded_store, subscriptions, background)
+        self._embedded_store = embedded_store
         self._clock = subscriptions.query_deadline_schedule.clock
         self._triggers = {
             -number: Trigger(name, load_trigger_update(name, trigger, config), trigger.max_depth)
@@ -91,12 +91,14 @@ class AutomatedCore(Core):
         }
         prologue = Prologue.get_cached(config.sparql.base_iri, config.sparql.prefixes)
         self._policies = [
-            RetentionPolicy(name, policy, prologue, store)
+            RetentionPolicy(name, policy, prologue, embedded_store)
             for name, policy in config.retention.items()
             if policy.is_enabled
         ]
         # Whether the inferred triples come from another writer, which may have had other rules.
-        self._must_recompute = store.reasoner is not None and store.dataset.shared_journal_queue is not None
+        self._must_recompute = (
+            embedded_store.reasoner is not None and embedded_store.dataset.shared_journal_queue is not None
+        )
         self._recompute_retry = RetrySchedule("recomputing the inferred triples")
         # The event loop sets the first, and the core thread copies it to the second.
         self._announced_term: object | None = None
@@ -271,7 +273,7 @@ class AutomatedCore(Core):
         return [row for row in rows if row in current_rows]
 
     def _is_lagging(self, trigger: Trigger) -> bool:
-        background = self._background_query_coordinator
+        background = self._background
         return background is not None and background.is_lagging(trigger.spuid)
 
     # --- messages -----------------------------------------------------------------------------------------------

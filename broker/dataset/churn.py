@@ -34,8 +34,8 @@ class DeletedQuadTracker:
     Subjects are hashed into 65,536 buckets, so the memory is bounded. Only the core thread counts; there is no lock.
     """
 
-    def __init__(self, live_quads: int) -> None:
-        self.current_quad_count = live_quads
+    def __init__(self, current_quad_count: int) -> None:
+        self.current_quad_count = current_quad_count
         self.deleted_quad_count = 0
         self.wasted_lookup_time_s = 0.0
         self._deleted_count_by_subject_hash = array("I", bytes(4 * _SUBJECT_HASH_BUCKET_COUNT))

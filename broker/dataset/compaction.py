@@ -38,8 +38,8 @@ class MemoryStoreCompactor:
         old_store: The replaced store, until it is freed.
     """
 
-    def __init__(self, current: OxigraphStoreHolder, scratch_directory: Path | None) -> None:
-        self._store_holder = current
+    def __init__(self, store_holder: OxigraphStoreHolder, scratch_directory: Path | None) -> None:
+        self._store_holder = store_holder
         self._scratch_directory = scratch_directory
         self.deltas_written_during_copy: deque[QuadDelta] | None = None
         self.old_store: pyoxigraph.Store | None = None

@@ -51,22 +51,26 @@ class Dataset:
     def __init__(
         self,
         store: pyoxigraph.Store,
-        churn: DeletedQuadTracker,
-        storage: PersistentStorage | None = None,
-        shared_queue: SharedJournalQueue | None = None,
+        deleted_quad_tracker: DeletedQuadTracker,
+        persistent_storage: PersistentStorage | None = None,
+        shared_journal_queue: SharedJournalQueue | None = None,
     ) -> None:
         self._store_holder = OxigraphStoreHolder(store)
-        self._durable_writer = None if storage is None else DurableWriter(self._store_holder, storage)
-        self._compactor = MemoryStoreCompactor(self._store_holder, None if storage is None else storage.directory)
-        self._maintenance_scheduler = DatasetMaintenance(churn, self._compactor, self._durable_writer)
+        self._durable_writer = (
+            None if persistent_storage is None else DurableWriter(self._store_holder, persistent_storage)
+        )
+        self._compactor = MemoryStoreCompactor(
+            self._store_holder, None if persistent_storage is None else persistent_storage.directory
+        )
+        self._maintenance_scheduler = DatasetMaintenance(deleted_quad_tracker, self._compactor, self._durable_writer)
         self._maintenance_lock = threading.Lock()
         self._write_listeners: list[Callable[[QuadDelta], None]] = [self._maintenance_scheduler.record_write]
         self.store_lock = self._store_holder.store_lock
-        self.deleted_quad_tracker = churn
-        self.persistent_storage = storage
-        self.shared_journal_queue = shared_queue
+        self.deleted_quad_tracker = deleted_quad_tracker
+        self.persistent_storage = persistent_storage
+        self.shared_journal_queue = shared_journal_queue
         self.maintenance_stats = self._maintenance_scheduler.stats
-        self.last_sequence_number = 0 if storage is None else storage.journal.last_sequence_number
+        self.last_sequence_number = 0 if persistent_storage is None else persistent_storage.journal.last_sequence_number
 
     @property
     def store(self) -> pyoxigraph.Store:

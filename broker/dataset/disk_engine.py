@@ -39,8 +39,8 @@ class DiskStoreManager:
         needs_reopening: Whether the store has failed, and accepts no write until `reopen` succeeds.
     """
 
-    def __init__(self, current: OxigraphStoreHolder, directory: Path, journal: Journal) -> None:
-        self._store_holder = current
+    def __init__(self, store_holder: OxigraphStoreHolder, directory: Path, journal: Journal) -> None:
+        self._store_holder = store_holder
         self._directory = directory
         self._journal = journal
         self.needs_reopening = False

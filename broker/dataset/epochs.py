@@ -24,9 +24,9 @@ class JournalEpochHistory:
     Each entry has a random ID and the sequence number of the journal's last record when the epoch started.
     """
 
-    def __init__(self, entries: list[tuple[str, int]]) -> None:
-        assert entries
-        self._epoch_ids_and_start_sequences = entries
+    def __init__(self, epoch_starts: list[tuple[str, int]]) -> None:
+        assert epoch_starts
+        self._epoch_starts = epoch_starts
 
     @classmethod
     def start_new_epoch(cls, directory: Path, last_sequence: int) -> JournalEpochHistory:
@@ -42,14 +42,14 @@ class JournalEpochHistory:
     @property
     def current_epoch_id(self) -> str:
         """The random ID of the current epoch, the period since the journal was last opened."""
-        return self._epoch_ids_and_start_sequences[-1][0]
+        return self._epoch_starts[-1][0]
 
     def contains_record(self, epoch: str, sequence: int) -> bool:
         """Return whether the records up to `sequence`, read during the journal's opening `epoch`, are still valid."""
-        epoch_ids = [name for name, _ in self._epoch_ids_and_start_sequences]
+        epoch_ids = [name for name, _ in self._epoch_starts]
         if epoch not in epoch_ids:
             return False
-        later_epochs = self._epoch_ids_and_start_sequences[epoch_ids.index(epoch) + 1 :]
+        later_epochs = self._epoch_starts[epoch_ids.index(epoch) + 1 :]
         return all(sequence <= last_sequence for _, last_sequence in later_epochs)
 
 

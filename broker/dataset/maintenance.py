@@ -46,11 +46,14 @@ class DatasetMaintenance:
     """
 
     def __init__(
-        self, churn: DeletedQuadTracker, compactor: MemoryStoreCompactor, persistence: DurableWriter | None
+        self,
+        deleted_quad_tracker: DeletedQuadTracker,
+        compactor: MemoryStoreCompactor,
+        durable_writer: DurableWriter | None,
     ) -> None:
-        self._deleted_quad_tracker = churn
+        self._deleted_quad_tracker = deleted_quad_tracker
         self._compactor = compactor
-        self._durable_writer = persistence
+        self._durable_writer = durable_writer
         self.stats = MaintenanceStats()
         self.failure_reason_by_task: dict[str, str] = {}
         self._next_flush_at = self._next_snapshot_at = self._next_compaction_at = self._next_write_recovery_at = 0.0

@@ -46,7 +46,7 @@ def open_dataset(config: StoreConfig, journal_config: JournalConfig) -> Dataset:
         JournalDamaged: The stored data can't be trusted.
     """
     if journal_config.kafka:
-        return Dataset(pyoxigraph.Store(), DeletedQuadTracker(0), shared_queue=SharedJournalQueue())
+        return Dataset(pyoxigraph.Store(), DeletedQuadTracker(0), shared_journal_queue=SharedJournalQueue())
     if not config.data:
         return Dataset(pyoxigraph.Store(), DeletedQuadTracker(0))
     directory = Path(config.data)

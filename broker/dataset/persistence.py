@@ -56,12 +56,14 @@ class PersistentStorage:
 class DurableWriter:
     """Writer of a dataset's journal and snapshots, which also recovers them after a disk failure."""
 
-    def __init__(self, current: OxigraphStoreHolder, storage: PersistentStorage) -> None:
-        self._store_holder = current
+    def __init__(self, store_holder: OxigraphStoreHolder, storage: PersistentStorage) -> None:
+        self._store_holder = store_holder
         self.storage = storage
         self._journal = storage.journal
         self.disk_store_manager = (
-            None if storage.flush_interval_s is None else DiskStoreManager(current, storage.directory, storage.journal)
+            None
+            if storage.flush_interval_s is None
+            else DiskStoreManager(store_holder, storage.directory, storage.journal)
         )
         self._last_write_error_message = ""  # why the last update could not be written
 

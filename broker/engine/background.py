@@ -69,16 +69,16 @@ class BackgroundQueryCoordinator:
         store: The store that provides snapshots.
         subscriptions: The core's registry of subscriptions.
         timeout_s: The time limit for evaluating one query.
-        max_concurrent: The maximum number of tasks that run at the same time.
+        max_concurrent_tasks: The maximum number of tasks that run at the same time.
     """
 
     def __init__(
-        self, store: SnapshotStore, subscriptions: SubscriptionRegistry, timeout_s: float, max_concurrent: int
+        self, store: SnapshotStore, subscriptions: SubscriptionRegistry, timeout_s: float, max_concurrent_tasks: int
     ) -> None:
         self._store = store
         self._subscriptions = subscriptions
-        self._query_timeout_s = timeout_s
-        self._max_concurrent_tasks = max_concurrent
+        self._timeout_s = timeout_s
+        self._max_concurrent_tasks = max_concurrent_tasks
         self._evaluation_backlog: deque[SubscribeRequest | BackgroundQueryGroup] = deque()
         # The running tasks, each with the function that handles its results; and the same tasks by kind.
         self._result_handlers_by_task: dict[OffloadedWork, Callable[[], None]] = {}
@@ -245,7 +245,12 @@ class BackgroundQueryCoordinator:
                     # The timestamps are known, so time keeps passing for the existing subscribers.
                     clock = None
             task = InitialResultsTask(
-                query, group.spu, instance, clock, self._store.take_snapshot, self._query_timeout_s
+                query,
+                group.spu,
+                instance=instance,
+                query_clock=clock,
+                take_snapshot=self._store.take_snapshot,
+                timeout_s=self._timeout_s,
             )
             self._initial_results_tasks.add(task)
             self._result_handlers_by_task[task] = partial(self._finish_initial_results_task, task)
@@ -373,7 +378,7 @@ class BackgroundQueryCoordinator:
         If no snapshot can be taken, end their subscriptions and return None.
         """
         try:
-            task = FullEvaluationTask(groups, take_snapshot, self._query_timeout_s)
+            task = FullEvaluationTask(groups, take_snapshot, self._timeout_s)
         except BrokerError as error:
             for group in groups:
                 self._fail_group_subscriptions(group, error)

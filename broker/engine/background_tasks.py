@@ -109,35 +109,35 @@ class InitialResultsTask(BackgroundQueryTask):
         query: Query,
         spu: Spu,
         instance: QueryTemplateInstance,
-        clock: QueryClock | None,
+        query_clock: QueryClock | None,
         take_snapshot: SnapshotFactory,
         timeout_s: float,
     ) -> None:
         """Create the task and take its snapshot of the dataset.
 
-        If `clock` is given, the task also reads the timestamps that the query compares with NOW(), and pauses the
+        If `query_clock` is given, the task also reads the timestamps that the query compares with NOW(), and pauses the
         clock until `resume_query_clock` is called.
         """
         super().__init__(query, take_snapshot, timeout_s)
-        self._query_clock = clock
+        self._query_clock = query_clock
         self._timestamps_compared_with_now: Collection[Term] = ()
-        if clock is not None:
-            clock.pause()
+        if query_clock is not None:
+            query_clock.pause()
         self.waiting_subscriptions: list[Subscription] = []
         self._spu = spu
-        self._template_instance = instance
+        self._instance = instance
         self._loaded_result_state: Any = None
         self._changes_since_snapshot: CoalescedDelta | None = None
         self._last_deferred_change: BindingsDelta | None = None
 
     def _evaluate(self, snapshot: DatasetSnapshot) -> None:
-        self._loaded_result_state = self._spu.load_initial_state(self._query, self._template_instance, snapshot)
+        self._loaded_result_state = self._spu.load_initial_state(self._query, self._instance, snapshot)
         if self._query_clock is not None:
             self._timestamps_compared_with_now = self._query_clock.read_dataset_timestamps(self._query, snapshot)
 
     def evaluates_template_instance(self, spu: Spu, instance: QueryTemplateInstance) -> bool:
         """Check whether this task loads the initial results of the query `instance` for the evaluator `spu`."""
-        return self._spu is spu and self._template_instance == instance
+        return self._spu is spu and self._instance == instance
 
     def defer_result_change(self, change: BindingsDelta) -> None:
         """Record a change of the query's results since the snapshot, to be merged into the initial results later.
@@ -160,7 +160,7 @@ class InitialResultsTask(BackgroundQueryTask):
             dataset.now_ns = self._query_clock.now_ns
             self._query_clock.add_deadlines_for_timestamps(self._timestamps_compared_with_now, dataset.now_ns)
         results = BindingsDelta.first(
-            self._spu.install_initial_state(self._template_instance, self._loaded_result_state, dataset)
+            self._spu.install_initial_state(self._instance, self._loaded_result_state, dataset)
         )
         if self._changes_since_snapshot is None or self._spu.stores_current_results:
             return results

@@ -112,7 +112,7 @@ class Core:
         self._store_lock = store.store_lock
         self._subscriptions = subscriptions
         self._query_deadline_schedule = subscriptions.query_deadline_schedule
-        self._background_query_coordinator = background
+        self._background = background
         self._inline_update_policy = InlineUpdatePolicy(store, self._apply_update_on_event_loop)
         # How to finish each slow write, by its future.
         self._pending_remote_writes: dict[object, _StoreWriteFunction] = {}
@@ -132,7 +132,8 @@ class Core:
             BrokerError: The request was rejected, and nothing has changed.
         """
         with self._store_lock:
-            self._request_trace, self._request_time_ns = trace, self._query_deadline_schedule.clock()
+            self._request_trace = trace
+            self._request_time_ns = self._query_deadline_schedule.clock()
             return self._attach_background_output(self._dispatch_request(request))
 
     def try_update_inline(self, update: Update) -> CoreRequestOutcome | None:
@@ -140,15 +141,12 @@ class Core:
         return self._inline_update_policy.try_update_on_event_loop(update)
 
     def _apply_update_on_event_loop(self, update: Update, policy: InlineUpdatePolicy) -> CoreRequestOutcome:
-        self._request_trace, self._request_time_ns = None, self._query_deadline_schedule.clock()
+        self._request_trace = None
+        self._request_time_ns = self._query_deadline_schedule.clock()
         return self._attach_background_output(self._write_and_notify(partial(self._apply_update, update), policy))
 
     def _attach_background_output(self, outcome: CoreRequestOutcome) -> CoreRequestOutcome:
-        results = (
-            None
-            if self._background_query_coordinator is None
-            else self._background_query_coordinator.collect_messages_and_tasks()
-        )
+        results = None if self._background is None else self._background.collect_messages_and_tasks()
         return outcome if results is None else replace(outcome, background_query_output=results)
 
     def _dispatch_request(self, request: CoreRequest) -> CoreRequestOutcome:
@@ -174,8 +172,8 @@ class Core:
         """Complete a slow write to a remote store, or take over the results of a finished background evaluation."""
         if isinstance(task, Future):
             return self._write_and_notify(self._pending_remote_writes.pop(task))
-        assert self._background_query_coordinator is not None, "only background evaluation creates tasks"
-        self._background_query_coordinator.finish_task(task)
+        assert self._background is not None, "only background evaluation creates tasks"
+        self._background.finish_task(task)
         return CoreRequestOutcome()
 
     # --- writes -------------------------------------------------------------------------------------------------
@@ -256,9 +254,9 @@ class Core:
             if group.query_clock is not None:
                 group.query_clock.advance_unless_deadline_passed(self._request_time_ns)
             error = self._prepare_query_group_for_write(group, delta)
-            if isinstance(error, TimeBudgetExceeded) and self._background_query_coordinator is not None:
+            if isinstance(error, TimeBudgetExceeded) and self._background is not None:
                 prepared.errors_by_affected_group.update(
-                    dict.fromkeys(self._background_query_coordinator.move_group_to_background(group))
+                    dict.fromkeys(self._background.move_group_to_background(group))
                 )
             else:
                 prepared.errors_by_affected_group[group] = error
@@ -286,9 +284,9 @@ class Core:
         try:
             return self._build_notifications(group, delta)
         except TimeBudgetExceeded as error:
-            if self._background_query_coordinator is None:
+            if self._background is None:
                 return self._fail_group_subscriptions(group, error)
-            for background_group in self._background_query_coordinator.move_group_to_background(group, undo=delta):
+            for background_group in self._background.move_group_to_background(group, undo=delta):
                 background_group.after_write(delta, self._store)
             return []
 
@@ -308,7 +306,7 @@ class Core:
             self._subscriptions.record_strategy_change(group)
         messages: _AddressedMessages = []
         added_count = removed_count = 0
-        background = self._background_query_coordinator
+        background = self._background
         defer_change = (
             background.defer_change_while_loading
             if background is not None and background.is_loading_initial_results
@@ -341,8 +339,7 @@ class Core:
         messages: _AddressedMessages = [
             (subscription.subscriber, Failure.for_subscription(subscription, client_error))
             for subscription in subscriptions
-            if self._background_query_coordinator is None
-            or not self._background_query_coordinator.fail_pending_subscribe(subscription, client_error)
+            if self._background is None or not self._background.fail_pending_subscribe(subscription, client_error)
         ]
         self._subscriptions.end_group_subscriptions(group)
         return messages
@@ -389,10 +386,10 @@ class Core:
                 group.reload_query_clock_timestamps(self._store)
             return self._build_notifications(group, delta)
         except TimeBudgetExceeded:
-            if self._background_query_coordinator is None:
+            if self._background is None:
                 raise
             self._store.now_ns = previous_ns  # the time of the results that the subscribers have
-            for background_group in self._background_query_coordinator.move_group_to_background(group):
+            for background_group in self._background.move_group_to_background(group):
                 background_group.invalidate_results()
             return []
 
@@ -411,15 +408,15 @@ class Core:
             return CoreRequestOutcome(subscriber_messages=((request.subscriber, resumed),))
         started = self._try_start_subscription(request)
         if started is None:
-            assert self._background_query_coordinator is not None
-            self._background_query_coordinator.subscribe(request)
+            assert self._background is not None
+            self._background.subscribe(request)
             return CoreRequestOutcome()
         subscription, initial_delta = started
         # The replaced subscription ends last. If it ended first, the SPU could drop the state that it has just loaded.
         if resume is not None:
             self._subscriptions.end_if_exists(resume.spuid)
-            if self._background_query_coordinator is not None:
-                self._background_query_coordinator.cancel_unneeded_tasks()
+            if self._background is not None:
+                self._background.cancel_unneeded_tasks()
         metrics.INITIAL_RESULT_ROWS_NOTIFIED.inc(initial_delta.added.total())
         notification = Notification(
             subscription.spuid, subscription.alias, subscription.last_sequence_number, initial_delta
@@ -447,27 +444,25 @@ class Core:
         self, group: QueryGroup, query: Query, instance: QueryTemplateInstance
     ) -> Bindings | None:
         """Return the current results of a query, or None if they must be evaluated in the background."""
-        if self._background_query_coordinator is not None and self._background_query_coordinator.is_loading_results_for(
-            group, instance
-        ):
+        if self._background is not None and self._background.is_loading_results_for(group, instance):
             return None
         try:
             return group.initial_results(query, instance, self._store)
         except TimeBudgetExceeded:
-            if self._background_query_coordinator is None:
+            if self._background is None:
                 raise
             return None
 
     def _unsubscribe(self, request: UnsubscribeRequest) -> CoreRequestOutcome:
         self._subscriptions.unsubscribe(request.spuid, request.subscriber)
-        if self._background_query_coordinator is not None:
-            self._background_query_coordinator.cancel_unneeded_tasks()
+        if self._background is not None:
+            self._background.cancel_unneeded_tasks()
         return CoreRequestOutcome(subscriber_messages=((request.subscriber, Unsubscribed(request.spuid)),))
 
     def _remove_subscriber(self, request: SubscriberLeft) -> CoreRequestOutcome:
         self._subscriptions.remove_subscriber(request.subscriber, request.resumable_subscription_ids)
-        if self._background_query_coordinator is not None:
-            self._background_query_coordinator.remove_subscriber(request.subscriber)
+        if self._background is not None:
+            self._background.remove_subscriber(request.subscriber)
         return CoreRequestOutcome()
 
 

@@ -89,7 +89,7 @@ class CoreThread:
         self._core = core
         self._store = store
         self._config = config
-        self._on_jobs_finished = on_finished
+        self._on_finished = on_finished
         self._loop = asyncio.get_running_loop()
         self._thread = WorkerThreads(1, "core")
         self._disk_sync_thread = WorkerThreads(1, "sync") if store.requires_sync_before_response else None
@@ -230,7 +230,7 @@ class CoreThread:
     def _on_event_loop_wakeup(self) -> None:
         # Reset the flag first. Otherwise a job that finishes during the delivery could be left in the deque.
         self._is_loop_wakeup_pending = False
-        self._on_jobs_finished()
+        self._on_finished()
 
 
 def call_core_catching_errors(handle: Callable[[_RequestT], _ResultT], request: _RequestT) -> _ResultT | BrokerError:

@@ -178,11 +178,16 @@ class BackgroundQueryGroup(QueryGroup):
 
     spu: NaiveSpu
 
-    def __init__(self, query: Query, spu: NaiveSpu, schedule: Callable[[BackgroundQueryGroup], None]) -> None:
-        """Create a group for the subscribers of `query`. It calls `schedule` whenever the query must be evaluated."""
+    def __init__(
+        self, query: Query, spu: NaiveSpu, schedule_evaluation: Callable[[BackgroundQueryGroup], None]
+    ) -> None:
+        """Create a group for the subscribers of `query`.
+
+        It calls `schedule_evaluation` whenever the query must be evaluated.
+        """
         super().__init__(object(), spu)  # a unique key, as one query can have several background groups
         self.query = query
-        self._schedule_evaluation = schedule
+        self._schedule_evaluation = schedule_evaluation
         self.has_current_results = False
         self.is_evaluation_scheduled = False
         self.retry_on_core_thread_at = 0.0

@@ -71,7 +71,14 @@ class InitialResultCache:
         self.discard(group, instance)
         if (previous := self._entries_by_query.get(query)) is not None:
             self.discard(previous.group, previous.instance)
-        entry = CachedResults(query, group, instance, order is ResultOrder.BY_COLUMNS, results, size)
+        entry = CachedResults(
+            query,
+            group,
+            instance=instance,
+            is_ordered=order is ResultOrder.BY_COLUMNS,
+            results=results,
+            result_bytes=size,
+        )
         self._entries_by_query[query] = self._entries_by_instance[group, instance] = entry
         self._grow(size)
 

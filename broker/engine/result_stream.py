@@ -73,7 +73,7 @@ class QueryResultStream:
         self._done_callback: Callable[[], None] = lambda: None
         self.query_form: QueryForm | None = None
         self.response_format: ResponseFormat | None = None
-        self.sink = QueryResultSink(self, run_timeout_s, queue_timeout_s, max_bytes, compress=compress)
+        self.sink = QueryResultSink(self, run_timeout_s, queue_timeout_s, max_bytes, should_compress=compress)
 
     @property
     def is_compressed(self) -> bool:
@@ -183,10 +183,10 @@ class QueryResultSink:
         queue_timeout_s: float,
         max_bytes: int,
         *,
-        compress: bool,
+        should_compress: bool,
     ) -> None:
         self._stream = stream
-        self._should_compress = compress
+        self._should_compress = should_compress
         self.compressor: zlib._Compress | None = None
         self._run_timeout_s = run_timeout_s
         self._queue_timeout_s = queue_timeout_s

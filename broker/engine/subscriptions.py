@@ -60,7 +60,7 @@ class SubscriptionRegistry:
     Args:
         limits: The limits on subscriptions, queries and results.
         create_full_spu: A factory for the SPU of a query that needs full evaluation.
-        analyze: A function that analyzes a query. Without it, every write affects every query.
+        analyze_query: A function that analyzes a query. Without it, every write affects every query.
         has_exact_deltas: Whether the store reports exact deltas. If it does not, every query needs full evaluation.
         timetable: The schedule for groups whose results change with time.
         work_clock: The clock by which SPUs find out whether full evaluation is cheaper. Without it, they never switch.
@@ -70,16 +70,16 @@ class SubscriptionRegistry:
         self,
         limits: LimitsConfig,
         create_full_spu: Callable[[Query], Spu] = NaiveSpu,
-        analyze: Callable[[Query], QueryAnalysis] | None = None,
+        analyze_query: Callable[[Query], QueryAnalysis] | None = None,
         *,
         has_exact_deltas: bool = True,
         timetable: QueryDeadlineSchedule | None = None,
         work_clock: Callable[[], float] | None = None,
     ) -> None:
         self._limits = limits
-        self._full_evaluation_spu_factory = create_full_spu
-        self._analyze_query = analyze
-        self._store_reports_exact_deltas = has_exact_deltas
+        self._create_full_spu = create_full_spu
+        self._analyze_query = analyze_query
+        self._has_exact_deltas = has_exact_deltas
         self.query_deadline_schedule = timetable or QueryDeadlineSchedule()
         self._work_clock = work_clock
         self.neighbor_cache = NeighborCache()
@@ -135,13 +135,13 @@ class SubscriptionRegistry:
             instance = UNPARAMETERIZED_QUERY_INSTANCE
         elif self._analyze_query is None:
             group = self._query_groups_by_key.get(query) or self._initialize_query_group(
-                QueryGroup(query, self._full_evaluation_spu_factory(query))
+                QueryGroup(query, self._create_full_spu(query))
             )
             instance = UNPARAMETERIZED_QUERY_INSTANCE
         else:
             analysis = self._analyze_query(query)
             shared_group = (
-                self._query_groups_by_key.get(query_sharing_key(analysis)) if self._store_reports_exact_deltas else None
+                self._query_groups_by_key.get(query_sharing_key(analysis)) if self._has_exact_deltas else None
             )
             group = shared_group or self._query_groups_by_key.get(query) or self._choose_query_group(analysis)
             instance = group.template_instance_for(analysis)
@@ -180,12 +180,12 @@ class SubscriptionRegistry:
         assert self._analyze_query is not None
         choice = (
             choose_spu(analysis, self._analyze_query, self._limits.answer_rows, self.neighbor_cache)
-            if self._store_reports_exact_deltas
+            if self._has_exact_deltas
             else None
         )
         if choice is None:
             return self._initialize_query_group(
-                QueryGroup(analysis.query, self._full_evaluation_spu_factory(analysis.query), analysis)
+                QueryGroup(analysis.query, self._create_full_spu(analysis.query), analysis)
             )
         sharing_key, spu, spu_analysis = choice
         if sharing_key in self._query_groups_by_key:
@@ -207,7 +207,7 @@ class SubscriptionRegistry:
             assert self._analyze_query is not None
             assert group.query_analysis is not None
             # Without deltas, the stored timestamps cannot be tracked.
-            if not self._store_reports_exact_deltas:
+            if not self._has_exact_deltas:
                 timing = QueryTimeDependence(
                     calendar_periods=timing.calendar_periods,
                     has_predictable_change_times=timing.has_predictable_change_times and not timing.timestamp_sources,
@@ -259,7 +259,7 @@ class SubscriptionRegistry:
 
     def cache_initial_results(self, subscription: Subscription, results: BindingsDelta) -> None:
         """Keep the current results of a new subscription for later subscribers to the same query."""
-        if self._analyze_query is not None and self._store_reports_exact_deltas:
+        if self._analyze_query is not None and self._has_exact_deltas:
             query = subscription.query
             order = (
                 self._analyze_query(query).result_order
@@ -326,7 +326,7 @@ class SubscriptionRegistry:
         if analysis is not None:
             # A clock must see all timestamps, and a join costs no more than the search for an anchor.
             use_anchors = (
-                self._store_reports_exact_deltas
+                self._has_exact_deltas
                 and group.query_clock is None
                 and group.evaluation_strategy is not EvaluationStrategy.JOINED
             )

@@ -23,14 +23,17 @@ class ClockTickTimer:
     def __init__(
         self,
         loop: asyncio.AbstractEventLoop,
-        next_tick: Callable[[], int | None],
-        enqueue: Callable[[ClockTick], asyncio.Future[UpdateResult | None]],
+        get_next_deadline_ns: Callable[[], int | None],
+        enqueue_tick: Callable[[ClockTick], asyncio.Future[UpdateResult | None]],
         clock: Callable[[], int] = time.time_ns,
     ) -> None:
-        """Create the timer. `next_tick` returns the core's next deadline in nanoseconds since 1970, or None."""
+        """Create the timer.
+
+        `get_next_deadline_ns` returns the core's next deadline in nanoseconds since 1970, or None.
+        """
         self._loop = loop
-        self._get_next_deadline_ns = next_tick
-        self._enqueue_tick_callback = enqueue
+        self._get_next_deadline_ns = get_next_deadline_ns
+        self._enqueue_tick = enqueue_tick
         self._clock = clock
         self._scheduled_for_ns: int | None = None
         self._timer: asyncio.TimerHandle | None = None
@@ -69,9 +72,7 @@ class ClockTickTimer:
     def _queue_tick(self, tick: ClockTick) -> None:
         self._is_paused = True
         started_at = self._loop.time()
-        self._enqueue_tick_callback(tick).add_done_callback(
-            lambda _: self._pause_after_tick(self._loop.time() - started_at)
-        )
+        self._enqueue_tick(tick).add_done_callback(lambda _: self._pause_after_tick(self._loop.time() - started_at))
 
     def _pause_after_tick(self, tick_duration_s: float) -> None:
         """Wait as long as the last tick took, so that at least half of the core's time is left for requests."""

@@ -22,16 +22,16 @@ class QueryDeadlineSchedule:
     def __init__(
         self,
         clock: Callable[[], int] = time.time_ns,
-        poll_interval_s: float = DEFAULT_REEVALUATION_INTERVAL_S,
+        reevaluation_interval_s: float = DEFAULT_REEVALUATION_INTERVAL_S,
     ) -> None:
         """Create an empty schedule.
 
         Args:
             clock: A function that returns the time in nanoseconds since 1970.
-            poll_interval_s: The interval between evaluations of a query whose next change cannot be predicted.
+            reevaluation_interval_s: The interval between evaluations of a query whose next change cannot be predicted.
         """
         self.clock = clock
-        self.reevaluation_interval_s = poll_interval_s
+        self.reevaluation_interval_s = reevaluation_interval_s
         self.next_deadline_ns: int | None = None
         self._scheduled_query_groups: dict[int, tuple[int, QueryGroup]] = {}  # by the group's creation order
         # Deadlines with creation orders. Entries can be stale, so they must not keep a removed group alive.

@@ -70,7 +70,7 @@ class WriteQueue:
         statistics: SchedulerStatistics,
     ) -> None:
         self._max_pending_jobs = config.queue_size
-        self._subscriber_send_queues = send_queues
+        self._send_queues = send_queues
         self._statistics = statistics
         self._loop = asyncio.get_running_loop()
         self.core_thread = CoreThread(core, store, config, self._deliver_finished_job_outcomes)
@@ -110,7 +110,7 @@ class WriteQueue:
         if trace is not None:
             trace.restart_span_timer()
         if resumes_from is not None:
-            self._subscriber_send_queues.lost_connections.suspend_expiry(resumes_from)
+            self._send_queues.lost_connections.suspend_expiry(resumes_from)
         job = CoreJob(request, self._loop.create_future(), time.monotonic(), trace, resumes_from)
         self._submit_job_to_core_thread(job, bulk=bulk)
         return job.result_future
@@ -139,7 +139,7 @@ class WriteQueue:
                 self._decrement_pending_jobs()
                 job = self._jobs_awaiting_remote_write.pop(job.request.task)  # the outcome belongs to the parked write
             if job.resumed_subscriber_id is not None:
-                self._subscriber_send_queues.lost_connections.resume_expiry(job.resumed_subscriber_id)
+                self._send_queues.lost_connections.resume_expiry(job.resumed_subscriber_id)
                 job.resumed_subscriber_id = None
             if isinstance(outcome, BrokerError):
                 self._decrement_pending_jobs()
@@ -167,7 +167,7 @@ class WriteQueue:
     def _complete_job(self, job: CoreJob, outcome: CoreRequestOutcome) -> None:
         """Queue a finished request's notifications for the subscribers, and then give its sender the result."""
         self._decrement_pending_jobs()
-        self._subscriber_send_queues.enqueue_messages(outcome.subscriber_messages, job.trace)
+        self._send_queues.enqueue_messages(outcome.subscriber_messages, job.trace)
         self._statistics.notification_count += len(outcome.subscriber_messages)
         if outcome.update_result is not None:
             self._statistics.update_count += 1
@@ -180,7 +180,7 @@ class WriteQueue:
     def _complete_subscribe_request(self, job: CoreJob, request: SubscribeRequest, response: CoreOutputMessage) -> None:
         """Send the response to a subscribe, or queue the request again if its subscription cannot be resumed."""
         self._decrement_pending_jobs()
-        if self._subscriber_send_queues.enqueue_subscribe_response(request, response):
+        if self._send_queues.enqueue_subscribe_response(request, response):
             self._statistics.notification_count += 1
             self._statistics.subscribe_count += 1
             if not job.result_future.cancelled():
@@ -207,7 +207,7 @@ class WriteQueue:
             self._statistics.failed_request_count += 1
             raise outcome
         if outcome.subscriber_messages:
-            self._subscriber_send_queues.enqueue_messages(outcome.subscriber_messages, None)
+            self._send_queues.enqueue_messages(outcome.subscriber_messages, None)
             self._statistics.notification_count += len(outcome.subscriber_messages)
         self._statistics.update_count += 1
         self.update_latency_histogram.observe(duration_s)
@@ -230,7 +230,7 @@ class WriteQueue:
             else:
                 self._complete_subscribe_request(job, request, response)
         for subscriber, message in results.subscriber_messages:
-            self._subscriber_send_queues.enqueue_message(subscriber, message)
+            self._send_queues.enqueue_message(subscriber, message)
         self._statistics.notification_count += len(results.subscriber_messages)
         for task in results.tasks_to_start:
             self._background_tasks.add(task)

@@ -155,7 +155,7 @@ class RuleReasoner:
     def _delete_all_inferred(self, delta: QuadDelta) -> QuadDelta:
         """Complete a delta that empties the default graph. Nothing follows from an empty graph."""
         if INFERRED_GRAPH not in delta.emptied_graphs:
-            staged = PendingQuadChanges(self._dataset.store, pause=self._pause)
+            staged = PendingQuadChanges(self._dataset.store, yield_gil=self._pause)
             staged.clear_graph(INFERRED_GRAPH)
             delta = replace(
                 delta,
@@ -174,12 +174,12 @@ class RuleReasoner:
         if added_count and not self._dataset.store.contains_named_graph(INFERRED_GRAPH):
             new_graphs |= _ONLY_INFERRED_GRAPH
         result = QuadDelta(
-            amend_quad_set(delta.inserted, correction.not_inserted, correction.also_inserted),
-            amend_quad_set(delta.deleted, correction.not_deleted, correction.also_deleted),
-            delta.created_graphs - _ONLY_INFERRED_GRAPH,
-            delta.dropped_graphs - _ONLY_INFERRED_GRAPH,
-            delta.emptied_graphs - _ONLY_INFERRED_GRAPH,
-            new_graphs,
+            inserted=amend_quad_set(delta.inserted, correction.not_inserted, correction.also_inserted),
+            deleted=amend_quad_set(delta.deleted, correction.not_deleted, correction.also_deleted),
+            created_graphs=delta.created_graphs - _ONLY_INFERRED_GRAPH,
+            dropped_graphs=delta.dropped_graphs - _ONLY_INFERRED_GRAPH,
+            emptied_graphs=delta.emptied_graphs - _ONLY_INFERRED_GRAPH,
+            implicitly_created_graphs=new_graphs,
         )
         self._unwritten_growth = added_count - removed_count
         return result

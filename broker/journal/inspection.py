@@ -102,7 +102,14 @@ def _verify_segment(
     if not problem and expected_first not in {None, first}:
         expectation = f"a segment that begins with record {expected_first}, not {first}"
         problem = str(JournalDamaged(str(directory / SEGMENTS_FOLDER), 0, expectation))
-    return SegmentVerificationReport(path, first, last_sequence, path.stat().st_size, torn_bytes, problem)
+    return SegmentVerificationReport(
+        path,
+        first_sequence_number=first,
+        last_sequence_number=last_sequence,
+        size_bytes=path.stat().st_size,
+        incomplete_tail_bytes=torn_bytes,
+        problem=problem,
+    )
 
 
 def _verify_snapshot(directory: Path, sequence: int) -> SnapshotVerificationReport:

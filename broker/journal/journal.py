@@ -47,7 +47,7 @@ class Journal:
     def __init__(self, directory: Path, config: JournalConfig, lock: DirectoryLock) -> None:
         self.directory = directory
         self._config = config
-        self._directory_lock = lock
+        self._lock = lock
         self._segment_files = SegmentFiles(directory, config)
         end = self._segment_files.open_for_appending()
         snapshots = list_snapshot_sequence_numbers(directory)
@@ -234,7 +234,7 @@ class Journal:
 
     def read(self, after: int = 0) -> JournalReader:
         """Return a reader of the committed records after sequence number `after`, usable from any thread."""
-        return JournalReader(self.directory, after, get_committed=lambda: self._committed_sequence_number)
+        return JournalReader(self.directory, after, get_committed_sequence=lambda: self._committed_sequence_number)
 
     def is_snapshot_due(self) -> bool:
         """Return whether enough bytes were appended since the last snapshot to require a new snapshot."""
@@ -276,7 +276,7 @@ class Journal:
         try:
             self._segment_files.close()
         finally:
-            self._directory_lock.release()
+            self._lock.release()
 
     def _last_deletable_sequence_number(self) -> int:
         """Return the sequence number of the last record that a restart does not need.
@@ -364,8 +364,8 @@ class _RecordTimestampClock:
     catching up would take too long, and the new time is accepted.
     """
 
-    def __init__(self, last_ms: int) -> None:
-        self.last_timestamp_ms = last_ms
+    def __init__(self, last_timestamp_ms: int) -> None:
+        self.last_timestamp_ms = last_timestamp_ms
         # System time minus time since boot: at the last record, and before the clock last jumped forward.
         self._estimated_boot_time_ms: int | None = None
         self._boot_time_before_clock_jump_ms: int | None = None

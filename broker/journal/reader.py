@@ -27,22 +27,24 @@ class JournalReader:
 
     Args:
         directory: The data directory.
-        after: Sequence number after which to start.
-        get_committed: Returns the last committed sequence number, if the journal is open in this process.
+        last_read_sequence: Sequence number after which to start.
+        get_committed_sequence: Returns the last committed sequence number, if the journal is open in this process.
             Later records may still be undone, and are not read.
     """
 
-    def __init__(self, directory: Path, after: int = 0, *, get_committed: Callable[[], int] | None = None) -> None:
+    def __init__(
+        self, directory: Path, last_read_sequence: int = 0, *, get_committed_sequence: Callable[[], int] | None = None
+    ) -> None:
         self._directory = directory
-        self._last_read_sequence_number = after
-        self._get_committed_sequence_number = get_committed
+        self._last_read_sequence = last_read_sequence
+        self._get_committed_sequence = get_committed_sequence
         self._segment_reader: SegmentReader | None = None
         self.incomplete_tail_bytes = 0
 
     @property
     def next_sequence_number(self) -> int:
         """Sequence number of the next record to read."""
-        return self._last_read_sequence_number + 1
+        return self._last_read_sequence + 1
 
     def __iter__(self) -> Iterator[JournalRecord]:
         """Yield the records that are currently available.
@@ -65,27 +67,23 @@ class JournalReader:
     def iter_record_frames(self) -> Iterator[RecordFrame]:
         """Yield the journal records that are available now, with checksums verified but payloads not decoded."""
         while True:
-            limit = (
-                MAX_SEQUENCE_NUMBER
-                if self._get_committed_sequence_number is None
-                else self._get_committed_sequence_number()
-            )
+            limit = MAX_SEQUENCE_NUMBER if self._get_committed_sequence is None else self._get_committed_sequence()
             # List the segments before reading: a segment that has a successor is complete.
             segment_starts = list_segment_start_sequences(self._directory)
-            if self._last_read_sequence_number >= limit or not segment_starts:
+            if self._last_read_sequence >= limit or not segment_starts:
                 return
             segment = self._segment_reader or self._open_first_segment(segment_starts)
             for frame in segment.iter_record_frames(limit):
-                if frame.sequence_number > self._last_read_sequence_number:
-                    self._last_read_sequence_number = frame.sequence_number
+                if frame.sequence_number > self._last_read_sequence:
+                    self._last_read_sequence = frame.sequence_number
                     yield frame
             index = bisect_right(segment_starts, segment.first_sequence_number)
             next_first = segment_starts[index] if index < len(segment_starts) else None
-            if self._last_read_sequence_number >= limit:
+            if self._last_read_sequence >= limit:
                 return
             if next_first is None:
                 self.incomplete_tail_bytes = (
-                    segment.check_trailing_bytes(is_last=True) if self._get_committed_sequence_number is None else 0
+                    segment.check_trailing_bytes(is_last=True) if self._get_committed_sequence is None else 0
                 )
                 return
             segment.check_trailing_bytes(is_last=False)

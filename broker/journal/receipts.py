@@ -54,7 +54,14 @@ def decode_receipt_from_record(origin: str, sequence: int, time_ms: int) -> Idem
         sender, key = unquote(sender), unquote(key)
     fingerprint, changed, created, graph = details.split(",", 3)
     return IdempotencyReceipt(
-        sender, key, fingerprint, sequence, time_ms, changed == "1", created == "1", unquote(graph)
+        sender_client_id=sender,
+        key=key,
+        request_digest=fingerprint,
+        journal_sequence_number=sequence,
+        applied_at_ms=time_ms,
+        has_changed_dataset=changed == "1",
+        was_graph_created=created == "1",
+        created_graph_iri=unquote(graph),
     )
 
 

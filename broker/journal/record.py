@@ -84,14 +84,14 @@ class JournalRecord(NamedTuple):
             existing_graphs |= delta.created_graphs
         receipt, client = split_receipt_and_client(origin)
         return cls(
-            sequence,
-            time_ms,
-            client,
-            serialize_quads(delta.inserted),
-            serialize_quads(delta.deleted),
-            tuple(map(format_graph_name, existing_graphs)),
-            tuple(map(format_graph_name, delta.dropped_graphs)),
-            receipt,
+            sequence_number=sequence,
+            time_ms=time_ms,
+            client=client,
+            inserted_nquads=serialize_quads(delta.inserted),
+            deleted_nquads=serialize_quads(delta.deleted),
+            created_or_written_graphs=tuple(map(format_graph_name, existing_graphs)),
+            dropped_graphs=tuple(map(format_graph_name, delta.dropped_graphs)),
+            idempotency_receipt=receipt,
         )
 
     def with_normalized_nquads(self) -> JournalRecord:
@@ -183,10 +183,10 @@ def decode_record(frame: RecordFrame) -> JournalRecord:
     return JournalRecord(
         frame.sequence_number,
         frame.time_ms,
-        client,
-        body[inserted_start:-1],
-        body[deleted_start:inserted_start],
-        tuple(body[graphs_start:dropped_start].decode().split("\n")) if graphs_length else (),
-        tuple(body[dropped_start:deleted_start].decode().split("\n")) if dropped_length else (),
-        receipt,
+        client=client,
+        inserted_nquads=body[inserted_start:-1],
+        deleted_nquads=body[deleted_start:inserted_start],
+        created_or_written_graphs=tuple(body[graphs_start:dropped_start].decode().split("\n")) if graphs_length else (),
+        dropped_graphs=tuple(body[dropped_start:deleted_start].decode().split("\n")) if dropped_length else (),
+        idempotency_receipt=receipt,
     )

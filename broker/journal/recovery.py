@@ -149,12 +149,12 @@ def rebuild_dataset(directory: Path, up_to: PointInTime | None = None) -> Rebuil
     graphs = dict.fromkeys(snapshot.manifest.graphs if snapshot else (), True) | net_change.is_present_by_graph
     named_graphs = tuple(graph for graph, is_present in graphs.items() if is_present)
     return RebuiltDataset(
-        last_sequence if target is None else target,
-        record_count,
-        torn_bytes,
-        named_graphs,
-        snapshot,
-        net_change,
+        last_sequence_number=last_sequence if target is None else target,
+        replayed_record_count=record_count,
+        incomplete_tail_bytes=torn_bytes,
+        graphs=named_graphs,
+        base_snapshot=snapshot,
+        net_change_from_snapshot=net_change,
     )
 
 

@@ -61,8 +61,8 @@ def repair(directory: Path) -> RepairResult:
 class _JournalCorruptionScan:
     """Scan of the records after a snapshot, up to the first damage."""
 
-    def __init__(self, directory: Path, snapshot_sequence: int) -> None:
-        self.last_intact_sequence_number = snapshot_sequence
+    def __init__(self, directory: Path, last_intact_sequence_number: int) -> None:
+        self.last_intact_sequence_number = last_intact_sequence_number
         self._directory = directory
         self._first_corruption: tuple[int, JournalDamaged] | None = None
         self._segments_after_corruption: list[int] = []
@@ -70,7 +70,7 @@ class _JournalCorruptionScan:
         expected_first: int | None = None
         for index, first in enumerate(segment_starts):
             next_first = segment_starts[index + 1] if index + 1 < len(segment_starts) else None
-            if next_first is not None and next_first - 1 <= snapshot_sequence:
+            if next_first is not None and next_first - 1 <= last_intact_sequence_number:
                 continue  # the snapshot covers this segment, so recovery does not read it
             problem = self._scan_segment(first, expected_first, is_last=next_first is None)
             if problem is not None:

@@ -50,13 +50,13 @@ class ReaderProcessLoop:
 
     def __init__(
         self,
-        channel: FrameChannel,
+        parent_channel: FrameChannel,
         open_store: Callable[[], pyoxigraph.Store],
         memory_limit: AddressSpaceLimit,
         max_attempts: int = 1,
     ) -> None:
-        self._parent_channel = channel
-        self._max_query_attempts = max_attempts
+        self._parent_channel = parent_channel
+        self._max_attempts = max_attempts
         self._open_store = open_store
         self._memory_limit = memory_limit
         self._store: pyoxigraph.Store | None = None
@@ -123,7 +123,7 @@ class ReaderProcessLoop:
         if not self._is_random_generator_reseeded and contains_any(text, *_RANDOMNESS_KEYWORDS):
             self._reseed_random_generator()
         writer = _QueryResultFrameWriter(self._parent_channel, expected_form, expected_format)
-        for attempts_left in reversed(range(self._max_query_attempts)):
+        for attempts_left in reversed(range(self._max_attempts)):
             try:
                 result = self._ensure_store_open().query(text, **options)
                 format_ = writer.negotiate_format(detect_query_form(result))
@@ -176,10 +176,10 @@ def _encode_error(error: Exception) -> Frame:
 class _QueryResultFrameWriter:
     """A writable binary file that collects Oxigraph's 8 KiB writes into large frames for the broker."""
 
-    def __init__(self, channel: FrameChannel, expected_form: str, format_id: bytes) -> None:
+    def __init__(self, channel: FrameChannel, expected_form: str, encoded_result_format: bytes) -> None:
         self._channel = channel
-        self._expected_query_form = expected_form
-        self._encoded_result_format = format_id
+        self._expected_form = expected_form
+        self._encoded_result_format = encoded_result_format
         self._negotiated_query_form = ""
         self._frames_to_send_before_data: list[Frame] = []
         self._chunks: list[bytes] = []
@@ -193,7 +193,7 @@ class _QueryResultFrameWriter:
         """
         if form.value == self._negotiated_query_form:
             return _decode_result_format(self._encoded_result_format)
-        if form.value == self._expected_query_form:
+        if form.value == self._expected_form:
             self._frames_to_send_before_data = [(wire.EXPECTED_QUERY_FORM_FRAME, b"")]
             return _decode_result_format(self._encoded_result_format)
         self._channel.send((wire.UNEXPECTED_QUERY_FORM_FRAME, form.value.encode()))

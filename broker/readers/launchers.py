@@ -142,8 +142,8 @@ class DiskStoreReaderProcessLauncher:
 
     shares_memory_with_parent = False
 
-    def __init__(self, path: Path, store_lock: FairLock, get_store: Callable[[], pyoxigraph.Store]) -> None:
-        self._store_path = path
+    def __init__(self, store_path: Path, store_lock: FairLock, get_store: Callable[[], pyoxigraph.Store]) -> None:
+        self._store_path = store_path
         self._store_lock = store_lock
         self._get_store = get_store
 

@@ -77,10 +77,10 @@ class AddressSpaceLimit:
 class ReaderProcessMemoryMonitor:
     """A thread-safe record of the memory that each reader process used at its last measurement."""
 
-    def __init__(self, bytes_per_process: int, process_count: int) -> None:
-        """Allow an average of `bytes_per_process` for `process_count` processes. 0 means no limit."""
-        self._max_bytes_per_process = bytes_per_process
-        self._max_total_bytes = bytes_per_process * process_count
+    def __init__(self, max_bytes_per_process: int, process_count: int) -> None:
+        """Allow an average of `max_bytes_per_process` for `process_count` processes. 0 means no limit."""
+        self._max_bytes_per_process = max_bytes_per_process
+        self._max_total_bytes = max_bytes_per_process * process_count
         self._used_bytes_by_pid: dict[int, int] = {}
         self._lock = threading.Lock()
 

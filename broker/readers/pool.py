@@ -55,8 +55,8 @@ class ReaderProcessPool:
     Args:
         launcher: Starts the processes.
         max_processes: The maximum number of processes, not counting reserved ones.
-        memory_bytes: The memory that one query may use. 0 means no limit.
-        idle_s: How long an idle process is kept.
+        max_query_memory_bytes: The memory that one query may use. 0 means no limit.
+        idle_timeout_s: How long an idle process is kept.
         max_backlog_quads: How many changed quads are kept for an idle process before it is stopped instead.
     """
 
@@ -64,17 +64,17 @@ class ReaderProcessPool:
         self,
         launcher: ReaderProcessLauncher,
         max_processes: int,
-        memory_bytes: int,
-        idle_s: float,
+        max_query_memory_bytes: int,
+        idle_timeout_s: float,
         max_backlog_quads: int,
     ) -> None:
         self._launcher = launcher
         self._max_processes = max_processes
-        self._max_query_memory_bytes = memory_bytes
+        self._max_query_memory_bytes = max_query_memory_bytes
         self._memory_monitor = ReaderProcessMemoryMonitor(
-            memory_bytes if launcher.shares_memory_with_parent else 0, max_processes
+            max_query_memory_bytes if launcher.shares_memory_with_parent else 0, max_processes
         )
-        self._idle_timeout_s = idle_s
+        self._idle_timeout_s = idle_timeout_s
         self._max_backlog_quads = max_backlog_quads
         # Never wait for the store lock while holding this lock: the core thread takes them in the opposite order.
         self._state_changed = threading.Condition(threading.Lock())
@@ -310,9 +310,8 @@ class ReaderProcessPool:
 
         The core calls this with the store lock held, before it acknowledges the write.
         """
-        if (
-            not self._running_processes
-        ):  # processes are registered under the store lock too, so none can appear meanwhile
+        # Processes are registered under the store lock too, so none can appear meanwhile.
+        if not self._running_processes:
             return
         with self._state_changed:
             for process in list(self._running_processes):

@@ -70,16 +70,16 @@ class ReaderProcess:
         self,
         process: ChildProcess,
         connection: socket.socket,
-        backlog: UnsentDeltaBacklog,
-        memory_bytes: int,
-        private_folder: Path | None = None,
+        unsent_delta_backlog: UnsentDeltaBacklog,
+        max_query_memory_bytes: int,
+        private_store_folder: Path | None = None,
     ) -> None:
         connection.settimeout(wire.CANCEL_CHECK_INTERVAL_S)
         self._channel = wire.FrameChannel(connection)
         self._process = process
-        self._max_query_memory_bytes = memory_bytes
-        self.unsent_delta_backlog = backlog
-        self.private_store_folder = private_folder
+        self._max_query_memory_bytes = max_query_memory_bytes
+        self.unsent_delta_backlog = unsent_delta_backlog
+        self.private_store_folder = private_store_folder
         self.started_at = time.monotonic()
         # Whether the process is certainly waiting for a query. It can then be reused, even after an exception.
         self.is_idle = True
@@ -286,10 +286,10 @@ class ReaderProcess:
 class PointInTimeReaderProcess:
     """A reserved reader process that keeps seeing the dataset of one point in time, until it is closed."""
 
-    def __init__(self, process: ReaderProcess, release: Callable[[ReaderProcess], None]) -> None:
+    def __init__(self, process: ReaderProcess, return_process_to_pool: Callable[[ReaderProcess], None]) -> None:
         self._process = process
         self._was_used = False
-        self._return_process_to_pool = release
+        self._return_process_to_pool = return_process_to_pool
 
     def pin_dataset_version(self, undo: QuadDelta | None, *, has_own_store: bool) -> None:
         """Fix the process's view to the current dataset, or to that before the delta `undo`. The store lock is held.

@@ -71,8 +71,8 @@ class ChannelClosed(Exception):
 class FrameChannel:
     """One end of a socket that carries frames. One thread at a time may use it."""
 
-    def __init__(self, connection: socket.socket) -> None:
-        self._socket = connection
+    def __init__(self, channel_socket: socket.socket) -> None:
+        self._socket = channel_socket
         self._receive_buffer = bytearray()
 
     def send(self, *frames: Frame, check_canceled: CancelCheck | None = None) -> None:

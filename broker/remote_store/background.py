@@ -113,19 +113,19 @@ class EndpointWriter:
 
     Args:
         max_concurrent: The number of worker threads.
-        wait_s: How long the core waits for a write. With None, writes run on the core thread until they end.
+        max_wait_s: How long the core waits for a write. With None, writes run on the core thread until they end.
         on_failure: Called with the possible changes of a failed write, which may have been applied all the same.
     """
 
     def __init__(
         self,
         max_concurrent: int,
-        wait_s: float | None,
+        max_wait_s: float | None,
         on_failure: Callable[[PossibleDatasetChanges | None], None],
     ) -> None:
-        self._max_blocking_wait_s = wait_s
-        self._workers = None if wait_s is None else WorkerThreads(max_concurrent, "endpoint")
-        self._on_write_failure = on_failure
+        self._max_wait_s = max_wait_s
+        self._workers = None if max_wait_s is None else WorkerThreads(max_concurrent, "endpoint")
+        self._on_failure = on_failure
         self._background_write_count = 0  # writes that the core no longer waits for
 
     def run_write(self, write: Callable[[], bool], possible_changes: PossibleDatasetChanges | None) -> bool:
@@ -136,14 +136,14 @@ class EndpointWriter:
             RemoteWritePending: The write is slow, and continues in the background.
         """
         future: Future[bool] = Future()
-        if self._workers is None or self._max_blocking_wait_s is None:
+        if self._workers is None or self._max_wait_s is None:
             _run_and_set_future_result(write, future)
             return self._get_write_result(future, possible_changes)
         self._workers.submit(partial(_run_and_set_future_result, write, future))
         try:
             # Halve the wait for each pending write. An endpoint that is slow for all writes, for example because it
             # serializes them, then blocks the core for at most twice `wait_s` in total.
-            future.exception(self._max_blocking_wait_s / 2**self._background_write_count)
+            future.exception(self._max_wait_s / 2**self._background_write_count)
         except TimeoutError:
             self._background_write_count += 1
             raise RemoteWritePending(future, partial(self._finish_background_write, future, possible_changes)) from None
@@ -172,7 +172,7 @@ class EndpointWriter:
 
     def _get_write_result(self, future: Future[bool], possible_changes: PossibleDatasetChanges | None) -> bool:
         if future.exception() is not None:
-            self._on_write_failure(possible_changes)
+            self._on_failure(possible_changes)
         return future.result()
 
 

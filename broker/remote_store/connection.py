@@ -292,8 +292,8 @@ def _make_password_auth(credentials: str, challenges: str) -> httpx.Auth:
 class _StaticHeaderAuth(httpx.Auth):
     """An httpx authentication that sends a fixed Authorization header."""
 
-    def __init__(self, value: str) -> None:
-        self._header_value = value
+    def __init__(self, header_value: str) -> None:
+        self._header_value = header_value
 
     def auth_flow(self, request: httpx.Request) -> Generator[httpx.Request, httpx.Response, None]:
         """Add the Authorization header to the request."""

@@ -87,9 +87,9 @@ class EndpointStore:
 
     Args:
         config: The endpoint's URLs, credentials and settings.
-        sparql: The default base IRI and prefixes, and the hosts that queries may contact.
+        sparql_config: The default base IRI and prefixes, and the hosts that queries may contact.
         limits: The limits on requests and results.
-        wait_s: How long the core thread waits for the endpoint before the work moves to the background. None
+        max_wait_s: How long the core thread waits for the endpoint before the work moves to the background. None
             means forever.
 
     Raises:
@@ -97,23 +97,23 @@ class EndpointStore:
     """
 
     def __init__(
-        self, config: StoreConfig, sparql: SparqlConfig, limits: LimitsConfig, wait_s: float | None = None
+        self, config: StoreConfig, sparql_config: SparqlConfig, limits: LimitsConfig, max_wait_s: float | None = None
     ) -> None:
         self._config = config
-        self._sparql_config = sparql
+        self._sparql_config = sparql_config
         self._limits = limits
-        self._max_blocking_wait_s = wait_s
+        self._max_wait_s = max_wait_s
         # One line, so that the line numbers in the endpoint's errors remain those of the sender's text.
-        self._prologue = f"BASE <{sparql.base_iri}> {format_prefix_declarations(sparql.prefixes)} "
+        self._prologue = f"BASE <{sparql_config.base_iri}> {format_prefix_declarations(sparql_config.prefixes)} "
         self.store_lock = FairLock()
         self.requires_sync_before_response = False
         self.now_ns = 0  # the endpoint uses its own clock
         self._connection = EndpointConnection(config)
         self._change_predictor = ChangePredictor(
-            sparql.prefixes, sparql.base_iri, is_default_graph_separate=config.endpoint_graphs_apart
+            sparql_config.prefixes, sparql_config.base_iri, is_default_graph_separate=config.endpoint_graphs_apart
         )
         max_writes = max(1, config.endpoint_connections // 2)  # the other connections are for queries
-        self._writer = EndpointWriter(max_writes, wait_s, self._remember_failed_write)
+        self._writer = EndpointWriter(max_writes, max_wait_s, self._remember_failed_write)
         # What failed updates may have changed all the same, or None if that is unknown.
         self._possible_failed_write_changes: PossibleDatasetChanges | None = NO_CHANGES
         self._find_affected_queries: Callable[[PossibleDatasetChanges], Sized] | None = None
@@ -161,9 +161,9 @@ class EndpointStore:
         assert given is None, "SPARQL can't express substitutions of blank nodes"
         started_at = time.monotonic()
         try:
-            return self._fetch_bindings(query, self._max_blocking_wait_s)
+            return self._fetch_bindings(query, self._max_wait_s)
         except EndpointUnavailable as error:
-            if self._max_blocking_wait_s is None or time.monotonic() < started_at + self._max_blocking_wait_s:
+            if self._max_wait_s is None or time.monotonic() < started_at + self._max_wait_s:
                 raise
             raise TimeBudgetExceeded("the SPARQL endpoint takes too long") from error
 

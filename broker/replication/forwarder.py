@@ -98,8 +98,8 @@ class UpdateForwarder:
         applied_records: AppliedRecordTracker,
     ) -> None:
         self._config = config
-        self._applied_record_tracker = applied_records
-        self._url_paths = paths
+        self._applied_records = applied_records
+        self._paths = paths
         self.set_leader(config.url)
         self._http = create_leader_client(config, httpx.Timeout(config.timeout_s), auth)
 
@@ -109,7 +109,7 @@ class UpdateForwarder:
         With a `shared` journal, use the routes on which the receiving broker does not forward them again.
         """
         base = url.rstrip("/")
-        paths = self._url_paths
+        paths = self._paths
         self._leader_url = url
         self._state_url = f"{base}{paths.journal}/state"
         self._restricted_write_url = f"{base}{paths.journal}{restricted_writes.SUBPATH}"
@@ -164,7 +164,7 @@ class UpdateForwarder:
 
     async def _wait_until_record_replicated(self, sequence: int) -> UpdateResult | None:
         try:
-            return await self._applied_record_tracker.wait_until_applied(sequence, self._config.timeout_s)
+            return await self._applied_records.wait_until_applied(sequence, self._config.timeout_s)
         except TimeoutError:
             raise DeadlineExceeded(
                 f"the leader applied the update as record {sequence}, which was not replicated within "

@@ -62,7 +62,7 @@ def decode_restricted_write(body: str) -> Update | GraphStoreWrite:
 def require_post(request: HttpRequest) -> None:
     """Raise `MethodNotAllowed` unless the request's method is POST."""
     if request.method != "POST":
-        raise MethodNotAllowed(f"{request.method} is not allowed; use POST", allow=METHODS)
+        raise MethodNotAllowed(f"{request.method} is not allowed; use POST", allowed_methods=METHODS)
 
 
 class RestrictedWriteGate:

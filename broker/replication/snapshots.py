@@ -98,7 +98,13 @@ async def write_snapshot(
                 delivery = await producer.send_and_wait(topics.snapshot_chunks_partition.topic, value, key, 0)
             offsets.append(delivery.offset)
     return KafkaSnapshotManifest(
-        name, offsets[0], offsets[-1] + 1, position.sequence, position.next_offset, {}, position.generation
+        name,
+        first=offsets[0],
+        end=offsets[-1] + 1,
+        sequence=position.sequence,
+        offset=position.next_offset,
+        known={},
+        generation=position.generation,
     )
 
 

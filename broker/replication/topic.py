@@ -84,7 +84,14 @@ class TopicPosition(NamedTuple):
     def advance(self, offset: int, value: bytes, sequence: int) -> TopicPosition:
         """Return the position after the message at `offset`."""
         total_bytes = self.total_bytes + len(value) + _STORED_OVERHEAD_BYTES
-        return TopicPosition(self.generation, sequence, offset + 1, offset, zlib.crc32(value), total_bytes)
+        return TopicPosition(
+            self.generation,
+            sequence,
+            next_offset=offset + 1,
+            last_offset=offset,
+            last_checksum=zlib.crc32(value),
+            total_bytes=total_bytes,
+        )
 
 
 def read_next_record(message: Any, position: TopicPosition, *, allow_repeat: bool = False) -> JournalRecord | None:

@@ -18,10 +18,12 @@ def seconds_since_boot() -> float:
 class ClockJumpDetector:
     """A detector for jumps of the system clock, which would silently falsify journal times and token lifetimes."""
 
-    def __init__(self, wall: Callable[[], float] = time.time, steady: Callable[[], float] = seconds_since_boot) -> None:
-        self._wall_clock = wall
-        self._monotonic_clock = steady
-        self._accepted_wall_clock_offset_s = self._last_wall_clock_offset_s = wall() - steady()
+    def __init__(
+        self, wall_clock: Callable[[], float] = time.time, monotonic_clock: Callable[[], float] = seconds_since_boot
+    ) -> None:
+        self._wall_clock = wall_clock
+        self._monotonic_clock = monotonic_clock
+        self._accepted_wall_clock_offset_s = self._last_wall_clock_offset_s = wall_clock() - monotonic_clock()
         self._jumped_at = 0.0
 
     def describe_jump(self) -> str:

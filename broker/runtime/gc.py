@@ -27,13 +27,13 @@ class GcFreezePolicy:
     It unfreezes them when the number of subscriptions halves.
     """
 
-    def __init__(self, step: int = _NEW_SUBSCRIPTIONS_PER_GC_FREEZE) -> None:
-        self._new_subscriptions_per_freeze = step
+    def __init__(self, subscriptions_per_freeze: int = _NEW_SUBSCRIPTIONS_PER_GC_FREEZE) -> None:
+        self._subscriptions_per_freeze = subscriptions_per_freeze
         self._subscription_count_at_last_freeze = 0
 
     def adjust_to_subscription_count(self, subscriptions: int) -> None:
         """Call `gc.freeze` after many new subscriptions, or `gc.unfreeze` if half have ended."""
-        if subscriptions >= self._subscription_count_at_last_freeze + self._new_subscriptions_per_freeze:
+        if subscriptions >= self._subscription_count_at_last_freeze + self._subscriptions_per_freeze:
             gc.collect()
             gc.freeze()
             self._subscription_count_at_last_freeze = subscriptions

@@ -9,10 +9,10 @@ _log = logging.getLogger("triplewire.broker.security")
 
 
 class ChangeNotifier:
-    """Registry of listeners for changes to one subject, which `name` identifies in the log. Event loop only."""
+    """Registry of listeners for changes to one subject, which `log_name` identifies in the log. Event loop only."""
 
-    def __init__(self, name: str) -> None:
-        self._subject_name_for_log = name
+    def __init__(self, log_name: str) -> None:
+        self._log_name = log_name
         self._listeners: dict[int, Callable[[], None]] = {}
         self._last_listener_id = 0
 
@@ -33,4 +33,4 @@ class ChangeNotifier:
             try:
                 listener()
             except Exception:  # noqa: BLE001 - the remaining listeners must still be notified
-                _log.exception("a listener for %s failed", self._subject_name_for_log)
+                _log.exception("a listener for %s failed", self._log_name)

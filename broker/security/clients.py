@@ -87,7 +87,7 @@ class OAuthClientDatabase:
         max_clients: int = 100_000,
         max_token_lifetime_s: float = 3600.0,
         lock_timeout_s: float = 5.0,
-        now: Callable[[], float] = time.time,
+        wall_clock: Callable[[], float] = time.time,
     ) -> None:
         """Open or create the database in `directory`, waiting up to `lock_timeout_s` for another broker to release it.
 
@@ -96,7 +96,7 @@ class OAuthClientDatabase:
         """
         self._max_clients = max_clients
         self._revocation_retention_s = max(max_token_lifetime_s, MIN_REVOCATION_RETENTION_S)
-        self._wall_clock = now
+        self._wall_clock = wall_clock
         self._lock = Lock()
         self._path = directory / DATABASE_FILE_NAME
         try:

@@ -39,7 +39,7 @@ def malformed_token_error(description: str) -> Unauthorized:
 
 def _unauthorized(description: str, code: str) -> Unauthorized:
     challenge = f'Bearer error="invalid_token", error_description="{description}"'
-    return Unauthorized(description, code=code, challenge=challenge)
+    return Unauthorized(description, code=code, www_authenticate_challenge=challenge)
 
 
 @dataclass(frozen=True, slots=True)

@@ -122,11 +122,11 @@ def _thumbprint(public: PublicKey) -> str:
 
 
 class SigningKeys(ABC):
-    """The keys that sign and verify tokens, wherever they are stored. `now` returns seconds since the epoch."""
+    """The keys that sign and verify tokens, wherever they are stored. `wall_clock` returns seconds since the epoch."""
 
-    def __init__(self, config: SecurityConfig, now: Callable[[], float]) -> None:
+    def __init__(self, config: SecurityConfig, wall_clock: Callable[[], float]) -> None:
         self._config = config
-        self._wall_clock = now
+        self._wall_clock = wall_clock
         self._keys: tuple[SigningKey, ...] = ()  # oldest first; replaced as a whole
         self._keys_lock = threading.RLock()
 

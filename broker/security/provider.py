@@ -59,14 +59,14 @@ class IdentityProvider:
     def __init__(
         self,
         config: SecurityConfig,
-        now: Callable[[], float] = time.time,
+        wall_clock: Callable[[], float] = time.time,
         keys: IdentityProviderKeyCache | None = None,
     ) -> None:
         """Create the verifier. Invalid provider settings raise `ConfigError`."""
         self.issuer = config.provider
         self.cache_lifetime_s = config.provider_cache_s
         self._config = config
-        self._wall_clock = now
+        self._wall_clock = wall_clock
         self._public_key_cache = keys or IdentityProviderKeyCache(config)
         self._audience = config.provider_audience or config.audience
 
@@ -100,12 +100,12 @@ class IdentityProvider:
         expires = validate_time_claims(claims, self._wall_clock(), self._config.provider_leeway_s)
         return TokenClaims(
             self.issuer,
-            self._extract_client_id(claims),
-            _extract_scopes(claims),
-            require_string_claim(claims, "jti") if "jti" in claims else "",
-            require_time_claim(claims, "iat") if "iat" in claims else 0.0,
-            expires,
-            self._extract_groups(claims),
+            client_id=self._extract_client_id(claims),
+            scopes=_extract_scopes(claims),
+            jti=require_string_claim(claims, "jti") if "jti" in claims else "",
+            issued_at=require_time_claim(claims, "iat") if "iat" in claims else 0.0,
+            expires_at=expires,
+            groups=self._extract_groups(claims),
         )
 
     def _extract_client_id(self, claims: Mapping[str, Any]) -> str:
@@ -177,10 +177,10 @@ class IdentityProviderKeyCache:
     Keys are only as trustworthy as their source. Fetches are therefore limited in size and time, use HTTPS (or the
     loopback interface), and follow no redirects.
 
-    Event loop only. `now` returns seconds on any clock.
+    Event loop only. `clock` returns seconds on any clock.
     """
 
-    def __init__(self, config: SecurityConfig, now: Callable[[], float] = time.monotonic) -> None:
+    def __init__(self, config: SecurityConfig, clock: Callable[[], float] = time.monotonic) -> None:
         """Validate the provider settings.
 
         Raises:
@@ -195,7 +195,7 @@ class IdentityProviderKeyCache:
                     f"security.provider_algorithms: {algorithm!r} is not among {', '.join(_KEY_TYPE_BY_ALGORITHM)}"
                 )
         self._config = config
-        self._clock = now
+        self._clock = clock
         # Created once, since that takes longer than a fetch.
         self._ssl_context = _create_tls_context(config.provider_ca)
         self._keys: list[dict[str, Any]] = []

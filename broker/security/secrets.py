@@ -52,7 +52,7 @@ class SecretHasher:
         self._dummy_hash = self._argon2.hash(self.generate_secret())
         self._cache_digest_hmac_key = secrets.token_bytes(32)
         self._verified_secret_digests_by_client: OrderedDict[str, bytes] = OrderedDict()
-        self._max_cached_verifications = cache_size
+        self._cache_size = cache_size
         self._lock = Lock()
 
     @staticmethod
@@ -84,7 +84,7 @@ class SecretHasher:
         with self._lock:
             self._verified_secret_digests_by_client[client_id] = self._compute_cache_digest(hashed, secret)
             self._verified_secret_digests_by_client.move_to_end(client_id)
-            while len(self._verified_secret_digests_by_client) > self._max_cached_verifications:
+            while len(self._verified_secret_digests_by_client) > self._cache_size:
                 self._verified_secret_digests_by_client.popitem(last=False)
 
     def evict_cached_verification(self, client_id: str) -> None:
@@ -103,10 +103,13 @@ class SecretHasher:
 class FailedAttemptLimiter:
     """Limit on the failed logins and registrations of each address in a minute. Event loop only."""
 
-    def __init__(self, limit: int, now: Callable[[], float] = time.monotonic) -> None:
-        """Create a limiter that blocks an address after `limit` failures. A limit of 0 disables it."""
-        self._max_failures_per_minute = limit
-        self._clock = now
+    def __init__(self, max_failures_per_minute: int, clock: Callable[[], float] = time.monotonic) -> None:
+        """Create a limiter that blocks an address after `max_failures_per_minute` failures.
+
+        A limit of 0 disables it.
+        """
+        self._max_failures_per_minute = max_failures_per_minute
+        self._clock = clock
         self._failure_times_by_address: OrderedDict[str, deque[float]] = OrderedDict()
 
     def __len__(self) -> int:

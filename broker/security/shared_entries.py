@@ -52,7 +52,8 @@ class SharedEntries:
 
     def attach(self, state: SharedState) -> None:
         """Load the entries, and follow their changes from now on."""
-        self._state, self._loop = state, asyncio.get_running_loop()
+        self._state = state
+        self._loop = asyncio.get_running_loop()
         state.watch(_NAMESPACE, self._apply)
 
     def get_view(self, kind: EntryKind) -> Mapping[str, Any]:

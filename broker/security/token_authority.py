@@ -52,34 +52,39 @@ class TokenAuthority:
 
     It caches up to `max_cached_tokens` tokens.
 
-    A provider's tokens are cached for as long as its keys. If `tokens` is None, only the provider's tokens are valid.
+    A provider's tokens are cached for as long as its keys. If `local_token_issuer` is None, only the provider's tokens
+    are valid.
     """
 
     def __init__(
         self,
-        tokens: TokenIssuer | None,
+        local_token_issuer: TokenIssuer | None,
         permissions: Permissions,
         revocations: RevocationList,
-        provider: IdentityProvider | None = None,
+        identity_provider: IdentityProvider | None = None,
         *,
         max_cached_tokens: int = 10_000,
-        now: Callable[[], float] = time.time,
+        wall_clock: Callable[[], float] = time.time,
     ) -> None:
-        """Accept tokens issued by this broker (`tokens`), by an external identity provider (`provider`), or by both.
+        """Accept tokens from the `local_token_issuer` of this broker, from an external `identity_provider`, or both.
 
         Raises:
             ConfigError: There is no token issuer at all, or the provider has the same issuer name as this broker.
         """
-        if provider is None and tokens is None:
+        if identity_provider is None and local_token_issuer is None:
             raise ConfigError("security.provider: required, because this broker issues no tokens")
-        if provider is not None and tokens is not None and provider.issuer == tokens.issuer:
+        if (
+            identity_provider is not None
+            and local_token_issuer is not None
+            and identity_provider.issuer == local_token_issuer.issuer
+        ):
             raise ConfigError("security.issuer and security.provider must differ")
-        self._local_token_issuer = tokens
+        self._local_token_issuer = local_token_issuer
         self._permissions = permissions
         self._revocations = revocations
-        self._identity_provider = provider
+        self._identity_provider = identity_provider
         self._max_cached_tokens = max_cached_tokens
-        self._wall_clock = now
+        self._wall_clock = wall_clock
         self._permissions_version = 0
         self._token_cache: OrderedDict[bytes, _CachedToken] = OrderedDict()
         self._permission_change_notifier = ChangeNotifier("permissions and revocations")
@@ -109,7 +114,7 @@ class TokenAuthority:
         """
         if not token:
             description = "no token: send Authorization: Bearer"
-            raise Unauthorized(description, code="invalid_request", challenge=_BEARER_CHALLENGE)
+            raise Unauthorized(description, code="invalid_request", www_authenticate_challenge=_BEARER_CHALLENGE)
         if (cached := self.get_cached_token_access(token)) is not None:
             return cached
         jws = Jws.parse(token)
@@ -178,4 +183,12 @@ class TokenAuthority:
             claims.client_id, claims.groups, provider=is_from_provider
         )
         scopes = allowed_scopes if claims.scopes is None else allowed_scopes & claims.scopes
-        return TokenAccess(claims.client_id, scopes, rights, claims.expires_at, claims.issuer, claims.jti, claims)
+        return TokenAccess(
+            claims.client_id,
+            scopes,
+            rights,
+            expires_at=claims.expires_at,
+            issuer=claims.issuer,
+            token_id=claims.jti,
+            claims=claims,
+        )

@@ -40,11 +40,13 @@ class IssuedToken:
 class TokenIssuer:
     """Issuer and verifier of this broker's tokens. `issuer` is the broker's URL, and `audience` the `aud` claim."""
 
-    def __init__(self, keys: SigningKeys, issuer: str, audience: str, now: Callable[[], float] = time.time) -> None:
+    def __init__(
+        self, signing_keys: SigningKeys, issuer: str, audience: str, wall_clock: Callable[[], float] = time.time
+    ) -> None:
         self.issuer = issuer
-        self._signing_key_store = keys
+        self._signing_keys = signing_keys
         self._audience = audience
-        self._wall_clock = now
+        self._wall_clock = wall_clock
 
     def issue(self, client_id: str, scopes: frozenset[Scope], lifetime_s: float) -> IssuedToken:
         """Issue a signed token for a client. A token that outlives `security.token_s` may outlive its signing key."""
@@ -64,7 +66,7 @@ class TokenIssuer:
             "jti": jti,
             "scope": " ".join(sorted(scope.value for scope in scopes)),
         }
-        key = self._signing_key_store.current_signing_key
+        key = self._signing_keys.current_signing_key
         token = jwt.encode(claims, key.private_key, algorithm=key.algorithm, headers={"kid": key.kid, "typ": "at+jwt"})
         return IssuedToken(token, jti, expires, lifetime_s, scopes)
 
@@ -80,7 +82,7 @@ class TokenIssuer:
         """Verify a token that is already parsed, as `verify` does, and return its claims."""
         if jws.header.get("typ") not in ACCESS_TOKEN_TYPES:  # RFC 9068, 4
             raise invalid_token_error("the token is not an access token")
-        key = self._signing_key_store.find(jws.kid or "")
+        key = self._signing_keys.find(jws.kid or "")
         if key is None:
             raise invalid_token_error("the token's key is not known, or not any more")
         jws.verify(key.public_key, key.algorithm)
@@ -111,11 +113,11 @@ class TokenIssuer:
             raise invalid_token_error("the token's claim scope must be a string")
         return TokenClaims(
             self.issuer,
-            client,
-            parse_scopes(scope),
-            require_string_claim(claims, "jti"),
-            require_time_claim(claims, "iat"),
-            expires,
+            client_id=client,
+            scopes=parse_scopes(scope),
+            jti=require_string_claim(claims, "jti"),
+            issued_at=require_time_claim(claims, "iat"),
+            expires_at=expires,
         )
 
 
@@ -149,18 +151,18 @@ class TokenGranter:
     def __init__(
         self,
         config: SecurityConfig,
-        registration: RegistrationPolicy,
-        tokens: TokenIssuer,
+        registration_policy: RegistrationPolicy,
+        token_issuer: TokenIssuer,
         revocations: RevocationList,
-        now: Callable[[], float] = time.time,
+        wall_clock: Callable[[], float] = time.time,
     ) -> None:
-        """Read the settings `token_while_valid` and `tokens_known`. `now` returns seconds since the epoch."""
+        """Read the settings `token_while_valid` and `tokens_known`. `wall_clock` returns seconds since the epoch."""
         self._reissue_policy = config.token_while_valid
         self._max_remembered_client_tokens = config.tokens_known
-        self._registration_policy = registration
-        self._token_issuer = tokens
+        self._registration_policy = registration_policy
+        self._token_issuer = token_issuer
         self._revocations = revocations
-        self._wall_clock = now
+        self._wall_clock = wall_clock
         self._last_token_by_client: OrderedDict[str, IssuedToken] = OrderedDict()
 
     def grant(self, client_id: str, requested_scopes: frozenset[Scope] | None = None) -> TokenGrantResult:

@@ -47,7 +47,7 @@ class MonitoredRelayNode:
         from triplewire.gates.relay.node.node import RelayNode
         from triplewire.gates.web.metrics import BrokerMetrics
 
-        self._token_authority = authority
+        self._authority = authority
         self._get_health = get_health
         self._metrics = BrokerMetrics(get_health, metrics.ALL_METRICS)
         try:
@@ -91,4 +91,4 @@ class MonitoredRelayNode:
         return media_type, body
 
     async def _authenticate(self, authorization: str | None) -> Access:
-        return await authenticate(self._token_authority, parse_bearer_token(authorization))
+        return await authenticate(self._authority, parse_bearer_token(authorization))

@@ -29,14 +29,16 @@ class QueryExplainer:
     Use it only on the event loop.
     """
 
-    def __init__(self, config: Config, scheduler: Scheduler, analyze: Callable[[Query], QueryAnalysis] | None) -> None:
-        """Use `analyze` to analyze queries.
+    def __init__(
+        self, config: Config, scheduler: Scheduler, analyze_query: Callable[[Query], QueryAnalysis] | None
+    ) -> None:
+        """Use `analyze_query` to analyze queries.
 
         If it is None, every query is explained as fully evaluated after each update.
         """
         self._config = config
         self._scheduler = scheduler
-        self._analyze_query = analyze
+        self._analyze_query = analyze_query
 
     async def explain(self, query: Query) -> dict[str, Any]:
         """Return a JSON object that says how a subscription to `query` is evaluated and which quad patterns affect it.

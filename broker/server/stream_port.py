@@ -42,7 +42,7 @@ class EventStreamPort:
     ) -> None:
         self._config = config
         origin_policy = origin_policy or create_origin_policy(config)
-        self.stream_directory = StreamListRenderer(feeds, trackers=config.relay.trackers)
+        self.stream_directory = StreamListRenderer(feeds, tracker_urls=config.relay.trackers)
         self._filtered_feed_cache = FilteredFeedCache(config.stream, config.limits)
         self._non_tls_address = self._tls_address = ""
         limits, settings = config.limits, config.stream
@@ -51,9 +51,9 @@ class EventStreamPort:
             authority,
             limits,
             settings,
-            select=self._filtered_feed_cache.get_feed,
-            prepare=self._filtered_feed_cache.create_and_backfill_feed,
-            directory=self._render_stream_listing,
+            get_filtered_feed=self._filtered_feed_cache.get_feed,
+            preload_filtered_feed=self._filtered_feed_cache.create_and_backfill_feed,
+            render_stream_list=self._render_stream_listing,
             accounts=LocalQuotaAccounts(quotas, limits),
             origin_policy=origin_policy,
         )
@@ -62,14 +62,14 @@ class EventStreamPort:
             log = config.log
             self._worker_process_pool = StreamWorkerPool(
                 feeds,
-                authority,
-                limits,
-                settings,
-                log.level,
-                quotas,
-                log.format,
-                config.relay.trackers,
-                origin_policy,
+                authority=authority,
+                limits=limits,
+                config=settings,
+                level=log.level,
+                quotas=quotas,
+                log_format=log.format,
+                trackers=config.relay.trackers,
+                origin_policy=origin_policy,
             )
 
     @contextlib.asynccontextmanager

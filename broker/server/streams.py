@@ -43,16 +43,16 @@ class BrokerEventStreams:
         `quotas` are shared with the other ports. By default, the stream port has its own.
         """
         self._config = config
-        self._token_authority = authority
-        self._stream_hub = StreamHub(config, scheduler, writes)
+        self._authority = authority
+        self._hub = StreamHub(config, scheduler, writes)
         self._stream_port_server = EventStreamPort(
             config,
-            self._stream_hub.feeds_by_stream_name,
+            self._hub.feeds_by_stream_name,
             authority,
             quotas or Quotas(config.limits),
             origin_policy,
         )
-        self._stream_hub.add_change_listener(self._stream_port_server.sync_stream_list_to_workers)
+        self._hub.add_change_listener(self._stream_port_server.sync_stream_list_to_workers)
         self._overlay_node: MonitoredRelayNode | None = None
 
     @contextlib.asynccontextmanager
@@ -70,13 +70,9 @@ class BrokerEventStreams:
             EngineError: A worker process exited during its start.
         """
         if self._config.relay.trackers:
-            self._overlay_node = MonitoredRelayNode(
-                self._config, tls, self._token_authority, self._get_health_for_relay_port
-            )
+            self._overlay_node = MonitoredRelayNode(self._config, tls, self._authority, self._get_health_for_relay_port)
         try:
-            self._stream_hub.open_configured_streams(
-                self._overlay_node.relay_node if self._overlay_node is not None else None
-            )
+            self._hub.open_configured_streams(self._overlay_node.relay_node if self._overlay_node is not None else None)
             if not open_port:
                 yield StreamPortAddresses("", "", "")
                 return
@@ -98,16 +94,16 @@ class BrokerEventStreams:
     async def _close_streams(self) -> None:
         if self._overlay_node is not None:
             # Leave the overlay first, so that no new consumers are sent here while the current ones move away.
-            await self._stream_hub.disconnect_from_relays()
+            await self._hub.disconnect_from_relays()
             await self._overlay_node.relay_node.close()
-        await self._stream_hub.close()
+        await self._hub.close()
 
     def create_routes(self) -> APIRouter:
         """Create the FastAPI routes for listing and administering streams on the HTTP port."""
         from triplewire.gates.stream.administration import StreamAdministration
 
         return StreamAdministration(
-            self._stream_hub,
+            self._hub,
             self._stream_port_server.stream_directory,
             self._stream_port_server.get_url_origin,
             self._config.http.body_timeout_s,
@@ -122,11 +118,11 @@ class BrokerEventStreams:
 
         Those from worker processes may be a second old.
         """
-        return self._stream_hub.health() | self._stream_port_server.health()
+        return self._hub.health() | self._stream_port_server.health()
 
     def describe_first_stream_error(self) -> str:
         """Describe the first stream that has a problem, or return "" if none has."""
-        return self._stream_hub.describe_first_failing_stream()
+        return self._hub.describe_first_failing_stream()
 
     def _get_health_for_relay_port(self) -> dict[str, Any]:
         """Return the /health content for the port to which other relays connect: only streams and relaying."""

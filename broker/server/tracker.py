@@ -59,8 +59,8 @@ async def serve_tracker(
         tracker = TrackerApp(
             config,
             tracking,
-            key=key,
-            access=access,
+            signing_key=key,
+            access_control=access,
             registry=registry,
             quotas=quotas,
             routers=(build_web_page_router(),),

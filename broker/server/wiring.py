@@ -87,13 +87,13 @@ class Broker:
         self.access_control = access_control
         self.quotas = Quotas(config.limits)
         self.origin_policy = create_origin_policy(config)
-        timetable = QueryDeadlineSchedule(poll_interval_s=config.scheduler.revisit_s)
+        timetable = QueryDeadlineSchedule(reevaluation_interval_s=config.scheduler.revisit_s)
         background = None
         max_concurrent = config.scheduler.evaluators
         if isinstance(store, EmbeddedStore):
             self.subscriptions = SubscriptionRegistry(
                 config.limits,
-                analyze=self._choose_query_analyzer(),
+                analyze_query=self._choose_query_analyzer(),
                 timetable=timetable,
                 work_clock=time.thread_time if store.query_evaluator is None else store.query_evaluator.read_work_clock,
             )
@@ -185,12 +185,12 @@ class Broker:
         return WebSocketGate(
             self.scheduler,
             config.paths,
-            config.limits,
-            self.access_control.token_authority,
-            self.quotas,
-            config.security.renew_s,
-            config.security.stranger_s,
-            self.operations_monitor.subscriber_connections,
+            limits=config.limits,
+            authority=self.access_control.token_authority,
+            quotas=self.quotas,
+            renewal_grace_s=config.security.renew_s,
+            authentication_timeout_s=config.security.stranger_s,
+            connections=self.operations_monitor.subscriber_connections,
         )
 
     def create_in_process_gates(self) -> HostedGates:
@@ -205,10 +205,10 @@ class Broker:
         websocket_gate = WebSocketGate(
             self.scheduler,
             paths,
-            config.limits,
-            authority,
-            self.quotas,
-            config.security.renew_s,
+            limits=config.limits,
+            authority=authority,
+            quotas=self.quotas,
+            renewal_grace_s=config.security.renew_s,
             connections=self.operations_monitor.subscriber_connections,
         )
         return HostedGates(router, websocket_gate.serve_asgi, config.limits)
@@ -224,7 +224,14 @@ class Broker:
             public_paths() | access_control.unauthenticated_paths | {BrokerEventStreams.STREAM_LISTING_URL_PATH}
         )
         pages = LazyApplication(self._create_web_application)
-        router = Router(config.http, config.limits, authority, pages, unprotected_paths, self.quotas)
+        router = Router(
+            http_config=config.http,
+            limits=config.limits,
+            authority=authority,
+            fallback_app=pages,
+            open_paths=unprotected_paths,
+            quotas=self.quotas,
+        )
         query_gate = query.QueryGate(self.scheduler, config.limits)
         update_gate = update.UpdateGate(self.write_executor)
         union_default_graph = config.sparql.union_default_graph
@@ -233,7 +240,7 @@ class Broker:
             self.write_executor,
             query_gate,
             paths.graph_store,
-            union_default_graph=union_default_graph,
+            has_union_default_graph=union_default_graph,
         )
         events_gate = sse.ServerSentEventsGate(
             self.scheduler,

@@ -39,9 +39,9 @@ class QueryTimeBudget:
     Not thread-safe.
     """
 
-    def __init__(self, seconds: float) -> None:
-        """Create a budget that allows one evaluation to occupy the core thread for `seconds`."""
-        self.limit_s = seconds
+    def __init__(self, limit_s: float) -> None:
+        """Create a budget that allows one evaluation to occupy the core thread for `limit_s`."""
+        self.limit_s = limit_s
         self._written_quad_count = 0
         self._timings_by_query_fingerprint: dict[Hashable, _QueryTiming] = {}
         self._possibly_slow_queries: set[Hashable] = set()

@@ -329,12 +329,10 @@ class ComplexityMeter:
         if self.filter_token_count * (self.union_count + 1) > _MAX_FILTER_TOKENS_ACROSS_UNIONS:
             raise QueryTooComplex("a filter is too large to be copied into every branch of UNION")
         self._add_planning_cost(self.open_brackets[0].join_scope)
-        self.operator_count, self.filter_token_count, self.union_count, self.open_brackets = (
-            0,
-            0,
-            0,
-            [_OpenBracket("", _JoinScopeCounters())],
-        )
+        self.operator_count = 0
+        self.filter_token_count = 0
+        self.union_count = 0
+        self.open_brackets = [_OpenBracket("", _JoinScopeCounters())]
 
     def _add_planning_cost(self, scope: _JoinScopeCounters) -> None:
         self.planning_cost += scope.planning_cost()

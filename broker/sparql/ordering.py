@@ -142,11 +142,11 @@ class _JoinPlanner:
     In its methods, `given` are the variables that are bound from outside the group. None leaves the order to Oxigraph.
     """
 
-    def __init__(self, parsed: ParsedSparql[Select]) -> None:
+    def __init__(self, parsed_query: ParsedSparql[Select]) -> None:
         self.text_edits: list[tuple[int, int, str]] = []
         self.values_block_variables: set[str] = set()  # by VALUES
-        self._parsed_query = parsed
-        self._unused_variable_names = unused_variable_names("blank", parsed.variable_names())
+        self._parsed_query = parsed_query
+        self._unused_variable_names = unused_variable_names("blank", parsed_query.variable_names())
         self._variable_by_blank_node: dict[str, str] = {}
         self._triple_blocks_by_blank_node: dict[str, list[TriplesBlock]] = {}
         self._is_inside_graph_with_variable = False  # inside `GRAPH ?g`

@@ -66,12 +66,12 @@ def outline_query(parsed: ParsedSparql[tree.Select]) -> QueryOutline:
         select.form: select.form in {"CONSTRUCT", "DESCRIBE"},
     }
     return QueryOutline(
-        parsed.prologue.base_declaration,
-        " ".join(clauses),
-        (select.where_body_start_offset, max(0, select.where_end_offset - 1)),
-        steps[:MAX_STEPS],
-        len(steps) > MAX_STEPS,
-        [keyword for keyword, is_used in modifiers.items() if is_used],
+        base=parsed.prologue.base_declaration,
+        dataset=" ".join(clauses),
+        where_span=(select.where_body_start_offset, max(0, select.where_end_offset - 1)),
+        steps=steps[:MAX_STEPS],
+        truncated=len(steps) > MAX_STEPS,
+        modifiers=[keyword for keyword, is_used in modifiers.items() if is_used],
     )
 
 
@@ -179,7 +179,15 @@ class _StepFinder:
                 verb = verb.replace(predicate.text, self._spell(predicate))
             label = f"{self._spell(terms[0])} {verb.replace(tree.RDF_TYPE, 'a')} {self._spell(terms[2])}"
             variables = sorted(name for name in tree.variables_of_triple(triple) if not name.startswith("_:"))
-            yield Step("triple", label, so_far, variables, terms, predicates, graph)
+            yield Step(
+                kind="triple",
+                label=label,
+                so_far=so_far,
+                variables=variables,
+                terms=terms,
+                predicates=predicates,
+                graph=graph,
+            )
 
     def _spell(self, term: Fragment) -> str:
         if term.span is not None:

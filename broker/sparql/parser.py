@@ -115,14 +115,14 @@ def _parse(
             raise QueryTooComplex("the text is nested too deeply to be parsed (limits.nesting)") from None
         graph_names = list(parser.graph_names.values())
         return ParsedSparql(
-            text,
-            root,
-            parser.prologue,
-            parser.variable_tokens,
-            graph_names,
-            parser.syntax_extensions,
-            parser.token_start_offsets,
-            parser.normalized_token_texts,
+            text=text,
+            syntax_tree=root,
+            prologue=parser.prologue,
+            variable_tokens=parser.variable_tokens,
+            graph_names=graph_names,
+            syntax_extensions=parser.syntax_extensions,
+            token_start_offsets=parser.token_start_offsets,
+            normalized_token_texts=parser.normalized_token_texts,
         )
 
     raise_if_text_is_file_name(text)

@@ -39,11 +39,15 @@ class TermParser:
     """
 
     def __init__(
-        self, text: str, defaults: Prologue, slots: Mapping[int, int], undeclared: UndeclaredPrefixPolicy
+        self,
+        text: str,
+        defaults: Prologue,
+        slots_by_offset: Mapping[int, int],
+        undeclared_prefix_policy: UndeclaredPrefixPolicy,
     ) -> None:
         """Start parsing `text` at the first token after its declarations.
 
-        `slots` maps the offset of each constant that should become a placeholder to the constant's index.
+        `slots_by_offset` maps the offset of each constant that should become a placeholder to the constant's index.
         """
         self.text = text
         self.prologue = defaults.copy()
@@ -54,8 +58,8 @@ class TermParser:
         self.syntax_extensions: set[SyntaxExtension] = set()
         self.previous_token = self.token = Token("end", "", 0, 0)
         self.lookahead = "end"  # of `token`: a keyword in upper case, a symbol, or else the token's kind
-        self._constant_indexes_by_offset = slots
-        self._undeclared_prefix_policy = undeclared
+        self._slots_by_offset = slots_by_offset
+        self._undeclared_prefix_policy = undeclared_prefix_policy
         self._remaining_prefix_expansion_chars = _MAX_PREFIX_EXPANSION_FACTOR * len(text) + _BASE_PREFIX_EXPANSION_CHARS
         self._token_stream: Iterator[Token] = iter(())
         self._pushed_back_tokens: list[Token] = []  # the next one last
@@ -130,15 +134,11 @@ class TermParser:
         """Consume the current token, and return it."""
         token = self.previous_token = self.token
         self.token_start_offsets.append(token.start_offset)
-        if self._constant_indexes_by_offset and token.start_offset in self._constant_indexes_by_offset:
+        if self._slots_by_offset and token.start_offset in self._slots_by_offset:
             self.normalized_token_texts.append(
-                placeholders.for_constant(token.kind, self._constant_indexes_by_offset[token.start_offset])
+                placeholders.for_constant(token.kind, self._slots_by_offset[token.start_offset])
             )
-        elif (
-            self._constant_indexes_by_offset
-            and token.kind == "number"
-            and token.start_offset - 1 in self._constant_indexes_by_offset
-        ):
+        elif self._slots_by_offset and token.kind == "number" and token.start_offset - 1 in self._slots_by_offset:
             self.normalized_token_texts.append("")  # the placeholder of the minus sign stands for the whole number
         else:
             self.normalized_token_texts.append(self.lookahead if token.kind == "word" else token.text)
@@ -194,7 +194,7 @@ class TermParser:
         if self.lookahead not in IRI_START_TOKENS:
             self.raise_expected("an IRI")
         token = self.consume()
-        slot = self._constant_indexes_by_offset.get(token.start_offset)
+        slot = self._slots_by_offset.get(token.start_offset)
         if slot is None:
             iri = (
                 self.prologue.resolve_iri(token.text)
@@ -226,17 +226,17 @@ class TermParser:
     def read_literal(self) -> Constant:
         """Read a string, a number or a boolean."""
         start = self.token.start_offset
-        slot = self._constant_indexes_by_offset.get(self.token.start_offset)
+        slot = self._slots_by_offset.get(self.token.start_offset)
         if self.lookahead == "string":
             self.consume()
             suffix = self._read_language_tag_or_datatype()
             return Constant(
-                TermKind.STRING,
-                self.merge_last_token_texts(len(suffix) + 1),
-                start,
-                self.previous_token.end_offset,
-                slot,
-                "".join(suffix),
+                kind=TermKind.STRING,
+                text=self.merge_last_token_texts(len(suffix) + 1),
+                start_offset=start,
+                end_offset=self.previous_token.end_offset,
+                placeholder_index=slot,
+                language_or_datatype_suffix="".join(suffix),
             )
         if self.lookahead in {"TRUE", "FALSE"}:
             self.consume()

@@ -69,7 +69,7 @@ class DateTimeSumRewriter:
     """
 
     def __init__(self, rewriter: SparqlTextRewriter) -> None:
-        self._text_rewriter = rewriter
+        self._rewriter = rewriter
         self._static_types_by_expression: dict[Expression, _StaticType] = {}
         self._duplication_counts_by_expression: dict[Expression, int] = {}
 
@@ -92,7 +92,7 @@ class DateTimeSumRewriter:
     def _rewrite_sum_as_subtraction(self, sum_: BinaryOperationChain) -> None:
         operands = [
             _Operand(
-                self._text_rewriter.text_between(operand.start_offset, operand.end_offset),
+                self._rewriter.text_between(operand.start_offset, operand.end_offset),
                 self._static_types_by_expression[operand],
                 self._duplication_counts_by_expression[operand],
             )
@@ -110,10 +110,10 @@ class DateTimeSumRewriter:
             operand.static_type is _StaticType.UNKNOWN for operand in operands
         ):
             # Numbers keep their own sum: negation differs for the smallest integer and for zero.
-            original = self._text_rewriter.text_between(sum_.start_offset, sum_.end_offset)
+            original = self._rewriter.text_between(sum_.start_offset, sum_.end_offset)
             text = f"IF( ISNUMERIC( {operands[0].sparql_text} ) , {original} , {text} )"
             copies += 2 * self._duplication_counts_by_expression[sum_]
-        self._text_rewriter.replace(sum_.start_offset, sum_.end_offset, f"( {text} )")
+        self._rewriter.replace(sum_.start_offset, sum_.end_offset, f"( {text} )")
         self._duplication_counts_by_expression[sum_] = copies
 
     def _infer_type(self, expression: Expression) -> _StaticType:

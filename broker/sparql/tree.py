@@ -483,9 +483,8 @@ class Select:
     describe_targets: list[str | Constant] = field(default_factory=list)
     default_graphs: list[Constant] = field(default_factory=list)
     named_graphs: list[Constant] = field(default_factory=list)
-    where: GroupGraphPattern = field(
-        default_factory=GroupGraphPattern
-    )  # a trailing VALUES is joined with the WHERE clause here
+    # A trailing VALUES is joined with the WHERE clause here.
+    where: GroupGraphPattern = field(default_factory=GroupGraphPattern)
     where_body_start_offset: int = 0  # after the `{` of the WHERE clause
     where_end_offset: int = 0  # after its `}`; 0 for a DESCRIBE that has none
     group_by: list[Column | Expression] = field(default_factory=list)

@@ -135,9 +135,7 @@ class TripleParser(TermParser):
         start = self.consume().start_offset
         term = self._read_quoted_triple_content(TriplesBlock())
         self.expect(")>>")
-        if term.variables or any(
-            start <= offset < self.previous_token.end_offset for offset in self._constant_indexes_by_offset
-        ):
+        if term.variables or any(start <= offset < self.previous_token.end_offset for offset in self._slots_by_offset):
             return term
         return Constant(TermKind.TRIPLE, self.normalized_text_since(first_piece), start, self.previous_token.end_offset)
 

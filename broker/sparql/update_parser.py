@@ -97,7 +97,15 @@ class UpdateParser(QueryParser):
             alternative = "" if delete and insert else f", or write {keyword} DATA"
             self.raise_syntax_error(start, f"{keyword} {{ … }} needs a pattern: add WHERE {{ … }}{alternative}")
         self.expect("WHERE")
-        return ModifyUpdate(delete, insert, self.read_group_pattern(), base, with_graph, using, using_named)
+        return ModifyUpdate(
+            delete_template=delete,
+            insert_template=insert,
+            where=self.read_group_pattern(),
+            base_declaration=base,
+            with_graph=with_graph,
+            using_graphs=using,
+            using_named_graphs=using_named,
+        )
 
     def _read_graph_update(self, keyword: str) -> GraphUpdate:
         silent = self.accept("SILENT")

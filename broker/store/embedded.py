@@ -71,37 +71,37 @@ class EmbeddedStore:
 
     Args:
         dataset: The quads and their journal.
-        sparql: The default base IRI and prefixes, and the hosts that queries may contact.
+        sparql_config: The default base IRI and prefixes, and the hosts that queries may contact.
         limits: The limits on requests and results.
-        readers: The processes that evaluate clients' queries.
-        evaluators: The evaluator for subscriptions and for the WHERE clauses of updates.
+        reader_pool: The processes that evaluate clients' queries.
+        query_evaluator: The evaluator for subscriptions and for the WHERE clauses of updates.
         idempotency: How many idempotency keys to remember, and for how long.
 
-    Without `readers` or `evaluators`, the calling thread evaluates those queries, and nothing can stop them.
+    Without `reader_pool` or `query_evaluator`, the calling thread evaluates those queries, and nothing can stop them.
     """
 
     def __init__(
         self,
         dataset: Dataset,
-        sparql: SparqlConfig,
+        sparql_config: SparqlConfig,
         limits: LimitsConfig,
-        readers: ReaderProcessPool | None = None,
-        evaluators: TimeLimitedQueryEvaluator | None = None,
+        reader_pool: ReaderProcessPool | None = None,
+        query_evaluator: TimeLimitedQueryEvaluator | None = None,
         *,
         idempotency: IdempotencyConfig | None = None,
     ) -> None:
         self.dataset = dataset
-        self.reader_pool = readers
-        self.query_evaluator = evaluators
+        self.reader_pool = reader_pool
+        self.query_evaluator = query_evaluator
         self.reasoner: Reasoner | None = None  # set before the first update, if inference is on
         self.now_ns = 0
-        self._sparql_config = sparql
+        self._sparql_config = sparql_config
         self._limits = limits
-        self._default_prologue = Prologue.get_cached(sparql.base_iri, sparql.prefixes)
+        self._default_prologue = Prologue.get_cached(sparql_config.base_iri, sparql_config.prefixes)
         self._validate_query_cached = lru_cache(maxsize=1024)(self._validate_query)
-        self._prepared_queries = PreparedQueryCache(sparql)
+        self._prepared_queries = PreparedQueryCache(sparql_config)
         self.idempotency_tracker = IdempotencyTracker(dataset, idempotency or IdempotencyConfig())
-        self._update_planners = build_update_planners(sparql, limits, evaluators)
+        self._update_planners = build_update_planners(sparql_config, limits, query_evaluator)
 
     @property
     def store_lock(self) -> FairLock:
@@ -418,10 +418,10 @@ class EmbeddedStore:
         return ValidatedQuery(
             text,
             config.base_iri,
-            config.prefixes,
-            default_graphs,
-            named_graphs,
-            config.union_default_graph,
+            prefixes=config.prefixes,
+            default_graphs=default_graphs,
+            named_graphs=named_graphs,
+            union_default_graph=config.union_default_graph,
             query_fingerprint="" if self.query_evaluator is None else query_fingerprint(text),
             oxigraph_translation=translated,
             original_text=query.sparql,

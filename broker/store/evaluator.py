@@ -40,13 +40,13 @@ class TimeLimitedQueryEvaluator:
 
     Args:
         dataset: The dataset to query.
-        pool: The reader processes for queries that may be slow.
+        reader_pool: The reader processes for queries that may be slow.
         limits: The limits on results and on the duration of updates.
         budget_s: The time that one evaluation may take on the core thread.
     """
 
-    def __init__(self, dataset: Dataset, pool: ReaderProcessPool, limits: LimitsConfig, budget_s: float) -> None:
-        self.reader_pool = pool
+    def __init__(self, dataset: Dataset, reader_pool: ReaderProcessPool, limits: LimitsConfig, budget_s: float) -> None:
+        self.reader_pool = reader_pool
         self._dataset = dataset
         self._limits = limits
         self._time_budget = QueryTimeBudget(budget_s)
@@ -200,18 +200,18 @@ class PointInTimeDatasetView:
 
     def __init__(
         self,
-        prepare_query: Callable[[Query], ValidatedQuery],
-        reader: PointInTimeReaderProcess,
+        validate_query: Callable[[Query], ValidatedQuery],
+        reader_process: PointInTimeReaderProcess,
         limits: LimitsConfig,
         check_canceled: CancelCheck,
-        now: int,
+        now_ns: int,
     ) -> None:
-        self._validate_query = prepare_query
-        self._reader_process = reader
+        self._validate_query = validate_query
+        self._reader_process = reader_process
         self._limits = limits
         self._check_canceled = check_canceled
-        self.now_ns = now
-        self.close = reader.close
+        self.now_ns = now_ns
+        self.close = reader_process.close
 
     @property
     def match_quads(self) -> QuadMatcher:

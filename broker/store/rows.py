@@ -117,9 +117,9 @@ def limit_cpu_time(rows: Iterable[_T], max_cpu_s: float) -> Iterable[_T]:
 class ResultRowCollector:
     """A sink that buffers the output of a reader process and parses it into rows."""
 
-    def __init__(self, max_bytes: int, setting: str = "limits.subscription_bytes") -> None:
+    def __init__(self, max_bytes: int, setting_name: str = "limits.subscription_bytes") -> None:
         self._max_bytes = max_bytes
-        self._limit_setting_name = setting
+        self._setting_name = setting_name
         self._chunks: list[bytes] = []
         self._received_bytes = 0
         self._is_graph_result = False
@@ -137,7 +137,7 @@ class ResultRowCollector:
         self._chunks.append(data)
         self._received_bytes += len(data)
         if self._received_bytes > self._max_bytes:
-            raise RequestTooLarge(f"the answer has more than {self._max_bytes} bytes ({self._limit_setting_name})")
+            raise RequestTooLarge(f"the answer has more than {self._max_bytes} bytes ({self._setting_name})")
         return len(data)
 
     def parse_dry_run_rows(self) -> list[Row]:

@@ -52,9 +52,9 @@ class ComponentFailure:
 class HealthMonitor:
     """Tracker of which components are failing and since when. Not thread-safe."""
 
-    def __init__(self, poll_failures: Callable[[], Mapping[str, str]]) -> None:
-        """Create a monitor. `poll_failures` returns the reason for each component that is failing now."""
-        self._get_failure_reasons = poll_failures
+    def __init__(self, get_failure_reasons: Callable[[], Mapping[str, str]]) -> None:
+        """Create a monitor. `get_failure_reasons` returns the reason for each component that is failing now."""
+        self._get_failure_reasons = get_failure_reasons
         self._failures_by_component: dict[str, ComponentFailure] = {}
 
     def poll_component_failures(self) -> dict[str, ComponentFailure]:

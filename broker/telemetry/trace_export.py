@@ -29,11 +29,11 @@ _OTLP_TRACES_PATH: Final = "/v1/traces"  # OTLP specification, OTLP/HTTP request
 
 
 class _SampledTrace(Trace):
-    def __init__(self, span: Span, max_spans: int) -> None:
+    def __init__(self, root_span: Span, max_spans: int) -> None:
         carrier: dict[str, str] = {}
-        _W3C_PROPAGATOR.inject(carrier, set_span_in_context(span))
+        _W3C_PROPAGATOR.inject(carrier, set_span_in_context(root_span))
         super().__init__(max_spans, carrier.get("traceparent", ""))
-        self.root_span = span
+        self.root_span = root_span
 
 
 _W3C_PROPAGATOR = TraceContextTextMapPropagator()

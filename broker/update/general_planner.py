@@ -54,7 +54,8 @@ class GeneralUpdatePlanner:
         base_iri: The default base IRI.
         prefixes: The default prefixes.
         load_document: Fetches the quads of a URL for LOAD.
-        evaluator: Evaluates WHERE clauses. Without it they are evaluated on the calling thread, without a time limit.
+        where_evaluator: Evaluates WHERE clauses. Without it they are evaluated on the calling thread, without a time
+            limit.
     """
 
     def __init__(
@@ -62,10 +63,10 @@ class GeneralUpdatePlanner:
         base_iri: str,
         prefixes: Mapping[str, str],
         load_document: Callable[[str], list[Quad]],
-        evaluator: WhereClauseEvaluator | None = None,
+        where_evaluator: WhereClauseEvaluator | None = None,
     ) -> None:
         self._load_document = load_document
-        self._where_evaluator = evaluator
+        self._where_evaluator = where_evaluator
         self._base_iri = base_iri
         self._default_prefix_declarations = format_prefix_declarations(prefixes)
         self.parser = UpdateOperationParser(prefixes, base_iri)
@@ -102,7 +103,9 @@ class GeneralUpdatePlanner:
         prologue = ""
         if long_values is not None:  # the rows were not parsed, so their prefixed names need the declarations
             prologue = f"{self._default_prefix_declarations} {update.sparql[: end_of_declarations(update.sparql)]}"
-        return UpdateDeltaBuilder(store, prologue, resolved, self._base_iri, update.rights, solvers).compute_delta()
+        return UpdateDeltaBuilder(
+            store, prologue, operations=resolved, base_iri=self._base_iri, rights=update.rights, solvers=solvers
+        ).compute_delta()
 
     def _convert_load_to_insert_data(self, operation: Operation) -> Operation:
         """Replace a LOAD with an INSERT DATA of its document. Return other operations unchanged."""

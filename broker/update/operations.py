@@ -150,13 +150,17 @@ def _build_operation(node: tree.UpdateOperation, rewriter: SparqlTextRewriter, b
     if isinstance(node, tree.GraphUpdate):
         return _build_graph_operation(node)
     return ModifyOperation(
-        None if node.delete_template is None else QuadTemplate.from_quad_block(node.delete_template, base_iri),
-        None if node.insert_template is None else QuadTemplate.from_quad_block(node.insert_template, base_iri),
-        rewriter.text_between(node.where.start_offset, node.where.end_offset),
-        None if node.with_graph is None else parse_named_node(node.with_graph.text),
-        tuple([parse_named_node(graph.text) for graph in node.using_graphs]),
-        tuple([parse_named_node(graph.text) for graph in node.using_named_graphs]),
-        node.base_declaration,
+        delete_template=None
+        if node.delete_template is None
+        else QuadTemplate.from_quad_block(node.delete_template, base_iri),
+        insert_template=None
+        if node.insert_template is None
+        else QuadTemplate.from_quad_block(node.insert_template, base_iri),
+        where_text=rewriter.text_between(node.where.start_offset, node.where.end_offset),
+        with_graph=None if node.with_graph is None else parse_named_node(node.with_graph.text),
+        using_graphs=tuple([parse_named_node(graph.text) for graph in node.using_graphs]),
+        using_named_graphs=tuple([parse_named_node(graph.text) for graph in node.using_named_graphs]),
+        base_declaration=node.base_declaration,
     )
 
 
@@ -315,13 +319,17 @@ def _bind_operation_constants(
         return InsertOrDeleteDataOperation(operation.is_insert, operation.quad_template.bind_constants(constants))
     delete, insert = operation.delete_template, operation.insert_template
     return ModifyOperation(
-        delete.bind_constants(constants) if delete is not None else None,
-        insert.bind_constants(constants) if insert is not None else None,
-        placeholders.fill_in_constants(where, constants),
-        None if operation.with_graph is None else _resolve_graph_placeholder(operation.with_graph, constants),
-        tuple([_resolve_graph_placeholder(graph, constants) for graph in operation.using_graphs]),
-        tuple([_resolve_graph_placeholder(graph, constants) for graph in operation.using_named_graphs]),
-        operation.base_declaration,
+        delete_template=delete.bind_constants(constants) if delete is not None else None,
+        insert_template=insert.bind_constants(constants) if insert is not None else None,
+        where_text=placeholders.fill_in_constants(where, constants),
+        with_graph=None
+        if operation.with_graph is None
+        else _resolve_graph_placeholder(operation.with_graph, constants),
+        using_graphs=tuple([_resolve_graph_placeholder(graph, constants) for graph in operation.using_graphs]),
+        using_named_graphs=tuple(
+            [_resolve_graph_placeholder(graph, constants) for graph in operation.using_named_graphs]
+        ),
+        base_declaration=operation.base_declaration,
         single_triple_where=None
         if operation.single_triple_where is None
         else operation.single_triple_where.bind_constants(constants),

@@ -57,13 +57,13 @@ class InsertOrDeleteDataPlanner:
     Args:
         config: The default base IRI and prefixes.
         limits: The limits that the guard enforces.
-        pause: Called between batches of quads, to let other threads use the store.
+        yield_gil: Called between batches of quads, to let other threads use the store.
     """
 
-    def __init__(self, config: SparqlConfig, limits: LimitsConfig, pause: Callable[[], None] | None = None) -> None:
+    def __init__(self, config: SparqlConfig, limits: LimitsConfig, yield_gil: Callable[[], None] | None = None) -> None:
         self._config = config
         self._limits = limits
-        self._yield_to_other_threads = pause
+        self._yield_gil = yield_gil
         self._default_prefix_declarations = format_prefix_declarations(config.prefixes)
 
     def compute_delta(self, store: pyoxigraph.Store, update: Update) -> QuadDelta | None:
@@ -79,7 +79,7 @@ class InsertOrDeleteDataPlanner:
             return None
         is_insert, quads = data_block
         validate_update(update.sparql, update, self._limits)
-        staged = PendingQuadChanges(store, update.rights, self._yield_to_other_threads)
+        staged = PendingQuadChanges(store, update.rights, self._yield_gil)
         with translate_oxigraph_errors(update.sparql, config.base_iri, config.prefixes, update=True):
             try:
                 (staged.insert if is_insert else staged.delete)(quads)

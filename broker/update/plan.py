@@ -112,15 +112,15 @@ class UpdateDeltaBuilder:
         (
             self._evaluate_select,
             self._dry_run_update,
-            self._yield_to_other_threads,
+            self._yield_gil,
             self._large_values_block,
         ) = solvers or WhereClauseSolvers(partial(evaluate_select_query, store), partial(execute_dry_run, store))
         self._store = store
         self._prologue = prologue
         self._operations = operations
         self._base_iri = base_iri
-        self._client_rights = rights
-        self._pending_changes = PendingQuadChanges(store, rights, self._yield_to_other_threads)
+        self._rights = rights
+        self._pending_changes = PendingQuadChanges(store, rights, self._yield_gil)
         self._dry_run_solutions: dict[int, list[Solution]] | None = None
 
     def compute_delta(self) -> QuadDelta:
@@ -138,7 +138,7 @@ class UpdateDeltaBuilder:
                     "a VALUES block of this size must be in the first operation that has a WHERE"
                 ) from None
             self._dry_run_solutions = self._record_solutions_by_dry_run()
-            self._pending_changes = PendingQuadChanges(self._store, self._client_rights, self._yield_to_other_threads)
+            self._pending_changes = PendingQuadChanges(self._store, self._rights, self._yield_gil)
             return self._simulate_operations()
 
     def _record_solutions_by_dry_run(self) -> dict[int, list[Solution]]:

@@ -1,13 +1,13 @@
 """The planners that compute the delta of an update, in the order in which the store tries them.
 
-=========================  ============================================================================
-planner                    handles
-=========================  ============================================================================
-`ShortInsertDataPlanner`         a short INSERT DATA into one graph
-`PreparedUpdatePlanner`    a DELETE/INSERT with a single-pattern WHERE clause, if its shape is cached
-`InsertOrDeleteDataPlanner`         one INSERT DATA or DELETE DATA block of any size
+===========================  ============================================================================
+planner                      handles
+===========================  ============================================================================
+`ShortInsertDataPlanner`     a short INSERT DATA into one graph
+`PreparedUpdatePlanner`      a DELETE/INSERT with a single-pattern WHERE clause, if its shape is cached
+`InsertOrDeleteDataPlanner`  one INSERT DATA or DELETE DATA block of any size
 `ValidatingUpdatePlanner`    every update; it parses the text, and reports its errors
-=========================  ============================================================================
+===========================  ============================================================================
 
 The first three are fast paths. Each returns the delta that the general planner would return, or None if it has any
 doubt. The general planner has one fast path inside, for single-pattern WHERE clauses (lookups.py).
@@ -63,8 +63,8 @@ def build_update_planners(
 class ValidatingUpdatePlanner:
     """A wrapper of the general planner that validates untrusted updates and translates Oxigraph's errors."""
 
-    def __init__(self, general: GeneralUpdatePlanner, config: SparqlConfig, limits: LimitsConfig) -> None:
-        self._general_planner = general
+    def __init__(self, general_planner: GeneralUpdatePlanner, config: SparqlConfig, limits: LimitsConfig) -> None:
+        self._general_planner = general_planner
         self._config = config
         self._limits = limits
 

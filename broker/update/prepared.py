@@ -48,7 +48,7 @@ class PreparedUpdatePlanner:
     """
 
     def __init__(self, find_prepared: Callable[[str], tuple[PreparedUpdate, Sequence[str]] | None]) -> None:
-        self._find_prepared_update = find_prepared
+        self._find_prepared = find_prepared
 
     def compute_delta(self, store: pyoxigraph.Store, update: Update) -> QuadDelta | None:
         """Return the quads that an update would change if a compiled form of it is cached and usable, or else None."""
@@ -60,7 +60,7 @@ class PreparedUpdatePlanner:
             or update.using_named_graphs
         ):
             return None
-        match = self._find_prepared_update(update.sparql)
+        match = self._find_prepared(update.sparql)
         if match is None:
             return None
         prepared, constants = match
@@ -102,7 +102,14 @@ class PreparedUpdate:
             return None
         table = allocator.build_term_table()
         graph_slots = {graph for *_, graph in insert_slots if table.fixed_terms[graph] != DEFAULT_GRAPH}
-        return cls(table, where, lookup.is_optional, delete_slots, insert_slots, tuple(graph_slots))
+        return cls(
+            term_table=table,
+            where_pattern=where,
+            is_where_optional=lookup.is_optional,
+            delete_template=delete_slots,
+            insert_template=insert_slots,
+            target_graph_term_indexes=tuple(graph_slots),
+        )
 
     def compute_delta(self, store: pyoxigraph.Store, constants: Sequence[str]) -> QuadDelta | None:
         """Return the quads that the update would change with `constants` filled in.

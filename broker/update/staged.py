@@ -28,16 +28,16 @@ class PendingQuadChanges:
     A quad that is deleted and inserted again is no change.
 
     Inserting or deleting a quad that `rights` do not permit raises `Forbidden`, even if it would change
-    nothing, so that errors do not reveal a graph's content. `pause` is called between batches of quads, to
+    nothing, so that errors do not reveal a graph's content. `yield_gil` is called between batches of quads, to
     let other threads use the store.
     """
 
     def __init__(
-        self, store: pyoxigraph.Store, rights: Rights = ALL_RIGHTS, pause: Callable[[], None] | None = None
+        self, store: pyoxigraph.Store, rights: Rights = ALL_RIGHTS, yield_gil: Callable[[], None] | None = None
     ) -> None:
         self._store = store
-        self._client_rights = rights
-        self._yield_to_other_threads = pause
+        self._rights = rights
+        self._yield_gil = yield_gil
         self._inserted_quads: set[Quad] | CompressedQuadSet = set()
         self._deleted_quads: set[Quad] | ShardedQuadSet = set()
         self._created_graphs: set[NamedNode] = set()
@@ -53,8 +53,8 @@ class PendingQuadChanges:
         """Stage the insertion of quads, and the creation of their graphs."""
         for batch in self._split_into_batches(quads):
             canonical_quads = canonicalize_quads(batch)
-            if self._client_rights is not ALL_RIGHTS:
-                _check_quad_permissions(canonical_quads, self._client_rights.may_append, "added to")
+            if self._rights is not ALL_RIGHTS:
+                _check_quad_permissions(canonical_quads, self._rights.may_append, "added to")
             self._inserted_quads.update([quad for quad in canonical_quads if quad not in self._store])
             if self._deleted_quads:
                 self._deleted_quads.difference_update(canonical_quads)
@@ -73,8 +73,8 @@ class PendingQuadChanges:
         """Stage the deletion of quads. Their graphs remain even if they become empty, as in Oxigraph."""
         for batch in self._split_into_batches(quads):
             canonical_quads = canonicalize_quads(batch)
-            if self._client_rights is not ALL_RIGHTS:
-                _check_quad_permissions(canonical_quads, self._client_rights.may_write, "taken from")
+            if self._rights is not ALL_RIGHTS:
+                _check_quad_permissions(canonical_quads, self._rights.may_write, "taken from")
             self._mark_deleted([quad for quad in canonical_quads if quad in self._store])
             if self._inserted_quads:
                 self._inserted_quads.difference_update(canonical_quads)
@@ -83,8 +83,8 @@ class PendingQuadChanges:
         """Stage the deletion of all quads of a graph."""
         stored_quads = self._store.quads_for_pattern(None, None, None, graph)
         for batch in self._split_into_batches(stored_quads):
-            if self._client_rights is not ALL_RIGHTS:
-                _check_quad_permissions(batch, self._client_rights.may_write, "taken from")
+            if self._rights is not ALL_RIGHTS:
+                _check_quad_permissions(batch, self._rights.may_write, "taken from")
             self._mark_deleted(batch)
         if self._inserted_quads:
             self._inserted_quads.difference_update([quad for quad in self._inserted_quads if quad.graph_name == graph])
@@ -145,8 +145,8 @@ class PendingQuadChanges:
             yield batch
             if len(batch) < _QUADS_PER_BATCH:
                 return
-            if self._yield_to_other_threads is not None:
-                self._yield_to_other_threads()
+            if self._yield_gil is not None:
+                self._yield_gil()
 
     def has_graph(self, graph: GraphRef) -> bool:
         """Return whether a graph exists after the staged changes. The default graph always exists."""
@@ -185,12 +185,12 @@ class PendingQuadChanges:
         """
         implied = {quad.graph_name for quad in self._inserted_quads} if self._created_graphs else set()
         return QuadDelta(
-            self._inserted_quads,
-            self._deleted_quads,
-            frozenset(self._created_graphs - implied),
-            frozenset(self._dropped_graphs),
-            frozenset(self._emptied_graphs),
-            frozenset(self._created_graphs & implied),
+            inserted=self._inserted_quads,
+            deleted=self._deleted_quads,
+            created_graphs=frozenset(self._created_graphs - implied),
+            dropped_graphs=frozenset(self._dropped_graphs),
+            emptied_graphs=frozenset(self._emptied_graphs),
+            implicitly_created_graphs=frozenset(self._created_graphs & implied),
         )
 
 

@@ -72,7 +72,7 @@ class IncrementalEventReader(ABC):
         on_invalid: Callable[[ItemError], None] | None = None,
     ) -> None:
         self._limits = limits
-        self._on_invalid_event = on_invalid
+        self._on_invalid = on_invalid
         self.current_event_number = 1  # of the event or line being parsed
         self.error: ItemError | None = None
 
@@ -121,9 +121,9 @@ class IncrementalEventReader(ABC):
         self._clear_buffers()
 
     def _handle_invalid_event(self, error: ItemError) -> None:
-        if self._on_invalid_event is None:
+        if self._on_invalid is None:
             raise error
-        self._on_invalid_event(error.with_location(self._describe_error_location()))
+        self._on_invalid(error.with_location(self._describe_error_location()))
 
 
 class EventReader(IncrementalEventReader):

@@ -28,10 +28,12 @@ class LazyCommand(NamedTuple):
 class LazyGroup(click.Group):
     """A click group that lists its commands under headings, without importing them for `--help` or `--version`."""
 
-    def __init__(self, *, sections: Mapping[str, Mapping[str, LazyCommand]], **attributes: object) -> None:
+    def __init__(self, *, commands_by_section: Mapping[str, Mapping[str, LazyCommand]], **attributes: object) -> None:
         super().__init__(**attributes)  # type: ignore[arg-type]  # click types them individually
-        self._commands_by_help_section = sections
-        self._commands_by_name = {name: lazy for commands in sections.values() for name, lazy in commands.items()}
+        self._commands_by_section = commands_by_section
+        self._commands_by_name = {
+            name: lazy for commands in commands_by_section.values() for name, lazy in commands.items()
+        }
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         """Return the names of the commands, in the order of the help."""
@@ -60,7 +62,7 @@ class LazyGroup(click.Group):
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """Write the list of commands, grouped by section."""
         width = max(map(len, self._commands_by_name))
-        for heading, commands in self._commands_by_help_section.items():
+        for heading, commands in self._commands_by_section.items():
             with formatter.section(heading):
                 formatter.write_dl([(name.ljust(width), lazy.help) for name, lazy in commands.items()])
 

@@ -104,9 +104,9 @@ def _convert_to_utf_8(source: IO[bytes]) -> IO[bytes]:
 class _ProgressReader:
     """A file wrapper that reports the number of bytes of each read."""
 
-    def __init__(self, raw: IO[bytes], advance: Callable[[int], None]) -> None:
-        self._raw_file = raw
-        self._on_bytes_read = advance
+    def __init__(self, raw_file: IO[bytes], on_bytes_read: Callable[[int], None]) -> None:
+        self._raw_file = raw_file
+        self._on_bytes_read = on_bytes_read
 
     def read(self, size: int = -1) -> bytes:
         data = self._raw_file.read(size)
@@ -117,9 +117,9 @@ class _ProgressReader:
 class _PrefixedReader:
     """A file wrapper that first returns bytes that were already read from the file."""
 
-    def __init__(self, start: bytes, rest: IO[bytes]) -> None:
+    def __init__(self, start: bytes, rest_of_file: IO[bytes]) -> None:
         self._already_read_bytes = io.BytesIO(start)
-        self._rest_of_file = rest
+        self._rest_of_file = rest_of_file
 
     def read(self, size: int = -1) -> bytes:
         return self._already_read_bytes.read(size) or self._rest_of_file.read(size)

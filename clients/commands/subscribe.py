@@ -44,24 +44,24 @@ _RESET_COLOR = "\x1b[0m"
 
 
 class NotificationPrinter(Callbacks):
-    """The callbacks of `triplewire subscribe`. With `prefixes`, rows are printed in color and IRIs are shortened.
+    """The callbacks of `triplewire subscribe`. With `term_formatter`, rows are printed in color and IRIs are shortened.
 
-    `stopped` is set after `count` notifications or after a failure, which is then stored in `error`.
+    `stopped` is set after `notifications_until_exit` notifications or after a failure, which is then stored in `error`.
     """
 
     def __init__(
         self,
-        out: IO[str],
-        prefixes: TermFormatter | None = None,
+        output_stream: IO[str],
+        term_formatter: TermFormatter | None = None,
         *,
         as_json: bool = False,
-        count: int | None = None,
+        notifications_until_exit: int | None = None,
     ) -> None:
         super().__init__()
-        self._output_stream = out
-        self._term_formatter = prefixes
+        self._output_stream = output_stream
+        self._term_formatter = term_formatter
         self._as_json = as_json
-        self._notifications_until_exit = count
+        self._notifications_until_exit = notifications_until_exit
         self._printed_header_variables: tuple[str, ...] | None = None
         self.stopped = asyncio.Event()
         self.error: Exception | None = None
@@ -176,7 +176,10 @@ def subscribe(
     prefixes = TermFormatter.from_query(query.sparql) if is_terminal() and not as_json else None
     run_until_signal(
         _print_until_stopped(
-            subscriber, query, alias, NotificationPrinter(sys.stdout, prefixes, as_json=as_json, count=count)
+            subscriber,
+            query,
+            alias,
+            NotificationPrinter(sys.stdout, prefixes, as_json=as_json, notifications_until_exit=count),
         )
     )
 

@@ -126,7 +126,7 @@ class MetricsClient:
         settings = settings or ClientSettings()
         self._http_request_flows = HttpRequestFlows(settings, authorization)
         self._url = f"{EndpointUrls.from_url(url).graph_store.removesuffix('/rdf-graph-store')}/metrics"
-        self._http_driver = HttpDriver(settings)
+        self._driver = HttpDriver(settings)
 
     def read(self) -> MetricsSnapshot:
         """Fetch the current metrics.
@@ -137,9 +137,9 @@ class MetricsClient:
             BrokerMisbehaved: The response is not a broker's metrics.
         """
         call = HttpRequestStep("GET", self._url, is_safe_to_retry=True)
-        reply = self._http_driver.run_flow(self._http_request_flows.request_or_raise(call, "text/plain; version=0.0.4"))
+        reply = self._driver.run_flow(self._http_request_flows.request_or_raise(call, "text/plain; version=0.0.4"))
         return MetricsSnapshot.parse(reply.body.decode("utf-8", "replace"), time.monotonic())
 
     def close(self) -> None:
         """Close the connection."""
-        self._http_driver.close()
+        self._driver.close()

@@ -113,29 +113,29 @@ class AsyncConnection(AsyncClosing):
         in_process: InProcessTransport | None = None,
     ) -> None:
         self._owner_pid = os.getpid()
-        self._broker_failover = BrokerFailover("")
+        self._failover = BrokerFailover("")
         if isinstance(broker, str) and broker.startswith(("http://", "https://")):
-            self._broker_failover = BrokerFailover(broker)
-            broker = self._broker_failover.urls[0]
+            self._failover = BrokerFailover(broker)
+            broker = self._failover.urls[0]
             authorization = resolve_authorization(broker, identity, authorization, settings)
             identity = None
             broker = create_profile_for_url(broker)
         self._request_builder = JsapRequestBuilder(broker)
         self._settings = self._request_builder.resolve_settings(settings)
         self._authorization = self._request_builder.resolve_authorization(authorization, identity, self._settings)
-        self._request_flows = SparqlRequestFlows(self._settings, self._authorization)
-        self._http_driver = AsyncHttpDriver(self._settings, transport=in_process)
+        self._flows = SparqlRequestFlows(self._settings, self._authorization)
+        self._driver = AsyncHttpDriver(self._settings, transport=in_process)
         self._create_subscriber: Callable[..., AsyncSubscriber] = (
             AsyncSubscriber if in_process is None else partial(_InProcessSubscriber, in_process)
         )
         self._update_sender = UpdateOutboxSender(
-            self._open_update_outbox(outbox),
-            self._http_driver,
-            self._request_flows,
-            self._settings,
-            on_refused,
-            self._broker_failover,
-            self._find_query_url,
+            outbox=self._open_update_outbox(outbox),
+            driver=self._driver,
+            flows=self._flows,
+            settings=self._settings,
+            on_refused=on_refused,
+            failover=self._failover,
+            find_query_url=self._find_query_url,
         )
         self._on_disconnect = on_disconnect
         self._on_reconnect = on_reconnect
@@ -224,7 +224,7 @@ class AsyncConnection(AsyncClosing):
         for subscriber in self._subscribers_by_url.values():
             await subscriber.close()
         await self._update_sender.close()
-        await self._http_driver.close()
+        await self._driver.close()
 
     async def __aenter__(self) -> Self:
         self.check_process()
@@ -261,12 +261,10 @@ class AsyncConnection(AsyncClosing):
         backoff = create_reconnect_backoff(self._settings)
         while True:
             try:
-                url = self._broker_failover.url_at_current_broker(request.url)
-                return await self._http_driver.run_flow(
-                    self._request_flows.query(url, request.operation, request.http_method)
-                )
+                url = self._failover.url_at_current_broker(request.url)
+                return await self._driver.run_flow(self._flows.query(url, request.operation, request.http_method))
             except ConnectionLost:
-                self._broker_failover.switch_to_next_broker()
+                self._failover.switch_to_next_broker()
                 delay_s = backoff.next_delay_s()
                 if time.monotonic() + delay_s >= deadline:
                     raise
@@ -277,7 +275,7 @@ class AsyncConnection(AsyncClosing):
     ) -> AsyncGenerator[Change]:
         if request.url not in self._subscribers_by_url:
             self._subscribers_by_url[request.url] = self._create_subscriber(
-                self._broker_failover.urls_at_all_brokers(request.url),
+                self._failover.urls_at_all_brokers(request.url),
                 settings=self._settings,
                 authorization=self._authorization,
                 patient=True,

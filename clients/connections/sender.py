@@ -58,11 +58,11 @@ class UpdateOutboxSender:
         find_query_url: Callable[[], str],
     ) -> None:
         self._outbox = outbox
-        self._http_driver = driver
-        self._request_flows = flows
+        self._driver = driver
+        self._flows = flows
         self._settings = settings
-        self._on_update_refused = on_refused
-        self._broker_failover = failover
+        self._on_refused = on_refused
+        self._failover = failover
         self._find_query_url = find_query_url
         # Each entry also has the update's URL.
         self._waiting_callers_by_update_number: dict[int, tuple[str, asyncio.Future[None]]] = {}
@@ -188,7 +188,7 @@ class UpdateOutboxSender:
             if verdict is not logged_verdict:
                 logger.warning("updates wait for the broker: %s: %.300s", type(error).__name__, error)
                 logged_verdict = verdict
-            self._broker_failover.switch_to_next_broker()
+            self._failover.switch_to_next_broker()
             if self._outbox.is_stored_in_file:
                 self._safe_to_close_event.set()
             await asyncio.sleep(backoff.next_delay_s())
@@ -196,10 +196,10 @@ class UpdateOutboxSender:
     async def _send_update_once(
         self, update: OperationWithEndpoint[Update]
     ) -> tuple[UpdateDeliveryOutcome, Exception | None]:
-        url = self._broker_failover.url_at_current_broker(update.url)
+        url = self._failover.url_at_current_broker(update.url)
         try:
             call = build_update_request(url, update.operation, update.http_method)
-            reply = await self._http_driver.run_flow(self._request_flows.request(call, "application/json"))
+            reply = await self._driver.run_flow(self._flows.request(call, "application/json"))
             verdict = await self._classify_response(update.url, reply)
         except Exception as error:  # noqa: BLE001 - the user's token function may raise anything
             return classify_update_send_error(error), error
@@ -218,9 +218,9 @@ class UpdateOutboxSender:
             query_url = self._find_query_url()
             if query_url:
                 detection = detect_third_party_sparql_server(
-                    self._request_flows, self._broker_failover.url_at_current_broker(query_url)
+                    self._flows, self._failover.url_at_current_broker(query_url)
                 )
-                is_other_server = await self._http_driver.run_flow(detection)
+                is_other_server = await self._driver.run_flow(detection)
                 if is_other_server:
                     self._is_triplewire_broker_by_url[url] = False
         return (
@@ -244,9 +244,9 @@ class UpdateOutboxSender:
             result.set_result(None) if error is None else result.set_exception(error)
         elif isinstance(error, ClientError):
             logger.error("an update was refused: %s", error)
-            if self._on_update_refused is not None:
+            if self._on_refused is not None:
                 callback = asyncio.create_task(
-                    _call_update_refused_callback(self._on_update_refused, queued.update.operation, error)
+                    _call_update_refused_callback(self._on_refused, queued.update.operation, error)
                 )
                 self._refusal_callback_tasks.add(callback)
                 callback.add_done_callback(self._refusal_callback_tasks.discard)

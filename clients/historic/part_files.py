@@ -42,14 +42,14 @@ class PartFileManifestEntry:
 class NQuadsPartFiles:
     """The N-Quads files (parts) that a mapping wrote into one directory, as listed by their manifest."""
 
-    def __init__(self, directory: str, fetch: DownloadFileFunction | None = None) -> None:
-        """Read the manifest. `fetch` is needed if the directory is not local (see `is_local_path`).
+    def __init__(self, directory: str, download_file: DownloadFileFunction | None = None) -> None:
+        """Read the manifest. `download_file` is needed if the directory is not local (see `is_local_path`).
 
         Raises:
             PartFilesError: The manifest is missing or invalid.
         """
         self.directory = directory
-        self._download_file = fetch
+        self._download_file = download_file
         try:
             with self._ensure_local_copy(MANIFEST_FILE) as path, path.open("rb") as file:
                 data = file.read(_MAX_MANIFEST_BYTES)

@@ -94,8 +94,8 @@ class McpBrokerClient:
         self._settings = settings
         self._authorization = authorization
         self._limits = limits
-        self._request_flows = SparqlRequestFlows(settings, authorization)
-        self._http_driver = AsyncHttpDriver(settings)
+        self._flows = SparqlRequestFlows(settings, authorization)
+        self._driver = AsyncHttpDriver(settings)
         # A profile may name several URLs.
         self._subscribers_by_url: dict[str, AsyncSubscriber] = {}
 
@@ -104,22 +104,20 @@ class McpBrokerClient:
 
         Raises `ClientError`.
         """
-        reply = await self._http_driver.run_flow(
-            self._request_flows.download(request.url, request.operation, _RESULTS_ACCEPT_HEADER)
+        reply = await self._driver.run_flow(
+            self._flows.download(request.url, request.operation, _RESULTS_ACCEPT_HEADER)
         )
         media_type = bare_media_type(reply.headers.get("content-type"))
         if media_type not in {TSV_RESULTS_FORMAT.media_type, N_TRIPLES.media_type}:
             await reply.streamed_response.aclose()
             raise BrokerMisbehaved(f"the response is neither TSV nor N-Triples, but {media_type or 'untyped'}")
-        results = TruncatingResultsParser(self._limits, max_rows, is_triples=media_type == N_TRIPLES.media_type)
+        results = TruncatingResultsParser(self._limits, max_rows, is_ntriples_input=media_type == N_TRIPLES.media_type)
         is_complete = await self._pass_body_chunks_to_consumer(reply, results.feed)
         return results.build_results_json(is_complete=is_complete)
 
     async def update(self, request: OperationWithEndpoint[Update]) -> None:
         """Send an update with the request's HTTP method. Raises `ClientError`."""
-        await self._http_driver.run_flow(
-            self._request_flows.update(request.url, request.operation, request.http_method)
-        )
+        await self._driver.run_flow(self._flows.update(request.url, request.operation, request.http_method))
 
     async def subscribe(self, request: OperationWithEndpoint[Query], callbacks: Callbacks) -> LiveQuery:
         """Subscribe to a query, and wait for the initial results. Raises `ClientError`."""
@@ -168,11 +166,11 @@ class McpBrokerClient:
         """Close all connections, which ends the subscriptions."""
         for subscriber in tuple(self._subscribers_by_url.values()):
             await subscriber.close()
-        await self._http_driver.close()
+        await self._driver.close()
 
     async def _fetch_response_body(self, url: str, accept: str, params: tuple[tuple[str, str], ...] = ()) -> bytes:
         call = HttpRequestStep("GET", url, params, is_safe_to_retry=True, is_response_streamed=True)
-        reply = await self._http_driver.run_flow(self._request_flows.request_or_raise(call, accept))
+        reply = await self._driver.run_flow(self._flows.request_or_raise(call, accept))
         data = bytearray()
 
         def append_chunk(chunk: bytes) -> bool:
@@ -190,7 +188,7 @@ class McpBrokerClient:
 
         Return whether the body was complete.
         """
-        chunks = self._http_driver.iter_response_body(reply)
+        chunks = self._driver.iter_response_body(reply)
         try:
             async for chunk in chunks:
                 if not consume(chunk):

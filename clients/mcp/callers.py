@@ -31,7 +31,7 @@ logger = logging.getLogger("triplewire.clients.mcp")
 class McpCaller:
     """One client of the MCP server, identified by its bearer token, with its broker connections and subscriptions.
 
-    `publish` notifies the listeners of a resource. Its arguments are the URI and whether the resource is gone.
+    `notify_listeners` notifies the listeners of a resource. Its arguments are the URI and whether the resource is gone.
     """
 
     def __init__(
@@ -39,13 +39,13 @@ class McpCaller:
         settings: ClientSettings,
         authorization: Authorization | None,
         limits: McpLimits,
-        publish: ResourceUpdateCallback,
+        notify_listeners: ResourceUpdateCallback,
     ) -> None:
         self.broker_client = McpBrokerClient(settings, authorization, limits)
         self.last_used_at = time.monotonic()
         self.active_tool_call_count = 0
         self._limits = limits
-        self._notify_resource_listeners = publish
+        self._notify_listeners = notify_listeners
         self._subscriptions_by_id: dict[str, McpSubscription] = {}
         self._last_used_at_by_subscription: dict[str, float] = {}
         self._listener_count_by_subscription: dict[str, int] = {}
@@ -202,7 +202,7 @@ class McpCaller:
         if subscription is not None and subscription.exceeds_row_limit and subscription.end_reason is None:
             subscription.end(_describe_row_limit_error(self._limits))
             await self._unsubscribe_at_broker(subscription)
-        await self._notify_resource_listeners(
+        await self._notify_listeners(
             f"{RESOURCE_URI_PREFIX}{subscription_id}", subscription_id not in self._subscriptions_by_id
         )
 
@@ -216,14 +216,14 @@ class McpCallerRegistry:
     def __init__(
         self,
         settings: ClientSettings,
-        authorization: Authorization | None,
+        default_authorization: Authorization | None,
         limits: McpLimits,
-        publish: ResourceUpdateCallback,
+        notify_listeners: ResourceUpdateCallback,
     ) -> None:
         self._settings = settings
-        self._default_authorization = authorization
+        self._default_authorization = default_authorization
         self._limits = limits
-        self._notify_resource_listeners = publish
+        self._notify_listeners = notify_listeners
         self._callers_by_token_hash: dict[bytes, McpCaller] = {}
         self._caller_closing_tasks: set[asyncio.Task[None]] = set()
 
@@ -236,9 +236,7 @@ class McpCallerRegistry:
         if key not in self._callers_by_token_hash:
             self._evict_caller_if_at_limit()
             source = self._default_authorization if token is None else lambda: token
-            self._callers_by_token_hash[key] = McpCaller(
-                self._settings, source, self._limits, self._notify_resource_listeners
-            )
+            self._callers_by_token_hash[key] = McpCaller(self._settings, source, self._limits, self._notify_listeners)
         caller = self._callers_by_token_hash[key]
         caller.last_used_at = time.monotonic()
         return caller

@@ -120,18 +120,23 @@ class McpSubscription(Callbacks):
     """
 
     def __init__(
-        self, subscription_id: str, sparql: str, url: str, limits: McpLimits, on_change: Callable[[], None]
+        self,
+        subscription_id: str,
+        sparql: str,
+        broker_websocket_url: str,
+        limits: McpLimits,
+        on_change: Callable[[], None],
     ) -> None:
         super().__init__()
         self.id = subscription_id
         self.sparql = sparql
-        self.broker_websocket_url = url
+        self.broker_websocket_url = broker_websocket_url
         self.broker_subscription: LiveQuery | None = None
         self.end_reason: str | None = None
         self._limits = limits
         self._on_change = on_change
         self._change_history = ResultsChangeHistory(limits.history_changes, limits.history_rows)
-        self._last_read_sequence_number = 0
+        self._last_read_sequence = 0
         self._disconnected_at: str | None = None
         self._has_reconnected = False
         self._reader_wakeup_event = asyncio.Event()
@@ -192,7 +197,7 @@ class McpSubscription(Callbacks):
 
     async def wait_for_change(self, since: int | None, timeout_s: float) -> None:
         """Wait until there is a change after `since`, the subscription has ended, or the timeout has passed."""
-        start_after = self._last_read_sequence_number if since is None else since
+        start_after = self._last_read_sequence if since is None else since
         try:
             async with asyncio.timeout(timeout_s):
                 while self._change_history.last_sequence_number <= start_after and self.end_reason is None:
@@ -203,7 +208,7 @@ class McpSubscription(Callbacks):
 
     def read_initial_results(self, max_rows: int) -> dict[str, Any]:
         """Return the subscription's ID, URI and current rows for the `subscribe` tool, and mark all changes as read."""
-        self._last_read_sequence_number = self._change_history.last_sequence_number
+        self._last_read_sequence = self._change_history.last_sequence_number
         return {
             "subscription": self.id,
             "resource": self.resource_uri,
@@ -218,7 +223,7 @@ class McpSubscription(Callbacks):
         Raises:
             ToolRefused: There is no change with that number yet.
         """
-        start_after = self._last_read_sequence_number if since is None else since
+        start_after = self._last_read_sequence if since is None else since
         if not 0 <= start_after <= self._change_history.last_sequence_number:
             raise ToolRefused(
                 f"since: expected a number from 0 to {self._change_history.last_sequence_number}, not {start_after}"
@@ -226,7 +231,7 @@ class McpSubscription(Callbacks):
         changes, gap = self._build_changes_json(start_after, max_rows)
         last_included = changes[-1]["number"] if changes else self._change_history.last_sequence_number
         if since is None:
-            self._last_read_sequence_number = last_included
+            self._last_read_sequence = last_included
         document: dict[str, Any] = {
             "subscription": self.id,
             "state": self._describe_state(),

@@ -38,11 +38,13 @@ def explain_query_as_dict(query: Query) -> dict[str, Any]:
 class McpTools:
     """The MCP tools and their handlers: the built-in ones, and those for an application profile's named operations."""
 
-    def __init__(self, routing: BrokerRequestBuilder, limits: McpLimits, *, read_only: bool) -> None:
-        self._request_builder = routing
+    def __init__(self, request_builder: BrokerRequestBuilder, limits: McpLimits, *, read_only: bool) -> None:
+        self._request_builder = request_builder
         self._limits = limits
         base = define_built_in_tools(limits, read_only=read_only)
-        profile = routing.jsap_request_builder.profile if routing.jsap_request_builder is not None else None
+        profile = (
+            request_builder.jsap_request_builder.profile if request_builder.jsap_request_builder is not None else None
+        )
         names = [tool.name for tool in base]
         generated = (
             define_jsap_operation_tools(profile, limits, names, read_only=read_only) if profile is not None else []

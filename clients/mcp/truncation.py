@@ -49,10 +49,10 @@ class TruncatingResultsParser:
     It keeps as many as fit the row limit and the size limit of an MCP response.
     """
 
-    def __init__(self, limits: McpLimits, max_rows: int, *, is_triples: bool) -> None:
+    def __init__(self, limits: McpLimits, max_rows: int, *, is_ntriples_input: bool) -> None:
         self._limits = limits
         self._max_rows = min(max_rows, limits.rows)
-        self._is_ntriples_input = is_triples
+        self._is_ntriples_input = is_ntriples_input
         self._vars: list[str] | None = None
         self._ask_result: bool | None = None
         self._included_rows: list[Any] = []

@@ -44,7 +44,7 @@ class MissingConnackError(aiomqtt.MqttError):
 
 
 class MqttClient(aiomqtt.Client):
-    """One connection to an MQTT server. Messages go to `on_message`, and the caller must acknowledge them.
+    """One connection to an MQTT server. Messages go to `message_handler`, and the caller must acknowledge them.
 
     Attributes:
         is_v5: Whether the connection uses MQTT 5.
@@ -54,7 +54,7 @@ class MqttClient(aiomqtt.Client):
     """
 
     def __init__(
-        self, settings: MqttSettings, timeout_s: float, on_message: MqttMessageCallback | None, *, is_v5: bool
+        self, settings: MqttSettings, timeout_s: float, message_handler: MqttMessageCallback | None, *, is_v5: bool
     ) -> None:
         session: dict[str, Any] = {"clean_session": settings.clean_session or not settings.client_id}
         if is_v5:
@@ -77,7 +77,7 @@ class MqttClient(aiomqtt.Client):
         self.has_resumed_session = False
         self.max_packet_bytes = MAX_PACKET_BYTES
         self.disconnect_reason: ReasonCode | None = None
-        self._message_handler = on_message
+        self._message_handler = message_handler
         self._is_connecting = False
         self._received_message_count = 0
         self._puback_futures_by_packet_id: dict[int, asyncio.Future[ReasonCode]] = {}

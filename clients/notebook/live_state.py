@@ -89,10 +89,10 @@ class NotebookSubscriptionState:
     `state_version` increases with every change of the results or of the connection's state.
     """
 
-    def __init__(self, rows_limit: int, history: int) -> None:
+    def __init__(self, max_result_rows: int, history: int) -> None:
         self._state_change_condition = threading.Condition()
         self._change_log = ResultsChangeLog(history)
-        self._max_result_rows = rows_limit
+        self._max_result_rows = max_result_rows
         self._result_row_count = 0
         self._received_change_count = 0
         self._consumed_change_count = 0  # the changes that calls of `wait_for_changes` have consumed

@@ -40,19 +40,19 @@ class FunctionTokenSource:
     """A token source that calls a user's function each time a token is needed. The function must not block."""
 
     def __init__(self, function: Callable[[], str | None]) -> None:
-        self._token_function = function
+        self._function = function
 
     def known(self, refused: str | None = None) -> BearerToken | None:
         """Call the user's function, and return its result as a `BearerToken`. Nothing is cached."""
-        return BearerToken(self._token_function())
+        return BearerToken(self._function())
 
     def token(self, refused: str | None = None) -> BearerToken:
         """Call the user's function, and return its result as a `BearerToken`."""
-        return BearerToken(self._token_function())
+        return BearerToken(self._function())
 
     async def token_async(self, refused: str | None = None) -> BearerToken:
         """Call the user's function directly on the event loop, and return its result as a `BearerToken`."""
-        return BearerToken(self._token_function())
+        return BearerToken(self._function())
 
 
 # Earlier names, which programs with their own token sources import.
@@ -91,8 +91,8 @@ class SessionTokenState:
     session resubscribes instead. All of this state applies to the current connection only.
     """
 
-    def __init__(self, source: TokenSource) -> None:
-        self.token_source = source
+    def __init__(self, token_source: TokenSource) -> None:
+        self.token_source = token_source
         # A message is waiting for a token, or the current token is about to expire.
         self.needs_token = False
         self.refused_token: str | None = None

@@ -159,11 +159,11 @@ class HttpRequestFlows:
         return HttpRequestStep(
             call.method,
             call.url,
-            call.query_params,
-            headers,
-            call.body,
-            call.is_safe_to_retry,
-            call.is_response_streamed,
+            query_params=call.query_params,
+            headers=headers,
+            body=call.body,
+            is_safe_to_retry=call.is_safe_to_retry,
+            is_response_streamed=call.is_response_streamed,
         )
 
 

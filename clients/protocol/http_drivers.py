@@ -37,7 +37,7 @@ class HttpDriver:
             transport=transport,
             verify=client_context(settings.ca_file, verify=settings.verify),
         )
-        self._sleep_function = sleep
+        self._sleep = sleep
 
     def run_flow(self, flow: HttpFlow[T]) -> T:
         """Perform each request, sleep or token fetch that a generator yields, and return the generator's result.
@@ -74,7 +74,7 @@ class HttpDriver:
 
     def _perform_io_step(self, step: HttpRequestStep | SleepStep | FetchTokenStep) -> HttpReply | BearerToken | None:
         if isinstance(step, SleepStep):
-            self._sleep_function(step.seconds)
+            self._sleep(step.seconds)
             return None
         if isinstance(step, FetchTokenStep):
             return step.token_source.token(step.refused_token)
@@ -108,7 +108,7 @@ class AsyncHttpDriver:
             transport=transport,
             verify=client_context(settings.ca_file, verify=settings.verify),
         )
-        self._sleep_function = sleep
+        self._sleep = sleep
 
     async def run_flow(self, flow: HttpFlow[T]) -> T:
         """Perform each request, sleep or token fetch that a generator yields, and return the generator's result.
@@ -148,7 +148,7 @@ class AsyncHttpDriver:
         self, step: HttpRequestStep | SleepStep | FetchTokenStep
     ) -> HttpReply | BearerToken | None:
         if isinstance(step, SleepStep):
-            await self._sleep_function(step.seconds)
+            await self._sleep(step.seconds)
             return None
         if isinstance(step, FetchTokenStep):
             return await step.token_source.token_async(step.refused_token)

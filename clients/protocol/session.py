@@ -70,16 +70,16 @@ class SubscriberSession:
     def __init__(
         self,
         *,
-        reconnect: bool = True,
+        should_reconnect: bool = True,
         authorization: Authorization | None = None,
         max_in_flight: int = MAX_SUBSCRIBES_IN_FLIGHT,
     ) -> None:
-        self.should_reconnect = reconnect
+        self.should_reconnect = should_reconnect
         self.is_connected = False
         # False after an invalid message, which may have been a notification.
         self._can_resume_subscriptions = True
         self._token_state = SessionTokenState(as_token_source(authorization))
-        self._max_subscribes_in_flight = max_in_flight
+        self._max_in_flight = max_in_flight
         self._subscriptions_by_alias: dict[str, LiveQuery] = {}  # by wire alias, in the order of creation
         self._subscriptions_by_id: dict[str, LiveQuery] = {}
         # Waiting for a token, or for other requests to be answered.
@@ -485,7 +485,7 @@ class SubscriberSession:
             self._send_queued_subscribes()
 
     def _send_queued_subscribes(self) -> None:
-        while self._queued_subscribes and len(self._subscribes_in_flight) < self._max_subscribes_in_flight:
+        while self._queued_subscribes and len(self._subscribes_in_flight) < self._max_in_flight:
             token = self._token_state.token_for_outgoing_message()
             if token is None:
                 return

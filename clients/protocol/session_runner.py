@@ -58,11 +58,11 @@ class SubscriberSessionRunner:
         session: The protocol state.
         backoff: The delays between attempts to connect, to fetch a token, and to subscribe at a busy broker.
         open_socket: Opens a WebSocket, or raises `ConnectionLost`.
-        call: Calls a user's callback with its argument.
+        run_callback: Calls a user's callback with its argument.
         on_disconnect: Called with the error when a connection is lost.
         on_reconnect: Called with `None` when the connection is restored.
         sleep: Waits for a number of seconds.
-        now: Returns the monotonic time in seconds.
+        monotonic_clock: Returns the monotonic time in seconds.
     """
 
     def __init__(
@@ -71,22 +71,22 @@ class SubscriberSessionRunner:
         backoff: Backoff,
         *,
         open_socket: Callable[[], Awaitable[MessageSocket]],
-        call: Callable[[Callback, Any], Awaitable[None]],
+        run_callback: Callable[[Callback, Any], Awaitable[None]],
         on_disconnect: Callable[[ConnectionLost], object],
         on_reconnect: Callable[[None], object],
         sleep: Callable[[float], Awaitable[object]] = asyncio.sleep,
-        now: Callable[[], float] = time.monotonic,
+        monotonic_clock: Callable[[], float] = time.monotonic,
     ) -> None:
         self.socket: MessageSocket | None = None
         self.is_closed = False  # once this is set, no callback starts, and `run` returns as soon as it can
         self._session = session
-        self._retry_backoff = backoff
+        self._backoff = backoff
         self._open_socket = open_socket
-        self._call_user_callback = call
+        self._run_callback = run_callback
         self._on_disconnect = on_disconnect
         self._on_reconnect = on_reconnect
-        self._sleep_function = sleep
-        self._monotonic_clock = now
+        self._sleep = sleep
+        self._monotonic_clock = monotonic_clock
         self._deadlines_by_timer: dict[_SessionTimerKind, float] = {}
 
     async def connect(self) -> None:
@@ -119,8 +119,8 @@ class SubscriberSessionRunner:
             if self.is_closed or not self._session.should_reconnect:
                 return
             # Only a lasting connection resets the delay, because a broker may accept connections just to drop them.
-            if self._monotonic_clock() - started_at >= self._retry_backoff.max_s:
-                self._retry_backoff.reset()
+            if self._monotonic_clock() - started_at >= self._backoff.max_s:
+                self._backoff.reset()
             await self._reconnect()
             logger.info("connected again")
             await self._call_callback_logging_errors(self._on_reconnect, None)
@@ -168,7 +168,7 @@ class SubscriberSessionRunner:
         if self.is_closed or getattr(callback, "__func__", None) in _NO_OP_DEFAULT_CALLBACKS:
             return
         try:
-            await self._call_user_callback(callback, argument)
+            await self._run_callback(callback, argument)
         except Exception as error:
             logger.exception("a callback raised an exception")
             if on_error is not None:
@@ -184,7 +184,7 @@ class SubscriberSessionRunner:
 
     async def _reconnect(self) -> None:
         while True:
-            await self._sleep_function(self._retry_backoff.next_delay_s())
+            await self._sleep(self._backoff.next_delay_s())
             try:
                 return await self.connect()
             except ConnectionLost as error:
@@ -238,7 +238,7 @@ class SubscriberSessionRunner:
             if is_temporary:
                 logger.info("cannot get a token yet: %s", error)
                 self._deadlines_by_timer[_SessionTimerKind.RETRY_TOKEN_FETCH] = (
-                    self._monotonic_clock() + self._retry_backoff.next_delay_s()
+                    self._monotonic_clock() + self._backoff.next_delay_s()
                 )
             else:
                 logger.warning("cannot get a token: %s", error)
@@ -251,7 +251,7 @@ class SubscriberSessionRunner:
         if not session.needs_token:
             deadlines.pop(_SessionTimerKind.RETRY_TOKEN_FETCH, None)
         if session.has_subscribes_to_retry and _SessionTimerKind.RETRY_SUBSCRIBES not in deadlines:
-            deadlines[_SessionTimerKind.RETRY_SUBSCRIBES] = self._monotonic_clock() + self._retry_backoff.next_delay_s()
+            deadlines[_SessionTimerKind.RETRY_SUBSCRIBES] = self._monotonic_clock() + self._backoff.next_delay_s()
         deadlines[_SessionTimerKind.RENEW_TOKEN] = (
             math.inf if session.renew_token_at is None else session.renew_token_at
         )

@@ -30,7 +30,7 @@ class ChunkedPost:
     """A single chunked POST request on its own connection."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, url: str) -> None:
-        self._socket_writer = writer
+        self._writer = writer
         self._url = url
         self._response_task = asyncio.ensure_future(_read_response(reader, url))
 
@@ -65,9 +65,9 @@ class ChunkedPost:
         """
         if self._response_task.done():
             raise EarlyResponse
-        self._socket_writer.write(b"%x\r\n%b\r\n" % (len(data), data))
+        self._writer.write(b"%x\r\n%b\r\n" % (len(data), data))
         try:
-            await self._socket_writer.drain()
+            await self._writer.drain()
         except ConnectionError as error:
             # The server may have sent a response before it closed the connection.
             with suppress(TimeoutError):
@@ -83,7 +83,7 @@ class ChunkedPost:
             BrokerMisbehaved: The response is not HTTP.
         """
         if not self._response_task.done():
-            self._socket_writer.write(b"0\r\n\r\n")
+            self._writer.write(b"0\r\n\r\n")
         try:
             return await asyncio.wait_for(self._response_task, timeout_s)
         except TimeoutError as error:
@@ -96,9 +96,9 @@ class ChunkedPost:
         await asyncio.wait([self._response_task])
         if not self._response_task.cancelled():
             self._response_task.exception()
-        self._socket_writer.close()
+        self._writer.close()
         with suppress(OSError):
-            await self._socket_writer.wait_closed()
+            await self._writer.wait_closed()
 
 
 class _ResponseCollector:

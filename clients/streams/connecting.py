@@ -41,7 +41,7 @@ _STATUSES_WORTH_ANOTHER_RELAY = REDIRECT_STATUSES | {401, 403, 404}
 class StreamConnector:
     """Connector that tries a stream's servers in turn, following redirects, until one sends the stream.
 
-    `resume_parameters` maps a server's URL to the query parameters with which the consumer resumes there.
+    `get_resume_parameters` maps a server's URL to the query parameters with which the consumer resumes there.
     """
 
     def __init__(
@@ -50,14 +50,14 @@ class StreamConnector:
         settings: StreamSettings,
         *,
         backoff: Backoff,
-        resume_parameters: Callable[[str], QueryParameters],
+        get_resume_parameters: Callable[[str], QueryParameters],
         authorization: Authorization | None,
         compressed: bool,
     ) -> None:
         self._servers = servers
         self._settings = settings
         self._backoff = backoff
-        self._get_resume_query_parameters = resume_parameters
+        self._get_resume_parameters = get_resume_parameters
         self._token_source = as_token_source(authorization)
         self._accept_encoding = "deflate, identity;q=0.5" if compressed else "identity"
         # Refusals since the last connection, by status: the relay, and whether a tracker redirected to it.
@@ -168,7 +168,7 @@ class StreamConnector:
         if token.text is not None:
             headers["authorization"] = f"Bearer {token.text}"
         params = (
-            *self._get_resume_query_parameters(route.url),
+            *self._get_resume_parameters(route.url),
             *self._servers.tracker_query_parameters(route),
         )
         return HttpRequestStep(

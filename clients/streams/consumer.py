@@ -106,7 +106,7 @@ class StreamConsumer(_BaseStreamConsumer, Closing):
     """
 
     def _create_http_driver(self) -> None:
-        self._http_driver = ConsumerHttpDriver(self._settings, self._transport)
+        self._driver = ConsumerHttpDriver(self._settings, self._transport)
 
     def __iter__(self) -> Generator[Item]:
         for batch in self.batches():
@@ -117,18 +117,18 @@ class StreamConsumer(_BaseStreamConsumer, Closing):
 
     def batches(self) -> Generator[tuple[Item, ...]]:
         """Yield the events in batches as they arrive. Requesting a batch marks the previous batch as processed."""
-        return self._http_driver.iter_event_batches(self._session.iter_steps())
+        return self._driver.iter_event_batches(self._session.iter_steps())
 
     def close(self) -> None:
         """Stop the iteration and close the connection. May be called from any thread."""
-        self._http_driver.close()
+        self._driver.close()
 
 
 class AsyncStreamConsumer(_BaseStreamConsumer, AsyncClosing):
     """The asyncio version of `StreamConsumer`, for `async with` and `async for`. It takes the same arguments."""
 
     def _create_http_driver(self) -> None:
-        self._http_driver = AsyncConsumerHttpDriver(self._settings, self._transport)
+        self._driver = AsyncConsumerHttpDriver(self._settings, self._transport)
 
     async def __aiter__(self) -> AsyncGenerator[Item]:
         async for batch in self.batches():
@@ -139,8 +139,8 @@ class AsyncStreamConsumer(_BaseStreamConsumer, AsyncClosing):
 
     def batches(self) -> AsyncGenerator[tuple[Item, ...]]:
         """Yield the events in batches as they arrive. Requesting a batch marks the previous batch as processed."""
-        return self._http_driver.iter_event_batches(self._session.iter_steps())
+        return self._driver.iter_event_batches(self._session.iter_steps())
 
     async def close(self) -> None:
         """Stop the iteration, even if it runs in another task, and close the connection."""
-        await self._http_driver.close()
+        await self._driver.close()

@@ -138,13 +138,13 @@ class ConsumerSession:
         seen = (state.read() if state is not None else None) or last_seen
         self._servers = StreamServerSelector(urls, settings, seen.relay_url if seen is not None else None)
         self._stream_progress = ConsumerProgress(
-            settings, self._servers, seen, state=state, clock=clock, wall_clock=wall_clock
+            settings, self._servers, seen, state_file=state, clock=clock, wall_clock=wall_clock
         )
         self._connector = StreamConnector(
             self._servers,
             settings,
             backoff=self._backoff,
-            resume_parameters=self._stream_progress.build_resume_query_parameters,
+            get_resume_parameters=self._stream_progress.build_resume_query_parameters,
             authorization=authorization,
             compressed=compressed,
         )

@@ -38,7 +38,7 @@ _MAX_LAST_SEEN_AGE_S = 999_999_999  # The protocol allows nine digits.
 class ConsumerProgress:
     """A consumer's position in a stream, with the state for dropping duplicates and detecting lost events.
 
-    `position` is where a previous process stopped, and `state` the file to save it in. `clock` returns
+    `last_seen_position` is where a previous process stopped, and `state_file` the file to save it in. `clock` returns
     monotonic time, and `wall_clock` Unix time.
     """
 
@@ -46,19 +46,21 @@ class ConsumerProgress:
         self,
         settings: StreamSettings,
         servers: StreamServerSelector,
-        position: LastSeen | None,
+        last_seen_position: LastSeen | None,
         *,
-        state: LastSeenPositionFile | None = None,
+        state_file: LastSeenPositionFile | None = None,
         clock: Callable[[], float] = monotonic_time_s,
         wall_clock: Callable[[], float] = time.time,
     ) -> None:
         self._resume_replay_overlap_s = settings.overlap_s
         self._servers = servers
-        self._state_file = state
+        self._state_file = state_file
         self._wall_clock = wall_clock
-        self._last_seen_position = self._saved_position = self._initial_position = position
+        self._last_seen_position = self._saved_position = self._initial_position = last_seen_position
         previous_ids = (
-            filter(None, (position.previous_event_id, position.last_event_id)) if position is not None else ()
+            filter(None, (last_seen_position.previous_event_id, last_seen_position.last_event_id))
+            if last_seen_position is not None
+            else ()
         )
         self._seen_events = SeenEvents(settings.remembered_ids, clock, previous_ids, self._saved_position_age_s())
         self._chunk_received_at = math.inf  # Unix time of the current chunk

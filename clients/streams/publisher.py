@@ -31,7 +31,7 @@ _ACCEPT_HEADER = "application/json, */*;q=0.1"
 class PublishRequestFlows(HttpRequestFlows):
     """Factory of generators that yield the HTTP requests for publishing events, and do no I/O themselves.
 
-    `as_json` selects JSON, and `compressed` gzip.
+    `sends_json` selects JSON, and `uses_gzip` gzip.
     """
 
     def __init__(
@@ -39,14 +39,14 @@ class PublishRequestFlows(HttpRequestFlows):
         settings: StreamSettings,
         authorization: Authorization | None,
         *,
-        as_json: bool,
-        compressed: bool,
+        sends_json: bool,
+        uses_gzip: bool,
     ) -> None:
         super().__init__(settings, authorization)
         self._max_events_per_post = settings.post_items
         self._max_bytes_per_post = settings.post_bytes
-        self._sends_json = as_json
-        self._uses_gzip = compressed
+        self._sends_json = sends_json
+        self._uses_gzip = uses_gzip
 
     def publish(self, url: str, events: Iterable[Item]) -> HttpFlow[int]:
         """Publish events in one or more POST requests, and return how many the server dropped as duplicates.
@@ -117,9 +117,9 @@ class StreamPublisher(Closing):
         settings = settings or StreamSettings()
         self._url = publish_url(url)
         self._publish_request_flows = PublishRequestFlows(
-            settings, authorization, as_json=as_json, compressed=compressed
+            settings, authorization, sends_json=as_json, uses_gzip=compressed
         )
-        self._http_driver = HttpDriver(settings, transport=transport)
+        self._driver = HttpDriver(settings, transport=transport)
 
     def publish(self, *items: Item) -> int:
         """Publish events in order, and return when the server has accepted them.
@@ -134,11 +134,11 @@ class StreamPublisher(Closing):
             ConnectionLost: The server is unreachable or did not respond, and may have accepted the events.
                 Publishing them again is harmless while their IDs are in the server's history.
         """
-        return self._http_driver.run_flow(self._publish_request_flows.publish(self._url, items))
+        return self._driver.run_flow(self._publish_request_flows.publish(self._url, items))
 
     def close(self) -> None:
         """Close the connections."""
-        self._http_driver.close()
+        self._driver.close()
 
 
 class AsyncStreamPublisher(AsyncClosing):
@@ -157,14 +157,14 @@ class AsyncStreamPublisher(AsyncClosing):
         settings = settings or StreamSettings()
         self._url = publish_url(url)
         self._publish_request_flows = PublishRequestFlows(
-            settings, authorization, as_json=as_json, compressed=compressed
+            settings, authorization, sends_json=as_json, uses_gzip=compressed
         )
-        self._http_driver = AsyncHttpDriver(settings, transport=transport)
+        self._driver = AsyncHttpDriver(settings, transport=transport)
 
     async def publish(self, *items: Item) -> int:
         """Publish events in order, and return when the server has accepted them. See `StreamPublisher.publish`."""
-        return await self._http_driver.run_flow(self._publish_request_flows.publish(self._url, items))
+        return await self._driver.run_flow(self._publish_request_flows.publish(self._url, items))
 
     async def close(self) -> None:
         """Close the connections."""
-        await self._http_driver.close()
+        await self._driver.close()

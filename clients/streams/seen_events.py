@@ -80,7 +80,7 @@ class SeenEvents:
 
         `age_s` is infinite if it is unknown.
         """
-        self._max_remembered_event_ids = max_ids
+        self._max_ids = max_ids
         self._clock = clock
         self._last_event_before_restart_at = clock() - age_s
         # Arrival time of each event, and its earliest possible publication time according to its timestamp.
@@ -142,8 +142,8 @@ class SeenEvents:
         if len(self._last_arrival_by_origin_stream) > _MAX_TRACKED_ORIGIN_STREAMS:
             self._last_arrival_by_origin_stream.popitem(last=False)
         while (
-            len(self._arrival_and_publish_times_by_id) > self._max_remembered_event_ids
-            or self._total_id_chars > self._max_remembered_event_ids * _MAX_AVERAGE_EVENT_ID_CHARS
+            len(self._arrival_and_publish_times_by_id) > self._max_ids
+            or self._total_id_chars > self._max_ids * _MAX_AVERAGE_EVENT_ID_CHARS
         ):
             evicted_id, (received_at, _) = self._arrival_and_publish_times_by_id.popitem(last=False)
             self._total_id_chars -= len(evicted_id)

@@ -96,7 +96,7 @@ class RequestRedirectChain:
         self.may_send_token = may_send_token
         self.relay_id = relay_id
         self.was_redirected = False
-        self._token_forwarding_policy = token_policy
+        self._token_policy = token_policy
         self._visited_urls = [url]
 
     @property
@@ -117,9 +117,7 @@ class RequestRedirectChain:
             self._reject_redirect(reply, f"circular redirect to {url}")
         if len(self._visited_urls) > MAX_REDIRECTS:
             self._reject_redirect(reply, f"redirected more than {MAX_REDIRECTS} times")
-        self.may_send_token = self._token_forwarding_policy.allows_forwarding(
-            url, self.url if self.may_send_token else ""
-        )
+        self.may_send_token = self._token_policy.allows_forwarding(url, self.url if self.may_send_token else "")
         self.url = url
         self._visited_urls.append(url)
 
@@ -164,8 +162,8 @@ class StreamServerSelector:
     `current_relay_url` is the URL of the current or most recent server, or None.
     """
 
-    def __init__(self, urls: Sequence[str], settings: StreamSettings, relay_url: str | None = None) -> None:
-        """Start with the stream `urls` that the user configured, and the `relay_url` that was in use before a restart.
+    def __init__(self, urls: Sequence[str], settings: StreamSettings, current_relay_url: str | None = None) -> None:
+        """Start with the configured stream `urls`, and the `current_relay_url` from before a restart.
 
         Raises:
             ValueError: An entry of `settings.trusted_redirects` is not a server URL.
@@ -173,10 +171,10 @@ class StreamServerSelector:
         self._configured_urls = tuple(dict.fromkeys(urls))
         self._preferred_relay_region = settings.region
         self._tracker_timeout_s = settings.tracker_s
-        self._token_forwarding_policy = TokenForwardingPolicy(self._configured_urls, settings.trusted_redirects)
+        self._token_policy = TokenForwardingPolicy(self._configured_urls, settings.trusted_redirects)
         self._last_successful_redirect_chain: RequestRedirectChain | None = None
         self._failed_relays_to_avoid: dict[str, None] = {}
-        self.current_relay_url = relay_url
+        self.current_relay_url = current_relay_url
 
     @property
     def has_several_servers(self) -> bool:
@@ -203,17 +201,17 @@ class StreamServerSelector:
         URLs.
         """
         first, *others = self._configured_urls
-        yield RequestRedirectChain(first, self._token_forwarding_policy)
+        yield RequestRedirectChain(first, self._token_policy)
         last_route = self._last_successful_redirect_chain
         if last_route is not None and last_route.url not in self._configured_urls:
             yield RequestRedirectChain(
                 last_route.url,
-                self._token_forwarding_policy,
+                self._token_policy,
                 may_send_token=last_route.may_send_token,
                 relay_id=last_route.relay_id,
             )
         for url in others:
-            yield RequestRedirectChain(url, self._token_forwarding_policy)
+            yield RequestRedirectChain(url, self._token_policy)
 
     def is_last_configured_server(self, route: RequestRedirectChain) -> bool:
         """Return whether a request started at the last of the URLs that the user configured."""

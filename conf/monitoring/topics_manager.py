@@ -104,7 +104,7 @@ class TopicMappingManager(AsyncClosing):
     """Client that adds and removes topic mappings. A running adapter is notified of each change immediately."""
 
     def __init__(self, profile: Profile, settings: ClientSettings | None = None) -> None:
-        self._jsap_profile = profile
+        self._profile = profile
         self._broker_client = AsyncGenericClient(profile, settings=settings)
 
     async def add_all_profile_mappings(self) -> int:
@@ -114,7 +114,7 @@ class TopicMappingManager(AsyncClosing):
             ProfileError: A mapping is invalid, in which case none is added.
             ClientError: The broker is unreachable or rejects the update.
         """
-        profile_mappings = parse_topic_mappings(self._jsap_profile.extended)
+        profile_mappings = parse_topic_mappings(self._profile.extended)
         for mapping in profile_mappings:
             await self.add_mapping(mapping)
         return len(profile_mappings)

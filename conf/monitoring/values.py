@@ -27,10 +27,10 @@ STALE_OBSERVATION_QUERY_OVERRIDES = {
 class ObservationValuesDisplay(MonitoringConsumer):
     """Display of the current observation values: a live table on a terminal, otherwise one line per change."""
 
-    def __init__(self, profile: Profile, out: IO[str], settings: ClientSettings | None = None) -> None:
+    def __init__(self, profile: Profile, output_file: IO[str], settings: ClientSettings | None = None) -> None:
         super().__init__(profile, "OBSERVATIONS_VALUES", settings=settings)
-        self._console = Console(file=out)
-        self._output_file = out
+        self._console = Console(file=output_file)
+        self._output_file = output_file
         self._table_cells_by_row_key: dict[tuple[Term | None, ...], list[str]] = {}
 
     async def run(self) -> None:
@@ -82,9 +82,9 @@ def _format_term(term: Term) -> str:
 class StaleObservationReporter(MonitoringConsumer):
     """Consumer that prints a line when an observation's value becomes too old, and another when a new value arrives."""
 
-    def __init__(self, profile: Profile, out: IO[str], settings: ClientSettings | None = None) -> None:
+    def __init__(self, profile: Profile, output_file: IO[str], settings: ClientSettings | None = None) -> None:
         super().__init__(profile, "SILENT_OBSERVATIONS", settings=settings)
-        self._output_file = out
+        self._output_file = output_file
 
     def on_added(self, rows: list[Solution]) -> None:
         """Report observations that have had no new value for too long."""

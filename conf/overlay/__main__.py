@@ -44,10 +44,10 @@ class ExampleRelayNetwork:
     `tracker_url` and `stream_urls` are set once the network runs.
     """
 
-    def __init__(self, relays: int, degree: int, port: int) -> None:
+    def __init__(self, relay_count: int, degree: int, port: int) -> None:
         self.tracker_url = ""
         self.stream_urls: dict[str, str] = {}  # by relay name
-        self._relay_count = relays
+        self._relay_count = relay_count
         # The network is new, so the tracker need not wait for existing relays to register again.
         self._tracker_settings = [f"tracker.port={port}", f"tracker.degree={degree}", "tracker.collect_s=0"]
 

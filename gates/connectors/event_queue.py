@@ -121,7 +121,14 @@ class UndeliveredEventQueue(ConnectorStateFile):
                         body = part.encode_body(delta.vars, self.subscription_id, sequence)
                         event_id = f"{self._event_id_prefix}-{sequence}"
                         events.append(
-                            OutputEvent(sequence, event_id, part.cloud_event_type, now, part.partition_key, body)
+                            OutputEvent(
+                                sequence,
+                                id=event_id,
+                                type=part.cloud_event_type,
+                                time=now,
+                                partition_key=part.partition_key,
+                                body=body,
+                            )
                         )
                 variables = change.vars
             self._database.executemany("INSERT INTO events VALUES (?, ?, ?, ?, ?, ?)", events)
@@ -186,12 +193,12 @@ class UndeliveredEventQueue(ConnectorStateFile):
             body = part.encode_body(variables, self.subscription_id, position)
             events.append(
                 OutputEvent(
-                    position,
-                    f"{event.id}-{number}",
-                    part.cloud_event_type,
-                    event.time,
-                    event.partition_key,
-                    body,
+                    sequence=position,
+                    id=f"{event.id}-{number}",
+                    type=part.cloud_event_type,
+                    time=event.time,
+                    partition_key=event.partition_key,
+                    body=body,
                 )
             )
         with self._transaction("FULL"):

@@ -64,23 +64,23 @@ class _MessageWithPendingUpdates:
 class InputConnector:
     """A connector that converts MQTT or Kafka messages to SPARQL updates and submits them.
 
-    It converts them with `template`, and submits the updates to `writes`.
+    It converts them with `message_converter`, and submits the updates to `update_executor`.
     """
 
     def __init__(
         self,
         name: str,
         origin: tuple[MessageSource, InputConnectorStateFile],
-        template: MessageToUpdateConverter,
-        writes: WriteExecutor,
+        message_converter: MessageToUpdateConverter,
+        update_executor: WriteExecutor,
         batch_size: int = 1,
     ) -> None:
         self.name = f"the input {name}"
         self._statistics = _InputMessageStatistics()
         self._last_error = ""
         self._message_source, self._state_file = origin
-        self._message_converter = template
-        self._update_executor = writes
+        self._message_converter = message_converter
+        self._update_executor = update_executor
         self._batch_size = batch_size
         self._backoff = Backoff()
         self._conversion_thread_pool = ThreadPoolExecutor(1, f"input {name}")

@@ -38,14 +38,14 @@ class KafkaSink:
     max_batch_size = 500
 
     def __init__(
-        self, path: str, source: str, config: OutputConfig, address: TopicAddress, transactional_id: str
+        self, path: str, cloud_event_source: str, config: OutputConfig, address: TopicAddress, transactional_id: str
     ) -> None:
         """Configure the Kafka producer without connecting. `path` names the settings section in error messages.
 
         Raises:
             ConfigError: A file that the settings name cannot be used.
         """
-        self._cloud_event_source = source
+        self._cloud_event_source = cloud_event_source
         self._address = address
         self._transactional_id = transactional_id
         self._timeout_s = config.timeout_s
@@ -146,14 +146,14 @@ class KafkaSource:
 
     acknowledges_without_round_trip = False
 
-    def __init__(self, path: str, config: InputConfig, address: TopicAddress, group: str) -> None:
+    def __init__(self, path: str, config: InputConfig, address: TopicAddress, group_id: str) -> None:
         """Configure the Kafka consumer without connecting. `path` names the settings section in error messages.
 
         Raises:
             ConfigError: A file that the settings name cannot be used.
         """
         self._address = address
-        self._group_id = group
+        self._group_id = group_id
         self._timeout_s = config.timeout_s
         self._client_options = client_options(path, config, address, config.timeout_s)
         self._consumer: AIOKafkaConsumer | None = None

@@ -59,13 +59,13 @@ class MqttSink:
 
     max_batch_size = 100
 
-    def __init__(self, path: str, source: str, config: OutputConfig, address: TopicAddress) -> None:
+    def __init__(self, path: str, cloud_event_source: str, config: OutputConfig, address: TopicAddress) -> None:
         """Configure the MQTT publisher without connecting. `path` names the settings section in error messages.
 
         Raises:
             ConfigError: If a file that the settings name cannot be used.
         """
-        self._cloud_event_source = source
+        self._cloud_event_source = cloud_event_source
         self._address = address
         self._config = config
         settings = replace(_connection_settings(path, config, address), client_id="", session_expiry_s=0)
@@ -138,7 +138,9 @@ class MqttSink:
             for name, value in event.build_cloud_event_attributes(self._cloud_event_source).items()
         }
         if not topic or any(len(text.encode()) > _MAX_STRING_BYTES for text in (topic, *attributes.values())):
-            raise EventRejectedError(f"{self._address.display_url}: the key is empty or too long for MQTT", event=event)
+            raise EventRejectedError(
+                f"{self._address.display_url}: the key is empty or too long for MQTT", first_unconfirmed_event=event
+            )
         properties = None
         overhead = _PUBLISH_HEADER_BYTES + len(topic.encode())
         if client.is_v5:
@@ -176,9 +178,11 @@ class MqttSink:
         reason = f"{self._address.display_url}: {reason}"
         if is_rejected:
             return EventRejectedError(
-                reason, event=event, may_be_too_large=len(event.body) > _ALWAYS_ACCEPTED_PAYLOAD_BYTES
+                reason,
+                first_unconfirmed_event=event,
+                event_may_be_too_large=len(event.body) > _ALWAYS_ACCEPTED_PAYLOAD_BYTES,
             )
-        return EventDeliveryError(reason, event=event)
+        return EventDeliveryError(reason, first_unconfirmed_event=event)
 
 
 class MqttSource:
@@ -189,7 +193,9 @@ class MqttSource:
 
     acknowledges_without_round_trip = True
 
-    def __init__(self, path: str, config: InputConfig, address: TopicAddress, state: InputConnectorStateFile) -> None:
+    def __init__(
+        self, path: str, config: InputConfig, address: TopicAddress, state_file: InputConnectorStateFile
+    ) -> None:
         """Configure the MQTT subscriber without connecting. `path` names the settings section in error messages.
 
         Raises:
@@ -199,16 +205,16 @@ class MqttSource:
         settings = replace(
             _connection_settings(path, config, address),
             topics=(address.topic,),
-            client_id=state.mqtt_or_kafka_client_name,
+            client_id=state_file.mqtt_or_kafka_client_name,
             in_flight=config.in_flight,
             max_queued_qos0_messages=config.in_flight,
             # Without a state file, the next process has another name and cannot resume the session.
-            session_expiry_s=_PERSISTENT_SESSION_EXPIRY_S if state.is_persistent else _TRANSIENT_SESSION_EXPIRY_S,
-            clean_session=not state.is_persistent,
+            session_expiry_s=_PERSISTENT_SESSION_EXPIRY_S if state_file.is_persistent else _TRANSIENT_SESSION_EXPIRY_S,
+            clean_session=not state_file.is_persistent,
         )
         self._address = address
-        self._state_file = state
-        stale_topics, self._is_subscription_confirmed = state.record_pending_mqtt_subscription(address.topic)
+        self._state_file = state_file
+        stale_topics, self._is_subscription_confirmed = state_file.record_pending_mqtt_subscription(address.topic)
         self._mqtt_connection = ReconnectingMqttSubscriber(
             settings,
             ClientSettings(timeout_s=config.timeout_s),

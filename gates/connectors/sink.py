@@ -22,13 +22,13 @@ class EventDeliveryError(Exception):
         reason: str,
         retry_after_s: float = 0.0,
         *,
-        event: OutputEvent | None = None,
-        may_be_too_large: bool = False,
+        first_unconfirmed_event: OutputEvent | None = None,
+        event_may_be_too_large: bool = False,
     ) -> None:
         super().__init__(reason)
         self.retry_after_s = retry_after_s
-        self.first_unconfirmed_event = event
-        self.event_may_be_too_large = may_be_too_large
+        self.first_unconfirmed_event = first_unconfirmed_event
+        self.event_may_be_too_large = event_may_be_too_large
 
 
 class EventRejectedError(EventDeliveryError):
@@ -44,9 +44,9 @@ class EventTooLargeError(EventRejectedError):
     `max_bytes_after_split` limits their size. By default, the event is halved.
     """
 
-    def __init__(self, reason: str, event: OutputEvent, max_bytes: int | None = None) -> None:
-        super().__init__(reason, event=event, may_be_too_large=True)
-        self.max_bytes_after_split = max_bytes
+    def __init__(self, reason: str, event: OutputEvent, max_bytes_after_split: int | None = None) -> None:
+        super().__init__(reason, first_unconfirmed_event=event, event_may_be_too_large=True)
+        self.max_bytes_after_split = max_bytes_after_split
 
 
 class ReceiverPermanentlyGoneError(EventDeliveryError):

@@ -56,11 +56,11 @@ class MessageToUpdateConverter:
         Raises:
             ConfigError: If the update does not exist, or a setting can never apply to a message.
         """
-        self._jsap_profile = _load_jsap_profile(path, config)
+        self._profile = _load_jsap_profile(path, config)
         self._config = config
-        self._update_variables = self._jsap_profile.updates[config.id].forced_bindings
+        self._update_variables = self._profile.updates[config.id].forced_bindings
         self._datatypes_by_variable = {
-            name: expand_iri(variable.datatype, self._jsap_profile.namespaces)
+            name: expand_iri(variable.datatype, self._profile.namespaces)
             for name, variable in self._update_variables.items()
             if variable.datatype
         }
@@ -95,7 +95,7 @@ class MessageToUpdateConverter:
             if self._find_json_elements is not None:
                 return self._convert_each_json_element(message, document, self._find_json_elements(document))
             values = self._extract_variable_values(MessagePathContext(message, document, document))
-            return MessageConversionResult([self._jsap_profile.update(self._config.id, values)])
+            return MessageConversionResult([self._profile.update(self._config.id, values)])
         except (ProfileError, ValueError) as error:
             raise MalformedRequest(f"{error}{json_error}") from error
 
@@ -127,7 +127,7 @@ class MessageToUpdateConverter:
                 if absent := [variable for variable in required if values[variable] is None]:
                     missing = absent[0]
                 else:
-                    updates.append(self._jsap_profile.update(self._config.id, values))
+                    updates.append(self._profile.update(self._config.id, values))
             except (ProfileError, ValueError) as error:
                 raise ValueError(f"element {name!r:.50}: {error}") from error
         if not updates and missing is not None:

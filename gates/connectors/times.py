@@ -51,16 +51,18 @@ _STRPTIME_DIRECTIVES = {
 class MessageTimestampParser:
     """A converter from the timestamps in messages, such as Unix times or formatted dates, to xsd:dateTime values."""
 
-    def __init__(self, path: str, config: InputConfig) -> None:
-        """Read the accepted time formats and the default time zone. `path` names the settings section in errors.
+    def __init__(self, config_section_name: str, config: InputConfig) -> None:
+        """Read the accepted time formats and the default time zone.
+
+        `config_section_name` names the settings section in errors.
 
         Raises:
             ConfigError: If a format or the zone is unknown.
         """
-        self._config_section_name = path
+        self._config_section_name = config_section_name
         self._accepted_unix_time_units = [name for name in config.times if name in _UNITS_PER_SECOND]
         self._strptime_formats = [
-            _translate_date_format_to_strptime(path, name)
+            _translate_date_format_to_strptime(config_section_name, name)
             for name in config.times
             if name not in self._accepted_unix_time_units
         ]
@@ -69,7 +71,7 @@ class MessageTimestampParser:
             self._default_time_zone = ZoneInfo(config.zone) if config.zone else None
         except (ZoneInfoNotFoundError, ValueError, OSError) as error:
             raise ConfigError(
-                f"{path}.zone = {config.zone!r} is not a time zone such as Europe/Berlin or UTC"
+                f"{config_section_name}.zone = {config.zone!r} is not a time zone such as Europe/Berlin or UTC"
             ) from error
 
     def convert_timestamp(self, value: object, received_at: datetime | None) -> object:

@@ -44,13 +44,13 @@ class WebhookSink:
 
     max_batch_size = 1
 
-    def __init__(self, path: str, source: str, config: OutputConfig) -> None:
+    def __init__(self, path: str, cloud_event_source: str, config: OutputConfig) -> None:
         """Create the HTTP client, and load the signing key and body templates. `path` names the settings in errors.
 
         Raises:
             ConfigError: If a template or a file that the settings name cannot be used.
         """
-        self._cloud_event_source = source
+        self._cloud_event_source = cloud_event_source
         self._url = httpx.URL(config.url)
         self._signing_key = read_signing_key(f"{path}.secret", config.secret) if config.secret else b""
         self._timeout_s = config.timeout_s
@@ -83,7 +83,7 @@ class WebhookSink:
         """Return the request body for an event's one added or removed result row, or None if no template applies."""
         _, removed, added = event.parse_added_and_removed_rows()
         if len(removed) + len(added) > 1:  # it was queued before the templates were configured
-            raise EventTooLargeError("a template takes one row", event, max_bytes=0)
+            raise EventTooLargeError("a template takes one row", event, max_bytes_after_split=0)
         template = self._body_templates.get("body" if added else "body_removed")
         rows = added or removed
         return template.render(rows[0]) if template is not None and rows else None
@@ -106,7 +106,9 @@ class WebhookSink:
             # Some servers close the connection in the middle of a body that is too large.
             was_cut_off = isinstance(error, httpx.ReadError | httpx.WriteError | httpx.RemoteProtocolError)
             reason = f"{self._url.host} can't be reached: {str(error) or type(error).__name__}"
-            raise EventDeliveryError(reason, event=event, may_be_too_large=was_cut_off) from error
+            raise EventDeliveryError(
+                reason, first_unconfirmed_event=event, event_may_be_too_large=was_cut_off
+            ) from error
         if not response.is_success:
             reason = f"{self._url.host} answered {response.status_code} {excerpt}".rstrip()
             raise _build_response_error(response, reason, event)
@@ -120,7 +122,7 @@ def _build_response_error(response: httpx.Response, reason: str, event: OutputEv
     if response.status_code == HTTPStatus.REQUEST_ENTITY_TOO_LARGE and not retry_after_s:
         return EventTooLargeError(reason, event)
     error_class = EventRejectedError if response.status_code in _EVENT_REJECTED_HTTP_STATUSES else EventDeliveryError
-    return error_class(reason, retry_after_s, event=event, may_be_too_large=True)
+    return error_class(reason, retry_after_s, first_unconfirmed_event=event, event_may_be_too_large=True)
 
 
 def read_signing_key(path: str, file: str) -> bytes:

@@ -79,9 +79,9 @@ class FastPathConnection(HttpConnection):
     Give uvicorn `partial(FastPathConnection, fast_path, limits)` as its `http` setting.
     """
 
-    def __init__(self, fast_path: HttpFastPathState, limits: ConnectionLimits, **uvicorn_arguments: Any) -> None:
+    def __init__(self, shared_state: HttpFastPathState, limits: ConnectionLimits, **uvicorn_arguments: Any) -> None:
         super().__init__(limits, **uvicorn_arguments)
-        self._shared_fast_path_state = fast_path
+        self._shared_state = shared_state
         # An unparsed head that waits for its body, and the timer that ends the wait.
         self._headers_awaiting_body: tuple[bytes, asyncio.TimerHandle] | None = None
         # The bytes that are being parsed, if they start with a new request.
@@ -145,7 +145,7 @@ class FastPathConnection(HttpConnection):
 
         Return whether the request was served.
         """
-        fast_path = self._shared_fast_path_state
+        fast_path = self._shared_state
         head, _, body = data.partition(_END_OF_HEADERS)
         handler, body_length = fast_path.handlers_by_request_head.get(head, _HANDLER_CACHE_MISS)
         if handler is None or len(body) != body_length or self._is_still_responding():
@@ -234,9 +234,7 @@ class FastPathConnection(HttpConnection):
     def _create_and_call_request_handler(self, body: bytes) -> EncodedResponse | FastPathRefusal:
         """Create and cache a handler for the request line and headers just parsed, and call it with `body`."""
         scope = self._build_fast_path_asgi_scope() if len(body) <= _MAX_BODY_BYTES else None
-        handler = (
-            None if scope is None else self._shared_fast_path_state.asgi_application.create_fast_path_handler(scope)
-        )
+        handler = None if scope is None else self._shared_state.asgi_application.create_fast_path_handler(scope)
         if handler is None:
             return FastPathRefusal.NOT_COUNTED_AGAINST_RATE_LIMIT
         self._cache_handler_for_request_head(handler, len(body))
@@ -252,7 +250,7 @@ class FastPathConnection(HttpConnection):
         head, _, body = self._raw_request_being_parsed.partition(_END_OF_HEADERS)
         if not body_length or len(body) != body_length or len(head) > _MAX_CACHED_HEAD_BYTES:
             return
-        cached_heads = self._shared_fast_path_state.handlers_by_request_head
+        cached_heads = self._shared_state.handlers_by_request_head
         if len(cached_heads) >= _MAX_CACHED_REQUEST_HEADS:
             cached_heads.clear()
         cached_heads[head] = handler, body_length

@@ -107,7 +107,7 @@ class AuthorizingFastPathHandler:
         )
         self._execute_request_body = operation.execute_request_body
         self._is_sparql_query = operation.required_token_scope is Scope.QUERY
-        self._token_authority = authority
+        self._authority = authority
         self._quotas = quotas
 
     def serve_request(
@@ -115,7 +115,7 @@ class AuthorizingFastPathHandler:
     ) -> EncodedResponse | PendingHttpResponse[EncodedResponse] | FastPathRefusal:
         """Authorize and execute one request body, or decline so that the ASGI application serves the request."""
         # Only cached tokens are accepted here, because verifying a new or missing token may take time.
-        access = self._token_authority.get_cached_token_access(self._bearer_token)
+        access = self._authority.get_cached_token_access(self._bearer_token)
         if access is None or not self._required_token_scopes <= access.scopes:
             return FastPathRefusal.NOT_COUNTED_AGAINST_RATE_LIMIT
         try:

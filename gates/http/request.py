@@ -84,7 +84,7 @@ class BodyReader:
         scope: The ASGI scope of the request.
         receive: The ASGI function that returns the chunks of the body.
         max_bytes: Maximum size of the body, both as sent and decompressed.
-        setting: The name of the setting behind `max_bytes`, for the error message. May be empty.
+        setting_name: The name of the setting behind `max_bytes`, for the error message. May be empty.
         decompressor: Decompresses the body, if it has a content coding.
     """
 
@@ -93,21 +93,21 @@ class BodyReader:
         scope: AsgiScope,
         receive: Receive,
         max_bytes: int,
-        setting: str,
+        setting_name: str,
         decompressor: BodyDecompressor | None = None,
     ) -> None:
         self.received_bytes = 0
         self._decompressed_byte_count = 0
-        self._asgi_scope = scope
-        self._asgi_receive = receive
+        self._scope = scope
+        self._receive = receive
         self._max_bytes = max_bytes
-        self._size_limit_setting_name = setting
+        self._setting_name = setting_name
         self._decompressor = decompressor
 
     def check_size(self, size: int) -> None:
         """Raise RequestTooLarge if a body of `size` bytes would exceed the limit."""
         if size > self._max_bytes:
-            setting = f" ({self._size_limit_setting_name})" if self._size_limit_setting_name else ""
+            setting = f" ({self._setting_name})" if self._setting_name else ""
             raise RequestTooLarge(f"the body is over {self._max_bytes} bytes{setting}")
 
     async def read(self, timeout_s: float) -> bytes:
@@ -120,7 +120,7 @@ class BodyReader:
             MalformedRequest: The body cannot be decompressed.
             ClientDisconnected: The client disconnected.
         """
-        is_body_complete = get_extension(self._asgi_scope, asgi.IS_BODY_COMPLETE_EXTENSION)
+        is_body_complete = get_extension(self._scope, asgi.IS_BODY_COMPLETE_EXTENSION)
         if self._decompressor is None and is_body_complete is not None and is_body_complete():
             return await self._read_chunks()  # nothing is left to wait for, so no timer is needed
         try:
@@ -136,7 +136,7 @@ class BodyReader:
         decompressor = self._decompressor
         has_more = True
         while has_more:
-            event = await self._asgi_receive()
+            event = await self._receive()
             if event["type"] == "http.disconnect":
                 raise ClientDisconnected
             data, has_more = event.get("body", b""), event.get("more_body", False)
@@ -144,7 +144,7 @@ class BodyReader:
             if decompressor is None:
                 self._append_chunk(chunks, data)
                 continue
-            async with _get_body_decoding_lock(self._asgi_scope):
+            async with _get_body_decoding_lock(self._scope):
                 for chunk in decompressor.decompress(data):
                     self._append_chunk(chunks, chunk)
                     if decompressor.is_max_size_chunk(chunk):
@@ -160,7 +160,7 @@ class BodyReader:
         self._decompressed_byte_count += len(chunk)
         self.check_size(max(self._decompressed_byte_count, self.received_bytes))
         chunks.append(chunk)
-        reserve = get_extension(self._asgi_scope, asgi.RESERVE_BODY_BYTES_EXTENSION)
+        reserve = get_extension(self._scope, asgi.RESERVE_BODY_BYTES_EXTENSION)
         if reserve is not None:
             reserve(len(chunk))
 

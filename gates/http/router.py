@@ -47,7 +47,7 @@ def require_token_scope(asgi_scope: Mapping[str, Any], required_scope: Scope) ->
         raise Unauthorized(
             "no token: send Authorization: Bearer",
             code="invalid_request",
-            challenge='Bearer realm="triplewire"',
+            www_authenticate_challenge='Bearer realm="triplewire"',
         )
     access.require_scope(required_scope)
     return access
@@ -72,19 +72,19 @@ class TracedGate:
     """
 
     def __init__(self, gate: HttpPathHandler, tracer: Tracer) -> None:
-        self._wrapped_gate = gate
+        self._gate = gate
         self._tracer = tracer
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
         """Serve a request with the wrapped handler, and record its trace and any failure."""
         trace = self._tracer.start_trace(request.header("traceparent"), request.header("tracestate"))
         if trace is None:
-            await self._wrapped_gate.serve(request, response)
+            await self._gate.serve(request, response)
             return
         context_token = CURRENT_TRACE.set(trace)
         failure: tuple[str, int] | None = None
         try:
-            await self._wrapped_gate.serve(request, response)
+            await self._gate.serve(request, response)
         except BrokerError as error:
             failure = error.code, error.status
             raise
@@ -131,7 +131,7 @@ class Router:
     """The ASGI application of the HTTP port, which authorizes each request and passes it to its path's handler.
 
     Args:
-        http: The settings of the HTTP port.
+        http_config: The settings of the HTTP port.
         limits: The limits on requests.
         authority: Validates tokens.
         fallback_app: The ASGI application for paths without a gate. Only administrators may use it, except
@@ -142,7 +142,7 @@ class Router:
 
     def __init__(  # noqa: PLR0917 - one argument for each dependency
         self,
-        http: HttpConfig,
+        http_config: HttpConfig,
         limits: LimitsConfig,
         authority: Authority,
         fallback_app: Any,
@@ -150,11 +150,11 @@ class Router:
         quotas: Quotas | None = None,
     ) -> None:
         self._quotas = quotas or Quotas(limits)
-        self._http_config = http
+        self._http_config = http_config
         self._limits = limits
-        self._token_authority = authority
+        self._authority = authority
         self._fallback_app = fallback_app
-        self._paths_without_authentication = open_paths
+        self._open_paths = open_paths
         self._routes: dict[str, _Route] = {}
         self._prefix_routes: list[tuple[str, _Route]] = []
 
@@ -199,7 +199,7 @@ class Router:
             if operation is None:
                 return None
             return AuthorizingFastPathHandler(
-                request, operation, route.required_token_scope, self._token_authority, self._quotas
+                request, operation, route.required_token_scope, self._authority, self._quotas
             ).serve_request
         except BrokerError:
             return None
@@ -240,7 +240,7 @@ class Router:
         return next((route for prefix, route in self._prefix_routes if path.startswith(prefix)), None)
 
     async def _serve_with_fallback_app(self, request: HttpRequest) -> None:
-        if request.path.removeprefix(_SECURE_URL_PATH_PREFIX) in self._paths_without_authentication:
+        if request.path.removeprefix(_SECURE_URL_PATH_PREFIX) in self._open_paths:
             access = await self._authenticate_optionally(request)
         elif await self._authorize(request, Scope.ADMIN):
             access = request.client_access
@@ -277,7 +277,7 @@ class Router:
         return False
 
     async def _authenticate(self, request: HttpRequest) -> Access:
-        return await authenticate(self._token_authority, request.bearer_token())
+        return await authenticate(self._authority, request.bearer_token())
 
 
 def _wrap_send_with_cors(request: HttpRequest) -> Send:

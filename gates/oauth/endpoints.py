@@ -32,7 +32,7 @@ class OAuthEndpoints:
     """The route handlers that clients call to register and to obtain and revoke tokens."""
 
     def __init__(self, server: AuthorizationServer) -> None:
-        self._authorization_server = server
+        self._server = server
         self._body_timeout_s = server.components.body_timeout_s
 
     async def register(self, request: Request) -> Response:
@@ -61,13 +61,13 @@ class OAuthEndpoints:
                 f"grant_types must have {CLIENT_CREDENTIALS_GRANT_TYPE}: there is no other",
                 code="invalid_grant",
             )
-        client_id, secret = await self._authorization_server.register_client(
+        client_id, secret = await self._server.register_client(
             registration["client_identity"],
             _get_client_address(request),
             local=_is_direct_loopback_request(request),
         )
-        signature = await self._authorization_server.database_thread_pool.run(
-            self._authorization_server.components.signing_key_store.public_jwk_for_registration
+        signature = await self._server.database_thread_pool.run(
+            self._server.components.signing_key_store.public_jwk_for_registration
         )
         credentials = {"client_id": client_id, "client_secret": secret, "signature": signature}
         return build_json_response({"credentials": credentials}, 201)
@@ -95,15 +95,13 @@ class OAuthEndpoints:
                 f"grant_type must be {CLIENT_CREDENTIALS_GRANT_TYPE}: there is no other",
                 code="unsupported_grant_type",
             )
-        return build_token_response(await self._authorization_server.issue_token(login, requested_scopes), 200)
+        return build_token_response(await self._server.issue_token(login, requested_scopes), 200)
 
     async def _issue_token_for_sepa_client(self, request: Request) -> Response:
-        login = await self._authorization_server.authenticate(
-            parse_basic_credentials(request), _get_client_address(request)
-        )
+        login = await self._server.authenticate(parse_basic_credentials(request), _get_client_address(request))
         if login is None:
             raise RequestError("the client is not registered, or its secret is wrong", code="unauthorized_client")
-        return build_token_response(await self._authorization_server.issue_token(login), 201)
+        return build_token_response(await self._server.issue_token(login), 201)
 
     async def revoke(self, request: Request) -> Response:
         """Revoke one of the client's own tokens. Respond 200 even if the token was already invalid (RFC 7009, 2.2)."""
@@ -112,7 +110,7 @@ class OAuthEndpoints:
         login = await self._authenticate_form_request(request, form)
         if token is None:
             raise RequestError("the form has no token", code="invalid_request")
-        await self._authorization_server.revoke_token(login, token)
+        await self._server.revoke_token(login, token)
         return build_json_response({})
 
     async def _read_form(self, request: Request) -> UrlParameters:
@@ -135,7 +133,7 @@ class OAuthEndpoints:
             candidates = [(client_id, secret)]
         else:
             raise invalid_client_error()
-        login = await self._authorization_server.authenticate(candidates, _get_client_address(request))
+        login = await self._server.authenticate(candidates, _get_client_address(request))
         if login is None:
             raise invalid_client_error()
         return login
@@ -147,7 +145,7 @@ def _parse_rfc6749_basic_credentials(request: Request) -> list[tuple[str, str]]:
     except Unauthorized as error:
         # RFC 6749 has one error code where SEPA has three.
         raise Unauthorized(
-            error.description, code="invalid_client", challenge=error.www_authenticate_challenge
+            error.description, code="invalid_client", www_authenticate_challenge=error.www_authenticate_challenge
         ) from error
 
 
@@ -296,4 +294,4 @@ def invalid_client_error() -> Unauthorized:
 
 
 def _unauthorized_error(description: str, code: str) -> Unauthorized:
-    return Unauthorized(description, code=code, challenge=_BASIC_AUTH_CHALLENGE)
+    return Unauthorized(description, code=code, www_authenticate_challenge=_BASIC_AUTH_CHALLENGE)

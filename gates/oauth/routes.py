@@ -69,14 +69,14 @@ class OAuthAdministration:
     """
 
     def __init__(self, server: AuthorizationServer) -> None:
-        self._authorization_server = server
+        self._server = server
         self._server_components = server.components
 
     async def list(self, request: Request) -> Response:
         """List up to 1000 clients, ordered by ID. To get the next page, pass the value of `next` as `after`."""
         require_token_scope(request.scope, Scope.ADMIN)
         after = request.query_params.get("after", "")
-        clients = await self._authorization_server.database_thread_pool.run(
+        clients = await self._server.database_thread_pool.run(
             self._server_components.client_database.list_clients, after, _CLIENTS_PER_PAGE
         )
         next_cursor = clients[-1].client_id if len(clients) == _CLIENTS_PER_PAGE else None
@@ -85,23 +85,23 @@ class OAuthAdministration:
     async def revoke(self, request: Request) -> Response:
         """Revoke a client and its tokens, or only the token `jti`. With `readmit=true`, it may register again."""
         administrator = require_token_scope(request.scope, Scope.ADMIN).client_id
-        await self._authorization_server.catch_up()
+        await self._server.catch_up()
         client_id = request.path_params["client_id"]
         jti = request.query_params.get("jti")
         if jti is not None:
-            await self._authorization_server.revoke_token_by_id(
+            await self._server.revoke_token_by_id(
                 client_id, _validate_jti(jti), time.time() + self._server_components.max_token_lifetime_s
             )
         else:
             readmit = request.query_params.get("readmit", "false").lower() == "true"
-            await self._authorization_server.revoke_client(client_id, readmit=readmit)
+            await self._server.revoke_client(client_id, readmit=readmit)
         log.info("%r requested the revocation for client %r", administrator, client_id)
         return Response(status_code=204)
 
     async def rotate(self, request: Request) -> Response:
         """Start signing with a new key. The old keys remain valid until the tokens that they signed have expired."""
         administrator = require_token_scope(request.scope, Scope.ADMIN).client_id
-        key = await self._authorization_server.change_thread_pool.run(self._server_components.signing_key_store.rotate)
+        key = await self._server.change_thread_pool.run(self._server_components.signing_key_store.rotate)
         log.info("%r rotated the signing key: %s", administrator, key.kid)
         return build_json_response({"kid": key.kid}, 201)
 
@@ -133,16 +133,14 @@ class OAuthMetadata:
     """
 
     def __init__(self, server: AuthorizationServer, paths: PathsConfig) -> None:
-        self._authorization_server = server
+        self._server = server
         self._metadata_document = build_metadata_document(paths, server.components.issuer)
 
     async def keys(self, _: Request) -> Response:
         """Return the public keys that verify tokens, as a JWK Set."""
-        await self._authorization_server.catch_up()
+        await self._server.catch_up()
         return build_json_response(
-            await self._authorization_server.database_thread_pool.run(
-                self._authorization_server.components.signing_key_store.jwks
-            ),
+            await self._server.database_thread_pool.run(self._server.components.signing_key_store.jwks),
             cache_control=_PUBLIC_CACHE_CONTROL,
         )
 

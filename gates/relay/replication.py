@@ -119,7 +119,7 @@ class ReplicatedStreamFeed(FeedWrapper):
         self.consumer_count = 0
         self._replicator = replicator
         self._checkpoints = checkpoints
-        self._event_storage_timeout_s = store_timeout_s
+        self._store_timeout_s = store_timeout_s
         self._event_storage_started_at: float | None = None  # set while received events are being stored
         self._retry_delay_s = retry_delay_s
         # Accepted in this iteration of the event loop.
@@ -142,7 +142,7 @@ class ReplicatedStreamFeed(FeedWrapper):
     def is_available(self) -> bool:
         """Return whether other relays' events arrive and can be stored. A full disk, for example, prevents that."""
         since = self._event_storage_started_at
-        if since is not None and asyncio.get_running_loop().time() - since > self._event_storage_timeout_s:
+        if since is not None and asyncio.get_running_loop().time() - since > self._store_timeout_s:
             return False
         return self._replicator.is_stream_available(self.name)
 

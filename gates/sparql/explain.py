@@ -28,11 +28,11 @@ _OperationT = TypeVar("_OperationT")
 class ExplainGate:
     """The HTTP handler of /explain, which describes how a subscription to a query would be evaluated.
 
-    `explain` returns that description as a JSON object.
+    `explain_query` returns that description as a JSON object.
     """
 
-    def __init__(self, explain: Callable[[Query], Awaitable[dict[str, Any]]]) -> None:
-        self._explain_query = explain
+    def __init__(self, explain_query: Callable[[Query], Awaitable[dict[str, Any]]]) -> None:
+        self._explain_query = explain_query
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
         """Respond with JSON that says how a subscription is evaluated, and which quad patterns affect it.
@@ -53,16 +53,17 @@ class ExplainGate:
 class TextExplanationGate(Generic[_OperationT]):
     """The HTTP handler of a path that describes a query or an update without running it.
 
-    `read` extracts the operation from a request. `explain` returns a JSON object, and is called in a thread.
+    `read_operation` extracts the operation from a request. `explain_operation` returns a JSON object, and is called in
+    a thread.
     """
 
     def __init__(
         self,
-        read: Callable[[HttpRequest], Awaitable[_OperationT]],
-        explain: Callable[[_OperationT], dict[str, Any]],
+        read_operation: Callable[[HttpRequest], Awaitable[_OperationT]],
+        explain_operation: Callable[[_OperationT], dict[str, Any]],
     ) -> None:
-        self._read_operation = read
-        self._explain_operation = explain
+        self._read_operation = read_operation
+        self._explain_operation = explain_operation
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
         """Respond with the description as JSON.

@@ -54,16 +54,16 @@ class GraphStoreGate:
         scheduler: Scheduler,
         write_executor: WriteExecutor,
         query_gate: QueryGate,
-        path: str,
+        url_path: str,
         *,
-        union_default_graph: bool = False,
+        has_union_default_graph: bool = False,
     ) -> None:
-        """Serve `path`. With `union_default_graph`, the default graph is the union of all graphs."""
-        self._has_union_default_graph = union_default_graph
+        """Serve `url_path`. With `has_union_default_graph`, the default graph is the union of all graphs."""
+        self._has_union_default_graph = has_union_default_graph
         self._scheduler = scheduler
         self._write_executor = write_executor
         self._query_gate = query_gate
-        self._url_path = path
+        self._url_path = url_path
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
         """Read, replace, extend or delete a graph, or read or write the whole dataset.
@@ -72,7 +72,9 @@ class GraphStoreGate:
             BrokerError: The request failed before the response started. No data has changed.
         """
         if request.method not in METHODS:
-            raise MethodNotAllowed(f"{request.method} is not a method of the Graph Store Protocol", allow=METHODS)
+            raise MethodNotAllowed(
+                f"{request.method} is not a method of the Graph Store Protocol", allowed_methods=METHODS
+            )
         request.client_access.require_scope(Scope.QUERY if request.method in {"GET", "HEAD"} else Scope.UPDATE)
         names_graph, graph = self._identify_target_graph(request)
         if request.method in {"GET", "HEAD"}:
@@ -85,7 +87,7 @@ class GraphStoreGate:
                 )
                 format_ = negotiate_response_format(request.header("accept"), _DATASET_FORMATS)
                 await self._query_gate.serve_query(
-                    request, response, query, partial(DatasetDumpResponseBody, format_=format_)
+                    request, response, query, partial(DatasetDumpResponseBody, response_format=format_)
                 )
         elif request.method == "DELETE":
             if not names_graph:
@@ -258,11 +260,11 @@ class DatasetDumpResponseBody:
 
     is_compressed = False
 
-    def __init__(self, results: QueryResultStream, format_: ResponseFormat) -> None:
-        assert isinstance(format_.oxigraph_format, RdfFormat)
-        self.response_format = format_
-        self._output_rdf_format = format_.oxigraph_format
-        self._tsv_query_results = results
+    def __init__(self, tsv_query_results: QueryResultStream, response_format: ResponseFormat) -> None:
+        assert isinstance(response_format.oxigraph_format, RdfFormat)
+        self.response_format = response_format
+        self._output_rdf_format = response_format.oxigraph_format
+        self._tsv_query_results = tsv_query_results
 
     @property
     def body_if_complete(self) -> bytes | None:

@@ -282,7 +282,7 @@ async def read_query(request: HttpRequest) -> Query:
     if request.method in {"GET", "HEAD"}:
         return query_from_parameters(url_parameters, request.client_access)
     if request.method != "POST":
-        raise MethodNotAllowed(f"{request.method} is not allowed for a query", allow=METHODS)
+        raise MethodNotAllowed(f"{request.method} is not allowed for a query", allowed_methods=METHODS)
     request.has_query_size_limit = True
     if request.media_type == SPARQL_QUERY_MEDIA_TYPE:
         return _build_query(await request.read_text(), url_parameters, request.client_access)

@@ -190,7 +190,7 @@ async def read_update(request: HttpRequest) -> Update:
         MalformedRequest: The request does not contain exactly one update.
     """
     if request.method != "POST":
-        raise MethodNotAllowed(f"{request.method} is not allowed for an update; use POST", allow=METHODS)
+        raise MethodNotAllowed(f"{request.method} is not allowed for an update; use POST", allowed_methods=METHODS)
     if request.media_type == SPARQL_UPDATE:
         return _build_update(await request.read_text(), request.url_parameters(), request.client_access)
     if request.media_type == FORM_MEDIA_TYPE:

@@ -66,7 +66,7 @@ class ServerSentEventsGate:
         connections: SubscriberConnections | None = None,
     ) -> None:
         self._connections = connections or SubscriberConnections()
-        self._token_authority = authority
+        self._authority = authority
         self._scheduler = scheduler
         self._limits = limits
         self._heartbeat_interval_s = heartbeat_interval_s
@@ -78,7 +78,7 @@ class ServerSentEventsGate:
             BrokerError: The request failed before the response started.
         """
         if request.method not in METHODS:
-            raise MethodNotAllowed(f"{request.method} is not allowed for a subscription", allow=METHODS)
+            raise MethodNotAllowed(f"{request.method} is not allowed for a subscription", allowed_methods=METHODS)
         accept = request.header("accept") or ""
         if not any(bare_media_type(part) == EVENT_STREAM_MEDIA_TYPE for part in accept.split(",")):
             raise NotAcceptable("subscribe here with a WebSocket, or with Accept: text/event-stream and ?query=...")
@@ -90,7 +90,7 @@ class ServerSentEventsGate:
     async def _run_subscription(self, query: Query, request: HttpRequest, response: HttpResponse) -> None:
         access = request.client_access
         # The client cannot send a new token on this connection, so the stream ends as soon as a renewal is due.
-        send_queue, leases = create_send_queue(self._token_authority, self._limits, math.inf)
+        send_queue, leases = create_send_queue(self._authority, self._limits, math.inf)
         subscriber = self._scheduler.add_subscriber(leases or send_queue)
         try:
             alias = request.url_parameters().get_single("alias")
@@ -98,18 +98,20 @@ class ServerSentEventsGate:
             resume = _parse_last_event_id(request)
             if leases is not None:
                 leases.record_subscribe_request(access, alias, query)
-            subscribe = SubscribeRequest(query, subscriber, alias, resumable, resume, access.client_id)
+            subscribe = SubscribeRequest(
+                query, subscriber, alias=alias, resumable=resumable, resume_point=resume, client_id=access.client_id
+            )
             if not await self._await_initial_results(subscribe, request):
                 return
             log.info("subscriber %d opened", subscriber)
             await response.start_streaming(200, f"{EVENT_STREAM_MEDIA_TYPE}; charset=utf-8", _NO_BUFFERING_HEADERS)
             registry_entry = SubscriberConnection(
-                subscriber,
-                "events",
-                request.client_address,
-                send_queue,
-                lambda: access.client_id,
-                request.abort,
+                subscriber_id=subscriber,
+                transport_name="events",
+                address=request.client_address,
+                send_queue=send_queue,
+                get_client_id=lambda: access.client_id,
+                disconnect=request.abort,
             )
             self._connections.add(registry_entry)
             try:

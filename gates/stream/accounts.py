@@ -93,30 +93,26 @@ class RemoteQuotaAccounts(QuotaAccounts):
 
     def __init__(self, channel: WorkerChannel, calls: MainProcessCalls, limits: LimitsConfig) -> None:
         super().__init__(limits)
-        self._main_process_channel = channel
-        self._main_process_calls = calls
+        self._channel = channel
+        self._calls = calls
 
     def charge_request(self, client: str, address: str | None) -> Awaitable[None] | None:
         """Ask the main process to count one request against the client's and the address's quotas, if any apply."""
-        return (
-            self._main_process_calls.call(ChargeRequestCall(client, address))
-            if self.has_limits_for(client, address)
-            else None
-        )
+        return self._calls.call(ChargeRequestCall(client, address)) if self.has_limits_for(client, address) else None
 
     def charge_received_bytes(self, client: str, address: str | None, size: int) -> None:
         """Report `size` received bytes to the main process."""
         if self.has_limits_for(client, address):
-            self._main_process_channel.send(BytesReceived(client, address, size))
+            self._channel.send(BytesReceived(client, address, size))
 
     def acquire_resource(self, key: QuotaUsageKey) -> Awaitable[None] | None:
         """Ask the main process to count one open socket or subscription."""
-        return self._main_process_calls.call(AcquireQuotaCall(*key)) if self.has_limits_for(*key[1:]) else None
+        return self._calls.call(AcquireQuotaCall(*key)) if self.has_limits_for(*key[1:]) else None
 
     def release_resource(self, key: QuotaUsageKey) -> None:
         """Report a closed socket or subscription to the main process."""
         if self.has_limits_for(*key[1:]):
-            self._main_process_channel.send(ReleaseQuota(*key))
+            self._channel.send(ReleaseQuota(*key))
 
 
 class WorkerQuotaLedger:
@@ -158,15 +154,15 @@ class StreamQuotaReservation:
 
     __slots__ = ("_acquire_future", "_is_released", "_quota_accounts", "_quota_key")
 
-    def __init__(self, accounts: QuotaAccounts, key: QuotaUsageKey) -> None:
-        """Ask `accounts` to count one socket or subscription against the quota that `key` identifies.
+    def __init__(self, quota_accounts: QuotaAccounts, quota_key: QuotaUsageKey) -> None:
+        """Ask `quota_accounts` to count one socket or subscription against the quota that `quota_key` identifies.
 
         A refusal raises `TooManyRequests` either here or in `wait_acquired`.
         """
-        self._quota_accounts = accounts
-        self._quota_key = key
+        self._quota_accounts = quota_accounts
+        self._quota_key = quota_key
         self._is_released = False
-        pending = accounts.acquire_resource(key)
+        pending = quota_accounts.acquire_resource(quota_key)
         self._acquire_future = None if pending is None else asyncio.ensure_future(pending)
 
     async def wait_acquired(self) -> None:

@@ -43,14 +43,17 @@ class StreamAdministration:
     def __init__(
         self,
         hub: StreamHub,
-        directory: StreamListRenderer,
-        stream_port_url: Callable[[str | None, str], str],
+        stream_list_renderer: StreamListRenderer,
+        build_stream_port_url: Callable[[str | None, str], str],
         body_timeout_s: float,
     ) -> None:
-        """Create the handlers. `stream_port_url` maps a request's host name and scheme to the stream port's URL."""
-        self._stream_hub = hub
-        self._stream_list_renderer = directory
-        self._build_stream_port_url = stream_port_url
+        """Create the handlers.
+
+        `build_stream_port_url` maps a request's host name and scheme to the stream port's URL.
+        """
+        self._hub = hub
+        self._stream_list_renderer = stream_list_renderer
+        self._build_stream_port_url = build_stream_port_url
         self._body_timeout_s = body_timeout_s
 
     def build_router(self) -> APIRouter:
@@ -103,7 +106,7 @@ class StreamAdministration:
         access = require_token_scope(request.scope, Scope.ADMIN)
         body = await read_starlette_body(request, _MAX_STREAM_DEFINITION_BYTES, self._body_timeout_s)
         name, config = _parse_stream_definition(body.decode("utf-8", "replace"))
-        self._stream_hub.add_stream(name, config)
+        self._hub.add_stream(name, config)
         log.info("%r created stream %s", access.client_id, name)
         summary = {"name": name, "kept": "in memory only: it is not there after a restart"}
         return build_json_response(summary | asdict(config), 201)
@@ -112,7 +115,7 @@ class StreamAdministration:
         """Remove a stream. A stream that is defined in the settings returns at the next start."""
         access = require_token_scope(request.scope, Scope.ADMIN)
         name = request.path_params["name"]
-        await self._stream_hub.remove_stream(name)
+        await self._hub.remove_stream(name)
         log.info("%r removed stream %.100s", access.client_id, name)
         return Response(status_code=204)
 

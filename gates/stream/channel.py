@@ -221,7 +221,7 @@ class WorkerChannel(asyncio.Protocol):
 
     def __init__(self, on_message: Callable[[Any], None], on_lost: Callable[[], None]) -> None:
         self._on_message = on_message
-        self._on_connection_lost = on_lost
+        self._on_lost = on_lost
         self._transport: asyncio.Transport | None = None
         self._read_buffer = bytearray()
         self.write_paused_at: float | None = None  # loop time at which the peer stopped reading
@@ -233,7 +233,7 @@ class WorkerChannel(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         """Report that the connection was closed by either end."""
         self._transport = None
-        self._on_connection_lost()
+        self._on_lost()
 
     def pause_writing(self) -> None:
         """Record when the peer stopped reading."""

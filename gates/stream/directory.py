@@ -65,16 +65,16 @@ class StreamListRenderer:
         self,
         feeds: Mapping[str, Feed],
         clock: Callable[[], float] = time.time,
-        trackers: Sequence[str] = (),
+        tracker_urls: Sequence[str] = (),
     ) -> None:
         """Create a renderer for the streams in `feeds`.
 
-        `trackers` are the URLs of the servers that direct clients to a relay. They are listed for streams with
+        `tracker_urls` are the URLs of the servers that direct clients to a relay. They are listed for streams with
         `overlay`.
         """
-        self._feeds_by_stream_name = feeds
+        self._feeds = feeds
         self._clock = clock
-        self._tracker_urls = trackers
+        self._tracker_urls = tracker_urls
         self._stream_summary_cache: dict[str, tuple[float, dict[str, Any]]] = {}
 
     def render(self, base_url: str, accept: str, access: Access) -> tuple[bytes, str]:
@@ -84,8 +84,8 @@ class StreamListRenderer:
         """
         base_url = base_url.rstrip("/")
         summaries = [
-            self._get_stream_summary(self._feeds_by_stream_name[name])
-            for name in sorted(self._feeds_by_stream_name)
+            self._get_stream_summary(self._feeds[name])
+            for name in sorted(self._feeds)
             if access.rights.may_consume(name)
         ]
         if _wants_html(accept):
@@ -107,7 +107,7 @@ class StreamListRenderer:
 
         Return {} if there are no trackers, or no relays share the stream.
         """
-        if not (self._tracker_urls and self._feeds_by_stream_name[name].config.overlay):
+        if not (self._tracker_urls and self._feeds[name].config.overlay):
             return {}
         return {"tw:tracker": [{"@id": f"{url.rstrip('/')}/#{quote(name, safe='')}"} for url in self._tracker_urls]}
 
@@ -116,7 +116,7 @@ class StreamListRenderer:
         cached = self._stream_summary_cache.get(feed.name)
         if cached is None or not now - _STREAM_SUMMARY_CACHE_TTL_S < cached[0] <= now:
             cached = self._stream_summary_cache[feed.name] = (now, _summarize_stream(feed, now))
-            for removed_name in self._stream_summary_cache.keys() - self._feeds_by_stream_name.keys():
+            for removed_name in self._stream_summary_cache.keys() - self._feeds.keys():
                 del self._stream_summary_cache[removed_name]
         return cached[1]
 

@@ -101,12 +101,12 @@ class Feed(Protocol):
 class FeedWrapper:
     """Base class for views of an event stream, which delegates every member of `Feed` to the wrapped stream."""
 
-    def __init__(self, feed: Feed) -> None:
-        self._wrapped_feed = feed
-        self.name = feed.name
-        self.config = feed.config
-        self.source_id = feed.source_id
-        self.history = feed.history
+    def __init__(self, wrapped_feed: Feed) -> None:
+        self._wrapped_feed = wrapped_feed
+        self.name = wrapped_feed.name
+        self.config = wrapped_feed.config
+        self.source_id = wrapped_feed.source_id
+        self.history = wrapped_feed.history
 
     @property
     def last_sent_event_number(self) -> int:

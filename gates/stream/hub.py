@@ -64,11 +64,11 @@ class StreamHub:
     It must be used on the running event loop.
     """
 
-    def __init__(self, config: Config, scheduler: Scheduler, writes: WriteExecutor) -> None:
+    def __init__(self, config: Config, scheduler: Scheduler, graph_writer: WriteExecutor) -> None:
         self.feeds_by_stream_name: dict[str, Feed] = {}
         self._config = config
         self._scheduler = scheduler
-        self._graph_writer = writes
+        self._graph_writer = graph_writer
         self._relay_replicator: Replicator | None = None
         self._streams_by_name: dict[str, _ManagedStream] = {}
         self._stream_list_listeners: ListenerSet[None] = ListenerSet()

@@ -211,7 +211,7 @@ class StreamRequest:
             raise Unauthorized(
                 "there is a token in the header and one in the URL",
                 code="invalid_request",
-                challenge='Bearer error="invalid_request"',
+                www_authenticate_challenge='Bearer error="invalid_request"',
             )
         return parse_bearer_token(f"Bearer {url_token}")
 

@@ -69,7 +69,7 @@ class Stream(FeedListenersMixin):
         loop: asyncio.AbstractEventLoop,
         *,
         source_id: str = "",
-        heartbeat_after_s: float = _DEFAULT_IDLE_BEFORE_HEARTBEAT_S,
+        idle_before_heartbeat_s: float = _DEFAULT_IDLE_BEFORE_HEARTBEAT_S,
     ) -> None:
         super().__init__()
         self.name = history.name
@@ -90,12 +90,12 @@ class Stream(FeedListenersMixin):
         self._entries_for_event_listeners: list[StreamEntry] = []  # for the next iteration of the event loop
         self._batch_send_timer: asyncio.Handle | None = None
         self._is_batch_full = False
-        self._idle_before_heartbeat_s = heartbeat_after_s
+        self._idle_before_heartbeat_s = idle_before_heartbeat_s
         self._last_batch_sent_at = loop.time()
         self._id_conflict_logged_at = -math.inf
         self._relays_unreachable_since: float | None = None  # when a due heartbeat was first withheld
         self._heartbeat_timer = (
-            loop.call_later(heartbeat_after_s, self._send_heartbeat_if_idle) if heartbeat_after_s else None
+            loop.call_later(idle_before_heartbeat_s, self._send_heartbeat_if_idle) if idle_before_heartbeat_s else None
         )
 
     @property
@@ -340,8 +340,8 @@ def open_stream(
     """
     if config.keep and folder is not None:
         history = PersistentHistory(name, config, folder / f"{name}.items")
-        return Stream(config, history, loop, source_id=history.source_id, heartbeat_after_s=heartbeat_after_s)
-    return Stream(config, StreamHistory(name, config), loop, heartbeat_after_s=heartbeat_after_s)
+        return Stream(config, history, loop, source_id=history.source_id, idle_before_heartbeat_s=heartbeat_after_s)
+    return Stream(config, StreamHistory(name, config), loop, idle_before_heartbeat_s=heartbeat_after_s)
 
 
 def ensure_stream_folder(config: Config, stream: StreamConfig) -> Path | None:

@@ -83,13 +83,13 @@ class SubscriptionDeliveryState:
         "vars",
     )
 
-    def __init__(self, next_notification: Notification, *, resumable: bool) -> None:
+    def __init__(self, next_notification: Notification, *, is_resumable: bool) -> None:
         """Create the state so that `next_notification` is the next to be sent."""
         self.subscription_id = next_notification.spuid
         self.last_sent_sequence_number = next_notification.sequence - 1
         self.vars = next_notification.delta.vars
-        self.is_resumable = resumable
-        self.has_sent_first_notification = next_notification.sequence > 0 and not resumable
+        self.is_resumable = is_resumable
+        self.has_sent_first_notification = next_notification.sequence > 0 and not is_resumable
         self.coalescing_notification: CoalescedNotification | None = None
         self.sent_deltas: deque[BindingsDelta] = deque()
         self.changes_while_disconnected: CoalescedDelta | None = None

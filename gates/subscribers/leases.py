@@ -58,8 +58,8 @@ class _ClientTokenState:
 
     __slots__ = ("expired_at", "granted_access", "subscriptions_by_id", "was_notified_of_expiry")
 
-    def __init__(self, access: Access) -> None:
-        self.granted_access = access  # from the token that expires last
+    def __init__(self, granted_access: Access) -> None:
+        self.granted_access = granted_access  # from the token that expires last
         self.subscriptions_by_id: dict[str, _RequestedSubscription] = {}
         self.expired_at: float | None = None
         self.was_notified_of_expiry = False
@@ -91,24 +91,24 @@ class SubscriptionTokenGuard:
     Args:
         authority: Reports revoked tokens and changed permissions.
         send_queue: The queue to which the core's messages are passed on.
-        renew_s: How long a subscription waits for a new token after its token has expired.
+        renewal_grace_s: How long a subscription waits for a new token after its token has expired.
         unsubscribe: Asks the core to end subscriptions by spuid. The core's remaining messages for them are dropped.
-        now: The clock, in Unix time.
+        wall_clock: The clock, in Unix time.
     """
 
     def __init__(
         self,
         authority: Authority,
         send_queue: WithholdingSendQueue,
-        renew_s: float,
+        renewal_grace_s: float,
         unsubscribe: Callable[[Iterable[str]], None] = lambda _: None,
-        now: Callable[[], float] = time.time,
+        wall_clock: Callable[[], float] = time.time,
     ) -> None:
-        self._token_authority = authority
+        self._authority = authority
         self._send_queue = send_queue
-        self._token_renewal_grace_s = renew_s
+        self._renewal_grace_s = renewal_grace_s
         self._unsubscribe = unsubscribe
-        self._wall_clock = now
+        self._wall_clock = wall_clock
         self._loop = asyncio.get_running_loop()
         self._client_token_states: dict[_ClientAndReadRightsKey, _ClientTokenState] = {}
         self._token_state_by_subscription_id: dict[str, _ClientTokenState] = {}
@@ -117,7 +117,7 @@ class SubscriptionTokenGuard:
         self._expiry_timer: asyncio.TimerHandle | None = None
         self._unregister_revocation_listener: Callable[[], None] | None = None
         self.on_subscription_end: Callable[[str], None] = lambda _: None  # called with the client ID
-        send_queue.wall_clock = now
+        send_queue.wall_clock = wall_clock
         send_queue.on_token_expiry = self._check_token_expiry
         send_queue.on_token_expiry_notice_sent = self._record_expiry_notice
 
@@ -240,7 +240,7 @@ class SubscriptionTokenGuard:
         if holder is None:
             holder = self._client_token_states[_get_client_and_read_rights_key(access)] = _ClientTokenState(access)
             if self._unregister_revocation_listener is None:
-                self._unregister_revocation_listener = self._token_authority.add_permission_change_listener(
+                self._unregister_revocation_listener = self._authority.add_permission_change_listener(
                     self._revalidate_tokens
                 )
             self._restart_expiry_timer()
@@ -270,7 +270,7 @@ class SubscriptionTokenGuard:
             if holder.expired_at is None:
                 if holder.granted_access.expires_at <= now:
                     self._withhold_for_expired_token(holder, now)
-            elif holder.expired_at + self._token_renewal_grace_s <= now:
+            elif holder.expired_at + self._renewal_grace_s <= now:
                 self._end_client_subscriptions(holder, _TOKEN_NOT_RENEWED_ERROR)
             elif holder.expired_at + _TOKEN_EXPIRY_NOTICE_DELAY_S <= now:
                 self._notify_of_expiry(holder)
@@ -282,7 +282,7 @@ class SubscriptionTokenGuard:
         Subscriptions also end if their client has lost the subscribe scope.
         """
         for holder in tuple(self._client_token_states.values()):
-            access = self._token_authority.revalidate_access(holder.granted_access)
+            access = self._authority.revalidate_access(holder.granted_access)
             if access is None:
                 if holder.expired_at is None:
                     self._withhold_for_expired_token(holder, self._wall_clock())
@@ -339,9 +339,9 @@ class SubscriptionTokenGuard:
         grace_deadlines = [
             holder.expired_at
             + (
-                self._token_renewal_grace_s
+                self._renewal_grace_s
                 if holder.was_notified_of_expiry
-                else min(_TOKEN_EXPIRY_NOTICE_DELAY_S, self._token_renewal_grace_s)
+                else min(_TOKEN_EXPIRY_NOTICE_DELAY_S, self._renewal_grace_s)
             )
             for holder in self._client_token_states.values()
             if holder.expired_at is not None

@@ -137,7 +137,7 @@ class BoundedSendQueue:
         if self._is_connection_lost or self._is_closed_to_new_messages or self._has_overflowed:
             return
         state = self._delivery_states_by_subscription[notification.spuid] = SubscriptionDeliveryState(
-            notification, resumable=True
+            notification, is_resumable=True
         )
         self._append_entry(notification, state, _estimate_notification_bytes(notification))
         self._sender_wakeup_event.set()
@@ -320,7 +320,7 @@ class BoundedSendQueue:
         state = self._delivery_states_by_subscription.get(notification.spuid)
         if state is None:
             state = self._delivery_states_by_subscription[notification.spuid] = SubscriptionDeliveryState(
-                notification, resumable=False
+                notification, is_resumable=False
             )
         pending = state.coalescing_notification
         if pending is None or pending.vars != notification.delta.vars:

@@ -28,8 +28,8 @@ class WithheldNotifications:
 
     __slots__ = ("coalesced_notifications", "delivery_state")
 
-    def __init__(self, state: SubscriptionDeliveryState | None) -> None:
-        self.delivery_state = state
+    def __init__(self, delivery_state: SubscriptionDeliveryState | None) -> None:
+        self.delivery_state = delivery_state
         self.coalesced_notifications: list[CoalescedNotification] = []
 
     @property
@@ -147,7 +147,7 @@ class WithholdingSendQueue(BoundedSendQueue):
         if withheld.delivery_state is None:
             assert isinstance(change, Notification)  # a coalesced change always has a state
             withheld.delivery_state = self._delivery_states_by_subscription[spuid] = SubscriptionDeliveryState(
-                change, resumable=False
+                change, is_resumable=False
             )
         self._queued_bytes += withheld.add(change)
         if self._queued_bytes > self._limits.outbox_composed_bytes:

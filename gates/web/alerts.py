@@ -79,12 +79,12 @@ class AlertEvaluator:
         for_s = float(duration[:-1]) * _SECONDS_BY_DURATION_UNIT[duration[-1]]
         severity = document["labels"]["severity"]
         return AlertRule(
-            document["alert"],
-            expression,
-            for_s,
-            severity,
-            annotations["summary"],
-            annotations.get("description", ""),
+            name=document["alert"],
+            expression=expression,
+            duration_before_firing_s=for_s,
+            severity=severity,
+            summary=annotations["summary"],
+            description=annotations.get("description", ""),
         )
 
     def get_metric_series(self, name: str) -> Mapping[Labels, TimeSeriesSamples]:

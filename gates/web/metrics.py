@@ -155,8 +155,8 @@ _BROKER_METRIC_DEFINITIONS: tuple[tuple[str, str, str], ...] = (
 class BrokerMetrics:
     """Prometheus collector for the broker's state, exported together with the collectors in `meters`."""
 
-    def __init__(self, state: Callable[[], dict[str, Any]], meters: tuple[Collector, ...]) -> None:
-        self._get_broker_health = state
+    def __init__(self, get_broker_health: Callable[[], dict[str, Any]], meters: tuple[Collector, ...]) -> None:
+        self._get_broker_health = get_broker_health
         exporter = MetricsExporter(self, meters)
         self.render = exporter.render
         self.collect_all = exporter.collect_all

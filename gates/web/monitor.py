@@ -59,8 +59,8 @@ class RecentErrors(logging.Handler):
 class OperationsMonitor:
     """Collector of the alerts, recent errors and connections that operators see."""
 
-    def __init__(self, metrics: Callable[[], BrokerMetrics]) -> None:
-        self._get_metrics = metrics
+    def __init__(self, get_metrics: Callable[[], BrokerMetrics]) -> None:
+        self._get_metrics = get_metrics
         self._alert_evaluator: AlertEvaluator | None = None
         self._alerts_evaluated_at = 0.0
         self.subscriber_connections = SubscriberConnections()

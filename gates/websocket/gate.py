@@ -85,7 +85,7 @@ class WebSocketGate:
         limits: The limits on messages and send queues.
         authority: Validates tokens.
         quotas: The limits for each client and address.
-        renew_s: How long a subscription waits for a new token after its token has expired.
+        renewal_grace_s: How long a subscription waits for a new token after its token has expired.
         authentication_timeout_s: How long a client may stay connected without a valid token. 0 means no limit.
         connections: The registry in which open connections are listed for administrators.
     """
@@ -97,7 +97,7 @@ class WebSocketGate:
         limits: LimitsConfig,
         authority: Authority,
         quotas: Quotas,
-        renew_s: float,
+        renewal_grace_s: float,
         authentication_timeout_s: float = 0.0,
         connections: SubscriberConnections | None = None,
     ) -> None:
@@ -105,8 +105,8 @@ class WebSocketGate:
         self._quotas = quotas
         self._scheduler = scheduler
         self._limits = limits
-        self._token_authority = authority
-        self._token_renewal_grace_s = renew_s
+        self._authority = authority
+        self._renewal_grace_s = renewal_grace_s
         self._subscribe_path = paths.subscribe
         self._connections = connections or SubscriberConnections()
 
@@ -125,9 +125,9 @@ class WebSocketGate:
             session = WebSocketSession(
                 self._scheduler,
                 self._limits,
-                self._token_authority,
+                self._authority,
                 self._quotas,
-                self._token_renewal_grace_s,
+                self._renewal_grace_s,
                 address=_get_client_address(connection),
                 path_error=self._describe_wrong_url_path(connection),
             )
@@ -136,7 +136,7 @@ class WebSocketGate:
             return
         log.info("subscriber %d opened from %s", session.subscriber_id, connection.remote_address)
         tasks = {asyncio.create_task(self._send_queued_messages(session, connection))}
-        if self._authentication_timeout_s and not isinstance(self._token_authority, AllowAllAuthority):
+        if self._authentication_timeout_s and not isinstance(self._authority, AllowAllAuthority):
             tasks.add(asyncio.create_task(self._close_if_unauthenticated(session, connection)))
 
         def disconnect() -> None:
@@ -148,11 +148,11 @@ class WebSocketGate:
 
         registry_entry = SubscriberConnection(
             session.subscriber_id,
-            "websocket",
-            _get_client_address(connection),
-            session.send_queue,
-            lambda: session.client_id,
-            disconnect,
+            transport_name="websocket",
+            address=_get_client_address(connection),
+            send_queue=session.send_queue,
+            get_client_id=lambda: session.client_id,
+            disconnect=disconnect,
         )
         self._connections.add(registry_entry)
         try:

@@ -215,9 +215,9 @@ class _WebSocketWriter:
 
     __slots__ = ("_connection", "_subscriber_id")
 
-    def __init__(self, connection: ServerConnection, subscriber: SubscriberId) -> None:
+    def __init__(self, connection: ServerConnection, subscriber_id: SubscriberId) -> None:
         self._connection = connection
-        self._subscriber_id = subscriber
+        self._subscriber_id = subscriber_id
 
     @property
     def is_writable(self) -> bool:

@@ -77,8 +77,8 @@ class WebSocketSession:
         """
         self._scheduler = scheduler
         self._limits = limits
-        self._token_authority = authority
-        self._wrong_url_path_message = path_error
+        self._authority = authority
+        self._path_error = path_error
         self._unsubscriber = BackgroundUnsubscriber(scheduler)
         self._quota_usage = ConnectionQuotaUsage(quotas, address)
         self.is_authenticated = False  # whether the client has sent a valid token
@@ -98,8 +98,8 @@ class WebSocketSession:
 
     async def handle_client_message(self, message: str | bytes) -> None:
         """Execute a client's subscribe, unsubscribe or token renewal message. If it fails, queue an error in reply."""
-        if self._wrong_url_path_message is not None:
-            self._send_error("wrong_path", 404, self._wrong_url_path_message, _extract_subscription_alias(message))
+        if self._path_error is not None:
+            self._send_error("wrong_path", 404, self._path_error, _extract_subscription_alias(message))
             return
         if isinstance(message, bytes):
             self._send_error("JsonParseException", 400, "messages must be text frames; this one is binary", None)
@@ -127,7 +127,7 @@ class WebSocketSession:
         self.send_queue.finish()
 
     async def _execute_request(self, request: ClientMessage, size: int) -> None:
-        access = await authenticate(self._token_authority, request.authorization)
+        access = await authenticate(self._authority, request.authorization)
         self.is_authenticated = True
         self.client_id = access.client_id
         self._quota_usage.count_message(access.client_id, size)
@@ -156,7 +156,12 @@ class WebSocketSession:
             else replace(request.query, readable_graphs=access.rights.readable_graphs)
         )
         subscribe = SubscribeRequest(
-            query, self.subscriber_id, request.alias, resumable, request.resume_point, access.client_id
+            query,
+            subscriber=self.subscriber_id,
+            alias=request.alias,
+            resumable=resumable,
+            resume_point=request.resume_point,
+            client_id=access.client_id,
         )
         self._quota_usage.acquire_subscription(access.client_id)
         try:

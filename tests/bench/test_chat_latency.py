@@ -149,7 +149,7 @@ async def median_latency_among(persons, subscriptions):
         with Sparql(broker.http) as sparql:
             triples = " ".join(f"{user} a s:Person ; s:name '{user.value}' ." for user in users)
             data = f"PREFIX s: <http://schema.org/> INSERT DATA {{ GRAPH <http://example.org/chat> {{ {triples} }} }}"
-            assert sparql.try_update_on_event_loop(data).is_success
+            assert sparql.post_update(data).is_success
         async with AsyncExitStack() as sockets:
             for first in range(0, subscriptions, 5000):
                 socket = await sockets.enter_async_context(websockets.connect(broker.ws, compression=None))

@@ -86,7 +86,9 @@ async def build_scheduler():
     limits = LimitsConfig()
     store = embedded(limits=limits)
     analyze = partial(analyze_query, base_iri="http://localhost/")
-    subject = Scheduler(Core(store, SubscriptionRegistry(limits, analyze=analyze)), store, SchedulerConfig(), limits)
+    subject = Scheduler(
+        Core(store, SubscriptionRegistry(limits, analyze_query=analyze)), store, SchedulerConfig(), limits
+    )
     inbox = Inbox()
     await subject.submit(SubscribeRequest(VALUES, subject.add_subscriber(inbox)))
     return subject, inbox

@@ -117,7 +117,7 @@ def test_error_code_can_be_overridden_for_one_instance_without_changing_the_clas
 def test_errors_expose_their_constructor_arguments():
     syntax = errors.SparqlSyntaxError("x", line=2, column=3)
     assert (syntax.line, syntax.column, errors.SparqlSyntaxError("x").line) == (2, 3, None)
-    assert errors.MethodNotAllowed("x", allow=("GET", "POST")).allowed_methods == ("GET", "POST")
+    assert errors.MethodNotAllowed("x", allowed_methods=("GET", "POST")).allowed_methods == ("GET", "POST")
     assert str(errors.ProfileError("queries.a", "is missing")) == "queries.a: is missing"
     assert str(errors.ProfileError("", "is empty")) == "is empty"
     refused = errors.BrokerRefused("timeout", 504, "late")

@@ -130,7 +130,7 @@ class World:
     def __init__(self, union):
         self.store = embedded(union_default_graph=union)
         known = partial(analyze_query, base_iri=SPARQL.base_iri, prefixes=SPARQL.prefixes, union_default_graph=union)
-        self.core = Core(self.store, SubscriptionRegistry(LimitsConfig(), analyze=known))
+        self.core = Core(self.store, SubscriptionRegistry(LimitsConfig(), analyze_query=known))
         self.spuids = {}
 
     def handle(self, request):

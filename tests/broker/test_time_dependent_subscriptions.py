@@ -137,7 +137,7 @@ def test_ended_subscription_schedules_no_further_ticks(clocked):
 
 
 def test_now_query_falls_back_to_periodic_evaluation_if_store_cannot_report_exact_changes():
-    registry = SubscriptionRegistry(LimitsConfig(), analyze=analyze_query, has_exact_deltas=False)
+    registry = SubscriptionRegistry(LimitsConfig(), analyze_query=analyze_query, has_exact_deltas=False)
     unit, _ = registry.find_or_create_query_group(Query(PROLOGUE + SILENT))
     assert not unit.query_clock.time_dependence.timestamp_sources
     assert not unit.query_clock.time_dependence.has_predictable_change_times

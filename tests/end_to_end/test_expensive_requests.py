@@ -101,7 +101,7 @@ def test_endless_update_does_not_block_queries(tmp_path, engine, before):
 @pytest.mark.parametrize("before", ["", "INSERT DATA { <urn:x> <urn:y> 0 } ;"], ids=["alone", "second"])
 def test_update_that_exceeds_its_time_limit_gets_504_and_changes_nothing(tmp_path, engine, before):
     with filled_broker(tmp_path, engine, "limits.update_s=1") as broker, Sparql(broker.http) as sparql:
-        response = sparql.try_update_on_event_loop(f"{before} {ENDLESS_UPDATE}")
+        response = sparql.post_update(f"{before} {ENDLESS_UPDATE}")
         assert response.status_code == 504
         assert "limits.update_s" in response.json()["error_description"]
         assert not sparql.ask("ASK { <urn:x> <urn:y> ?n }")
@@ -112,7 +112,7 @@ def test_time_limit_stops_an_update_that_cross_joins_data_it_has_just_inserted()
     running = RunningBroker.start("--set=limits.update_s=1")
     data = f"INSERT DATA {{ <urn:s> <urn:p> {','.join(map(str, range(QUADS)))} }}"
     with Sparql(running.http) as sparql:
-        response = sparql.try_update_on_event_loop(f"{data} ; {ENDLESS_UPDATE}")
+        response = sparql.post_update(f"{data} ; {ENDLESS_UPDATE}")
     assert (response.status_code, running.stop()) == (504, 0)
 
 

@@ -85,7 +85,7 @@ def test_arbitrary_query_text_gets_results_or_a_client_error(sparql, text):
 @FUZZ_SETTINGS
 @given(texts)
 def test_arbitrary_update_text_succeeds_or_gets_a_client_error(sparql, text):
-    assert sparql.try_update_on_event_loop(text.encode("utf-8", "surrogatepass")).status_code in {
+    assert sparql.post_update(text.encode("utf-8", "surrogatepass")).status_code in {
         200,
         400,
         413,

@@ -96,7 +96,7 @@ def test_thousand_equal_subscriptions_share_one_evaluation(sparql, subscriber, b
 # vaimee/SEPA#64
 def test_delete_insert_without_a_where_clause_is_a_syntax_error(sparql, subscriber):
     subscriber.subscribe("SELECT * { ?s ?p ?o }")
-    response = sparql.try_update_on_event_loop("DELETE { <a> <p> ?old }\nINSERT { <a> <p> 'new' }")
+    response = sparql.post_update("DELETE { <a> <p> ?old }\nINSERT { <a> <p> 'new' }")
 
     assert response.status_code == 400
     assert response.json()["error"] == "parsing failed"

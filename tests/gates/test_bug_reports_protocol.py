@@ -150,7 +150,7 @@ def test_update_with_several_operations_is_atomic(broker, sparql):
             "nonsense",
             "CREATE GRAPH <g>; CREATE GRAPH <g>",
         ):
-            assert sparql.try_update_on_event_loop(f"INSERT DATA {{ <s> <p> 1 }}; {last}").status_code == 400
+            assert sparql.post_update(f"INSERT DATA {{ <s> <p> 1 }}; {last}").status_code == 400
             assert not sparql.ask("ASK { <s> ?p ?o }")
         assert subscriber.all_so_far() == []
 

@@ -52,8 +52,8 @@ SENDERS = {
     "query": lambda sparql, text: sparql.query(f"ASK {{ {text} }}"),
     "select": lambda sparql, text: sparql.query(f"SELECT * WHERE {{ {text} }}"),
     "construct": lambda sparql, text: sparql.query(f"CONSTRUCT {{ <s> <p> 1 }} WHERE {{ {text} }}"),
-    "update": lambda sparql, text: sparql.try_update_on_event_loop(f"INSERT {{ <s> <p> 1 }} WHERE {{ {text} }}"),
-    "second operation": lambda sparql, text: sparql.try_update_on_event_loop(
+    "update": lambda sparql, text: sparql.post_update(f"INSERT {{ <s> <p> 1 }} WHERE {{ {text} }}"),
+    "second operation": lambda sparql, text: sparql.post_update(
         f"INSERT DATA {{ <s> <p> 1 }}; DELETE {{ ?s ?p ?o }} WHERE {{ {text} }}"
     ),
     "events": lambda sparql, text: sparql.http.post(
@@ -112,7 +112,7 @@ def test_too_complex_subscription_query_is_rejected_and_the_websocket_stays_open
 @pytest.mark.parametrize("form", ["INSERT DATA {{ {} }}", "INSERT {{ {} }} WHERE {{}}", "DELETE WHERE {{ {} }}"])
 @pytest.mark.parametrize("name", DATA)
 def test_deeply_nested_data_and_templates_are_rejected(sparql, name, form):
-    response = sparql.try_update_on_event_loop(form.format(DATA[name]))
+    response = sparql.post_update(form.format(DATA[name]))
 
     assert response.status_code == 400
     assert not sparql.ask("ASK { ?s ?p ?o }")

@@ -76,7 +76,7 @@ def evaluate_afresh(store: EmbeddedStore, query: Query) -> Counter:
 
 def start_core(data: list[str]) -> tuple[EmbeddedStore, Core]:
     store = embedded(limits=LIMITS)
-    core = Core(store, SubscriptionRegistry(LIMITS, analyze=ANALYSE))
+    core = Core(store, SubscriptionRegistry(LIMITS, analyze_query=ANALYSE))
     for block in data:
         core.execute_request(Update(f"{PROLOGUE} INSERT DATA {{ {block} }}"))
     return store, core

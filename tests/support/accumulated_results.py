@@ -21,7 +21,7 @@ def assert_changes_match_results(analyse, data, texts, updates, alike=lambda bag
     get the same results.
     """
     store = embedded()
-    core = Core(store, SubscriptionRegistry(LimitsConfig(), analyze=analyse))
+    core = Core(store, SubscriptionRegistry(LimitsConfig(), analyze_query=analyse))
     core.execute_request(Update(f"{PROLOGUE} INSERT DATA {{ {data} }}"))
     bags, query_texts = {}, {}
     for text in texts:

@@ -54,7 +54,7 @@ class SecurityHarness:
         self.tokens = TokenIssuer(self.keys, ISSUER, AUDIENCE, self.clock)
         self.permissions = Permissions()
         self.revoked = FakeRevocations()
-        self.guarded = TokenAuthority(self.tokens, self.permissions, self.revoked, provider, now=self.clock)
+        self.guarded = TokenAuthority(self.tokens, self.permissions, self.revoked, provider, wall_clock=self.clock)
 
     def claims(self, **others):
         """Return the claims of a valid token, with overrides; None omits a claim."""

@@ -38,7 +38,7 @@ class AutomatedBroker(ManualClockCore):
         self.now, self.views_by_spuid, self.tasks = now, {}, []
         self.store = open_store(config)
         self.subscriptions = SubscriptionRegistry(
-            config.limits, analyze=ANALYSE, timetable=QueryDeadlineSchedule(lambda: self.now)
+            config.limits, analyze_query=ANALYSE, timetable=QueryDeadlineSchedule(lambda: self.now)
         )
         self.background = self.store.query_evaluator and BackgroundQueryCoordinator(
             self.store, self.subscriptions, 60, 2

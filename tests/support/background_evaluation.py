@@ -82,9 +82,9 @@ class RandomlyDeferringCore:
             self.store.query_evaluator._time_budget.is_query_known_fast = lambda *_: True
         analyze = partial(analyze_query, base_iri="http://localhost/", prefixes=SparqlConfig().prefixes)
         self.subscriptions = SubscriptionRegistry(
-            LimitsConfig(), analyze=analyze, timetable=QueryDeadlineSchedule(clock), work_clock=work_clock
+            LimitsConfig(), analyze_query=analyze, timetable=QueryDeadlineSchedule(clock), work_clock=work_clock
         )
-        self.background = BackgroundQueryCoordinator(self.store, self.subscriptions, 60, max_concurrent=2)
+        self.background = BackgroundQueryCoordinator(self.store, self.subscriptions, 60, max_concurrent_tasks=2)
         self.core = Core(self.store, self.subscriptions, self.background)
         self.tasks = []
         self.pending_subscribes = {}

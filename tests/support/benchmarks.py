@@ -32,7 +32,7 @@ def memory_core(*, naive=False):
     sparql = SparqlConfig()
     known = None if naive else partial(analyze_query, base_iri=sparql.base_iri, prefixes=sparql.prefixes)
     limits = LimitsConfig(subscriptions_per_socket=10**7)
-    return Core(embedded(limits=limits), SubscriptionRegistry(limits, analyze=known))
+    return Core(embedded(limits=limits), SubscriptionRegistry(limits, analyze_query=known))
 
 
 def subscribe_on_core(core, text, subscriber=1):

@@ -49,7 +49,7 @@ class ManualClockCore:
         self.now = START
         self.store = embedded()
         self.subscriptions = SubscriptionRegistry(
-            LimitsConfig(), analyze=ANALYSE, timetable=QueryDeadlineSchedule(lambda: self.now, every_s)
+            LimitsConfig(), analyze_query=ANALYSE, timetable=QueryDeadlineSchedule(lambda: self.now, every_s)
         )
         self.core = Core(self.store, self.subscriptions)
         self.views_by_spuid: dict[str, AccumulatedSubscription] = {}

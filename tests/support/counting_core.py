@@ -43,7 +43,7 @@ class CountingCore:
         limits, sparql = LimitsConfig(**limit_settings), SparqlConfig()
         self.store = _CountingStore(embedded().dataset, sparql, limits)
         analyze = partial(analyze_query, base_iri=sparql.base_iri, prefixes=sparql.prefixes)
-        self.registry = SubscriptionRegistry(limits, analyze=analyze, work_clock=lambda: self.store.seconds)
+        self.registry = SubscriptionRegistry(limits, analyze_query=analyze, work_clock=lambda: self.store.seconds)
         self._core = Core(self.store, self.registry)
         self._queries, self.rows = {}, {}
         self.update(f"INSERT DATA {{ {' . '.join(triples)} }}")

@@ -128,7 +128,7 @@ class CheckedCore:
         self.analyse = partial(
             analyze_query, base_iri=SPARQL.base_iri, prefixes=SPARQL.prefixes, union_default_graph=union
         )
-        self._subscriptions = _AffectedUnitRecorder(LIMITS, analyze=self.analyse, work_clock=work_clock)
+        self._subscriptions = _AffectedUnitRecorder(LIMITS, analyze_query=self.analyse, work_clock=work_clock)
         self._core = Core(self.store, self._subscriptions)
         self._checked_queries: dict[Query, _CheckedQuery] = {}
 

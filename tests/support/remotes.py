@@ -24,7 +24,7 @@ def remote_core(query, update, **settings):
         separate_graphs=apart,
     )
     subscriptions = SubscriptionRegistry(
-        LimitsConfig(subscriptions_per_socket=10**6), analyze=known, has_exact_deltas=False
+        LimitsConfig(subscriptions_per_socket=10**6), analyze_query=known, has_exact_deltas=False
     )
     store.set_affected_query_finder(subscriptions.find_affected_query_groups)
     return store, Core(store, subscriptions)

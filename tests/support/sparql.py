@@ -27,13 +27,13 @@ class Sparql:
         headers = {"Content-Type": QUERY} | ({"Accept": accept} if accept else {})
         return self.http.post("/query", content=sparql, headers=headers, params=parameters)
 
-    def try_update_on_event_loop(self, sparql: str, **parameters: Any) -> httpx.Response:
+    def post_update(self, sparql: str, **parameters: Any) -> httpx.Response:
         """POST an update directly, and return the response whatever its status."""
         return self.http.post("/update", content=sparql, headers={"Content-Type": UPDATE}, params=parameters)
 
     def update(self, sparql: str, **parameters: Any) -> None:
         """Send an update, and assert that it succeeds."""
-        response = self.try_update_on_event_loop(sparql, **parameters)
+        response = self.post_update(sparql, **parameters)
 
         assert response.status_code == 200, response.text
 

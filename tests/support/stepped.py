@@ -128,7 +128,7 @@ def stream_of(loop, *, history=None, source_id="stream-1", silence_s=0.0, **sett
     config = StreamConfig(**settings)
     if history is None:
         history = StreamHistory("events", config, loop.wall)
-    stream = Stream(config, history, loop, source_id=source_id, heartbeat_after_s=silence_s)
+    stream = Stream(config, history, loop, source_id=source_id, idle_before_heartbeat_s=silence_s)
     stream.perf_counter_clock = loop.time
     return stream
 

@@ -162,12 +162,12 @@ def load(  # noqa: PLR0917 - one for each option
     job = _MappingJob(
         mapping_file,
         mapping,
-        paths,
-        out,
-        temporary_folder,
-        quarantine,
-        report,
-        _parse_rejection_limit(max_rejected),
+        source_path_overrides=paths,
+        output_folder=out,
+        temporary_folder=temporary_folder,
+        rejected_rows_folder=quarantine,
+        report_file=report,
+        rejected_row_limit=_parse_rejection_limit(max_rejected),
     )
     _run_mapping_unless_cached(job, pace, spark)
     if should_load:

@@ -86,7 +86,7 @@ class JournalArchiver:
         on_caught_up: Callable[[], None] = lambda: None,
     ) -> None:
         self._archive = archive
-        self._journal_options = options
+        self._options = options
         self._settings = settings
         self._on_caught_up = on_caught_up
         register_spark_data_sources(archive.spark)
@@ -151,7 +151,7 @@ class JournalArchiver:
         Spark first repeats any batch that a crash interrupted.
         """
         manifest = self._archive.require_manifest()
-        source_options = self._journal_options.to_spark_options() | {
+        source_options = self._options.to_spark_options() | {
             "after": str(manifest.place.sequence),
             "epoch": manifest.place.epoch,
             "batch_bytes": str(self._settings.batch_bytes),
@@ -181,9 +181,9 @@ class JournalArchiver:
                 time.sleep(_POLL_INTERVAL_S)
 
     def _archive_initial_dataset(self) -> None:
-        start = self._journal_options.create_journal_source().find_oldest_state()
+        start = self._options.create_journal_source().find_oldest_state()
         self._archive.initialize_empty_folder()
-        rows = read_initial_dataset(self._archive.spark, self._journal_options, start)
+        rows = read_initial_dataset(self._archive.spark, self._options, start)
         if rows is not None:
             write_compacted_generation(self._archive, 0, rows)
         self._archive.publish_manifest(ArchiveManifest.create_initial(start.position, start.time_ms))

@@ -136,15 +136,15 @@ def apply_mapping_rules(table: SourceTable, mapping: MappingPlan) -> MappedRows:
     )
     joins = tuple((rule, rule.join) for rule in rules if rule.join is not None)
     return MappedRows(
-        table,
-        steps,
-        is_valid,
-        reasons,
-        explanation_array,
-        joins,
-        subject_records,
-        tuple(line_arrays),
-        rejects_whole_row,
+        source_table=table,
+        intermediate_columns=steps,
+        is_valid=is_valid,
+        rejection_reasons=reasons,
+        rejection_messages=explanation_array,
+        rules_with_joins=joins,
+        quad_records_per_subject=subject_records,
+        nquads_line_arrays=tuple(line_arrays),
+        error_rejects_whole_row=rejects_whole_row,
     )
 
 

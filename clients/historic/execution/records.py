@@ -88,7 +88,14 @@ class SubjectQuadsColumns:
 def build_rejected_row_record(description: Column) -> SubjectQuadsColumns:
     """Return the output columns for a rejected source row: no quads, and its JSON `description` as the subject."""
     null = F.lit(None)
-    return SubjectQuadsColumns(description, null, F.lit(0), null, null, null)
+    return SubjectQuadsColumns(
+        subject=description,
+        quads=null,
+        quad_count=F.lit(0),
+        is_sosa_observation=null,
+        sensor_iri=null,
+        observation_time_us=null,
+    )
 
 
 def record_from_nquads_line(line: Column) -> SubjectQuadsColumns:
@@ -97,14 +104,14 @@ def record_from_nquads_line(line: Column) -> SubjectQuadsColumns:
     after_subject = F.substring(line, F.length(subject) + 2, F.lit(_MAX_SUBSTRING_LENGTH))
     return SubjectQuadsColumns(
         subject,
-        line,
-        F.lit(1),
-        F.when(after_subject.startswith(f"{RDF_TYPE} {SOSA_OBSERVATION} "), F.lit(True)),
-        F.when(
+        quads=line,
+        quad_count=F.lit(1),
+        is_sosa_observation=F.when(after_subject.startswith(f"{RDF_TYPE} {SOSA_OBSERVATION} "), F.lit(True)),
+        sensor_iri=F.when(
             after_subject.startswith(f"{SOSA_MADE_BY_SENSOR} <"),
             F.regexp_extract(after_subject, "^[^ ]+ <([^>]*)>", 1),
         ),
-        F.when(
+        observation_time_us=F.when(
             after_subject.startswith(f'{SOSA_RESULT_TIME} "'),
             parse_epoch_micros(F.regexp_extract(after_subject, '^[^ ]+ "([^"]*)"', 1)),
         ),

@@ -112,10 +112,10 @@ def _build_record_from_ordered_quads(
     return SubjectQuadsColumns(
         subject,
         quads,
-        quad_count,
-        is_observation,
-        sensor,
-        _extract_object_of_predicate(rule_quads, SOSA_RESULT_TIME, _literal_to_epoch_micros),
+        quad_count=quad_count,
+        is_sosa_observation=is_observation,
+        sensor_iri=sensor,
+        observation_time_us=_extract_object_of_predicate(rule_quads, SOSA_RESULT_TIME, _literal_to_epoch_micros),
     )
 
 
@@ -130,12 +130,12 @@ def _build_record_by_sorting_quads(
     lines = steps.store(NQUADS_LINES_SELECT_STEP, key, sorted_lines)
     line_records = F.transform(lines, lambda line: F.struct(*record_from_nquads_line(line).to_named_columns(F.lit(0))))
     return SubjectQuadsColumns(
-        F.when(F.size(lines) > 0, subject),
-        F.array_join(lines, _LINE_SEPARATOR),
-        F.size(lines),
-        F.array_max(line_records.getField("typed")),
-        F.array_max(line_records.getField("sensor")),
-        F.array_max(line_records.getField("time")),
+        subject=F.when(F.size(lines) > 0, subject),
+        quads=F.array_join(lines, _LINE_SEPARATOR),
+        quad_count=F.size(lines),
+        is_sosa_observation=F.array_max(line_records.getField("typed")),
+        sensor_iri=F.array_max(line_records.getField("sensor")),
+        observation_time_us=F.array_max(line_records.getField("time")),
     )
 
 

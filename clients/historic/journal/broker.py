@@ -48,9 +48,9 @@ class HttpJournalSource(ReadableJournalSource):
     `journal.followers`, so a range is read in a single stream.
     """
 
-    def __init__(self, url: str, tokens: TokenSource, settings: ClientSettings) -> None:
+    def __init__(self, url: str, token_source: TokenSource, settings: ClientSettings) -> None:
         self._base_url = url.rstrip("/")
-        self._token_source = tokens
+        self._token_source = token_source
         self._settings = settings
 
     def find_oldest_state(self) -> OldestJournalState:
@@ -178,9 +178,9 @@ class HttpJournalSource(ReadableJournalSource):
 class _BearerTokenAuth(httpx.Auth):
     """Sends a bearer token if one is configured, and retries once with a fresh token after a 401 response."""
 
-    def __init__(self, tokens: TokenSource, base: str) -> None:
-        self._token_source = tokens
-        self._base_url = base
+    def __init__(self, token_source: TokenSource, base_url: str) -> None:
+        self._token_source = token_source
+        self._base_url = base_url
 
     def sync_auth_flow(self, request: httpx.Request) -> Iterator[httpx.Request]:  # type: ignore[override]
         try:

@@ -38,9 +38,9 @@ class DirectoryJournalSource(ReadableJournalSource):
     It remembers its position in the newest segment, so a poll reads only new records.
     """
 
-    def __init__(self, directory: Path, settle_s: float = MIN_READABLE_RECORD_AGE_S) -> None:
+    def __init__(self, directory: Path, min_record_age_s: float = MIN_READABLE_RECORD_AGE_S) -> None:
         self._directory = directory
-        self._min_record_age_s = settle_s
+        self._min_record_age_s = min_record_age_s
         self._last_segment_reader: SegmentReader | None = None
 
     def find_oldest_state(self) -> OldestJournalState:

@@ -50,9 +50,9 @@ _MIN_LINES_PER_REQUEST = 50
 class UnloadableLineError(ValueError):
     """A line is not a quad, or has a blank node. `line_index` is the line's position in the input."""
 
-    def __init__(self, index: int, reason: str) -> None:
+    def __init__(self, line_index: int, reason: str) -> None:
         super().__init__(reason)
-        self.line_index = index
+        self.line_index = line_index
 
 
 def build_insert_updates(lines: Sequence[bytes], default_graph: str | None = None) -> list[bytes]:

@@ -56,13 +56,13 @@ class UploadChunkSizer:
     """Chooses the number of lines in the next chunk, so that the broker applies a chunk in about `target_duration_s`.
 
     The broker gives other updates priority, so they wait for at most one chunk. A slow machine, long lines or
-    many subscriptions make the chunks small, and a fast, idle broker makes them large. `overhead_s` is the
+    many subscriptions make the chunks small, and a fast, idle broker makes them large. `request_overhead_s` is the
     duration of an empty request, which is mostly network latency.
     """
 
-    def __init__(self, settings: UploadChunkSettings, overhead_s: float = 0.0) -> None:
+    def __init__(self, settings: UploadChunkSettings, request_overhead_s: float = 0.0) -> None:
         self._settings = settings
-        self._request_overhead_s = overhead_s
+        self._request_overhead_s = request_overhead_s
         self._seconds_per_line: float | None = None
         self._max_lines = settings.max_lines
         self.next_chunk_line_count = self._clamp_line_count(settings.initial_lines)
@@ -140,16 +140,16 @@ class OnlineLoader:
     def __init__(
         self,
         client: SparqlClient,
-        files: NQuadsPartFiles,
-        progress: LoadProgressFile,
+        part_files: NQuadsPartFiles,
+        progress_file: LoadProgressFile,
         settings: OnlineLoadSettings,
         *,
         on_progress: Callable[[int], None] = lambda _: None,
         sleep: Callable[[float], object] = time.sleep,
     ) -> None:
         self._client = client
-        self._part_files = files
-        self._progress_file = progress
+        self._part_files = part_files
+        self._progress_file = progress_file
         self._settings = settings
         self._on_progress = on_progress
         self._sleep = sleep

@@ -42,9 +42,9 @@ class LoadProgressFile:
     It is replaced atomically and synced, so a power loss leaves the old or the new content.
     """
 
-    def __init__(self, path: Path, manifest: str, destination: str) -> None:
+    def __init__(self, path: Path, manifest_hash: str, destination: str) -> None:
         self.path = path
-        self._manifest_hash = manifest
+        self._manifest_hash = manifest_hash
         self._destination = destination
 
     def read(self) -> LoadPosition:

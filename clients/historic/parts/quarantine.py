@@ -42,9 +42,9 @@ _MAX_EXAMPLE_ROW_CHARS: Final = 60
 class RejectedRowQuarantine:
     """The source rows that a mapping run could not convert to quads, for counting and for writing to a folder."""
 
-    def __init__(self, spark: SparkSession, output: MappingRunOutput, tables: Sequence[SourceTable]) -> None:
+    def __init__(self, spark: SparkSession, output: MappingRunOutput, source_tables: Sequence[SourceTable]) -> None:
         self._spark = spark
-        self._source_tables = tables
+        self._source_tables = source_tables
         self._rows: DataFrame | None = None
         self._row_counts_by_reason: dict[str | None, int] = {}
         if output.has_output_kind(REJECTED_ROWS_OUTPUT_KIND):

@@ -58,9 +58,9 @@ class RmlDocument:
 class RmlNode:
     """One resource of an RML document in a specific role, such as `triples map` or `object map`."""
 
-    def __init__(self, document: RmlDocument, term: RmlTerm, role: str) -> None:
+    def __init__(self, document: RmlDocument, term: RmlTerm, role_in_mapping: str) -> None:
         self.term = term
-        self.role_in_mapping = role
+        self.role_in_mapping = role_in_mapping
         self._document = document
         self._values_by_property = document.get_properties(term)
 

@@ -65,12 +65,15 @@ class _TriplesMapParser:
     """
 
     def __init__(
-        self, nodes: dict[RmlTerm, RmlNode], sources: LogicalSourceRegistry, problems: MappingProblemCollector
+        self,
+        triples_maps_by_term: dict[RmlTerm, RmlNode],
+        sources: LogicalSourceRegistry,
+        problems: MappingProblemCollector,
     ) -> None:
         self.quad_rules: list[QuadMappingRule] = []
-        self._triples_maps_by_term = nodes
-        self._source_registry = sources
-        self._problem_collector = problems
+        self._triples_maps_by_term = triples_maps_by_term
+        self._sources = sources
+        self._problems = problems
 
     def add_rules_of_triples_map(self, node: RmlNode) -> None:
         """Add a rule to `quad_rules` for each combination of predicate, object and graph in an RML triples map.
@@ -78,7 +81,7 @@ class _TriplesMapParser:
         A problem in one predicate-object map is recorded, and parsing continues.
         """
         node.validate_properties()
-        context = _parse_triples_map_context(node, self._source_registry.register(node))
+        context = _parse_triples_map_context(node, self._sources.register(node))
         for class_ in context.subject_classes:
             if not isinstance(class_, NamedNode):
                 raise MappingProblem(f"subject map: the class {class_} is not an IRI")
@@ -93,7 +96,7 @@ class _TriplesMapParser:
                     )
                 )
         for term in node.get_property_values("predicateObjectMap"):
-            with self._problem_collector.catch_problem_at(str(node)):
+            with self._problems.catch_problem_at(str(node)):
                 predicate_object_map = node.create_child_node(term, "predicateObjectMap", "predicate-object map")
                 self.quad_rules += self._parse_predicate_object_map(predicate_object_map, context)
 
@@ -112,7 +115,14 @@ class _TriplesMapParser:
                 raise MappingProblem(f"predicate-object map: there is no {name}")
         graphs = _distinct_graphs_or_default([*context.graph_maps, *_parse_graph_maps(node, term_parser)])
         for predicate, (object_, join), graph in itertools.product(predicates, objects, graphs):
-            yield QuadMappingRule(context.source.name, context.subject_map, predicate, object_, graph, join)
+            yield QuadMappingRule(
+                source_name=context.source.name,
+                subject=context.subject_map,
+                predicate=predicate,
+                object=object_,
+                graph=graph,
+                join=join,
+            )
 
     def _parse_object_map(self, node: RmlNode, context: _TriplesMapContext) -> tuple[TermMap, SourceJoin | None]:
         parent_term = node.get_single_property_value("parentTriplesMap")
@@ -125,7 +135,7 @@ class _TriplesMapParser:
             raise MappingProblem(
                 f"object map: the parentTriplesMap {parent_term} is not a triples map of this document"
             )
-        parent_context = _parse_triples_map_context(parent, self._source_registry.register(parent))
+        parent_context = _parse_triples_map_context(parent, self._sources.register(parent))
         conditions = node.get_children("joinCondition", "join condition")
         if conditions:
             key_pairs = tuple(

@@ -35,8 +35,8 @@ _RML_ROOT_DIRECTORY_NAMES = ("MappingDirectory", "CurrentWorkingDirectory")
 class LogicalSourceRegistry:
     """The sources of one mapping. Equal logical sources are merged, so that each file is read once."""
 
-    def __init__(self, directory: Path) -> None:
-        self._mapping_directory = directory
+    def __init__(self, mapping_directory: Path) -> None:
+        self._mapping_directory = mapping_directory
         self._sources_by_name: dict[str, MappingSource] = {}
 
     def list_sources(self) -> tuple[MappingSource, ...]:

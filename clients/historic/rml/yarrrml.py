@@ -73,19 +73,21 @@ def yarrrml_to_triples(text: str, file_name: str, base_iri: str) -> list[RmlTrip
 class _YarrrmlTranslator:
     """Reads a YARRRML document and collects the equivalent RML triples."""
 
-    def __init__(self, table: ConfigTable, problems: MappingProblemCollector, base_iri: str) -> None:
+    def __init__(
+        self, yaml_document: ConfigTable, problems: MappingProblemCollector, triples_map_base_iri: str
+    ) -> None:
         self.triples: list[RmlTriple] = []
-        self._yaml_document = table
-        self._problem_collector = problems
-        self._triples_map_base_iri = base_iri
-        self._base_iri = table.get_string("base") or base_iri
-        declared_prefixes = table.get_table("prefixes")
+        self._yaml_document = yaml_document
+        self._problems = problems
+        self._triples_map_base_iri = triples_map_base_iri
+        self._base_iri = yaml_document.get_string("base") or triples_map_base_iri
+        declared_prefixes = yaml_document.get_table("prefixes")
         self._prefixes = {
             **WELL_KNOWN_PREFIXES,
             **DEFAULT_PREFIXES,
             **{name: declared_prefixes.get_string(name) for name in declared_prefixes.list_keys_and_mark_valid()},
         }
-        named_sources = table.get("sources")
+        named_sources = yaml_document.get("sources")
         self._named_sources = named_sources if isinstance(named_sources, dict) else {}
         self._triples_maps_by_name: dict[str, list[_YarrrmlTriplesMap]] = {}
 
@@ -302,7 +304,7 @@ class _YarrrmlTranslator:
                 table.add_validation_problem(name, f"is not supported: {UNSUPPORTED_PROPERTIES['functionValue']}")
 
     def _wrap_as_config_table(self, values: dict[str, Any], path: str) -> ConfigTable:
-        return ConfigTable(values, path, self._problem_collector)
+        return ConfigTable(values, path, self._problems)
 
     def _emit_blank_node(self, **properties: RmlTerm | list[BlankNode]) -> BlankNode:
         node = BlankNode()

@@ -19,10 +19,10 @@ class ConfigTable:
     Invalid values are recorded in `problems` and not raised.
     """
 
-    def __init__(self, values: dict[str, Any], path: str, problems: MappingProblemCollector) -> None:
-        self.key_path = path
+    def __init__(self, values: dict[str, Any], key_path: str, problems: MappingProblemCollector) -> None:
+        self.key_path = key_path
         self._values = values
-        self._problem_collector = problems
+        self._problems = problems
         self._known_keys: list[str] = []
 
     def __contains__(self, name: str) -> bool:
@@ -35,7 +35,7 @@ class ConfigTable:
 
     def add_validation_problem(self, name: str, problem: object) -> None:
         """Record a problem with the value of a key."""
-        self._problem_collector.add(self.full_key_path(name), problem)
+        self._problems.add(self.full_key_path(name), problem)
 
     def reject_unknown_keys(self) -> None:
         """Record a problem for each key of the table that the parser has not asked for, such as a misspelled one."""
@@ -113,7 +113,7 @@ class ConfigTable:
         return ConfigTable(
             raw_value if isinstance(raw_value, dict) else {},
             self.full_key_path(name),
-            self._problem_collector,
+            self._problems,
         )
 
     def get_tables(self, name: str) -> list[ConfigTable]:
@@ -123,7 +123,7 @@ class ConfigTable:
             self.add_validation_problem(name, f"must be tables, [[{name}]]")
             return []
         return [
-            ConfigTable(entry, f"{self.full_key_path(name)}[{number}]", self._problem_collector)
+            ConfigTable(entry, f"{self.full_key_path(name)}[{number}]", self._problems)
             for number, entry in enumerate(as_list(raw_value), start=1)
         ]
 
@@ -134,7 +134,7 @@ class ConfigTable:
 
     def parse_or_record_problem(self, name: str, parse: Callable[[], T], fallback: T) -> T:
         """Call `parse`. If it raises a `MappingProblem`, record the problem at the key and return `fallback`."""
-        with self._problem_collector.catch_problem_at(self.full_key_path(name)):
+        with self._problems.catch_problem_at(self.full_key_path(name)):
             return parse()
         return fallback
 

@@ -231,14 +231,14 @@ class UnreplicatedEventTracker:
     """Tracks this node's own events that no other node may have, in order to hand them to the next neighbor.
 
     Events are unreplicated if they were published without a neighbor, or within `detection_delay_s` seconds
-    before the last neighbor was found to be gone. Only cached batches younger than `max_age_s` are handed over. Times
-    are seconds on a monotonic clock.
+    before the last neighbor was found to be gone. Only cached batches younger than `max_batch_age_s` are handed over.
+    Times are seconds on a monotonic clock.
     """
 
-    def __init__(self, cache: BatchCache, max_age_s: float, detection_delay_s: float) -> None:
-        self._batch_cache = cache
-        self._max_batch_age_s = max_age_s
-        self._link_loss_detection_delay_s = detection_delay_s
+    def __init__(self, cache: BatchCache, max_batch_age_s: float, detection_delay_s: float) -> None:
+        self._cache = cache
+        self._max_batch_age_s = max_batch_age_s
+        self._detection_delay_s = detection_delay_s
         self._first_unreplicated_position: tuple[bytes, int] | None = None
         # The chain ID and the first event number, like `_first_unreplicated_position`.
         self._last_resend_start_position: tuple[bytes, int] | None = None
@@ -260,15 +260,15 @@ class UnreplicatedEventTracker:
         chain, first = self._last_resend_start_position = self._first_unreplicated_position
         self._first_unreplicated_position = None
         self._last_resent_at = now
-        oldest, newest = self._batch_cache.get_event_number_range(chain, now - self._max_batch_age_s) or (
+        oldest, newest = self._cache.get_event_number_range(chain, now - self._max_batch_age_s) or (
             1,
             0,
         )
-        return self._batch_cache.find_batches(chain, max(first, oldest), newest)
+        return self._cache.find_batches(chain, max(first, oldest), newest)
 
     def handle_last_neighbor_lost(self, local_chain: bytes | None, now: float) -> None:
         """Mark this node's recently published events for resending, because the lost neighbor may have missed them."""
-        since = now - self._link_loss_detection_delay_s
+        since = now - self._detection_delay_s
         if self._first_unreplicated_position is not None or local_chain is None:
             return
         if (
@@ -277,7 +277,7 @@ class UnreplicatedEventTracker:
             and self._last_resent_at >= since
         ):
             self._first_unreplicated_position = self._last_resend_start_position
-        elif (cached_range := self._batch_cache.get_event_number_range(local_chain, since)) is not None:
+        elif (cached_range := self._cache.get_event_number_range(local_chain, since)) is not None:
             self._first_unreplicated_position = local_chain, cached_range[0]
 
     def stop_tracking_chain(self, chain: bytes) -> None:

@@ -65,9 +65,9 @@ class PublisherChainCheckpoints:
     Args:
         path: The checkpoint file.
         source_id: The stream's Source-Id.
-        last: Number of the stream's last event.
+        last_event_number: Number of the stream's last event.
         max_chains: Maximum number of positions to store.
-        clock: Source of the Unix time.
+        wall_clock: Source of the Unix time.
 
     Attributes:
         is_stream_new: The stream has not yet learned which chains existed before it. It has missed nothing of an
@@ -80,16 +80,21 @@ class PublisherChainCheckpoints:
     """
 
     def __init__(
-        self, path: Path, source_id: str, last: int, max_chains: int, clock: Callable[[], float] = time.time
+        self,
+        path: Path,
+        source_id: str,
+        last_event_number: int,
+        max_chains: int,
+        wall_clock: Callable[[], float] = time.time,
     ) -> None:
         self._path = path
         self._stream_source_id = source_id.encode("utf-8", "surrogatepass")
         self._max_chains = max_chains
-        self.wall_clock = clock
+        self.wall_clock = wall_clock
         self._positions_by_chain_id: dict[bytes, tuple[int, float]] = {}  # least recently active first
-        self._last_event_number = last
+        self._last_event_number = last_event_number
         self._is_dirty = self._has_stopped_updating = self._last_write_failed = False
-        self._written_at = clock()
+        self._written_at = wall_clock()
         self.last_had_neighbors_at: float | None = None
         self.is_stream_new = False
         self.is_file_valid = True
@@ -100,7 +105,7 @@ class PublisherChainCheckpoints:
         except OSError as error:
             raise StoreError(f"cannot read the stream's checkpoints: {error.strerror} ({path})") from error
         else:
-            self.is_file_valid = self._load(data, last)
+            self.is_file_valid = self._load(data, last_event_number)
             if not self.is_file_valid:
                 _log.warning("%s is damaged or ahead of its stream; requesting all events again", path)
 
@@ -237,7 +242,7 @@ class MissedEventRecovery:
 
     After each reconnection, it compares the stored positions with the newest events that the neighbors announce.
 
-    `get_newest_received` returns the number of a chain's newest event at this node. Other nodes remember a
+    `get_newest_received_number` returns the number of a chain's newest event at this node. Other nodes remember a
     chain for `idle_s` seconds after its last event.
     """
 
@@ -245,11 +250,11 @@ class MissedEventRecovery:
         self,
         checkpoints: PublisherChainCheckpoints,
         idle_s: float,
-        get_newest_received: Callable[[bytes], int],
+        get_newest_received_number: Callable[[bytes], int],
     ) -> None:
         self._checkpoints = checkpoints
         self._min_chain_retention_s = idle_s - _CHAIN_EXPIRY_MARGIN_S
-        self._get_newest_received_number = get_newest_received
+        self._get_newest_received_number = get_newest_received_number
         self._announced_numbers_by_chain_id: dict[bytes, _AnnouncedNewestEventNumbers] = {}
         self._disconnected_since = checkpoints.last_had_neighbors_at
         self._reconnected_at: float | None = None
@@ -262,10 +267,8 @@ class MissedEventRecovery:
         claimed = self._announced_numbers_by_chain_id.get(chain)
         if claimed is None:
             claimed = self._announced_numbers_by_chain_id[chain] = _AnnouncedNewestEventNumbers(newest, newest)
-        claimed.highest_event_number, claimed.lowest_event_number = (
-            max(claimed.highest_event_number, newest),
-            min(claimed.lowest_event_number, newest),
-        )
+        claimed.highest_event_number = max(claimed.highest_event_number, newest)
+        claimed.lowest_event_number = min(claimed.lowest_event_number, newest)
 
     def poll_requests_and_gap_markers(
         self, now: float, max_gap_wait_s: float, known_chains: Container[bytes], *, has_neighbors: bool

@@ -31,27 +31,27 @@ class EventDeliveryQueue:
 
     def __init__(  # noqa: PLR0917 - one argument for each collaborator
         self,
-        sink: EventSink,
+        event_sink: EventSink,
         max_size: int,
-        get_publisher: Callable[[bytes], str],
-        on_capacity: Callable[[], None],
+        get_publisher_client_id: Callable[[bytes], str],
+        on_space_available: Callable[[], None],
         counters: RelayNodeCounters,
         on_delivered: Callable[[bytes, int], None] | None = None,
     ) -> None:
         """Create an empty queue.
 
         Args:
-            sink: Receiver of the events.
+            event_sink: Receiver of the events.
             max_size: Number of deliveries at which the queue is full.
-            get_publisher: Returns the client ID of a chain's publisher.
-            on_capacity: Called whenever the queue is at most half full after a delivery.
+            get_publisher_client_id: Returns the client ID of a chain's publisher.
+            on_space_available: Called whenever the queue is at most half full after a delivery.
             counters: The node's counters.
             on_delivered: Called with a chain and its next sequence number after each delivery.
         """
-        self._event_sink = sink
+        self._event_sink = event_sink
         self._max_size = max_size
-        self._get_publisher_client_id = get_publisher
-        self._on_space_available = on_capacity
+        self._get_publisher_client_id = get_publisher_client_id
+        self._on_space_available = on_space_available
         self._counters = counters
         self._on_delivered = on_delivered
         self._queue: deque[BatchSliceOrGapMarker] = deque()

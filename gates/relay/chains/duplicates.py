@@ -71,19 +71,21 @@ class _SeenEventNumbers:
 class DuplicateEventFilter:
     """A record of which events have been seen from each publisher, so that a node forwards every event once.
 
-    It holds at most `max_chains` chains (the numbered events of one publisher) and `max_gaps` gaps in total.
+    It holds at most `max_chains` chains (the numbered events of one publisher) and `max_unseen_ranges` gaps in total.
 
-    A chain is evicted after `idle_s` seconds without a batch, or earlier if there are too many. Its highest
-    number is remembered, for up to `max_chains` evicted chains, so that replayed batches are still recognized. If
-    there are too many gaps, the lowest gaps of the chain that has most are treated as seen.
+    A chain is evicted after `chain_idle_timeout_s` seconds without a batch, or earlier if there are too many. Its
+    highest number is remembered, for up to `max_chains` evicted chains, so that replayed batches are still recognized.
+    If there are too many gaps, the lowest gaps of the chain that has most are treated as seen.
 
     Times are seconds on a monotonic clock.
     """
 
-    def __init__(self, max_chains: int = 10_000, max_gaps: int = 10_000, idle_s: float = 600.0) -> None:
-        self._max_tracked_chains = max_chains
-        self._max_unseen_ranges = max_gaps
-        self._chain_idle_timeout_s = idle_s
+    def __init__(
+        self, max_chains: int = 10_000, max_unseen_ranges: int = 10_000, chain_idle_timeout_s: float = 600.0
+    ) -> None:
+        self._max_chains = max_chains
+        self._max_unseen_ranges = max_unseen_ranges
+        self._chain_idle_timeout_s = chain_idle_timeout_s
         # Least recently used first.
         self._seen_numbers_by_chain_id: OrderedDict[bytes, _SeenEventNumbers] = OrderedDict()
         self._highest_number_by_evicted_chain: OrderedDict[bytes, int] = OrderedDict()
@@ -148,7 +150,7 @@ class DuplicateEventFilter:
         while self._seen_numbers_by_chain_id:
             chain, seen = next(iter(self._seen_numbers_by_chain_id.items()))
             if (
-                len(self._seen_numbers_by_chain_id) <= self._max_tracked_chains
+                len(self._seen_numbers_by_chain_id) <= self._max_chains
                 and seen.last_used_at + self._chain_idle_timeout_s > now
             ):
                 return
@@ -163,7 +165,7 @@ class DuplicateEventFilter:
         self._unseen_range_count -= len(seen.unseen_ranges)
         if seen.has_seen_batch:
             self._highest_number_by_evicted_chain[chain] = seen.highest_seen_number
-            if len(self._highest_number_by_evicted_chain) > self._max_tracked_chains:
+            if len(self._highest_number_by_evicted_chain) > self._max_chains:
                 self._highest_number_by_evicted_chain.popitem(last=False)
 
     def _evict_unseen_ranges(self) -> None:

@@ -74,7 +74,7 @@ class StreamForwarder:
         sink: EventSink,
         config: RelayConfig,
         counters: RelayNodeCounters,
-        request_from_origin: Callable[[PublisherChainCertificate, MissingEventsRequest], None],
+        request_from_publisher: Callable[[PublisherChainCertificate, MissingEventsRequest], None],
         on_chain_removed: Callable[[bytes], None],
         are_certificates_renewed: Callable[[], bool],
         checkpoints: PublisherChainCheckpoints | None = None,
@@ -85,7 +85,7 @@ class StreamForwarder:
             sink: Receiver of the ordered events.
             config: The relay settings.
             counters: The node's counters.
-            request_from_origin: Requests events that no neighbor has from the node that published them.
+            request_from_publisher: Requests events that no neighbor has from the node that published them.
             on_chain_removed: Called for each chain that is removed, such as after its idle timeout.
             are_certificates_renewed: Returns whether a tracker is renewing certificates. If not, expired ones
                 stay valid.
@@ -93,25 +93,25 @@ class StreamForwarder:
         """
         self._config = config
         self._counters = counters
-        self._request_resend_from_publisher = request_from_origin
-        self._on_publisher_chain_removed = on_chain_removed
-        self._is_tracker_renewing_certificates = are_certificates_renewed
+        self._request_from_publisher = request_from_publisher
+        self._on_chain_removed = on_chain_removed
+        self._are_certificates_renewed = are_certificates_renewed
         self._loop = asyncio.get_running_loop()
         # Roughly the longest idle first.
         self._publisher_chains_by_id: dict[bytes, VerifiedPublisherChain] = {}
         self._neighbors: dict[str, _NeighborState] = {}
         self._duplicate_filter = DuplicateEventFilter(config.chains, config.gaps, config.chain_idle_s)
-        self._batch_cache = BatchCache(config.kept_bytes, config.kept_s)
-        self._resend_responder = ResendRequestResponder(self._batch_cache, config, counters)
+        self._cache = BatchCache(config.kept_bytes, config.kept_s)
+        self._resend_responder = ResendRequestResponder(self._cache, config, counters)
         self._unreplicated_events = UnreplicatedEventTracker(
-            self._batch_cache, config.kept_s, config.silent_s + config.ping_s
+            self._cache, config.kept_s, config.silent_s + config.ping_s
         )
         limits = EventSequencerLimits(
             max_resend_attempts=config.gap_tries,
             max_publisher_chains=config.chains,
             chain_idle_timeout_s=config.chain_idle_s,
         )
-        self._event_sequencer = EventSequencer(random.Random(), limits, counters=counters)  # noqa: S311 - only for jitter
+        self._sequencer = EventSequencer(random.Random(), limits, counters=counters)  # noqa: S311 - only for jitter
         self._checkpoints = checkpoints
         self._missed_event_recovery = (
             MissedEventRecovery(checkpoints, config.chain_idle_s, self._get_newest_received_number)
@@ -119,19 +119,19 @@ class StreamForwarder:
             else None
         )
         self._delivery_queue = EventDeliveryQueue(
-            sink,
-            config.sink_parcels,
-            self._get_publisher_client_id,
-            self._deliver_deferred_batches,
-            counters,
-            checkpoints.set_next_event_number if checkpoints is not None else None,
+            event_sink=sink,
+            max_size=config.sink_parcels,
+            get_publisher_client_id=self._get_publisher_client_id,
+            on_space_available=self._deliver_deferred_batches,
+            counters=counters,
+            on_delivered=checkpoints.set_next_event_number if checkpoints is not None else None,
         )
         # Chains whose start is not known yet, each with the peers that already have its certificate.
         self._informed_peers_by_new_chain_id: dict[bytes, set[str]] = {}
         # By chain, the first number that the sink had no room for.
         self._first_deferred_number_by_chain: dict[bytes, int] = {}
         self._cached_range_announcer = CachedRangeAnnouncer(
-            self._batch_cache, self._event_sequencer, self._first_deferred_number_by_chain, config.backfill_s
+            self._cache, self._sequencer, self._first_deferred_number_by_chain, config.backfill_s
         )
         self._first_neighbor_added_at: float | None = None
         self._next_idle_eviction_at = 0.0
@@ -162,7 +162,7 @@ class StreamForwarder:
 
     def set_delivery_delay_p99(self, p99_ms: float) -> None:
         """Set the 99th percentile of the delivery delay, which determines how long to wait for a missing batch."""
-        self._event_sequencer.delivery_delay_p99_ms = p99_ms
+        self._sequencer.delivery_delay_p99_ms = p99_ms
 
     def add_neighbor(self, link: PeerLink) -> None:
         """Start sharing the stream with a peer, and tell the peer which events this relay has cached.
@@ -205,7 +205,7 @@ class StreamForwarder:
             link.send_control_message(message)
         for batch in self._unreplicated_events.pop_unreplicated_batches(now):
             link.send_batch(batch.wire_bytes)
-        self._event_sequencer.add_peer(link.peer_id, now)
+        self._sequencer.add_peer(link.peer_id, now)
         self._request_or_give_up_due_gaps()
 
     def remove_neighbor(self, peer: str) -> None:
@@ -215,8 +215,8 @@ class StreamForwarder:
             return
         now = self._loop.time()
         for chain, first, last in neighbor.requested_event_ranges:
-            self._event_sequencer.record_peer_lacks_events(chain, first, last, peer, now)
-        self._event_sequencer.remove_peer(peer, now)
+            self._sequencer.record_peer_lacks_events(chain, first, last, peer, now)
+        self._sequencer.remove_peer(peer, now)
         if not self._neighbors:
             local_chain_id = next(
                 (
@@ -233,7 +233,7 @@ class StreamForwarder:
         """Leave the stream. After rejoining, the node acts as new, but remembers how far it got with each publisher."""
         self._first_neighbor_added_at = None
         if self._checkpoints is None:
-            self._event_sequencer.reset_keeping_positions()
+            self._sequencer.reset_keeping_positions()
 
     def add_publisher_certificate(
         self,
@@ -345,7 +345,7 @@ class StreamForwarder:
 
     def _start_after_event_number(self, chain_id: bytes, after: int, now: float) -> None:
         self._duplicate_filter.start_after_event_number(chain_id, after, now)
-        self._event_sequencer.start_after_event_number(chain_id, after, now)
+        self._sequencer.start_after_event_number(chain_id, after, now)
 
     def is_certificate_expiring(self, chain_id: bytes) -> bool:
         """Return whether a publisher's certificate has expired or soon will, so that a renewal may have been missed."""
@@ -407,14 +407,14 @@ class StreamForwarder:
         numbers = batch.chain_id, batch.first_event_number, batch.last_event_number
         if not self._duplicate_filter.is_duplicate(*numbers):
             return True
-        return self._event_sequencer.has_missing_events(*numbers) and not self._batch_cache.find_batches(*numbers)
+        return self._sequencer.has_missing_events(*numbers) and not self._cache.find_batches(*numbers)
 
     def publish_local_batch(self, batch: SignedBatch) -> None:
         """Cache a batch that this node publishes, and send it to all neighbors, but not to the local stream."""
         now = self._loop.time()
         chain = self._publisher_chains_by_id[batch.chain_id]
         self._duplicate_filter.mark_seen(batch.chain_id, batch.first_event_number, batch.last_event_number, now)
-        self._batch_cache.add(batch, now, is_local=True)
+        self._cache.add(batch, now, is_local=True)
         chain.last_active_at = now
         if not chain.newest_event_number and self._checkpoints is not None:
             self._checkpoints.mark_locally_published(batch.chain_id)
@@ -427,7 +427,7 @@ class StreamForwarder:
     def _verify_batch_signature(self, batch: SignedBatch) -> bool:
         chain = self._publisher_chains_by_id[batch.chain_id]
         certificate = chain.certificate
-        if time.time() > certificate.expires_at + MAX_CLOCK_SKEW_S and self._is_tracker_renewing_certificates():
+        if time.time() > certificate.expires_at + MAX_CLOCK_SKEW_S and self._are_certificates_renewed():
             self._counters.uncertified += 1
             return False
         if verify_batch(batch, certificate.public_key):
@@ -457,7 +457,7 @@ class StreamForwarder:
         if self._duplicate_filter.mark_seen(chain_id, batch.first_event_number, batch.last_event_number, now):
             self._counters.parcels += 1
             self._counters.items += batch.event_count
-        self._batch_cache.add(batch, now)
+        self._cache.add(batch, now)
         chain.last_active_at = now
         chain.newest_event_number = max(chain.newest_event_number, batch.last_event_number)
         self._cached_range_announcer.mark_unannounced_events(chain_id, chain)
@@ -468,7 +468,7 @@ class StreamForwarder:
                 batch.first_event_number,
             )
             return
-        self._delivery_queue.put(self._event_sequencer.add_batch(batch, now))
+        self._delivery_queue.put(self._sequencer.add_batch(batch, now))
         self._request_or_give_up_due_gaps()
 
     def _deliver_deferred_batches(self) -> None:
@@ -479,12 +479,12 @@ class StreamForwarder:
         for chain_id in list(self._first_deferred_number_by_chain):
             first = self._first_deferred_number_by_chain.pop(chain_id)
             newest = self._publisher_chains_by_id[chain_id].newest_event_number
-            for batch in self._batch_cache.find_batches(chain_id, first, newest):
+            for batch in self._cache.find_batches(chain_id, first, newest):
                 if self._delivery_queue.is_full:
                     self._first_deferred_number_by_chain[chain_id] = batch.first_event_number
                     return
-                self._delivery_queue.put(self._event_sequencer.add_batch(batch, now))
-            self._event_sequencer.mark_events_known_to_exist(chain_id, first, newest, now)
+                self._delivery_queue.put(self._sequencer.add_batch(batch, now))
+            self._sequencer.mark_events_known_to_exist(chain_id, first, newest, now)
             for peer, neighbor in self._neighbors.items():
                 if chain_id in neighbor.announced_ranges_by_chain_id:
                     self._record_peer_event_range(chain_id, neighbor.announced_ranges_by_chain_id[chain_id], peer, now)
@@ -523,13 +523,13 @@ class StreamForwarder:
         self._request_or_give_up_due_gaps()
 
     def _record_peer_event_range(self, chain_id: bytes, head: AnnouncedEventRange, peer: str, now: float) -> None:
-        self._event_sequencer.record_peer_event_range(
-            chain_id,
-            head.oldest_event_number,
-            head.newest_event_number,
-            peer,
-            now,
-            head.backfill_start_number,
+        self._sequencer.record_peer_event_range(
+            chain=chain_id,
+            oldest=head.oldest_event_number,
+            newest=head.newest_event_number,
+            peer=peer,
+            now=now,
+            backfill_start=head.backfill_start_number,
         )
 
     def handle_resend_request(self, request: ResendRequest, link: PeerLink) -> None:
@@ -549,7 +549,7 @@ class StreamForwarder:
     def handle_events_unavailable(self, message: EventsUnavailableReply, link: PeerLink) -> None:
         """Handle a neighbor's reply that it lacks requested events, by asking the next neighbor."""
         self._counters.absent += 1
-        self._event_sequencer.record_peer_lacks_events(
+        self._sequencer.record_peer_lacks_events(
             message.chain_id,
             message.first_event_number,
             message.last_event_number,
@@ -560,15 +560,15 @@ class StreamForwarder:
 
     def _request_or_give_up_due_gaps(self) -> None:
         """Send the resend requests that are due, give up expired gaps, and set the timer for the next deadline."""
-        due = self._event_sequencer.next_deadline()
+        due = self._sequencer.next_deadline()
         if due is None:
             return
         now = self._loop.time()
         if due <= now:
-            self._delivery_queue.put(self._event_sequencer.pop_ready_deliveries(now))
-            for request in self._event_sequencer.pop_due_resend_requests(now):
+            self._delivery_queue.put(self._sequencer.pop_ready_deliveries(now))
+            for request in self._sequencer.pop_due_resend_requests(now):
                 self._request_missing_events(request, now)
-            due = self._event_sequencer.next_deadline()
+            due = self._sequencer.next_deadline()
             if due is None:
                 return
         if (
@@ -585,12 +585,12 @@ class StreamForwarder:
         self._request_or_give_up_due_gaps()
 
     def _request_missing_events(self, request: MissingEventsRequest, now: float) -> None:
-        cached_batches = self._batch_cache.find_batches(
+        cached_batches = self._cache.find_batches(
             request.chain_id, request.first_event_number, request.last_event_number
         )
         if cached_batches:  # The batches were deferred, or arrived over another path.
             for batch in cached_batches:
-                self._delivery_queue.put(self._event_sequencer.add_batch(batch, now))
+                self._delivery_queue.put(self._sequencer.add_batch(batch, now))
             return
         candidates = [peer for peer in self._neighbors if peer not in request.peers_without_events]
         peers = [peer for peer in candidates if peer in request.peers_with_events]
@@ -614,9 +614,9 @@ class StreamForwarder:
             else request.failed_attempt_count >= _ATTEMPTS_BEFORE_ASKING_PUBLISHER
         )
         if neighbors_failed and request.chain_id in self._publisher_chains_by_id:
-            self._request_resend_from_publisher(self._publisher_chains_by_id[request.chain_id].certificate, request)
+            self._request_from_publisher(self._publisher_chains_by_id[request.chain_id].certificate, request)
         elif not peers and request.peers_with_events:
-            self._event_sequencer.postpone_announced_event_request(request.chain_id, now)
+            self._sequencer.postpone_announced_event_request(request.chain_id, now)
 
     def run_periodic_work(self) -> None:
         """Announce the cached events of publishers that have paused, recover missed events, and evict old data."""
@@ -626,7 +626,7 @@ class StreamForwarder:
         ):
             for neighbor in self._neighbors.values():
                 neighbor.link.send_control_message(message)
-        self._batch_cache.evict_over_limits(now)
+        self._cache.evict_over_limits(now)
         self._recover_missed_events(now)
         if now >= self._next_idle_eviction_at:
             self._next_idle_eviction_at = now + _IDLE_CHAIN_EVICTION_INTERVAL_S
@@ -636,21 +636,21 @@ class StreamForwarder:
         """Request the events that a persistent stream missed while disconnected, or finally report them as lost."""
         if self._missed_event_recovery is None:
             return
-        max_gap_wait_s = self._event_sequencer.max_wait_for_missing_events_s
+        max_gap_wait_s = self._sequencer.max_wait_for_missing_events_s
         missed_ranges, markers = self._missed_event_recovery.poll_requests_and_gap_markers(
             now, max_gap_wait_s, self._publisher_chains_by_id, has_neighbors=bool(self._neighbors)
         )
         for neighbor in missed_ranges:
             request = MissingEventsRequest(
                 neighbor.chain_id,
-                neighbor.last_event_number,
-                neighbor.last_event_number,
-                0,
-                frozenset(),
-                frozenset(),
+                first_event_number=neighbor.last_event_number,
+                last_event_number=neighbor.last_event_number,
+                failed_attempt_count=0,
+                peers_with_events=frozenset(),
+                peers_without_events=frozenset(),
                 are_events_known_to_exist=False,
             )
-            self._request_resend_from_publisher(self._publisher_chains_by_id[neighbor.chain_id].certificate, request)
+            self._request_from_publisher(self._publisher_chains_by_id[neighbor.chain_id].certificate, request)
         self._delivery_queue.put(markers)
 
     def _evict_idle_publisher_chains(self, now: float) -> int:
@@ -675,9 +675,9 @@ class StreamForwarder:
         self._informed_peers_by_new_chain_id.pop(chain_id, None)
         for neighbor in self._neighbors.values():
             neighbor.announced_ranges_by_chain_id.pop(chain_id, None)
-        self._batch_cache.remove_batches_of_chain(chain_id)
+        self._cache.remove_batches_of_chain(chain_id)
         self._unreplicated_events.stop_tracking_chain(chain_id)
-        self._on_publisher_chain_removed(chain_id)
+        self._on_chain_removed(chain_id)
 
     def _get_newest_received_number(self, chain: bytes) -> int:
         return self._publisher_chains_by_id[chain].newest_event_number if chain in self._publisher_chains_by_id else 0

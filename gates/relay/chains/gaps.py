@@ -308,11 +308,11 @@ class EventGap:
         return MissingEventsRequest(
             self.chain_state.chain_id,
             self.first_event_number,
-            self.last_requested_event_number,
-            failed_attempts,
-            holders,
-            frozenset(self.peers_without_events),
-            self.are_events_known_to_exist,
+            last_event_number=self.last_requested_event_number,
+            failed_attempt_count=failed_attempts,
+            peers_with_events=holders,
+            peers_without_events=frozenset(self.peers_without_events),
+            are_events_known_to_exist=self.are_events_known_to_exist,
         )
 
     def mark_empty(self) -> None:
@@ -331,10 +331,10 @@ class ResendRequestSchedule:
     sooner than 5 seconds after the last attempt. Times are seconds on a monotonic clock.
     """
 
-    def __init__(self, rng: Random, max_attempts: int, p99_ms: float) -> None:
+    def __init__(self, rng: Random, max_attempts: int, delivery_delay_p99_ms: float) -> None:
         self._rng = rng
         self.max_attempts = max_attempts
-        self.delivery_delay_p99_ms = p99_ms
+        self.delivery_delay_p99_ms = delivery_delay_p99_ms
         # Every open gap has an entry at or before its due time. Entries of closed gaps are dropped when they reach
         # the top.
         self._gaps_by_due_time: list[tuple[float, int, EventGap]] = []

@@ -94,21 +94,21 @@ class VerifiedPublisherChain:
 class CachedRangeAnnouncer:
     """Builds the HEADS messages that tell neighbors which events of one stream this node has.
 
-    `deferred_chains` have batches that the sequencer has not seen yet. A newly joined node fetches the events
-    of the last `backfill_s` seconds. Times are seconds on a monotonic clock.
+    `deferred_chain_ids` have batches that the sequencer has not seen yet. A newly joined node fetches the events
+    of the last `backfill_window_s` seconds. Times are seconds on a monotonic clock.
     """
 
     def __init__(
         self,
         cache: BatchCache,
         sequencer: EventSequencer,
-        deferred_chains: Container[bytes],
-        backfill_s: float,
+        deferred_chain_ids: Container[bytes],
+        backfill_window_s: float,
     ) -> None:
-        self._batch_cache = cache
-        self._event_sequencer = sequencer
-        self._chain_ids_with_deferred_batches = deferred_chains
-        self._backfill_window_s = backfill_s
+        self._cache = cache
+        self._sequencer = sequencer
+        self._deferred_chain_ids = deferred_chain_ids
+        self._backfill_window_s = backfill_window_s
         self._chains_with_unannounced_events: dict[bytes, VerifiedPublisherChain] = {}
 
     def mark_unannounced_events(self, chain_id: bytes, chain: VerifiedPublisherChain) -> None:
@@ -150,16 +150,14 @@ class CachedRangeAnnouncer:
                 continue
             newest = chain.newest_event_number or (chain.first_expected_event_number or 1) - 1
             next_number = newest + 1
-            oldest, _ = self._batch_cache.get_event_number_range(chain_id) or (next_number, 0)
+            oldest, _ = self._cache.get_event_number_range(chain_id) or (next_number, 0)
             backfill_start = (
-                self._batch_cache.get_first_recent_event_number(chain_id, now - self._backfill_window_s) or next_number
+                self._cache.get_first_recent_event_number(chain_id, now - self._backfill_window_s) or next_number
             )
             uses_position = (
-                include_awaited
-                and not chain.is_published_locally
-                and chain_id not in self._chain_ids_with_deferred_batches
+                include_awaited and not chain.is_published_locally and chain_id not in self._deferred_chain_ids
             )
-            position = self._event_sequencer.get_next_event_number(chain_id) if uses_position else None
+            position = self._sequencer.get_next_event_number(chain_id) if uses_position else None
             if position is not None:
                 oldest = min(oldest, position)
                 # Events that a persistent stream missed during its own downtime are not backfill for other nodes.
@@ -202,7 +200,7 @@ class ResendRequestResponder:
     """
 
     def __init__(self, cache: BatchCache, config: RelayConfig, counters: RelayNodeCounters) -> None:
-        self._batch_cache = cache
+        self._cache = cache
         self._max_send_queue_bytes = config.link_bytes
         self._counters = counters
         self._rate_limiter = ResendRateLimiter(config.link_bytes)
@@ -221,7 +219,7 @@ class ResendRequestResponder:
             request.first_event_number + DEFAULT_SEQUENCER_LIMITS.max_events_per_request - 1,
         )
         holes: list[tuple[int, int]] = []
-        for batch in self._batch_cache.find_batches(request.chain_id, request.first_event_number, end):
+        for batch in self._cache.find_batches(request.chain_id, request.first_event_number, end):
             if batch.first_event_number > next_number:
                 holes.append((next_number, batch.first_event_number - 1))
             next_number = batch.last_event_number + 1

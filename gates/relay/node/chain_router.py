@@ -45,21 +45,21 @@ class ControlMessageRouter:
 
     A message names only a publisher's chain of events, and the chain's certificate names the stream.
 
-    `memberships` is keyed by stream name, and `memberships_by_chain` by the IDs of the certified chains.
+    `memberships_by_stream` is keyed by stream name, and `memberships_by_chain` by the IDs of the certified chains.
     Certificates of at most `max_chains` other chains are requested from each link.
     """
 
     def __init__(
         self,
-        memberships: Mapping[str, StreamMembership],
+        memberships_by_stream: Mapping[str, StreamMembership],
         memberships_by_chain: MutableMapping[bytes, StreamMembership],
-        keys: TrustedTrackerKeys,
+        tracker_keys: TrustedTrackerKeys,
         counters: RelayNodeCounters,
         max_chains: int,
     ) -> None:
-        self._memberships_by_stream = memberships
-        self._stream_memberships_by_chain_id = memberships_by_chain
-        self._trusted_tracker_keys = keys
+        self._memberships_by_stream = memberships_by_stream
+        self._memberships_by_chain = memberships_by_chain
+        self._tracker_keys = tracker_keys
         self._counters = counters
         self._certificate_fetcher = CertificateFetcher(max_chains)
         self._loop = asyncio.get_running_loop()
@@ -75,7 +75,7 @@ class ControlMessageRouter:
             ForgedToken: The certificate's signature is wrong.
             Unauthorized: The certificate is invalid, or the stream has too many chains.
         """
-        certificate = self._trusted_tracker_keys.verify_certificate(message.certificate_jwt, time.time())
+        certificate = self._tracker_keys.verify_certificate(message.certificate_jwt, time.time())
         chain = certificate.chain_id
         earlier_claims = self._certificate_fetcher.mark_certificate_received(chain, self._loop.time())
         membership = self._memberships_by_stream.get(certificate.stream_name)
@@ -90,14 +90,14 @@ class ControlMessageRouter:
             earlier_claims=heads,
         ):
             raise Unauthorized("there are too many chains")
-        self._stream_memberships_by_chain_id[chain] = membership
+        self._memberships_by_chain[chain] = membership
 
     def handle_cached_ranges(self, message: CachedEventRangesMessage, link: PeerLink) -> None:
         """Pass the event ranges that a neighbor announces to their streams, and request missing certificates."""
         ranges_by_stream: dict[str, dict[bytes, tuple[int, int]]] = {}
         shares_stream = self._shares_any_stream_with(link)
         for chain, head in message.ranges_by_chain_id.items():
-            membership = self._stream_memberships_by_chain_id.get(chain)
+            membership = self._memberships_by_chain.get(chain)
             if shares_stream and (membership is None or membership.event_forwarder.is_certificate_expiring(chain)):
                 self._certificate_fetcher.queue_certificate_request(
                     chain,
@@ -120,7 +120,7 @@ class ControlMessageRouter:
     def route_peer_request(self, message: ResendRequest | CertificateRequest, link: PeerLink) -> None:
         """Pass a peer's request for events or certificates to its stream, if the peer has shown a ticket for it."""
         for chain in (message.chain_id,) if isinstance(message, ResendRequest) else message.chain_ids:
-            membership = self._stream_memberships_by_chain_id.get(chain)
+            membership = self._memberships_by_chain.get(chain)
             if membership is None or not membership.is_peer_authorized(link):
                 self._counters.misfit += 1
             elif isinstance(message, ResendRequest):
@@ -130,7 +130,7 @@ class ControlMessageRouter:
 
     def handle_events_unavailable(self, message: EventsUnavailableReply, link: PeerLink) -> None:
         """Pass a neighbor's reply that it lacks requested events to the stream that requested them."""
-        membership = self._stream_memberships_by_chain_id.get(message.chain_id)
+        membership = self._memberships_by_chain.get(message.chain_id)
         if membership is not None:
             membership.event_forwarder.handle_events_unavailable(message, link)
 
@@ -178,14 +178,14 @@ class CertificateFetcher:
 
     Each certificate is requested from one link at a time, and each link gets a limited number of requests at
     a time. A neighbor's claims about a chain are stored until the certificate arrives. Every link has its own quota
-    of `max_chains` chains and its own turn, so a neighbor that invents chains or never replies cannot block the
-    others.
+    of `max_requests_per_link` chains and its own turn, so a neighbor that invents chains or never replies cannot block
+    the others.
 
     Times are seconds on a monotonic clock.
     """
 
-    def __init__(self, max_chains: int) -> None:
-        self._max_requests_per_link = max_chains
+    def __init__(self, max_requests_per_link: int) -> None:
+        self._max_requests_per_link = max_requests_per_link
         self._missing_certificates: dict[bytes, _MissingCertificate] = {}
         self._requests_by_link: dict[PeerLink, _LinkCertificateRequests] = {}
 

@@ -124,20 +124,20 @@ class IncomingLinkConnection(LinkConnection, ServerConnection):
 
 
 class RelayLink:
-    """A link to the node `peer`, with a bounded send queue.
+    """A link to the node `peer_id`, with a bounded send queue.
 
     `on_frame` gets each message, and may raise ProtocolError.
     """
 
     def __init__(
         self,
-        peer: str,
+        peer_id: str,
         connection: OutgoingLinkConnection | IncomingLinkConnection,
         config: RelayConfig,
         counters: RelayNodeCounters,
         on_frame: Callable[[RelayLink, bytes], None],
     ) -> None:
-        self.peer_id = peer
+        self.peer_id = peer_id
         self.is_outgoing = isinstance(connection, OutgoingLinkConnection)
         self._connection = connection
         self._config = config

@@ -83,9 +83,9 @@ class LinkManager:
 
     def __init__(
         self,
-        node: str,
+        node_id: str,
         config: RelayConfig,
-        handler: LinkHandler,
+        link_handler: LinkHandler,
         counters: RelayNodeCounters,
         *,
         server_tls: ssl.SSLContext | None = None,
@@ -93,13 +93,13 @@ class LinkManager:
         pages: HttpGetHandlersByPath | None = None,
         create_link: Callable[..., RelayLink] = RelayLink,
     ) -> None:
-        """Prepare the links of `node`.
+        """Prepare the links of `node_id`.
 
         `server_tls` secures the listening port, and `client_tls` verifies dialed peers.
         """
-        self._node_id = node
+        self._node_id = node_id
         self._config = config
-        self._link_handler = handler
+        self._link_handler = link_handler
         self._counters = counters
         self._server_tls = server_tls
         self._client_tls = client_tls

@@ -46,8 +46,8 @@ class StreamMembership:
 
     def __init__(
         self,
-        stream: str,
-        forwarder: StreamForwarder,
+        stream_name: str,
+        event_forwarder: StreamForwarder,
         on_status_changed: Callable[[str], None],
         dial_timeout_s: float,
     ) -> None:
@@ -56,8 +56,8 @@ class StreamMembership:
         self._join_sent_at_by_peer: dict[str, float] = {}  # by peer; only recent JOINs
         self._links_with_postponed_join: dict[str, PeerLink] = {}  # delayed by _MIN_JOIN_MESSAGE_INTERVAL_S
         self._unjoined_since_by_neighbor: dict[str, float] = {}  # assigned neighbors that have not joined yet
-        self.stream_name = stream
-        self.event_forwarder = forwarder
+        self.stream_name = stream_name
+        self.event_forwarder = event_forwarder
         self.consumer_count = 0
         self.last_used_at = 0.0  # last change of consumers, or last publication
         self.is_joined = False

@@ -106,7 +106,7 @@ class RelayNode:
         self._process_instance_id = secrets.token_hex(8)
         self._status_sequence_number = 0
         self._memberships_by_stream: dict[str, StreamMembership] = {}
-        self._stream_memberships_by_chain_id: dict[bytes, StreamMembership] = {}
+        self._memberships_by_chain: dict[bytes, StreamMembership] = {}
         self._tracker_sessions = TrackerSessions(self.node_id, config, self, self.counters, tokens)
         self._link_manager = LinkManager(
             self.node_id,
@@ -127,7 +127,7 @@ class RelayNode:
         )
         self._control_message_router = ControlMessageRouter(
             self._memberships_by_stream,
-            self._stream_memberships_by_chain_id,
+            self._memberships_by_chain,
             self._tracker_sessions.trusted_public_keys,
             self.counters,
             config.chains,
@@ -161,11 +161,11 @@ class RelayNode:
         forwarder = StreamForwarder(
             sink,
             self._config,
-            self.counters,
-            self._publisher_resend_requester.request_missing_events,
-            self._forget_publisher_chain,
-            lambda: self._tracker_sessions.is_tracker_renewing_certificates(stream),
-            checkpoints,
+            counters=self.counters,
+            request_from_publisher=self._publisher_resend_requester.request_missing_events,
+            on_chain_removed=self._forget_publisher_chain,
+            are_certificates_renewed=lambda: self._tracker_sessions.is_tracker_renewing_certificates(stream),
+            checkpoints=checkpoints,
         )
         on_status_changed = self._tracker_sessions.schedule_status_report
         self._memberships_by_stream[stream] = StreamMembership(
@@ -295,7 +295,7 @@ class RelayNode:
         log.info("left stream %s", membership.stream_name)
 
     def _forget_publisher_chain(self, chain: bytes) -> None:
-        membership = self._stream_memberships_by_chain_id.pop(chain, None)
+        membership = self._memberships_by_chain.pop(chain, None)
         if (
             membership is not None
             and membership.local_publisher_chain is not None
@@ -372,7 +372,7 @@ class RelayNode:
             if certificate.chain_id == local_chain.chain_id and membership.event_forwarder.add_publisher_certificate(
                 certificate, instructions.certificate
             ):
-                self._stream_memberships_by_chain_id[local_chain.chain_id] = membership
+                self._memberships_by_chain[local_chain.chain_id] = membership
                 local_chain.certificate_token = instructions.certificate
                 local_chain.certificate_expires_at = certificate.expires_at
                 membership.publish_refusal_reason = ""
@@ -442,7 +442,7 @@ class RelayNode:
             if isinstance(message, SignedBatch):
                 counters.data_in += 1
                 batch_bytes += len(message.wire_bytes)
-                membership = self._stream_memberships_by_chain_id.get(message.chain_id)
+                membership = self._memberships_by_chain.get(message.chain_id)
                 if membership is None:
                     counters.uncertified += 1
                     self._control_message_router.handle_batch_without_certificate(message.chain_id, link)
@@ -451,7 +451,7 @@ class RelayNode:
             elif isinstance(message, ResentBatch):
                 counters.data_in += 1
                 batch_bytes += len(message.batch.wire_bytes) + 1
-                membership = self._stream_memberships_by_chain_id.get(message.batch.chain_id)
+                membership = self._memberships_by_chain.get(message.batch.chain_id)
                 if membership is not None and membership.is_joined:
                     membership.event_forwarder.handle_resent_batch(message.batch, link)
             else:

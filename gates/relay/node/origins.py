@@ -35,16 +35,16 @@ class PublisherResendRequester:
 
     def __init__(
         self,
-        node: str,
+        node_id: str,
         dial_timeout_s: float,
-        trackers: TrackerSessions,
-        links: LinkManager,
+        tracker_sessions: TrackerSessions,
+        link_manager: LinkManager,
         counters: RelayNodeCounters,
     ) -> None:
-        self._node_id = node
+        self._node_id = node_id
         self._dial_timeout_s = dial_timeout_s
-        self._tracker_sessions = trackers
-        self._link_manager = links
+        self._tracker_sessions = tracker_sessions
+        self._link_manager = link_manager
         self._counters = counters
         self._request_tasks: dict[str, asyncio.Task[None]] = {}  # by origin
         self._publishers_being_contacted: dict[str, tuple[NeighborContact, asyncio.Event]] = {}

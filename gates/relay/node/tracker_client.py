@@ -70,7 +70,7 @@ class TrackerClient:
     """A node's session with the tracker at `url`. Nothing is sent before `start`."""
 
     def __init__(
-        self, url: str, http: httpx.AsyncClient, handler: TrackerClientCallbacks, limits: TrackerMessageLimits
+        self, url: str, http_client: httpx.AsyncClient, callbacks: TrackerClientCallbacks, limits: TrackerMessageLimits
     ) -> None:
         self.url = url.rstrip("/")
         self.last_error = ""  # empty if the last status was accepted
@@ -79,9 +79,9 @@ class TrackerClient:
         self.answering_since: float | None = None  # start of the current run of successes
         self.key_fetch_failed_at: float | None = None
         self._failing_since: float | None = None
-        self._http_client = http
-        self._callbacks = handler
-        self._message_limits = limits
+        self._http_client = http_client
+        self._callbacks = callbacks
+        self._limits = limits
         self._status_report_due_event = asyncio.Event()
         self._heartbeat_interval_s = 3.0
         self._tasks: list[asyncio.Task[None]] = []
@@ -175,7 +175,7 @@ class TrackerClient:
                     f"{status_code} {response[:300].decode(errors='replace')}", started_at, status_code
                 )
                 return False
-            instructions = TrackerInstructions.parse(response, self._message_limits)
+            instructions = TrackerInstructions.parse(response, self._limits)
             await self._handle_instructions(instructions, status)
         except (httpx.HTTPError, ClientError, ProtocolError) as error:
             self._record_failure(f"{error!r:.300}", started_at, error.status if isinstance(error, BrokerRefused) else 0)
@@ -246,9 +246,7 @@ class TrackerClient:
                     if size > _MAX_RESPONSE_BYTES:
                         raise ProtocolError(f"an event of more than {_MAX_RESPONSE_BYTES} bytes")
                 elif not line and data_lines:
-                    await self._handle_instructions(
-                        TrackerInstructions.parse("\n".join(data_lines), self._message_limits)
-                    )
+                    await self._handle_instructions(TrackerInstructions.parse("\n".join(data_lines), self._limits))
                     data_lines = []
                     size = 0
 

@@ -95,7 +95,7 @@ class TrackerSessions:
 
     def __init__(
         self,
-        node: str,
+        node_id: str,
         config: RelayConfig,
         tracked_node: TrackedNode,
         counters: RelayNodeCounters,
@@ -103,7 +103,7 @@ class TrackerSessions:
     ) -> None:
         self.trusted_public_keys = TrustedTrackerKeys()
         self.client_tls = _load_client_tls_context(config.ca)
-        self._node_id = node
+        self._node_id = node_id
         self._tracked_node = tracked_node
         self._counters = counters
         auth = BearerAuth(tokens) if tokens is not None else None

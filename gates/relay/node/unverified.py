@@ -30,7 +30,7 @@ class UnverifiedMessageQueue:
         refresh_keys: Callable[[], Awaitable[None]],
         handle_message: Callable[[RelayLink, LinkMessage], None],
     ) -> None:
-        self._refresh_tracker_keys = refresh_keys
+        self._refresh_keys = refresh_keys
         self._handle_message = handle_message
         self._queue: list[tuple[RelayLink, LinkMessage]] = []
         self._key_refresh_task: asyncio.Task[None] | None = None
@@ -61,7 +61,7 @@ class UnverifiedMessageQueue:
 
     async def _refresh_keys_and_replay_messages(self) -> None:
         try:
-            await self._refresh_tracker_keys()
+            await self._refresh_keys()
         except Exception:  # Tokens whose keys stay unknown are refused.
             log.exception("cannot fetch the trackers' keys")
         self._key_refresh_task = None

@@ -77,11 +77,11 @@ class _RegionPairDelaySamples:
 class NodeDelayEstimator:
     """Estimates the one-way delay between any two nodes from their reports. A lookup takes about a microsecond."""
 
-    def __init__(self, *, same_region_ms: float = 0.1, other_region_ms: float = 70.0) -> None:
-        if not 0 < same_region_ms <= other_region_ms < math.inf:
+    def __init__(self, *, same_region_delay_ms: float = 0.1, cross_region_delay_ms: float = 70.0) -> None:
+        if not 0 < same_region_delay_ms <= cross_region_delay_ms < math.inf:
             raise ValueError("expected 0 < same_region_ms <= other_region_ms, both finite")
-        self._same_region_delay_ms = same_region_ms
-        self._cross_region_delay_ms = other_region_ms
+        self._same_region_delay_ms = same_region_delay_ms
+        self._cross_region_delay_ms = cross_region_delay_ms
         self._region_by_node: dict[str, str] = {}
         # Each link is stored under both of its nodes. None means that this end has not reported yet.
         self._reported_rtts: dict[str, dict[str, float | None]] = {}

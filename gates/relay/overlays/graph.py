@@ -15,8 +15,8 @@ class OverlayGraph:
     free slot).
     """
 
-    def __init__(self, degree: int) -> None:
-        self.max_degree = degree
+    def __init__(self, max_degree: int) -> None:
+        self.max_degree = max_degree
         self.nodes: list[str] = []
         self.neighbors_by_node: dict[str, list[str]] = {}
         self.nodes_below_max_degree: dict[str, None] = {}

@@ -36,13 +36,13 @@ class LinkFailureDetector:
     Each detector serves one stream. Times are in seconds.
     """
 
-    def __init__(self, timeout_s: float, block_s: float, burst: int) -> None:
-        """Keep two nodes apart for `block_s` seconds once their link has been missing for `timeout_s` seconds.
+    def __init__(self, missing_link_timeout_s: float, pair_block_duration_s: float, burst: int) -> None:
+        """Keep two nodes apart for `pair_block_duration_s` once their link is missing for `missing_link_timeout_s`.
 
         At most `burst` pairs of one node can be blocked at once.
         """
-        self._missing_link_timeout_s = timeout_s
-        self._pair_block_duration_s = block_s
+        self._missing_link_timeout_s = missing_link_timeout_s
+        self._pair_block_duration_s = pair_block_duration_s
         self._pair_block_rate_limiter = KeyedRateLimiter(_PAIR_BLOCK_RATE_INTERVAL_S, burst)
         self._missing_links: dict[str, dict[str, _MissingLink]] = {}
         self._blocked_node_pairs: deque[tuple[float, str, str]] = deque()

@@ -66,8 +66,8 @@ class LinkReportingGracePeriod(NamedTuple):
 class LinkedNodePairs:
     """Counts in how many streams each pair of nodes is linked, and drops a pair's measurements with its last link."""
 
-    def __init__(self, delays: NodeDelayEstimator) -> None:
-        self._delay_estimator = delays
+    def __init__(self, delay_estimator: NodeDelayEstimator) -> None:
+        self._delay_estimator = delay_estimator
         self._stream_counts_by_pair: Counter[tuple[str, str]] = Counter()
 
     def __len__(self) -> int:

@@ -128,25 +128,25 @@ class StreamOverlayManager:
     def __init__(
         self,
         config: TrackerConfig,
-        key: TrackerSigningKey,
+        signing_key: TrackerSigningKey,
         *,
-        counts: TrackerCounters,
+        counters: TrackerCounters,
         rng: random.Random,
-        get_degree: Callable[[str], int],
+        get_neighbors_per_node: Callable[[str], int],
         wall_clock: Callable[[], float],
-        now: float,
+        started_at: float,
     ) -> None:
         self.tracker_epoch = f"{rng.getrandbits(_RANDOM_SEED_BITS):016x}"
         self.delay_estimator = NodeDelayEstimator(
-            same_region_ms=config.same_region_ms, other_region_ms=config.other_region_ms
+            same_region_delay_ms=config.same_region_ms, cross_region_delay_ms=config.other_region_ms
         )
         self._config = config
-        self._signing_key = key
-        self._counters = counts
+        self._signing_key = signing_key
+        self._counters = counters
         self._rng = rng
-        self._get_neighbors_per_node = get_degree
+        self._get_neighbors_per_node = get_neighbors_per_node
         self._wall_clock = wall_clock
-        self._started_at = now
+        self._started_at = started_at
         self._linked_node_pairs = LinkedNodePairs(self.delay_estimator)
         self._instruction_number_generator = itertools.count(1)
         self._link_swap_scheduler = LinkSwapScheduler(config)
@@ -248,7 +248,12 @@ class StreamOverlayManager:
     def _create_overlay(self, stream: str, first_status: NodeStreamStatus, now: float) -> StreamOverlay:
         config = self._config
         issuer = StreamTokenIssuer(
-            self._signing_key, stream, self.tracker_epoch, config.ticket_s, self._wall_clock, self._counters
+            self._signing_key,
+            stream_name=stream,
+            tracker_epoch=self.tracker_epoch,
+            token_lifetime_s=config.ticket_s,
+            wall_clock=self._wall_clock,
+            counters=self._counters,
         )
         return StreamOverlay(
             config=config,

@@ -105,15 +105,15 @@ def compute_delay_statistics(  # noqa: PLR0917 - The first three describe the ov
         delays.extend(route.delay_ms for node, route in routes.items() if node != source)
         diameter = max(diameter, *count_hops(get_neighbors, source).values())
     if not delays:
-        return DelayStatistics(0.0, 0.0, 0.0, 0.0, 0, 0)
+        return DelayStatistics(mean_ms=0.0, p50_ms=0.0, p99_ms=0.0, most_ms=0.0, diameter_hops=0, pairs=0)
     delays.sort()
     return DelayStatistics(
-        sum(delays) / len(delays),
-        quantile(delays, 0.5),
-        quantile(delays, 0.99),
-        delays[-1],
-        diameter,
-        len(delays),
+        mean_ms=sum(delays) / len(delays),
+        p50_ms=quantile(delays, 0.5),
+        p99_ms=quantile(delays, 0.99),
+        most_ms=delays[-1],
+        diameter_hops=diameter,
+        pairs=len(delays),
     )
 
 

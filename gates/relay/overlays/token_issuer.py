@@ -41,23 +41,23 @@ class StreamTokenIssuer:
 
     Signed tokens are cached.
 
-    Tokens expire after `lifetime_s` seconds. `wall_clock` returns the Unix time.
+    Tokens expire after `token_lifetime_s` seconds. `wall_clock` returns the Unix time.
     """
 
     def __init__(  # noqa: PLR0917 - the key, the claims and the clock
         self,
-        key: TrackerSigningKey,
-        stream: str,
-        epoch: str,
-        lifetime_s: float,
+        signing_key: TrackerSigningKey,
+        stream_name: str,
+        tracker_epoch: str,
+        token_lifetime_s: float,
         wall_clock: Callable[[], float],
-        counts: TrackerCounters,
+        counters: TrackerCounters,
     ) -> None:
-        self._counters = counts
-        self._signing_key = key
-        self._stream_name = stream
-        self._tracker_epoch = epoch
-        self._token_lifetime_s = lifetime_s
+        self._counters = counters
+        self._signing_key = signing_key
+        self._stream_name = stream_name
+        self._tracker_epoch = tracker_epoch
+        self._token_lifetime_s = token_lifetime_s
         self._wall_clock = wall_clock
         self._link_tickets_by_node_pair: dict[tuple[str, str], _IssuedLinkTicket] = {}
         self._certificates_by_chain_id: dict[str, _IssuedCertificate] = {}  # by chain ID, in order of expiry
@@ -117,7 +117,12 @@ class StreamTokenIssuer:
         expires = now + self._token_lifetime_s
         self._counters.signed += 1
         token = self._signing_key.sign_publisher_certificate(
-            self._stream_name, decode_base64url(key), publisher, node, links_at, expires
+            stream=self._stream_name,
+            key=decode_base64url(key),
+            publisher=publisher,
+            node=node,
+            links_at=links_at,
+            expires=expires,
         )
         self._certificates_by_chain_id[chain] = _IssuedCertificate(node, publisher, links_at, token, expires)
         return token

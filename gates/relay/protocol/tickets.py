@@ -64,9 +64,9 @@ T = TypeVar("T", "LinkTicket", "PublisherChainCertificate")
 class TrackerSigningKey:
     """A tracker's signing key. Its key ID `kid` is its thumbprint (RFC 7638)."""
 
-    def __init__(self, private_key: Ed25519PrivateKey, now: Callable[[], float] = time.time) -> None:
+    def __init__(self, private_key: Ed25519PrivateKey, clock: Callable[[], float] = time.time) -> None:
         self._private_key = private_key
-        self._clock = now
+        self._clock = clock
         self._encoded_public_key = encode_base64url(private_key.public_key().public_bytes_raw())
         self.kid = compute_jwk_thumbprint(self._encoded_public_key)
 
@@ -288,7 +288,15 @@ class TrustedTrackerKeys:
         links_at = require_string_claim(claims, "links_at")
         stream = _read_stream_name_claim(claims)
         chain = derive_chain_id(stream, node, key.public_bytes_raw())
-        return PublisherChainCertificate(stream, chain, key, publisher, node, links_at, expires)
+        return PublisherChainCertificate(
+            stream_name=stream,
+            chain_id=chain,
+            public_key=key,
+            publisher_client_id=publisher,
+            node_id=node,
+            link_url=links_at,
+            expires_at=expires,
+        )
 
     def _verify_claims(self, token: str, kind: tuple[str, str], now: float) -> tuple[dict[str, Any], float]:
         """Return a token's verified claims and expiry time. The signature is checked last, because that is slowest."""
@@ -305,7 +313,7 @@ class TrustedTrackerKeys:
         try:
             jws.verify(key, SIGNING_ALGORITHM)
         except Unauthorized as error:
-            raise ForgedToken(error.description, challenge=error.www_authenticate_challenge) from error
+            raise ForgedToken(error.description, www_authenticate_challenge=error.www_authenticate_challenge) from error
         return jws.claims, expires - MAX_CLOCK_SKEW_S
 
 

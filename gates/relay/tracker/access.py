@@ -38,8 +38,8 @@ class TrackerAccessControl:
     """Authenticates a tracker's clients and decides what they may do. It must be used on the event loop."""
 
     def __init__(self, authority: Authority, registry: StreamRegistry) -> None:
-        self._token_authority = authority
-        self._stream_registry = registry
+        self._authority = authority
+        self._registry = registry
 
     async def authenticate(self, header: str | None) -> Access:
         """Return the scopes and rights of the bearer token in an Authorization header.
@@ -48,15 +48,15 @@ class TrackerAccessControl:
             Unauthorized: A required token is missing, invalid or expired.
             Overloaded: The issuer's keys are unknown, and the issuer is unreachable.
         """
-        return await authenticate(self._token_authority, parse_bearer_token(header))
+        return await authenticate(self._authority, parse_bearer_token(header))
 
     def revalidate_access(self, access: Access) -> Access | None:
         """Return the client's access under the current permissions, or None if its token has expired."""
-        return self._token_authority.revalidate_access(access)
+        return self._authority.revalidate_access(access)
 
     def add_permission_change_listener(self, on_change: Callable[[], None]) -> Callable[[], None]:
         """Call `on_change` whenever the permissions change. Return a function that cancels this."""
-        return self._token_authority.add_permission_change_listener(on_change)
+        return self._authority.add_permission_change_listener(on_change)
 
     @property
     def is_registry_loaded(self) -> bool:
@@ -64,11 +64,11 @@ class TrackerAccessControl:
 
         Until then, nodes get no instructions for streams.
         """
-        return self._stream_registry.is_loaded
+        return self._registry.is_loaded
 
     def is_stream_registered(self, stream: str) -> bool:
         """Return whether the registry lists the stream, which shows that a client has not invented its name."""
-        return self._stream_registry.get_entry(stream) is not None
+        return self._registry.get_entry(stream) is not None
 
     @staticmethod
     def check_node_owner(node: str, access: Access, owner: Access | None) -> None:
@@ -87,7 +87,7 @@ class TrackerAccessControl:
             return "its token has expired"
         if Scope.SUBSCRIBE not in current.scopes or not current.rights.may_consume(stream):
             return f"its client may not follow the stream {stream!r:.200}"
-        if not self._stream_registry.allows_stream(stream):
+        if not self._registry.allows_stream(stream):
             return f"the stream {stream!r:.200} is not in the registry"
         return ""
 
@@ -99,7 +99,7 @@ class TrackerAccessControl:
         current = self.revalidate_access(access)
         if current is None or Scope.PUBLISH not in current.scopes or not current.rights.may_publish(stream):
             return None
-        return current.client_id if self._stream_registry.may_publish(stream, current.client_id) else None
+        return current.client_id if self._registry.may_publish(stream, current.client_id) else None
 
     @staticmethod
     def check_can_read_stream(stream: str, access: Access) -> None:

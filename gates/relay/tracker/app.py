@@ -61,8 +61,8 @@ class TrackerApp:
         config: Config,
         tracker_state: TrackerState,
         *,
-        key: TrackerSigningKey,
-        access: TrackerAccessControl,
+        signing_key: TrackerSigningKey,
+        access_control: TrackerAccessControl,
         registry: StreamRegistry,
         quotas: Quotas,
         routers: Iterable[APIRouter] = (),
@@ -70,17 +70,17 @@ class TrackerApp:
     ) -> None:
         self._config = config.tracker
         self._tracker_state = tracker_state
-        self._signing_key = key
-        self._access_control = access
-        self._stream_registry = registry
+        self._signing_key = signing_key
+        self._access_control = access_control
+        self._registry = registry
         self._clock = clock
         self._error_counts: Counter[str] = Counter()  # by error code, of which there are a few dozen
         self._periodic_work_wakeup_event = asyncio.Event()
         self._latency_estimates = LatencyEstimates(tracker_state.overlay_manager, config.tracker, clock)
         self._instruction_sse_streams = NodeInstructionStreams(
-            tracker_state, clock, keep_alive_s=_SSE_KEEP_ALIVE_INTERVAL_S, send_timeout_s=config.limits.send_s
+            tracker_state, clock, keep_alive_interval_s=_SSE_KEEP_ALIVE_INTERVAL_S, send_timeout_s=config.limits.send_s
         )
-        self._request_guard = TrackerRequestGuard(config, tracker_state, access, quotas, clock)
+        self._guard = TrackerRequestGuard(config, tracker_state, access_control, quotas, clock)
         self._metrics = TrackerMetrics(self.collect_metrics)
         self.app = self._build_app(routers)
 
@@ -103,7 +103,7 @@ class TrackerApp:
         ]
         unsubscribers = [
             self._access_control.add_permission_change_listener(self._reauthorize_nodes),
-            self._stream_registry.add_change_listener(self._reauthorize_nodes),
+            self._registry.add_change_listener(self._reauthorize_nodes),
         ]
         try:
             yield
@@ -154,7 +154,7 @@ class TrackerApp:
         # FastAPI's interactive documentation loads from a CDN, which a tracker may not be able to reach.
         app = FastAPI(title="Triplewire tracker", version=version("triplewire"), docs_url=None, redoc_url=None)
         tracker_state = self._tracker_state
-        guard = self._request_guard
+        guard = self._guard
         clock = self._clock
         node_router = build_node_router(
             tracker_state, guard, self._instruction_sse_streams, self._periodic_work_wakeup_event.set, clock
@@ -162,11 +162,11 @@ class TrackerApp:
         overlay_routes = OverlayRoutes(
             self._config,
             tracker_state,
-            guard,
-            self._access_control,
-            self._stream_registry,
-            self._latency_estimates,
-            clock,
+            guard=guard,
+            access_control=self._access_control,
+            registry=self._registry,
+            latency_estimates=self._latency_estimates,
+            clock=clock,
         )
         for router in (node_router, overlay_routes.build_router(), *routers):
             app.include_router(router)
@@ -221,18 +221,18 @@ class TrackerApp:
     async def _serve_health(self, request: Request) -> Response:
         """Report that the tracker is running. Administrators also get its state."""
         try:
-            access = await self._request_guard.authenticate(request)
+            access = await self._guard.authenticate(request)
         except Unauthorized:
             if "authorization" in request.headers:
                 raise
             return build_json_response({"status": "ok"})
         if not self._access_control.is_admin(access):
             return build_json_response({"status": "ok"})
-        return build_json_response({**self.collect_metrics(), "registry": self._stream_registry.health()})
+        return build_json_response({**self.collect_metrics(), "registry": self._registry.health()})
 
     async def _serve_metrics(self, request: Request) -> Response:
         """Return the tracker's Prometheus metrics. This needs the `admin` scope."""
-        self._access_control.check_is_admin(await self._request_guard.authenticate(request))
+        self._access_control.check_is_admin(await self._guard.authenticate(request))
         body, content_type = self._metrics.render_metrics_page(request.headers.get("accept", ""))
         return Response(body, headers={"Content-Type": content_type})
 

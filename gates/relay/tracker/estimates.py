@@ -46,8 +46,10 @@ class _CachedDelayStatistics:
 class LatencyEstimates:
     """Computes and caches the delivery delays in all of a tracker's streams. `clock` returns seconds."""
 
-    def __init__(self, overlays: StreamOverlayManager, config: TrackerConfig, clock: Callable[[], float]) -> None:
-        self._overlay_manager = overlays
+    def __init__(
+        self, overlay_manager: StreamOverlayManager, config: TrackerConfig, clock: Callable[[], float]
+    ) -> None:
+        self._overlay_manager = overlay_manager
         self._config = config
         self._clock = clock
         self._statistics_cache: dict[str, _CachedDelayStatistics] = {}

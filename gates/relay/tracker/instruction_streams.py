@@ -42,10 +42,10 @@ class NodeInstructionStreams:
         tracker_state: TrackerState,
         clock: Callable[[], float],
         *,
-        keep_alive_s: float,
+        keep_alive_interval_s: float,
         send_timeout_s: float,
     ) -> None:
-        self.keep_alive_interval_s = keep_alive_s
+        self.keep_alive_interval_s = keep_alive_interval_s
         self.send_timeout_s = send_timeout_s
         self._tracker_state = tracker_state
         self._clock = clock
@@ -99,11 +99,11 @@ class NodeInstructionStreams:
 class NodeInstructionSseResponse(Response):
     """The streaming response that sends one node its current instructions, and then each change."""
 
-    def __init__(self, streams: NodeInstructionStreams, node: str, record: NodeRecord) -> None:
+    def __init__(self, open_streams: NodeInstructionStreams, node_id: str, node_record: NodeRecord) -> None:
         super().__init__()
-        self.node_id = node
-        self.node_record = record
-        self._all_open_streams = streams
+        self.node_id = node_id
+        self.node_record = node_record
+        self._open_streams = open_streams
         self._wakeup_event = asyncio.Event()
         self._wakeup_event.set()
         self._is_ending = False
@@ -130,7 +130,7 @@ class NodeInstructionSseResponse(Response):
                 abort()
         finally:
             disconnected.cancel()
-            self._all_open_streams.remove(self)
+            self._open_streams.remove(self)
 
     async def _send_events(self, send: Send, send_timeout: asyncio.Timeout, disconnected: asyncio.Task[None]) -> None:
         await send({"type": "http.response.start", "status": 200, "headers": _RESPONSE_HEADERS})
@@ -138,11 +138,11 @@ class NodeInstructionSseResponse(Response):
             data = _SSE_KEEP_ALIVE_COMMENT
             if self._wakeup_event.is_set():
                 self._wakeup_event.clear()
-                event = None if self._is_ending else self._all_open_streams.encode_instructions_as_sse(self)
+                event = None if self._is_ending else self._open_streams.encode_instructions_as_sse(self)
                 if event is None:
                     break
                 data = event
-            send_timeout.reschedule(asyncio.get_running_loop().time() + self._all_open_streams.send_timeout_s)
+            send_timeout.reschedule(asyncio.get_running_loop().time() + self._open_streams.send_timeout_s)
             await send({"type": "http.response.body", "body": data, "more_body": True})
             send_timeout.reschedule(None)
             await self._wait_for_wakeup(disconnected)
@@ -154,7 +154,7 @@ class NodeInstructionSseResponse(Response):
         try:
             await asyncio.wait(
                 {woken, disconnected},
-                timeout=self._all_open_streams.keep_alive_interval_s,
+                timeout=self._open_streams.keep_alive_interval_s,
                 return_when=asyncio.FIRST_COMPLETED,
             )
         finally:

@@ -49,10 +49,13 @@ _METRIC_DEFINITIONS = (
 
 
 class TrackerMetrics:
-    """Prometheus collector for a tracker. `get_state` returns the values that `/health` shows to administrators."""
+    """Prometheus collector for a tracker.
 
-    def __init__(self, get_state: Callable[[], dict[str, Any]]) -> None:
-        self._get_metric_values = get_state
+    `get_metric_values` returns the values that `/health` shows to administrators.
+    """
+
+    def __init__(self, get_metric_values: Callable[[], dict[str, Any]]) -> None:
+        self._get_metric_values = get_metric_values
         self.render_metrics_page = MetricsExporter(self).render
 
     def collect(self) -> Iterator[Metric]:

@@ -68,9 +68,11 @@ class NodeRecord:
 class NodeTable:
     """The relays that a tracker considers alive, by node ID, ordered by the time of their last status report."""
 
-    def __init__(self, config: TrackerConfig, delays: NodeDelayEstimator, policy: AccessPolicy | None = None) -> None:
+    def __init__(
+        self, config: TrackerConfig, delay_estimator: NodeDelayEstimator, policy: AccessPolicy | None = None
+    ) -> None:
         self._config = config
-        self._delay_estimator = delays
+        self._delay_estimator = delay_estimator
         self._access_policy: AccessPolicy = policy or AllowAllPolicy()
         self._nodes: OrderedDict[str, NodeRecord] = OrderedDict()
         # When a node's instruction stream closed.

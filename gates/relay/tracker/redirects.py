@@ -31,17 +31,17 @@ class ConsumerRedirector:
 
     def __init__(
         self,
-        nodes: NodeTable,
-        overlays: StreamOverlayManager,
-        policy: AccessPolicy,
+        node_table: NodeTable,
+        overlay_manager: StreamOverlayManager,
+        access_policy: AccessPolicy,
         rng: random.Random,
-        counts: TrackerCounters,
+        counters: TrackerCounters,
     ) -> None:
-        self._node_table = nodes
-        self._overlay_manager = overlays
-        self._access_policy = policy
+        self._node_table = node_table
+        self._overlay_manager = overlay_manager
+        self._access_policy = access_policy
         self._rng = rng
-        self._counters = counts
+        self._counters = counters
 
     def choose_node(
         self, stream: str, region: str = "", avoid: Iterable[str] = (), *, count_as_load: bool = True

@@ -95,8 +95,8 @@ def parse_registry(triples: RegistryTriples) -> tuple[dict[str, RegisteredStream
 class _RegistryParser:
     """Reads stream entries from RDF descriptions, and collects the problems that it finds."""
 
-    def __init__(self, descriptions: Mapping[Term, Mapping[NamedNode, list[Term]]]) -> None:
-        self._properties_by_subject = descriptions
+    def __init__(self, properties_by_subject: Mapping[Term, Mapping[NamedNode, list[Term]]]) -> None:
+        self._properties_by_subject = properties_by_subject
         self.validation_problems: list[str] = []
 
     def report_problem(self, text: str) -> None:

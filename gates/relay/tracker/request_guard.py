@@ -35,16 +35,16 @@ class TrackerRequestGuard:
         self,
         config: Config,
         tracker_state: TrackerState,
-        access: TrackerAccessControl,
+        access_control: TrackerAccessControl,
         quotas: Quotas,
         clock: Callable[[], float],
     ) -> None:
-        self._message_limits = TrackerMessageLimits(max_streams=config.tracker.streams)
+        self._limits = TrackerMessageLimits(max_streams=config.tracker.streams)
         self._max_status_body_bytes = config.tracker.status_bytes
         self._body_timeout_s = config.http.body_timeout_s
         self._tracker_state = tracker_state
-        self._access_control = access
-        self._client_quotas = quotas
+        self._access_control = access_control
+        self._quotas = quotas
         self._clock = clock
 
     async def authenticate(self, request: Request) -> Access:
@@ -55,7 +55,7 @@ class TrackerRequestGuard:
             TooManyRequests: The client or its address sends too many requests.
         """
         access = await self._access_control.authenticate(request.headers.get("authorization"))
-        self._client_quotas.count_request(access.client_id, request.client.host if request.client else None)
+        self._quotas.count_request(access.client_id, request.client.host if request.client else None)
         return access
 
     async def authorize_stream_read(self, request: Request, stream: str) -> Access:
@@ -94,8 +94,8 @@ class TrackerRequestGuard:
             request, self._max_status_body_bytes, self._body_timeout_s, "tracker.status_bytes"
         )
         address = request.client.host if request.client else None
-        self._client_quotas.count_received_bytes(access.client_id, address, len(body))
-        status = NodeStatus.parse(node_id, body, self._message_limits)
+        self._quotas.count_received_bytes(access.client_id, address, len(body))
+        status = NodeStatus.parse(node_id, body, self._limits)
         self._charge_status_rate_limit(
             request,
             node_id,

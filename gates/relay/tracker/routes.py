@@ -124,17 +124,17 @@ class OverlayRoutes:
         config: TrackerConfig,
         tracker_state: TrackerState,
         guard: TrackerRequestGuard,
-        access: TrackerAccessControl,
+        access_control: TrackerAccessControl,
         registry: StreamRegistry,
-        estimates: LatencyEstimates,
+        latency_estimates: LatencyEstimates,
         clock: Callable[[], float],
     ) -> None:
         self._config = config
         self._tracker_state = tracker_state
-        self._request_guard = guard
-        self._access_control = access
-        self._stream_registry = registry
-        self._latency_estimates = estimates
+        self._guard = guard
+        self._access_control = access_control
+        self._registry = registry
+        self._latency_estimates = latency_estimates
         self._clock = clock
         self._redirect_load_rate_limiter = KeyedRateLimiter(
             1 / _REDIRECTS_COUNTED_AS_LOAD_PER_S, _REDIRECTS_COUNTED_AS_LOAD_BURST
@@ -164,7 +164,7 @@ class OverlayRoutes:
         """
         stream, mode = request.path_params["stream"], request.path_params["way"]
         try:
-            access = await self._request_guard.authorize_stream_read(request, stream)
+            access = await self._guard.authorize_stream_read(request, stream)
         except TooManyRequests as error:
             raise Overloaded(error.description, code=error.code) from error
         if mode not in STREAM_DELIVERY_MODES:
@@ -189,7 +189,7 @@ class OverlayRoutes:
 
     async def list_streams(self, request: Request) -> Response:
         """List the streams that have nodes, with their numbers of nodes, consumers and publishers."""
-        access = await self._request_guard.authenticate(request)
+        access = await self._guard.authenticate(request)
         visible_streams = self._access_control.filter_visible_streams(
             self._tracker_state.overlay_manager.list_streams(), access
         )
@@ -204,8 +204,8 @@ class OverlayRoutes:
         """
         # Every tracker serves this, so a node that knows one tracker can find the others.
         name = str(request.path_params["stream"])
-        registry = self._stream_registry
-        await self._request_guard.authorize_stream_read(request, name)
+        registry = self._registry
+        await self._guard.authorize_stream_read(request, name)
         if not registry.is_loaded:
             # A node that guessed the wrong tracker would end up in a separate overlay.
             raise Overloaded("the registry has not been read yet")
@@ -222,7 +222,7 @@ class OverlayRoutes:
 
     async def list_topologies(self, request: Request) -> Response:
         """Return the relays and links of all streams that the client may see."""
-        access = await self._request_guard.authenticate(request)
+        access = await self._guard.authenticate(request)
         visible_streams = self._access_control.filter_visible_streams(
             self._tracker_state.overlay_manager.list_streams(), access
         )
@@ -243,13 +243,13 @@ class OverlayRoutes:
     async def get_topology(self, request: Request) -> Response:
         """Return one stream's overlay: its nodes, and the delay of each link in ms."""
         stream = request.path_params["stream"]
-        await self._request_guard.authorize_stream_read(request, stream)
+        await self._guard.authorize_stream_read(request, stream)
         return build_json_response(self._get_topology_json(stream))
 
     async def get_latency(self, request: Request) -> Response:
         """Return estimated delivery delays: statistics for all pairs, those `from` a node, or its path `to` another."""
         stream = require_query_parameter(request, "stream")
-        await self._request_guard.authorize_stream_read(request, stream)
+        await self._guard.authorize_stream_read(request, stream)
         source = request.query_params.get("from")
         target = request.query_params.get("to")
         if source is None:

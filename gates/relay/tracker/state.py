@@ -66,11 +66,11 @@ class TrackerState:
         self.overlay_manager = StreamOverlayManager(
             config,
             key,
-            counts=self.counters,
+            counters=self.counters,
             rng=self._rng,
-            get_degree=get_degree,
+            get_neighbors_per_node=get_degree,
             wall_clock=wall_clock,
-            now=now,
+            started_at=now,
         )
         self.nodes = NodeTable(config, self.overlay_manager.delay_estimator, self._access_policy)
         self.consumer_redirector = ConsumerRedirector(

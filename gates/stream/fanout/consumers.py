@@ -73,11 +73,13 @@ class HttpConsumer(asyncio.Protocol):
         "transport",
     )
 
-    def __init__(self, transport: asyncio.Transport, output: ConsumerEventWriter, position: int) -> None:
+    def __init__(
+        self, transport: asyncio.Transport, event_writer: ConsumerEventWriter, last_sent_event_number: int
+    ) -> None:
         self.transport = transport
         self.socket_descriptor = _socket_descriptor(transport)
-        self.event_writer = output
-        self.last_sent_event_number = position
+        self.event_writer = event_writer
+        self.last_sent_event_number = last_sent_event_number
         self.broadcast_set: ConsumerBroadcastSet | None = None
         self.is_writing_paused = transport.get_write_buffer_size() > 0
 

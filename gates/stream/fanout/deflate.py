@@ -48,8 +48,8 @@ class SharedCompressorGroup(Generic[_ConsumerSetT]):
 
     __slots__ = ("_compressor", "consumers", "input_bytes_since_restart")
 
-    def __init__(self, members: _ConsumerSetT, level: int) -> None:
-        self.consumers = members
+    def __init__(self, consumers: _ConsumerSetT, level: int) -> None:
+        self.consumers = consumers
         self.restart_compressor(level)
 
     def restart_compressor(self, level: int) -> None:
@@ -66,12 +66,12 @@ class SharedCompressorGroup(Generic[_ConsumerSetT]):
 class SharedCompressorPool(Generic[_ConsumerSetT]):
     """The deflate compressors for one wire format of one stream, each shared by a group of consumers.
 
-    `level` is the zlib level, and `members_factory` creates an empty set of consumers.
+    `compression_level` is the zlib level, and `consumer_set_factory` creates an empty set of consumers.
     """
 
-    def __init__(self, level: int, members_factory: Callable[[], _ConsumerSetT]) -> None:
-        self._compression_level = level
-        self._consumer_set_factory = members_factory
+    def __init__(self, compression_level: int, consumer_set_factory: Callable[[], _ConsumerSetT]) -> None:
+        self._compression_level = compression_level
+        self._consumer_set_factory = consumer_set_factory
         self._compressor_groups: list[SharedCompressorGroup[_ConsumerSetT]] = []  # oldest first
         self.group_merge_count = 0
         self.compressor_restart_count = 0

@@ -51,7 +51,7 @@ class FanoutCounts:
 
 
 class StreamFanout:
-    """Writer of one stream's events to all of its consumers: in batches, or immediately if `unbatched` is set.
+    """Writer of one stream's events to all of its consumers, in batches unless `sends_events_immediately` is set.
 
     It listens to the feed until `stop_listening_to_feed`, and calls `on_disconnect` when a consumer leaves.
     """
@@ -62,20 +62,22 @@ class StreamFanout:
         config: StreamGateConfig,
         on_disconnect: Callable[[StreamFanout, HttpConsumer], None],
         *,
-        unbatched: bool = False,
+        sends_events_immediately: bool = False,
         counts: FanoutCounts | None = None,
     ) -> None:
         self.feed = feed
         self.config = config
-        self.sends_events_immediately = unbatched
+        self.sends_events_immediately = sends_events_immediately
         self.counts = counts or FanoutCounts()
-        self._on_consumer_disconnect = on_disconnect
+        self._on_disconnect = on_disconnect
         self._broadcasters: tuple[WireFormatBroadcaster, ...] = ()
         # Number of the last event that was written to the live consumers.
-        self.last_sent_event_number = feed.history.last_event_number if unbatched else feed.last_sent_event_number
-        self._remove_batch_listener = (feed.add_event_listener if unbatched else feed.add_batch_listener)(
-            self._send_batch_to_consumers
+        self.last_sent_event_number = (
+            feed.history.last_event_number if sends_events_immediately else feed.last_sent_event_number
         )
+        self._remove_batch_listener = (
+            feed.add_event_listener if sends_events_immediately else feed.add_batch_listener
+        )(self._send_batch_to_consumers)
         self._remove_close_listener = feed.add_close_listener(self.end_all_responses)
 
     def __len__(self) -> int:
@@ -111,7 +113,7 @@ class StreamFanout:
 
     def on_consumer_disconnected(self, consumer: HttpConsumer) -> None:
         """Report a disconnected consumer to the `on_disconnect` callback that was given to the constructor."""
-        self._on_consumer_disconnect(self, consumer)
+        self._on_disconnect(self, consumer)
 
     def stop_listening_to_feed(self) -> None:
         """Unregister the callbacks through which the stream reports its new events and its end."""
@@ -164,9 +166,9 @@ class EncodedReplayChunk(NamedTuple):
 class WireFormatBroadcaster:
     """The consumers of one stream that share a wire format, compression and transfer encoding."""
 
-    def __init__(self, fanout: StreamFanout, key: ResponseEncoding) -> None:
-        self.response_encoding = key
-        self.uses_chunked_encoding = key.uses_chunked_encoding
+    def __init__(self, fanout: StreamFanout, response_encoding: ResponseEncoding) -> None:
+        self.response_encoding = response_encoding
+        self.uses_chunked_encoding = response_encoding.uses_chunked_encoding
         self._fanout = fanout
         self._compression_level = fanout.feed.config.level
         # Live consumers without a shared compressor. Their batches are uncompressed, or compressed independently.

@@ -23,9 +23,11 @@ class ConfiguredFilter:
     It consists of conditions written like URL parameters, and an optional Python plug-in that may keep state.
     """
 
-    def __init__(self, url_filter: UrlParameterFilter, plugin: Callable[[Item], object] | None) -> None:
-        self._url_parameter_filter = url_filter
-        self._plugin_predicate = plugin
+    def __init__(
+        self, url_parameter_filter: UrlParameterFilter, plugin_predicate: Callable[[Item], object] | None
+    ) -> None:
+        self._url_parameter_filter = url_parameter_filter
+        self._plugin_predicate = plugin_predicate
 
     def accepts_event(self, event: Item) -> bool:
         """Return whether an event passes the filter. If the plug-in raises an exception, the event does not pass.

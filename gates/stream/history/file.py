@@ -53,9 +53,9 @@ class HistoryContents(NamedTuple):
 class HistoryFile:
     """An open append-only file of a stream's recent events. One thread may append while another syncs or rewrites."""
 
-    def __init__(self, path: Path, fd: int, size: int) -> None:
+    def __init__(self, path: Path, fd: int, size_bytes: int) -> None:
         self.path = path
-        self.size_bytes = size
+        self.size_bytes = size_bytes
         self._fd = fd
         # Held during an append and during the last step of a rewrite.
         self._lock = threading.Lock()
@@ -139,7 +139,9 @@ class HistoryFile:
                     os.close(fd)
                     raise
                 os.close(self._fd)
-                self._fd, self.size_bytes, self._has_partial_record = fd, os.fstat(fd).st_size, False
+                self.size_bytes = os.fstat(fd).st_size
+            self._fd = fd
+            self._has_partial_record = False
             fsync_descriptor(fd)
             fsync_folder(self.path.parent)
         except OSError as error:

@@ -18,10 +18,10 @@ class ConnectionRegistry:
     A connection leaves the registry when it becomes a consumer, but keeps its slot in its address's quota.
     """
 
-    def __init__(self, limits: LimitsConfig, accounts: QuotaAccounts) -> None:
+    def __init__(self, limits: LimitsConfig, quota_accounts: QuotaAccounts) -> None:
         self.rejected_connection_count = 0
         self._limits = limits
-        self._quota_accounts = accounts
+        self._quota_accounts = quota_accounts
         self._open_connections: dict[StreamPortConnection, None] = {}
 
     def __len__(self) -> int:

@@ -31,14 +31,17 @@ class ConsumerRegistry:
     Each group is a `StreamFanout` or a `LongPollGroup`, and exists for as long as it has clients.
     """
 
-    def __init__(self, config: StreamGateConfig, expiry: ConsumerTokenExpiryMonitor) -> None:
-        """Create an empty registry. Consumers that disconnect are also removed from the token monitor `expiry`."""
+    def __init__(self, config: StreamGateConfig, token_expiry_monitor: ConsumerTokenExpiryMonitor) -> None:
+        """Create an empty registry.
+
+        Consumers that disconnect are also removed from the token monitor `token_expiry_monitor`.
+        """
         self.consumer_count = 0
         self.rejected_consumer_count = 0  # consumers over the limit
         self._fanout_counts = FanoutCounts()
         self._long_poll_groups: set[LongPollGroup] = set()
         self._config = config
-        self._token_expiry_monitor = expiry
+        self._token_expiry_monitor = token_expiry_monitor
         self._groups_by_feed_and_endpoint: dict[tuple[Feed, str], FanoutOrLongPollGroup] = {}
         # Only for consumers with a quota.
         self._quota_reservations_by_consumer: dict[HttpConsumer, tuple[StreamQuotaReservation, ...]] = {}
@@ -87,7 +90,7 @@ class ConsumerRegistry:
                 feed,
                 self._config,
                 self._on_consumer_disconnected,
-                unbatched=unbatched,
+                sends_events_immediately=unbatched,
                 counts=self._fanout_counts,
             )
         self.consumer_count += 1
@@ -119,7 +122,16 @@ class ConsumerRegistry:
                 feed, self._remove_consumer_group_if_empty
             )
             self._long_poll_groups.add(polls)
-        polls.add(LongPoll(polls, connection, json, gzip, started_at, notices))
+        polls.add(
+            LongPoll(
+                poll_group=polls,
+                connection=connection,
+                wants_json=json,
+                wants_gzip=gzip,
+                started_at=started_at,
+                notices=notices,
+            )
+        )
 
     def expire_long_polls(self, cutoff: float) -> None:
         """Send an empty response to the long polls that started waiting at or before `cutoff`."""
@@ -183,9 +195,9 @@ class ConsumerTokenExpiryMonitor:
     Consumers of a broker without authentication are not tracked.
     """
 
-    def __init__(self, authority: Authenticator, now: Callable[[], float] = time.time) -> None:
-        self._authenticator = authority
-        self._wall_clock = now
+    def __init__(self, authenticator: Authenticator, wall_clock: Callable[[], float] = time.time) -> None:
+        self._authenticator = authenticator
+        self._wall_clock = wall_clock
         self._token_grants_by_consumer: dict[HttpConsumer, _ConsumerTokenGrant] = {}
 
     def __len__(self) -> int:

@@ -41,7 +41,7 @@ class LongPollGroup:
 
     def __init__(self, feed: Feed, on_removed: Callable[[LongPollGroup], None]) -> None:
         self.feed = feed
-        self._on_poll_removed = on_removed
+        self._on_removed = on_removed
         self._waiting_polls: dict[LongPoll, None] = {}  # oldest first
         self._remove_batch_listener = feed.add_batch_listener(self._send_batch_to_waiting_polls)
         self._remove_close_listener = feed.add_close_listener(self.end_all_responses)
@@ -60,7 +60,7 @@ class LongPollGroup:
         if poll in self._waiting_polls:
             del self._waiting_polls[poll]
             self.feed.adjust_consumer_count(-1)
-            self._on_poll_removed(self)
+            self._on_removed(self)
 
     def expire_old_polls(self, cutoff: float) -> None:
         """Send an empty response to the polls that started waiting at or before `cutoff`."""

@@ -41,7 +41,7 @@ class JsonDocumentReader:
     """Reader for events in a single JSON document. It buffers the input and parses it in `finish`."""
 
     def __init__(self, limits: EventSizeLimits) -> None:
-        self._event_limits = limits
+        self._limits = limits
         self._buffered_document = bytearray()
         self.error: ItemError | None = None
 
@@ -57,9 +57,7 @@ class JsonDocumentReader:
             ItemError: The document is not JSON, or an event is invalid.
         """
         return (
-            decode_json_events(bytes(self._buffered_document), self._event_limits)
-            if self._buffered_document.strip()
-            else []
+            decode_json_events(bytes(self._buffered_document), self._limits) if self._buffered_document.strip() else []
         )
 
 
@@ -86,7 +84,7 @@ class PublishHandler:
 
     def __init__(self, config: StreamGateConfig, bodies_bytes: int) -> None:
         self._config = config
-        self._event_limits = EventSizeLimits(
+        self._limits = EventSizeLimits(
             max_body_bytes=min(config.item_bytes, PUBLISHED_EVENT_SIZE_LIMITS.max_body_bytes)
         )
         self._body_memory_budget = PublishBodyMemoryBudget(bodies_bytes)
@@ -171,11 +169,11 @@ class PublishHandler:
     ) -> EventReader | JsonLinesReader | JsonDocumentReader:
         media_type = request.media_type
         if media_type in _ZTREAMY_MEDIA_TYPES:
-            return EventReader(self._event_limits)
+            return EventReader(self._limits)
         if media_type in _JSON_LINES_MEDIA_TYPES:
-            return JsonLinesReader(self._event_limits)
+            return JsonLinesReader(self._limits)
         if media_type == _JSON_MEDIA_TYPE and not continuous:
-            return JsonDocumentReader(self._event_limits)
+            return JsonDocumentReader(self._limits)
         problem = f"{media_type:.100} is not supported" if media_type else "the Content-Type is missing"
         json_type = "application/x-ldjson" if continuous else _JSON_MEDIA_TYPE
         native_type = "application/ztreamy-stream" if continuous else "application/ztreamy-event"
@@ -208,9 +206,9 @@ class RequestBodyQuotaMeter:
     """
 
     def __init__(
-        self, accounts: QuotaAccounts, client: str, connection: StreamPortConnection, body: StreamingBody
+        self, quota_accounts: QuotaAccounts, client: str, connection: StreamPortConnection, body: StreamingBody
     ) -> None:
-        self._quota_accounts = accounts
+        self._quota_accounts = quota_accounts
         self._client = client
         self._connection = connection
         self._body = body

@@ -76,30 +76,30 @@ class StreamServer:
     def __init__(
         self,
         feeds: Mapping[str, Feed],
-        authority: Authenticator,
+        authenticator: Authenticator,
         limits: LimitsConfig,
         config: StreamGateConfig,
         *,
-        select: FilteredFeedLookup | None = None,
-        prepare: FilteredFeedPreloader | None = None,
-        directory: RenderStreamListCallback | None = None,
+        get_filtered_feed: FilteredFeedLookup | None = None,
+        preload_filtered_feed: FilteredFeedPreloader | None = None,
+        render_stream_list: RenderStreamListCallback | None = None,
         accounts: QuotaAccounts | None = None,
         origin_policy: OriginPolicy | None = None,
     ) -> None:
         """Create the server. Without `accounts`, it enforces the quotas of `limits` for this port alone."""
         self.config = config
-        self._feeds_by_stream_name = feeds
-        self._authenticator = authority
+        self._feeds = feeds
+        self._authenticator = authenticator
         self._origin_policy = origin_policy
-        self._get_filtered_feed = select
-        self._preload_filtered_feed = prepare
-        self._render_stream_list = directory
+        self._get_filtered_feed = get_filtered_feed
+        self._preload_filtered_feed = preload_filtered_feed
+        self._render_stream_list = render_stream_list
         self._quota_accounts = accounts or LocalQuotaAccounts(Quotas(limits), limits)
         self._publish_handler = PublishHandler(config, limits.bodies_bytes)
         self._connections = ConnectionRegistry(limits, self._quota_accounts)
         self._listening_servers: list[asyncio.Server] = []
         self._timeout_check_timer: asyncio.TimerHandle | None = None
-        self._token_expiry_monitor = ConsumerTokenExpiryMonitor(authority)
+        self._token_expiry_monitor = ConsumerTokenExpiryMonitor(authenticator)
         self._consumers = ConsumerRegistry(config, self._token_expiry_monitor)
         self._remove_rights_change_listener: Callable[[], None] | None = None
         self._token_revalidation_task: asyncio.Task[None] | None = None
@@ -257,7 +257,7 @@ class StreamServer:
         if request.method == "OPTIONS":
             return build_preflight_response(allowed_methods, keep_alive=connection.can_keep_alive)
         if request.method not in allowed_methods:
-            raise MethodNotAllowed(f"{request.method} is not allowed for this path", allow=allowed_methods)
+            raise MethodNotAllowed(f"{request.method} is not allowed for this path", allowed_methods=allowed_methods)
         access = await self._authenticate(request)
         if target.endpoint in _READ_ENDPOINTS:
             return await self._handle_stream_read_request(connection, request, access)
@@ -308,7 +308,7 @@ class StreamServer:
     def _find_feed(self, target: RequestTarget) -> Feed:
         if self._is_closing:
             raise ShuttingDown("the broker is shutting down")
-        feed = self._feeds_by_stream_name.get(target.stream_name)
+        feed = self._feeds.get(target.stream_name)
         if feed is None or feed.closed:
             raise NotFound(f"there is no stream {target.stream_name:.100}")
         return feed
@@ -405,7 +405,7 @@ class StreamServer:
         self, directory: RenderStreamListCallback, connection: StreamPortConnection, request: StreamRequest
     ) -> bytes:
         if request.method not in {"GET", "HEAD"}:
-            raise MethodNotAllowed("the list of streams is read-only", allow=("GET", "HEAD"))
+            raise MethodNotAllowed("the list of streams is read-only", allowed_methods=("GET", "HEAD"))
         scheme = "http" if connection.transport.get_extra_info("sslcontext") is None else "https"
         access = await self._authenticate(request)
         access.require_scope(Scope.SUBSCRIBE)
@@ -434,5 +434,5 @@ class StreamServer:
         self._connections.abort_connections_past_deadline(now)
         self._token_expiry_monitor.disconnect_expired_consumers()
         self._consumers.expire_long_polls(now - self.config.poll_s)
-        if any(feed.is_cut_off_from_relays for feed in self._feeds_by_stream_name.values()):
+        if any(feed.is_cut_off_from_relays for feed in self._feeds.values()):
             self._consumers.end_responses_of_cut_off_streams()

@@ -20,10 +20,10 @@ _READ_BATCH_SIZE = 256
 
 
 class MergedStreamsSource:
-    """Source that copies the new events of the streams `inputs` to `target`, if they pass a filter."""
+    """Source that copies the new events of the streams `inputs` to `target_feed`, if they pass a filter."""
 
-    def __init__(self, target: Feed, inputs: Sequence[Feed], event_filter: ConfiguredFilter) -> None:
-        self._target_feed = target
+    def __init__(self, target_feed: Feed, inputs: Sequence[Feed], event_filter: ConfiguredFilter) -> None:
+        self._target_feed = target_feed
         self._event_filter = event_filter
         self._input_feeds_and_readers = [(feed, HistoryReader(feed, feed.history.last_event_number)) for feed in inputs]
 

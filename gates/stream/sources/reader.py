@@ -14,10 +14,10 @@ from triplewire.gates.stream.feed import Feed
 
 
 class HistoryReader:
-    """Iterator through which the broker itself reads a stream's history, starting after the event number `position`."""
+    """Iterator through which the broker itself reads a stream's history, starting after `last_read_event_number`."""
 
-    def __init__(self, feed: Feed, position: int) -> None:
-        self.last_read_event_number = position
+    def __init__(self, feed: Feed, last_read_event_number: int) -> None:
+        self.last_read_event_number = last_read_event_number
         self.missed_event_count = 0  # events evicted before they were read
         self._feed = feed
 

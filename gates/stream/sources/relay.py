@@ -54,18 +54,18 @@ def upstream_url(name: str, config: StreamConfig) -> str:
 
 
 class RemoteStreamSource:
-    """Source that publishes the events of the remote stream at `target.config.url` to `target`."""
+    """Source that publishes the events of the remote stream at `target_feed.config.url` to `target_feed`."""
 
-    def __init__(self, target: Feed, paths: PathsConfig) -> None:
+    def __init__(self, target_feed: Feed, paths: PathsConfig) -> None:
         self.connection_count = 0  # initial attempts and successful reconnects
         self.upstream_gap_count = 0
         self.last_error = ""
-        self._target_feed = target
-        self._upstream_url = upstream_url(target.name, target.config)
+        self._target_feed = target_feed
+        self._upstream_url = upstream_url(target_feed.name, target_feed.config)
         self._pending_missed_event_markers: list[Item] = []  # published before the next events
         self._last_event_published_at = 0.0  # publication time of the last accepted event
-        self._settings = StreamSettings(ca_file=target.config.ca or None, backoff_longest_s=5.0)
-        self._token_source = create_token_source(target.config.login, target.config, paths)
+        self._settings = StreamSettings(ca_file=target_feed.config.ca or None, backoff_longest_s=5.0)
+        self._token_source = create_token_source(target_feed.config.login, target_feed.config, paths)
 
     async def run(self) -> None:
         """Mirror the remote stream, retrying after any client error, until the target stream ends."""

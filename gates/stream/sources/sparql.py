@@ -33,11 +33,11 @@ _TURTLE_MEDIA_TYPE = "text/turtle"
 
 
 class SparqlSubscriptionSource(InternalSubscription):
-    """Source that subscribes to `query` and publishes its notifications to the stream `target`."""
+    """Source that subscribes to `query` and publishes its notifications to the stream `target_feed`."""
 
-    def __init__(self, target: Feed, query: Query, scheduler: Scheduler, limits: LimitsConfig) -> None:
-        super().__init__(target.name, query, scheduler, limits)
-        self._target_feed = target
+    def __init__(self, target_feed: Feed, query: Query, scheduler: Scheduler, limits: LimitsConfig) -> None:
+        super().__init__(target_feed.name, query, scheduler, limits)
+        self._target_feed = target_feed
         form = query_form(query.sparql)
         self._is_graph_query = form is not None and form.returns_triples
 

@@ -50,7 +50,7 @@ _SKOLEM_NAMESPACE = UUID("0b2e1f5c-51ce-4c0e-9d9e-6f4f3f8a7a55")
 
 
 class StoreSink(FeedWrapper):
-    """A wrapper of a stream that also adds the RDF in each event to the graph `graph` in the store.
+    """A wrapper of a stream that also adds the RDF in each event to the graph `target_graph_iri` in the store.
 
     After a restart, a persistent stream continues storing after the event that `checkpoint` records.
     """
@@ -58,17 +58,17 @@ class StoreSink(FeedWrapper):
     def __init__(
         self,
         feed: Feed,
-        graph: str,
-        writes: WriteExecutor,
+        target_graph_iri: str,
+        graph_writer: WriteExecutor,
         max_depth: int,
         checkpoint: StoredEventsCheckpoint | None = None,
     ) -> None:
         super().__init__(feed)
         self.stored_event_count = 0  # events
         self.failed_event_count = 0  # events that were malformed or that the store rejected
-        self._target_graph_iri = graph
-        self._graph_writer = writes
-        self._max_rdf_nesting_depth = max_depth
+        self._target_graph_iri = target_graph_iri
+        self._graph_writer = graph_writer
+        self._max_depth = max_depth
         self._checkpoint = checkpoint
         start_position = (
             feed.history.last_event_number
@@ -137,9 +137,7 @@ class StoreSink(FeedWrapper):
             return ""
 
     def _parse_event_body_to_ntriples(self, entry: StreamEntry, format_: RdfFormat) -> str:
-        text = to_ntriples(
-            [RdfDocument(entry.event.body, format_)], self._target_graph_iri, self._max_rdf_nesting_depth
-        )
+        text = to_ntriples([RdfDocument(entry.event.body, format_)], self._target_graph_iri, self._max_depth)
         if self._checkpoint is None:
             return text
         # An ID can be reused after its eviction, and a number after the history is lost.
@@ -261,7 +259,7 @@ class _Skolemizer:
     """
 
     def __init__(self, event_key: str) -> None:
-        self._unique_event_key = event_key
+        self._event_key = event_key
         self._iri_by_blank_node: dict[BlankNode, NamedNode] = {}
 
     def convert_triple(self, triple: Triple) -> Triple:
@@ -280,6 +278,6 @@ class _Skolemizer:
     def _iri_for(self, node: BlankNode) -> NamedNode:
         if node not in self._iri_by_blank_node:
             self._iri_by_blank_node[node] = NamedNode(
-                f"urn:uuid:{uuid5(_SKOLEM_NAMESPACE, f'{len(self._iri_by_blank_node)} {self._unique_event_key}')}"
+                f"urn:uuid:{uuid5(_SKOLEM_NAMESPACE, f'{len(self._iri_by_blank_node)} {self._event_key}')}"
             )
         return self._iri_by_blank_node[node]

@@ -52,9 +52,9 @@ class WorkerSupervisor(Protocol):
 class WorkerProcess:
     """Handle for one worker process, with the channel to it and its latest statistics."""
 
-    def __init__(self, supervisor: WorkerSupervisor, index: int, ledger: WorkerQuotaLedger) -> None:
+    def __init__(self, supervisor: WorkerSupervisor, index: int, quota_ledger: WorkerQuotaLedger) -> None:
         self.index = index
-        self.quota_ledger = ledger
+        self.quota_ledger = quota_ledger
         self.ready_future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self.stats = WorkerStats(0, 0, 0)
         self.started_at = self.last_message_at = asyncio.get_running_loop().time()

@@ -80,8 +80,8 @@ class WorkerFeed(FeedListenersMixin):
         self.is_cut_off_from_relays = False
         self.closed = False
         self.consumer_count = 0
-        self._main_process_channel = channel
-        self._main_process_calls = calls
+        self._channel = channel
+        self._calls = calls
         self._next_batch_entries = [
             entry for entry in message.history_entries if entry.event_number > message.last_sent_event_number
         ]
@@ -92,11 +92,11 @@ class WorkerFeed(FeedListenersMixin):
 
     def record_batch_send_duration(self, seconds: float) -> None:
         """Tell the main process how long this worker took to write a batch to its consumers."""
-        self._main_process_channel.send(BatchSendTimeReport(self.name, seconds))
+        self._channel.send(BatchSendTimeReport(self.name, seconds))
 
     async def publish(self, events: Sequence[Item], publisher: str) -> PublishEventsResult:
         """Publish events through the main process, and return the counts of accepted and dropped events."""
-        receipt = await self._main_process_calls.call(PublishCall(self.name, tuple(events), publisher))
+        receipt = await self._calls.call(PublishCall(self.name, tuple(events), publisher))
         assert isinstance(receipt, PublishEventsResult)
         return receipt
 
@@ -132,12 +132,12 @@ class MainProcessAuthenticatorProxy:
     def __init__(
         self,
         calls: MainProcessCalls,
-        max_tokens: int = _MAX_CACHED_TOKENS,
-        now: Callable[[], float] = time.time,
+        max_cached_tokens: int = _MAX_CACHED_TOKENS,
+        wall_clock: Callable[[], float] = time.time,
     ) -> None:
-        self._main_process_calls = calls
-        self._max_cached_tokens = max_tokens
-        self._wall_clock = now
+        self._calls = calls
+        self._max_cached_tokens = max_cached_tokens
+        self._wall_clock = wall_clock
         self._access_cache: OrderedDict[bytes, Access] = OrderedDict()
         self._cache_invalidation_count = 0
         self._rights_change_listeners: ListenerSet[None] = ListenerSet()
@@ -161,7 +161,7 @@ class MainProcessAuthenticatorProxy:
             BrokerError: The main process rejected the token.
         """
         generation = self._cache_invalidation_count
-        access: Access = await self._main_process_calls.call(AuthorizeCall(token))
+        access: Access = await self._calls.call(AuthorizeCall(token))
         if token is not None and generation == self._cache_invalidation_count:
             self._access_cache[hash_token(token)] = access
             if len(self._access_cache) > self._max_cached_tokens:
@@ -185,31 +185,29 @@ class StreamWorker:
     def __init__(self) -> None:
         self.finished_future = asyncio.get_running_loop().create_future()
         self.main_process_channel = WorkerChannel(self._on_message, self._on_channel_closed)
-        self._main_process_calls = MainProcessCalls(self.main_process_channel)
-        self._feeds_by_stream_name: dict[str, WorkerFeed] = {}
-        self._authenticator = MainProcessAuthenticatorProxy(self._main_process_calls)
+        self._calls = MainProcessCalls(self.main_process_channel)
+        self._feeds: dict[str, WorkerFeed] = {}
+        self._authenticator = MainProcessAuthenticatorProxy(self._calls)
         self._server: StreamServer | None = None
         self._start_or_stop_task: asyncio.Task[None] | None = None
 
     def _on_message(self, message: Any) -> None:  # noqa: C901, PLR0912 - one case per message type
         match message:
             case EventsAdded(name, entries):
-                if name in self._feeds_by_stream_name:
-                    self._feeds_by_stream_name[name].add_entries(entries)
+                if name in self._feeds:
+                    self._feeds[name].add_entries(entries)
             case BatchSent(name, last):
-                if name in self._feeds_by_stream_name:
-                    self._feeds_by_stream_name[name].send_batch(last)
+                if name in self._feeds:
+                    self._feeds[name].send_batch(last)
             case WorkerCallResponse():
-                self._main_process_calls.complete_call(message)
+                self._calls.complete_call(message)
             case StreamOpened(name):
                 self._close_feed(name)
-                self._feeds_by_stream_name[name] = WorkerFeed(
-                    message, self.main_process_channel, self._main_process_calls
-                )
+                self._feeds[name] = WorkerFeed(message, self.main_process_channel, self._calls)
             case StreamClosed(name):
                 self._close_feed(name)
             case CutOffStreamsMessage(names):
-                for name, feed in self._feeds_by_stream_name.items():
+                for name, feed in self._feeds.items():
                     feed.is_cut_off_from_relays = name in names
             case AccessRightsChanged():
                 self._authenticator.invalidate_access_cache()
@@ -224,29 +222,31 @@ class StreamWorker:
                 raise AssertionError(f"not a message for a worker: {message!r}")
 
     def _on_channel_closed(self) -> None:
-        self._main_process_calls.fail_pending_calls()
+        self._calls.fail_pending_calls()
         if not self.finished_future.done():
             self.finished_future.set_result(None)
 
     def _close_feed(self, name: str) -> None:
-        feed = self._feeds_by_stream_name.pop(name, None)
+        feed = self._feeds.pop(name, None)
         if feed is not None:
             feed.close()
 
     async def _start_server(self, message: StartWorker) -> None:
-        authority: Authenticator = AllowAllAuthority() if message.is_auth_disabled else self._authenticator
-        directory = StreamListRenderer(self._feeds_by_stream_name, trackers=message.tracker_urls)
+        authenticator: Authenticator = AllowAllAuthority() if message.is_auth_disabled else self._authenticator
+        directory = StreamListRenderer(self._feeds, tracker_urls=message.tracker_urls)
         url = message.config.url
         filtered_feeds = FilteredFeedCache(message.config, message.limits)
         self._server = StreamServer(
-            self._feeds_by_stream_name,
-            authority,
+            self._feeds,
+            authenticator,
             message.limits,
             message.config,
-            select=filtered_feeds.get_feed,
-            prepare=filtered_feeds.create_and_backfill_feed,
-            directory=lambda host, scheme, *arguments: directory.render(url or f"{scheme}://{host}", *arguments),
-            accounts=RemoteQuotaAccounts(self.main_process_channel, self._main_process_calls, message.limits),
+            get_filtered_feed=filtered_feeds.get_feed,
+            preload_filtered_feed=filtered_feeds.create_and_backfill_feed,
+            render_stream_list=lambda host, scheme, *arguments: directory.render(
+                url or f"{scheme}://{host}", *arguments
+            ),
+            accounts=RemoteQuotaAccounts(self.main_process_channel, self._calls, message.limits),
             origin_policy=message.origin_policy,
         )
         sockets = [bind_socket(family, address, shared=True) for family, address in message.listen_addresses]
@@ -264,7 +264,7 @@ class StreamWorker:
         assert self._server is not None
         server = self._server
         consumers_by_stream = tuple(
-            (name, feed.consumer_count) for name, feed in self._feeds_by_stream_name.items() if feed.consumer_count
+            (name, feed.consumer_count) for name, feed in self._feeds.items() if feed.consumer_count
         )
         self.main_process_channel.send(
             WorkerStats(

@@ -74,8 +74,8 @@ class StreamWorkerPool:
         trackers: Sequence[str] = (),
         origin_policy: OriginPolicy | None = None,
     ) -> None:
-        self._feeds_by_stream_name = feeds
-        self._authenticator = authority
+        self._feeds = feeds
+        self._authority = authority
         self._limits = limits
         self._quotas = quotas or Quotas(limits)
         # The consumer limit is split evenly, as the kernel splits the connections.
@@ -134,7 +134,7 @@ class StreamWorkerPool:
         """
         self._port_reserving_sockets = bind_sockets(self._config.host, self._config.port, shared=True)
         try:
-            self._remove_rights_change_listener = self._authenticator.add_permission_change_listener(
+            self._remove_rights_change_listener = self._authority.add_permission_change_listener(
                 self._on_access_rights_changed
             )
             self.sync_stream_list_to_workers()
@@ -177,17 +177,17 @@ class StreamWorkerPool:
     def sync_stream_list_to_workers(self) -> None:
         """Notify the workers of streams that were added or removed."""
         for name, (feed, _) in tuple(self._feeds_forwarded_to_workers.items()):
-            if self._feeds_by_stream_name.get(name) is not feed:
+            if self._feeds.get(name) is not feed:
                 self._stop_forwarding_feed(name)
                 self._broadcast(StreamClosed(name))
-        for name, feed in self._feeds_by_stream_name.items():
+        for name, feed in self._feeds.items():
             if name not in self._feeds_forwarded_to_workers and not feed.closed:
                 self._forward_feed_to_workers(name, feed)
                 self._broadcast(build_stream_opened_message(name, feed))
 
     def on_batch_send_time_report(self, report: BatchSendTimeReport) -> None:
         """Tell a stream how long a worker took to send its last batch, so that it can adapt the batch interval."""
-        feed = self._feeds_by_stream_name.get(report.stream_name)
+        feed = self._feeds.get(report.stream_name)
         if feed is not None:
             feed.record_batch_send_duration(report.send_duration_s)
 
@@ -202,11 +202,11 @@ class StreamWorkerPool:
             BrokerError: The call was refused.
         """
         if isinstance(call, AuthorizeCall):
-            return await self._authenticator.verify_token(call.token)
+            return await self._authority.verify_token(call.token)
         if isinstance(call, ChargeRequestCall):
             return self._quotas.count_request(*call)
         assert isinstance(call, PublishCall)
-        feed = self._feeds_by_stream_name.get(call.stream_name)
+        feed = self._feeds.get(call.stream_name)
         if feed is None:
             raise NotFound(f"there is no stream {call.stream_name:.100}")
         return await feed.publish(call.events, call.publisher)
@@ -250,18 +250,18 @@ class StreamWorkerPool:
         await worker.start(self._log_level, self._log_format)
         self._workers[index] = worker
         addresses = tuple((int(sock.family), sock.getsockname()) for sock in self._port_reserving_sockets)
-        is_auth_disabled = isinstance(self._authenticator, AllowAllAuthority)
+        is_auth_disabled = isinstance(self._authority, AllowAllAuthority)
         for name, (feed, _) in self._feeds_forwarded_to_workers.items():
             worker.channel.send(build_stream_opened_message(name, feed))
         worker.channel.send(CutOffStreamsMessage(self._streams_cut_off_from_relays))
         worker.channel.send(
             StartWorker(
-                self._worker_config,
-                self._limits,
-                addresses,
-                is_auth_disabled,
-                self._tracker_urls,
-                self._origin_policy,
+                config=self._worker_config,
+                limits=self._limits,
+                listen_addresses=addresses,
+                is_auth_disabled=is_auth_disabled,
+                tracker_urls=self._tracker_urls,
+                origin_policy=self._origin_policy,
             )
         )
 
@@ -350,11 +350,11 @@ def build_stream_opened_message(name: str, feed: Feed) -> StreamOpened:
     last_number = feed.history.last_event_number
     heartbeat_interval_s = feed.heartbeat_interval_s
     return StreamOpened(
-        name,
-        feed.config,
-        feed.source_id,
-        entries,
-        feed.last_sent_event_number,
-        last_number,
-        heartbeat_interval_s,
+        stream_name=name,
+        config=feed.config,
+        source_id=feed.source_id,
+        history_entries=entries,
+        last_sent_event_number=feed.last_sent_event_number,
+        last_event_number=last_number,
+        heartbeat_interval_s=heartbeat_interval_s,
     )

@@ -23,7 +23,7 @@ def make_insertion(text, graph=G):
 
 @pytest.fixture
 def dataset():
-    return Dataset(Store(), DeletedQuadTracker(0), shared_queue=SharedJournalQueue())
+    return Dataset(Store(), DeletedQuadTracker(0), shared_journal_queue=SharedJournalQueue())
 
 
 def test_writes_are_rejected_unless_this_broker_is_the_elected_journal_writer(dataset):

@@ -53,7 +53,7 @@ class ObservedBroker:
         config = load(environment={}, overrides=["scheduler.evaluation_s=100"])
         self.store = open_store(config)
         analyze = partial(analyze_query, base_iri=config.sparql.base_iri, prefixes=config.sparql.prefixes)
-        core = Core(self.store, SubscriptionRegistry(config.limits, analyze=analyze))
+        core = Core(self.store, SubscriptionRegistry(config.limits, analyze_query=analyze))
         self.scheduler = Scheduler(core, self.store, config.scheduler, config.limits)
         self.send_queue = Inbox()
         self.subscriber = self.scheduler.add_subscriber(self.send_queue)

@@ -264,7 +264,7 @@ TestRegistryMatchesModel.settings = settings(max_examples=examples(50), stateful
 
 
 def test_subscriptions_and_query_groups_are_counted_by_evaluation_strategy_and_query_form():
-    registry = SubscriptionRegistry(LimitsConfig(), analyze=analyze_query)
+    registry = SubscriptionRegistry(LimitsConfig(), analyze_query=analyze_query)
     one, like, whole = (
         Query("SELECT ?o { <urn:a> <urn:p> ?o }"),
         Query("SELECT ?o { <urn:b> <urn:p> ?o }"),

@@ -22,7 +22,7 @@ def thawed():
 
 
 def test_gc_freeze_runs_each_time_the_subscription_count_grows_by_the_configured_step():
-    heap = GcFreezePolicy(step=100)
+    heap = GcFreezePolicy(subscriptions_per_freeze=100)
     heap.adjust_to_subscription_count(99)
     assert gc.get_freeze_count() == 0
     heap.adjust_to_subscription_count(100)
@@ -36,7 +36,7 @@ def test_gc_freeze_runs_each_time_the_subscription_count_grows_by_the_configured
 
 
 def test_gc_unfreeze_runs_when_the_subscription_count_falls_below_half():
-    heap = GcFreezePolicy(step=100)
+    heap = GcFreezePolicy(subscriptions_per_freeze=100)
     heap.adjust_to_subscription_count(100)
     heap.adjust_to_subscription_count(50)
     assert gc.get_freeze_count() > 0
@@ -62,7 +62,7 @@ def test_garbage_cycles_are_collected_before_gc_freeze():
     try:
         Node()
         assert not deleted
-        GcFreezePolicy(step=1).adjust_to_subscription_count(1)
+        GcFreezePolicy(subscriptions_per_freeze=1).adjust_to_subscription_count(1)
         assert deleted
     finally:
         gc.enable()

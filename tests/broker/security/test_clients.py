@@ -43,14 +43,14 @@ def folder(tmp_path):
 
 @pytest.fixture
 def clients(folder, clock):
-    opened = OAuthClientDatabase(folder, now=clock)
+    opened = OAuthClientDatabase(folder, wall_clock=clock)
     yield opened
     opened.close()
 
 
 def reopen_database(clients, folder, clock, **settings):
     clients.close()
-    return OAuthClientDatabase(folder, now=clock, **settings)
+    return OAuthClientDatabase(folder, wall_clock=clock, **settings)
 
 
 @pytest.mark.parametrize("identity", UNUSUAL_IDENTITIES)
@@ -231,7 +231,7 @@ def test_file_in_place_of_the_directory_raises_config_error(tmp_path):
 
 
 def test_full_client_database_rejects_new_clients_but_lets_existing_ones_change_their_secret(folder, clock):
-    clients = OAuthClientDatabase(folder, max_clients=2, now=clock)
+    clients = OAuthClientDatabase(folder, max_clients=2, wall_clock=clock)
     try:
         clients.register_client("one", "hash")
         clients.register_client("two", "hash")

@@ -152,7 +152,7 @@ async def test_provider_tokens_are_cached_only_as_long_as_its_keys(tmp_path, clo
     config = SecurityConfig(provider=PROVIDER_URL, provider_cache_s=30.0)
     world = SecurityHarness(tmp_path)
     provider = IdentityProvider(config, world.clock, StaticProviderKeys())
-    guarded = TokenAuthority(world.tokens, world.permissions, FakeRevocations(), provider, now=world.clock)
+    guarded = TokenAuthority(world.tokens, world.permissions, FakeRevocations(), provider, wall_clock=world.clock)
     payload = {"iss": PROVIDER_URL, "aud": "triplewire", "exp": world.clock() + 600, "sub": "user"}
     token = PyJWS().encode(
         json.dumps(payload).encode(),
@@ -190,7 +190,7 @@ async def test_unknown_issuer_is_rejected_without_fetching_keys(provider, tmp_pa
 async def test_token_signed_by_the_broker_in_the_name_of_the_provider_or_vice_versa_is_rejected(tmp_path):
     world = SecurityHarness(tmp_path)
     provider = IdentityProvider(SecurityConfig(provider=PROVIDER_URL), world.clock, StaticProviderKeys())
-    guarded = TokenAuthority(world.tokens, world.permissions, world.revoked, provider, now=world.clock)
+    guarded = TokenAuthority(world.tokens, world.permissions, world.revoked, provider, wall_clock=world.clock)
     with pytest.raises(Unauthorized, match="key is not known"):
         await guarded.verify_token(world.signed(key=PROVIDER_KEY))
     with pytest.raises(Unauthorized, match="key is not one of the provider's"):

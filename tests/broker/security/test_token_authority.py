@@ -27,7 +27,7 @@ def listed(tmp_path):
     path.write_text("[clients.a]\nscopes = ['query', 'subscribe']\nread = ['urn:one']\n")
     world = SecurityHarness(tmp_path / "security")
     world.permissions = Permissions(path)
-    world.guarded = TokenAuthority(world.tokens, world.permissions, world.revoked, now=world.clock)
+    world.guarded = TokenAuthority(world.tokens, world.permissions, world.revoked, wall_clock=world.clock)
     world.write = path.write_text
     return world
 
@@ -77,7 +77,9 @@ async def test_token_is_cached_exactly_until_it_expires(world):
 
 
 async def test_token_cache_evicts_the_least_recently_used_token(world):
-    world.guarded = TokenAuthority(world.tokens, world.permissions, world.revoked, max_cached_tokens=3, now=world.clock)
+    world.guarded = TokenAuthority(
+        world.tokens, world.permissions, world.revoked, max_cached_tokens=3, wall_clock=world.clock
+    )
     tokens = [issue_token(world) for _ in range(4)]
     for token in tokens[:3]:
         await world.guarded.verify_token(token)
@@ -92,7 +94,9 @@ async def test_token_cache_evicts_the_least_recently_used_token(world):
 
 
 async def test_cache_size_of_zero_disables_caching(world):
-    world.guarded = TokenAuthority(world.tokens, world.permissions, world.revoked, max_cached_tokens=0, now=world.clock)
+    world.guarded = TokenAuthority(
+        world.tokens, world.permissions, world.revoked, max_cached_tokens=0, wall_clock=world.clock
+    )
     token = issue_token(world)
     assert (await world.guarded.verify_token(token)).client_id == "a"
     assert world.guarded.get_cached_token_access(token) is None
@@ -146,7 +150,9 @@ async def test_rechecking_granted_access_succeeds_until_the_token_expires(world)
 
 async def test_rechecking_granted_access_succeeds_after_the_token_was_evicted_from_the_cache(world):
     """The cache size must not decide how long a subscription lives."""
-    world.guarded = TokenAuthority(world.tokens, world.permissions, world.revoked, max_cached_tokens=1, now=world.clock)
+    world.guarded = TokenAuthority(
+        world.tokens, world.permissions, world.revoked, max_cached_tokens=1, wall_clock=world.clock
+    )
     access = await world.guarded.verify_token(issue_token(world))
     await world.guarded.verify_token(issue_token(world, "b"))
     assert world.guarded.revalidate_access(access) == access

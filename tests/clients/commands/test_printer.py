@@ -109,7 +109,7 @@ def test_header_is_reprinted_when_variables_become_known(out):
 
 
 async def test_printer_stops_after_count_notifications(out):
-    printer = NotificationPrinter(out, count=1)
+    printer = NotificationPrinter(out, notifications_until_exit=1)
     deliver(printer, InitialResultsReceived(LIVE, notification(0)))
     before = printer.stopped.is_set()
     deliver(
@@ -123,7 +123,7 @@ async def test_printer_stops_after_count_notifications(out):
 
 
 async def test_count_0_stops_after_initial_results(out):
-    printer = NotificationPrinter(out, count=0)
+    printer = NotificationPrinter(out, notifications_until_exit=0)
 
     deliver(printer, InitialResultsReceived(LIVE, notification(0, [(A, A)])))
 

@@ -20,7 +20,7 @@ ROWS = st.lists(st.tuples(CELLS, st.none() | CELLS), max_size=12)
 
 
 def truncate(data, limits, rows=1000, *, cuts=(), triples=False):
-    results = TruncatingResultsParser(limits, rows, is_triples=triples)
+    results = TruncatingResultsParser(limits, rows, is_ntriples_input=triples)
     offsets = [0, *sorted(cuts), len(data)]
     is_complete = True
     for begin, end in pairwise(offsets):
@@ -43,7 +43,7 @@ def test_results_are_a_prefix_within_limits_with_exact_count_for_any_chunking(ro
 
 def test_row_count_is_marked_as_lower_bound_if_response_body_is_not_fully_read():
     data = b"?a\n" + b"1\n" * 1000
-    results = TruncatingResultsParser(McpLimits(scanned_bytes=100, rows=5), 5, is_triples=False)
+    results = TruncatingResultsParser(McpLimits(scanned_bytes=100, rows=5), 5, is_ntriples_input=False)
     assert results.feed(data[:100])
     assert not results.feed(data[100:200])
     document = results.build_results_json(is_complete=False)

@@ -333,7 +333,7 @@ def test_pending_unsubscribe_ends_when_connection_is_lost(session):
 
 
 def test_lost_connection_fails_subscriptions_if_reconnect_is_disabled():
-    session = SubscriberSession(reconnect=False)
+    session = SubscriberSession(should_reconnect=False)
     session.handle_connected()
     live = subscribe(session, "mine")
 
@@ -547,7 +547,7 @@ def test_unsubscribe_during_resume_is_sent_with_the_id_of_the_resumed_subscripti
 
 
 def test_subscribe_is_not_resumable_if_reconnect_is_disabled():
-    session = SubscriberSession(reconnect=False)
+    session = SubscriberSession(should_reconnect=False)
     session.handle_connected()
     session.subscribe(QUERY, "mine", Callbacks())
 

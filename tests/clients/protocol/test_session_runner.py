@@ -72,11 +72,11 @@ class RunnerDriver:
             self.session,
             Backoff(rng=Random(1)),
             open_socket=open_socket,
-            call=self._call,
+            run_callback=self._call,
             on_disconnect=on_connection_change or (lambda error: self.recorded.append(("disconnect", error))),
             on_reconnect=on_connection_change or (lambda _: self.recorded.append(("reconnect", None))),
             sleep=lambda seconds: suspend(Pause(seconds)),
-            now=lambda: self.now,
+            monotonic_clock=lambda: self.now,
         )
         runner.socket = socket if is_connected else None
         self._coroutine = runner.run()
@@ -320,7 +320,7 @@ def test_resubscribe_at_busy_broker_is_retried_after_delay():
 
 
 def test_runner_calls_on_error_and_returns_if_reconnect_is_disabled():
-    driver = RunnerDriver(reconnect=False)
+    driver = RunnerDriver(should_reconnect=False)
     driver.subscribe(on_error=driver.recorded.append)
     driver.start()
     driver.send(initial_results())

@@ -15,7 +15,7 @@ URL = "http://h/events/publish"
 
 
 def flow(*items, settings=None, as_json=False, compressed=False):
-    flows = PublishRequestFlows(settings or StreamSettings(), None, as_json=as_json, compressed=compressed)
+    flows = PublishRequestFlows(settings or StreamSettings(), None, sends_json=as_json, uses_gzip=compressed)
     return flows.publish(URL, items)
 
 

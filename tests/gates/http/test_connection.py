@@ -223,7 +223,7 @@ def test_client_that_sends_all_of_an_oversized_body_receives_413(low_limit_broke
     """Most clients read only after they have sent everything. The connection stays usable."""
     with Sparql(low_limit_broker.http) as sparql:
         for _ in range(2):
-            response = sparql.try_update_on_event_loop("#" * 5_000_000)
+            response = sparql.post_update("#" * 5_000_000)
             assert (response.status_code, response.json()["error"]) == (413, "too_large")
             assert sparql.ask("ASK {}")
 

@@ -40,7 +40,7 @@ def test_token_response_has_its_fields_at_the_top_level_and_again_under_token():
 
 
 def test_error_response_has_www_authenticate_for_401_and_retry_after_for_429():
-    refused = build_error_response(Unauthorized("no", challenge='Basic realm="x"'))
+    refused = build_error_response(Unauthorized("no", www_authenticate_challenge='Basic realm="x"'))
     assert (refused.status_code, refused.headers["www-authenticate"]) == (401, 'Basic realm="x"')
     late = TooManyRequests("later")
     late.retry_after_s = 17

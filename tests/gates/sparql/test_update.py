@@ -144,8 +144,8 @@ def test_method_other_than_post_gets_405_and_changes_nothing(sparql, method):
 
 
 def test_update_without_operations_succeeds(sparql):
-    assert sparql.try_update_on_event_loop("").status_code == 200
-    assert sparql.try_update_on_event_loop("PREFIX ex: <http://ex/>").status_code == 200
+    assert sparql.post_update("").status_code == 200
+    assert sparql.post_update("PREFIX ex: <http://ex/>").status_code == 200
 
 
 def test_relative_iris_in_updates_resolve_against_the_same_base_as_in_queries(sparql):

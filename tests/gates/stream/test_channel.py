@@ -53,8 +53,8 @@ def test_messages_are_decoded_for_any_chunk_size(size):
     "error",
     [
         NotFound("no"),
-        MethodNotAllowed("no", allow=("GET",)),
-        Unauthorized("no", code="invalid_token", challenge="Bearer x"),
+        MethodNotAllowed("no", allowed_methods=("GET",)),
+        Unauthorized("no", code="invalid_token", www_authenticate_challenge="Bearer x"),
         Forbidden("no", code="insufficient_scope"),
         SparqlSyntaxError("no", line=1, column=2),
     ],

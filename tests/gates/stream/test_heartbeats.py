@@ -146,7 +146,7 @@ def test_replicated_stream_uses_the_shorter_nonzero_of_general_and_relay_heartbe
 @pytest.mark.slow
 async def test_stream_cut_off_from_other_relays_ends_responses_and_returns_503_until_reconnected(workers):
     select = FilteredFeedCache(StreamGateConfig(), Config().limits).get_feed
-    async with working(workers) if workers else serving(select=select) as port:
+    async with working(workers) if workers else serving(get_filtered_feed=select) as port:
         stream, there = port.stream, True
         stream.are_other_relays_reachable = lambda: there
         paths = ("stream", "compressed", "priority", "stream?event-type=alarm")

@@ -78,7 +78,7 @@ async def test_overlap_url_parameter_is_not_treated_as_an_event_filter():
         chosen.append(conditions)
         return feed
 
-    async with serving(select=select) as port:
+    async with serving(get_filtered_feed=select) as port:
         await publish_sample_events(port)
         consumer = await port.follow(f"/events/stream?{SEEN}&source=src-1")
         assert await consumer.ids(5) == ["1", "2", "3", "4", "5"]

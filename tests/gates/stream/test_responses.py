@@ -72,7 +72,7 @@ def test_adding_a_header_to_an_encoded_response_keeps_its_other_headers():
     ("error", "status", "header", "value"),
     [
         (NotFound("x"), 404, None, None),
-        (MethodNotAllowed("x", allow=("GET", "HEAD")), 405, "Allow", "GET, HEAD"),
+        (MethodNotAllowed("x", allowed_methods=("GET", "HEAD")), 405, "Allow", "GET, HEAD"),
         (Unauthorized("x"), 401, "WWW-Authenticate", "Bearer"),
         (
             Forbidden("x", code="insufficient_scope"),

@@ -32,7 +32,7 @@ def test_merging_into_a_pending_notification_does_not_modify_the_original_result
 
 
 def test_sent_notifications_are_renumbered_consecutively():
-    state = SubscriptionDeliveryState(make_line_notification(5), resumable=True)
+    state = SubscriptionDeliveryState(make_line_notification(5), is_resumable=True)
     first = make_line_notification(5)
     assert state.assign_next_sequence_number(first) is first
     assert [state.assign_next_sequence_number(make_line_notification(number)).sequence for number in (9, 12)] == [6, 7]
@@ -40,7 +40,7 @@ def test_sent_notifications_are_renumbered_consecutively():
 
 @pytest.mark.parametrize(("sequence", "change"), [(4, delta([5, 6, 7])), (5, delta([6, 7])), (6, delta([7]))])
 def test_replay_combines_sent_and_missed_changes_after_a_sequence_number(sequence, change):
-    state = SubscriptionDeliveryState(make_line_notification(3), resumable=True)
+    state = SubscriptionDeliveryState(make_line_notification(3), is_resumable=True)
     for number in (3, 4, 5, 6):
         state.assign_next_sequence_number(make_line_notification(number))
         if number > 4:
@@ -53,7 +53,7 @@ def test_replay_combines_sent_and_missed_changes_after_a_sequence_number(sequenc
 
 
 def test_taking_back_an_unsent_notification_resets_the_last_sent_sequence_number_before_it():
-    state = SubscriptionDeliveryState(make_line_notification(3), resumable=False)
+    state = SubscriptionDeliveryState(make_line_notification(3), is_resumable=False)
     state.rewind_sequence_number(make_line_notification(1))
     state.rewind_sequence_number(make_line_notification(2))
     assert (state.last_sent_sequence_number, state.has_sent_first_notification) == (0, True)

@@ -93,7 +93,7 @@ def test_health_counts_updates_queries_and_failures(sparql):
     before = sparql.health()
     sparql.update("INSERT DATA {}")
     sparql.query("ASK {}")
-    sparql.try_update_on_event_loop("nonsense")
+    sparql.post_update("nonsense")
     after = sparql.health()
 
     assert after["updates"] == before["updates"] + 1

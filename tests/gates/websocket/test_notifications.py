@@ -185,6 +185,6 @@ def test_update_that_leaves_the_results_unchanged_sends_no_notification(subscrib
         "",
     ):
         sparql.update(text)
-    assert sparql.try_update_on_event_loop("INSERT DATA { <b> <p> 1 }; CREATE GRAPH <g>").status_code == 400
+    assert sparql.post_update("INSERT DATA { <b> <p> 1 }; CREATE GRAPH <g>").status_code == 400
 
     assert subscriber.all_so_far() == []

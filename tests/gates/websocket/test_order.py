@@ -39,7 +39,7 @@ def test_each_update_produces_one_notification_in_order(subscriber, sparql):
 
 def test_notifications_are_sent_before_the_response_to_the_update(subscriber, sparql):
     subscriber.subscribe(ALL)
-    response = sparql.try_update_on_event_loop(build_counter_update(1))
+    response = sparql.post_update(build_counter_update(1))
 
     assert response.json()["response"]["body"] == "Update done, 1 notifications"
     assert len(subscriber.all_so_far()) == 1

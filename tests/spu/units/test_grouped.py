@@ -203,7 +203,7 @@ def change_value(operation, number):
 @pytest.mark.parametrize("deleted", EQUAL_NUMBERS, ids=["integer", "decimal"])
 @pytest.mark.parametrize("numbers", [EQUAL_NUMBERS, EQUAL_NUMBERS[::-1]], ids=["integer first", "decimal first"])
 def test_extreme_of_two_equal_numbers_is_the_one_that_remains(function, is_tied_initially, deleted, numbers):
-    core = Core(embedded(), SubscriptionRegistry(LimitsConfig(), analyze=ANALYSE))
+    core = Core(embedded(), SubscriptionRegistry(LimitsConfig(), analyze_query=ANALYSE))
     query = Query(f"{PROLOGUE} SELECT ({function}(?v) AS ?extreme) {{ ?o :value ?v }}")
     requests = [change_value("INSERT", number) for number in numbers]
     requests.insert(2 if is_tied_initially else 1, SubscribeRequest(query, 1))
@@ -268,7 +268,7 @@ def test_aggregate_queries_whose_changed_groups_cannot_be_found_are_not_maintain
 
 def test_update_of_300_groups_notifies_300_rows_that_agree_with_a_new_evaluation():
     store = embedded()
-    core = Core(store, SubscriptionRegistry(LimitsConfig(), analyze=ANALYSE))
+    core = Core(store, SubscriptionRegistry(LimitsConfig(), analyze_query=ANALYSE))
     query = Query(f"{PROLOGUE} SELECT ?s (SUM(?v) AS ?n) {{ ?o :by ?s ; :value ?v }} GROUP BY ?s")
     ((_, first),) = core.execute_request(SubscribeRequest(query, 1)).subscriber_messages
     bag = Counter(first.delta.added)

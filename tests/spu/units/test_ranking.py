@@ -69,7 +69,7 @@ def assert_valid_top_rows(bag, text, order, limit, store):
 def test_notifications_add_up_to_valid_top_rows_after_every_update(data, pattern, order, limit, updates):
     text = f"{PROLOGUE} SELECT ?s ?v {{ {pattern} }}"
     store = embedded()
-    core = Core(store, SubscriptionRegistry(LimitsConfig(), analyze=ANALYSE))
+    core = Core(store, SubscriptionRegistry(LimitsConfig(), analyze_query=ANALYSE))
     core.execute_request(Update(f"{PROLOGUE} INSERT DATA {{ {data} }}"))
     query = Query(f"{text} ORDER BY {order} LIMIT {limit}")
     ((_, first),) = core.execute_request(SubscribeRequest(query, 1)).subscriber_messages
@@ -101,7 +101,7 @@ def test_top_rows_loaded_before_later_updates_are_brought_up_to_date(data, updat
 
 
 def test_new_row_that_ties_at_the_limit_does_not_displace_a_row_already_in_the_results():
-    core = Core(embedded(), SubscriptionRegistry(LimitsConfig(), analyze=ANALYSE))
+    core = Core(embedded(), SubscriptionRegistry(LimitsConfig(), analyze_query=ANALYSE))
     some = " . ".join(f":s{number} :value 21" for number in range(200))
     core.execute_request(Update(f"{PROLOGUE} INSERT DATA {{ {some} . :top :value 30 }}"))
     query = Query(f"{PROLOGUE} SELECT ?s {{ ?s :value ?v }} ORDER BY DESC(?v) LIMIT 3")
@@ -125,7 +125,7 @@ def test_query_with_order_by_and_limit_is_assigned_the_incremental_top_rows_eval
 @pytest.mark.parametrize("deleted_per_update", [2, 2500])
 def test_top_rows_are_refilled_after_more_rows_were_deleted_than_the_spu_keeps(deleted_per_update):
     store = embedded()
-    core = Core(store, SubscriptionRegistry(LimitsConfig(), analyze=ANALYSE))
+    core = Core(store, SubscriptionRegistry(LimitsConfig(), analyze_query=ANALYSE))
     triples = [f":s{number} :value {number} ." for number in range(2600)]
     core.execute_request(Update(f"{PROLOGUE} INSERT DATA {{ {' '.join(triples)} }}"))
     query = Query(f"{PROLOGUE} SELECT ?v {{ ?s :value ?v }} ORDER BY ?v LIMIT 3")

@@ -68,7 +68,7 @@ changes = st.one_of(
 )
 def test_each_instance_gets_the_changes_of_its_own_query(data, texts, updates_):
     store = embedded()
-    core = Core(store, SubscriptionRegistry(LimitsConfig(), analyze=ANALYSE))
+    core = Core(store, SubscriptionRegistry(LimitsConfig(), analyze_query=ANALYSE))
     for block in data:
         core.execute_request(Update(f"{PROLOGUE} INSERT DATA {{ {block} }}"))
     bags, texts_by_spuid = {}, {}
@@ -118,7 +118,7 @@ def test_query_with_bare_limit_now_lone_star_path_or_no_constants_gets_no_shared
 
 
 def test_subscriptions_differing_in_a_constant_share_one_evaluator_until_the_last_ends():
-    subscriptions = SubscriptionRegistry(LimitsConfig(), analyze=ANALYSE)
+    subscriptions = SubscriptionRegistry(LimitsConfig(), analyze_query=ANALYSE)
     core = Core(embedded(), subscriptions)
     spuids = []
     for number in (*range(50), 7):
@@ -138,7 +138,7 @@ def test_subscriptions_differing_in_a_constant_share_one_evaluator_until_the_las
 
 
 def test_update_of_500_subjects_notifies_all_500_added_or_removed_rows():
-    core = Core(embedded(), SubscriptionRegistry(LimitsConfig(), analyze=ANALYSE))
+    core = Core(embedded(), SubscriptionRegistry(LimitsConfig(), analyze_query=ANALYSE))
     core.execute_request(SubscribeRequest(Query(f"{PROLOGUE} SELECT ?s ?n {{ ?s :p {A} ; :q ?n }}"), 1))
     block = " ".join(f":s{i} :p {A} ; :q {i % 3} ." for i in range(500))
     ((_, message),) = core.execute_request(Update(f"{PROLOGUE} INSERT DATA {{ {block} }}")).subscriber_messages
@@ -150,7 +150,7 @@ def test_update_of_500_subjects_notifies_all_500_added_or_removed_rows():
 @pytest.mark.slow
 def test_update_with_100000_rows_takes_linear_time():
     """Quadratic work would hit the test's timeout."""
-    core = Core(embedded(), SubscriptionRegistry(LimitsConfig(), analyze=ANALYSE))
+    core = Core(embedded(), SubscriptionRegistry(LimitsConfig(), analyze_query=ANALYSE))
     core.execute_request(SubscribeRequest(Query(f"{PROLOGUE} SELECT ?s ?o {{ ?s :p ?o }}"), 1))
     numbers = ",".join(map(str, range(100_000)))
     ((_, message),) = core.execute_request(Update(f"{PROLOGUE} INSERT DATA {{ :s :p {numbers} }}")).subscriber_messages
@@ -158,7 +158,7 @@ def test_update_with_100000_rows_takes_linear_time():
 
 
 def test_rows_that_differ_only_in_unprojected_columns_cancel_out():
-    core = Core(embedded(), SubscriptionRegistry(LimitsConfig(), analyze=ANALYSE))
+    core = Core(embedded(), SubscriptionRegistry(LimitsConfig(), analyze_query=ANALYSE))
     core.execute_request(Update(f"{PROLOGUE} INSERT DATA {{ :a :p {C} ; :q 1 . :b :p {C} }}"))
     core.execute_request(SubscribeRequest(Query(f"{PROLOGUE} SELECT ?n {{ ?s :p {C} . ?s :q ?n }}"), 1))
     assert not core.execute_request(

@@ -122,7 +122,7 @@ class RestartedNode:
         # A partial reply restarts the wait for the rest.
         while (
             not self.forwarding._missed_event_recovery._is_finished
-            or self.forwarding._event_sequencer.next_deadline() is not None
+            or self.forwarding._sequencer.next_deadline() is not None
         ):
             assert clock() < end
             self.forwarding.run_periodic_work()

@@ -95,7 +95,7 @@ def test_replayed_events_of_an_evicted_publisher_are_still_recognized_as_duplica
 
 
 def test_duplicate_filter_forgets_the_missing_events_of_idle_publishers():
-    duplicates = DuplicateEventFilter(idle_s=600.0)
+    duplicates = DuplicateEventFilter(chain_idle_timeout_s=600.0)
 
     def has_gap_by_chain():
         """Return which chains still have their gap. An evicted chain counts everything as seen."""
@@ -130,7 +130,7 @@ def test_duplicate_filter_remembers_only_a_limited_number_of_evicted_publishers(
 
 
 def test_filter_over_its_limit_drops_the_oldest_missing_ranges_of_the_publisher_with_most():
-    duplicates = DuplicateEventFilter(max_gaps=10)
+    duplicates = DuplicateEventFilter(max_unseen_ranges=10)
     duplicates.mark_seen(make_chain_id(1), 1, 1, 0.0)
     duplicates.mark_seen(make_chain_id(1), 3, 3, 0.0)
     for number in range(1, 101, 2):

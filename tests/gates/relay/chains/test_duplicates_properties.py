@@ -72,7 +72,7 @@ def test_filter_agrees_with_a_set_of_numbers(steps):
 @settings(max_examples=examples(500))
 @given(STEPS, st.integers(1, 3), st.integers(1, 3), st.integers(1, 20))
 def test_small_limits_never_make_an_event_new_twice(steps, chains, gaps, idle_s):
-    duplicates = DuplicateEventFilter(max_chains=chains, max_gaps=gaps, idle_s=idle_s)
+    duplicates = DuplicateEventFilter(max_chains=chains, max_unseen_ranges=gaps, chain_idle_timeout_s=idle_s)
     had = [set() for _ in range(3)]
     for time, (what, which, first, count) in enumerate(steps):
         if what == "begin":

@@ -449,7 +449,7 @@ async def test_new_neighbor_gets_cached_ranges_before_unsent_batches_and_reports
     one = ForwarderHarness("a", source="")
     for number in range(1, 6):
         one.forwarding.publish_local_batch(make_batch(number))
-    one.forwarding._batch_cache.evict_over_limits(asyncio.get_running_loop().time() + 1000)
+    one.forwarding._cache.evict_over_limits(asyncio.get_running_loop().time() + 1000)
     await asyncio.sleep(0.01)
     one.forwarding.remove_neighbor("a")
     one.forwarding.publish_local_batch(make_batch(6))

@@ -156,7 +156,7 @@ async def test_flood_of_valid_certificates_is_refused_beyond_the_configured_publ
         for node in overlay.nodes.values():
             node._tracker_sessions.trusted_public_keys.add_tracker_keys(key.export_jwks(), "http://a-test")
         async with attacked(overlay, ignored=("x", "")) as attacker:
-            await until(lambda: len(overlay.nodes["n00"]._stream_memberships_by_chain_id) == len(PUBLISHERS))
+            await until(lambda: len(overlay.nodes["n00"]._memberships_by_chain) == len(PUBLISHERS))
             wire = attacker.wires["n00"]
             later = time.time() + 600
             for _ in range(600):
@@ -165,7 +165,7 @@ async def test_flood_of_valid_certificates_is_refused_beyond_the_configured_publ
                 await wire.say(CertificateMessage(token), attacker.parcel(1, items(1, "x"), chain=chain, key=signer))
             await until(lambda: overlay.nodes["n00"].counters.certificates_refused >= 300)
             for node in overlay.nodes.values():
-                assert len(node._stream_memberships_by_chain_id) <= 200
+                assert len(node._memberships_by_chain) <= 200
 
 
 def make_certificate(key, signer, expires):

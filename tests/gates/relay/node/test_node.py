@@ -183,7 +183,7 @@ async def test_announced_event_range_is_recorded_after_the_certificates_signing_
         await asyncio.sleep(0.05)
         node._tracker_sessions.trusted_public_keys.add_tracker_keys(newer.export_jwks(), "http://another")
 
-    monkeypatch.setattr(node._unverified_messages, "_refresh_tracker_keys", learn)
+    monkeypatch.setattr(node._unverified_messages, "_refresh_keys", learn)
     ticket = add_trusted_key(overlay, "n00").sign_link_ticket(STREAM, "x", "n00", "e", later)
     async with RawPeer(node, "x", ticket) as stranger:
         await stranger.say(
@@ -191,7 +191,7 @@ async def test_announced_event_range_is_recorded_after_the_certificates_signing_
             CertificateMessage(token),
             CachedEventRangesMessage({chain: (3, 7)}),
         )
-        heads = node._memberships_by_stream[STREAM].event_forwarder._event_sequencer
+        heads = node._memberships_by_stream[STREAM].event_forwarder._sequencer
         await until(
             lambda: (
                 chain in heads._publisher_chains_by_id
@@ -214,7 +214,7 @@ async def test_event_range_announced_for_an_unknown_publisher_triggers_a_certifi
         await until(lambda: stranger.heard == [CertificateRequest((chain,))])
         token = key.sign_publisher_certificate(STREAM, public, "", "x", "ws://x:1/links", later)
         await stranger.say(CertificateMessage(token, has_published_events=True))
-        heads = node._memberships_by_stream[STREAM].event_forwarder._event_sequencer
+        heads = node._memberships_by_stream[STREAM].event_forwarder._sequencer
         await until(
             lambda: (
                 chain in heads._publisher_chains_by_id
@@ -253,12 +253,12 @@ async def test_new_node_fetches_more_certificates_than_fit_into_a_send_queue():
             certificate = one._tracker_sessions.trusted_public_keys.verify_certificate(token, time.time())
             member.event_forwarder.add_publisher_certificate(certificate, token, "x", has_events=True)
             member.event_forwarder._publisher_chains_by_id[certificate.chain_id].newest_event_number = 5
-            one._stream_memberships_by_chain_id[certificate.chain_id] = member
+            one._memberships_by_chain[certificate.chain_id] = member
             size += len(token)
         assert size > 250_000
         late = await overlay.add("late")
         late._tracker_sessions.trusted_public_keys.add_tracker_keys(key.export_jwks(), "http://a-test")
-        await until(lambda: len(late._stream_memberships_by_chain_id) == 700)
+        await until(lambda: len(late._memberships_by_chain) == 700)
         assert late.counters.links_lost == one.counters.links_lost == 0
         assert late.counters.control_in_bytes < 2 * size
 
@@ -294,7 +294,7 @@ async def test_flood_of_tokens_with_unknown_keys_aborts_only_its_link(overlay, m
         await asyncio.sleep(0.5)
         raise ValueError("a bug")
 
-    monkeypatch.setattr(node._unverified_messages, "_refresh_tracker_keys", learn)
+    monkeypatch.setattr(node._unverified_messages, "_refresh_keys", learn)
     ticket = add_trusted_key(overlay, "n00").sign_link_ticket(STREAM, "x", "n00", "e", later)
     unknown = TrackerSigningKey(Ed25519PrivateKey.generate()).sign_link_ticket(STREAM, "x", "n00", "e", later)
     async with RawPeer(node, "x", ticket) as stranger:
@@ -408,7 +408,7 @@ async def test_events_that_no_neighbor_has_are_fetched_from_the_publishing_node(
             if name not in {"n00", far}:
                 overlay.nodes[name]._memberships_by_stream[
                     STREAM
-                ].event_forwarder._event_sequencer.pop_due_resend_requests = lambda now: []  # noqa: ARG005
+                ].event_forwarder._sequencer.pop_due_resend_requests = lambda now: []  # noqa: ARG005
         await overlay.nodes["n00"].publish_events(STREAM, some[8:])
         await until(lambda: len(overlay.sinks[far].ids) == 12, message=lambda: str(overlay.sinks[far].ids))
         assert overlay.sinks[far].ids == [item.event_id for item in some]
@@ -742,4 +742,4 @@ async def test_node_adopts_the_delay_that_its_tracker_estimates(overlay):
         member._last_instruction_number, tuple(member.assigned_neighbors.values()), p99_ms=432.0
     )
     node.apply_stream_instructions(STREAM, member._tracker_epoch, instructions, None)
-    assert member.event_forwarder._event_sequencer.delivery_delay_p99_ms == 432.0
+    assert member.event_forwarder._sequencer.delivery_delay_p99_ms == 432.0

@@ -157,7 +157,7 @@ def test_negative_or_infinite_round_trip_is_refused(delays, rtt_ms):
 @pytest.mark.parametrize(("same", "other"), [(0.0, 70.0), (80.0, 70.0), (0.1, math.inf)])
 def test_inconsistent_default_delays_are_refused(same, other):
     with pytest.raises(ValueError, match="same_region_ms"):
-        NodeDelayEstimator(same_region_ms=same, other_region_ms=other)
+        NodeDelayEstimator(same_region_delay_ms=same, cross_region_delay_ms=other)
 
 
 def test_number_of_region_pairs_is_bounded(monkeypatch):

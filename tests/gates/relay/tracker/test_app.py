@@ -54,7 +54,7 @@ class NameAuthority:
 
     async def verify_token(self, token):
         if token not in self.accesses:
-            raise Unauthorized("the token is not good", challenge='Bearer error="invalid_token"')
+            raise Unauthorized("the token is not good", www_authenticate_challenge='Bearer error="invalid_token"')
         return self.accesses[token]
 
     def revalidate_access(self, access):
@@ -86,8 +86,8 @@ class TrackerHarness:
         self.tracker = TrackerApp(
             config,
             self.tracking,
-            key=self.key,
-            access=access,
+            signing_key=self.key,
+            access_control=access,
             registry=registry,
             quotas=self.quotas,
             clock=self.clock,

@@ -64,7 +64,7 @@ class StreamsHarness:
         self.listeners = NodeInstructionStreams(
             self.world.tracking,
             lambda: self.world.now,
-            **{"keep_alive_s": 60.0, "send_timeout_s": 60.0, **settings},
+            **{"keep_alive_interval_s": 60.0, "send_timeout_s": 60.0, **settings},
         )
         self.opened = []
 
@@ -170,7 +170,7 @@ async def test_sse_connection_ends_when_its_node_is_removed_or_replaced():
 
 
 async def test_idle_stream_sends_keep_alive_comments():
-    async with running_harness(keep_alive_s=0.01) as tracker:
+    async with running_harness(keep_alive_interval_s=0.01) as tracker:
         listening = tracker.open()
         await listening.until(5)
         assert len(listening.instructions()) == 1

@@ -42,7 +42,7 @@ class SingleTokenAuthority:
 
     async def verify_token(self, token):
         if token != "follower":
-            raise Unauthorized("no", challenge="Bearer")
+            raise Unauthorized("no", www_authenticate_challenge="Bearer")
         return Access("a", frozenset({Scope.SUBSCRIBE}), Rights(consumable_streams=frozenset({"traffic"})))
 
 
@@ -59,8 +59,8 @@ def client():
         tracker = TrackerApp(
             config,
             TrackerState(config.tracker, key, now=0.0, policy=access),
-            key=key,
-            access=access,
+            signing_key=key,
+            access_control=access,
             registry=FakeRegistry(),
             quotas=Quotas(config.limits),
         )

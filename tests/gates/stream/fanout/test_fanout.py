@@ -79,7 +79,7 @@ def test_each_consumer_gets_each_event_once_and_in_order(walk, window_s, now):  
         stream = open_stream("events", StreamConfig(window_s=window_s, window_most_s=window_s), loop)
         gate = StreamGateConfig(unread_bytes=400)
         left = []
-        fanout = StreamFanout(stream, gate, lambda _, consumer: left.append(consumer), unbatched=now)
+        fanout = StreamFanout(stream, gate, lambda _, consumer: left.append(consumer), sends_events_immediately=now)
         readers, gone, number = [], 0, 0
         for what, value in walk:
             if what == "publish":

@@ -163,7 +163,7 @@ def test_resuming_after_eviction_is_exact_unless_a_gap_is_reported(seed):
 
 
 async def test_compressed_consumers_of_many_filters_receive_their_events():
-    async with serving(select=FilteredFeedCache(StreamGateConfig(), LimitsConfig()).get_feed) as port:
+    async with serving(get_filtered_feed=FilteredFeedCache(StreamGateConfig(), LimitsConfig()).get_feed) as port:
         devices = [*range(70), *[69] * 20]  # enough for formats with and without a compressor, and with both
         consumers = [await port.follow(f"/events/compressed?source={device}") for device in devices]
         for size in (0, 100, 20_000):

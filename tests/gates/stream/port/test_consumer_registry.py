@@ -34,7 +34,7 @@ async def test_group_of_stream_consumers_is_removed_when_its_last_client_disconn
 
 
 async def test_stream_is_notified_whenever_a_consumer_or_long_poll_connects_or_leaves():
-    async with serving(select=FilteredFeedCache(StreamGateConfig(), LimitsConfig()).get_feed) as port:
+    async with serving(get_filtered_feed=FilteredFeedCache(StreamGateConfig(), LimitsConfig()).get_feed) as port:
         changes = []
         port.stream.adjust_consumer_count = changes.append
         paths = ["stream", "stream", "priority", "stream?event-type=alarm"]

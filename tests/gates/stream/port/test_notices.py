@@ -20,7 +20,9 @@ async def port(request):
     stream, gate = {"history_items": 2}, {"selections": 1, "poll_s": 0.01}
     select = FilteredFeedCache(StreamGateConfig(**gate), LimitsConfig()).get_feed
     async with (
-        working(1, stream=stream, gate=gate) if request.param else serving(stream, gate=gate, select=select) as port
+        working(1, stream=stream, gate=gate)
+        if request.param
+        else serving(stream, gate=gate, get_filtered_feed=select) as port
     ):
         yield port
 

@@ -210,7 +210,7 @@ async def test_filtered_stream_is_prepared_before_it_is_looked_up_for_a_request(
         await asyncio.sleep(0)
         asked.append(("prepare", conditions))
 
-    async with serving(select=select, prepare=prepare) as port:
+    async with serving(get_filtered_feed=select, preload_filtered_feed=prepare) as port:
         await port.follow("/events/stream")
         assert asked == []
         conditions = (("source", "a"),)

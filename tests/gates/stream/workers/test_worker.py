@@ -27,7 +27,7 @@ class FakeMainProcess:
 
 async def test_worker_caches_a_verified_token_until_it_expires_or_permissions_change():
     now, main, changed = 50.0, FakeMainProcess(), []
-    authority = MainProcessAuthenticatorProxy(main, now=lambda: now)
+    authority = MainProcessAuthenticatorProxy(main, wall_clock=lambda: now)
     authority.add_permission_change_listener(lambda: changed.append(1))
     assert authority.get_cached_token_access("a") is None
     access = await authority.verify_token("a")
@@ -43,7 +43,7 @@ async def test_worker_caches_a_verified_token_until_it_expires_or_permissions_ch
 
 async def test_token_cache_omits_rejected_or_concurrently_invalidated_tokens_and_evicts_the_oldest():
     main = FakeMainProcess()
-    main.authority = authority = MainProcessAuthenticatorProxy(main, max_tokens=2, now=lambda: 0.0)
+    main.authority = authority = MainProcessAuthenticatorProxy(main, max_cached_tokens=2, wall_clock=lambda: 0.0)
     with pytest.raises(Unauthorized):
         await authority.verify_token("bad")
     assert authority.get_cached_token_access("bad") is None
