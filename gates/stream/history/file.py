@@ -140,8 +140,8 @@ class HistoryFile:
                     raise
                 os.close(self._fd)
                 self.size_bytes = os.fstat(fd).st_size
-            self._fd = fd
-            self._has_partial_record = False
+                self._fd = fd
+                self._has_partial_record = False
             fsync_descriptor(fd)
             fsync_folder(self.path.parent)
         except OSError as error:
