@@ -416,6 +416,17 @@ class OutboxFull(ClientError):
     """The client's queue of unsent updates is full while the broker is unreachable. The update was not queued."""
 
 
+def format_reason(error: BaseException) -> str:
+    """Return an exception's message, or another description if it has none, as is usual for network errors."""
+    if message := str(error):
+        return message
+    if isinstance(error, TimeoutError):
+        return "timed out"
+    if (cause := error.__cause__ or error.__context__) is not None:
+        return format_reason(cause)
+    return type(error).__name__
+
+
 def strip_tracebacks(error: BrokerError) -> BrokerError:
     """Remove the tracebacks from `error` and its causes, and return `error`.
 

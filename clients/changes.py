@@ -73,9 +73,11 @@ class Change:
             raise RuntimeError("the results have changed since; read `rows` before requesting the next change")
         return rows(self._current_results.vars, self._current_results.rows.elements())
 
-    def is_past(self) -> None:
+    def mark_superseded(self) -> None:
         """Mark this change as superseded by the next one, so that reading `rows` raises `RuntimeError` from now on."""
         self._current_results = None
+
+    is_past = mark_superseded  # older name
 
     def _pair_old_and_new_rows_by_key(self, key: tuple[str, ...]) -> None:
         removed_by_key: dict[tuple[object, ...], deque[Row]] = {}
@@ -113,7 +115,7 @@ class SubscriptionChangeQueue(Callbacks):
         self.is_ended = False
         self._subscription_error: Exception | None = None
 
-    def told(self, event: SubscriptionEvent) -> Iterator[CallbackWithArgument]:
+    def select_callbacks(self, event: SubscriptionEvent) -> Iterator[CallbackWithArgument]:
         """Yield the callback that records a change, a failure or the end in this queue, with `event` as argument."""
         yield self._handle_subscription_event, event
 
@@ -134,7 +136,7 @@ class SubscriptionChangeQueue(Callbacks):
         coalesced, time = self._unread_changes.popleft()
         self._queued_row_count -= len(coalesced)
         if self._last_returned_change is not None:
-            self._last_returned_change.is_past()
+            self._last_returned_change.mark_superseded()
         delta = self._current_results.apply_delta(coalesced.net_delta())
         for name in self._row_key_variables if delta.vars else ():
             if name not in delta.vars:

@@ -89,7 +89,9 @@ def installed_version() -> str:
 
 
 @click.command(
-    cls=LazyGroup, sections=COMMANDS_BY_HELP_SECTION, context_settings={"help_option_names": ["-h", "--help"]}
+    cls=LazyGroup,
+    commands_by_section=COMMANDS_BY_HELP_SECTION,
+    context_settings={"help_option_names": ["-h", "--help"]},
 )
 @click.version_option(installed_version(), prog_name="triplewire")
 def cli() -> None:

@@ -97,7 +97,7 @@ class SubscriptionHandler(Protocol):
     `Callbacks` implements it.
     """
 
-    def told(self, event: Any) -> Iterator[tuple[Callable[[Any], object], Any]]:
+    def select_callbacks(self, event: Any) -> Iterator[tuple[Callable[[Any], object], Any]]:
         """Yield the callbacks to call for a subscription event, such as changed results, each with its argument."""
         ...
 

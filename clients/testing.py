@@ -11,17 +11,16 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
+from functools import cache
 from pathlib import Path
-from typing import Unpack
+from typing import TYPE_CHECKING, Unpack
 
-from triplewire.clients.connections.asynchronous import ConnectionOptions, load_profile_for_local_broker
-from triplewire.clients.connections.blocking import connect
-from triplewire.clients.protocol.addresses import subscribe_url
-from triplewire.clients.protocol.loop_thread import EventLoopThread
-from triplewire.jsap.profile import Profile
-
-# Shared by all embedded brokers, and separate from the clients' loop.
-_BROKER_EVENT_LOOP_THREAD = EventLoopThread()
+# pytest imports this module in every run, so the client and the broker are imported only where they are used.
+if TYPE_CHECKING:
+    from triplewire.clients.connections.asynchronous import ConnectionOptions
+    from triplewire.clients.connections.blocking import connect
+    from triplewire.clients.protocol.loop_thread import EventLoopThread
+    from triplewire.jsap.profile import Profile
 
 
 class EmbeddedBroker:
@@ -33,11 +32,15 @@ class EmbeddedBroker:
     """
 
     def __init__(self, url: str) -> None:
+        from triplewire.clients.protocol.addresses import subscribe_url
+
         self.url = url
         self.subscribe_url = subscribe_url(url)
 
     def profile(self, path: str | Path) -> Profile:
         """Load an application profile, with this broker in place of the one that the file names."""
+        from triplewire.clients.connections.asynchronous import load_profile_for_local_broker
+
         return load_profile_for_local_broker(path, int(self.url.rpartition(":")[2]))
 
     def connect(self, profile: str | Path | None = None, **options: Unpack[ConnectionOptions]) -> connect:
@@ -45,6 +48,8 @@ class EmbeddedBroker:
 
         Without a profile, operations are given as SPARQL text.
         """
+        from triplewire.clients.connections.blocking import connect
+
         return connect(self.url if profile is None else self.profile(profile), **options)
 
 
@@ -55,12 +60,21 @@ def embedded_broker(**settings: object) -> Iterator[EmbeddedBroker]:
     Args:
         **settings: Settings of the broker, with `__` in place of the dot, such as `limits__update_s=1`.
     """
+    loop_thread = _get_broker_loop_thread()
     running = _run_broker(settings)
-    broker = _BROKER_EVENT_LOOP_THREAD.run(running.__aenter__())
+    broker = loop_thread.run(running.__aenter__())
     try:
         yield broker
     finally:
-        _BROKER_EVENT_LOOP_THREAD.run(running.__aexit__(None, None, None))
+        loop_thread.run(running.__aexit__(None, None, None))
+
+
+@cache
+def _get_broker_loop_thread() -> EventLoopThread:
+    """Return the event loop that all embedded brokers share, which is separate from the clients' loop."""
+    from triplewire.clients.protocol.loop_thread import EventLoopThread
+
+    return EventLoopThread()
 
 
 @asynccontextmanager

@@ -185,7 +185,7 @@ class JournalReplicationGate:
                 await response.send_chunk(b"".join(parts))
                 self._last_sent_sequence_by_follower[wakeup] = reader.next_sequence_number - 1
                 try:
-                    async with asyncio.timeout(self._config.beat_s):
+                    async with asyncio.timeout(self._config.heartbeat_s):
                         await wakeup.wait()
                 except TimeoutError:
                     continue

@@ -193,23 +193,23 @@ class _AccountLimits(NamedTuple):
 
 def _get_client_limits(limits: LimitsConfig) -> _AccountLimits:
     return _AccountLimits(
-        requests_per_s=limits.client_requests_s,
+        requests_per_s=limits.client_requests_per_s,
         burst=limits.client_burst,
         queries=limits.client_queries,
         subscriptions=limits.client_subscriptions,
         sockets=limits.client_sockets,
-        bytes_per_s=limits.client_bytes_s,
+        bytes_per_s=limits.client_bytes_per_s,
     )
 
 
 def _get_ip_address_limits(limits: LimitsConfig) -> _AccountLimits:
     return _AccountLimits(
-        requests_per_s=limits.address_requests_s,
+        requests_per_s=limits.address_requests_per_s,
         burst=limits.address_burst,
         queries=limits.address_queries,
         subscriptions=limits.address_subscriptions,
         sockets=limits.address_sockets,
-        bytes_per_s=limits.address_bytes_s,
+        bytes_per_s=limits.address_bytes_per_s,
     )
 
 
@@ -267,13 +267,13 @@ class _QuotaAccountTable:
 
     def check_rate_limits(self, account: _QuotaAccount, now: float) -> None:
         if account.request_allowance_used_until - now > self._request_burst_window_s:
-            setting = self._format_setting_name("requests_s")
+            setting = self._format_setting_name("requests_per_s")
             violation = f"sends more than {self._limits.requests_per_s:g} requests a second ({setting})"
             raise self._build_quota_error(
                 violation, account.request_allowance_used_until - now - self._request_burst_window_s
             )
         if account.byte_allowance_used_until - now > _BYTE_RATE_BURST_WINDOW_S:
-            setting = self._format_setting_name("bytes_s")
+            setting = self._format_setting_name("bytes_per_s")
             violation = f"has sent more than {self._limits.bytes_per_s:g} bytes a second ({setting})"
             raise self._build_quota_error(
                 violation, account.byte_allowance_used_until - now - _BYTE_RATE_BURST_WINDOW_S

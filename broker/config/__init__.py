@@ -4,8 +4,8 @@ Later sources override earlier ones: the defaults, SEPA's engine.jpar and endpoi
 environment (`TRIPLEWIRE_SCHEDULER__QUEUE_SIZE`), and the command line (`--set scheduler.queue_size=10`). An unknown
 key is an error. `conf/broker.toml` documents every setting with its default, and a test keeps the two in step.
 
-Names carry their unit (`_s`, `_bytes`). Each part of the broker receives only its own section. The type of a field
-declares its bounds or choices (see `schema.py`).
+Names carry their unit (`_s`, `_bytes`, `_per_s`). Each part of the broker receives only its own section. The type of a
+field declares its bounds or choices (see `schema.py`).
 """
 
 import os
@@ -98,7 +98,7 @@ def load(
         layers.append(read_settings_from_file(path))
     layers.append(read_settings_from_environment(os.environ if environment is None else environment))
     layers.extend(parse_setting_override(override) for override in overrides)
-    config = build_section(Config, merge_settings_sources(layers, Config()))
+    config = build_section(Config, merge_settings_sources(layers))
     check_config(config)
     return config
 

@@ -154,8 +154,8 @@ def _check_tracker(tracker: TrackerConfig) -> None:
         raise ConfigError("tracker.heartbeat_s must be more than 0, and less than tracker.silent_s")
     if tracker.collect_s and tracker.collect_s < tracker.heartbeat_s:
         raise ConfigError("tracker.collect_s must be at least tracker.heartbeat_s, or 0")
-    if tracker.debounce_s > tracker.debounce_most_s:
-        raise ConfigError("tracker.debounce_s must not be more than tracker.debounce_most_s")
+    if tracker.debounce_s > tracker.max_debounce_s:
+        raise ConfigError("tracker.debounce_s must not be more than tracker.max_debounce_s")
     if tracker.ticket_s < 4 * tracker.heartbeat_s:
         raise ConfigError("tracker.ticket_s must be at least four times tracker.heartbeat_s")
     if not 0 < tracker.same_region_ms <= tracker.other_region_ms:

@@ -74,8 +74,8 @@ class SecurityConfig:
     token_s: float = 3600.0
     token_while_valid: Annotated[str, one_of("new", "same", "refuse")] = "new"  # noqa: S105 - no password
     renew_s: float = 60.0
-    stranger_s: float = 30.0
-    tokens_known: int = 10_000
+    unauthenticated_timeout_s: float = 30.0
+    token_cache_size: int = 10_000
     attempts_per_minute: int = 60
     secret_kib: int = 19_456
     secret_rounds: int = 2
@@ -124,10 +124,10 @@ class StoreConfig:
     query_method: Annotated[str, one_of("GET", "POST", "URL_ENCODED_POST")] = "POST"
     update_method: Annotated[str, one_of("POST", "URL_ENCODED_POST")] = "POST"
     endpoint_routing: bool = True
-    endpoint_graphs_apart: bool = False
+    endpoint_separate_graphs: bool = False
     endpoint_evaluations: int = 4
     endpoint_solutions: int = 1000
-    endpoint_unsettled: int = 10_000
+    endpoint_recheck_patterns: int = 10_000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -150,7 +150,7 @@ class JournalConfig(ServerLogin):
     snapshot_bytes: PositiveInt = 96 * 1024 * 1024
     snapshots_kept: PositiveInt = 2
     followers: int = 16
-    beat_s: float = 1.0
+    heartbeat_s: float = 1.0
     kafka: str = ""
     topic: str = "triplewire"
     url: str = ""
@@ -204,7 +204,7 @@ class SchedulerConfig:
     reader_pending_quads: int = 50_000
     evaluation_s: float = 0.05
     evaluators: int = 2
-    revisit_s: float = 10.0
+    reevaluation_interval_s: float = 10.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -221,32 +221,32 @@ class LimitsConfig:
     query_s: float = 60.0
     update_s: float = 30.0
     query_bytes: int = 1024 * 1024 * 1024
-    answer_bytes: int = 1024 * 1024 * 1024
-    answer_rows: int = 10_000_000
+    result_bytes: int = 1024 * 1024 * 1024
+    result_rows: int = 10_000_000
     subscription_bytes: int = 256 * 1024 * 1024
     sockets: PositiveInt = 10_000
     subscriptions: int = 1_000_000
     subscriptions_per_socket: int = 10_000
-    outbox_messages: PositiveInt = 1000
-    outbox_bytes: int = 8 * 1024 * 1024
-    outbox_composed_bytes: int = 64 * 1024 * 1024
+    send_queue_messages: PositiveInt = 1000
+    send_queue_bytes: int = 8 * 1024 * 1024
+    send_queue_coalesced_bytes: int = 64 * 1024 * 1024
     resume_s: float = 30.0
     resume_messages: int = 1000
     resume_rows: int = 10_000
     resumable: int = 10_000
     send_s: float = 60.0
-    client_requests_s: float = 2000.0
+    client_requests_per_s: float = 2000.0
     client_burst: int = 4000
     client_queries: int = 32
     client_subscriptions: int = 100_000
     client_sockets: int = 2000
-    client_bytes_s: float = 0.0
-    address_requests_s: float = 0.0
+    client_bytes_per_s: float = 0.0
+    address_requests_per_s: float = 0.0
     address_burst: int = 0
     address_queries: int = 0
     address_subscriptions: int = 0
     address_sockets: int = 0
-    address_bytes_s: float = 0.0
+    address_bytes_per_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -267,7 +267,7 @@ class StreamGateConfig:
     unread: Annotated[str, one_of("skip", "close")] = "skip"
     poll_s: float = 43_200.0
     heartbeat_s: float = 300.0
-    selections: int = 1000
+    unindexed_filters: int = 1000
     streams: int = 1000
 
 
@@ -292,7 +292,7 @@ class StreamConfig:
     overlay: bool = False
     source_id: str = ""
     window_s: float = 0.0
-    window_most_s: float = 1.0
+    max_window_s: float = 1.0
     history_items: int = 0
     history_bytes: PositiveInt = 16 * 1024 * 1024
     history_s: float = 0.0

@@ -4,18 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.text_files import parse_toml
 
+from .old_names import translate_old_names
+
 _ENVIRONMENT_PREFIX = "TRIPLEWIRE_"
-# Maps the section and old name of a setting to its current name. The old names keep working.
-RENAMED_SETTINGS: Final = {
-    ("security", "plain"): "tokens_without_tls",
-    ("security", "attempts"): "attempts_per_minute",
-    ("stream", "silence_s"): "heartbeat_s",
-}
 
 
 def read_settings_from_file(path: Path) -> dict[str, Any]:
@@ -59,11 +55,11 @@ def _set_nested(table: dict[str, Any], path: list[str], value: str) -> None:
     table[key] = value
 
 
-def merge_settings_sources(layers: Iterable[Mapping[str, Any]], defaults: Any) -> dict[str, Any]:
+def merge_settings_sources(layers: Iterable[Mapping[str, Any]]) -> dict[str, Any]:
     """Merge tables of settings, with later ones overriding earlier ones, and translate old setting names."""
     settings: dict[str, Any] = {}
     for layer in layers:
-        settings = _merge_tables(settings, _translate_old_names(layer, defaults))
+        settings = _merge_tables(settings, translate_old_names(layer))
     return settings
 
 
@@ -74,27 +70,4 @@ def _merge_tables(lower: Mapping[str, Any], upper: Mapping[str, Any]) -> dict[st
         result[key] = (
             _merge_tables(lower_value, value) if isinstance(lower_value, dict) and isinstance(value, dict) else value
         )
-    return result
-
-
-def _translate_old_names(layer: Mapping[str, Any], defaults: Any) -> dict[str, Any]:
-    """Return a copy of a table of settings in which the old names of renamed settings are replaced by the new.
-
-    A copy of conf/broker.toml can have both names of a setting. Then the value that differs from the default wins.
-
-    Raises:
-        ConfigError: Both names have different values, and neither is the default.
-    """
-    result = dict(layer)
-    for (section, old_name), name in RENAMED_SETTINGS.items():
-        table = result.get(section)
-        if not isinstance(table, dict) or old_name not in table:
-            continue
-        result[section] = table = dict(table)
-        value = table.pop(old_name)
-        default = getattr(getattr(defaults, section), name)
-        if table.setdefault(name, value) in {value, default}:
-            table[name] = value
-        elif value != default:
-            raise ConfigError(f"{section}.{old_name} is the older name of {section}.{name}: set one of them")
     return result

@@ -77,8 +77,8 @@ def check_stream(name: str, stream: StreamConfig) -> None:
     check_subscription_query_settings(path, stream)
     if bool(stream.login) != bool(stream.identity):
         raise ConfigError(f"{path}.login and {path}.identity must be set together")
-    if stream.window_s > stream.window_most_s:
-        raise ConfigError(f"{path}.window_s must not be more than {path}.window_most_s")
+    if stream.window_s > stream.max_window_s:
+        raise ConfigError(f"{path}.window_s must not be more than {path}.max_window_s")
     if stream.store_graph and not _ABSOLUTE_IRI.match(stream.store_graph):
         raise ConfigError(f"{path}.store_graph must be an absolute IRI, not {stream.store_graph!r}")
 

@@ -53,7 +53,7 @@ class QueryThreadPool:
         stream = QueryResultStream(
             self._limits.query_s,
             queue_timeout_s=self._config.timeout_s,
-            max_bytes=self._limits.answer_bytes,
+            max_bytes=self._limits.result_bytes,
             compress=compress,
         )
         self._submit(stream, lambda: self._store.write_query_results(query, choose_format, stream.sink))

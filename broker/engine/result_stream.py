@@ -222,7 +222,7 @@ class QueryResultSink:
         self._buffered_bytes += len(data)
         self._total_bytes += len(data)
         if self._max_bytes and self._total_bytes > self._max_bytes:
-            raise RequestTooLarge(f"the results have more than {self._max_bytes} bytes (limits.answer_bytes)")
+            raise RequestTooLarge(f"the results have more than {self._max_bytes} bytes (limits.result_bytes)")
         if self._buffered_bytes >= CHUNK_BYTES:
             self._send_chunk()
         return len(data)

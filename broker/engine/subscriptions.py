@@ -179,7 +179,7 @@ class SubscriptionRegistry:
         """Find the cheapest exact way to compute a query's changes, and return the existing or a new group for it."""
         assert self._analyze_query is not None
         choice = (
-            choose_spu(analysis, self._analyze_query, self._limits.answer_rows, self.neighbor_cache)
+            choose_spu(analysis, self._analyze_query, self._limits.result_rows, self.neighbor_cache)
             if self._has_exact_deltas
             else None
         )

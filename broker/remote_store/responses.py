@@ -57,7 +57,7 @@ def read_bindings(
     Raises:
         EndpointUnavailable: The response times out or breaks off.
         EndpointError: The response can't be parsed.
-        RequestTooLarge: The response exceeds `limits.subscription_bytes` or `limits.answer_rows`.
+        RequestTooLarge: The response exceeds `limits.subscription_bytes` or `limits.result_rows`.
     """
     content = _read_body(response, limits.subscription_bytes, timeout_s)
     content_type = response.headers.get("content-type")
@@ -68,7 +68,7 @@ def read_bindings(
             return Bindings(("subject", "predicate", "object"), tuple(rows))
         if _is_media_type(content_type, XML_RESULTS_FORMAT):
             result = pyoxigraph.parse_query_results(content, format=QueryResultsFormat.XML)
-            results = collect_bindings(result, limits.answer_rows)
+            results = collect_bindings(result, limits.result_rows)
         else:
             results = parse_results(content)
     except (SyntaxError, ProtocolError) as error:

@@ -110,7 +110,7 @@ class EndpointStore:
         self.now_ns = 0  # the endpoint uses its own clock
         self._connection = EndpointConnection(config)
         self._change_predictor = ChangePredictor(
-            sparql_config.prefixes, sparql_config.base_iri, is_default_graph_separate=config.endpoint_graphs_apart
+            sparql_config.prefixes, sparql_config.base_iri, is_default_graph_separate=config.endpoint_separate_graphs
         )
         max_writes = max(1, config.endpoint_connections // 2)  # the other connections are for queries
         self._writer = EndpointWriter(max_writes, max_wait_s, self._remember_failed_write)
@@ -295,7 +295,7 @@ class EndpointStore:
 
     def _remember_failed_write(self, possible_changes: PossibleDatasetChanges | None) -> None:
         merged = _merge_changes(possible_changes, self._possible_failed_write_changes)
-        is_small = merged is not None and len(merged.quad_patterns) <= self._config.endpoint_unsettled
+        is_small = merged is not None and len(merged.quad_patterns) <= self._config.endpoint_recheck_patterns
         self._possible_failed_write_changes = merged if is_small else None
 
     def has_graph(self, graph: str, check_canceled: CancelCheck = never_cancel) -> bool:

@@ -154,8 +154,8 @@ class SigningKeys(ABC):
     def list_active_keys(self) -> tuple[SigningKey, ...]:
         """Return the keys that may have signed tokens that are still valid."""
         cutoff = self._wall_clock() - self._config.token_s
-        pairs = itertools.pairwise(self._keys)
-        return (*(key for key, successor in pairs if successor.created_at > cutoff), *self._keys[-1:])
+        keys = self._keys  # read once, because another thread may rotate the keys
+        return (*(key for key, successor in itertools.pairwise(keys) if successor.created_at > cutoff), *keys[-1:])
 
     def _check_key_count(self) -> None:
         if len(self.list_active_keys()) >= MAX_ACTIVE_KEYS:

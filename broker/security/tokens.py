@@ -156,9 +156,12 @@ class TokenGranter:
         revocations: RevocationList,
         wall_clock: Callable[[], float] = time.time,
     ) -> None:
-        """Read the settings `token_while_valid` and `tokens_known`. `wall_clock` returns seconds since the epoch."""
+        """Read the settings `token_while_valid` and `token_cache_size`.
+
+        `wall_clock` returns seconds since the epoch.
+        """
         self._reissue_policy = config.token_while_valid
-        self._max_remembered_client_tokens = config.tokens_known
+        self._max_remembered_client_tokens = config.token_cache_size
         self._registration_policy = registration_policy
         self._token_issuer = token_issuer
         self._revocations = revocations

@@ -65,7 +65,7 @@ def _build_access_control(config: Config, stack: contextlib.ExitStack) -> Access
         keys, security.issuer or f"https://localhost:{config.tls.https_port}", security.audience
     )
     provider = IdentityProvider(security) if security.provider else None
-    authority = TokenAuthority(tokens, permissions, clients, provider, max_cached_tokens=security.tokens_known)
+    authority = TokenAuthority(tokens, permissions, clients, provider, max_cached_tokens=security.token_cache_size)
     access_control = AccessControl(authority, reload_permissions=authority.reload_permissions)
     if cluster is not None:
         cluster.entries.on_revocation = authority.notify_permissions_changed

@@ -49,8 +49,10 @@ class QueryExplainer:
             BrokerError: The query is too long or too complex.
         """
         check_query_limits(query.sparql, self._config.limits)
-        revisit_s = self._config.scheduler.revisit_s
-        description = asdict(await asyncio.to_thread(explain_query, query, self._analyze_query, revisit_s))
+        reevaluation_interval_s = self._config.scheduler.reevaluation_interval_s
+        description = asdict(
+            await asyncio.to_thread(explain_query, query, self._analyze_query, reevaluation_interval_s)
+        )
         next_change = (
             None
             if self._analyze_query is None
@@ -68,7 +70,7 @@ class QueryExplainer:
         if timing is None:
             return None
         now = time.time_ns()
-        clock_dependence = QueryClock(timing, analyze, self._config.scheduler.revisit_s, lambda _: None)
+        clock_dependence = QueryClock(timing, analyze, self._config.scheduler.reevaluation_interval_s, lambda _: None)
         clock_dependence.set_time(now)
         candidates = [] if clock_dependence.next_deadline_ns is None else [clock_dependence.next_deadline_ns]
         for offset, sparql in build_next_due_timestamp_queries(timing, now):

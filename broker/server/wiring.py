@@ -87,7 +87,7 @@ class Broker:
         self.access_control = access_control
         self.quotas = Quotas(config.limits)
         self.origin_policy = create_origin_policy(config)
-        timetable = QueryDeadlineSchedule(reevaluation_interval_s=config.scheduler.revisit_s)
+        timetable = QueryDeadlineSchedule(reevaluation_interval_s=config.scheduler.reevaluation_interval_s)
         background = None
         max_concurrent = config.scheduler.evaluators
         if isinstance(store, EmbeddedStore):
@@ -160,7 +160,7 @@ class Broker:
         if isinstance(self.store, EmbeddedStore):
             analyze = partial(analyze_query, union_default_graph=sparql.union_default_graph)
         elif store.endpoint_routing:
-            analyze = partial(analyze_query_for_remote_store, separate_graphs=store.endpoint_graphs_apart)
+            analyze = partial(analyze_query_for_remote_store, separate_graphs=store.endpoint_separate_graphs)
         else:
             return None
         return partial(analyze, base_iri=sparql.base_iri, prefixes=sparql.prefixes)
@@ -189,7 +189,7 @@ class Broker:
             authority=self.access_control.token_authority,
             quotas=self.quotas,
             renewal_grace_s=config.security.renew_s,
-            authentication_timeout_s=config.security.stranger_s,
+            authentication_timeout_s=config.security.unauthenticated_timeout_s,
             connections=self.operations_monitor.subscriber_connections,
         )
 

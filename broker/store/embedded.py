@@ -154,7 +154,7 @@ class EmbeddedStore:
     def _evaluate_on_this_thread(self, validated: ValidatedQuery) -> Bindings:
         with translate_query_errors(validated):
             result = self.dataset.store.query(validated.text, **validated.build_oxigraph_options())
-            return collect_bindings(result, self._limits.answer_rows)
+            return collect_bindings(result, self._limits.result_rows)
 
     def take_snapshot(self, check_canceled: CancelCheck, undo: QuadDelta | None = None) -> PointInTimeDatasetView:
         """Return a read-only view of the current dataset, which later updates do not change.

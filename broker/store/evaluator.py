@@ -130,7 +130,7 @@ class TimeLimitedQueryEvaluator:
         Raises:
             SyntaxError, ValueError, RuntimeError, OSError: Oxigraph raised the exception.
             DeadlineExceeded: The update takes longer than `limits.update_s`.
-            RequestTooLarge: The solutions exceed `limits.answer_bytes`.
+            RequestTooLarge: The solutions exceed `limits.result_bytes`.
         """
         if self.is_on_event_loop:
             raise CannotRunInline
@@ -149,7 +149,7 @@ class TimeLimitedQueryEvaluator:
                 return list(
                     limit_cpu_time(evaluate_select_query(self._dataset.store, sparql, options), deadline - started_at)
                 )
-            collector = ResultRowCollector(self._limits.answer_bytes, "limits.answer_bytes")
+            collector = ResultRowCollector(self._limits.result_bytes, "limits.result_bytes")
             self._run_in_reader_process(
                 ValidatedQuery(sparql, oxigraph_dataset_options=options, is_update_dry_run=is_dry_run),
                 collector,
@@ -167,7 +167,7 @@ class TimeLimitedQueryEvaluator:
     def _evaluate_on_core_thread(self, query: ValidatedQuery) -> Bindings:
         with translate_query_errors(query):
             result = self._dataset.store.query(query.text, **query.build_oxigraph_options())
-            return collect_bindings(result, self._limits.answer_rows, self._time_budget.limit_s)
+            return collect_bindings(result, self._limits.result_rows, self._time_budget.limit_s)
 
     def _evaluate_in_reader_process(self, query: ValidatedQuery, deadline: float) -> Bindings:
         collector = ResultRowCollector(_MAX_CORE_THREAD_RESULT_BYTES)
@@ -179,7 +179,7 @@ class TimeLimitedQueryEvaluator:
             raise TimeBudgetExceeded("the results are too large for the core thread") from error
         finally:
             self._reader_wait_s += time.perf_counter() - started_at
-        return collector.parse_bindings(self._limits.answer_rows)
+        return collector.parse_bindings(self._limits.result_rows)
 
     def _run_in_reader_process(self, query: ValidatedQuery, collector: ResultRowCollector, deadline: float) -> None:
         """Run a query in a reader process, and wait for it with the store lock released."""
@@ -234,4 +234,4 @@ class PointInTimeDatasetView:
         collector = ResultRowCollector(self._limits.subscription_bytes)
         with translate_query_errors(validated):
             self._reader_process.run_query(validated, collector.choose_format, collector, self._check_canceled)
-        return collector.parse_bindings(self._limits.answer_rows)
+        return collector.parse_bindings(self._limits.result_rows)

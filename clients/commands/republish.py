@@ -7,7 +7,7 @@ import sys
 import click
 
 from triplewire.broker.config import PathsConfig
-from triplewire.broker.errors import ConnectionLost
+from triplewire.broker.errors import ConnectionLost, format_reason
 from triplewire.broker.runtime.tls import client_context
 from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.protocol.authorization import as_token_source
@@ -40,7 +40,7 @@ def republish(url: str, path: str, access: CredentialAndTlsOptions, *, force: bo
             timeout=httpx.Timeout(settings.timeout_s, read=None),  # a large dataset takes long
         )
     except (httpx.HTTPError, httpx.InvalidURL) as error:
-        raise ConnectionLost(f"{url} can't be reached: {error}") from error
+        raise ConnectionLost(f"{url} can't be reached: {format_reason(error)}") from error
     if response.status_code == httpx.codes.NOT_FOUND:
         raise click.ClickException(f"{url} is not a broker with journal.kafka")
     try:

@@ -66,7 +66,7 @@ class NotificationPrinter(Callbacks):
         self.stopped = asyncio.Event()
         self.error: Exception | None = None
 
-    def told(self, event: SubscriptionEvent) -> Iterator[CallbackWithArgument]:
+    def select_callbacks(self, event: SubscriptionEvent) -> Iterator[CallbackWithArgument]:
         """Yield the callback for a subscription event. Every kind of event goes to the same printing method."""
         yield self._print_event_unless_stopped, event
 

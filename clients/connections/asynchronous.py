@@ -198,22 +198,26 @@ class AsyncConnection(AsyncClosing):
         """Collect updates, and apply them atomically at the end of the block. See `Connection.batch`."""
         batch = self.new_batch()
         yield batch
-        await self.carry_out(batch)
+        await self.apply_batch(batch)
 
     def new_batch(self) -> Batch:
-        """Return an empty `Batch` for collecting updates, which `carry_out` then sends as one request."""
+        """Return an empty `Batch` for collecting updates, which `apply_batch` then sends as one request."""
         return Batch(self._request_builder)
 
-    async def carry_out(self, batch: Batch) -> None:
+    async def apply_batch(self, batch: Batch) -> None:
         """Send the updates of a batch as one request, and wait until the broker has applied them."""
         self.check_process()
         if (combined := batch.whole()) is not None:
             await self._update_sender.send_update_and_wait(combined)
 
-    async def sent(self) -> None:
+    async def flush(self) -> None:
         """Wait until no queued update is left to send to the broker."""
         self.check_process()
         await self._update_sender.wait_until_empty()
+
+    # Older names.
+    carry_out = apply_batch
+    sent = flush
 
     async def close(self) -> None:
         """End the subscriptions, and close the connections to the broker. See `Connection.close`."""

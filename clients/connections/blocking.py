@@ -137,11 +137,13 @@ class Connection(Closing):
         """
         batch = self._async_connection.new_batch()
         yield batch
-        SHARED_EVENT_LOOP_THREAD.run(self._async_connection.carry_out(batch))
+        SHARED_EVENT_LOOP_THREAD.run(self._async_connection.apply_batch(batch))
 
-    def sent(self) -> None:
+    def flush(self) -> None:
         """Wait until no queued update is left to send to the broker."""
-        SHARED_EVENT_LOOP_THREAD.run(self._async_connection.sent())
+        SHARED_EVENT_LOOP_THREAD.run(self._async_connection.flush())
+
+    sent = flush  # older name
 
     def close(self) -> None:
         """Close all connections.

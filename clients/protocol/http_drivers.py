@@ -9,7 +9,7 @@ from typing import TypeVar
 
 import httpx
 
-from triplewire.broker.errors import BrokerMisbehaved, ClientError, ConnectionLost
+from triplewire.broker.errors import BrokerMisbehaved, ClientError, ConnectionLost, format_reason
 from triplewire.broker.runtime.tls import client_context
 from triplewire.clients.settings import ClientSettings
 
@@ -187,9 +187,9 @@ def convert_httpx_response(response: httpx.Response, body: bytes = b"", *, strea
 def translate_httpx_error(error: httpx.HTTPError, url: str) -> ClientError:
     """Translate an httpx exception to the corresponding `ClientError`."""
     if isinstance(error, httpx.ConnectError | httpx.ConnectTimeout):
-        return ConnectionLost(f"can't reach {url}: {error or 'no connection in time'}")
+        return ConnectionLost(f"can't reach {url}: {format_reason(error)}")
     if isinstance(error, httpx.TimeoutException):
         return ConnectionLost(f"no response from {url} in time")
     if isinstance(error, httpx.NetworkError | httpx.RemoteProtocolError):
-        return ConnectionDropped(f"the connection to {url} broke: {error or type(error).__name__}")
-    return BrokerMisbehaved(f"{url} did not speak HTTP: {error or type(error).__name__}")
+        return ConnectionDropped(f"the connection to {url} broke: {format_reason(error)}")
+    return BrokerMisbehaved(f"{url} did not speak HTTP: {format_reason(error)}")

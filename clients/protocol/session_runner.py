@@ -24,7 +24,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from enum import Enum, auto
 from typing import Any, TypeAlias
 
-from triplewire.broker.errors import BrokerRefused, ClientError, ConnectionLost
+from triplewire.broker.errors import BrokerRefused, ClientError, ConnectionLost, format_reason
 from triplewire.broker.runtime.backoff import Backoff
 from triplewire.clients.callbacks import Callbacks, SubscriptionEvent, SubscriptionFailed
 
@@ -157,7 +157,9 @@ class SubscriberSessionRunner:
                 continue  # the waiting caller raises the error, so `on_error` is not called
             # An exception in `on_error` is not passed to `on_error` again.
             on_error = None if isinstance(event, SubscriptionFailed) else subscription.callbacks.on_error
-            for callback, argument in subscription.callbacks.told(event):
+            # An application's handler may implement or override the method under its older name.
+            select_callbacks = getattr(subscription.callbacks, "told", None) or subscription.callbacks.select_callbacks
+            for callback, argument in select_callbacks(event):
                 await self._call_callback_logging_errors(callback, argument, on_error)
             subscription.settle()
 
@@ -204,7 +206,7 @@ class SubscriberSessionRunner:
             return error
         except ClientError as error:
             # The broker sent an invalid message, or the user's token function raised. Start a new connection.
-            lost = ConnectionLost(f"the client dropped the connection: {error}")
+            lost = ConnectionLost(f"the client dropped the connection: {format_reason(error)}")
             lost.__cause__ = error
             return lost
         return ConnectionLost("the subscriber was closed")

@@ -9,7 +9,7 @@ from typing import Any, Protocol
 from websockets.asyncio.client import ClientConnection, connect
 from websockets.exceptions import ConnectionClosed, WebSocketException
 
-from triplewire.broker.errors import ConnectionLost
+from triplewire.broker.errors import ConnectionLost, format_reason
 from triplewire.broker.runtime.tls import client_context
 from triplewire.clients.settings import ClientSettings
 
@@ -84,7 +84,7 @@ def _connect_options(url: str, settings: ClientSettings) -> dict[str, Any]:
 
 
 def _translate_connect_error(url: str, error: Exception) -> ConnectionLost:
-    return ConnectionLost(f"can't connect to {url}: {error or type(error).__name__}")
+    return ConnectionLost(f"can't connect to {url}: {format_reason(error)}")
 
 
 def _translate_closed_error(error: ConnectionClosed) -> ConnectionLost:

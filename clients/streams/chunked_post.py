@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 
 import httptools
 
-from triplewire.broker.errors import BrokerMisbehaved, ConnectionLost
+from triplewire.broker.errors import BrokerMisbehaved, ConnectionLost, format_reason
 from triplewire.broker.runtime.tls import client_context
 from triplewire.clients.protocol.flows import ConnectionDropped, HttpReply
 
@@ -48,7 +48,7 @@ class ChunkedPost:
             async with asyncio.timeout(settings.timeout_s):
                 reader, writer = await asyncio.open_connection(parts.hostname, port, ssl=tls)
         except (OSError, TimeoutError) as error:
-            raise ConnectionLost(f"can't reach {url}: {error or 'no connection in time'}") from error
+            raise ConnectionLost(f"can't reach {url}: {format_reason(error)}") from error
         target = parts.path + (f"?{parts.query}" if parts.query else "")
         lines = [f"POST {target} HTTP/1.1", f"Host: {parts.netloc.rpartition('@')[2]}"]
         lines += ["Transfer-Encoding: chunked", "Connection: close"]
@@ -73,7 +73,7 @@ class ChunkedPost:
             with suppress(TimeoutError):
                 await asyncio.wait_for(asyncio.shield(self._response_task), 1.0)
                 raise EarlyResponse from error
-            raise ConnectionDropped(f"the connection to {self._url} broke: {error}") from error
+            raise ConnectionDropped(f"the connection to {self._url} broke: {format_reason(error)}") from error
 
     async def finish(self, timeout_s: float) -> HttpReply:
         """End the request body, unless the server has already responded, and return the response.
@@ -128,14 +128,14 @@ async def _read_response(reader: asyncio.StreamReader, url: str) -> HttpReply:
         try:
             data = await reader.read(_MAX_RESPONSE_BYTES)
         except OSError as error:
-            raise ConnectionDropped(f"the connection to {url} broke: {error}") from error
+            raise ConnectionDropped(f"the connection to {url} broke: {format_reason(error)}") from error
         received_bytes += len(data)
         if not data or received_bytes > 2 * _MAX_RESPONSE_BYTES:
             break  # A response without a length ends with the connection.
         try:
             parser.feed_data(data)
         except httptools.HttpParserError as error:
-            raise BrokerMisbehaved(f"{url} did not speak HTTP: {error}") from error
+            raise BrokerMisbehaved(f"{url} did not speak HTTP: {format_reason(error)}") from error
     if not received_bytes or not parser.get_status_code():
         raise ConnectionDropped(f"{url} closed the connection without a response")
     return HttpReply(parser.get_status_code(), response.headers, response.body)

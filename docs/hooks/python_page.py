@@ -77,7 +77,7 @@ NAMES_BY_SECTION = {
         "broker.errors.ProfileError",
     ),
 }
-_INTERNAL_METHODS = ("told", "settle", "whole")  # Only the library calls them.
+_INTERNAL_METHODS = ("mark_superseded", "select_callbacks", "settle", "told", "whole")  # Only the library calls them.
 _MAX_SIGNATURE_LINE_CHARS = 100
 _INDENTED_EXAMPLE = re.compile(r"(?<=\n\n)((?: {4}.*\n*)+)")
 

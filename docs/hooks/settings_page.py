@@ -32,7 +32,7 @@ _INTRODUCTION = """# Settings
 
 `triplewire config --config FILE --effective` prints the values in effect.
 An unknown setting or an invalid value prevents startup.
-Names end with their unit: `_s` for seconds, `_bytes` for bytes."""
+Names end with their unit: `_s` for seconds, `_bytes` for bytes, `_per_s` for a rate per second."""
 
 
 @dataclass(frozen=True, slots=True)

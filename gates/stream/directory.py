@@ -138,7 +138,7 @@ def _summarize_stream(feed: Feed, now: float) -> dict[str, Any]:
         "kept": len(history),
         "since": oldest.accepted_at if oldest is not None else None,
         "newest": entries[-1].accepted_at if entries else None,
-        "window_s": (feed.config.window_s, feed.config.window_most_s),
+        "window_s": (feed.config.window_s, feed.config.max_window_s),
     }
 
 

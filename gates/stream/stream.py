@@ -76,7 +76,7 @@ class Stream(FeedListenersMixin):
         self.config = config
         self.history = history
         self.source_id = source_id or config.source_id or str(uuid4())
-        self.batching_window = BatchingWindow(config.window_s, config.window_most_s)
+        self.batching_window = BatchingWindow(config.window_s, config.max_window_s)
         # The event loop's clock does not advance within an iteration.
         self.perf_counter_clock = time.perf_counter
         self.event_counters = StreamCounts()
@@ -101,7 +101,7 @@ class Stream(FeedListenersMixin):
     @property
     def heartbeat_interval_s(self) -> float:
         """The longest time that a consumer waits for data: the idle time before a heartbeat, plus batching delay."""
-        window_s = max(self.config.window_s, self.config.window_most_s)
+        window_s = max(self.config.window_s, self.config.max_window_s)
         return self._idle_before_heartbeat_s + window_s if self._idle_before_heartbeat_s else 0.0
 
     @property
@@ -321,7 +321,7 @@ def configured_heartbeat_interval_s(config: Config, stream: StreamConfig) -> flo
     Streams in an overlay use a shorter time, so that consumers soon notice a failed relay and move to another.
     """
     default_s = config.stream.heartbeat_s
-    overlay_s = config.relay.sign_of_life_s if stream.overlay else 0.0
+    overlay_s = config.relay.consumer_heartbeat_s if stream.overlay else 0.0
     return min(default_s or overlay_s, overlay_s or default_s)
 
 

@@ -5,9 +5,9 @@ queue, to send a few messages without waiting for that task to run.
 
 A queue degrades in two steps if its client reads too slowly:
 
-1. Above limits.outbox_messages or limits.outbox_bytes, it *coalesces*: the new changes of each subscription are
+1. Above limits.send_queue_messages or limits.send_queue_bytes, it *coalesces*: the new changes of each subscription are
    merged into one notification, in which added and removed rows cancel out.
-2. Above limits.outbox_composed_bytes, or if one send exceeds limits.send_s, it gives up, and the connection is
+2. Above limits.send_queue_coalesced_bytes, or if one send exceeds limits.send_s, it gives up, and the connection is
    closed.
 
 The core numbers the notifications. After coalescing or resuming, the queue renumbers them when they are sent, so that
@@ -197,7 +197,8 @@ class BoundedSendQueue:
             if self._has_overflowed:
                 metrics.SLOW_SUBSCRIBERS_DISCONNECTED.inc()
                 raise SlowSubscriber(
-                    f"more than {self._limits.outbox_composed_bytes} bytes were not read (limits.outbox_composed_bytes)"
+                    f"more than {self._limits.send_queue_coalesced_bytes} "
+                    "bytes were not read (limits.send_queue_coalesced_bytes)"
                 )
             if self._is_closed_to_new_messages:
                 return
@@ -277,7 +278,7 @@ class BoundedSendQueue:
             self._remove_subscription(state.subscription_id)
             return
         self._queued_bytes += ESTIMATED_ROW_BYTES * state.record_delta_while_disconnected(delta)
-        if self._queued_bytes > self._limits.outbox_composed_bytes:
+        if self._queued_bytes > self._limits.send_queue_coalesced_bytes:
             self._discard_all_on_overflow()
 
     # Queueing and coalescing
@@ -285,9 +286,9 @@ class BoundedSendQueue:
     def _put_notification(self, notification: Notification) -> None:
         limits = self._limits
         size = _estimate_notification_bytes(notification)
-        is_full = len(self._queue) >= limits.outbox_messages
+        is_full = len(self._queue) >= limits.send_queue_messages
         if not self._is_coalescing_notifications and (
-            is_full or (self._queue and self._queued_bytes + size > limits.outbox_bytes)
+            is_full or (self._queue and self._queued_bytes + size > limits.send_queue_bytes)
         ):
             self._is_coalescing_notifications = True
             metrics.SLOW_SUBSCRIBERS_COALESCED.inc()
@@ -310,7 +311,7 @@ class BoundedSendQueue:
         size: int,
     ) -> None:
         # A single message larger than the bound must be able to pass through an empty queue.
-        if self._queue and self._queued_bytes + size > self._limits.outbox_composed_bytes:
+        if self._queue and self._queued_bytes + size > self._limits.send_queue_coalesced_bytes:
             self._discard_all_on_overflow()
         else:
             self._queue.append((entry, state, size))
@@ -330,7 +331,7 @@ class BoundedSendQueue:
         previous_size = pending.estimated_bytes
         pending.merge_delta(notification.delta)
         self._queued_bytes += pending.estimated_bytes - previous_size
-        if self._queued_bytes > self._limits.outbox_composed_bytes:
+        if self._queued_bytes > self._limits.send_queue_coalesced_bytes:
             self._discard_all_on_overflow()
 
     def _remove_subscription(self, spuid: str | None) -> None:

@@ -150,7 +150,7 @@ class WithholdingSendQueue(BoundedSendQueue):
                 change, is_resumable=False
             )
         self._queued_bytes += withheld.add(change)
-        if self._queued_bytes > self._limits.outbox_composed_bytes:
+        if self._queued_bytes > self._limits.send_queue_coalesced_bytes:
             self._discard_all_on_overflow()
             self._sender_wakeup_event.set()
             return

@@ -203,7 +203,7 @@ class WebSocketGate:
     async def _close_if_unauthenticated(self, session: WebSocketSession, connection: SubscriberSocket) -> None:
         await asyncio.sleep(self._authentication_timeout_s)
         if not session.is_authenticated:
-            await connection.close(CLOSE_CODE_UNAUTHENTICATED, "no token was sent (security.stranger_s)")
+            await connection.close(CLOSE_CODE_UNAUTHENTICATED, "no token was sent (security.unauthenticated_timeout_s)")
 
     async def _send_queued_messages(self, session: WebSocketSession, connection: SubscriberSocket) -> None:
         try:

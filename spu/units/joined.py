@@ -475,7 +475,7 @@ class _JoinSearch:
 
 
 def _too_many_rows_error(max_rows: int) -> RequestTooLarge:
-    return RequestTooLarge(f"more than {max_rows} rows of the results changed (limits.answer_rows)")
+    return RequestTooLarge(f"more than {max_rows} rows of the results changed (limits.result_rows)")
 
 
 def _has_repeated_variable_mismatch(terms: Sequence[Term], equal_positions: Iterable[tuple[int, int]]) -> bool:

@@ -41,7 +41,7 @@ def table():
 @pytest.fixture
 def broker():
     raise_open_file_limit(max(COUNTS.values()) + 500)
-    settings = (*SETTINGS, "websocket.ping_interval_s=0", "limits.outbox_messages=100", "limits.send_s=600")
+    settings = (*SETTINGS, "websocket.ping_interval_s=0", "limits.send_queue_messages=100", "limits.send_s=600")
     running = RunningBroker.start(*(f"--set={setting}" for setting in settings))
     yield running
     running.stop()

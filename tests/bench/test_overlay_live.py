@@ -364,14 +364,14 @@ def test_relaying_small_events_adds_at_most_80_bytes_each_and_1_percent_control_
     assert max(control.values()) <= 0.01
 
 
-@pytest.mark.parametrize(("per_s", "parcel_s"), [(EVENTS_PER_S, 0.005), (5_000, 0.005), (EVENTS_PER_S, 0.0)])
-def test_one_relay_forwards_at_least_5000_events_per_cpu_second_when_they_are_batched(per_s, parcel_s):
-    """The relay has its own process. With `parcel_s` 0, each event is signed separately."""
+@pytest.mark.parametrize(("per_s", "batch_s"), [(EVENTS_PER_S, 0.005), (5_000, 0.005), (EVENTS_PER_S, 0.0)])
+def test_one_relay_forwards_at_least_5000_events_per_cpu_second_when_they_are_batched(per_s, batch_s):
+    """The relay has its own process. With `batch_s` 0, each event is signed separately."""
     seconds = 10
     regions = dict.fromkeys(("a", "b", "c", "d", "e"), 0)
     with tracker() as url, HostProcesses(3) as hosts:
         for host, name in ((0, "a"), (1, "b"), (2, "c"), (2, "d"), (2, "e")):
-            hosts.ask(host, "add", url, name, regions, parcel_s=parcel_s)
+            hosts.ask(host, "add", url, name, regions, batch_s=batch_s)
         hosts.linked()
         hosts.ask(0, "ready", "a")
         hosts.ask(0, "flow", "a", per_s, 1)
@@ -382,7 +382,7 @@ def test_one_relay_forwards_at_least_5000_events_per_cpu_second_when_they_are_ba
         took_s = time.perf_counter() - started_at
         spent = difference(hosts.ask(1, "counted")["b"], before)
         busy = hosts.ask(1, "cpu_s") - busy
-    table = BenchmarkTable(f"One relay, {per_s:,} items/s of {EVENT_BYTES} bytes, parcel_s {parcel_s:g}", "what", "")
+    table = BenchmarkTable(f"One relay, {per_s:,} items/s of {EVENT_BYTES} bytes, batch_s {batch_s:g}", "what", "")
     table.add("items a second", spent["items"] / took_s)
     table.add("items a parcel", spent["items"] / spent["parcels"])
     table.add("copies that came, an item", 1 + spent["duplicate_items"] / spent["items"])

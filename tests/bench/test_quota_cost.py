@@ -12,7 +12,7 @@ ADDRESS = "192.0.2.1"
 
 
 def test_reports_time_to_count_a_request_against_rate_limits():
-    limits = replace(LimitsConfig(), client_requests_s=1e9, client_burst=10**6, address_requests_s=1e9)
+    limits = replace(LimitsConfig(), client_requests_per_s=1e9, client_burst=10**6, address_requests_per_s=1e9)
     quotas, none = Quotas(limits), Quotas(LimitsConfig())
 
     def cost(call):

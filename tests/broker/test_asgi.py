@@ -179,5 +179,5 @@ async def test_profile_uses_the_mounted_broker_instead_of_its_own_host(tmp_path)
     app = create_app()
     async with app.lifespan(), app.connect(profile) as connection:
         connection.send(INSERT, o=1)
-        await connection.sent()
+        await connection.flush()
         assert [row.o for row in await connection.query("VALUES")] == [1]

@@ -44,7 +44,7 @@ def notification(added=(), removed=(), sequence=1):
 
 def dispatch(callbacks, kind, *parts):
     live = LiveQuery(Query("SELECT"), None, callbacks)
-    for function, argument in callbacks.told(kind(live, *parts)):
+    for function, argument in callbacks.select_callbacks(kind(live, *parts)):
         function(argument)
 
 

@@ -22,7 +22,7 @@ def row(room, t):
 
 def push_event(queue, kind, added, removed=()):
     delta = BindingsDelta(VARS, Counter(added), Counter(removed))
-    for function, argument in queue.told(kind(None, Notification("s", None, 0, delta))):
+    for function, argument in queue.select_callbacks(kind(None, Notification("s", None, 0, delta))):
         function(argument)
 
 

@@ -239,7 +239,7 @@ def test_killed_relay_loses_no_events_and_its_neighbors_relink(start_relays, tra
 
 def test_consumer_switches_to_another_relay_when_its_relay_stops_sending_heartbeats(start_relays, tracker_url):
     """The stopped relay keeps its connections open."""
-    heartbeat_options = ("--set", "relay.sign_of_life_s=1", "--set", "streams.news.window_most_s=0")
+    heartbeat_options = ("--set", "relay.consumer_heartbeat_s=1", "--set", "streams.news.max_window_s=0")
     relays = {relay.streams: relay for relay in start_relays("silent-1", "silent-2", arguments=heartbeat_options)}
     settings = StreamSettings(backoff_first_s=0.01, backoff_longest_s=0.1, tracker_s=2)
     with contextlib.ExitStack() as stack:

@@ -17,7 +17,7 @@ PARAMETERS = re.compile(r"\{[^}]*\}")
 
 @pytest.fixture(scope="module")
 def broker(tmp_path_factory):
-    with SecuredBroker(tmp_path_factory.mktemp("owasp"), "limits.client_requests_s=0") as secured:
+    with SecuredBroker(tmp_path_factory.mktemp("owasp"), "limits.client_requests_per_s=0") as secured:
         yield secured
 
 
@@ -109,7 +109,7 @@ def test_api3_responses_omit_secrets_and_unreadable_quads(broker):
 
 def test_api4_request_rate_and_size_are_limited(tmp_path):
     """Unrestricted resource consumption."""
-    settings = ("limits.client_requests_s=0.01", "limits.client_burst=5", "limits.query_chars=1000")
+    settings = ("limits.client_requests_per_s=0.01", "limits.client_burst=5", "limits.query_chars=1000")
     with SecuredBroker(tmp_path, *settings) as secured:
         headers = secured.headers("reader")
         statuses = [

@@ -191,7 +191,7 @@ def test_published_events_reach_merged_and_filtered_streams_the_dataset_and_quer
 
 def test_relayed_events_are_forwarded_without_waiting_for_the_batching_interval():
     """Each window is longer than the test's timeout."""
-    slow = ("streams.events.window_s=600", "streams.events.window_most_s=600")
+    slow = ("streams.events.window_s=600", "streams.events.max_window_s=600")
     relay = ("streams.events.kind=relay",)
     with (
         run_broker(*slow) as first,

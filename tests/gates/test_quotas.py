@@ -14,18 +14,18 @@ from triplewire.gates.quotas import ConnectionQuotaUsage, Quotas
 
 LOW_LIMITS = replace(
     LimitsConfig(),
-    client_requests_s=10.0,
+    client_requests_per_s=10.0,
     client_burst=5,
     client_queries=2,
     client_subscriptions=3,
     client_sockets=1,
-    client_bytes_s=1000.0,
-    address_requests_s=4.0,
+    client_bytes_per_s=1000.0,
+    address_requests_per_s=4.0,
     address_burst=2,
     address_queries=1,
-    address_bytes_s=0.0,
+    address_bytes_per_s=0.0,
 )
-CLIENT_LIMITS_ONLY = replace(LOW_LIMITS, address_requests_s=0.0, address_queries=0)
+CLIENT_LIMITS_ONLY = replace(LOW_LIMITS, address_requests_per_s=0.0, address_queries=0)
 ADDRESS = "192.0.2.1"
 
 
@@ -70,12 +70,12 @@ def test_client_may_send_a_burst_of_requests_and_is_then_held_to_its_rate_limit(
     clock.now += 100
     assert count_allowed_requests(quotas, "a", ADDRESS) == 5
     error = expect_rejection(quotas.count_request, "a", ADDRESS)
-    assert error.description == "this client sends more than 10 requests a second (limits.client_requests_s)"
+    assert error.description == "this client sends more than 10 requests a second (limits.client_requests_per_s)"
     assert (error.code, error.status, error.retry_after_s) == ("too_many_requests", 429, 1)
 
 
 def test_request_succeeds_after_waiting_for_retry_after(clock):
-    quotas = Quotas(replace(CLIENT_LIMITS_ONLY, client_requests_s=0.1, client_burst=1), clock)
+    quotas = Quotas(replace(CLIENT_LIMITS_ONLY, client_requests_per_s=0.1, client_burst=1), clock)
     quotas.count_request("a", None)
     clock.now += 2
     wait = expect_rejection(quotas.count_request, "a", None).retry_after_s
@@ -102,7 +102,7 @@ def test_ip_rate_limit_is_shared_by_its_clients_and_its_rejections_use_no_client
     quotas.count_request("", ADDRESS)
     error = expect_rejection(quotas.count_request, "b", ADDRESS)
 
-    assert "this address sends more than 4 requests a second (limits.address_requests_s)" in str(error)
+    assert "this address sends more than 4 requests a second (limits.address_requests_per_s)" in str(error)
     for _ in range(100):
         expect_rejection(quotas.count_request, "a", ADDRESS)
     assert count_allowed_requests(quotas, "a", None) == 4
@@ -125,7 +125,7 @@ def test_client_over_its_byte_rate_is_rejected_until_the_retry_after_time_has_pa
     quotas.count_received_bytes("a", ADDRESS, 6000)
     error = expect_rejection(quotas.count_request, "a", ADDRESS)
 
-    assert "this client has sent more than 1000 bytes a second (limits.client_bytes_s)" in str(error)
+    assert "this client has sent more than 1000 bytes a second (limits.client_bytes_per_s)" in str(error)
     assert error.retry_after_s == 5
     clock.now += 5
     quotas.count_request("a", ADDRESS)
@@ -197,11 +197,11 @@ def test_messages_count_against_the_request_and_byte_rates(clock):
     connection = ConnectionQuotaUsage(Quotas(CLIENT_LIMITS_ONLY, clock), None)
     for _ in range(5):
         connection.count_message("a", 1)
-    assert "client_requests_s" in str(expect_rejection(connection.count_message, "a", 1))
+    assert "client_requests_per_s" in str(expect_rejection(connection.count_message, "a", 1))
     clock.now += 10
     connection.count_message("a", 5000)
     clock.now += 1
-    assert "client_bytes_s" in str(expect_rejection(connection.count_message, "a", 1))
+    assert "client_bytes_per_s" in str(expect_rejection(connection.count_message, "a", 1))
 
 
 def test_idle_quota_records_are_evicted_but_those_of_clients_with_open_queries_are_kept(clock):
@@ -234,7 +234,7 @@ def test_quota_record_of_the_least_recently_seen_client_is_evicted_first(clock):
 @given(st.lists(st.floats(0, 1), max_size=200), st.integers(1, 20), st.integers(1, 50))
 def test_any_time_window_allows_at_most_burst_plus_rate(gaps, burst, rate):
     clock = FakeClock()
-    quotas = Quotas(replace(CLIENT_LIMITS_ONLY, client_requests_s=float(rate), client_burst=burst), clock)
+    quotas = Quotas(replace(CLIENT_LIMITS_ONLY, client_requests_per_s=float(rate), client_burst=burst), clock)
     allowed_at: list[float] = []
     for gap in gaps:
         clock.now += gap / rate

@@ -10,7 +10,7 @@ from support.waiting import wait_until
 @pytest.fixture(scope="module")
 def secured(tmp_path_factory):
     """A broker with low quotas: a burst of 20 requests, and then one every 1000 seconds."""
-    settings = ("client_requests_s=0.001", "client_burst=20", "client_subscriptions=2", "client_sockets=1")
+    settings = ("client_requests_per_s=0.001", "client_burst=20", "client_subscriptions=2", "client_sockets=1")
     directory = tmp_path_factory.mktemp("quotas")
     with SecuredBroker(directory, *(f"limits.{setting}" for setting in settings)) as broker:
         yield broker
@@ -25,7 +25,7 @@ def test_client_over_its_rate_gets_429_without_affecting_other_clients(secured):
     assert refused[0].status_code == 429
     assert 1 <= int(refused[0].headers["retry-after"]) <= 1000
     assert refused[0].json()["error"] == "too_many_requests"
-    assert "0.001 requests a second (limits.client_requests_s)" in refused[0].json()["error_description"]
+    assert "0.001 requests a second (limits.client_requests_per_s)" in refused[0].json()["error_description"]
     assert secured.http.get("/query", params={"query": "ASK {}"}, headers=other).status_code == 200
     assert secured.http.get("/health").status_code == 200
 

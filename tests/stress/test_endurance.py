@@ -83,7 +83,7 @@ def is_readable(sock: socket.socket) -> bool:
 async def test_stalled_readers_are_disconnected_in_bounded_memory_and_others_miss_nothing(
     start: Callable[..., RunningBroker],
 ) -> None:
-    broker = start("limits.outbox_bytes=1000000", "limits.send_s=3")
+    broker = start("limits.send_queue_bytes=1000000", "limits.send_s=3")
     broker_process = BrokerProcess(broker)
     async with Publisher(broker) as publisher:
         listeners = await open_listeners(broker.ws, 10)

@@ -96,7 +96,7 @@ def has_value(notification: dict[str, Any], number: int) -> bool:
 async def test_subscribers_that_stop_reading_block_no_other_client_and_catch_up_later(
     start: Callable[..., RunningBroker],
 ) -> None:
-    broker = start("limits.outbox_messages=100", "websocket.ping_interval_s=0", "limits.send_s=600")
+    broker = start("limits.send_queue_messages=100", "websocket.ping_interval_s=0", "limits.send_s=600")
     broker_process = BrokerProcess(broker)
     async with Publisher(broker) as publisher:
         others = await open_listeners(broker.ws, 3)

@@ -386,7 +386,7 @@ async def test_silent_and_half_closed_connections_leak_no_descriptors(
 
 async def test_compression_does_not_delay_events(start: Callable[..., RunningBroker]) -> None:
     """jersey#3309, jetty#4317, starlette PR#2753, actix#3032: the compressor held events until its buffer was full."""
-    window = ("streams.events.window_s=0.2", "streams.events.window_most_s=0.2")
+    window = ("streams.events.window_s=0.2", "streams.events.max_window_s=0.2")
     for settings, count in (((), 30), (window, 5)):
         broker = start("stream.silence_s=600", *settings)  # no ping pushes an item out of the compressor
         async with Publisher(broker) as publisher, open_consumers(publisher.url, "compressed") as (reader,):

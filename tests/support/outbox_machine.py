@@ -55,7 +55,9 @@ class OutboxMachine(RuleBasedStateMachine):
     )
     def begin(self, messages, resume_messages, resume_rows):
         self.loop = asyncio.new_event_loop()
-        self.limits = LimitsConfig(outbox_messages=messages, resume_messages=resume_messages, resume_rows=resume_rows)
+        self.limits = LimitsConfig(
+            send_queue_messages=messages, resume_messages=resume_messages, resume_rows=resume_rows
+        )
         self.answers = {name: Counter() for name in "abcd"}
         self.core_sequence = dict.fromkeys("abcd", 0)
         self.generation = 0

@@ -16,7 +16,7 @@ def remote_core(query, update, **settings):
     """Create a remote store and its core, as the broker does."""
     store = remote(query, update, **settings)
     sparql = SparqlConfig()
-    apart = settings.get("endpoint_graphs_apart", False)
+    apart = settings.get("endpoint_separate_graphs", False)
     known = partial(
         analyze_query_for_remote_store,
         base_iri=sparql.base_iri,

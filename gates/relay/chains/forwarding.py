@@ -120,7 +120,7 @@ class StreamForwarder:
         )
         self._delivery_queue = EventDeliveryQueue(
             event_sink=sink,
-            max_size=config.sink_parcels,
+            max_size=config.store_queue_batches,
             get_publisher_client_id=self._get_publisher_client_id,
             on_space_available=self._deliver_deferred_batches,
             counters=counters,

@@ -1,7 +1,7 @@
 """A node's own chain in one stream: locally published events are numbered, batched and signed.
 
-After a pause, events are sent at once. Events that arrive within `relay.parcel_s` of a batch share the next
-batch, up to `relay.parcel_bytes`. So a burst needs few signatures, and a lone event is not delayed.
+After a pause, events are sent at once. Events that arrive within `relay.batch_s` of a batch share the next
+batch, up to `relay.batch_bytes`. So a burst needs few signatures, and a lone event is not delayed.
 """
 
 from __future__ import annotations
@@ -73,7 +73,7 @@ class LocalPublisherChain:
         sent_futures: list[asyncio.Future[None]] = []
         for event in events:
             size = len(encode_event(event))
-            if self._pending_events and self._pending_bytes + size > self._config.parcel_bytes:
+            if self._pending_events and self._pending_bytes + size > self._config.batch_bytes:
                 self.flush()
             self._pending_events.append(event)
             self._pending_bytes += size
@@ -84,7 +84,7 @@ class LocalPublisherChain:
             if len(self._pending_events) >= DEFAULT_BATCH_LIMITS.max_events:
                 self.flush()
         if self._pending_events and self._flush_timer is None:
-            wait_s = self._last_sent_at + self._config.parcel_s - self._loop.time()
+            wait_s = self._last_sent_at + self._config.batch_s - self._loop.time()
             if wait_s <= 0:
                 self.flush()
             else:

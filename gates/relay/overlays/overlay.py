@@ -147,7 +147,7 @@ class StreamOverlay:
     def __post_init__(self) -> None:
         config = self.config
         self._topology = self._create_topology()
-        self._link_failure_detector = LinkFailureDetector(config.unlinked_s, config.forgive_s, config.refusals)
+        self._link_failure_detector = LinkFailureDetector(config.unlinked_s, config.relink_s, config.refusals)
         # Without a limit, a node could report its links as slow until it gets the neighbors that it wants.
         max_exchanges = _MAX_LINK_SWAPS_PER_NEIGHBOR * self.neighbors_per_node
         self._link_swap_rate_limiter = KeyedRateLimiter(_LINK_SWAP_RATE_WINDOW_S / max_exchanges, max_exchanges)

@@ -205,6 +205,6 @@ def create_tracker_security(security: SecurityConfig) -> TrackerSecurity:
         Permissions(Path(security.permissions) if security.permissions else None),
         _NoRevocations(),
         IdentityProvider(replace(security, provider=issuer)),
-        max_cached_tokens=security.tokens_known,
+        max_cached_tokens=security.token_cache_size,
     )
     return TrackerSecurity(guarded, guarded.reload_permissions)

@@ -139,7 +139,7 @@ class TrackerApp:
 
     async def _run_latency_refresh_loop(self) -> None:
         while True:
-            await asyncio.sleep(self._config.figures_s)
+            await asyncio.sleep(self._config.estimate_interval_s)
             try:
                 await self._latency_estimates.refresh()
             except Exception:  # A stream may have ended meanwhile. The next round tries again.

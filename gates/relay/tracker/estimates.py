@@ -30,7 +30,7 @@ _MAX_QUEUED_LATENCY_REQUESTS: Final = 64
 # all wait that long.
 _MAX_REPORTED_P99_DELAY_MS: Final = 1000.0
 _MAX_NODES_FOR_EXACT_STATISTICS: Final = 64  # Larger overlays use a sample of sources.
-_CACHE_TTL_FACTOR_IF_UNCHANGED: Final = 12  # times tracker.figures_s; delays change even if links do not
+_CACHE_TTL_FACTOR_IF_UNCHANGED: Final = 12  # times tracker.estimate_interval_s; delays change even if links do not
 
 
 LinkDelays = dict[str, dict[str, float]]
@@ -59,7 +59,7 @@ class LatencyEstimates:
         self._queued_request_count = 0
 
     async def get_statistics(self, stream: str) -> DelayStatistics:
-        """Return a stream's delay statistics, which lag behind changes of its links by at most `tracker.figures_s`.
+        """Return a stream's delay statistics, which lag behind link changes by at most `tracker.estimate_interval_s`.
 
         Raises:
             NotFound: The stream has no nodes.
@@ -91,7 +91,7 @@ class LatencyEstimates:
             overlay = self._overlay_manager.get_overlay_or_raise(stream)
             now = self._clock()
             cached_routes = self._route_cache.get((stream, source))
-            if cached_routes is not None and now - cached_routes[0] < self._config.figures_s:
+            if cached_routes is not None and now - cached_routes[0] < self._config.estimate_interval_s:
                 return cached_routes[1]
             if source not in overlay.members_by_node_id:
                 return None
@@ -143,12 +143,12 @@ class LatencyEstimates:
 
     def _evict_stale_cache_entries(self, now: float) -> None:
         for cache in (self._link_delay_snapshots_by_stream, self._route_cache):
-            while cache and now - next(iter(cache.values()))[0] >= self._config.figures_s:
+            while cache and now - next(iter(cache.values()))[0] >= self._config.estimate_interval_s:
                 cache.popitem(last=False)
 
     def _are_statistics_stale(self, cached: _CachedDelayStatistics, version: int) -> bool:
         age_s = self._clock() - cached.computed_at
-        max_age_s = self._config.figures_s * (
+        max_age_s = self._config.estimate_interval_s * (
             _CACHE_TTL_FACTOR_IF_UNCHANGED if cached.topology_version == version else 1
         )
         return age_s >= max_age_s
@@ -159,5 +159,5 @@ class LatencyEstimates:
             links.__getitem__,
             lambda a, b: links[a][b],
             self._config.hop_ms,
-            None if len(links) <= _MAX_NODES_FOR_EXACT_STATISTICS else self._config.figures_sources,
+            None if len(links) <= _MAX_NODES_FOR_EXACT_STATISTICS else self._config.estimate_sources,
         )

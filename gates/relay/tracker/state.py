@@ -155,7 +155,7 @@ class TrackerState:
     def pop_nodes_due_for_instructions(self, now: float) -> list[str]:
         """Remove and return the nodes whose debounce time is over, so that their new instructions should be pushed."""
         quiet_since = now - self._config.debounce_s
-        overdue_since = now - self._config.debounce_most_s
+        overdue_since = now - self._config.max_debounce_s
         due_nodes = [
             node_id
             for node_id, (first, last) in self._unsent_change_times_by_node.items()

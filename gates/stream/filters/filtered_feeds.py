@@ -33,13 +33,13 @@ _MAX_UNCHARGED_BACKFILL_EVALUATIONS = 64
 class FilteredFeedCache:
     """Cache of filtered views of streams, so that consumers with the same filter share one view.
 
-    The setting `stream.selections` limits the number of views whose filters the index cannot single out.
+    The setting `stream.unindexed_filters` limits the number of views whose filters the index cannot single out.
     """
 
     def __init__(
         self, config: StreamGateConfig, limits: LimitsConfig, clock: Callable[[], float] = time.monotonic
     ) -> None:
-        self._max_limited_views = config.selections
+        self._max_limited_views = config.unindexed_filters
         self._limits = limits
         self._clock = clock
         self._feed_creation_time_budget = EventLoopTimeBudget(clock)
@@ -54,7 +54,7 @@ class FilteredFeedCache:
 
         Raises:
             RequestError: A parameter is invalid.
-            Overloaded: The limit `stream.selections` is reached, or this filter was recently too slow.
+            Overloaded: The limit `stream.unindexed_filters` is reached, or this filter was recently too slow.
         """
         filtered_feed = self._find_or_create_feed(feed, parameters)
         if filtered_feed is None:
@@ -123,7 +123,7 @@ class FilteredFeedCache:
         for router in self._routers_by_stream.values():
             router.evict_idle_views(_MIN_IDLE_BEFORE_EVICTION_S)
         if (count := self._count_limited_views()) >= self._max_limited_views:
-            raise Overloaded(f"there are {count} different filters that cannot be indexed (stream.selections)")
+            raise Overloaded(f"there are {count} different filters that cannot be indexed (stream.unindexed_filters)")
 
     def _drop_closed_streams(self) -> None:
         for feed in [feed for feed in self._routers_by_stream if feed.closed]:

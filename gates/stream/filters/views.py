@@ -226,7 +226,7 @@ class FilterRouter:
         self.clock = clock
         self.index: FilterIndex[FilteredFeed] = FilterIndex()
         self.matched_events = MatchedEventPool(feed.history, feed.config)
-        self.limited_views: set[FilteredFeed] = set()  # those that count against `stream.selections`
+        self.limited_views: set[FilteredFeed] = set()  # those that count against `stream.unindexed_filters`
         self._views_by_query_string: dict[str, FilteredFeed] = {}
         self._refused_until_by_query_string: dict[str, float] = {}
         self._idle_since_by_view: OrderedDict[FilteredFeed, float] = OrderedDict()  # oldest first

@@ -147,10 +147,10 @@ def test_solution_that_always_fails_does_not_block_the_others():
 
 def test_failed_subscription_is_renewed_without_repeating_solutions():
     log = "INSERT { [] :of ?s } WHERE { { SELECT ?s { ?s :value ?v } LIMIT 9 } }"
-    with AutomatedBroker(triggers=triggers(log=log), limits={"answer_rows": 2}) as broker:
+    with AutomatedBroker(triggers=triggers(log=log), limits={"result_rows": 2}) as broker:
         set_value(broker, "a", 1)
         broker.update("INSERT DATA { :b :value 1 . :c :value 1 }")
-        assert "limits.answer_rows" in broker.core.health_problems()["triggers"]
+        assert "limits.result_rows" in broker.core.health_problems()["triggers"]
         broker.update("DELETE DATA { :c :value 1 }")
         broker.advance(1)
         assert broker.select(ALARMS) == ["a", "b"]

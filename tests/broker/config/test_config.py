@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from triplewire.broker.config import Config, load
-from triplewire.broker.config.sources import RENAMED_SETTINGS
+from triplewire.broker.config.old_names import RENAMED_SETTINGS
 from triplewire.broker.errors import ConfigError
 
 ROOT = Path(__file__).parents[3]
@@ -26,7 +26,8 @@ def listed(value):
 def test_shipped_broker_toml_lists_every_setting_with_its_default():
     shipped = tomllib.loads(SHIPPED.read_text(encoding="utf-8"))
     for (section, older), name in RENAMED_SETTINGS.items():
-        assert shipped[section].pop(older) == shipped[section][name]
+        table = shipped["streams"]["events"] if section == "streams" else shipped[section]
+        assert table.pop(older) == table[name]
     assert shipped == listed(asdict(Config()))
 
 

@@ -2,17 +2,52 @@
 
 from __future__ import annotations
 
+import json
+from pathlib import Path
+
 import pytest
 
 from triplewire.broker.config import Config, load
-from triplewire.broker.config.sources import RENAMED_SETTINGS
+from triplewire.broker.config.old_names import RENAMED_SETTINGS
 from triplewire.broker.errors import ConfigError
 
 
-def test_every_old_name_maps_to_a_current_setting():
+@pytest.mark.parametrize(("section", "older"), RENAMED_SETTINGS)
+def test_old_name_has_the_effect_of_the_new_name_in_every_source(tmp_path, section, older):
+    name = RENAMED_SETTINGS[section, older]
+    path = "streams.events" if section == "streams" else section
+    defaults = Config().streams["events"] if section == "streams" else getattr(Config(), section)
+    assert not hasattr(defaults, older)
+    default = getattr(defaults, name)
+    value = json.dumps(not default if isinstance(default, bool) else default + 1)
+    expected = load(environment={}, overrides=[f"{path}.{name}={value}"])
+    assert expected != Config()
+
+    file = tmp_path / "broker.toml"
+    file.write_text(f"[{path}]\n{older} = {value}\n")
+    variable = f"TRIPLEWIRE_{path}.{older}".upper().replace(".", "__")
+    assert load(file, environment={}) == expected
+    assert load(environment={variable: value}) == expected
+    assert load(environment={}, overrides=[f"{path}.{older}={value}"]) == expected
+
+
+def test_old_name_applies_to_a_stream_of_any_name():
+    config = load(environment={}, overrides=["streams.plant.window_most_s=3"])
+    assert config.streams["plant"].max_window_s == 3.0
+
+
+def test_list_as_the_value_of_an_old_name_is_refused(tmp_path):
+    file = tmp_path / "broker.toml"
+    file.write_text("[limits]\nanswer_rows = [1]\n")
+    with pytest.raises(ConfigError, match=r"limits\.result_rows"):
+        load(file, environment={})
+
+
+def test_upgrading_page_lists_every_renamed_setting():
+    page = (Path(__file__).parents[3] / "docs" / "run" / "upgrading.md").read_text(encoding="utf-8")
     for (section, older), name in RENAMED_SETTINGS.items():
-        assert hasattr(getattr(Config(), section), name)
-        assert not hasattr(getattr(Config(), section), older)
+        path = "streams.NAME" if section == "streams" else section
+        assert f"| `{path}.{older}` | `{path}.{name}` |" in page
 
 
 def test_old_setting_names_still_apply_from_file_environment_and_command_line(tmp_path):

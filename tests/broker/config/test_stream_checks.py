@@ -62,7 +62,7 @@ def test_streams_are_read_from_toml_tables(tmp_path):
         (["streams.a.colour=red"], "streams.a.colour is not a setting"),
         (["streams.a=publish"], "streams.a must be a table"),
         (["streams.a.window_s=-1"], "streams.a.window_s must not be negative"),
-        (["streams.a.window_s=2", "streams.a.window_most_s=1"], "streams.a.window_s must not be more than"),
+        (["streams.a.window_s=2", "streams.a.max_window_s=1"], "streams.a.window_s must not be more than"),
         (["streams.a.level=0"], "streams.a.level must be 1 to 9"),
         (["streams.a.level=10"], "streams.a.level must be 1 to 9"),
         (["streams.a.history_items=-1"], "streams.a.history_items must not be negative"),

@@ -129,7 +129,7 @@ def test_graph_store_writes_notify_subscribers_and_report_creation(core):
 
 
 def test_subscription_ends_when_its_results_exceed_the_row_limit():
-    store = embedded(limits=LimitsConfig(answer_rows=2))
+    store = embedded(limits=LimitsConfig(result_rows=2))
     core = Core(store, SubscriptionRegistry(LimitsConfig(), NaiveSpu))
     spuid = subscribe(core, alias="big").spuid
     assert isinstance(core.execute_request(insert(1, 2)).subscriber_messages[0][1], Notification)
@@ -140,5 +140,5 @@ def test_subscription_ends_when_its_results_exceed_the_row_limit():
         "big",
         spuid,
     )
-    assert "limits.answer_rows" in message.description
+    assert "limits.result_rows" in message.description
     assert ask(store, "SELECT (COUNT(*) AS ?n) { ?s :p ?o }") == ["3"]

@@ -90,7 +90,7 @@ async def test_unacceptable_format_is_refused_without_output_on_stderr(running, 
 
 
 async def test_oversized_initial_results_are_refused_without_output_on_stderr(running, capfd):
-    engine = running(LimitsConfig(answer_rows=10))
+    engine = running(LimitsConfig(result_rows=10))
     subscriber = engine.scheduler.add_subscriber(Inbox())
     with pytest.raises(RequestTooLarge):
         await engine.scheduler.submit(SubscribeRequest(MANY, subscriber))

@@ -78,10 +78,10 @@ async def test_query_that_waits_too_long_for_a_thread_is_not_evaluated(running, 
 
 
 async def test_query_results_over_the_byte_limit_raise_too_large_even_in_mid_stream(running):
-    engine = running(limits=LimitsConfig(answer_bytes=1000))
-    with pytest.raises(RequestTooLarge, match=r"limits\.answer_bytes"):
+    engine = running(limits=LimitsConfig(result_bytes=1000))
+    with pytest.raises(RequestTooLarge, match=r"limits\.result_bytes"):
         await engine.scheduler.query(MANY, choose_first_format)
-    engine = running(limits=LimitsConfig(answer_bytes=1_000_000))
+    engine = running(limits=LimitsConfig(result_bytes=1_000_000))
     stream = await engine.scheduler.query(MANY, choose_first_format)
     with pytest.raises(RequestTooLarge):
         async for _ in stream.chunks():

@@ -304,7 +304,7 @@ async def test_subscription_ends_if_the_resuming_connection_is_lost_before_the_r
 
 
 async def test_resume_falls_back_to_initial_results_if_missed_changes_overflow_while_queued(running):
-    limits = LimitsConfig(outbox_composed_bytes=1000)
+    limits = LimitsConfig(send_queue_coalesced_bytes=1000)
     engine = running(limits=limits)
     old = FakeConnection(engine, limits)
     first = await old.subscribe()

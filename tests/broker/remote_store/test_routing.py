@@ -102,9 +102,9 @@ def evaluate_fresh(store, query):
     "config",
     [
         {},
-        {"endpoint_graphs_apart": True},
-        {"endpoint_graphs_apart": True, "endpoint_evaluations": 0},
-        {"endpoint_graphs_apart": True, "endpoint_evaluations": 0, "endpoint_solutions": 2},
+        {"endpoint_separate_graphs": True},
+        {"endpoint_separate_graphs": True, "endpoint_evaluations": 0},
+        {"endpoint_separate_graphs": True, "endpoint_evaluations": 0, "endpoint_solutions": 2},
     ],
 )
 @pytest.mark.hypothesis
@@ -152,7 +152,7 @@ UPDATES = {
 
 
 def subscribe_to_sensors(connect, **config):
-    store, core = connect(endpoint_graphs_apart=True, **config)
+    store, core = connect(endpoint_separate_graphs=True, **config)
     names = " . ".join(f"<urn:s{number}> <urn:name> 'sensor {number}'" for number in range(SENSORS))
     core.execute_request(Update(f"INSERT DATA {{ {names} }}"))
     notifications = [subscribe(core, f"SELECT ?o {{ <urn:s{number}> <urn:value> ?o }}") for number in range(SENSORS)]
@@ -189,7 +189,7 @@ def test_update_with_too_many_where_solutions_reevaluates_all_possibly_affected_
 
 def test_subscriptions_a_failed_update_may_have_affected_are_reevaluated_at_the_next_update(stub):
     """The update may have been applied after all. Beyond the limit, every subscription is checked."""
-    store, core = remote_core(f"{stub.url}/q", f"{stub.url}/u", endpoint_unsettled=2)
+    store, core = remote_core(f"{stub.url}/q", f"{stub.url}/u", endpoint_recheck_patterns=2)
     for name in "abc":
         subscribe(core, f"SELECT ?x {{ <urn:{name}> <urn:p> ?x }}")
     normal_response, sent_queries = stub.answer, record_queries(store)

@@ -185,7 +185,7 @@ def test_load_and_service_are_rejected_by_default(any_store):
 
 
 def test_row_limit_rejects_large_in_memory_results_but_not_serialized_results():
-    store = embedded(limits=LimitsConfig(answer_rows=2))
+    store = embedded(limits=LimitsConfig(result_rows=2))
     store.apply_update(Update("INSERT DATA { <a> <b> 1, 2, 3 }"))
     assert len(store.evaluate(Query("SELECT ?o { ?s ?p ?o } LIMIT 2")).rows) == 2
     with pytest.raises(RequestTooLarge, match="more than 2 rows"):
@@ -199,7 +199,7 @@ def test_row_limit_rejects_large_in_memory_results_but_not_serialized_results():
 
 
 def test_construct_result_over_the_row_limit_is_rejected():
-    store = embedded(limits=LimitsConfig(answer_rows=2))
+    store = embedded(limits=LimitsConfig(result_rows=2))
     store.apply_update(Update("INSERT DATA { <a> <b> 1, 2, 3 }"))
     with pytest.raises(RequestTooLarge):
         store.evaluate(Query("CONSTRUCT WHERE { ?s ?p ?o }"))

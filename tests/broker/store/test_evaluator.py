@@ -25,7 +25,7 @@ JOIN_QUERY = Query(f"SELECT ?a ?c {{ ?a <{EX}p> ?b . ?c <{EX}p> ?d }}")
 def store():
     config = Config()
     # With this budget, every query counts as short.
-    config = replace(config, limits=replace(config.limits, answer_bytes=10_000))
+    config = replace(config, limits=replace(config.limits, result_bytes=10_000))
     embedded_store = open_store(replace(config, scheduler=replace(config.scheduler, evaluation_s=100.0)))
     with embedded_store.store_lock:
         yield embedded_store
@@ -62,7 +62,7 @@ def test_query_that_was_cheap_before_an_insertion_still_runs_in_a_reader_process
 
 def test_update_with_too_many_where_solutions_is_rejected_naming_the_answer_bytes_setting(store):
     store.apply_update(Update(f"INSERT DATA {{ {' '.join(f'<{EX}{n}> <{EX}p> {n} .' for n in range(1000))} }}"))
-    with pytest.raises(RequestTooLarge, match=r"limits\.answer_bytes"):
+    with pytest.raises(RequestTooLarge, match=r"limits\.result_bytes"):
         store.apply_update(Update("DELETE { ?s ?p ?o } WHERE { ?s ?p ?o . ?s ?p ?q }"))
 
 

@@ -28,7 +28,7 @@ def notification(sequence, added=(), removed=(), variables=("x", "y")):
 
 def deliver(printer, *events):
     for event in events:
-        for function, argument in printer.told(event):
+        for function, argument in printer.select_callbacks(event):
             function(argument)
 
 

@@ -177,7 +177,7 @@ def test_refused_update_is_reported_and_does_not_block_later_ones(profile):
             app.update("INSERT nonsense")
         app.send("INSERT nonsense")
         app.send("SET", room="ex:kitchen", t=1)
-        app.sent()
+        app.flush()
         assert [row.t for row in app.query("ROOMS")] == [1]
         assert was_reported.wait(30)
     assert [(text.endswith("INSERT nonsense"), status, query_result) for text, status, query_result in refusals] == [
@@ -209,7 +209,7 @@ def test_queued_update_and_subscription_wait_for_broker_start_and_reconnect_afte
         starting = threading.Timer(0.3, lambda: recorded.append(RunningBroker.start("--http-port", port)))
         starting.start()
         values = [row.n for row in next(changes).added]
-        app.sent()
+        app.flush()
         while 1 not in values:
             values += [row.n for row in next(changes).added]
         starting.join()

@@ -69,7 +69,7 @@ def test_proxy_error_response_loses_no_update(broker, tmp_path, status):
         ) as app,
     ):
         append(app, name, range(5))
-        app.sent()
+        app.flush()
     assert (faults, refusals) == ([], [])
     assert_complete(broker.http, name, 5)
 
@@ -122,7 +122,7 @@ async def test_denied_access_raises_for_awaited_updates_but_background_updates_a
         app.send("INSERT DATA { <urn:a> <urn:n> 2 }")
         with pytest.raises(BrokerRefused):
             await app.update("INSERT DATA { <urn:a> <urn:n> 3 }")
-        await app.sent()
+        await app.flush()
     assert [quad.object.value for quad in fake.store] == ["2"]
 
 
@@ -133,7 +133,7 @@ def test_resending_an_older_copy_of_the_outbox_file_applies_no_update_twice(brok
     shutil.copy(tmp_path / "out", tmp_path / "copy")
     for file in ("out", "copy"):
         with connect(broker.http, outbox=tmp_path / file, on_refused=lambda *args: refusals.append(args)) as app:
-            app.sent()
+            app.flush()
     assert refusals == []
     assert_complete(broker.http, name, 15)
 
@@ -144,7 +144,7 @@ def test_updates_queued_for_an_old_broker_url_are_delivered_to_the_new_url(broke
         append(app, name, [0, 1])
     with connect(broker.http, outbox=tmp_path / "out", settings=FAST_RETRIES) as app:
         append(app, name, [2])
-        app.sent()
+        app.flush()
     assert_complete(broker.http, name, 3)
 
 
@@ -161,7 +161,7 @@ def test_queued_update_goes_to_new_endpoint_with_same_path_and_ambiguous_target_
         with pytest.raises(ClientError, match=old_path):
             Connection(profile, outbox=tmp_path / "out")
     with connect(fake.http if is_ambiguous else profile, outbox=tmp_path / "out") as app:
-        app.sent()
+        app.flush()
     assert [request["path"] for request in fake.requests] == ["/update"]
 
 
@@ -175,7 +175,7 @@ with connect(away, outbox=path) as app:
     app.send("INSERT DATA { <urn:fork> <urn:n> 1 }")
     changes = app.follow("ASK {}")
     if os.fork() == 0:
-        for call in (app.update, app.send, app.query, app.follow, lambda _: app.sent(), lambda _: next(changes)):
+        for call in (app.update, app.send, app.query, app.follow, lambda _: app.flush(), lambda _: next(changes)):
             try:
                 call("CLEAR GRAPH <urn:fork>")
             except ClientError:
@@ -243,7 +243,7 @@ def test_thousand_updates_survive_faulty_proxy_and_two_broker_kills(tmp_path):
                 if records in {300, 700}:
                     broker.kill()
                     broker = start_broker()
-            app.sent()
+            app.flush()
         assert refusals == []
         assert {fault.forwards for fault in proxy.faults} == {True, False}
         assert_complete(broker.http, name, 1000)

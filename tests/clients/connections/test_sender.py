@@ -30,7 +30,7 @@ async def test_update_is_retried_with_same_idempotency_key_while_broker_is_busy_
     async with AsyncConnection(fake.http, settings=FAST_RETRIES) as app:
         app.send("INSERT DATA { <urn:a> <urn:n> 1 }")
         app.send("INSERT DATA { <urn:a> <urn:n> 2 }")
-        await app.sent()
+        await app.flush()
     keys = [request["headers"]["Idempotency-Key"] for request in fake.requests]
     assert [keys.count(key) for key in dict.fromkeys(keys)] == [5, 1]
 
@@ -69,7 +69,7 @@ async def test_cancelled_update_is_withdrawn_if_not_yet_sent(fake):
         with pytest.raises(TimeoutError):
             async with asyncio.timeout(0.001):
                 await app.update("INSERT DATA { <urn:a> <urn:n> 2 }")
-        await app.sent()
+        await app.flush()
     assert len(fake.store) == 1
 
 
@@ -137,7 +137,7 @@ def test_updates_are_applied_once_and_in_order_across_restarts_and_kills(tmp_pat
         finally:
             ended.set()
             publisher.join()
-        app.sent()
+        app.flush()
         places = {row.item: row.place for row in app.query("SELECT ?item ?place { ?item <urn:place> ?place }")}
     with suppress(AssertionError):
         broker.stop()

@@ -112,7 +112,7 @@ def test_pipelined_fast_request_does_not_overtake_a_slow_one(populated_broker):
 
 
 def test_request_counts_once_against_the_rate_limit_on_either_path(broker_with):
-    with RawHttpConnection(broker_with("limits.address_requests_s=0.001", "limits.address_burst=6").http) as raw:
+    with RawHttpConnection(broker_with("limits.address_requests_per_s=0.001", "limits.address_burst=6").http) as raw:
         statuses = []
         for number in range(8):
             raw.send(build_post("/query", QUERY, SELECT if number % 2 else "ASK {}"))

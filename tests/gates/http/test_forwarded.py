@@ -63,7 +63,7 @@ async def test_forwarded_headers_are_believed_only_as_far_as_trusted_proxies_add
 def test_clients_behind_one_proxy_have_separate_rate_limits():
     broker = RunningBroker.start(
         "--set=http.trusted_proxies=127.0.0.1",
-        "--set=limits.address_requests_s=0.001",
+        "--set=limits.address_requests_per_s=0.001",
         "--set=limits.address_burst=3",
         "--set=stream.url=https://example.org/streams",
     )

@@ -107,7 +107,7 @@ def test_refuse_policy_denies_a_second_token_until_the_first_is_about_to_expire(
 
 @pytest.mark.parametrize(("policy", "kept"), [("new", 0), ("same", 3), ("refuse", 3)])
 def test_number_of_remembered_tokens_is_bounded(backend, policy, kept):
-    grants = make_grants(backend, token_while_valid=policy, tokens_known=3)
+    grants = make_grants(backend, token_while_valid=policy, token_cache_size=3)
     for number in range(10):
         grants.grant(f"client {number}")
     assert len(grants._last_token_by_client) == kept

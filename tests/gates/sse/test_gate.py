@@ -21,7 +21,7 @@ FORM, QUERY = "application/x-www-form-urlencoded", "application/sparql-query"
 @pytest.fixture(scope="module")
 def client(broker_with):
     """A client of a broker that sends a heartbeat every 0.2 s and limits results to three rows."""
-    settings = "http.event_ping_s=0.2", "limits.answer_rows=3", "limits.resume_s=0.1"
+    settings = "http.event_ping_s=0.2", "limits.result_rows=3", "limits.resume_s=0.1"
     with Sparql(broker_with(*settings).http) as sparql:
         yield sparql
 
@@ -170,7 +170,7 @@ def test_failed_subscription_ends_the_stream_with_an_error_event(client):
         events = [event for event in stream if event.comment is None]
 
     assert [event.name for event in events] == ["error"]
-    assert "limits.answer_rows" in (events[0].data or "")
+    assert "limits.result_rows" in (events[0].data or "")
     client.wait_for_health(subscriptions=0, sockets=0)
 
 

@@ -121,9 +121,9 @@ def test_quota_slots_are_released_however_connection_ends(ends):
 
 async def test_request_rate_limit_gives_consumers_503_and_publishers_429():
     limits = {
-        "client_requests_s": 0.001,
+        "client_requests_per_s": 0.001,
         "client_burst": 2,
-        "address_requests_s": 100.0,
+        "address_requests_per_s": 100.0,
         "address_burst": 100,
     }
     body = encode_event(item(1))
@@ -137,9 +137,9 @@ async def test_request_rate_limit_gives_consumers_503_and_publishers_429():
         publisher = await port.request("POST", *post, body=body)
         assert publisher.status == 429
         assert 1 <= int(publisher.headers["retry-after"]) <= 1000
-        assert "limits.client_requests_s" in (await publisher.error())["error_description"]
+        assert "limits.client_requests_per_s" in (await publisher.error())["error_description"]
         assert not len(port.stream.history)
-    limits = {"address_requests_s": 0.001, "address_burst": 1}
+    limits = {"address_requests_per_s": 0.001, "address_burst": 1}
     async with serving(limits=limits, authority=FakeAuthority(good=Access("c"))) as port:
         assert (await status_of(port, "/events/stream"))[0] == 401
         assert (await status_of(port, "/events/stream"))[0] == 503, "unauthenticated requests count too"
@@ -147,7 +147,7 @@ async def test_request_rate_limit_gives_consumers_503_and_publishers_429():
 
 async def test_byte_rate_limit_rejects_next_publish_request():
     big = encode_event(item("big", b"x" * 30_000))
-    async with serving(limits={"address_bytes_s": 100.0}) as port:
+    async with serving(limits={"address_bytes_per_s": 100.0}) as port:
         post = ("/events/publish", f"Content-Type: {MEDIA}")
         assert (await status_of(port, *post, method="POST", body=big))[0] == 200
         status, wait_s = await status_of(port, *post, method="POST", body=encode_event(item("small")))
@@ -164,7 +164,7 @@ async def test_streaming_publisher_over_its_byte_rate_is_throttled_without_losin
         "charge_and_throttle",
         lambda account, size: charged.append(size) or charge(account, size),
     )
-    async with serving(limits={"address_bytes_s": 150_000.0}) as port:
+    async with serving(limits={"address_bytes_per_s": 150_000.0}) as port:
         client = await port.connect()
         headers = ("Content-Type: application/ztreamy-stream", "Transfer-Encoding: chunked")
         await client.ask("POST", "/events/publish-cont", *headers)
@@ -181,7 +181,7 @@ async def test_streaming_publisher_over_its_byte_rate_is_throttled_without_losin
 
 
 async def test_workers_share_quotas_and_release_them_when_killed():
-    limits = {"client_subscriptions": 3, "client_requests_s": 1000.0, "address_sockets": 50}
+    limits = {"client_subscriptions": 3, "client_requests_per_s": 1000.0, "address_sockets": 50}
     async with working(authority=FakeAuthority(good=Access("c")), limits=limits) as port:
         quotas = port.server._quotas
         consumers = [await port.follow("/events/stream", TOKEN) for _ in range(3)]
@@ -203,7 +203,7 @@ async def test_workers_share_quotas_and_release_them_when_killed():
 
 
 async def test_workers_enforce_byte_and_socket_quotas():
-    limits = {"address_bytes_s": 100.0, "address_sockets": 4}
+    limits = {"address_bytes_per_s": 100.0, "address_sockets": 4}
     async with working(limits=limits, gate={"header_timeout_s": 600}) as port:
         assert await port.post([item(1, b"x" * 40_000)]) == 200
         quotas = port.server._quotas

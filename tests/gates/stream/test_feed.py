@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 def busy_stream(**settings):
     """Return a loop and a stream with three sent events and two pending ones."""
     loop = SteppedLoop()
-    stream = stream_of(loop, window_s=3.0, window_most_s=3.0, **settings)
+    stream = stream_of(loop, window_s=3.0, max_window_s=3.0, **settings)
     stream.accept_events([item("e1"), item("e2"), item("e3")], "us")
     loop.settle()
     stream.accept_events([item("e4"), item("e5")], "us")

@@ -63,7 +63,7 @@ async def test_filtered_stream_announces_double_heartbeat_interval():
 
 
 async def test_filtered_consumer_gets_heartbeats_while_only_non_matching_events_are_published():
-    async with serving({"window_most_s": 0.0}) as port:
+    async with serving({"max_window_s": 0.0}) as port:
         port.stream._idle_before_heartbeat_s = 0.05
         port.server._get_filtered_feed = FilteredFeedCache(port.server.config, Config().limits).get_feed
         consumers = [await port.follow(f"/events/{access}?source=a") for access in ("stream", "priority")]
@@ -103,7 +103,7 @@ def eighths(most_s):
 )
 def test_idle_time_never_exceeds_announced_heartbeat_interval(silence_s, least_s, most_s, waits, is_filtered):
     loop = SteppedLoop()
-    stream = stream_of(loop, silence_s=silence_s, window_s=least_s, window_most_s=most_s)
+    stream = stream_of(loop, silence_s=silence_s, window_s=least_s, max_window_s=most_s)
     selections = FilteredFeedCache(StreamGateConfig(), Config().limits, loop.time)
     feed = selections.get_feed(stream, [("event-type", "a")]) if is_filtered else stream
     received, heard_now = [(loop.time(), 0)], [(loop.time(), 0)]
@@ -138,7 +138,9 @@ def test_idle_time_never_exceeds_announced_heartbeat_interval(silence_s, least_s
 def test_replicated_stream_uses_the_shorter_nonzero_of_general_and_relay_heartbeat_interval(
     overlay, everywhere_s, overlay_s, silence_s
 ):
-    config = Config(stream=StreamGateConfig(heartbeat_s=everywhere_s), relay=RelayConfig(sign_of_life_s=overlay_s))
+    config = Config(
+        stream=StreamGateConfig(heartbeat_s=everywhere_s), relay=RelayConfig(consumer_heartbeat_s=overlay_s)
+    )
     assert configured_heartbeat_interval_s(config, StreamConfig(overlay=overlay)) == silence_s
 
 

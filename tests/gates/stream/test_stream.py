@@ -59,7 +59,7 @@ def test_without_batching_delay_events_are_sent_in_the_next_event_loop_iteration
 
 
 def test_events_that_arrive_within_the_batching_window_are_sent_as_one_batch(loop):
-    stream = stream_of(loop, window_s=0.5, window_most_s=0.5)
+    stream = stream_of(loop, window_s=0.5, max_window_s=0.5)
     reader = BatchRecorder(stream, loop)
     for event_id in ("e1", "e2", "e3"):
         stream.accept_events([item(event_id)], "us")
@@ -79,7 +79,7 @@ def test_events_that_arrive_within_the_batching_window_are_sent_as_one_batch(loo
 
 
 def test_batching_delay_grows_after_a_slow_send_and_shrinks_again_afterwards(loop):
-    stream = stream_of(loop, window_s=0.0, window_most_s=1.0)
+    stream = stream_of(loop, window_s=0.0, max_window_s=1.0)
     reader = BatchRecorder(stream, loop)
     stream.accept_events([item("e1")], "us")
     loop.settle()
@@ -96,7 +96,7 @@ def test_batching_delay_grows_after_a_slow_send_and_shrinks_again_afterwards(loo
 
 
 def test_batching_delay_is_based_on_the_total_time_that_all_listeners_take(loop):
-    stream = stream_of(loop, window_s=0.0, window_most_s=1.0)
+    stream = stream_of(loop, window_s=0.0, max_window_s=1.0)
     for seconds in (0.05, 0.1):
 
         def write(_, seconds=seconds):
@@ -110,7 +110,7 @@ def test_batching_delay_is_based_on_the_total_time_that_all_listeners_take(loop)
 
 @pytest.mark.parametrize(("count", "body"), [(MAX_BATCH_EVENTS, b""), (5, bytes(MAX_BATCH_BYTES // 5))])
 def test_full_batch_is_sent_without_waiting_for_the_batching_delay(loop, count, body):
-    stream = stream_of(loop, window_s=60.0, window_most_s=60.0)
+    stream = stream_of(loop, window_s=60.0, max_window_s=60.0)
     reader = BatchRecorder(stream, loop)
     stream.accept_events([item("first")], "us")
     loop.settle()
@@ -122,7 +122,7 @@ def test_full_batch_is_sent_without_waiting_for_the_batching_delay(loop, count, 
 
 
 def test_batching_delay_applies_again_after_a_full_batch_was_sent_early(loop):
-    stream = stream_of(loop, window_s=60.0, window_most_s=60.0)
+    stream = stream_of(loop, window_s=60.0, max_window_s=60.0)
     reader = BatchRecorder(stream, loop)
     stream.accept_events([item("first")], "us")
     loop.advance(20)
@@ -151,7 +151,7 @@ def test_publish_returns_before_listeners_are_notified(loop):
 
 
 def test_events_with_duplicate_ids_are_dropped_and_counted_in_the_publish_result(loop):
-    stream = stream_of(loop, window_s=1.0, window_most_s=1.0)
+    stream = stream_of(loop, window_s=1.0, max_window_s=1.0)
     reader = BatchRecorder(stream, loop)
     assert stream.accept_events([item("e1"), item("e2"), item("e1")], "us") == (2, 1, 0, 2)
     assert stream.accept_events([item("e2"), item("e3")], "others") == (1, 1, 0, 3)
@@ -162,7 +162,7 @@ def test_events_with_duplicate_ids_are_dropped_and_counted_in_the_publish_result
 
 
 def test_all_listeners_receive_events_in_same_order(loop):
-    stream = stream_of(loop, window_s=0.1, window_most_s=0.1)
+    stream = stream_of(loop, window_s=0.1, max_window_s=0.1)
     readers = [BatchRecorder(stream, loop) for _ in range(3)]
     for number in range(50):
         stream.accept_events([item(f"{number % 7}-{number}")], f"publisher {number % 7}")
@@ -239,7 +239,7 @@ def test_idle_stream_sends_repeated_heartbeats(loop):
 
 
 def test_heartbeat_is_sent_when_rounding_makes_the_idle_time_fall_short(loop):
-    stream = stream_of(loop, silence_s=10.0, window_most_s=0.0)
+    stream = stream_of(loop, silence_s=10.0, max_window_s=0.0)
     reader = BatchRecorder(stream, loop)
     loop.advance(8.2)
     stream.accept_events([item("e1")], "us")
@@ -323,7 +323,7 @@ def test_no_heartbeat_without_listeners_or_if_disabled(loop):
 
 
 def test_no_heartbeat_is_sent_while_an_event_waits_for_its_batch(loop):
-    stream = stream_of(loop, window_s=100.0, window_most_s=100.0, silence_s=60.0)
+    stream = stream_of(loop, window_s=100.0, max_window_s=100.0, silence_s=60.0)
     reader = BatchRecorder(stream, loop)
     stream.accept_events([item("e1")], "us")
     loop.advance(50)
@@ -345,7 +345,7 @@ def test_removed_listener_receives_nothing(loop):
 
 
 def test_close_flushes_pending_events_and_rejects_new_ones(loop):
-    stream = stream_of(loop, window_s=5.0, window_most_s=5.0, silence_s=60.0)
+    stream = stream_of(loop, window_s=5.0, max_window_s=5.0, silence_s=60.0)
     reader = BatchRecorder(stream, loop)
     stream.accept_events([item("e1")], "us")
     loop.settle()
@@ -394,7 +394,7 @@ def test_in_memory_stream_gets_new_id_and_writes_no_file(loop, tmp_path):
 
 async def test_batches_are_sent_on_a_real_event_loop():
     running = asyncio.get_running_loop()
-    stream = open_stream("events", StreamConfig(window_s=60, window_most_s=60), running)
+    stream = open_stream("events", StreamConfig(window_s=60, max_window_s=60), running)
     reader = BatchRecorder(stream, running)
     await stream.publish([item("e1")], "us")
     await run_ready_tasks()

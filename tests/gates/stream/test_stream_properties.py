@@ -21,7 +21,7 @@ TICK_S = 0.001  # tolerance for rounding
 def test_each_event_is_sent_once_in_order_within_window(least, wider, steps):
     loop = SteppedLoop()
     most = least + wider
-    stream = stream_of(loop, window_s=least, window_most_s=most)
+    stream = stream_of(loop, window_s=least, max_window_s=most)
     reader = BatchRecorder(stream, loop)
     taken = {}
     for count, pause, took in steps:
@@ -74,7 +74,7 @@ class ConsumerStateMachine(RuleBasedStateMachine):
     @initialize(window=st.sampled_from([0.0, 0.3, 2.0]))
     def begin(self, window):
         self.loop = SteppedLoop()
-        self.stream = stream_of(self.loop, window_s=window, window_most_s=2.0, silence_s=10.0)
+        self.stream = stream_of(self.loop, window_s=window, max_window_s=2.0, silence_s=10.0)
         self.readers = [ReconnectingConsumer(self.stream, now=now) for now in (False, False, True, True)]
         self.taken = []
 

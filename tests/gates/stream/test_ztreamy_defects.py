@@ -33,7 +33,7 @@ PATHS = ["stream", "compressed", "priority"]
 @pytest.mark.parametrize("path", [*PATHS, "ldjson"])
 async def test_disconnect_does_not_make_other_consumers_lose_a_batch(path, window_s):
     header = "Accept: application/x-ldjson" if path == "ldjson" else "X: y"
-    async with serving({"window_s": window_s, "window_most_s": window_s}) as port:
+    async with serving({"window_s": window_s, "max_window_s": window_s}) as port:
         at = "/events/stream" if path == "ldjson" else f"/events/{path}"
         consumers = [await port.follow(at, header) for _ in range(6)]
         await port.publish(1)
@@ -71,7 +71,7 @@ async def test_mass_disconnects_do_not_affect_remaining_consumers():
 
 @pytest.mark.parametrize("window_s", [0.0, 0.1])
 async def test_short_lived_compressed_consumer_does_not_affect_others(window_s):
-    async with serving({"window_s": window_s, "window_most_s": window_s}) as port:
+    async with serving({"window_s": window_s, "max_window_s": window_s}) as port:
         before = await port.follow("/events/compressed")
         for number in range(5):
             await (await port.follow("/events/compressed")).close()
@@ -118,7 +118,7 @@ async def test_bodies_are_forwarded_byte_for_byte():
 
 @pytest.mark.parametrize("path", PATHS)
 async def test_response_headers_are_sent_before_the_first_event(path):
-    async with serving({"window_s": 60, "window_most_s": 60}) as port:
+    async with serving({"window_s": 60, "max_window_s": 60}) as port:
         consumer = await port.follow(f"/events/{path}")
         assert consumer.headers["cache-control"] == "no-store"
         assert consumer.headers["x-accel-buffering"] == "no"

@@ -95,7 +95,7 @@ async def test_queue_yields_to_the_event_loop_even_if_send_never_waits():
 
 
 async def test_changes_over_the_message_limit_are_coalesced_into_one_notification():
-    queue = BoundedSendQueue(LimitsConfig(outbox_messages=3))
+    queue = BoundedSendQueue(LimitsConfig(send_queue_messages=3))
     for sequence in range(100):
         queue.put(step(sequence))
     queue.finish()
@@ -107,7 +107,7 @@ async def test_changes_over_the_message_limit_are_coalesced_into_one_notificatio
 
 
 async def test_changes_that_cancel_out_are_not_sent_and_use_no_sequence_number():
-    queue = BoundedSendQueue(LimitsConfig(outbox_messages=1))
+    queue = BoundedSendQueue(LimitsConfig(send_queue_messages=1))
     queue.put(notification(0, delta_of(0)))
     added = delta_of(1)
     queue.put(notification(1, added))
@@ -121,7 +121,7 @@ async def test_changes_that_cancel_out_are_not_sent_and_use_no_sequence_number()
 
 
 async def test_notifications_are_sent_individually_again_once_the_full_queue_has_drained():
-    queue = BoundedSendQueue(LimitsConfig(outbox_messages=2))
+    queue = BoundedSendQueue(LimitsConfig(send_queue_messages=2))
     gate = asyncio.Semaphore(0)
     sent = []
 
@@ -159,7 +159,7 @@ async def test_notifications_are_sent_individually_again_once_the_full_queue_has
 
 
 async def test_initial_results_are_never_coalesced_with_changes():
-    queue = BoundedSendQueue(LimitsConfig(outbox_messages=1))
+    queue = BoundedSendQueue(LimitsConfig(send_queue_messages=1))
     queue.put(step(1))
     for spuid in "ab":
         queue.put(notification(0, delta_of(1), spuid))
@@ -172,7 +172,7 @@ async def test_initial_results_are_never_coalesced_with_changes():
 
 
 async def test_unsubscribed_or_error_message_is_sent_after_the_subscriptions_merged_changes():
-    queue = BoundedSendQueue(LimitsConfig(outbox_messages=1))
+    queue = BoundedSendQueue(LimitsConfig(send_queue_messages=1))
     for sequence in range(3):
         for spuid in "ab":
             queue.put(step(sequence, spuid))
@@ -189,7 +189,7 @@ async def test_unsubscribed_or_error_message_is_sent_after_the_subscriptions_mer
 
 async def test_changes_with_different_variables_are_not_coalesced():
     """A remote endpoint may change the variables of `SELECT *`."""
-    queue = BoundedSendQueue(LimitsConfig(outbox_messages=1))
+    queue = BoundedSendQueue(LimitsConfig(send_queue_messages=1))
     queue.put(step(1))
     queue.put(step(2))
     queue.put(Notification(SPUID, None, 3, BindingsDelta(("y", "x"), Counter([(None, None)]), Counter())))
@@ -204,7 +204,7 @@ async def test_changes_with_different_variables_are_not_coalesced():
 
 async def test_changes_over_the_byte_limit_are_coalesced():
     """Encoded deltas count with their real size, and others with an estimate."""
-    queue = BoundedSendQueue(LimitsConfig(outbox_bytes=ESTIMATED_ROW_BYTES * 10))
+    queue = BoundedSendQueue(LimitsConfig(send_queue_bytes=ESTIMATED_ROW_BYTES * 10))
     encoded = delta_of(1)
     encoded.encoded.append(b"x" * (ESTIMATED_ROW_BYTES * 5))
     queue.put(notification(0, delta_of(2)))
@@ -218,7 +218,7 @@ async def test_changes_over_the_byte_limit_are_coalesced():
 
 
 async def test_queue_overflow_discards_all_messages_and_raises_a_slow_subscriber_error():
-    queue = BoundedSendQueue(LimitsConfig(outbox_messages=2, outbox_composed_bytes=ESTIMATED_ROW_BYTES * 100))
+    queue = BoundedSendQueue(LimitsConfig(send_queue_messages=2, send_queue_coalesced_bytes=ESTIMATED_ROW_BYTES * 100))
     for sequence in range(1, 50):
         queue.put(notification(sequence, BindingsDelta(("x",), Counter([(Literal(sequence),)]), Counter())))
     assert len(queue) == 3
@@ -232,7 +232,7 @@ async def test_queue_overflow_discards_all_messages_and_raises_a_slow_subscriber
 
 
 async def test_error_messages_that_cannot_be_coalesced_also_overflow_the_queue():
-    queue = BoundedSendQueue(LimitsConfig(outbox_messages=2, outbox_composed_bytes=ESTIMATED_ROW_BYTES * 20))
+    queue = BoundedSendQueue(LimitsConfig(send_queue_messages=2, send_queue_coalesced_bytes=ESTIMATED_ROW_BYTES * 20))
     for _ in range(30):
         queue.put(Failure("unsupported", 400, "no"))
 
@@ -242,7 +242,7 @@ async def test_error_messages_that_cannot_be_coalesced_also_overflow_the_queue()
 
 
 async def test_single_message_larger_than_the_limits_is_sent():
-    queue = BoundedSendQueue(LimitsConfig(outbox_bytes=1000, outbox_composed_bytes=2000))
+    queue = BoundedSendQueue(LimitsConfig(send_queue_bytes=1000, send_queue_coalesced_bytes=2000))
     queue.put(notification(0, delta_of(2000)))
     queue.finish()
 
@@ -252,7 +252,7 @@ async def test_single_message_larger_than_the_limits_is_sent():
 
 async def test_sent_bytes_no_longer_count_against_the_limits():
     queue = BoundedSendQueue(
-        LimitsConfig(outbox_bytes=ESTIMATED_ROW_BYTES * 4, outbox_composed_bytes=ESTIMATED_ROW_BYTES * 8)
+        LimitsConfig(send_queue_bytes=ESTIMATED_ROW_BYTES * 4, send_queue_coalesced_bytes=ESTIMATED_ROW_BYTES * 8)
     )
     sent = asyncio.Queue()
 
@@ -271,7 +271,7 @@ async def test_sent_bytes_no_longer_count_against_the_limits():
 
 
 async def test_queued_byte_count_returns_to_zero_after_merged_notifications_are_sent():
-    queue = BoundedSendQueue(LimitsConfig(outbox_messages=1))
+    queue = BoundedSendQueue(LimitsConfig(send_queue_messages=1))
     for sequence in range(30):
         queue.put(step(sequence))
         queue.put(notification(sequence + 1, delta_of(sequence % 7), "other"))
@@ -318,7 +318,7 @@ async def test_result_change_is_serialized_once_for_all_subscribers(encodings, r
 
 
 async def test_result_change_shared_by_subscriptions_is_serialized_once_even_in_a_full_queue(encodings):
-    queue, delta = BoundedSendQueue(LimitsConfig(outbox_messages=1)), delta_of(1)
+    queue, delta = BoundedSendQueue(LimitsConfig(send_queue_messages=1)), delta_of(1)
     for number in range(100):
         queue.put(notification(1, delta, f"sepa://subscription/{number}"))
     queue.finish()
@@ -418,7 +418,7 @@ async def test_ended_subscription_is_removed_from_the_replay_history():
 
 
 async def test_subscription_cannot_be_resumed_if_changes_missed_while_disconnected_exceed_the_limit():
-    queue = BoundedSendQueue(LimitsConfig(outbox_composed_bytes=ESTIMATED_ROW_BYTES * 50))
+    queue = BoundedSendQueue(LimitsConfig(send_queue_coalesced_bytes=ESTIMATED_ROW_BYTES * 50))
     queue.start_resumable(notification(0, delta_of(0)))
     await send_until_idle(queue)
     queue.mark_lost()
@@ -469,7 +469,7 @@ async def test_resumed_subscription_continues_its_own_sequence_numbers():
 
 
 async def test_metrics_count_a_slow_subscriber_once_when_throttled_and_once_when_disconnected():
-    queue = BoundedSendQueue(LimitsConfig(outbox_messages=2, outbox_composed_bytes=10 * ESTIMATED_ROW_BYTES))
+    queue = BoundedSendQueue(LimitsConfig(send_queue_messages=2, send_queue_coalesced_bytes=10 * ESTIMATED_ROW_BYTES))
     with measure_metric_increases(
         composed=metrics.SLOW_SUBSCRIBERS_COALESCED, closed=metrics.SLOW_SUBSCRIBERS_DISCONNECTED
     ) as counted:

@@ -91,7 +91,7 @@ async def test_empty_initial_results_are_released_but_an_empty_change_is_not():
 
 
 async def test_sequence_numbers_stay_consecutive_after_coalescing_and_withholding():
-    queue = make_queue(outbox_messages=2)
+    queue = make_queue(send_queue_messages=2)
     queue.put(notification(0, spuid=A))
     await send_until_idle(queue)
     for sequence in range(1, 6):
@@ -106,7 +106,7 @@ async def test_sequence_numbers_stay_consecutive_after_coalescing_and_withholdin
 
 
 async def test_later_changes_do_not_overtake_released_changes():
-    queue = make_queue(outbox_messages=3)
+    queue = make_queue(send_queue_messages=3)
     queue.put(notification(0, spuid=A))
     await send_until_idle(queue)
     queue.withhold_notifications({A: make_expiry_notice(A)})
@@ -124,7 +124,7 @@ async def test_later_changes_do_not_overtake_released_changes():
 
 
 async def test_withheld_changes_over_the_limit_raise_slow_subscriber():
-    queue = make_queue(outbox_composed_bytes=ESTIMATED_ROW_BYTES * 50)
+    queue = make_queue(send_queue_coalesced_bytes=ESTIMATED_ROW_BYTES * 50)
     queue.put(notification(0, spuid=A))
     await send_until_idle(queue)
     queue.withhold_notifications({A: make_expiry_notice(A)})

@@ -225,7 +225,7 @@ def subscribe_without_token_forever(client):
 
 def test_connection_without_a_valid_token_is_closed_after_the_timeout(tmp_path):
     with (
-        SecuredBroker(tmp_path, "security.stranger_s=1") as secured,
+        SecuredBroker(tmp_path, "security.unauthenticated_timeout_s=1") as secured,
         connect_with_token(secured) as authenticated,
         secured.subscriber() as silent,
         secured.subscriber() as refused,

@@ -26,7 +26,7 @@ def low_limit_broker(broker_with):
         "limits.subscriptions_per_socket=2",
         "limits.subscriptions=3",
         "limits.sockets=4",
-        "limits.outbox_messages=50",
+        "limits.send_queue_messages=50",
         "limits.send_s=0.5",
     )
 

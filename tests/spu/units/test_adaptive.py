@@ -74,7 +74,7 @@ def test_keyed_evaluation_over_the_time_budget_is_replaced_within_the_same_updat
 
 
 def test_top_groups_are_served_although_all_groups_exceed_the_row_limit():
-    core = CountingCore([":a :v 100", *(f":s{n} :v {n}" for n in range(20))], answer_rows=10)
+    core = CountingCore([":a :v 100", *(f":s{n} :v {n}" for n in range(20))], result_rows=10)
     core.subscribe("SELECT ?s (SUM(?v) AS ?n) { ?s :v ?v } GROUP BY ?s ORDER BY DESC(?n) LIMIT 2")
     run_updates(core, 5)
     assert subscriptions_by_strategy(core) == {"whole": 1}

@@ -77,7 +77,7 @@ class SingleInstanceSpu:
     """Adapter that gives a `ConstructQuerySpu` with one instance the simple methods of `NaiveSpu`."""
 
     def __init__(self, query):
-        choice = choose_spu(analyze_query(query), analyze_query, LimitsConfig().answer_rows)
+        choice = choose_spu(analyze_query(query), analyze_query, LimitsConfig().result_rows)
         assert choice is not None, query.sparql
         assert isinstance(choice.spu, ConstructQuerySpu), query.sparql
         self.unit, self.query = choice.spu, query

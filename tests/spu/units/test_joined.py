@@ -155,7 +155,7 @@ def evaluate_bag(store, query, column_indexes):
 @given(st.lists(queries, min_size=2, max_size=5), histories())
 def test_join_finds_the_difference_between_two_evaluations(asked_queries, deltas):
     """Solutions that differ only in blank nodes may be both added and removed, but only existing rows are removed."""
-    store = embedded(limits=LimitsConfig(answer_rows=MAX_ROWS))
+    store = embedded(limits=LimitsConfig(result_rows=MAX_ROWS))
     tracked = {query: (make_finder(query, MAX_ROWS), Counter()) for query in asked_queries}
     for delta in deltas:
         store.apply_replicated_delta(
@@ -328,7 +328,7 @@ def test_join_raises_too_large_if_more_rows_change_than_the_row_limit_allows(com
     store.apply_replicated_delta(
         JournalReplayRequest(QuadDelta(stored if comes else stored | four, frozenset()), 0, allows_sequence_gap=True)
     )
-    with pytest.raises(RequestTooLarge, match=r"limits\.answer_rows"):
+    with pytest.raises(RequestTooLarge, match=r"limits\.result_rows"):
         apply_delta(store, QuadDelta(four, frozenset()) if comes else QuadDelta(frozenset(), four), finder)
     store.apply_replicated_delta(
         JournalReplayRequest(

@@ -24,7 +24,7 @@ class Triplewire(Peer):
         return ""
 
     def start(self) -> Address:
-        window = [f"streams.events.{name}={self.mode.window_s}" for name in ("window_s", "window_most_s")]
+        window = [f"streams.events.{name}={self.mode.window_s}" for name in ("window_s", "max_window_s")]
         settings = [each for setting in (*window, "log.level=WARNING") for each in ("--set", setting)]
         workers = self.processes if self.processes > 1 else 0
         self._broker = RunningBroker.start("--stream-workers", str(workers), *settings)

@@ -466,7 +466,7 @@ async def test_new_neighbor_gets_cached_ranges_before_unsent_batches_and_reports
 
 
 async def test_batches_evicted_while_waiting_for_a_slow_sink_are_requested_again():
-    here = ForwarderHarness("a", sink_parcels=2, kept_bytes=3_000)
+    here = ForwarderHarness("a", store_queue_batches=2, kept_bytes=3_000)
     here.forwarding.set_delivery_delay_p99(50.0)
     here.sink.may_take = asyncio.Event()
     some = [make_batch(number) for number in range(1, 41)]
@@ -495,7 +495,7 @@ async def test_batches_evicted_while_waiting_for_a_slow_sink_are_requested_again
 
 async def test_publishers_events_all_evicted_while_waiting_for_a_slow_sink_are_reported_as_lost(monkeypatch):
     monkeypatch.setattr(gaps, "_MIN_WAIT_AFTER_LAST_RETRY_S", 0.1)
-    here = ForwarderHarness("a", sink_parcels=1, kept_bytes=2_000, gap_tries=1)
+    here = ForwarderHarness("a", store_queue_batches=1, kept_bytes=2_000, gap_tries=1)
     here.forwarding.set_delivery_delay_p99(50.0)
     here.certify(OTHER)
     here.sink.may_take = asyncio.Event()
@@ -509,7 +509,7 @@ async def test_publishers_events_all_evicted_while_waiting_for_a_slow_sink_are_r
 
 
 async def test_events_announced_while_the_sink_is_full_are_requested_once_it_has_room():
-    here = ForwarderHarness("a", sink_parcels=1)
+    here = ForwarderHarness("a", store_queue_batches=1)
     here.sink.may_take = asyncio.Event()
     for number in range(1, 4):
         here.forwarding.handle_received_batch(make_batch(number), here.links[0])

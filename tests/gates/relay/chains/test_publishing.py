@@ -36,7 +36,7 @@ def test_published_events_are_sent_once_in_order_and_within_the_batch_size(calls
 
     async def publish():
         sent = []
-        chain = make_chain(sent, parcel_s=0.001, parcel_bytes=1_500)
+        chain = make_chain(sent, batch_s=0.001, batch_bytes=1_500)
         expected, waiting = [], []
         for count, size, pause_s in calls:
             some = items(count, size=size)
@@ -73,7 +73,7 @@ async def test_key_proof_is_valid_only_for_its_stream_node_and_key():
 @pytest.mark.usefixtures("simulated_time")
 async def test_first_event_after_a_pause_is_sent_at_once_and_later_ones_are_batched():
     sent = []
-    chain = make_chain(sent, parcel_s=0.05)
+    chain = make_chain(sent, batch_s=0.05)
     first = chain.append_events(items(1))
     assert len(sent) == 1 and first[0].done()
     second, third = chain.append_events(items(1)), chain.append_events(items(2))
@@ -85,7 +85,7 @@ async def test_first_event_after_a_pause_is_sent_at_once_and_later_ones_are_batc
 
 async def test_flush_sends_pending_events_once():
     sent = []
-    chain = make_chain(sent, parcel_s=10)
+    chain = make_chain(sent, batch_s=10)
     chain.append_events(items(1))
     left = chain.append_events(items(1))
     chain.flush()

@@ -348,7 +348,7 @@ async def test_node_ignores_outdated_neighbor_instructions_from_its_tracker(over
 
 
 async def test_slow_sink_does_not_delay_forwarding_and_later_gets_everything():
-    async with tracker() as url, LocalOverlay(url, sink_parcels=5) as overlay:
+    async with tracker() as url, LocalOverlay(url, store_queue_batches=5) as overlay:
         await overlay.grow(3)
         slow = overlay.sinks["n01"]
         slow.may_take = asyncio.Event()
@@ -368,7 +368,7 @@ async def test_slow_sink_does_not_delay_forwarding_and_later_gets_everything():
 
 
 async def test_events_evicted_before_a_slow_sink_took_them_are_reported_as_lost():
-    async with tracker() as url, LocalOverlay(url, sink_parcels=2, kept_bytes=3_000, gap_tries=2) as overlay:
+    async with tracker() as url, LocalOverlay(url, store_queue_batches=2, kept_bytes=3_000, gap_tries=2) as overlay:
         await overlay.grow(2)
         slow = overlay.sinks["n01"]
         slow.may_take = asyncio.Event()
@@ -546,7 +546,7 @@ async def test_publisher_waits_for_renewal_of_an_expired_certificate(overlay):
 
 
 async def test_stream_becomes_unavailable_on_a_node_that_no_peer_can_reach():
-    settings = {"heartbeat_s": 0.5, "unlinked_s": 0.2, "forgive_s": 100.0}
+    settings = {"heartbeat_s": 0.5, "unlinked_s": 0.2, "relink_s": 100.0}
     async with tracker(**settings) as url, LocalOverlay(url, dial_s=0.5) as overlay:
         for name in ("n00", "n01"):
             await overlay.add(name)

@@ -365,7 +365,7 @@ def assert_retry_later(response):
 
 
 async def test_rate_limited_consumer_gets_503_instead_of_429():
-    limits = replace(Config().limits, address_requests_s=1.0, address_burst=2)
+    limits = replace(Config().limits, address_requests_per_s=1.0, address_burst=2)
     async with running_harness(limits=limits) as tracker:
         await tracker.put(make_node_status("a"))
         assert (await tracker.get("/consume/S/stream")).status_code == 307
@@ -651,7 +651,7 @@ async def test_status_body_counts_against_the_memory_and_client_quotas():
 
 
 async def test_stream_endpoint_gives_400_for_an_invalid_name_and_429_over_the_rate_limit():
-    limits = replace(Config().limits, address_requests_s=1.0, address_burst=3)
+    limits = replace(Config().limits, address_requests_per_s=1.0, address_burst=3)
     async with running_harness(limits=limits) as tracker:
         assert (await tracker.get("/streams/S")).json()["registered"] is False
         assert_error(await tracker.get("/streams/a b"), 400, "bad_request")

@@ -65,13 +65,13 @@ async def test_statistics_are_recomputed_only_when_stale(counting):
     world.join("new")
     await found.get_statistics("S")
     assert counting.figures == 1
-    world.now += world.config.figures_s
+    world.now += world.config.estimate_interval_s
     await found.get_statistics("S")
     assert counting.figures == 2
-    world.now += world.config.figures_s
+    world.now += world.config.estimate_interval_s
     await found.refresh()
     assert counting.figures == 2
-    world.now += 12 * world.config.figures_s
+    world.now += 12 * world.config.estimate_interval_s
     await found.refresh()
     assert counting.figures == 3
 
@@ -96,7 +96,7 @@ async def test_routes_follow_the_links_and_are_none_for_an_unknown_node():
     assert routes["n9"].delay_ms == pytest.approx(total)
     assert await found.get_shortest_routes("S", "x") is None
     world.tracking.remove_node("n9", world.now)
-    world.now += world.config.figures_s
+    world.now += world.config.estimate_interval_s
     assert "n9" not in await found.get_shortest_routes("S", "n0")
 
 
@@ -123,10 +123,10 @@ async def test_route_queries_from_different_nodes_reuse_one_snapshot_of_the_link
     world.join("new")
     assert "new" in await found.get_shortest_routes("S", "new")
     assert len(copies) == 2
-    world.now += world.config.figures_s
+    world.now += world.config.estimate_interval_s
     await found.get_shortest_routes("S", "n0")
     assert len(copies) == 3
-    world.now += world.config.figures_s
+    world.now += world.config.estimate_interval_s
     await found.refresh()
     assert not found._link_delay_snapshots_by_stream
     assert not found._route_cache
@@ -150,7 +150,7 @@ async def test_too_many_waiting_requests_raise_overloaded():
     answers = await asyncio.gather(*asked, return_exceptions=True)
     assert Counter(type(one) for one in answers) == {dict: 64, Overloaded: 136}
     assert await found.get_shortest_routes("S", "n3") is not None
-    world.now += world.config.figures_s
+    world.now += world.config.estimate_interval_s
     await found.refresh()
 
 
@@ -184,7 +184,7 @@ async def test_instructions_include_the_estimated_p99_delay():
 async def test_delay_statistics_of_a_large_overlay_are_computed_from_a_sample_of_nodes():
     world, _ = make_world(80)
     found = LatencyEstimates(
-        world.tracking.overlay_manager, replace(world.config, figures_sources=4), lambda: world.now
+        world.tracking.overlay_manager, replace(world.config, estimate_sources=4), lambda: world.now
     )
     assert (await found.get_statistics("S")).pairs == 4 * 79
 
@@ -196,7 +196,7 @@ async def test_recreated_stream_gets_new_statistics():
     for name in names:
         world.tracking.remove_node(name, world.now)
         world.die(name)
-    world.now += 2 * world.config.figures_s
+    world.now += 2 * world.config.estimate_interval_s
     for name in names:
         world.join(name, region=name)
     overlay = world.tracking.overlay_manager.get_overlay_or_raise("S")

@@ -143,7 +143,7 @@ def test_notifications_are_debounced_up_to_a_maximum_delay():
         for name in world.tracking.pop_nodes_due_for_instructions(world.now):
             world.nodes[name].take(world.tracking.get_instructions_for_node(name))
     waiting = world.tracking._unsent_change_times_by_node.values()
-    assert all(world.now - first <= world.config.debounce_most_s + 0.05 for first, _ in waiting)
+    assert all(world.now - first <= world.config.max_debounce_s + 0.05 for first, _ in waiting)
 
 
 def test_node_leaves_a_stream_by_omitting_it_from_its_status():
@@ -526,7 +526,7 @@ def test_trackers_wait_for_returning_nodes_is_not_restarted_soon_after_it_timed_
 
 
 def test_pair_that_cannot_link_gets_other_neighbors():
-    world = make_overlay(30, forgive_s=30.0)
+    world = make_overlay(30, relink_s=30.0)
     a = "n004"
     b = min(world.nodes[a].links["S"])
     apart = {a, b}
@@ -540,7 +540,7 @@ def test_pair_that_cannot_link_gets_other_neighbors():
 
 
 def test_blocked_node_pair_in_a_small_overlay_is_linked_again_after_the_block_expires():
-    world = make_overlay(3, forgive_s=20.0)
+    world = make_overlay(3, relink_s=20.0)
     for node in world.nodes.values():
         node.reaches = lambda one, other: {one, other} != {"n000", "n001"}
     world.run(7)
@@ -1275,7 +1275,7 @@ def test_redirect_checks_the_permission_of_only_the_chosen_node():
 
 
 def test_expiring_node_pair_blocks_trigger_link_repair_at_most_twice_a_second():
-    world = make_overlay(30, forgive_s=5.0, refusals=100, unlinked_s=0.1)
+    world = make_overlay(30, relink_s=5.0, refusals=100, unlinked_s=0.1)
     overlay = world.tracking.overlay_manager.get_overlay_or_raise("S")
     settled = []
     settle = overlay._topology.repair_links

@@ -26,7 +26,7 @@ class TrackerMachine(RuleBasedStateMachine):
 
     @initialize(seed=st.integers(0, 1000), collect_s=st.sampled_from([0.0, 4.0]))
     def begin(self, seed, collect_s):
-        self.world = TrackerSimulation(seed=seed, collect_s=collect_s, improve_s=1.0, forgive_s=20.0)
+        self.world = TrackerSimulation(seed=seed, collect_s=collect_s, improve_s=1.0, relink_s=20.0)
         self.apart = set()
         self.counters = {}
 

@@ -76,7 +76,7 @@ def test_each_consumer_gets_each_event_once_and_in_order(walk, window_s, now):  
 
     async def run():
         loop = asyncio.get_running_loop()
-        stream = open_stream("events", StreamConfig(window_s=window_s, window_most_s=window_s), loop)
+        stream = open_stream("events", StreamConfig(window_s=window_s, max_window_s=window_s), loop)
         gate = StreamGateConfig(unread_bytes=400)
         left = []
         fanout = StreamFanout(stream, gate, lambda _, consumer: left.append(consumer), sends_events_immediately=now)
@@ -131,7 +131,7 @@ async def test_closing_a_stream_closes_its_consumers_and_stopping_delivery_remov
 
 def test_slow_consumer_is_disconnected_when_its_unsent_events_expire_from_the_history():
     loop = SteppedLoop()
-    stream = stream_of(loop, history_s=10.0, window_s=0.0, window_most_s=0.0)
+    stream = stream_of(loop, history_s=10.0, window_s=0.0, max_window_s=0.0)
     fanout = StreamFanout(stream, StreamGateConfig(unread_bytes=10), lambda *_: None)
     slow, fast = RecordingTransport(narrow=True), RecordingTransport()
     closed = []

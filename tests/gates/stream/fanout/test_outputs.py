@@ -139,7 +139,7 @@ async def test_replay_ends_cleanly_when_history_evicts_unsent_events(path, heade
 
 
 async def test_event_too_large_for_the_history_is_still_delivered_to_connected_consumers():
-    settings = {"history_bytes": 1_000, "window_s": 60, "window_most_s": 60}
+    settings = {"history_bytes": 1_000, "window_s": 60, "max_window_s": 60}
     async with serving(settings) as port:
         await port.publish("e1")
         await until(lambda: port.stream.last_sent_event_number == 1)

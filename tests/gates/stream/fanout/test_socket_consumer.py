@@ -95,7 +95,7 @@ async def test_websocket_delivers_json_text_by_default_and_binary_with_the_ztrea
 
 async def test_priority_websocket_has_no_batching_delay():
     async with (
-        serving({"window_s": 600.0, "window_most_s": 600.0}) as port,
+        serving({"window_s": 600.0, "max_window_s": 600.0}) as port,
         connect_websocket(port, "/events/priority?access_token=unused", subprotocols=[NATIVE_SUBPROTOCOL]) as now,
         connect_websocket(port) as later,
     ):

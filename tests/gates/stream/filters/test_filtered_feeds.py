@@ -42,7 +42,7 @@ def test_request_without_filter_gets_the_stream_itself(loop):
 
 
 def test_filtered_stream_keeps_the_batches_and_sequence_numbers_of_matching_events(loop):
-    stream = stream_of(loop, window_s=1.0, window_most_s=1.0)
+    stream = stream_of(loop, window_s=1.0, max_window_s=1.0)
     filtered = filtered_feed_cache(loop).get_feed(stream, ALARM)
     reader, whole = BatchRecorder(filtered, loop), BatchRecorder(stream, loop)
     stream.accept_events([item("e0")], "us")
@@ -93,7 +93,7 @@ def test_new_filtered_stream_starts_with_the_matching_events_of_the_history(loop
 
 
 def test_new_filtered_stream_includes_matching_events_still_waiting_to_be_batched(loop):
-    stream = stream_of(loop, window_s=1.0, window_most_s=1.0)
+    stream = stream_of(loop, window_s=1.0, max_window_s=1.0)
     stream.accept_events([item("e0")], "us")
     loop.settle()
     stream.accept_events([alarm("e1"), item("e2")], "us")
@@ -112,7 +112,7 @@ def test_new_filtered_stream_includes_matching_events_still_waiting_to_be_batche
 )
 def test_each_consumer_gets_matching_events_once_and_in_order(steps, window_s):
     loop = SteppedLoop()
-    stream = stream_of(loop, window_s=window_s, window_most_s=1.0)
+    stream = stream_of(loop, window_s=window_s, max_window_s=1.0)
     cache = filtered_feed_cache(loop)
     taken, readers = [], []
     for kind, step in steps:
@@ -145,7 +145,7 @@ def test_heartbeat_passes_every_filter(loop):
 
 
 def test_heartbeat_is_sent_if_no_event_matches(loop):
-    stream = stream_of(loop, silence_s=10.0, window_most_s=0.0)
+    stream = stream_of(loop, silence_s=10.0, max_window_s=0.0)
     filtered = filtered_feed_cache(loop).get_feed(stream, ALARM)
     reader = BatchRecorder(filtered, loop)
     for number in range(1, 8):
@@ -168,7 +168,7 @@ def test_heartbeat_is_sent_if_no_event_matches(loop):
 
 
 def test_no_heartbeat_is_created_without_listeners(loop):
-    stream = stream_of(loop, silence_s=10.0, window_most_s=0.0)
+    stream = stream_of(loop, silence_s=10.0, max_window_s=0.0)
     filtered = filtered_feed_cache(loop).get_feed(stream, ALARM)
     stream.add_batch_listener(lambda _: None)
     for number in range(10):
@@ -217,9 +217,9 @@ def test_filtered_stream_without_consumers_is_evicted_after_its_retention_time(l
 
 
 def test_new_filter_over_the_filter_limit_gets_503_unless_an_unused_one_can_be_evicted(loop):
-    stream, cache = stream_of(loop), filtered_feed_cache(loop, selections=2)
+    stream, cache = stream_of(loop), filtered_feed_cache(loop, unindexed_filters=2)
     ends = [cache.get_feed(stream, unindexable(name)).add_batch_listener(lambda _: None) for name in "ab"]
-    with pytest.raises(Overloaded, match=r"stream\.selections") as refused:
+    with pytest.raises(Overloaded, match=r"stream\.unindexed_filters") as refused:
         cache.get_feed(stream, unindexable("c"))
     assert refused.value.status == 503
     ends[0]()
@@ -376,7 +376,7 @@ async def test_filtering_the_history_yields_to_the_event_loop_and_includes_event
     monkeypatch.setattr(filtered_feeds, "_HISTORY_BACKFILL_STEP_S", 0.0)  # one event per step
     loop = SteppedLoop()
     slow_down(monkeypatch, loop, 0.001)
-    stream, cache = stream_of(loop, window_s=1.0, window_most_s=1.0), filtered_feed_cache(loop)
+    stream, cache = stream_of(loop, window_s=1.0, max_window_s=1.0), filtered_feed_cache(loop)
     stream.accept_events([alarm("e0"), item("e1"), alarm("e2")], "us")
     loop.settle()
     ticks = 0

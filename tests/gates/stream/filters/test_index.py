@@ -110,7 +110,7 @@ def test_indexed_filters_pass_exactly_the_events_that_each_filter_accepts(seed):
 )
 def test_indexed_filters_are_not_limited_and_not_asked_about_other_events(name, template, monkeypatch):
     loop, asked = SteppedLoop(), []
-    stream, cache = stream_of(loop), create_cache(loop, selections=2)
+    stream, cache = stream_of(loop), create_cache(loop, unindexed_filters=2)
     views = []
     for number in range(50):
         views.append(cache.get_feed(stream, [("event-type", "t"), (name, template % number)]))
@@ -124,17 +124,17 @@ def test_indexed_filters_are_not_limited_and_not_asked_about_other_events(name, 
 
 def test_filters_that_all_need_the_same_term_are_limited():
     loop = SteppedLoop()
-    stream, cache = stream_of(loop), create_cache(loop, selections=2)
+    stream, cache = stream_of(loop), create_cache(loop, unindexed_filters=2)
     queries = [[("ask", f"ASK {{ ?s <urn:p> ?v FILTER(?v > {number}) }}")] for number in range(11)]
     for parameters in queries[:-1]:
         BatchRecorder(cache.get_feed(stream, parameters), loop)
-    with pytest.raises(Overloaded, match=r"stream\.selections"):
+    with pytest.raises(Overloaded, match=r"stream\.unindexed_filters"):
         cache.get_feed(stream, queries[-1])
 
 
 def test_views_without_consumers_do_not_accumulate():
     loop = SteppedLoop()
-    stream, cache = stream_of(loop), create_cache(loop, selections=5)
+    stream, cache = stream_of(loop), create_cache(loop, unindexed_filters=5)
     for number in range(50):
         cache.get_feed(stream, [("source", str(number))])
     assert len(cache) <= 6

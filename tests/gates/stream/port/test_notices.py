@@ -17,7 +17,7 @@ from ..workers.test_workers import working
 
 @pytest.fixture(params=[0, pytest.param(1, marks=pytest.mark.slow)])
 async def port(request):
-    stream, gate = {"history_items": 2}, {"selections": 1, "poll_s": 0.01}
+    stream, gate = {"history_items": 2}, {"unindexed_filters": 1, "poll_s": 0.01}
     select = FilteredFeedCache(StreamGateConfig(**gate), LimitsConfig()).get_feed
     async with (
         working(1, stream=stream, gate=gate)
@@ -79,4 +79,4 @@ async def test_refusal_of_a_filter_names_the_setting(port):
     await port.follow("/events/stream?source=a")
     refused = await port.request("GET", "/events/stream?triple=?x+*+?x")
     assert (refused.status, await refused.body()) == (503, b"")
-    assert "stream.selections" in refused.headers["triplewire-error"]
+    assert "stream.unindexed_filters" in refused.headers["triplewire-error"]

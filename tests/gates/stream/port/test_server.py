@@ -85,7 +85,7 @@ async def test_compressed_consumers_joining_at_any_time_decode_all_events():
 
 @pytest.mark.parametrize("access", ["stream", "compressed", "priority"])
 async def test_reconnecting_consumer_gets_missed_events_then_live_events(access):
-    async with serving({"window_s": 60, "window_most_s": 60}) as port:
+    async with serving({"window_s": 60, "max_window_s": 60}) as port:
         await port.publish(1, 2, 3)
         await until(lambda: port.stream.last_sent_event_number)
         await port.publish(4)  # waits in the window
@@ -106,7 +106,7 @@ async def test_reconnecting_consumer_gets_missed_events_then_live_events(access)
 
 
 async def test_consumer_resuming_from_an_event_in_the_unsent_batch_gets_only_later_events():
-    async with serving({"window_s": 60, "window_most_s": 60}) as port:
+    async with serving({"window_s": 60, "max_window_s": 60}) as port:
         await port.publish(1)
         await until(lambda: port.stream.last_sent_event_number)
         await port.publish(2, 3)
@@ -121,7 +121,7 @@ async def test_consumer_resuming_from_an_event_in_the_unsent_batch_gets_only_lat
 
 
 async def test_priority_endpoint_has_no_batching_delay():
-    async with serving({"window_s": 600, "window_most_s": 600}) as port:
+    async with serving({"window_s": 600, "max_window_s": 600}) as port:
         await port.publish(1)
         await until(lambda: port.stream.last_sent_event_number)
         relay = await port.follow("/events/priority")

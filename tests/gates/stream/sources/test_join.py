@@ -30,7 +30,7 @@ def configured_filter(**settings):
 
 
 async def test_merged_stream_forwards_new_events_of_all_input_streams_in_order():
-    one, other = (open_memory_stream(name, window_s=30.0, window_most_s=30.0) for name in "ab")
+    one, other = (open_memory_stream(name, window_s=30.0, max_window_s=30.0) for name in "ab")
     joined = open_memory_stream("both")
     one.accept_events([item("old")], "us")
     async with run_background_task(MergedStreamsSource(joined, [one, other], configured_filter()).run()):

@@ -163,9 +163,9 @@ async def test_two_relays_that_mirror_each_other_accept_each_event_only_once():
 
 
 async def test_relay_hops_add_no_batching_delay():
-    first = open_memory_stream("first", window_s=3600.0, window_most_s=3600.0)
+    first = open_memory_stream("first", window_s=3600.0, max_window_s=3600.0)
     async with served(first) as (url, at_first):
-        second, one = relay_of(f"{url}/first", window_s=3600.0, window_most_s=3600.0)
+        second, one = relay_of(f"{url}/first", window_s=3600.0, max_window_s=3600.0)
         async with served(second) as (next_url, at_second), run_background_task(one.run()):
             third, two = relay_of(f"{next_url}/relay")
             async with run_background_task(two.run()):

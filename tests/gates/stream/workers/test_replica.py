@@ -45,7 +45,7 @@ def test_copy_created_at_any_time_delivers_same_events_as_stream(walk, kept):  #
 
     async def run():
         loop = asyncio.get_running_loop()
-        config = StreamConfig(window_s=60, window_most_s=60, history_items=kept + 3)
+        config = StreamConfig(window_s=60, max_window_s=60, history_items=kept + 3)
         stream = open_stream("events", config, loop)
         reported, copies = {"batches": [], "now": []}, []
         pairs = []
