@@ -1,12 +1,13 @@
 PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
+BIOME := npx --yes @biomejs/biome@2.6.11
 # Test workers. There may be more than cores, because tests often wait for the servers that they start.
 WORKERS ?= 3
 # Tests start hundreds of Python processes, which would all compile everything
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: run test test-all interop soak check lint types typing-links bench reference docs lock clean
+.PHONY: run test test-all interop soak check lint format types typing-links bench reference docs lock clean
 
 run: $(VENV)/run.ok           ## start a broker that other sites' web pages cannot use
 	$(BIN)/triplewire serve --allow-origin local
@@ -32,6 +33,11 @@ check: lint types test        ## what lands must pass
 lint: $(VENV)/dev.ok
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
+	$(BIOME) ci --error-on-warnings --colors=off
+
+format: $(VENV)/dev.ok        ## format the Python and the JavaScript
+	$(BIN)/ruff format .
+	$(BIOME) format --write
 
 # mypy can't see an editable install that works by an import hook: give it a farm of links instead
 types: $(VENV)/dev.ok typing-links

@@ -56,8 +56,11 @@ def require_data(name: str) -> None:
     """Check that the outside data set `name` is present. The mark `needs_data` calls this."""
     __tracebackhide__ = True
     landmark, description = _DATA_SETS[name]
-    if not landmark.is_file():
-        missing(description)
+    if landmark.is_file():
+        return
+    if name in os.environ.get("TRIPLEWIRE_OPTIONAL_TEST_DATA", "").split(","):
+        pytest.skip(_SKIP_PREFIX + description)
+    missing(description)
 
 
 def summarize_missing(skipped_reports: list[pytest.TestReport]) -> str | None:

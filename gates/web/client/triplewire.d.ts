@@ -23,7 +23,9 @@ export interface Options {
   /** A bearer token, or a function that returns one for each request. */
   token?: string | (() => string | Promise<string>);
   /** The WebSocket class to use if there is no global one, such as `ws` for Node before 22. */
-  WebSocket?: new (url: string) => unknown;
+  WebSocket?: new (
+    url: string,
+  ) => unknown;
   /** Milliseconds of silence after which the client pings the broker; 15,000 by default, and 0 for never. */
   heartbeatMs?: number;
 }
@@ -76,7 +78,11 @@ export class Triplewire {
   query<R = Row>(text: string): Promise<R[]>;
   update(text: string): Promise<void>;
   /** Subscribe to a query, and return a function that unsubscribes. The subscription resumes after a lost connection. */
-  subscribe<R = Row>(query: string, listener: (change: Change<R>) => void, failed?: (error: BrokerError) => void): () => void;
+  subscribe<R = Row>(
+    query: string,
+    listener: (change: Change<R>) => void,
+    failed?: (error: BrokerError) => void,
+  ): () => void;
   store<R = Row>(query: string, failed?: (error: BrokerError) => void): Store<R>;
   close(): void;
 }

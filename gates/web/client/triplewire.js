@@ -76,7 +76,9 @@ export function termsOf(row) {
 // Build a query or update in which no value can change the syntax:  sparql`INSERT DATA { ${new Iri(room)} ex:t ${21.5} }`
 export function sparql(texts, ...values) {
   const positions = classifyPositions(texts);
-  return texts.reduce((result, text, index) => `${result}${serializeValue(values[index - 1], positions[index - 1])}${text}`);
+  return texts.reduce(
+    (result, text, index) => `${result}${serializeValue(values[index - 1], positions[index - 1])}${text}`,
+  );
 }
 
 // The tokens of a template, in which \0 marks a value. No token reaches across a value.
@@ -89,7 +91,9 @@ const TOKEN = new RegExp(
     /[?$][\w\x80-\uffff]+/,
     /[\w:\x80-\uffff](?:\.*(?:[\w:%\x80-\uffff-]|\\[^\0]))*/,
     /!=|\S/,
-  ].map(pattern => pattern.source).join("|"),
+  ]
+    .map(pattern => pattern.source)
+    .join("|"),
   "g",
 );
 const STARTS_TERM = /^(?:[\0?$"'[(^+\d-]|<.|(?:a|true|false|!)$)|:/;
@@ -136,7 +140,11 @@ function serializeValue(value, position) {
     throw new TypeError("a list of values is only allowed as the whole content of IN (...), or in VALUES { ... }");
   }
   // A literal has no meaning in this position, so a string that is an absolute IRI can only be meant as one.
-  const isIri = position === "iri" && typeof value === "string" && /^[a-z][a-z\d+.-]*:/i.test(value) && !INVALID_IRI_CHARACTER.test(value);
+  const isIri =
+    position === "iri" &&
+    typeof value === "string" &&
+    /^[a-z][a-z\d+.-]*:/i.test(value) &&
+    !INVALID_IRI_CHARACTER.test(value);
   return serializeTerm(isIri ? new Iri(value) : value);
 }
 
@@ -205,17 +213,20 @@ function bindingToTerm(binding) {
   return new Literal(value, language ? { language: direction ? `${language}--${direction}` : language } : { datatype });
 }
 
-const mapValues = (object, convert) => Object.fromEntries(Object.entries(object).map(([name, value]) => [name, convert(value)]));
+const mapValues = (object, convert) =>
+  Object.fromEntries(Object.entries(object).map(([name, value]) => [name, convert(value)]));
 
 // The property is configurable because otherwise a proxy, as Vue and Svelte use them, may not wrap its value.
-const bindingToRow = binding => Object.defineProperty(mapValues(binding, bindingToValue), BINDING, { value: binding, configurable: true });
+const bindingToRow = binding =>
+  Object.defineProperty(mapValues(binding, bindingToValue), BINDING, { value: binding, configurable: true });
 
 const N_TRIPLES_TOKEN =
   /#.*|(<<\()|<([^>]*)>|_:([^\s<>")]*[^\s<>").])|"([^"\\]*(?:\\[^][^"\\]*)*)"(?:\^\^<([^>]*)>|@([a-z]+(?:-[a-z\d]+)*)(?:--(ltr|rtl))?)?/gi;
 const UNESCAPES = { b: "\b", f: "\f", n: "\n", r: "\r", t: "\t" };
 const unescapeString = text =>
   text.replace(/\\(u[\dA-Fa-f]{4}|U[\dA-Fa-f]{8}|.)/g, (_, code) =>
-    code.length > 1 ? String.fromCodePoint(parseInt(code.slice(1), 16)) : UNESCAPES[code] ?? code);
+    code.length > 1 ? String.fromCodePoint(parseInt(code.slice(1), 16)) : (UNESCAPES[code] ?? code),
+  );
 
 // Parse N-Triples into bindings of subject, predicate and object, in the form of SPARQL's JSON results.
 function parseTriples(text) {
@@ -228,7 +239,12 @@ function parseTriples(text) {
     else if (label !== undefined) terms.push({ type: "bnode", value: label });
     else if (value !== undefined) {
       const tag = language && { "xml:lang": language, ...(direction && { "its:dir": direction }) };
-      terms.push({ type: "literal", value: unescapeString(value), ...(datatype && { datatype: unescapeString(datatype) }), ...tag });
+      terms.push({
+        type: "literal",
+        value: unescapeString(value),
+        ...(datatype && { datatype: unescapeString(datatype) }),
+        ...tag,
+      });
     }
     while (openTriples.at(-1).length === 3) {
       const [subject, predicate, object] = openTriples.at(-1).splice(0);
@@ -245,7 +261,15 @@ function parseTriples(text) {
 // The state of one subscription. Its results are a bag, in which a row can occur more than once.
 class SubscriptionState {
   constructor(query, listener, onError) {
-    Object.assign(this, { query, listener, onError, spuid: undefined, sequence: 0, rowsByKey: new Map(), hasResults: false });
+    Object.assign(this, {
+      query,
+      listener,
+      onError,
+      spuid: undefined,
+      sequence: 0,
+      rowsByKey: new Map(),
+      hasResults: false,
+    });
   }
 
   // Apply a notification to the results, and call the listener with the net change.
@@ -255,9 +279,16 @@ class SubscriptionState {
     // Initial results replace all rows. After a failed resume, the listener therefore gets only the difference.
     if (sequence === 0) removed = [...this.bindings()];
     const netCounts = new Map();
-    for (const [bindings, sign] of [[removed, -1], [added, 1]]) {
+    for (const [bindings, sign] of [
+      [removed, -1],
+      [added, 1],
+    ]) {
       for (const binding of bindings) {
-        const key = JSON.stringify(Object.keys(binding).sort().map(name => [name, binding[name]]));
+        const key = JSON.stringify(
+          Object.keys(binding)
+            .sort()
+            .map(name => [name, binding[name]]),
+        );
         const entry = netCounts.get(key) ?? { binding, count: 0 };
         entry.count += sign;
         netCounts.set(key, entry);
@@ -302,7 +333,10 @@ export class Triplewire {
   #silentIntervals = 0;
   #pongIntervals = 1; // how many heartbeat intervals the client waits for a response to its ping
 
-  constructor(url = globalThis.location?.origin ?? "http://localhost:8000", { token, WebSocket, heartbeatMs = HEARTBEAT_MS } = {}) {
+  constructor(
+    url = globalThis.location?.origin ?? "http://localhost:8000",
+    { token, WebSocket, heartbeatMs = HEARTBEAT_MS } = {},
+  ) {
     if (!(heartbeatMs >= 0 && heartbeatMs < 2 ** 31)) throw new RangeError("heartbeatMs must be from 0 to 2 ** 31 - 1");
     this.#baseUrl = String(url).replace(/\/$/, "");
     this.#token = token;
@@ -313,7 +347,8 @@ export class Triplewire {
   // Return the rows of a query. The rows of CONSTRUCT and DESCRIBE have subject, predicate and object.
   async query(text) {
     const response = await this.#post("query", text, RESULT_FORMATS);
-    if (/n-triples/i.test(response.headers.get("Content-Type"))) return parseTriples(await response.text()).map(bindingToRow);
+    if (/n-triples/i.test(response.headers.get("Content-Type")))
+      return parseTriples(await response.text()).map(bindingToRow);
     const results = await response.json();
     if (!("boolean" in results)) return results.results.bindings.map(bindingToRow);
     return [bindingToRow({ boolean: { type: "literal", value: String(results.boolean), datatype: `${XSD}boolean` } })];
@@ -342,10 +377,14 @@ export class Triplewire {
       const notify = () => reader(rows); // a new function, so that the same reader can subscribe twice
       readers.add(notify);
       notify();
-      unsubscribe ??= this.subscribe(query, change => {
-        rows = change.rows;
-        for (const notifyReader of [...readers]) notifyReader();
-      }, failed);
+      unsubscribe ??= this.subscribe(
+        query,
+        change => {
+          rows = change.rows;
+          for (const notifyReader of [...readers]) notifyReader();
+        },
+        failed,
+      );
       return () => {
         readers.delete(notify);
         if (readers.size === 0) unsubscribe = unsubscribe?.();
@@ -365,7 +404,11 @@ export class Triplewire {
     const token = await this.#getAuthorization();
     const response = await fetch(`${this.#baseUrl}/${operation}`, {
       method: "POST",
-      headers: { "Content-Type": `application/sparql-${operation}`, Accept: accept, ...(token && { Authorization: token }) },
+      headers: {
+        "Content-Type": `application/sparql-${operation}`,
+        Accept: accept,
+        ...(token && { Authorization: token }),
+      },
       body: text,
     });
     if (response.ok) return response;
@@ -433,15 +476,18 @@ export class Triplewire {
   // Retry after a delay that grows each time, and is random so that clients do not retry in step.
   #scheduleRetry() {
     if (this.#retryTimer) return;
-    this.#retryTimer = setTimeout(() => {
-      this.#retryTimer = undefined;
-      this.#connect();
-      const [aliases, spuids] = [[...this.#pendingSubscribes], [...this.#pendingUnsubscribes]];
-      this.#pendingSubscribes.clear();
-      this.#pendingUnsubscribes.clear();
-      for (const alias of aliases) this.#sendSubscribe(alias);
-      for (const spuid of spuids) this.#sendUnsubscribe(spuid);
-    }, INITIAL_RETRY_MS + Math.random() * this.#retryMs);
+    this.#retryTimer = setTimeout(
+      () => {
+        this.#retryTimer = undefined;
+        this.#connect();
+        const [aliases, spuids] = [[...this.#pendingSubscribes], [...this.#pendingUnsubscribes]];
+        this.#pendingSubscribes.clear();
+        this.#pendingUnsubscribes.clear();
+        for (const alias of aliases) this.#sendSubscribe(alias);
+        for (const spuid of spuids) this.#sendUnsubscribe(spuid);
+      },
+      INITIAL_RETRY_MS + Math.random() * this.#retryMs,
+    );
     this.#retryMs = Math.min(2 * this.#retryMs, MAX_RETRY_MS);
   }
 
@@ -462,7 +508,11 @@ export class Triplewire {
     if (!subscription || socket !== this.#socket || socket.readyState !== 1) return;
     subscription.isWaitingForToken = false;
     const resume = subscription.spuid ? { spuid: subscription.spuid, sequence: subscription.sequence } : {};
-    socket.send(JSON.stringify({ subscribe: { sparql: subscription.query, alias, resume, ...(authorization && { authorization }) } }));
+    socket.send(
+      JSON.stringify({
+        subscribe: { sparql: subscription.query, alias, resume, ...(authorization && { authorization }) },
+      }),
+    );
   }
 
   // Schedule a retry, and report the first failure of a series to the subscription.

@@ -29,7 +29,14 @@ const dataView = createDataView({
   },
 });
 const tabs = new Tabs(document.getElementById("tabs"), document.querySelector("main"), [
-  dataView, new QueryView(), dashboardsView, updateView, jsapView, createStreamsView(), createOperationsView(), createLoginView(),
+  dataView,
+  new QueryView(),
+  dashboardsView,
+  updateView,
+  jsapView,
+  createStreamsView(),
+  createOperationsView(),
+  createLoginView(),
 ]);
 tabs.setAvailable("login", false);
 pollHealth(document.getElementById("health"), requiresLogin => tabs.setAvailable("login", requiresLogin));
@@ -38,17 +45,22 @@ installWarningDismissal();
 
 // Import a file wherever it is dropped. Otherwise the browser would navigate to it, or an editor would insert its text.
 for (const eventType of ["dragover", "drop"]) {
-  document.addEventListener(eventType, event => {
-    if (!event.dataTransfer.types.includes("Files")) return;
-    event.preventDefault();
-    event.stopPropagation();
-    if (eventType === "drop") importFiles([...event.dataTransfer.files]);
-  }, true);
+  document.addEventListener(
+    eventType,
+    event => {
+      if (!event.dataTransfer.types.includes("Files")) return;
+      event.preventDefault();
+      event.stopPropagation();
+      if (eventType === "drop") importFiles([...event.dataTransfer.files]);
+    },
+    true,
+  );
 }
 
 async function importFiles(files) {
   for (const file of files) {
-    const isDashboard = /\.dashboard\b.*\.json$/i.test(file.name) || (tabs.currentId === dashboardsView.id && /\.json$/i.test(file.name));
+    const isDashboard =
+      /\.dashboard\b.*\.json$/i.test(file.name) || (tabs.currentId === dashboardsView.id && /\.json$/i.test(file.name));
     const view = isDashboard ? dashboardsView : dataView;
     navigate(view.id);
     await view.importFile(file);

@@ -22,12 +22,22 @@ const nodeDetails = new NodeDetails();
 const nodeTable = new NodeTable();
 const diagram = new OverlayDiagram(node => nodeDetails.show(node, graph));
 const groupingNote = el("p", { class: "muted", hidden: true });
-const emptyNote = el("p", { class: "muted", id: "no-streams" }, "No stream has an overlay yet. One appears when the first relay joins.");
-const scene = el("div", { class: "scene" },
+const emptyNote = el(
+  "p",
+  { class: "muted", id: "no-streams" },
+  "No stream has an overlay yet. One appears when the first relay joins.",
+);
+const scene = el(
+  "div",
+  { class: "scene" },
   el("figure", { class: "card" }, diagram.element, el("figcaption", {}, createLegend(), groupingNote)),
-  el("div", { class: "side" }, cards, nodeDetails.element));
-const collectingNote = el("p", { class: "muted", id: "collecting", hidden: true },
-  "The tracker is waiting for all relays to report their links. Until then it changes no links, and shows only the reported ones.");
+  el("div", { class: "side" }, cards, nodeDetails.element),
+);
+const collectingNote = el(
+  "p",
+  { class: "muted", id: "collecting", hidden: true },
+  "The tracker is waiting for all relays to report their links. Until then it changes no links, and shows only the reported ones.",
+);
 const overlayView = el("div", { hidden: true }, collectingNote, scene, nodeTable.element);
 
 let streamNames = [];
@@ -38,12 +48,19 @@ let pollTimer = null;
 let activeLoopId = 0; // a polling loop ends when this changes
 
 document.querySelector("header").append(createThemeSwitch());
-document.querySelector("main").append(
-  el("div", { class: "tools" }, el("label", { for: "stream" }, "Stream"), streamSelect, status.element),
-  tokenForm.element, emptyNote, overlayView);
+document
+  .querySelector("main")
+  .append(
+    el("div", { class: "tools" }, el("label", { for: "stream" }, "Stream"), streamSelect, status.element),
+    tokenForm.element,
+    emptyNote,
+    overlayView,
+  );
 session.addEventListener("change", restartPolling);
 addEventListener("hashchange", () => selectStream(streamFromUrl()));
-document.addEventListener("visibilitychange", () => { if (!document.hidden) restartPolling(); });
+document.addEventListener("visibilitychange", () => {
+  if (!document.hidden) restartPolling();
+});
 restartPolling();
 
 /** Return the stream name in the URL's fragment, or null if it is empty or malformed. */
@@ -81,7 +98,8 @@ async function refresh(loopId) {
     if (selectedStream !== null && streamNames.includes(selectedStream)) {
       const encodedName = encodeURIComponent(selectedStream);
       const [topology, latency] = await Promise.all([
-        getJson(`/topology/${encodedName}`), getJson(`/latency?stream=${encodedName}`).catch(() => ({})),
+        getJson(`/topology/${encodedName}`),
+        getJson(`/latency?stream=${encodedName}`).catch(() => ({})),
       ]);
       if (loopId === activeLoopId) showOverlay(topology, latency);
     }
@@ -133,8 +151,11 @@ function updateCards(latency) {
   const measured = latency.pairs ? latency : {}; // without connected pairs the delay is unknown, not 0 ms
   const { nodes, links, consumers } = graph.total;
   const cardElements = [
-    ["Nodes", formatInteger(nodes)], ["Links", formatInteger(links)], ["Consumers", formatInteger(consumers)],
-    ["Mean delay", formatDelay(measured.mean_ms)], ["p99 delay", formatDelay(measured.p99_ms)],
+    ["Nodes", formatInteger(nodes)],
+    ["Links", formatInteger(links)],
+    ["Consumers", formatInteger(consumers)],
+    ["Mean delay", formatDelay(measured.mean_ms)],
+    ["p99 delay", formatDelay(measured.p99_ms)],
     ["Maximum hops", measured.diameter_hops ?? "\u2013"],
   ].map(([title, value]) => el("div", {}, el("dt", {}, title), el("dd", {}, String(value))));
   if (cards.textContent !== cardElements.map(card => card.textContent).join("")) cards.replaceChildren(...cardElements);

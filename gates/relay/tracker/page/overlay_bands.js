@@ -18,11 +18,15 @@ export function formatDelay(delayMs) {
 export function createLegend() {
   const items = BAND_LIMITS_MS.map((limit, index) => {
     const lowerLimit = BAND_LIMITS_MS[index - 1];
-    const text = limit === Infinity ? `over ${lowerLimit} ms` : `${index ? `${lowerLimit}\u2013` : "up to "}${limit} ms`;
+    const text =
+      limit === Infinity ? `over ${lowerLimit} ms` : `${index ? `${lowerLimit}\u2013` : "up to "}${limit} ms`;
     return el("li", {}, el("span", { class: `swatch band b${index}`, "aria-hidden": "true" }), text);
   });
-  return el("div", { class: "bands" },
+  return el(
+    "div",
+    { class: "bands" },
     el("span", { id: "bands" }, "One-way link delay:"),
     el("ul", { class: "legend", "aria-labelledby": "bands" }, ...items),
-    el("p", { class: "muted" }, "Larger nodes have more consumers. A ring marks a publisher."));
+    el("p", { class: "muted" }, "Larger nodes have more consumers. A ring marks a publisher."),
+  );
 }

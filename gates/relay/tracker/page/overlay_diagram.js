@@ -25,13 +25,23 @@ export class OverlayDiagram {
     this.regionOrder = [];
     this.pinnedId = this.highlightedId = null;
     [this.arcLayer, this.linkLayer, this.nodeLayer] = ["arcs", "links", "nodes"].map(name => svg("g", { class: name }));
-    this.element = svg("svg", {
-      class: "overlay", role: "group", "aria-label": "Overlay with a node for each relay. Use the arrow keys to move between nodes.",
-      on: {
-        keydown: event => this.handleKey(event),
-        click: event => { if (event.target === this.element) this.pin(null); },
+    this.element = svg(
+      "svg",
+      {
+        class: "overlay",
+        role: "group",
+        "aria-label": "Overlay with a node for each relay. Use the arrow keys to move between nodes.",
+        on: {
+          keydown: event => this.handleKey(event),
+          click: event => {
+            if (event.target === this.element) this.pin(null);
+          },
+        },
       },
-    }, this.arcLayer, this.linkLayer, this.nodeLayer);
+      this.arcLayer,
+      this.linkLayer,
+      this.nodeLayer,
+    );
   }
 
   show({ nodes, links, isGrouped }) {
@@ -42,41 +52,69 @@ export class OverlayDiagram {
     this.element.classList.toggle("grouped", isGrouped);
     setAttributes(this.element, { viewBox: computeViewBox(arcs, isGrouped) });
     const hasRegions = this.regionOrder.length > 1 || this.regionOrder[0];
-    this.arcLayer.replaceChildren(...(hasRegions ? arcs.flatMap(arc => drawRegionArc(arc, arcs.length, isGrouped)) : []));
+    this.arcLayer.replaceChildren(
+      ...(hasRegions ? arcs.flatMap(arc => drawRegionArc(arc, arcs.length, isGrouped)) : []),
+    );
     const maxLinkCount = Math.max(1, ...links.map(link => link.count));
-    syncElements(this.linkElements, this.linkLayer, links, link => link.key, () => svg("path"), (path, link) => {
-      path.link = link;
-      setAttributes(path, {
-        class: `link ${bandClass(link.delayMs)}`, d: linkPath(positions.get(link.from), positions.get(link.to)),
-        "stroke-width": isGrouped ? (1 + 7 * Math.sqrt(link.count / maxLinkCount)).toFixed(1) : null,
-      });
-    });
+    syncElements(
+      this.linkElements,
+      this.linkLayer,
+      links,
+      link => link.key,
+      () => svg("path"),
+      (path, link) => {
+        path.link = link;
+        setAttributes(path, {
+          class: `link ${bandClass(link.delayMs)}`,
+          d: linkPath(positions.get(link.from), positions.get(link.to)),
+          "stroke-width": isGrouped ? (1 + 7 * Math.sqrt(link.count / maxLinkCount)).toFixed(1) : null,
+        });
+      },
+    );
     const maxNodeCount = Math.max(1, ...nodes.map(node => node.count));
-    syncElements(this.nodeElements, this.nodeLayer, this.ringNodes, node => node.id, node => this.createNode(node), (group, node) => {
-      const { x, y } = positions.get(node.id);
-      const center = { cx: x.toFixed(1), cy: y.toFixed(1) };
-      const radius = isGrouped ? 7 + 16 * Math.sqrt(node.count / maxNodeCount) : nodeRadius(node.consumers, nodeSpacing);
-      group.node = node;
-      group.classList.toggle("publishes", node.publishes);
-      setAttributes(group, { "aria-label": describeNode(node, isGrouped) });
-      setAttributes(group.firstChild, { ...center, r: radius.toFixed(1) });
-      setAttributes(group.lastChild, { ...center, r: Math.max(radius, nodeSpacing / 2, 5).toFixed(1) });
-    });
+    syncElements(
+      this.nodeElements,
+      this.nodeLayer,
+      this.ringNodes,
+      node => node.id,
+      node => this.createNode(node),
+      (group, node) => {
+        const { x, y } = positions.get(node.id);
+        const center = { cx: x.toFixed(1), cy: y.toFixed(1) };
+        const radius = isGrouped
+          ? 7 + 16 * Math.sqrt(node.count / maxNodeCount)
+          : nodeRadius(node.consumers, nodeSpacing);
+        group.node = node;
+        group.classList.toggle("publishes", node.publishes);
+        setAttributes(group, { "aria-label": describeNode(node, isGrouped) });
+        setAttributes(group.firstChild, { ...center, r: radius.toFixed(1) });
+        setAttributes(group.lastChild, { ...center, r: Math.max(radius, nodeSpacing / 2, 5).toFixed(1) });
+      },
+    );
     if (!this.nodeElements.has(this.pinnedId)) this.pinnedId = null;
     if (!this.nodeElements.has(this.highlightedId)) this.highlightedId = this.pinnedId;
     this.updateHighlight();
   }
 
   createNode({ id }) {
-    return svg("g", {
-      class: "node", role: "button", tabindex: -1, "aria-pressed": "false", on: {
-        pointerenter: () => this.highlight(id),
-        pointerleave: () => this.highlight(this.pinnedId),
-        focus: () => this.highlight(id),
-        blur: () => this.highlight(this.pinnedId),
-        click: () => this.togglePin(id),
+    return svg(
+      "g",
+      {
+        class: "node",
+        role: "button",
+        tabindex: -1,
+        "aria-pressed": "false",
+        on: {
+          pointerenter: () => this.highlight(id),
+          pointerleave: () => this.highlight(this.pinnedId),
+          focus: () => this.highlight(id),
+          blur: () => this.highlight(this.pinnedId),
+          click: () => this.togglePin(id),
+        },
       },
-    }, svg("circle", { class: "dot" }), svg("circle", { class: "hit-area" }));
+      svg("circle", { class: "dot" }),
+      svg("circle", { class: "hit-area" }),
+    );
   }
 
   highlight(id) {
@@ -109,7 +147,8 @@ export class OverlayDiagram {
     for (const path of this.linkElements.values()) {
       path.classList.toggle("highlighted", node !== null && [path.link.from, path.link.to].includes(node.id));
     }
-    for (const part of this.arcLayer.children) part.classList.toggle("highlighted", adjacentRegions.has(part.dataset.region));
+    for (const part of this.arcLayer.children)
+      part.classList.toggle("highlighted", adjacentRegions.has(part.dataset.region));
     this.updateTabStop();
     this.onHighlight(node);
   }
@@ -126,7 +165,14 @@ export class OverlayDiagram {
     if (index < 0) return;
     const count = this.ringNodes.length;
     const [next, previous] = [(index + 1) % count, (index + count - 1) % count];
-    const targetIndex = { ArrowRight: next, ArrowDown: next, ArrowLeft: previous, ArrowUp: previous, Home: 0, End: count - 1 }[event.key];
+    const targetIndex = {
+      ArrowRight: next,
+      ArrowDown: next,
+      ArrowLeft: previous,
+      ArrowUp: previous,
+      Home: 0,
+      End: count - 1,
+    }[event.key];
     if (targetIndex !== undefined) this.nodeElements.get(this.ringNodes[targetIndex].id).focus();
     else if (event.key === "Enter" || event.key === " ") this.togglePin(this.ringNodes[index].id);
     else if (event.key === "Escape") this.pin(null);
@@ -143,12 +189,21 @@ function drawRegionArc(arc, regionCount, isGrouped) {
   const point = polarToPoint(angle, LABEL_RADIUS);
   const [x, y] = [point.x.toFixed(1), point.y.toFixed(1)];
   const [isLeft, isRight] = [cosine < -0.1, cosine > 0.1];
-  const label = svg("text", {
-    x, y, "data-region": arc.region,
-    "text-anchor": isRotated ? (cosine < 0 ? "end" : "start") : isLeft ? "end" : isRight ? "start" : "middle",
-    "dominant-baseline": isRotated || isLeft || isRight ? "middle" : angle < 0 ? "auto" : "hanging",
-    transform: isRotated ? `rotate(${((angle * 180) / Math.PI + (cosine < 0 ? 180 : 0)).toFixed(1)} ${x} ${y})` : null,
-  }, regionLabel(arc, isGrouped), svg("title", {}, `${arc.region || "no region"}: ${arc.count} nodes`));
+  const label = svg(
+    "text",
+    {
+      x,
+      y,
+      "data-region": arc.region,
+      "text-anchor": isRotated ? (cosine < 0 ? "end" : "start") : isLeft ? "end" : isRight ? "start" : "middle",
+      "dominant-baseline": isRotated || isLeft || isRight ? "middle" : angle < 0 ? "auto" : "hanging",
+      transform: isRotated
+        ? `rotate(${((angle * 180) / Math.PI + (cosine < 0 ? 180 : 0)).toFixed(1)} ${x} ${y})`
+        : null,
+    },
+    regionLabel(arc, isGrouped),
+    svg("title", {}, `${arc.region || "no region"}: ${arc.count} nodes`),
+  );
   return [svg("path", { class: "arc", d: arcPath(arc, ARC_RADIUS), "data-region": arc.region }), label];
 }
 
@@ -161,8 +216,10 @@ function regionLabel({ region, count }, isGrouped) {
 /** Return the smallest viewBox that contains the ring and its labels. */
 function computeViewBox(arcs, isGrouped) {
   textMeasurer.font = LABEL_FONT;
-  const labelWidth = Math.max(MIN_LABEL_WIDTH,
-    ...arcs.map(arc => Math.ceil(textMeasurer.measureText(regionLabel(arc, isGrouped)).width)));
+  const labelWidth = Math.max(
+    MIN_LABEL_WIDTH,
+    ...arcs.map(arc => Math.ceil(textMeasurer.measureText(regionLabel(arc, isGrouped)).width)),
+  );
   const halfWidth = LABEL_RADIUS + labelWidth;
   const halfHeight = LABEL_RADIUS + (arcs.length > MAX_UPRIGHT_LABELS ? labelWidth : LABEL_HEIGHT);
   return `${-halfWidth} ${-halfHeight} ${2 * halfWidth} ${2 * halfHeight}`;
@@ -199,7 +256,11 @@ function setAttributes(element, attributes) {
 /** Return a radius that grows with the logarithm of the consumers, so that a large relay does not cover its neighbors. */
 function nodeRadius(consumers, nodeSpacing) {
   const minRadius = Math.max(3, Math.min(8, nodeSpacing / 2.4));
-  return Math.min(MAX_NODE_RADIUS, minRadius * (1 + 0.5 * Math.log10(1 + consumers)), Math.max(minRadius, nodeSpacing * 0.55));
+  return Math.min(
+    MAX_NODE_RADIUS,
+    minRadius * (1 + 0.5 * Math.log10(1 + consumers)),
+    Math.max(minRadius, nodeSpacing * 0.55),
+  );
 }
 
 /** Describe a node for screen readers. */
@@ -207,6 +268,8 @@ function describeNode(node, isGrouped) {
   const name = isGrouped
     ? `region ${node.region || "none"}, ${node.count} nodes`
     : `${node.id}, ${node.region ? `region ${node.region}` : "no region"}`;
-  return `${name}, ${node.publishes ? "publishes, " : ""}${node.consumers} consumers, `
-    + `${node.links.length} links with a mean delay of ${formatDelay(node.meanDelayMs)}`;
+  return (
+    `${name}, ${node.publishes ? "publishes, " : ""}${node.consumers} consumers, ` +
+    `${node.links.length} links with a mean delay of ${formatDelay(node.meanDelayMs)}`
+  );
 }

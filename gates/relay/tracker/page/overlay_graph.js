@@ -19,8 +19,12 @@ export function buildGraph(topology, maxNodes = MAX_NODES) {
     }
   }
   const nodes = [...nodesById].map(([id, node]) => ({
-    id, region: node.region ?? "", consumers: node.consumers ?? 0, streamsUrl: node.streams_at ?? "",
-    publishes: node.publishes === true, count: 1,
+    id,
+    region: node.region ?? "",
+    consumers: node.consumers ?? 0,
+    streamsUrl: node.streams_at ?? "",
+    publishes: node.publishes === true,
+    count: 1,
   }));
   const graph = attachLinks(nodes.sort(compareByRegionAndId), [...links.values()]);
   graph.total = { nodes: nodes.length, links: links.size, consumers: sum(nodes.map(node => node.consumers)) };
@@ -31,16 +35,23 @@ export function buildGraph(topology, maxNodes = MAX_NODES) {
 function groupByRegion({ nodes, links, total }, maxRegions) {
   const largestFirst = [...Map.groupBy(nodes, node => node.region)].sort(([, a], [, b]) => b.length - a.length);
   const namedRegions = new Set(
-    largestFirst.slice(0, largestFirst.length > maxRegions ? maxRegions - 1 : maxRegions).map(([region]) => region));
-  const regionByNode = new Map(nodes.map(node => [node.id, namedRegions.has(node.region) ? node.region : OTHER_REGIONS]));
+    largestFirst.slice(0, largestFirst.length > maxRegions ? maxRegions - 1 : maxRegions).map(([region]) => region),
+  );
+  const regionByNode = new Map(
+    nodes.map(node => [node.id, namedRegions.has(node.region) ? node.region : OTHER_REGIONS]),
+  );
   const regionLinks = new Map();
   for (const link of links) {
     const [from, to] = [regionByNode.get(link.from), regionByNode.get(link.to)].sort();
     if (from !== to) addLink(regionLinks, from, to, link.delayMs);
   }
   const regionNodes = [...Map.groupBy(nodes, node => regionByNode.get(node.id))].map(([region, members]) => ({
-    id: region, region, consumers: sum(members.map(node => node.consumers)), streamsUrl: "",
-    publishes: members.some(node => node.publishes), count: members.length,
+    id: region,
+    region,
+    consumers: sum(members.map(node => node.consumers)),
+    streamsUrl: "",
+    publishes: members.some(node => node.publishes),
+    count: members.length,
   }));
   return { ...attachLinks(regionNodes.sort(compareByRegionAndId), [...regionLinks.values()]), total, isGrouped: true };
 }
@@ -65,7 +76,8 @@ function attachLinks(nodes, links) {
     linksByNode.get(to).push([from, delayMs]);
   }
   for (const node of nodes) {
-    node.links = linksByNode.get(node.id)
+    node.links = linksByNode
+      .get(node.id)
       .sort(([idA, delayA], [idB, delayB]) => (delayA ?? Infinity) - (delayB ?? Infinity) || (idA < idB ? -1 : 1));
     node.meanDelayMs = mean(node.links.map(([, delayMs]) => delayMs).filter(delayMs => delayMs !== null));
   }

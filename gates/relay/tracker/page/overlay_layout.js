@@ -11,7 +11,8 @@ const UNLINKED_DELAY_MS = 1000; // assumed between regions without a link
 /** Return the region names in their order around the ring. Keep `previousOrder` if it has the same regions. */
 export function orderRegions(nodes, links, previousOrder = []) {
   const regions = [...new Set(nodes.map(node => node.region))].sort();
-  if (regions.length === previousOrder.length && regions.every(region => previousOrder.includes(region))) return previousOrder;
+  if (regions.length === previousOrder.length && regions.every(region => previousOrder.includes(region)))
+    return previousOrder;
   const delayBetween = computeRegionDelays(nodes, links, regions);
   return improveTour(nearestNeighborTour(regions, delayBetween), delayBetween);
 }
@@ -23,13 +24,18 @@ function computeRegionDelays(nodes, links, regions) {
   const totals = regions.map(() => regions.map(() => ({ sumMs: 0, count: 0 })));
   for (const { from, to, delayMs } of links) {
     if (delayMs === null) continue;
-    for (const [a, b] of [[from, to], [to, from]]) {
+    for (const [a, b] of [
+      [from, to],
+      [to, from],
+    ]) {
       const total = totals[indexByNode.get(a)][indexByNode.get(b)];
       total.sumMs += delayMs;
       total.count += 1;
     }
   }
-  const delays = totals.map((row, i) => row.map(({ sumMs, count }, j) => (i === j ? 0 : count ? sumMs / count : UNLINKED_DELAY_MS)));
+  const delays = totals.map((row, i) =>
+    row.map(({ sumMs, count }, j) => (i === j ? 0 : count ? sumMs / count : UNLINKED_DELAY_MS)),
+  );
   for (const via of regions.keys()) {
     for (const i of regions.keys()) {
       for (const j of regions.keys()) delays[i][j] = Math.min(delays[i][j], delays[i][via] + delays[via][j]);
@@ -46,7 +52,8 @@ function nearestNeighborTour(regions, delayBetween) {
   while (unvisited.size) {
     let nearest = null;
     for (const region of unvisited) {
-      if (nearest === null || (current !== null && delayBetween(current, region) < delayBetween(current, nearest))) nearest = region;
+      if (nearest === null || (current !== null && delayBetween(current, region) < delayBetween(current, nearest)))
+        nearest = region;
     }
     unvisited.delete(nearest);
     tour.push(nearest);
@@ -96,7 +103,12 @@ export function layOutRing(nodes, regionOrder) {
       angle += nodeAngle;
     }
     const inset = Math.min(nodeAngle / 2, 0.02) * 0.6;
-    arcs.push({ region, from: startAngle + inset, to: angle - inset, count: members.reduce((sum, node) => sum + node.count, 0) });
+    arcs.push({
+      region,
+      from: startAngle + inset,
+      to: angle - inset,
+      count: members.reduce((sum, node) => sum + node.count, 0),
+    });
     angle += gapAngle;
   }
   return { positions, arcs, nodeSpacing: nodeAngle * RING_RADIUS };

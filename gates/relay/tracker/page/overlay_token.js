@@ -5,7 +5,13 @@ import { hasToken, logOut, session, setToken } from "./api/session.js";
 
 export function createTokenForm() {
   const status = statusLine("token-state");
-  const input = el("input", { id: "token", type: "password", autocomplete: "off", spellcheck: "false", required: true });
+  const input = el("input", {
+    id: "token",
+    type: "password",
+    autocomplete: "off",
+    spellcheck: "false",
+    required: true,
+  });
   const logOutButton = button("Log out", logOut, { hidden: true });
   const submit = event => {
     event.preventDefault();
@@ -14,14 +20,33 @@ export function createTokenForm() {
     if (/^[A-Za-z0-9._~+/-]+=*$/.test(token)) setToken(token);
     else status.show("this is not a bearer token (RFC 6750, 2.1)", true);
   };
-  const element = el("form", { class: "card token", "aria-label": "Token", hidden: true, on: { submit } },
-    el("p", {}, "This tracker requires a token from its broker, for a client that may read a stream. "
-      + "The token is kept in memory until you close the page."),
-    el("div", { class: "tools" },
-      el("label", { for: "token" }, "Token"), input, el("button", { class: "primary" }, "Use token"), logOutButton, status.element));
+  const element = el(
+    "form",
+    { class: "card token", "aria-label": "Token", hidden: true, on: { submit } },
+    el(
+      "p",
+      {},
+      "This tracker requires a token from its broker, for a client that may read a stream. " +
+        "The token is kept in memory until you close the page.",
+    ),
+    el(
+      "div",
+      { class: "tools" },
+      el("label", { for: "token" }, "Token"),
+      input,
+      el("button", { class: "primary" }, "Use token"),
+      logOutButton,
+      status.element,
+    ),
+  );
   session.addEventListener("change", () => {
     logOutButton.hidden = !hasToken();
     status.show("");
   });
-  return { element, setVisible: isVisible => { element.hidden = !isVisible; } };
+  return {
+    element,
+    setVisible: isVisible => {
+      element.hidden = !isVisible;
+    },
+  };
 }

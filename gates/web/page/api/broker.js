@@ -14,7 +14,14 @@ const RESULT_FORMATS = "application/sparql-results+json, text/turtle;q=0.5";
  * Aborting `signal` closes the connection, which makes the broker cancel the query.
  */
 export async function sendQuery(sparql, parameters = {}, signal = undefined) {
-  const { text, type } = await post(paths.query, "application/sparql-query", sparql, RESULT_FORMATS, parameters, signal);
+  const { text, type } = await post(
+    paths.query,
+    "application/sparql-query",
+    sparql,
+    RESULT_FORMATS,
+    parameters,
+    signal,
+  );
   return type.includes("json") ? { results: JSON.parse(text), text } : { text };
 }
 
@@ -25,8 +32,10 @@ export async function selectRows(sparql, signal = undefined) {
 
 /** Send an update. Return { message, hasChanged, added }, where `message` describes its effect for the user. */
 export async function sendUpdate(sparql, parameters = {}) {
-  const { text } = await post(paths.update, "application/sparql-update", sparql, "application/json",
-    { ...parameters, quads: ["count"] });
+  const { text } = await post(paths.update, "application/sparql-update", sparql, "application/json", {
+    ...parameters,
+    quads: ["count"],
+  });
   const { response, quads } = JSON.parse(text);
   if (quads === undefined) return { message: response.body, hasChanged: true };
   const notified = /(\d+) notifications/.exec(response.body)?.[1];
@@ -34,7 +43,11 @@ export async function sendUpdate(sparql, parameters = {}) {
   const summary = hasChanged
     ? `Done: ${formatNumber(quads.added)} added, ${formatNumber(quads.removed)} removed`
     : "Nothing changed: the triples to insert already exist, and those to delete do not";
-  return { message: summary + (hasChanged && notified ? `, ${notified} notified` : ""), hasChanged, added: quads.added };
+  return {
+    message: summary + (hasChanged && notified ? `, ${notified} notified` : ""),
+    hasChanged,
+    added: quads.added,
+  };
 }
 
 /**
@@ -53,12 +66,25 @@ export async function explainQuery(sparql) {
 
 /** Fetch the steps of a query's WHERE clause. */
 export async function explainPatterns(sparql, signal) {
-  return JSON.parse((await post(`${paths.explain}/patterns`, "application/sparql-query", sparql, "application/json", {}, signal)).text);
+  return JSON.parse(
+    (await post(`${paths.explain}/patterns`, "application/sparql-query", sparql, "application/json", {}, signal)).text,
+  );
 }
 
 /** Fetch the queries for what an update would remove. The broker only parses the update. */
 export async function explainRemovals(sparql, parameters, signal) {
-  return JSON.parse((await post(`${paths.explain}/removals`, "application/sparql-update", sparql, "application/json", parameters, signal)).text);
+  return JSON.parse(
+    (
+      await post(
+        `${paths.explain}/removals`,
+        "application/sparql-update",
+        sparql,
+        "application/json",
+        parameters,
+        signal,
+      )
+    ).text,
+  );
 }
 
 export async function getJson(path, accept = "application/json") {
@@ -98,7 +124,9 @@ async function readLimitedBody(response) {
     size += value.length;
     if (size > MAX_RESPONSE_BYTES) {
       await reader.cancel();
-      throw new Error(`the response is larger than ${MAX_RESPONSE_BYTES / 1024 / 1024} MB: add a LIMIT, or use the command line`);
+      throw new Error(
+        `the response is larger than ${MAX_RESPONSE_BYTES / 1024 / 1024} MB: add a LIMIT, or use the command line`,
+      );
     }
     chunks.push(value);
   }

@@ -15,7 +15,8 @@ const CLOSE_NORMAL = 1000; // the broker ends the subscriptions
 const CLOSE_RESUMABLE = 4000; // the broker retains them for a while
 
 /** Return the delay before a retry. It is partly random, so that many pages do not retry in step. */
-export const retryDelayMs = failures => Math.min(INITIAL_RETRY_MS * 2 ** failures, MAX_RETRY_MS) * (0.5 + Math.random() / 2);
+export const retryDelayMs = failures =>
+  Math.min(INITIAL_RETRY_MS * 2 ** failures, MAX_RETRY_MS) * (0.5 + Math.random() / 2);
 
 /** Reconnecting WebSocket that routes the broker's messages to subscriptions. */
 class Connection {
@@ -95,7 +96,9 @@ class Connection {
   handleMessage(message) {
     this.silentHeartbeats = 0;
     const { alias, spuid } = message.notification ?? message;
-    const subscription = this.subscriptionsByAlias.get(alias) ?? this.subscriptions.find(({ position }) => spuid && position.spuid === spuid);
+    const subscription =
+      this.subscriptionsByAlias.get(alias) ??
+      this.subscriptions.find(({ position }) => spuid && position.spuid === spuid);
     if (message.notification) {
       this.failures = 0;
       if (subscription) subscription.handleNotification(message.notification);
@@ -113,7 +116,8 @@ class Connection {
   handleConnectionError(message) {
     for (const subscription of this.subscriptions) {
       if (!subscription.isActive) subscription.handleError(message);
-      else if ([401, 403].includes(message.status_code)) subscription.callbacks.onInterrupted(message.error_description);
+      else if ([401, 403].includes(message.status_code))
+        subscription.callbacks.onInterrupted(message.error_description);
     }
   }
 }

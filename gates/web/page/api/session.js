@@ -22,7 +22,8 @@ export const clientName = () => tokenOwner;
 export const authorizationHeader = () => (token === null ? {} : { Authorization: `Bearer ${token}` });
 /** Return the token as the member of a WebSocket message. */
 export const authorizationMember = () => (token === null ? {} : { authorization: `Bearer ${token}` });
-export const secondsUntilExpiry = () => (expiresAt === null ? null : Math.max(0, Math.round((expiresAt - Date.now()) / 1000)));
+export const secondsUntilExpiry = () =>
+  expiresAt === null ? null : Math.max(0, Math.round((expiresAt - Date.now()) / 1000));
 
 /** Obtain a token with client credentials (RFC 6749, 4.4). The secret is not retained. */
 export async function logIn(clientId, secret) {

@@ -7,8 +7,17 @@ const resolve = path => path && rootPath + path;
 export const brokerUrl = location.origin + rootPath;
 
 export const paths = Object.freeze({
-  query: resolve(settings.query), update: resolve(settings.update), subscribe: resolve(settings.subscribe),
-  token: resolve(settings.token), graphs: resolve(settings.graphs), health: resolve("/health"),
-  explain: resolve("/explain"), metrics: resolve("/metrics"), streams: resolve("/streams"), alerts: resolve("/alerts"),
-  errors: resolve("/errors"), connections: resolve("/connections"), subscriptions: resolve("/subscriptions"),
+  query: resolve(settings.query),
+  update: resolve(settings.update),
+  subscribe: resolve(settings.subscribe),
+  token: resolve(settings.token),
+  graphs: resolve(settings.graphs),
+  health: resolve("/health"),
+  explain: resolve("/explain"),
+  metrics: resolve("/metrics"),
+  streams: resolve("/streams"),
+  alerts: resolve("/alerts"),
+  errors: resolve("/errors"),
+  connections: resolve("/connections"),
+  subscriptions: resolve("/subscriptions"),
 });

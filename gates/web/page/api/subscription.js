@@ -18,7 +18,7 @@ export class Subscription {
     this.sparql = sparql;
     this.graphs = graphs;
     this.callbacks = callbacks;
-    this.alias = `page-${subscriptionCount += 1}`;
+    this.alias = `page-${(subscriptionCount += 1)}`;
     this.position = {}; // { spuid, sequence } of the last notification
     this.isActive = false; // whether the broker has accepted the subscription on the current socket
     this.isWaitingForToken = false;

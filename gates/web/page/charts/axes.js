@@ -20,13 +20,23 @@ const LARGE_TICKS = new Intl.NumberFormat("en-US", { maximumSignificantDigits: 1
 /** Return the x axis, which shows local times, and the y axis. */
 export function createAxes(unit) {
   const style = {
-    font: LABEL_FONT, labelFont: LABEL_FONT, labelSize: 20, stroke: resolveColor("var(--muted)"),
-    grid: { stroke: resolveColor("var(--line)"), width: 1 }, ticks: { show: false },
+    font: LABEL_FONT,
+    labelFont: LABEL_FONT,
+    labelSize: 20,
+    stroke: resolveColor("var(--muted)"),
+    grid: { stroke: resolveColor("var(--line)"), width: 1 },
+    ticks: { show: false },
   };
   const measureTicks = (_, texts) => Math.ceil(Math.max(24, ...(texts ?? []).map(measureText))) + 12;
   return [
     { ...style, space: 84, values: TIME_FORMATS, size: 34, lineGap: 1.2 },
-    { ...style, values: formatTicks, size: measureTicks, space: (_plot, _axis, _min, _max, height) => Math.max(18, height / 9), ...(unit && { label: unit }) },
+    {
+      ...style,
+      values: formatTicks,
+      size: measureTicks,
+      space: (_plot, _axis, _min, _max, height) => Math.max(18, height / 9),
+      ...(unit && { label: unit }),
+    },
   ];
 }
 

@@ -16,19 +16,31 @@ export class BarChart {
   /** Replace the data with [{ name, iri, value }, ...]. */
   show(bars) {
     const [min, max] = findExtent([0, ...bars.map(({ value }) => value)]);
-    const toPercent = length => `${100 * length / (max - min || 1)}%`;
+    const toPercent = length => `${(100 * length) / (max - min || 1)}%`;
     const valueTexts = bars.map(({ value }) => formatQuantity(value, this.unit));
-    const measureColumn = texts => `${Math.ceil(Math.max(...texts.map(text => measureText(text.replace(/\d/g, "0"))))) + 6}px`;
+    const measureColumn = texts =>
+      `${Math.ceil(Math.max(...texts.map(text => measureText(text.replace(/\d/g, "0"))))) + 6}px`;
     this.element.ariaLabel = `${this.label}: ${pluralize(bars.length, "bar")}`;
     this.element.style.setProperty("--name-width", measureColumn(bars.map(({ name }) => name)));
     this.element.style.setProperty("--value-width", measureColumn(valueTexts));
-    patchChildren(this.element, bars.map((bar, index) => {
-      const fill = el("span", { class: "bar" });
-      Object.assign(fill.style, { marginLeft: toPercent(Math.min(0, bar.value) - min), width: toPercent(Math.abs(bar.value)) });
-      const name = renderName(this.isCompact ? { name: bar.name } : bar); // compact rows are too close together to tap
-      return el("li", {},
-        name, el("span", { class: "value", title: bar.value }, valueTexts[index]), el("span", { class: "track" }, fill));
-    }));
+    patchChildren(
+      this.element,
+      bars.map((bar, index) => {
+        const fill = el("span", { class: "bar" });
+        Object.assign(fill.style, {
+          marginLeft: toPercent(Math.min(0, bar.value) - min),
+          width: toPercent(Math.abs(bar.value)),
+        });
+        const name = renderName(this.isCompact ? { name: bar.name } : bar); // compact rows are too close together to tap
+        return el(
+          "li",
+          {},
+          name,
+          el("span", { class: "value", title: bar.value }, valueTexts[index]),
+          el("span", { class: "track" }, fill),
+        );
+      }),
+    );
   }
 
   destroy() {

@@ -11,14 +11,19 @@ import { shortName } from "../rdf/term_view.js";
 import { rowKey, termToNumber, termToTimestamp } from "../rdf/terms.js";
 import { classifyColumns, lastWord } from "./columns.js";
 
-export const CHART_TYPES = [["bar", "Bars"], ["line", "Lines"], ["point", "Points"]];
+export const CHART_TYPES = [
+  ["bar", "Bars"],
+  ["line", "Lines"],
+  ["point", "Points"],
+];
 const MAX_PANELS = 8;
 const MAX_BARS = 300; // in each panel
 const MAX_SERIES = 50; // in each panel
 const MIN_TIMES_PER_THING = 1.5; // on average, for a history
 const MIN_DISTINCT_TIME_SHARE = 0.9; // a series with more repeated times mixes several sources
 const MIN_LOG_INTERVAL_MS = 60_000;
-const THING_WORDS = /^(sensor|device|meter|point|station|probe|logger|room|zone|floor|building|site|place|city|equipment|machine|vehicle)$/;
+const THING_WORDS =
+  /^(sensor|device|meter|point|station|probe|logger|room|zone|floor|building|site|place|city|equipment|machine|vehicle)$/;
 const RECORD_WORDS = /^(obs|observation|reading|measurement|sample|event|record|row)s?$/;
 
 const PLOT_TIME = Symbol("plot time"); // cached in a term, because live results are drawn again with mostly the same terms
@@ -33,23 +38,38 @@ const PLOT_TIME = Symbol("plot time"); // cached in a term, because live results
  */
 export function planChart(variables, rows, options = {}) {
   const columns = classifyColumns(variables, rows);
-  const values = columns.numbers.includes(options.value) ? [options.value] : columns.values.filter(name => name !== options.series);
+  const values = columns.numbers.includes(options.value)
+    ? [options.value]
+    : columns.values.filter(name => name !== options.series);
   if (!values.length) values.push(...columns.values);
   const { type, keys } = chooseTypeAndKeys(variables, rows, columns, options);
-  const plottableRows = rows.filter(row => (
-    values.some(name => termToNumber(row[name]) !== null) && (type === "bar" || readPlotTime(row[columns.time]) !== null)));
+  const plottableRows = rows.filter(
+    row =>
+      values.some(name => termToNumber(row[name]) !== null) &&
+      (type === "bar" || readPlotTime(row[columns.time]) !== null),
+  );
   const panels = values.flatMap(variable => {
     const unitVariable = columns.unitsByValue.get(variable) ?? columns.units[0];
-    const numericRows = values.length === 1 ? plottableRows : plottableRows.filter(row => termToNumber(row[variable]) !== null);
+    const numericRows =
+      values.length === 1 ? plottableRows : plottableRows.filter(row => termToNumber(row[variable]) !== null);
     return groupRows(numericRows, [unitVariable]).map(([unitKey, unitRows]) => ({
-      id: `${variable} ${unitKey}`, variable, unit: unitRows[0][unitVariable], hasOwnUnit: columns.unitsByValue.has(variable),
-      items: type === "bar"
-        ? unitRows.map(row => ({ row, value: termToNumber(row[variable]) })) : buildSeries(unitRows, keys, columns.time, variable),
+      id: `${variable} ${unitKey}`,
+      variable,
+      unit: unitRows[0][unitVariable],
+      hasOwnUnit: columns.unitsByValue.has(variable),
+      items:
+        type === "bar"
+          ? unitRows.map(row => ({ row, value: termToNumber(row[variable]) }))
+          : buildSeries(unitRows, keys, columns.time, variable),
     }));
   });
   return {
-    type, columns, keys,
-    panels: panels.slice(0, MAX_PANELS).map(panel => ({ ...panel, items: panel.items.slice(0, type === "bar" ? MAX_BARS : MAX_SERIES) })),
+    type,
+    columns,
+    keys,
+    panels: panels
+      .slice(0, MAX_PANELS)
+      .map(panel => ({ ...panel, items: panel.items.slice(0, type === "bar" ? MAX_BARS : MAX_SERIES) })),
     itemCount: panels.reduce((sum, { items }) => sum + items.length, 0),
     incompleteRowCount: rows.length - plottableRows.length,
   };
@@ -58,19 +78,29 @@ export function planChart(variables, rows, options = {}) {
 /** Return [[key, rows], ...] in an order that does not depend on the order of the rows. */
 function groupRows(rows, variables) {
   // Building a key for each of many rows is slow. So split by one variable at a time, where an IRI is its own key.
-  const groups = variables.filter(Boolean).reduce((parents, name) => parents.flatMap(parent => (
-    [...Map.groupBy(parent, row => (row[name]?.type === "uri" ? row[name].value : rowKey(row, [name]))).values()])), rows.length ? [rows] : []);
+  const groups = variables
+    .filter(Boolean)
+    .reduce(
+      (parents, name) =>
+        parents.flatMap(parent => [
+          ...Map.groupBy(parent, row => (row[name]?.type === "uri" ? row[name].value : rowKey(row, [name]))).values(),
+        ]),
+      rows.length ? [rows] : [],
+    );
   return groups.map(group => [rowKey(group[0], variables), group]).sort(([a], [b]) => (a < b ? -1 : 1));
 }
 
 function buildSeries(rows, keys, time, variable) {
-  return groupRows(rows, keys).map(([id, seriesRows]) => (
-    { id, row: seriesRows[0], points: seriesRows.map(row => [readPlotTime(row[time]), termToNumber(row[variable])]) }));
+  return groupRows(rows, keys).map(([id, seriesRows]) => ({
+    id,
+    row: seriesRows[0],
+    points: seriesRows.map(row => [readPlotTime(row[time]), termToNumber(row[variable])]),
+  }));
 }
 
 /** Return a term's position on the local time axis. A date or time without a zone appears as written, as in the table. */
 function readPlotTime(term) {
-  return term ? term[PLOT_TIME] ??= parsePlotTime(term) : null;
+  return term ? (term[PLOT_TIME] ??= parsePlotTime(term)) : null;
 }
 
 function parsePlotTime(term) {
@@ -83,25 +113,34 @@ function chooseTypeAndKeys(variables, rows, columns, options) {
   const chosenKeys = variables.includes(options.series) ? [options.series] : null;
   if (!columns.time) return { type: "bar", keys: chosenKeys ?? columns.keys };
   const { keys, mayMixThings } = chosenKeys ? { keys: chosenKeys, mayMixThings: false } : findThingKeys(rows, columns);
-  const type = CHART_TYPES.some(([id]) => id === options.type) ? options.type : inferType(rows, columns, keys, mayMixThings);
+  const type = CHART_TYPES.some(([id]) => id === options.type)
+    ? options.type
+    : inferType(rows, columns, keys, mayMixThings);
   return { type, keys: type === "bar" && mayMixThings ? columns.keys : keys };
 }
 
 function inferType(rows, { time, units }, keys, mayMixThings) {
   const things = groupRows(rows, [...keys, ...units]);
-  const timeCounts = things.map(([, thingRows]) => [new Set(thingRows.map(row => row[time]?.value)).size, thingRows.length]);
+  const timeCounts = things.map(([, thingRows]) => [
+    new Set(thingRows.map(row => row[time]?.value)).size,
+    thingRows.length,
+  ]);
   if (timeCounts.reduce((sum, [count]) => sum + count, 0) < MIN_TIMES_PER_THING * things.length) return "bar";
-  return mayMixThings || timeCounts.some(([count, rowCount]) => count < MIN_DISTINCT_TIME_SHARE * rowCount) ? "point" : "line";
+  return mayMixThings || timeCounts.some(([count, rowCount]) => count < MIN_DISTINCT_TIME_SHARE * rowCount)
+    ? "point"
+    : "line";
 }
 
 /** Return the keys without the IDs of records, and whether rows with equal keys may still be of different things. */
 function findThingKeys(rows, { keys, time, units }) {
   const isThing = name => THING_WORDS.test(lastWord(name));
-  const isRecord = name => name === "o" || RECORD_WORDS.test(lastWord(name)) || rows.slice(0, 10).every(row => isRecordIri(row[name]));
+  const isRecord = name =>
+    name === "o" || RECORD_WORDS.test(lastWord(name)) || rows.slice(0, 10).every(row => isRecordIri(row[name]));
   const uniqueKeys = keys.filter(name => hasOneTimePerValue(rows, name, time, units));
   const repeatingKeys = keys.filter(name => !uniqueKeys.includes(name));
   if (!uniqueKeys.length) return { keys, mayMixThings: false };
-  if (uniqueKeys.some(isThing)) return { keys: keys.filter(name => isThing(name) || !isRecord(name)), mayMixThings: false };
+  if (uniqueKeys.some(isThing))
+    return { keys: keys.filter(name => isThing(name) || !isRecord(name)), mayMixThings: false };
   const hasRepeatingSensor = repeatingKeys.some(name => lastWord(name) === "sensor");
   if (uniqueKeys.some(isRecord) || hasRepeatingSensor) {
     const namesSource = name => isThing(name) || rows.some(row => row[name]?.value !== rows[0][name]?.value);
@@ -122,7 +161,13 @@ function hasOneTimePerValue(rows, name, time, units) {
 }
 
 function isRecordIri(term) {
-  return term?.type === "uri" && shortName(term.value).toLowerCase().split(/[^a-z]+/).some(word => RECORD_WORDS.test(word));
+  return (
+    term?.type === "uri" &&
+    shortName(term.value)
+      .toLowerCase()
+      .split(/[^a-z]+/)
+      .some(word => RECORD_WORDS.test(word))
+  );
 }
 
 /** Return whether most times are far apart, or are too many for bars. Present values have recent, similar times. */

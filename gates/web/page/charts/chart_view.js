@@ -23,17 +23,34 @@ export class ChartView extends DrawingView {
     this.showControls(
       ["type", "Type", columns.time ? CHART_TYPES : []],
       ["value", "Value", variableChoices(columns.numbers)],
-      ["series", "Series", variableChoices([...columns.keys, ...(columns.values.length > 1 ? columns.values : [])])]);
-    this.prepareCharts(type, panels.map(panel => this.describePanel(panel, panels)));
+      ["series", "Series", variableChoices([...columns.keys, ...(columns.values.length > 1 ? columns.values : [])])],
+    );
+    this.prepareCharts(
+      type,
+      panels.map(panel => this.describePanel(panel, panels)),
+    );
     panels.forEach(({ items, variable }, panelIndex) => {
-      const names = nameRows(items.map(({ row }) => row), { keys, time: hasBars && columns.time }, this.textOf);
-      const namedItems = items.map((item, index) => ({ ...item, iri: names[index].iri, name: names[index].name || variable }));
-      this.charts[panelIndex].show(hasBars ? namedItems : namedItems.sort((a, b) => NAME_ORDER.compare(a.name, b.name)));
+      const names = nameRows(
+        items.map(({ row }) => row),
+        { keys, time: hasBars && columns.time },
+        this.textOf,
+      );
+      const namedItems = items.map((item, index) => ({
+        ...item,
+        iri: names[index].iri,
+        name: names[index].name || variable,
+      }));
+      this.charts[panelIndex].show(
+        hasBars ? namedItems : namedItems.sort((a, b) => NAME_ORDER.compare(a.name, b.name)),
+      );
     });
     const limit = describeLimit(panels.flatMap(({ items }) => items).length, itemCount, hasBars ? "bars" : "series");
     this.showNotes(
-      limit, limit && !this.isCompact && "Search or filter the rows to see the others.",
-      incompleteRowCount && `Not drawn: ${pluralize(incompleteRowCount, "row")} without a number${hasBars ? "" : " or a time"}.`);
+      limit,
+      limit && !this.isCompact && "Search or filter the rows to see the others.",
+      incompleteRowCount &&
+        `Not drawn: ${pluralize(incompleteRowCount, "row")} without a number${hasBars ? "" : " or a time"}.`,
+    );
   }
 
   describePanel({ id, variable, unit, hasOwnUnit }, panels) {
@@ -51,11 +68,21 @@ export class ChartView extends DrawingView {
     for (const chart of this.charts) chart.destroy();
     const { isCompact, label } = this;
     const Chart = type === "bar" ? BarChart : TimeChart;
-    this.charts = panels.map(({ title, unit }) => (
-      new Chart(panels.length > 1 ? `${label}, ${title}` : label, { isCompact, unit, isScatter: type === "point" })));
+    this.charts = panels.map(
+      ({ title, unit }) =>
+        new Chart(panels.length > 1 ? `${label}, ${title}` : label, { isCompact, unit, isScatter: type === "point" }),
+    );
     this.body.dataset.type = type;
-    this.body.replaceChildren(...panels.map(({ title }, index) => el("div", { class: "chart-panel" },
-      (panels.length > 1 || !isCompact) && el("div", { class: "chart-title name" }, title), this.charts[index].element)));
+    this.body.replaceChildren(
+      ...panels.map(({ title }, index) =>
+        el(
+          "div",
+          { class: "chart-panel" },
+          (panels.length > 1 || !isCompact) && el("div", { class: "chart-title name" }, title),
+          this.charts[index].element,
+        ),
+      ),
+    );
   }
 
   destroy() {

@@ -3,13 +3,19 @@
 import { el } from "../ui/dom.js";
 
 const PALETTE = [
-  "#0f8a63, #4fd1a5", "#2468c8, #7cb4ff", "#d16a08, #f5b25f", "#7c3aed, #c4a7ff",
-  "#cf2d6e, #ff8fc0", "#6b8e0f, #b5e36b", "#0e8fae, #67e0f5", "#6b645e, #c9c4bf",
+  "#0f8a63, #4fd1a5",
+  "#2468c8, #7cb4ff",
+  "#d16a08, #f5b25f",
+  "#7c3aed, #c4a7ff",
+  "#cf2d6e, #ff8fc0",
+  "#6b8e0f, #b5e36b",
+  "#0e8fae, #67e0f5",
+  "#6b645e, #c9c4bf",
 ];
 const GOLDEN_ANGLE = 137.5; // successive hues are far apart
 
 export function seriesColor(index) {
-  const [hue, lightness] = [index * GOLDEN_ANGLE % 360, 46 + index % 3 * 10];
+  const [hue, lightness] = [(index * GOLDEN_ANGLE) % 360, 46 + (index % 3) * 10];
   return `light-dark(${PALETTE[index] ?? `oklch(${lightness}% .15 ${hue}), oklch(${lightness + 16}% .14 ${hue})`})`;
 }
 

@@ -23,14 +23,22 @@ export const countDistinct = (rows, variables) => new Set(rows.map(row => rowKey
  */
 export function classifyColumns(variables, rows) {
   const samples = new Map(variables.map(name => [name, sampleBoundRows(rows, name)]));
-  const holdsMostly = (name, test) => 2 * samples.get(name).filter(row => test(row[name])).length > samples.get(name).length;
-  const candidates = variables.filter(name => (
-    samples.get(name).length > 0 && !isCoordinateVariable(name) && !holdsMostly(name, term => term.datatype === WKT_LITERAL)));
+  const holdsMostly = (name, test) =>
+    2 * samples.get(name).filter(row => test(row[name])).length > samples.get(name).length;
+  const candidates = variables.filter(
+    name =>
+      samples.get(name).length > 0 &&
+      !isCoordinateVariable(name) &&
+      !holdsMostly(name, term => term.datatype === WKT_LITERAL),
+  );
   const times = candidates.filter(name => holdsMostly(name, term => termToTimestamp(term) !== null));
   const numbers = candidates.filter(name => holdsMostly(name, term => termToNumber(term) !== null));
   const units = candidates.filter(name => !numbers.includes(name) && findUnitVariable([name], samples.get(name)));
-  const measurements = numbers.filter(name => (
-    !IDENTIFIER_WORDS.test(lastWord(name)) || !samples.get(name).every(row => Number.isInteger(termToNumber(row[name])))));
+  const measurements = numbers.filter(
+    name =>
+      !IDENTIFIER_WORDS.test(lastWord(name)) ||
+      !samples.get(name).every(row => Number.isInteger(termToNumber(row[name]))),
+  );
   const values = measurements.length ? measurements : numbers.slice(-1);
   const keys = candidates.filter(name => ![...times, ...values, ...units].includes(name));
   // In a table of numbers only, such as a histogram, the first column names the rows.
@@ -54,8 +62,10 @@ function matchUnits(variables, values, units) {
   const unitsByValue = new Map();
   for (const unit of units) {
     const candidates = values.filter(name => !unitsByValue.has(name) && !COUNT_WORDS.test(lastWord(name)));
-    const value = candidates.find(name => units.length === 1 && VALUE_WORDS.test(lastWord(name)))
-      ?? candidates.findLast(name => variables.indexOf(name) < variables.indexOf(unit)) ?? candidates[0];
+    const value =
+      candidates.find(name => units.length === 1 && VALUE_WORDS.test(lastWord(name))) ??
+      candidates.findLast(name => variables.indexOf(name) < variables.indexOf(unit)) ??
+      candidates[0];
     if (value) unitsByValue.set(value, unit);
   }
   return unitsByValue;

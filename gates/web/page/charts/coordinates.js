@@ -10,9 +10,13 @@ export const isCoordinateVariable = name => LATITUDE_NAME.test(name) || LONGITUD
 
 /** Return a function that maps a row to [longitude, latitude] or null. Return null if no variables hold positions. */
 export function createPositionReader(variables, rows) {
-  const pointVariable = variables.find(name => rows.some(row => row[name]?.datatype === WKT_LITERAL && parsePoint(row[name])));
+  const pointVariable = variables.find(name =>
+    rows.some(row => row[name]?.datatype === WKT_LITERAL && parsePoint(row[name])),
+  );
   if (pointVariable !== undefined) return row => parsePoint(row[pointVariable]);
-  const [latitude, longitude] = [LATITUDE_NAME, LONGITUDE_NAME].map(pattern => variables.find(name => pattern.test(name)));
+  const [latitude, longitude] = [LATITUDE_NAME, LONGITUDE_NAME].map(pattern =>
+    variables.find(name => pattern.test(name)),
+  );
   return latitude && longitude ? row => validPosition(parseDegrees(row[longitude]), parseDegrees(row[latitude])) : null;
 }
 
@@ -26,7 +30,8 @@ function parsePoint(term) {
   if (first === undefined) return null;
   // EPSG:4326 has the latitude first. CRS84, the default, has the longitude first (GeoSPARQL 1.1, 8.5.1).
   return /EPSG.*4326$/i.test(referenceSystem)
-    ? validPosition(Number(second), Number(first)) : validPosition(Number(first), Number(second));
+    ? validPosition(Number(second), Number(first))
+    : validPosition(Number(first), Number(second));
 }
 
 /** Return [longitude, latitude], or null if either is missing or out of range. */

@@ -40,10 +40,16 @@ export class DrawingView {
 
   /** Show a dropdown for each [option name, title, [[value, text], ...]] that has more than one choice. */
   showControls(...controls) {
-    const visibleControls = this.isCompact ? [] : controls.filter(([name, , choices]) => choices.length > 1 || this.options[name]);
+    const visibleControls = this.isCompact
+      ? []
+      : controls.filter(([name, , choices]) => choices.length > 1 || this.options[name]);
     this.controls.hidden = visibleControls.length === 0;
-    patchChildren(this.controls, visibleControls.map(([name, title, choices]) => (
-      el("label", {}, title, dropdown([["", "Auto"], ...choices], this.options[name], { name, "aria-label": title })))));
+    patchChildren(
+      this.controls,
+      visibleControls.map(([name, title, choices]) =>
+        el("label", {}, title, dropdown([["", "Auto"], ...choices], this.options[name], { name, "aria-label": title })),
+      ),
+    );
     for (const select of this.controls.querySelectorAll("select")) {
       const value = select.querySelector("[selected]")?.value ?? "";
       if (select.value !== value) select.value = value;
@@ -77,10 +83,14 @@ export class DrawingView {
 export const variableChoices = variables => variables.map(name => [name, name]);
 
 export function describeLimit(shownCount, totalCount, pluralNoun) {
-  return shownCount < totalCount ? `Showing ${formatNumber(shownCount)} of ${formatNumber(totalCount)} ${pluralNoun}.` : "";
+  return shownCount < totalCount
+    ? `Showing ${formatNumber(shownCount)} of ${formatNumber(totalCount)} ${pluralNoun}.`
+    : "";
 }
 
 /** Render a result of `nameRows`, as a link if it names a resource. */
 export function renderName({ name, iri }) {
-  return iri ? el("a", { class: "name resource", href: resourceHref(iri), title: `${name}\n${iri}` }, name) : el("span", { class: "name", title: name }, name);
+  return iri
+    ? el("a", { class: "name resource", href: resourceHref(iri), title: `${name}\n${iri}` }, name)
+    : el("span", { class: "name", title: name }, name);
 }

@@ -3,13 +3,18 @@
 import { rowKey } from "../rdf/terms.js";
 import { forceCollide, forceLink, forceManyBody, forceSimulation, forceX, forceY } from "../vendor/d3_force.js";
 
-const TRIPLE_VARIABLES = [["subject", "predicate", "object"], ["s", "p", "o"], ["sub", "pred", "obj"]];
+const TRIPLE_VARIABLES = [
+  ["subject", "predicate", "object"],
+  ["s", "p", "o"],
+  ["sub", "pred", "obj"],
+];
 const LAYOUT_STEPS = 200;
 const edgeLength = ({ source, target }) => 70 + 4 * Math.max(source.degree, target.degree); // hubs need more room
 const byId = (a, b) => (a.id < b.id ? -1 : 1);
 
 /** Return the variables for the subject, the predicate and the object, or undefined. */
-export const findTripleVariables = variables => TRIPLE_VARIABLES.find(names => names.every(name => variables.includes(name)));
+export const findTripleVariables = variables =>
+  TRIPLE_VARIABLES.find(names => names.every(name => variables.includes(name)));
 
 /** Return sorted `nodes` { id, term, degree } and `edges` { id, source, target, predicates }, which refer to IDs of nodes. */
 export function buildGraph([subject, predicate, object], rows) {
@@ -24,7 +29,7 @@ export function buildGraph([subject, predicate, object], rows) {
     addNode(source, row[subject]);
     addNode(target, row[object]);
     const id = `${source} ${target}`;
-    edges.set(id, { id, source, target, predicates: [...edges.get(id)?.predicates ?? [], row[predicate]] });
+    edges.set(id, { id, source, target, predicates: [...(edges.get(id)?.predicates ?? []), row[predicate]] });
   }
   return { nodes: [...nodes.values()].sort(byId), edges: [...edges.values()].sort(byId) };
 }
@@ -37,8 +42,14 @@ export function layOutGraph({ nodes, edges }, previousPositions) {
     const [fx, fy] = (isSmallChange && previousPositions.get(id)) || [];
     return { id, degree, fx, fy };
   });
-  forceSimulation(bodies).stop()
-    .force("link", forceLink(edges.map(({ source, target }) => ({ source, target }))).id(({ id }) => id).distance(edgeLength))
+  forceSimulation(bodies)
+    .stop()
+    .force(
+      "link",
+      forceLink(edges.map(({ source, target }) => ({ source, target })))
+        .id(({ id }) => id)
+        .distance(edgeLength),
+    )
     .force("repulsion", forceManyBody().strength(-400))
     .force("collision", forceCollide(30))
     .force("x", forceX().strength(0.04))

@@ -35,12 +35,17 @@ export class GraphView extends DrawingView {
     this.positions = layOutGraph(this.graph, this.positions);
     this.showNotes(
       describeLimit(MAX_TRIPLES, triples.length, "triples"),
-      triples.length < rows.length && `Not drawn: ${pluralize(rows.length - triples.length, "row")} without a complete triple.`);
+      triples.length < rows.length &&
+        `Not drawn: ${pluralize(rows.length - triples.length, "row")} without a complete triple.`,
+    );
     this.drawGraph();
   }
 
   drawGraph() {
-    const { viewport, graph: { nodes, edges } } = this;
+    const {
+      viewport,
+      graph: { nodes, edges },
+    } = this;
     viewport.fit([...this.positions.values()], ([xScale, yScale]) => {
       const scale = Math.min(yScale, xScale * MAX_STRETCH, MAX_FITTED_SCALE);
       return [Math.min(xScale, scale * MAX_STRETCH), scale];
@@ -50,7 +55,9 @@ export class GraphView extends DrawingView {
     const placer = new LabelPlacer(viewport);
     for (const { id } of visibleNodes) placer.reserveCircle(pixelOf(id), NODE_RADIUS);
     // Where space is short, the best-connected nodes get their labels first, and edges last.
-    const nodeElements = visibleNodes.sort((a, b) => b.degree - a.degree).map(({ id, term }) => this.drawNode(term, pixelOf(id), placer));
+    const nodeElements = visibleNodes
+      .sort((a, b) => b.degree - a.degree)
+      .map(({ id, term }) => this.drawNode(term, pixelOf(id), placer));
     const edgeParts = edges.map(edge => this.drawEdge(edge, pixelOf(edge.source), pixelOf(edge.target), placer));
     patchChildren(viewport.svg, [
       svg("g", {}, ...edgeParts.map(({ arrow }) => arrow)),
@@ -64,7 +71,9 @@ export class GraphView extends DrawingView {
     const text = this.textOf(term);
     const children = [
       svg("title", {}, `${text}\n${serializeTerm(term)}`),
-      term.type === "literal" ? svg("rect", { x: x - 5, y: y - 5, width: 10, height: 10, rx: 2 }) : svg("circle", { cx: x, cy: y, r: NODE_RADIUS }),
+      term.type === "literal"
+        ? svg("rect", { x: x - 5, y: y - 5, width: 10, height: 10, rx: 2 })
+        : svg("circle", { cx: x, cy: y, r: NODE_RADIUS }),
       placer.placeBeside([text], [x, y], NODE_RADIUS),
     ];
     if (term.type !== "uri") return svg("g", { class: "node" }, ...children);
@@ -75,11 +84,15 @@ export class GraphView extends DrawingView {
     const texts = predicates.map(this.textOf);
     const [dx, dy] = [endX - x, endY - y];
     const isLoop = source === target;
-    const path = isLoop ? "M0 0c-30 -40 30 -40 0 0" : `M0 0H${Math.hypot(dx, dy) - NODE_RADIUS - 2}m-7 -3.5l7 3.5l-7 3.5`;
-    const transform = `translate(${x} ${y}) rotate(${Math.atan2(dy, dx) * 180 / Math.PI})`;
+    const path = isLoop
+      ? "M0 0c-30 -40 30 -40 0 0"
+      : `M0 0H${Math.hypot(dx, dy) - NODE_RADIUS - 2}m-7 -3.5l7 3.5l-7 3.5`;
+    const transform = `translate(${x} ${y}) rotate(${(Math.atan2(dy, dx) * 180) / Math.PI})`;
     return {
       arrow: svg("path", { class: "edge", d: path, transform }, svg("title", {}, texts.join(", "))),
-      label: placer.place(texts, () => (isLoop ? [[x, y - 38]] : LABEL_FRACTIONS.map(fraction => [x + dx * fraction, y + dy * fraction]))),
+      label: placer.place(texts, () =>
+        isLoop ? [[x, y - 38]] : LABEL_FRACTIONS.map(fraction => [x + dx * fraction, y + dy * fraction]),
+      ),
     };
   }
 

@@ -6,7 +6,12 @@ import { measureText, shortenText } from "./text.js";
 const LINE_HEIGHT = 15;
 const MAX_LABEL_LENGTH = 30;
 const CLEARANCE = 7; // above and below other markers, so that it is clear to which marker a label belongs
-const SIDES = [[0, 1], [0, -1], [1, 0], [-1, 0]]; // below, above, right and left
+const SIDES = [
+  [0, 1],
+  [0, -1],
+  [1, 0],
+  [-1, 0],
+]; // below, above, right and left
 
 /** Record of the occupied boxes in one drawing. A box is [center x, center y, width, height]. */
 export class LabelPlacer {
@@ -23,8 +28,12 @@ export class LabelPlacer {
   /** Return a <text> with these lines on a free side of a circle, or null. */
   placeBeside(lines, [x, y], radius) {
     const obstacles = this.boxes.filter(box => box[0] !== x || box[1] !== y);
-    return this.place(lines, (width, height) => (
-      SIDES.map(([dx, dy]) => [x + dx * (radius + 1 + width / 2), y + dy * (radius + 1 + height / 2)])), obstacles);
+    return this.place(
+      lines,
+      (width, height) =>
+        SIDES.map(([dx, dy]) => [x + dx * (radius + 1 + width / 2), y + dy * (radius + 1 + height / 2)]),
+      obstacles,
+    );
   }
 
   /** Return a <text> with these lines at the first free center from `listCenters(width, height)`, or null. */
@@ -35,12 +44,20 @@ export class LabelPlacer {
     const center = listCenters(width, height).find(([x, y]) => this.isFree(x, y, width, height, obstacles));
     if (!center) return null;
     this.boxes.push([...center, width, height]);
-    return svg("text", { class: "label" }, ...texts.map((text, index) => (
-      svg("tspan", { x: center[0], y: center[1] + (index - (texts.length - 1) / 2) * LINE_HEIGHT + 4 }, text))));
+    return svg(
+      "text",
+      { class: "label" },
+      ...texts.map((text, index) =>
+        svg("tspan", { x: center[0], y: center[1] + (index - (texts.length - 1) / 2) * LINE_HEIGHT + 4 }, text),
+      ),
+    );
   }
 
   isFree(x, y, width, height, obstacles) {
-    return this.viewport.contains([x - width / 2, y - height / 2]) && this.viewport.contains([x + width / 2, y + height / 2])
-      && obstacles.every(box => 2 * Math.abs(box[0] - x) >= box[2] + width || 2 * Math.abs(box[1] - y) >= box[3] + height);
+    return (
+      this.viewport.contains([x - width / 2, y - height / 2]) &&
+      this.viewport.contains([x + width / 2, y + height / 2]) &&
+      obstacles.every(box => 2 * Math.abs(box[0] - x) >= box[2] + width || 2 * Math.abs(box[1] - y) >= box[3] + height)
+    );
   }
 }

@@ -23,7 +23,8 @@ export class Legend {
       const { button } = this.entries.get(id);
       setText(button.lastChild, name);
       if (series.length === 1) button.ariaPressed = "true"; // a compact chart has no legend with which to show it again
-      if (this.element.children[index] !== button) this.element.insertBefore(button, this.element.children[index] ?? null);
+      if (this.element.children[index] !== button)
+        this.element.insertBefore(button, this.element.children[index] ?? null);
     });
   }
 
@@ -44,7 +45,12 @@ export class Legend {
       else button.ariaPressed = String(this.isHidden(id));
       this.onToggle();
     };
-    const attributes = { type: "button", "aria-pressed": "true", title: "Click to hide or show. Shift+click to show alone.", on: { click } };
+    const attributes = {
+      type: "button",
+      "aria-pressed": "true",
+      title: "Click to hide or show. Shift+click to show alone.",
+      on: { click },
+    };
     const button = el("button", attributes, createSwatch(seriesColor(colorIndex)), el("span", { class: "name" }));
     return { button, colorIndex };
   }

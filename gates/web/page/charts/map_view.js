@@ -42,26 +42,33 @@ export class MapView extends DrawingView {
   }
 
   draw(variables, rows) {
-    const columns = this.columns = classifyColumns(variables, rows);
+    const columns = (this.columns = classifyColumns(variables, rows));
     const variable = columns.numbers.includes(this.options.value) ? this.options.value : columns.values[0];
     const unitVariable = columns.unitsByValue.get(variable) ?? columns.units[0];
     this.unitTextOf = unit => (columns.unitsByValue.has(variable) ? this.textOf(unit) : "");
     const readPosition = createPositionReader(variables, rows);
     this.places = rows.flatMap(row => {
       const position = readPosition?.(row);
-      return position ? { row, position: [position[0], -position[1]], value: termToNumber(row[variable]), unit: row[unitVariable] } : [];
+      return position
+        ? { row, position: [position[0], -position[1]], value: termToNumber(row[variable]), unit: row[unitVariable] }
+        : [];
     });
     // Values in different units cannot share a color scale, so only one unit has colors.
-    const placesByUnit = Map.groupBy(this.places.filter(({ value }) => value !== null), ({ unit }) => plainValue(unit));
+    const placesByUnit = Map.groupBy(
+      this.places.filter(({ value }) => value !== null),
+      ({ unit }) => plainValue(unit),
+    );
     const unitIds = [...placesByUnit.keys()].filter(Boolean).sort().slice(0, MAX_UNIT_CHOICES);
     this.assignColors(variable, placesByUnit.get(this.options.unit) ?? placesByUnit.get(unitIds[0] ?? "") ?? []);
     this.showControls(
       ["value", "Value", variableChoices(columns.numbers)],
-      ["unit", "Unit", unitIds.map(id => [id, this.textOf(placesByUnit.get(id)[0].unit)])]);
+      ["unit", "Unit", unitIds.map(id => [id, this.textOf(placesByUnit.get(id)[0].unit)])],
+    );
     const missingCount = rows.length - this.places.length;
     this.showNotes(
       missingCount && `Not drawn: ${pluralize(missingCount, "row")} without a valid position.`,
-      placesByUnit.size > 1 && "Values in other units have no color.");
+      placesByUnit.size > 1 && "Values in other units have no color.",
+    );
     this.drawPlaces();
   }
 
@@ -70,24 +77,47 @@ export class MapView extends DrawingView {
     const [min, max] = findExtent(places.map(({ value }) => value));
     for (const place of places) place.level = max > min ? (place.value - min) / (max - min) : 0.5;
     this.markers.classList.toggle("has-values", places.length > 0);
-    patchChildren(this.legend, places.length === 0 ? [] : [
-      el("span", { class: "name" }, variable), el("span", {}, formatNumber(min)), el("span", { class: "ramp" }),
-      el("span", {}, formatQuantity(max, this.unitTextOf(places[0].unit))),
-    ]);
+    patchChildren(
+      this.legend,
+      places.length === 0
+        ? []
+        : [
+            el("span", { class: "name" }, variable),
+            el("span", {}, formatNumber(min)),
+            el("span", { class: "ramp" }),
+            el("span", {}, formatQuantity(max, this.unitTextOf(places[0].unit))),
+          ],
+    );
   }
 
   drawPlaces() {
     const { viewport, places } = this;
-    viewport.fit(places.map(({ position }) => position), keepProportions);
+    viewport.fit(
+      places.map(({ position }) => position),
+      keepProportions,
+    );
     for (const place of places) place.pixel = viewport.toPixel(place.position);
     const visiblePlaces = places.filter(({ pixel }) => viewport.contains(pixel));
     this.clusters = clusterPlaces(visiblePlaces, (visiblePlaces.length > MAX_DENSE_PLACES ? 4 : 2) * CLUSTER_RADIUS);
-    const highestPlaces = this.clusters.map(cluster => cluster.reduce((a, b) => ((b.level ?? -1) > (a.level ?? -1) ? b : a)));
-    const names = nameRows(highestPlaces.map(({ row }) => row), this.columns, this.textOf);
-    const markers = highestPlaces.map(({ value, unit, level }, index) => (
-      { ...names[index], value, level, quantity: value === null ? "" : formatQuantity(value, this.unitTextOf(unit)) }));
+    const highestPlaces = this.clusters.map(cluster =>
+      cluster.reduce((a, b) => ((b.level ?? -1) > (a.level ?? -1) ? b : a)),
+    );
+    const names = nameRows(
+      highestPlaces.map(({ row }) => row),
+      this.columns,
+      this.textOf,
+    );
+    const markers = highestPlaces.map(({ value, unit, level }, index) => ({
+      ...names[index],
+      value,
+      level,
+      quantity: value === null ? "" : formatQuantity(value, this.unitTextOf(unit)),
+    }));
     const labels = this.drawLabels(markers);
-    patchChildren(this.markers, markers.map((marker, index) => this.drawMarker(index, marker, labels[index])));
+    patchChildren(
+      this.markers,
+      markers.map((marker, index) => this.drawMarker(index, marker, labels[index])),
+    );
     viewport.svg.ariaLabel = `${this.label}: map of ${pluralize(visiblePlaces.length, "row")} at ${pluralize(this.clusters.length, "marker")}`;
     this.drawRuler();
     this.drawLand();
@@ -98,7 +128,9 @@ export class MapView extends DrawingView {
     const placeAll = linesOf => {
       const placer = new LabelPlacer(this.viewport);
       for (const cluster of this.clusters) placer.reserveCircle(cluster[0].pixel, radiusOf(cluster));
-      return this.clusters.map((cluster, index) => placer.placeBeside(linesOf(markers[index]), cluster[0].pixel, radiusOf(cluster)));
+      return this.clusters.map((cluster, index) =>
+        placer.placeBeside(linesOf(markers[index]), cluster[0].pixel, radiusOf(cluster)),
+      );
     };
     const labels = placeAll(({ name, quantity }) => [name, quantity]);
     if (labels.filter(Boolean).length >= MIN_LABELED_SHARE * labels.length) return labels;
@@ -115,11 +147,13 @@ export class MapView extends DrawingView {
   drawMarker(index, { name, iri, quantity, level }, label) {
     const cluster = this.clusters[index];
     const [[x, y], radius, count] = [cluster[0].pixel, radiusOf(cluster), cluster.length];
-    const description = [name, quantity, count > 1 && `and ${pluralize(count - 1, "more row")}`].filter(Boolean).join(", ") || "1 row";
+    const description =
+      [name, quantity, count > 1 && `and ${pluralize(count - 1, "more row")}`].filter(Boolean).join(", ") || "1 row";
     const circle = svg("circle", { cx: x, cy: y, r: radius, class: level !== undefined && "colored" });
     if (level !== undefined) circle.style.setProperty("--level", `${Math.round(100 * level)}%`);
     const children = [
-      svg("title", {}, description), circle,
+      svg("title", {}, description),
+      circle,
       count > 1 && svg("text", { class: "count", x, y: y + 3.5 }, count > 99 ? "99+" : count),
       label,
     ];
@@ -131,13 +165,18 @@ export class MapView extends DrawingView {
     const cluster = this.clusters[event.target.closest("[data-cluster]")?.dataset.cluster];
     if (!cluster || (event.type === "keydown" && !["Enter", " "].includes(event.key))) return;
     event.preventDefault();
-    showRows(this.results.variables, cluster.map(({ row }) => row));
+    showRows(
+      this.results.variables,
+      cluster.map(({ row }) => row),
+    );
   }
 
   drawRuler() {
     const metersPerPixel = METERS_PER_DEGREE / this.viewport.camera.scale[1];
     const maxMeters = 100 * metersPerPixel;
-    const meters = [5, 2, 1, 0.5].map(factor => factor * 10 ** Math.floor(Math.log10(maxMeters))).find(length => length <= maxMeters);
+    const meters = [5, 2, 1, 0.5]
+      .map(factor => factor * 10 ** Math.floor(Math.log10(maxMeters)))
+      .find(length => length <= maxMeters);
     this.ruler.style.setProperty("--length", `${meters / metersPerPixel}px`);
     setText(this.ruler, meters < 1000 ? formatQuantity(meters, "m") : formatQuantity(meters / 1000, "km"));
   }
@@ -146,7 +185,10 @@ export class MapView extends DrawingView {
     const { scale } = this.viewport.camera;
     if (this.land.toggleAttribute("hidden", scale[1] > MAX_COASTLINE_SCALE)) return;
     // The coastlines are in tenths of a degree.
-    this.land.setAttribute("transform", `translate(${this.viewport.toPixel([0, 0])}) scale(${scale.map(value => value / 10)})`);
+    this.land.setAttribute(
+      "transform",
+      `translate(${this.viewport.toPixel([0, 0])}) scale(${scale.map(value => value / 10)})`,
+    );
     if (this.land.hasChildNodes()) return;
     const { LAND } = await import("../vendor/land.js");
     this.land.replaceChildren(svg("path", { d: LAND }));
@@ -162,7 +204,7 @@ const radiusOf = cluster => (cluster.length > 1 ? CLUSTER_RADIUS : MARKER_RADIUS
 
 /** Reduce a scale so that a meter has the same length in both directions at the center of the map. */
 function keepProportions([xScale, yScale], [, latitude]) {
-  const longitudeFactor = Math.max(0.2, Math.cos(latitude * Math.PI / 180));
+  const longitudeFactor = Math.max(0.2, Math.cos((latitude * Math.PI) / 180));
   const fittingScale = Math.min(xScale / longitudeFactor, yScale);
   const scale = fittingScale === Infinity ? SINGLE_PLACE_SCALE : Math.min(fittingScale, MAX_SCALE);
   return [scale * longitudeFactor, scale];
@@ -175,7 +217,8 @@ function clusterPlaces(places, distance) {
   const clustersByCell = new Map();
   for (const place of places) {
     const cell = Math.floor(place.pixel[1] / distance) * gridWidth + Math.floor(place.pixel[0] / distance);
-    const isNear = cluster => cluster?.[0].pixel.every((value, axis) => Math.abs(value - place.pixel[axis]) <= distance);
+    const isNear = cluster =>
+      cluster?.[0].pixel.every((value, axis) => Math.abs(value - place.pixel[axis]) <= distance);
     const nearOffset = neighborOffsets.find(offset => isNear(clustersByCell.get(cell + offset)));
     if (nearOffset === undefined) clustersByCell.set(cell, [place]);
     else clustersByCell.get(cell + nearOffset).push(place);
@@ -185,9 +228,23 @@ function clusterPlaces(places, distance) {
 
 function showRows(variables, rows) {
   const renderCell = term => el("td", {}, renderTerm(term));
-  const table = el("table", { on: { click: ({ target }) => target.closest("a") && table.closest("dialog").close() } },
+  const table = el(
+    "table",
+    { on: { click: ({ target }) => target.closest("a") && table.closest("dialog").close() } },
     el("thead", {}, el("tr", {}, ...variables.map(name => el("th", { scope: "col" }, name)))),
-    el("tbody", {}, ...rows.slice(0, MAX_LISTED_ROWS).map(row => el("tr", {}, ...variables.map(name => renderCell(row[name]))))));
-  showDialog(`${pluralize(rows.length, "row")} at this marker`, el("div", {},
-    el("div", { class: "wide marker-rows", tabindex: 0 }, table), el("p", { class: "muted" }, describeLimit(MAX_LISTED_ROWS, rows.length, "rows"))));
+    el(
+      "tbody",
+      {},
+      ...rows.slice(0, MAX_LISTED_ROWS).map(row => el("tr", {}, ...variables.map(name => renderCell(row[name])))),
+    ),
+  );
+  showDialog(
+    `${pluralize(rows.length, "row")} at this marker`,
+    el(
+      "div",
+      {},
+      el("div", { class: "wide marker-rows", tabindex: 0 }, table),
+      el("p", { class: "muted" }, describeLimit(MAX_LISTED_ROWS, rows.length, "rows")),
+    ),
+  );
 }

@@ -12,8 +12,10 @@ import { findExtent } from "./values.js";
 
 const sum = numbers => numbers.reduce((a, b) => a + b);
 const SUMMARIES = [
-  ["average", "Average", numbers => sum(numbers) / numbers.length], ["min", "Minimum", numbers => findExtent(numbers)[0]],
-  ["max", "Maximum", numbers => findExtent(numbers)[1]], ["sum", "Sum", sum],
+  ["average", "Average", numbers => sum(numbers) / numbers.length],
+  ["min", "Minimum", numbers => findExtent(numbers)[0]],
+  ["max", "Maximum", numbers => findExtent(numbers)[1]],
+  ["sum", "Sum", sum],
 ];
 const ROW_COUNT = "*"; // as in COUNT(*); no variable can have this name
 const MAX_TILES = 300;
@@ -30,15 +32,26 @@ export class NumberView extends DrawingView {
     const variable = this.chooseVariable(variables, rows, columns);
     const canSummarize = columns.numbers.includes(variable);
     const summary = canSummarize && SUMMARIES.find(([id]) => id === this.options.summary);
-    this.showControls(["value", "Value", [[ROW_COUNT, "Number of rows"], ...variableChoices(variables)]],
-      ["summary", "Summary", canSummarize && rows.length > 1 ? SUMMARIES : []]);
+    this.showControls(
+      ["value", "Value", [[ROW_COUNT, "Number of rows"], ...variableChoices(variables)]],
+      ["summary", "Summary", canSummarize && rows.length > 1 ? SUMMARIES : []],
+    );
     let figures;
     if (variable === ROW_COUNT) figures = [this.describeCount(rows.length)];
     else if (summary) figures = this.summarize(rows, columns, variable, summary);
     else figures = this.readFigures(rows.slice(0, MAX_TILES), columns, variable);
-    patchChildren(this.body, [figures.length > 1 ? renderTiles(figures) : renderLargeFigure(figures[0] ?? { text: NO_VALUE, unit: "", name: "No rows" })]);
-    this.showNotes(variable !== ROW_COUNT && !summary && describeLimit(figures.length, rows.length, "rows"),
-      this.isCompact && this.body.scrollHeight > this.body.clientHeight && figures.length > 1 && `Scroll to see all ${figures.length}.`);
+    patchChildren(this.body, [
+      figures.length > 1
+        ? renderTiles(figures)
+        : renderLargeFigure(figures[0] ?? { text: NO_VALUE, unit: "", name: "No rows" }),
+    ]);
+    this.showNotes(
+      variable !== ROW_COUNT && !summary && describeLimit(figures.length, rows.length, "rows"),
+      this.isCompact &&
+        this.body.scrollHeight > this.body.clientHeight &&
+        figures.length > 1 &&
+        `Scroll to see all ${figures.length}.`,
+    );
   }
 
   chooseVariable(variables, rows, { values }) {
@@ -53,10 +66,12 @@ export class NumberView extends DrawingView {
   /** Return one figure for each unit, because values in different units cannot be combined. */
   summarize(rows, { unitsByValue }, variable, [, name, compute]) {
     const numericRows = rows.filter(row => termToNumber(row[variable]) !== null);
-    return [...Map.groupBy(numericRows, row => this.textOf(row[unitsByValue.get(variable)]))].slice(0, MAX_TILES).map(([unit, unitRows]) => {
-      const number = compute(unitRows.map(row => termToNumber(row[variable])));
-      return { name, unit, text: this.formatValue(number), isHigh: this.isHigh(number) };
-    });
+    return [...Map.groupBy(numericRows, row => this.textOf(row[unitsByValue.get(variable)]))]
+      .slice(0, MAX_TILES)
+      .map(([unit, unitRows]) => {
+        const number = compute(unitRows.map(row => termToNumber(row[variable])));
+        return { name, unit, text: this.formatValue(number), isHigh: this.isHigh(number) };
+      });
   }
 
   formatValue(number) {
@@ -70,7 +85,11 @@ export class NumberView extends DrawingView {
   }
 
   describeCount(count) {
-    return { text: formatNumber(count), isHigh: this.isHigh(count), unit: this.isCompact ? "" : `row${count === 1 ? "" : "s"}` };
+    return {
+      text: formatNumber(count),
+      isHigh: this.isHigh(count),
+      unit: this.isCompact ? "" : `row${count === 1 ? "" : "s"}`,
+    };
   }
 
   readFigures(rows, { keys, time, values, unitsByValue }, variable) {
@@ -78,8 +97,10 @@ export class NumberView extends DrawingView {
     return rows.map((row, index) => {
       const number = termToNumber(row[variable]);
       return {
-        iri: names[index].iri, name: names[index].name || (values.length > 1 ? variable : ""),
-        text: number === null ? this.textOf(row[variable]) || NO_VALUE : this.formatValue(number), unit: this.textOf(row[unitsByValue.get(variable)]),
+        iri: names[index].iri,
+        name: names[index].name || (values.length > 1 ? variable : ""),
+        text: number === null ? this.textOf(row[variable]) || NO_VALUE : this.formatValue(number),
+        unit: this.textOf(row[unitsByValue.get(variable)]),
         isHigh: this.isHigh(number),
       };
     });
@@ -88,8 +109,13 @@ export class NumberView extends DrawingView {
 
 function renderQuantity({ text, unit, isHigh }) {
   const warning = isHigh && el("span", { role: "img", "aria-label": "Above the limit" }, icon("TriangleAlert"));
-  return el("div", { class: `quantity${isHigh ? " high" : ""}` }, warning,
-    el("span", { class: "value" }, text), unit && el("span", { class: "unit" }, ` ${unit}`));
+  return el(
+    "div",
+    { class: `quantity${isHigh ? " high" : ""}` },
+    warning,
+    el("span", { class: "value" }, text),
+    unit && el("span", { class: "unit" }, ` ${unit}`),
+  );
 }
 
 function renderLargeFigure(figure) {
@@ -99,5 +125,9 @@ function renderLargeFigure(figure) {
 }
 
 function renderTiles(figures) {
-  return el("ul", { class: "number-tiles" }, ...figures.map(figure => el("li", {}, renderName(figure), renderQuantity(figure))));
+  return el(
+    "ul",
+    { class: "number-tiles" },
+    ...figures.map(figure => el("li", {}, renderName(figure), renderQuantity(figure))),
+  );
 }

@@ -17,7 +17,8 @@ function patchNode(oldNode, node) {
     if (!node.hasAttribute(name)) oldNode.removeAttribute(name);
   }
   for (const { name, value } of node.attributes) {
-    if (name === "style") oldNode.style.cssText = value; // the Content-Security-Policy forbids setting the attribute
+    if (name === "style")
+      oldNode.style.cssText = value; // the Content-Security-Policy forbids setting the attribute
     else if (oldNode.getAttribute(name) !== value) oldNode.setAttribute(name, value);
   }
   patchChildren(oldNode, [...node.childNodes]);

@@ -13,20 +13,34 @@ const LABEL_WORDS = /^(label|name|title)$/;
  * @param textOf Returns the text for a term.
  */
 export function nameRows(rows, { keys, time }, textOf) {
-  const scores = new Map(keys.map(name => [name, countDistinct(rows, [name]) + (LABEL_WORDS.test(lastWord(name)) ? 0.5 : 0)]));
+  const scores = new Map(
+    keys.map(name => [name, countDistinct(rows, [name]) + (LABEL_WORDS.test(lastWord(name)) ? 0.5 : 0)]),
+  );
   const rankedKeys = keys.toSorted((a, b) => scores.get(b) - scores.get(a));
   const variables = rankedKeys.slice(0, 1);
   for (const name of [...rankedKeys.slice(1), time].filter(Boolean)) {
     if (countDistinct(rows, [...variables, name]) > countDistinct(rows, variables)) variables.push(name);
   }
-  const describe = (row, format) => variables.filter(name => row[name]).map(name => format(row[name])).join(" · ");
-  const entries = rows.map(row => (
-    { row, name: describe(row, textOf), iri: rankedKeys.map(name => row[name]).find(term => term?.type === "uri")?.value }));
+  const describe = (row, format) =>
+    variables
+      .filter(name => row[name])
+      .map(name => format(row[name]))
+      .join(" · ");
+  const entries = rows.map(row => ({
+    row,
+    name: describe(row, textOf),
+    iri: rankedKeys.map(name => row[name]).find(term => term?.type === "uri")?.value,
+  }));
   // Resources with equal labels are distinguished by the ends of their IRIs, or else by their whole IRIs.
   const formats = [term => (term.type === "uri" ? shortName(term.value) : plainValue(term)), plainValue];
   for (const namesakes of Map.groupBy(entries, ({ name }) => name).values()) {
-    const count = countDistinct(namesakes.map(({ row }) => row), variables);
-    const format = count > 1 && formats.find(candidate => new Set(namesakes.map(({ row }) => describe(row, candidate))).size === count);
+    const count = countDistinct(
+      namesakes.map(({ row }) => row),
+      variables,
+    );
+    const format =
+      count > 1 &&
+      formats.find(candidate => new Set(namesakes.map(({ row }) => describe(row, candidate))).size === count);
     if (format) for (const entry of namesakes) entry.name += ` (${describe(entry.row, format)})`;
   }
   return entries.map(({ name, iri }) => ({ name, iri }));

@@ -31,13 +31,30 @@ export class TimeChart {
     this.legend = new Legend(() => this.draw());
     this.readout = el("div", { class: "chart-readout", hidden: true });
     const on = { keydown: event => this.onKeyDown(event), dblclick: () => this.zoomTo(null) };
-    this.plotArea = el("div", { class: "chart-plot", role: "img", "aria-label": `${label}: no data`, tabindex: 0, on }, this.readout);
-    const tools = el("div", { class: "drawing-tools" },
+    this.plotArea = el(
+      "div",
+      { class: "chart-plot", role: "img", "aria-label": `${label}: no data`, tabindex: 0, on },
+      this.readout,
+    );
+    const tools = el(
+      "div",
+      { class: "drawing-tools" },
       iconButton("ZoomIn", "Zoom in", () => this.moveRange(0.5, 0)),
       iconButton("ZoomOut", "Zoom out", () => this.moveRange(2, 0)),
       iconButton("Maximize", "Reset zoom", () => this.zoomTo(null)),
-      iconButton("Download", "Download PNG", () => this.plot && downloadChartAsPng(this.plot.ctx.canvas, this.visibleSeries)));
-    this.element = el("div", { class: `time-chart drawing${isCompact ? " compact" : ""}` }, tools, this.plotArea, this.legend.element);
+      iconButton(
+        "Download",
+        "Download PNG",
+        () => this.plot && downloadChartAsPng(this.plot.ctx.canvas, this.visibleSeries),
+      ),
+    );
+    this.element = el(
+      "div",
+      { class: `time-chart drawing${isCompact ? " compact" : ""}` },
+      tools,
+      this.plotArea,
+      this.legend.element,
+    );
     this.resizeObserver = new ResizeObserver(() => this.draw());
     this.resizeObserver.observe(this.plotArea);
     this.stopWatchingTheme = onThemeChange(() => this.draw());
@@ -45,19 +62,24 @@ export class TimeChart {
 
   /** Replace the data with [{ id, name, points: [[milliseconds, value], ...] }, ...]. Points may be in any order. */
   show(series) {
-    this.series = series.map(({ name, id = name, points }) => (
-      { id, name, points: points.filter(point => point.every(Number.isFinite)).sort((a, b) => a[0] - b[0]) }));
+    this.series = series.map(({ name, id = name, points }) => ({
+      id,
+      name,
+      points: points.filter(point => point.every(Number.isFinite)).sort((a, b) => a[0] - b[0]),
+    }));
     this.legend.show(this.series);
     this.legend.element.hidden = series.length < (this.isCompact ? 2 : 1);
     this.draw();
   }
 
   draw() {
-    this.visibleSeries = this.series.filter(({ id }) => !this.legend.isHidden(id))
+    this.visibleSeries = this.series
+      .filter(({ id }) => !this.legend.isHidden(id))
       .map(series => ({ ...series, color: this.legend.colorOf(series.id) }));
     const points = [].concat(...this.visibleSeries.map(series => series.points));
     this.dataRange = points.length ? findExtent(points.map(([x]) => x)) : [0, 0];
-    if (this.zoomRange && (this.zoomRange[1] < this.dataRange[0] || this.zoomRange[0] > this.dataRange[1])) this.zoomRange = null;
+    if (this.zoomRange && (this.zoomRange[1] < this.dataRange[0] || this.zoomRange[0] > this.dataRange[1]))
+      this.zoomRange = null;
     this.plotArea.setAttribute("aria-label", `${this.label}: ${this.describe(points)}`);
     this.plotArea.classList.toggle("no-data", points.length === 0);
     this.element.classList.toggle("zoomed", this.zoomRange !== null);
@@ -80,24 +102,35 @@ export class TimeChart {
     if (!points.length) return "no data";
     const [min, max] = findExtent(points.map(([, value]) => value));
     const formatRange = range => range.map(formatDateTime).join(" to ");
-    return `${this.visibleSeries.length} series, ${pluralize(points.length, "point")}, `
-      + `${formatNumber(min)} to ${formatQuantity(max, this.unit)}, from ${formatRange(this.dataRange)}`
-      + (this.zoomRange ? `, zoomed to ${formatRange(this.zoomRange)}` : "");
+    return (
+      `${this.visibleSeries.length} series, ${pluralize(points.length, "point")}, ` +
+      `${formatNumber(min)} to ${formatQuantity(max, this.unit)}, from ${formatRange(this.dataRange)}` +
+      (this.zoomRange ? `, zoomed to ${formatRange(this.zoomRange)}` : "")
+    );
   }
 
   createPlotOptions() {
     const maxPointsWithDots = this.isCompact ? 1 : MAX_POINTS_WITH_DOTS;
     const hasDots = (_, index) => this.isScatter || this.visibleSeries[index - 1]?.points.length <= maxPointsWithDots;
-    const series = this.visibleSeries.map(({ color }) => resolveColor(color)).map(stroke => ({
-      stroke, width: 1.5, spanGaps: true, points: { show: hasDots, size: this.isScatter ? 6 : 4, fill: stroke },
-      ...(this.isScatter && { paths: () => null }),
-    }));
+    const series = this.visibleSeries
+      .map(({ color }) => resolveColor(color))
+      .map(stroke => ({
+        stroke,
+        width: 1.5,
+        spanGaps: true,
+        points: { show: hasDots, size: this.isScatter ? 6 : 4, fill: stroke },
+        ...(this.isScatter && { paths: () => null }),
+      }));
     const findValueRange = (_, min, max) => {
       if (!min && !max) return [0, 1];
       return uPlot.rangeNum(this.startAtZero ? Math.min(0, min) : min, max, 0.1, true);
     };
     return {
-      ms: 1, series: [{}, ...series], axes: createAxes(this.unit), padding: [10, 26, 0, 0], legend: { show: false },
+      ms: 1,
+      series: [{}, ...series],
+      axes: createAxes(this.unit),
+      padding: [10, 26, 0, 0],
+      legend: { show: false },
       scales: { x: { range: () => this.visibleRange() }, y: { range: findValueRange } },
       cursor: { points: { show: false }, drag: { setScale: false, dist: 5 }, bind: { dblclick: () => null } },
       hooks: { setCursor: [plot => this.showReadout(plot)], setSelect: [plot => this.zoomToSelection(plot)] },
@@ -142,9 +175,16 @@ export class TimeChart {
   showReadout(plot) {
     const { left, top } = plot.cursor;
     const distanceTo = ({ point: [x, y] }) => Math.hypot(plot.valToPos(x, "x") - left, plot.valToPos(y, "y") - top);
-    const candidates = left < 0 ? [] : this.visibleSeries.filter(({ points }) => points.length)
-      .map(series => ({ ...series, point: findNearestPoint(series.points, plot.posToVal(left, "x"), plot.posToVal(top, "y")) }))
-      .sort((a, b) => distanceTo(a) - distanceTo(b));
+    const candidates =
+      left < 0
+        ? []
+        : this.visibleSeries
+            .filter(({ points }) => points.length)
+            .map(series => ({
+              ...series,
+              point: findNearestPoint(series.points, plot.posToVal(left, "x"), plot.posToVal(top, "y")),
+            }))
+            .sort((a, b) => distanceTo(a) - distanceTo(b));
     this.readout.hidden = candidates.length === 0;
     if (this.readout.hidden) return;
     const [nearest] = candidates;
@@ -152,8 +192,18 @@ export class TimeChart {
     const entries = candidates.filter(({ point }) => point[0] === nearest.point[0]).slice(0, maxEntries);
     this.readout.replaceChildren(
       el("div", { class: "muted" }, formatDateTime(nearest.point[0])),
-      ...entries.sort((a, b) => b.point[1] - a.point[1]).map(entry => el("div", { class: entry === nearest && "nearest" },
-        createSwatch(entry.color), el("span", { class: "name" }, entry.name), formatQuantity(entry.point[1], this.unit))));
+      ...entries
+        .sort((a, b) => b.point[1] - a.point[1])
+        .map(entry =>
+          el(
+            "div",
+            { class: entry === nearest && "nearest" },
+            createSwatch(entry.color),
+            el("span", { class: "name" }, entry.name),
+            formatQuantity(entry.point[1], this.unit),
+          ),
+        ),
+    );
     const x = plot.over.offsetLeft + left;
     const { offsetWidth, offsetHeight, style } = this.readout;
     style.left = `${x + 12 + offsetWidth < plot.width ? x + 12 : Math.max(0, x - 12 - offsetWidth)}px`;

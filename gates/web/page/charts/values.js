@@ -12,9 +12,14 @@ export function findExtent(numbers) {
 /** Convert series to uPlot's columns, [x values, ...y values]. Unlike uPlot.join, this keeps points that share an x. */
 export function alignSeries(series) {
   const allXValues = new Float64Array([].concat(...series.map(({ points }) => points.map(point => point[0])))).sort();
-  const repeatedXValues = new Set(series.flatMap(({ points }) => (
-    points.filter(([x], index) => index > 0 && x === points[index - 1][0]).map(([x]) => x))));
-  const xValues = Array.from(allXValues.filter((x, index) => index === 0 || x !== allXValues[index - 1] || repeatedXValues.has(x)));
+  const repeatedXValues = new Set(
+    series.flatMap(({ points }) =>
+      points.filter(([x], index) => index > 0 && x === points[index - 1][0]).map(([x]) => x),
+    ),
+  );
+  const xValues = Array.from(
+    allXValues.filter((x, index) => index === 0 || x !== allXValues[index - 1] || repeatedXValues.has(x)),
+  );
   const columns = series.map(({ points }) => {
     const column = new Array(xValues.length).fill(null);
     let index = -1;

@@ -18,17 +18,24 @@ export class Viewport {
   constructor(scaleRange, onChange) {
     Object.assign(this, { scaleRange, onChange });
     this.userCamera = null; // null while the view fits all positions
-    this.svg = svg("svg", { role: "group", tabindex: 0, on: {
-      pointerdown: event => this.startDrag(event),
-      keydown: event => this.onKeyDown(event),
-      wheel: event => this.onWheel(event),
-      dblclick: event => this.zoom(2, this.pointerPixel(event)),
-      dragstart: event => event.preventDefault(),
-    } });
-    this.tools = el("div", { class: "drawing-tools" },
+    this.svg = svg("svg", {
+      role: "group",
+      tabindex: 0,
+      on: {
+        pointerdown: event => this.startDrag(event),
+        keydown: event => this.onKeyDown(event),
+        wheel: event => this.onWheel(event),
+        dblclick: event => this.zoom(2, this.pointerPixel(event)),
+        dragstart: event => event.preventDefault(),
+      },
+    });
+    this.tools = el(
+      "div",
+      { class: "drawing-tools" },
       iconButton("ZoomIn", "Zoom in", () => this.zoom(2)),
       iconButton("ZoomOut", "Zoom out", () => this.zoom(0.5)),
-      iconButton("Maximize", "Reset zoom", () => this.setCamera(null)));
+      iconButton("Maximize", "Reset zoom", () => this.setCamera(null)),
+    );
     this.element = el("div", { class: "viewport" }, this.tools, this.svg);
     this.resizeObserver = new ResizeObserver(onChange);
     this.resizeObserver.observe(this.element);
@@ -37,14 +44,21 @@ export class Viewport {
   /** Fit all positions unless the user has moved the view. `constrainScale(scale, center)` reduces the largest scale that fits. */
   fit(positions, constrainScale) {
     this.size = [this.element.clientWidth || 1, this.element.clientHeight || 1];
-    const extents = [0, 1].map(axis => (positions.length ? findExtent(positions.map(position => position[axis])) : [-90, 90]));
+    const extents = [0, 1].map(axis =>
+      positions.length ? findExtent(positions.map(position => position[axis])) : [-90, 90],
+    );
     const center = extents.map(([min, max]) => (min + max) / 2);
-    const scale = extents.map(([min, max], axis) => Math.max(this.size[axis] - 2 * MARGINS[axis], this.size[axis] * [0.8, 0.6][axis]) / (max - min));
+    const scale = extents.map(
+      ([min, max], axis) =>
+        Math.max(this.size[axis] - 2 * MARGINS[axis], this.size[axis] * [0.8, 0.6][axis]) / (max - min),
+    );
     this.camera = this.userCamera ?? { center, scale: constrainScale(scale, center) };
   }
 
   toPixel(position) {
-    return position.map((value, axis) => this.size[axis] / 2 + (value - this.camera.center[axis]) * this.camera.scale[axis]);
+    return position.map(
+      (value, axis) => this.size[axis] / 2 + (value - this.camera.center[axis]) * this.camera.scale[axis],
+    );
   }
 
   contains(pixel) {
@@ -62,7 +76,9 @@ export class Viewport {
     const { center, scale } = this.camera;
     if (factor < 1 ? scale[1] <= this.scaleRange[0] : scale[1] >= this.scaleRange[1]) return;
     this.setCamera({
-      center: center.map((value, axis) => value + (pixel[axis] - this.size[axis] / 2) / scale[axis] * (1 - 1 / factor)),
+      center: center.map(
+        (value, axis) => value + ((pixel[axis] - this.size[axis] / 2) / scale[axis]) * (1 - 1 / factor),
+      ),
       scale: scale.map(value => value * factor),
     });
   }
@@ -103,7 +119,8 @@ export class Viewport {
     };
     const drag = new AbortController();
     addEventListener("pointermove", onMove, { signal: drag.signal });
-    for (const type of ["pointerup", "pointercancel"]) addEventListener(type, () => drag.abort(), { signal: drag.signal });
+    for (const type of ["pointerup", "pointercancel"])
+      addEventListener(type, () => drag.abort(), { signal: drag.signal });
   }
 
   destroy() {

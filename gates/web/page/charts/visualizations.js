@@ -18,22 +18,34 @@ import { NumberView } from "./number_view.js";
 
 export const VISUALIZATIONS = [
   {
-    id: "chart", title: "Chart", icon: "ChartLine", requirement: "A chart needs a column of numbers.",
+    id: "chart",
+    title: "Chart",
+    icon: "ChartLine",
+    requirement: "A chart needs a column of numbers.",
     accepts: (variables, rows) => classifyColumns(variables, rows).values.length > 0,
     create: (label, settings) => new ChartView(label, settings),
   },
   {
-    id: "number", title: "Number", icon: "Hash", requirement: "Any results can be counted.",
+    id: "number",
+    title: "Number",
+    icon: "Hash",
+    requirement: "Any results can be counted.",
     accepts: () => true,
     create: (label, settings) => new NumberView(label, settings),
   },
   {
-    id: "map", title: "Map", icon: "Map", requirement: "A map needs WKT points, or the variables ?lat and ?long.",
+    id: "map",
+    title: "Map",
+    icon: "Map",
+    requirement: "A map needs WKT points, or the variables ?lat and ?long.",
     accepts: (variables, rows) => rows.length > 0 && createPositionReader(variables, rows) !== null,
     create: (label, settings) => new MapView(label, settings),
   },
   {
-    id: "graph", title: "Graph", icon: "Waypoints", requirement: "A graph needs CONSTRUCT, DESCRIBE, or the variables ?s, ?p and ?o.",
+    id: "graph",
+    title: "Graph",
+    icon: "Waypoints",
+    requirement: "A graph needs CONSTRUCT, DESCRIBE, or the variables ?s, ?p and ?o.",
     accepts: (variables, rows) => rows.length > 0 && findTripleVariables(variables) !== undefined,
     create: (label, settings) => new GraphView(label, settings),
   },

@@ -20,7 +20,10 @@ export const defaultSize = view => (view === "number" ? { width: 3, height: 2 } 
 export function validateDashboard(document) {
   if (!Array.isArray(document?.tiles)) throw new Error('this is not a dashboard: it has no list "tiles"');
   const { version = FORMAT_VERSION, title = "Dashboard", tiles } = document;
-  if (version !== FORMAT_VERSION) throw new Error(`it has format version ${JSON.stringify(version)}, and this broker reads version ${FORMAT_VERSION}`);
+  if (version !== FORMAT_VERSION)
+    throw new Error(
+      `it has format version ${JSON.stringify(version)}, and this broker reads version ${FORMAT_VERSION}`,
+    );
   if (!isText(title)) throw new Error('"title" must be a text');
   if (tiles.length > MAX_TILES) throw new Error(`a dashboard can have at most ${MAX_TILES} tiles`);
   return { version, title, tiles: tiles.map(validateTile) };
@@ -30,14 +33,30 @@ function validateTile(tile, index) {
   const check = (isValid, message) => {
     if (!isValid) throw new Error(`tile ${index + 1}: ${message}`);
   };
-  const { title = `Tile ${index + 1}`, sparql, view = "table", options = {}, width, height } = { ...defaultSize(tile?.view), ...tile };
+  const {
+    title = `Tile ${index + 1}`,
+    sparql,
+    view = "table",
+    options = {},
+    width,
+    height,
+  } = { ...defaultSize(tile?.view), ...tile };
   check(isText(sparql), '"sparql" must be the text of a query');
   check(isText(title), '"title" must be a text');
-  check(VIEWS.some(({ id }) => id === view), `"view" must be one of ${VIEWS.map(({ id }) => id).join(", ")}`);
-  check(options?.constructor === Object && Object.values(options).every(value => typeof value === "string"), '"options" must be an object of texts');
+  check(
+    VIEWS.some(({ id }) => id === view),
+    `"view" must be one of ${VIEWS.map(({ id }) => id).join(", ")}`,
+  );
+  check(
+    options?.constructor === Object && Object.values(options).every(value => typeof value === "string"),
+    '"options" must be an object of texts',
+  );
   for (const [name, size] of Object.entries({ width, height })) {
     const [min, max] = SIZE_LIMITS[name];
-    check(Number.isInteger(size) && size >= min && size <= max, `"${name}" must be a whole number from ${min} to ${max}`);
+    check(
+      Number.isInteger(size) && size >= min && size <= max,
+      `"${name}" must be a whole number from ${min} to ${max}`,
+    );
   }
   return { title, sparql, view, options, width, height };
 }
@@ -71,13 +90,18 @@ function parseJson(text) {
 export async function encodeDashboard(dashboard) {
   const compressed = new Blob([JSON.stringify(dashboard)]).stream().pipeThrough(new CompressionStream("deflate"));
   const bytes = new Uint8Array(await new Response(compressed).arrayBuffer());
-  return btoa(Array.from(bytes, byte => String.fromCharCode(byte)).join("")).replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "");
+  return btoa(Array.from(bytes, byte => String.fromCharCode(byte)).join(""))
+    .replaceAll("+", "-")
+    .replaceAll("/", "_")
+    .replaceAll("=", "");
 }
 
 /** Decode and validate the result of `encodeDashboard`. */
 export async function decodeDashboard(encoded) {
   try {
-    const bytes = Uint8Array.from(atob(encoded.replaceAll("-", "+").replaceAll("_", "/")), character => character.charCodeAt(0));
+    const bytes = Uint8Array.from(atob(encoded.replaceAll("-", "+").replaceAll("_", "/")), character =>
+      character.charCodeAt(0),
+    );
     return await readDashboard(new Blob([bytes]).stream().pipeThrough(new DecompressionStream("deflate")));
   } catch (error) {
     const isDamaged = error instanceof TypeError || error instanceof DOMException;

@@ -17,11 +17,15 @@ export function loadDashboard(id) {
 }
 
 /** Return [[id, title], ...], oldest first. */
-export const listDashboards = () => storedKeys(KEY_PREFIX).map(id => [id, loadDashboard(id)?.title]).filter(([, title]) => title);
+export const listDashboards = () =>
+  storedKeys(KEY_PREFIX)
+    .map(id => [id, loadDashboard(id)?.title])
+    .filter(([, title]) => title);
 
 /** Save a dashboard, by default as a new one, and return its ID. Throw if it is invalid or cannot be stored. */
 export function saveDashboard(dashboard, id = generateKey(KEY_PREFIX)) {
-  if (!saveValue(id, validateDashboard(dashboard))) throw new Error("The dashboard was not saved: the browser's storage is full or blocked.");
+  if (!saveValue(id, validateDashboard(dashboard)))
+    throw new Error("The dashboard was not saved: the browser's storage is full or blocked.");
   setLastUsedId(id);
   return id;
 }

@@ -13,12 +13,26 @@ import { labeledButton } from "../ui/icons.js";
 import { menuButton } from "../ui/menu.js";
 import { navigate, recordRoute, routeHref } from "../ui/router.js";
 import { decodeDashboard, defaultSize, encodeDashboard, readDashboard } from "./dashboard_format.js";
-import { deleteDashboard, lastUsedId, listDashboards, loadDashboard, saveDashboard, setLastUsedId } from "./dashboard_store.js";
+import {
+  deleteDashboard,
+  lastUsedId,
+  listDashboards,
+  loadDashboard,
+  saveDashboard,
+  setLastUsedId,
+} from "./dashboard_store.js";
 import { editTile } from "./tile_dialog.js";
 import { TileGrid } from "./tile_grid.js";
 
-const PIN_INSTRUCTIONS = "Click View live in Data or run a query, and then click Pin. Each tile stays up to date as the data changes.";
-const NEW_TILE = { title: "", sparql: "SELECT * WHERE { ?s ?p ?o } LIMIT 10", view: "table", options: {}, ...defaultSize("table") };
+const PIN_INSTRUCTIONS =
+  "Click View live in Data or run a query, and then click Pin. Each tile stays up to date as the data changes.";
+const NEW_TILE = {
+  title: "",
+  sparql: "SELECT * WHERE { ?s ?p ?o } LIMIT 10",
+  view: "table",
+  options: {},
+  ...defaultSize("table"),
+};
 const openSaved = id => navigate("dashboards", { id });
 
 /** The view that shows, edits and shares dashboards. */
@@ -37,9 +51,19 @@ export class DashboardsView {
     this.connectionNotice = el("p", { class: "notice warning", role: "alert", hidden: true });
     this.errorNotice = el("p", { class: "notice error", role: "alert", hidden: true });
     this.body = el("div");
-    this.element = el("div", { class: "view dashboard" }, this.header, this.connectionNotice, this.errorNotice, this.body);
+    this.element = el(
+      "div",
+      { class: "view dashboard" },
+      this.header,
+      this.connectionNotice,
+      this.errorNotice,
+      this.body,
+    );
     // Another window has changed localStorage.
-    addEventListener("storage", ({ key }) => this.grid && this.savedId && key?.endsWith(this.savedId) && this.reloadSaved());
+    addEventListener(
+      "storage",
+      ({ key }) => this.grid && this.savedId && key?.endsWith(this.savedId) && this.reloadSaved(),
+    );
     session.addEventListener("change", () => hasToken() && this.grid?.tiles.forEach(tile => tile.start()));
   }
 
@@ -55,7 +79,7 @@ export class DashboardsView {
   }
 
   async onNavigate(parameters, state) {
-    const navigation = this.navigationCount += 1;
+    const navigation = (this.navigationCount += 1);
     const id = state?.dashboard ?? parameters.get("id");
     if (loadDashboard(id)) return this.open(loadDashboard(id), id);
     if (!parameters.has("shared")) return this.open(loadDashboard(lastUsedId()), lastUsedId());
@@ -117,40 +141,72 @@ export class DashboardsView {
     const encoded = await encodeDashboard(dashboard);
     if (dashboard !== this.dashboard) return;
     this.encoded = encoded;
-    if (navigation === this.navigationCount) recordRoute(this.id, { parameters: { shared: encoded }, state: { dashboard: this.savedId } }, true);
+    if (navigation === this.navigationCount)
+      recordRoute(this.id, { parameters: { shared: encoded }, state: { dashboard: this.savedId } }, true);
   }
 
   createEmptyState() {
-    return emptyState("LayoutDashboard", this.dashboard ? "No tiles yet" : "Put live results side by side", PIN_INSTRUCTIONS,
-      el("a", { class: "button primary", href: routeHref("data") }, "Browse data"), el("a", { class: "button", href: routeHref("query") }, "Write a query"));
+    return emptyState(
+      "LayoutDashboard",
+      this.dashboard ? "No tiles yet" : "Put live results side by side",
+      PIN_INSTRUCTIONS,
+      el("a", { class: "button primary", href: routeHref("data") }, "Browse data"),
+      el("a", { class: "button", href: routeHref("query") }, "Write a query"),
+    );
   }
 
   createActions() {
     const { dashboard, savedId } = this;
-    const importButton = fileButton("Import", { id: "dashboard-file", accept: ".json" }, ([file]) => this.importFile(file));
+    const importButton = fileButton("Import", { id: "dashboard-file", accept: ".json" }, ([file]) =>
+      this.importFile(file),
+    );
     importButton.hidden = dashboard !== null; // it is then in the menu
     const others = listDashboards().filter(([id]) => id !== savedId);
-    const picker = others.length > 0 && dropdown([["", "Switch to…"], ...others], "",
-      { "aria-label": "Switch to another dashboard", on: { change: event => openSaved(event.target.value) } });
+    const picker =
+      others.length > 0 &&
+      dropdown([["", "Switch to…"], ...others], "", {
+        "aria-label": "Switch to another dashboard",
+        on: { change: event => openSaved(event.target.value) },
+      });
     const newDashboard = ["Plus", "New dashboard", () => this.saveAs("New dashboard", { title: "", tiles: [] })];
     if (dashboard === null) return el("div", { class: "tools" }, picker, importButton, labeledButton(...newDashboard));
-    return el("div", { class: "tools" }, picker, importButton,
-      savedId ? labeledButton("Plus", "Add tile", () => this.addTile()) : labeledButton("Save", "Save a copy", () => this.saveAs("Save a copy", dashboard)),
-      labeledButton("Link", "Share", () => copyLink(routeHref(this.id, { shared: this.encoded }), "Link copied. Share a new one after you change the tiles.")),
+    return el(
+      "div",
+      { class: "tools" },
+      picker,
+      importButton,
+      savedId
+        ? labeledButton("Plus", "Add tile", () => this.addTile())
+        : labeledButton("Save", "Save a copy", () => this.saveAs("Save a copy", dashboard)),
+      labeledButton("Link", "Share", () =>
+        copyLink(
+          routeHref(this.id, { shared: this.encoded }),
+          "Link copied. Share a new one after you change the tiles.",
+        ),
+      ),
       menuButton("Ellipsis", "Dashboard actions", () => [
-        savedId && ["Pencil", "Rename", () => askForName("Rename dashboard", dashboard.title, title => this.edit(savedId, () => ({ title })))],
+        savedId && [
+          "Pencil",
+          "Rename",
+          () => askForName("Rename dashboard", dashboard.title, title => this.edit(savedId, () => ({ title }))),
+        ],
         newDashboard,
         ["Download", "Export as a file", () => exportDashboard(dashboard)],
         ["Upload", "Import a file", () => importButton.firstChild.click()],
         document.fullscreenEnabled && ["Maximize", "Full screen", () => document.documentElement.requestFullscreen()],
         savedId && ["Trash2", "Delete", () => this.confirmDelete()],
-      ]));
+      ]),
+    );
   }
 
   addTile() {
     const { savedId } = this;
-    editTile("Add tile", NEW_TILE, tile => this.edit(savedId, ({ tiles }) => ({ tiles: [...tiles, tile] })),
-      "To add a tile without SPARQL, click View live in Data, and then Pin.");
+    editTile(
+      "Add tile",
+      NEW_TILE,
+      tile => this.edit(savedId, ({ tiles }) => ({ tiles: [...tiles, tile] })),
+      "To add a tile without SPARQL, click View live in Data, and then Pin.",
+    );
   }
 
   saveAs(heading, dashboard) {
@@ -160,7 +216,8 @@ export class DashboardsView {
   async confirmDelete() {
     const { dashboard, savedId } = this;
     const content = [el("p", {}, `“${dashboard.title}” will be deleted from this browser. Links to it keep working.`)];
-    if (!await confirmDialog({ title: "Delete this dashboard?", content, action: "Delete", isDestructive: true })) return;
+    if (!(await confirmDialog({ title: "Delete this dashboard?", content, action: "Delete", isDestructive: true })))
+      return;
     deleteDashboard(savedId);
     navigate(this.id);
   }
@@ -184,10 +241,19 @@ export class DashboardsView {
 
 function askForName(heading, currentName, onSave) {
   const input = el("input", { value: currentName, required: true, autocomplete: "off" });
-  confirmDialog({ title: heading, content: [field("Name", input)], action: "Save", onSubmit: () => onSave(input.value) });
+  confirmDialog({
+    title: heading,
+    content: [field("Name", input)],
+    action: "Save",
+    onSubmit: () => onSave(input.value),
+  });
 }
 
 function exportDashboard(dashboard) {
-  const name = dashboard.title.toLowerCase().match(/[\p{L}\p{N}]+/gu)?.join("-") ?? "triplewire";
+  const name =
+    dashboard.title
+      .toLowerCase()
+      .match(/[\p{L}\p{N}]+/gu)
+      ?.join("-") ?? "triplewire";
   downloadFile(`${name}.dashboard.json`, "application/json", `${JSON.stringify(dashboard, null, 2)}\n`);
 }

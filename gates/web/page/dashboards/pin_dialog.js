@@ -16,23 +16,37 @@ export function pinToDashboard(tile, results) {
   const sampleRows = results.bag.sampleRows();
   const views = VIEWS.filter(({ accepts }) => sampleRows.length === 0 || accepts(results.variables, sampleRows));
   const title = el("input", { value: tile.title, required: true, autocomplete: "off" });
-  const view = dropdown(views.map(choice => [choice.id, choice.title]), tile.view);
+  const view = dropdown(
+    views.map(choice => [choice.id, choice.title]),
+    tile.view,
+  );
   const defaultId = lastUsedId() === SAMPLE_DASHBOARD_ID ? NEW_DASHBOARD : lastUsedId();
-  const target = dropdown([...listDashboards(), [NEW_DASHBOARD, "New dashboard…"]], defaultId, { on: { change: () => updateFields() } });
+  const target = dropdown([...listDashboards(), [NEW_DASHBOARD, "New dashboard…"]], defaultId, {
+    on: { change: () => updateFields() },
+  });
   const name = el("input", { value: "My dashboard", required: true, autocomplete: "off" });
   const nameField = field("Name", name);
-  const updateFields = () => { nameField.hidden = name.disabled = target.value !== NEW_DASHBOARD; };
+  const updateFields = () => {
+    nameField.hidden = name.disabled = target.value !== NEW_DASHBOARD;
+  };
   updateFields();
   confirmDialog({
-    title: "Pin to a dashboard", action: "Pin",
+    title: "Pin to a dashboard",
+    action: "Pin",
     content: [
       el("div", { class: "field-row" }, field("Title", title), field("Show as", view)),
       el("div", { class: "field-row" }, field("Dashboard", target), nameField),
     ],
     onSubmit: () => {
       const dashboard = loadDashboard(target.value) ?? { title: name.value, tiles: [] };
-      const hasManyNumbers = view.value === "number" && sampleRows.length > 2 && !tile.options?.summary && tile.options?.value !== "*";
-      dashboard.tiles.push({ ...tile, ...(hasManyNumbers && defaultSize("table")), title: title.value, view: view.value });
+      const hasManyNumbers =
+        view.value === "number" && sampleRows.length > 2 && !tile.options?.summary && tile.options?.value !== "*";
+      dashboard.tiles.push({
+        ...tile,
+        ...(hasManyNumbers && defaultSize("table")),
+        title: title.value,
+        view: view.value,
+      });
       const id = saveDashboard(dashboard, target.value || undefined);
       showToast(`Pinned to “${dashboard.title}”.`, ["Open dashboard", () => navigate("dashboards", { id })]);
     },

@@ -9,13 +9,24 @@ import { menuButton } from "../ui/menu.js";
 export class Tile {
   /** @param getMenuItems Returns the items of the tile's menu, as for `menuButton`. */
   constructor(definition, getMenuItems) {
-    const { title, view, options } = this.definition = definition;
+    const { title, view, options } = (this.definition = definition);
     this.results = new QueryResults();
     this.display = new ResultsDisplay(this.results, title, { isCompact: true });
     this.display.setView(view, options);
-    this.header = el("div", { class: "tile-header" }, el("h3", { title }, title), menuButton("Ellipsis", `Actions for ${title}`, getMenuItems));
+    this.header = el(
+      "div",
+      { class: "tile-header" },
+      el("h3", { title }, title),
+      menuButton("Ellipsis", `Actions for ${title}`, getMenuItems),
+    );
     this.error = el("p", { class: "query-problem notice error", role: "alert", tabindex: 0, hidden: true });
-    this.element = el("article", { class: "tile", "aria-label": title, "data-view": view }, this.header, this.error, this.display.element);
+    this.element = el(
+      "article",
+      { class: "tile", "aria-label": title, "data-view": view },
+      this.header,
+      this.error,
+      this.display.element,
+    );
     this.results.addEventListener("state", () => this.showState());
     this.setSize(definition);
     this.start();

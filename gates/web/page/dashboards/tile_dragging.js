@@ -15,7 +15,11 @@ export function enableMoving(tile, onDrop) {
     onMove: (dx, dy, { clientX, clientY }) => {
       tile.element.classList.add("dragged");
       tile.element.style.translate = `${dx}px ${dy}px`;
-      setTarget(document.elementsFromPoint(clientX, clientY).find(element => element.matches(".tile") && element !== tile.element));
+      setTarget(
+        document
+          .elementsFromPoint(clientX, clientY)
+          .find(element => element.matches(".tile") && element !== tile.element),
+      );
     },
     onEnd: () => {
       tile.element.classList.remove("dragged");
@@ -36,7 +40,10 @@ export function enableResizing(tile, onResize) {
       const { gridTemplateColumns, gridAutoRows, gap } = getComputedStyle(tile.element.parentElement);
       const snap = (name, pixels, trackSize) => {
         const [min, max] = SIZE_LIMITS[name];
-        return Math.min(max, Math.max(min, tile.definition[name] + Math.round(pixels / (parseFloat(trackSize) + parseFloat(gap)))));
+        return Math.min(
+          max,
+          Math.max(min, tile.definition[name] + Math.round(pixels / (parseFloat(trackSize) + parseFloat(gap)))),
+        );
       };
       size = { width: snap("width", dx, gridTemplateColumns), height: snap("height", dy, gridAutoRows) };
       tile.setSize(size);

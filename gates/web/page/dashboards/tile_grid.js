@@ -27,7 +27,9 @@ export class TileGrid {
     const unusedTiles = new Set(this.tiles);
     const focused = this.element.contains(document.activeElement) ? document.activeElement : null;
     this.tiles = definitions.map(definition => {
-      const tile = [...unusedTiles].find(candidate => contentKey(candidate.definition) === contentKey(definition)) ?? this.createTile(definition);
+      const tile =
+        [...unusedTiles].find(candidate => contentKey(candidate.definition) === contentKey(definition)) ??
+        this.createTile(definition);
       unusedTiles.delete(tile);
       tile.definition = definition;
       tile.setSize(definition);
@@ -44,8 +46,15 @@ export class TileGrid {
     const tile = new Tile(definition, () => this.listActions(tile));
     tile.results.addEventListener("state", this.onStateChange);
     if (this.editTiles) {
-      enableMoving(tile, target => this.move(tile, this.tiles.findIndex(({ element }) => element === target)));
-      enableResizing(tile, size => this.tryEdit(definitions => definitions.with(this.tiles.indexOf(tile), { ...tile.definition, ...size })));
+      enableMoving(tile, target =>
+        this.move(
+          tile,
+          this.tiles.findIndex(({ element }) => element === target),
+        ),
+      );
+      enableResizing(tile, size =>
+        this.tryEdit(definitions => definitions.with(this.tiles.indexOf(tile), { ...tile.definition, ...size })),
+      );
     }
     return tile;
   }
@@ -54,7 +63,11 @@ export class TileGrid {
     const index = this.tiles.indexOf(tile);
     const viewerActions = [
       tile.results.error && ["RefreshCw", "Try again", () => tile.start()],
-      ["SquareTerminal", "Open in Query", () => navigate("query", queryParameters({ ...tile.definition, isLive: true }))],
+      [
+        "SquareTerminal",
+        "Open in Query",
+        () => navigate("query", queryParameters({ ...tile.definition, isLive: true })),
+      ],
     ];
     if (!this.editTiles) return viewerActions;
     return [
@@ -73,7 +86,9 @@ export class TileGrid {
   }
 
   move(tile, newIndex) {
-    this.tryEdit(definitions => definitions.toSpliced(this.tiles.indexOf(tile), 1).toSpliced(newIndex, 0, tile.definition));
+    this.tryEdit(definitions =>
+      definitions.toSpliced(this.tiles.indexOf(tile), 1).toSpliced(newIndex, 0, tile.definition),
+    );
   }
 
   remove(tile) {

@@ -22,14 +22,16 @@ export function parseCsv(text) {
 function parseRecords(text, delimiter) {
   const records = [];
   let record = [];
-  for (let offset = 0; offset < text.length;) {
+  for (let offset = 0; offset < text.length; ) {
     let quotedValue = "";
     if (text[offset] === '"') {
       const quoteOffset = offset;
       for (offset += 1; ; offset += 1) {
         const end = text.indexOf('"', offset);
         if (end < 0) {
-          throw new Error(`row ${records.length + 1}: missing closing quote after ${text.slice(quoteOffset, quoteOffset + 20)}`);
+          throw new Error(
+            `row ${records.length + 1}: missing closing quote after ${text.slice(quoteOffset, quoteOffset + 20)}`,
+          );
         }
         quotedValue += text.slice(offset, end);
         offset = end + 1;
@@ -38,7 +40,8 @@ function parseRecords(text, delimiter) {
       }
     }
     const start = offset;
-    while (offset < text.length && text[offset] !== delimiter && text[offset] !== "\n" && text[offset] !== "\r") offset += 1;
+    while (offset < text.length && text[offset] !== delimiter && text[offset] !== "\n" && text[offset] !== "\r")
+      offset += 1;
     record.push(quotedValue + text.slice(start, offset));
     if (text[offset] === delimiter) {
       offset += 1;

@@ -8,8 +8,18 @@ const TIME_OF_DAY = /^(\d{1,2}):(\d\d)(?::(\d\d)([.,]\d+)?)?\s*([ap]m)?\s*(Z|UTC
 const UNIX_TIME = /^1\d{9}(\d{3})?$/; // in seconds or milliseconds
 // For each CSV delimiter, the pairs of thousands separator and decimal separator, the most likely first.
 const NUMBER_FORMATS = {
-  ",": [["", "."], [",", "."], ["", ","], [".", ","]],
-  default: [["", "."], ["", ","], [".", ","], [",", "."]],
+  ",": [
+    ["", "."],
+    [",", "."],
+    ["", ","],
+    [".", ","],
+  ],
+  default: [
+    ["", "."],
+    ["", ","],
+    [".", ","],
+    [",", "."],
+  ],
 };
 const ID_COLUMN = /^((sensor|station|device|node|room|site)([ _-]?(id|no|nr|number))?|id)$/i;
 const NAME_COLUMN = /id$|name|sensor|station|device|room|place/i;
@@ -19,16 +29,21 @@ const COUNTER_COLUMN = /^(#|record|rn|index|row|id|.*_id)$/i; // numbers that ar
 export const isMissingValue = text => MISSING_VALUE.test(text.trim());
 export const isTimeRole = role => role.startsWith("time");
 
-const sampleValues = ({ rows }, column) => rows.slice(0, SAMPLE_ROWS)
-  .map(row => row[column].trim()).filter(value => !isMissingValue(value));
+const sampleValues = ({ rows }, column) =>
+  rows
+    .slice(0, SAMPLE_ROWS)
+    .map(row => row[column].trim())
+    .filter(value => !isMissingValue(value));
 const countParsable = (values, parse) => values.filter(value => parse(value) !== null).length;
 
 /** Merge a date column and a time-of-day column into one, if the table has both. */
 export function mergeDateAndTime(table) {
-  const [dateColumn, timeColumn] = [DATE, TIME_OF_DAY].map(pattern => table.names.findIndex((_, column) => {
-    const values = sampleValues(table, column);
-    return values.length > 0 && values.every(value => pattern.test(value));
-  }));
+  const [dateColumn, timeColumn] = [DATE, TIME_OF_DAY].map(pattern =>
+    table.names.findIndex((_, column) => {
+      const values = sampleValues(table, column);
+      return values.length > 0 && values.every(value => pattern.test(value));
+    }),
+  );
   if (dateColumn < 0 || timeColumn < 0) return table;
   const merge = row => row.with(dateColumn, `${row[dateColumn]} ${row[timeColumn]}`).toSpliced(timeColumn, 1);
   return { ...table, names: merge(table.names), rows: table.rows.map(merge) };
@@ -47,7 +62,13 @@ export function detectNumberParsers(table) {
 function createNumberParser([thousands, decimal]) {
   const integerPart = thousands ? `(\\d{1,3}(\\${thousands}\\d{3})+|\\d+)` : "\\d+";
   const pattern = new RegExp(`^[+-]?(${integerPart}(\\${decimal}\\d+)?|\\${decimal}\\d+)(e[+-]?\\d+)?$`, "i");
-  return text => (pattern.test(text.trim()) ? text.trim().replaceAll(thousands || " ", "").replace(decimal, ".") : null);
+  return text =>
+    pattern.test(text.trim())
+      ? text
+          .trim()
+          .replaceAll(thousands || " ", "")
+          .replace(decimal, ".")
+      : null;
 }
 
 /** Convert a date and time to the form of xsd:dateTime, or return null. The default time zone is UTC. */
@@ -57,13 +78,20 @@ export function parseDateTime(text, isMonthFirst = false) {
   const [, first, separator, second, third] = DATE.exec(dateText) ?? [];
   const [, hour, minute, seconds = "00", fraction = "", amOrPm, zone = "Z"] = TIME_OF_DAY.exec(timeText) ?? [];
   if (first === undefined || hour === undefined) return null;
-  const [year, month, day] = first.length === 4 ? [first, second, third]
-    : isMonthFirst && separator !== "." ? [third, first, second] : [third, second, first];
+  const [year, month, day] =
+    first.length === 4
+      ? [first, second, third]
+      : isMonthFirst && separator !== "."
+        ? [third, first, second]
+        : [third, second, first];
   const fullYear = year.length === 2 ? Number(year) + (year < "70" ? 2000 : 1900) : Number(year);
   const date = new Date(Date.UTC(fullYear, month - 1, day));
   if (fullYear < 1000 || date.getUTCMonth() !== month - 1 || date.getUTCDate() !== Number(day)) return null;
   const hours = amOrPm ? (hour % 12) + (/p/i.test(amOrPm) ? 12 : 0) : hour;
-  const offset = zone.replace(/utc/i, "Z").replace(/^([+-]\d\d)(\d\d)$/, "$1:$2").toUpperCase();
+  const offset = zone
+    .replace(/utc/i, "Z")
+    .replace(/^([+-]\d\d)(\d\d)$/, "$1:$2")
+    .toUpperCase();
   const time = `${String(hours).padStart(2, "0")}:${minute}:${seconds}${fraction.replace(",", ".")}`;
   const dateTime = `${date.toISOString().slice(0, 10)}T${time}${offset}`;
   return Number.isNaN(Date.parse(dateTime)) ? null : dateTime;
@@ -84,14 +112,22 @@ export function guessRoles(table) {
   });
   const timeColumn = types.findIndex(isTimeRole);
   const hasObservations = timeColumn >= 0 && types.includes("number");
-  const findColumn = (type, namePattern, accepts = _values => true) => types.findIndex(
-    (columnType, column) => columnType === type && namePattern.test(table.names[column]) && accepts(samples[column]));
-  const idColumn = findColumn("number", ID_COLUMN, values => values.every(value => /^\d+$/.test(value))
-    && (!hasObservations || 2 * new Set(values).size <= values.length));
+  const findColumn = (type, namePattern, accepts = _values => true) =>
+    types.findIndex(
+      (columnType, column) => columnType === type && namePattern.test(table.names[column]) && accepts(samples[column]),
+    );
+  const idColumn = findColumn(
+    "number",
+    ID_COLUMN,
+    values =>
+      values.every(value => /^\d+$/.test(value)) && (!hasObservations || 2 * new Set(values).size <= values.length),
+  );
   const propertyColumn = hasObservations ? findColumn("text", PROPERTY_COLUMN) : -1;
   // Observations prefer the ID, because two sensors can share a room. Other tables read better with names.
   const nameColumn = [
-    hasObservations ? idColumn : -1, findColumn("text", NAME_COLUMN), idColumn,
+    hasObservations ? idColumn : -1,
+    findColumn("text", NAME_COLUMN),
+    idColumn,
     types.findIndex((type, column) => type === "text" && column !== propertyColumn),
   ].find(column => column >= 0);
   return types.map((type, column) => {
@@ -109,12 +145,13 @@ export function guessRoles(table) {
  */
 function guessMonthFirst(values) {
   if (!values.some(value => /^\d{1,2}[-/]/.test(value))) return false;
-  const [dayFirst, monthFirst] = [false, true].map(isMonthFirst => values
-    .map(value => parseDateTime(value, isMonthFirst)).filter(dateTime => dateTime !== null));
+  const [dayFirst, monthFirst] = [false, true].map(isMonthFirst =>
+    values.map(value => parseDateTime(value, isMonthFirst)).filter(dateTime => dateTime !== null),
+  );
   if (dayFirst.length !== monthFirst.length) return monthFirst.length > dayFirst.length;
   if (values.some(value => /[ap]m$/i.test(value))) return true;
-  const sumOfSteps = times => times.reduce(
-    (sum, time, index) => sum + (index && Math.abs(Date.parse(time) - Date.parse(times[index - 1]))), 0);
+  const sumOfSteps = times =>
+    times.reduce((sum, time, index) => sum + (index && Math.abs(Date.parse(time) - Date.parse(times[index - 1]))), 0);
   const difference = sumOfSteps(monthFirst) - sumOfSteps(dayFirst);
   return difference === 0 ? new Intl.DateTimeFormat().formatToParts()[0].type === "month" : difference < 0;
 }

@@ -19,7 +19,8 @@ import { ResourceView } from "./resource_view.js";
 import { createEndpointList, createWelcome } from "./welcome.js";
 
 const FILE_OPTIONS = {
-  accept: ".ttl,.nt,.n3,.rdf,.owl,.xml,.jsonld,.trig,.nq,.csv,.tsv,.txt,.jsap,.json,.rq,.ru,.gz", multiple: true,
+  accept: ".ttl,.nt,.n3,.rdf,.owl,.xml,.jsonld,.trig,.nq,.csv,.tsv,.txt,.jsap,.json,.rq,.ru,.gz",
+  multiple: true,
   title: "Choose RDF or CSV files, or drop them anywhere on the page",
 };
 
@@ -50,11 +51,24 @@ class DataBrowser {
       for (const file of files) await this.importFile(file);
     };
     this.welcome = createWelcome(this.sample.startButton, fileButton("Import a file", FILE_OPTIONS, importFiles));
-    this.overviewPage = el("div", { class: "view" },
-      el("div", { class: "view-header" }, el("h2", { class: "spacer" }, "Data"), this.search.input,
+    this.overviewPage = el(
+      "div",
+      { class: "view" },
+      el(
+        "div",
+        { class: "view-header" },
+        el("h2", { class: "spacer" }, "Data"),
+        this.search.input,
         fileButton("Import", { id: "data-file", ...FILE_OPTIONS }, importFiles),
-        menuButton("Ellipsis", "Dataset actions", () => this.listActions())),
-      this.messages, this.search.element, this.sample.element, this.csvImports, this.overview.element, this.welcome);
+        menuButton("Ellipsis", "Dataset actions", () => this.listActions()),
+      ),
+      this.messages,
+      this.search.element,
+      this.sample.element,
+      this.csvImports,
+      this.overview.element,
+      this.welcome,
+    );
     this.element = el("div", { class: "data-view" }, this.overviewPage);
     this.updateVisibility();
   }
@@ -82,7 +96,8 @@ class DataBrowser {
 
   listActions() {
     const showError = error => this.messages.replaceChildren(el("p", { class: "notice error" }, error.message));
-    const exportDataset = async () => downloadFile("dataset.trig", "application/trig", await getText(paths.graphs, "application/trig"));
+    const exportDataset = async () =>
+      downloadFile("dataset.trig", "application/trig", await getText(paths.graphs, "application/trig"));
     return [
       ["Info", "Endpoints", () => showDialog("Endpoints", createEndpointList())],
       !this.isEmpty && ["Download", "Export as TriG", () => exportDataset().catch(showError)],
@@ -91,7 +106,7 @@ class DataBrowser {
   }
 
   async deleteAll() {
-    if (!await confirmRemovals("DROP ALL")) return;
+    if (!(await confirmRemovals("DROP ALL"))) return;
     await sendUpdate("DROP ALL");
     this.messages.replaceChildren();
     this.handleDataChange();
@@ -115,7 +130,8 @@ class DataBrowser {
         this.handleDataChange();
         return;
       }
-      if (kind === "csv") this.csvImports.append(new CsvImport(file.name, await readText(file), () => this.handleDataChange()).element);
+      if (kind === "csv")
+        this.csvImports.append(new CsvImport(file.name, await readText(file), () => this.handleDataChange()).element);
       else await this.fileHandlers[kind](file);
       message.remove();
     } catch (error) {

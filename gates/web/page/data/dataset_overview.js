@@ -17,17 +17,33 @@ export class DatasetOverview {
     this.onRefresh = onRefresh;
     this.status = statusLine();
     this.size = el("span", { class: "muted" }, "Loading…");
-    this.classTable = new CountTable("Classes", ["Class", "Instances"],
-      (iri, count) => this.subscribeToClass(iri, count));
-    this.propertyTable = new CountTable("Properties", ["Property", "Triples"],
-      (iri, count) => navigate("query", { sparql: buildPropertyQuery(iri, count, this.graph), live: 1 }));
-    this.graphSelect = el("select", { id: "graph", on: { change: () => {
-      this.hasChosenGraph = true;
-      this.refresh();
-    } } });
-    this.graphField = el("div", { class: "tools", hidden: true }, el("label", { for: "graph" }, "Graph"), this.graphSelect);
-    this.element = el("div", { class: "data-stack" }, el("div", { class: "tools" }, this.graphField, this.size, this.status.element),
-      el("div", { class: "data-columns" }, this.classTable.element, this.propertyTable.element));
+    this.classTable = new CountTable("Classes", ["Class", "Instances"], (iri, count) =>
+      this.subscribeToClass(iri, count),
+    );
+    this.propertyTable = new CountTable("Properties", ["Property", "Triples"], (iri, count) =>
+      navigate("query", { sparql: buildPropertyQuery(iri, count, this.graph), live: 1 }),
+    );
+    this.graphSelect = el("select", {
+      id: "graph",
+      on: {
+        change: () => {
+          this.hasChosenGraph = true;
+          this.refresh();
+        },
+      },
+    });
+    this.graphField = el(
+      "div",
+      { class: "tools", hidden: true },
+      el("label", { for: "graph" }, "Graph"),
+      this.graphSelect,
+    );
+    this.element = el(
+      "div",
+      { class: "data-stack" },
+      el("div", { class: "tools" }, this.graphField, this.size, this.status.element),
+      el("div", { class: "data-columns" }, this.classTable.element, this.propertyTable.element),
+    );
     this.latestRefreshId = 0;
   }
 
@@ -58,8 +74,9 @@ export class DatasetOverview {
       const { classes, properties, tripleCount, isComplete } = statistics;
       const countedGraph = this.graph;
       this.setGraphOptions(graphs);
-      if (tripleCount === 0 && !countedGraph && graphs.length > 0 && !this.hasChosenGraph) this.graphSelect.value = graphs[0];
-      if (this.graph !== countedGraph) return void await this.refresh();
+      if (tripleCount === 0 && !countedGraph && graphs.length > 0 && !this.hasChosenGraph)
+        this.graphSelect.value = graphs[0];
+      if (this.graph !== countedGraph) return void (await this.refresh());
       this.classTable.show(classes);
       this.propertyTable.show(properties);
       const isListCut = Math.max(classes.length, properties.length) >= MAX_LISTED_IRIS;
@@ -80,7 +97,10 @@ export class DatasetOverview {
 
   /** Refresh after an interval, and postpone that while the browser tab is hidden. */
   scheduleRefresh(intervalMs) {
-    this.pollTimer = setTimeout(() => (document.hidden ? this.scheduleRefresh(intervalMs) : this.refresh()), intervalMs);
+    this.pollTimer = setTimeout(
+      () => (document.hidden ? this.scheduleRefresh(intervalMs) : this.refresh()),
+      intervalMs,
+    );
   }
 
   setGraphOptions(graphs) {
@@ -88,7 +108,9 @@ export class DatasetOverview {
     const iris = ["", ...graphs];
     if ([...this.graphSelect.options].map(option => option.value).join("\n") === iris.join("\n")) return;
     const { value } = this.graphSelect;
-    this.graphSelect.replaceChildren(...iris.map(iri => el("option", { value: iri, selected: iri === value }, iri || "Default graph")));
+    this.graphSelect.replaceChildren(
+      ...iris.map(iri => el("option", { value: iri, selected: iri === value }, iri || "Default graph")),
+    );
   }
 
   async subscribeToClass(iri, instanceCount) {
@@ -107,10 +129,24 @@ class CountTable {
     this.onSubscribe = onSubscribe;
     this.rowsByIri = new Map();
     this.body = el("tbody");
-    const head = el("thead", {}, el("tr", {}, el("th", {}, nameHeading), el("th", { class: "number" }, countHeading),
-      el("th", { class: "example" }, "Example"), el("th", { class: "action" }, el("span", { class: "visually-hidden" }, "Action"))));
-    this.element = el("section", { "aria-label": title, hidden: true }, el("h3", {}, title),
-      el("div", { class: "wide" }, el("table", { class: "count-table", "aria-label": title }, head, this.body)));
+    const head = el(
+      "thead",
+      {},
+      el(
+        "tr",
+        {},
+        el("th", {}, nameHeading),
+        el("th", { class: "number" }, countHeading),
+        el("th", { class: "example" }, "Example"),
+        el("th", { class: "action" }, el("span", { class: "visually-hidden" }, "Action")),
+      ),
+    );
+    this.element = el(
+      "section",
+      { "aria-label": title, hidden: true },
+      el("h3", {}, title),
+      el("div", { class: "wide" }, el("table", { class: "count-table", "aria-label": title }, head, this.body)),
+    );
   }
 
   show(entries) {
@@ -136,11 +172,17 @@ class CountTable {
     const link = renderResourceLink(iri);
     const prefix = prefixesByNamespace().get(splitIri(iri)[0]);
     const row = { count: 0, countCell: el("td", { class: "number" }), exampleCell: el("td", { class: "example" }) };
-    const subscribeButton = button("View live", () => this.onSubscribe(iri, row.count),
-      { "aria-label": `View live: ${shortName(iri)}` });
-    row.element = el("tr", {},
-      el("td", {}, el("div", { class: "term" }, prefix && el("small", {}, `${prefix}:`), link)), row.countCell,
-      row.exampleCell, el("td", { class: "action" }, subscribeButton));
+    const subscribeButton = button("View live", () => this.onSubscribe(iri, row.count), {
+      "aria-label": `View live: ${shortName(iri)}`,
+    });
+    row.element = el(
+      "tr",
+      {},
+      el("td", {}, el("div", { class: "term" }, prefix && el("small", {}, `${prefix}:`), link)),
+      row.countCell,
+      row.exampleCell,
+      el("td", { class: "action" }, subscribeButton),
+    );
     return row;
   }
 }

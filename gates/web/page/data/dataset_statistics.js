@@ -15,15 +15,21 @@ const inGraph = (graph, pattern) => (graph ? `GRAPH <${graph}> { ${pattern} }` :
  * Each class and property is { iri, count, example }.
  */
 export async function fetchStatistics(graph = null) {
-  const countByIri = pattern => selectRows(`SELECT ?iri (COUNT(*) AS ?count) (SAMPLE(?term) AS ?example)
+  const countByIri = pattern =>
+    selectRows(`SELECT ?iri (COUNT(*) AS ?count) (SAMPLE(?term) AS ?example)
     { { SELECT ?iri ?term { ${inGraph(graph, pattern)} } LIMIT ${MAX_COUNTED_TRIPLES} } }
     GROUP BY ?iri ORDER BY DESC(?count) ?iri LIMIT ${MAX_LISTED_IRIS}`);
   const [classes, properties] = await Promise.all([countByIri("?term a ?iri"), countByIri("?subject ?iri ?term")]);
   const tripleCount = properties.reduce((sum, { count }) => sum + Number(count?.value ?? 0), 0);
-  const toEntries = rows => rows.filter(({ iri }) => iri?.type === "uri")
-    .map(({ iri, count, example }) => ({ iri: iri.value, count: Number(count.value), example }));
+  const toEntries = rows =>
+    rows
+      .filter(({ iri }) => iri?.type === "uri")
+      .map(({ iri, count, example }) => ({ iri: iri.value, count: Number(count.value), example }));
   return {
-    classes: toEntries(classes), properties: toEntries(properties), tripleCount, isComplete: tripleCount < MAX_COUNTED_TRIPLES,
+    classes: toEntries(classes),
+    properties: toEntries(properties),
+    tripleCount,
+    isComplete: tripleCount < MAX_COUNTED_TRIPLES,
   };
 }
 
@@ -45,7 +51,14 @@ export async function fetchClassProperties(classIri, graph = null) {
       { SELECT DISTINCT ?instance { ${inGraph(graph, `?instance a <${classIri}>`)} } LIMIT 500 }
       ${inGraph(graph, "?instance ?iri ?value")}
     } GROUP BY ?iri ORDER BY DESC(?instances) ?iri`);
-  const properties = rows.filter(({ iri }) => iri).map(({ iri, instances, values, example, anyInstance }) => (
-    { iri: iri.value, instanceCount: Number(instances.value), valueCount: Number(values.value), example, instance: anyInstance }));
+  const properties = rows
+    .filter(({ iri }) => iri)
+    .map(({ iri, instances, values, example, anyInstance }) => ({
+      iri: iri.value,
+      instanceCount: Number(instances.value),
+      valueCount: Number(values.value),
+      example,
+      instance: anyInstance,
+    }));
   return { properties, sampleSize: Math.max(0, ...properties.map(({ instanceCount }) => instanceCount)) };
 }

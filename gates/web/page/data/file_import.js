@@ -13,12 +13,25 @@ const PREFIX_DECLARATIONS = {
   default: /(?:^|[.>])[ \t]*@?prefix\s+([\w.-]+):\s*<([^>\s]*)(?=>)/gim,
 };
 const GRAPH_MEDIA_TYPES = {
-  ttl: "text/turtle", turtle: "text/turtle", nt: "application/n-triples", n3: "text/n3", rdf: "application/rdf+xml",
-  owl: "application/rdf+xml", xml: "application/rdf+xml", jsonld: "application/ld+json",
+  ttl: "text/turtle",
+  turtle: "text/turtle",
+  nt: "application/n-triples",
+  n3: "text/n3",
+  rdf: "application/rdf+xml",
+  owl: "application/rdf+xml",
+  xml: "application/rdf+xml",
+  jsonld: "application/ld+json",
 };
 const DATASET_MEDIA_TYPES = { trig: "application/trig", nq: "application/n-quads" };
 const OTHER_FILE_KINDS = {
-  csv: "csv", tsv: "csv", txt: "csv", jsap: "profile", json: "profile", rq: "query", sparql: "query", ru: "update",
+  csv: "csv",
+  tsv: "csv",
+  txt: "csv",
+  jsap: "profile",
+  json: "profile",
+  rq: "query",
+  sparql: "query",
+  ru: "update",
 };
 
 /** Classify a file by its name as "rdf", "csv", "profile", "query" or "update". Return null for any other file. */
@@ -54,21 +67,29 @@ export async function importRdfFile(file) {
   await uploadRdf(bytes, mediaType, extension in DATASET_MEDIA_TYPES ? {} : undefined);
   rememberPrefixes(findPrefixes(head, mediaType));
   if (tripleCount !== null) return `Imported ${pluralize(tripleCount, "triple")} from ${file.name}.`;
-  const growth = await countStoredTriples() - sizeBefore;
+  const growth = (await countStoredTriples()) - sizeBefore;
   return `Imported ${file.name}.${growth >= 0 ? ` The dataset grew by ${pluralize(growth, "triple")}.` : ""}`;
 }
 
 function findPrefixes(text, mediaType) {
-  const declarations = mediaType === "application/ld+json" ? /"@context"[^{]*\{(?:[^{}]|\{[^{}]*\})*/.exec(text)?.[0] ?? "" : text;
-  return [...declarations.matchAll(PREFIX_DECLARATIONS[mediaType] ?? PREFIX_DECLARATIONS.default)].map(match => match.slice(1));
+  const declarations =
+    mediaType === "application/ld+json" ? (/"@context"[^{]*\{(?:[^{}]|\{[^{}]*\})*/.exec(text)?.[0] ?? "") : text;
+  return [...declarations.matchAll(PREFIX_DECLARATIONS[mediaType] ?? PREFIX_DECLARATIONS.default)].map(match =>
+    match.slice(1),
+  );
 }
 
 async function countDocumentTriples(text) {
   const { Parser } = await import("../vendor/n3.js");
   const quads = new Parser().parse(text);
-  return new Set(quads.map(({ subject, predicate, object, graph }) => `${graph.id} ${subject.id} ${predicate.id} ${object.id}`)).size;
+  return new Set(
+    quads.map(({ subject, predicate, object, graph }) => `${graph.id} ${subject.id} ${predicate.id} ${object.id}`),
+  ).size;
 }
 
 /** Count the dataset's triples. Return NaN if the broker refuses. */
-const countStoredTriples = () => selectRows(`SELECT (COUNT(*) AS ?count) { ${inAnyGraph("?s ?p ?o")} }`)
-  .then(([{ count }]) => Number(count.value), () => NaN);
+const countStoredTriples = () =>
+  selectRows(`SELECT (COUNT(*) AS ?count) { ${inAnyGraph("?s ?p ?o")} }`).then(
+    ([{ count }]) => Number(count.value),
+    () => NaN,
+  );

@@ -12,14 +12,28 @@ const MAX_LINKS = 10;
 
 /** Build the query for the sensors behind some results of `fetchLinks`. Return null if there are none. */
 export async function findLinkedSensorsQuery(links, signal) {
-  const linkPatterns = links.filter(({ leadsToNodes, count, property }) => leadsToNodes && count <= MAX_NEIGHBORS_PER_LINK && property !== RDF_TYPE)
-    .slice(0, MAX_LINKS).map(({ iri, property, isIncoming }) => (isIncoming ? `?sensor <${property}> <${iri}>` : `<${iri}> <${property}> ?sensor`));
+  const linkPatterns = links
+    .filter(
+      ({ leadsToNodes, count, property }) => leadsToNodes && count <= MAX_NEIGHBORS_PER_LINK && property !== RDF_TYPE,
+    )
+    .slice(0, MAX_LINKS)
+    .map(({ iri, property, isIncoming }) =>
+      isIncoming ? `?sensor <${property}> <${iri}>` : `<${iri}> <${property}> ?sensor`,
+    );
   const branches = [];
   for (const linkPattern of linkPatterns) {
-    const buildPattern = (valueProperty, unitProperty) => inAnyGraph(`${linkPattern} . ?sensor ${valueProperty} ?value ; ${unitProperty} ?unit`);
-    const rows = await selectRows(`SELECT DISTINCT ?valueProperty ?unitProperty { ${buildPattern("?valueProperty", "?unitProperty")}
-      FILTER(isNumeric(?value) && REGEX(STR(?valueProperty), "(value|reading)$", "i") && REGEX(STR(?unitProperty), "unit$", "i")) } LIMIT 3`, signal);
-    branches.push(...rows.map(({ valueProperty, unitProperty }) => buildPattern(`<${valueProperty.value}>`, `<${unitProperty.value}>`)));
+    const buildPattern = (valueProperty, unitProperty) =>
+      inAnyGraph(`${linkPattern} . ?sensor ${valueProperty} ?value ; ${unitProperty} ?unit`);
+    const rows = await selectRows(
+      `SELECT DISTINCT ?valueProperty ?unitProperty { ${buildPattern("?valueProperty", "?unitProperty")}
+      FILTER(isNumeric(?value) && REGEX(STR(?valueProperty), "(value|reading)$", "i") && REGEX(STR(?unitProperty), "unit$", "i")) } LIMIT 3`,
+      signal,
+    );
+    branches.push(
+      ...rows.map(({ valueProperty, unitProperty }) =>
+        buildPattern(`<${valueProperty.value}>`, `<${unitProperty.value}>`),
+      ),
+    );
   }
   return branches.length ? `SELECT DISTINCT ?sensor ?value ?unit { ${branches.sort().join(" UNION ")} }` : null;
 }
@@ -31,7 +45,12 @@ export class LinkedSensors {
     this.results = new QueryResults();
     this.display = new ResultsDisplay(this.results, "Sensors", { isCompact: true });
     this.display.setView("number");
-    this.element = el("section", { class: "card linked-sensors", hidden: true }, el("h3", {}, "Sensors"), this.display.element);
+    this.element = el(
+      "section",
+      { class: "card linked-sensors", hidden: true },
+      el("h3", {}, "Sensors"),
+      this.display.element,
+    );
   }
 
   /** Subscribe to a result of `findLinkedSensorsQuery`. */

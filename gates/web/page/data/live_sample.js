@@ -10,7 +10,13 @@ import { navigate } from "../ui/router.js";
 import { loadValue, saveValue } from "../ui/storage.js";
 import { showToast } from "../ui/toast.js";
 import {
-  ASK_SAMPLE, DELETE_SAMPLE, INSERT_STATIONS, READING_INTERVAL_MS, SAMPLE_NAMESPACE, buildReadingsUpdate, buildSampleDashboard,
+  ASK_SAMPLE,
+  DELETE_SAMPLE,
+  INSERT_STATIONS,
+  READING_INTERVAL_MS,
+  SAMPLE_NAMESPACE,
+  buildReadingsUpdate,
+  buildSampleDashboard,
 } from "./sample_data.js";
 
 const RUNNING_KEY = "sample-running"; // so that a reload does not freeze the dashboard
@@ -23,10 +29,20 @@ export class LiveSample {
     this.startButton = actionButton("Play", "Start live sample", () => this.start(), "primary");
     this.pauseButton = actionButton("Pause", "Pause", () => this.setRunning(!this.isRunning));
     this.badge = el("span", { class: "badge" });
-    this.element = el("section", { class: "card tools sample-bar", "aria-label": "Sample", hidden: true },
-      el("h3", {}, "Sample weather stations"), this.badge, el("span", { class: "spacer" }),
-      el("div", { class: "tools" }, actionButton("LayoutDashboard", "Open dashboard", openDashboard), this.pauseButton,
-        actionButton("Trash2", "Remove sample", () => this.remove())));
+    this.element = el(
+      "section",
+      { class: "card tools sample-bar", "aria-label": "Sample", hidden: true },
+      el("h3", {}, "Sample weather stations"),
+      this.badge,
+      el("span", { class: "spacer" }),
+      el(
+        "div",
+        { class: "tools" },
+        actionButton("LayoutDashboard", "Open dashboard", openDashboard),
+        this.pauseButton,
+        actionButton("Trash2", "Remove sample", () => this.remove()),
+      ),
+    );
     const restore = () => this.setRunning(loadValue(RUNNING_KEY) === true);
     addEventListener("storage", ({ key }) => key?.endsWith(RUNNING_KEY) && restore());
     session.addEventListener("logout", () => this.setRunning(false));
@@ -49,7 +65,8 @@ export class LiveSample {
     this.setRunning(false);
     await sendUpdate(DELETE_SAMPLE);
     const sampleQueries = new Set(buildSampleDashboard().tiles.map(({ sparql }) => sparql));
-    if (loadDashboard(SAMPLE_DASHBOARD_ID)?.tiles.every(({ sparql }) => sampleQueries.has(sparql))) deleteDashboard(SAMPLE_DASHBOARD_ID);
+    if (loadDashboard(SAMPLE_DASHBOARD_ID)?.tiles.every(({ sparql }) => sampleQueries.has(sparql)))
+      deleteDashboard(SAMPLE_DASHBOARD_ID);
     this.element.hidden = true;
     showToast("Removed the sample.");
     this.onDataChange();
@@ -78,7 +95,7 @@ export class LiveSample {
     if (this.isSending) return;
     this.isSending = true;
     try {
-      if (!await this.sendReadings()) await this.refresh();
+      if (!(await this.sendReadings())) await this.refresh();
     } catch (error) {
       if (!error.status || error.status >= 500) return; // the broker may be restarting, so the next tick retries
       this.setRunning(false);
@@ -103,7 +120,9 @@ function openDashboard() {
 }
 
 function actionButton(iconName, text, action, className = "quiet") {
-  const control = labeledButton(iconName, text, () => run().catch(error => showToast(error.message)), { class: className });
+  const control = labeledButton(iconName, text, () => run().catch(error => showToast(error.message)), {
+    class: className,
+  });
   const run = preventOverlap(control, action);
   return control;
 }

@@ -14,7 +14,13 @@ export class Neighborhood {
   constructor() {
     this.canvas = el("div", { class: "neighborhood" });
     this.overflowNote = el("p", { class: "muted" });
-    this.element = el("section", { class: "card", "aria-label": "Diagram", hidden: true }, el("h3", {}, "Diagram"), this.canvas, this.overflowNote);
+    this.element = el(
+      "section",
+      { class: "card", "aria-label": "Diagram", hidden: true },
+      el("h3", {}, "Diagram"),
+      this.canvas,
+      this.overflowNote,
+    );
   }
 
   /** Draw a resource, given its rows of { property, value } and the rows of { subject, property } that refer to it. */
@@ -28,11 +34,17 @@ export class Neighborhood {
     const [left, right] = [incoming.slice(0, MAX_NEIGHBORS_PER_SIDE), outgoing.slice(0, MAX_NEIGHBORS_PER_SIDE)];
     const height = Math.max(left.length, right.length, 1) * ROW_HEIGHT + 16;
     const summary = `${incoming.length} incoming and ${outgoing.length} outgoing links`;
-    this.canvas.replaceChildren(svg("svg", { viewBox: `0 0 ${WIDTH} ${height}`, role: "group", "aria-label": summary },
-      ...left.flatMap((neighbor, index) => drawNeighbor(neighbor, 0, rowY(index, left.length, height), height, true)),
-      ...right.flatMap((neighbor, index) => (
-        drawNeighbor(neighbor, WIDTH - NODE_WIDTH, rowY(index, right.length, height), height, false))),
-      drawNode(iri, (WIDTH - NODE_WIDTH) / 2, height / 2, true)));
+    this.canvas.replaceChildren(
+      svg(
+        "svg",
+        { viewBox: `0 0 ${WIDTH} ${height}`, role: "group", "aria-label": summary },
+        ...left.flatMap((neighbor, index) => drawNeighbor(neighbor, 0, rowY(index, left.length, height), height, true)),
+        ...right.flatMap((neighbor, index) =>
+          drawNeighbor(neighbor, WIDTH - NODE_WIDTH, rowY(index, right.length, height), height, false),
+        ),
+        drawNode(iri, (WIDTH - NODE_WIDTH) / 2, height / 2, true),
+      ),
+    );
     const omittedCount = incoming.length + outgoing.length - left.length - right.length;
     this.overflowNote.textContent = omittedCount ? `${omittedCount} more are in the tables above.` : "";
   }
@@ -47,7 +59,8 @@ function collectNeighbors(iri, rows, variable) {
     const names = propertiesByNeighbor.get(term.value) ?? new Set();
     propertiesByNeighbor.set(term.value, names.add(shortName(row.property.value)));
   }
-  return [...propertiesByNeighbor].map(([neighbor, names]) => [neighbor, [...names].join(", ")])
+  return [...propertiesByNeighbor]
+    .map(([neighbor, names]) => [neighbor, [...names].join(", ")])
     .sort(([a], [b]) => (a < b ? -1 : 1));
 }
 
@@ -57,29 +70,42 @@ const rowY = (index, count, height) => height / 2 + (index - (count - 1) / 2) * 
 function drawNeighbor([iri, propertyNames], x, y, height, isLeft) {
   const [fromX, toX] = isLeft ? [NODE_WIDTH, (WIDTH - NODE_WIDTH) / 2] : [(WIDTH + NODE_WIDTH) / 2, WIDTH - NODE_WIDTH];
   // The edge is level under its label, and then curves to the center.
-  const [outerX, bendX, innerX] = isLeft ? [fromX, fromX + EDGE_LABEL_WIDTH, toX] : [toX, toX - EDGE_LABEL_WIDTH, fromX];
+  const [outerX, bendX, innerX] = isLeft
+    ? [fromX, fromX + EDGE_LABEL_WIDTH, toX]
+    : [toX, toX - EDGE_LABEL_WIDTH, fromX];
   const middleX = (bendX + innerX) / 2;
   const pathData = `M${outerX} ${y} H${bendX} C${middleX} ${y} ${middleX} ${height / 2} ${innerX} ${height / 2}`;
   return [
     svg("path", { class: "edge", d: pathData }),
-    svg("text", { class: "property", x: isLeft ? fromX + 4 : toX - 4, y: y - 4, "text-anchor": isLeft ? "start" : "end" },
-      truncate(propertyNames, 19)),
+    svg(
+      "text",
+      { class: "property", x: isLeft ? fromX + 4 : toX - 4, y: y - 4, "text-anchor": isLeft ? "start" : "end" },
+      truncate(propertyNames, 19),
+    ),
     drawNode(iri, x, y, false),
   ];
 }
 
 function drawNode(iri, x, y, isCenter) {
   const name = termText({ type: "uri", value: iri });
-  const text = svg("text", { x: x + NODE_WIDTH / 2, y: y + 4, "text-anchor": "middle" }, truncate(name, MAX_LABEL_CHARACTERS));
+  const text = svg(
+    "text",
+    { x: x + NODE_WIDTH / 2, y: y + 4, "text-anchor": "middle" },
+    truncate(name, MAX_LABEL_CHARACTERS),
+  );
   const box = svg("rect", { x, y: y - ROW_HEIGHT / 2 + 4, width: NODE_WIDTH, height: ROW_HEIGHT - 8, rx: 4 });
   const children = [svg("title", {}, iri), box, text];
   const node = isCenter
     ? svg("g", { class: "center" }, ...children)
     : svg("a", { href: resourceHref(iri), "aria-label": name }, ...children);
-  requestLabel(iri, label => {
-    text.textContent = truncate(label, MAX_LABEL_CHARACTERS);
-    if (!isCenter) node.setAttribute("aria-label", label);
-  }, node);
+  requestLabel(
+    iri,
+    label => {
+      text.textContent = truncate(label, MAX_LABEL_CHARACTERS);
+      if (!isCenter) node.setAttribute("aria-label", label);
+    },
+    node,
+  );
   return node;
 }
 

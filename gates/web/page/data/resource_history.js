@@ -34,7 +34,10 @@ export class ResourceHistory {
     this.getResourceName = getResourceName;
     [this.period] = PERIODS;
     this.results = new QueryResults();
-    this.display = new ResultsDisplay(this.results, "History", { isCompact: true, placeholder: "No readings in this period. Choose a longer one." });
+    this.display = new ResultsDisplay(this.results, "History", {
+      isCompact: true,
+      placeholder: "No readings in this period. Choose a longer one.",
+    });
     this.display.setView("chart");
     this.seriesSelect = el("select", { "aria-label": "Series", on: { change: () => this.update() } });
     const periodSwitch = segmentedControl("Period", PERIODS, id => {
@@ -43,11 +46,22 @@ export class ResourceHistory {
     });
     this.summary = el("span", { class: "muted spacer history-summary" });
     const openQuery = () => navigate("query", queryParameters({ ...this.describeTile(), isLive: true }));
-    this.element = el("section", { class: "card resource-history", "aria-label": "History", hidden: true },
-      el("div", { class: "tools" }, el("h3", {}, "History"), this.seriesSelect, this.summary, periodSwitch.element,
+    this.element = el(
+      "section",
+      { class: "card resource-history", "aria-label": "History", hidden: true },
+      el(
+        "div",
+        { class: "tools" },
+        el("h3", {}, "History"),
+        this.seriesSelect,
+        this.summary,
+        periodSwitch.element,
         labeledButton("Pin", "Pin", () => pinToDashboard(this.describeTile(), this.results), { class: "quiet" }),
-        labeledButton("SquareTerminal", "Open in Query", openQuery, { class: "quiet" })),
-      createProblemNotice(this.results), this.display.element);
+        labeledButton("SquareTerminal", "Open in Query", openQuery, { class: "quiet" }),
+      ),
+      createProblemNotice(this.results),
+      this.display.element,
+    );
     this.results.addEventListener("rows", () => this.handleRows());
   }
 
@@ -59,7 +73,9 @@ export class ResourceHistory {
     const choices = JSON.stringify(allSeries.map(({ key, name }) => [key, name]));
     if (choices !== this.choices) {
       const { value } = this.seriesSelect;
-      this.seriesSelect.replaceChildren(...allSeries.map(({ key, name }) => el("option", { value: key, selected: key === value }, name || "Value")));
+      this.seriesSelect.replaceChildren(
+        ...allSeries.map(({ key, name }) => el("option", { value: key, selected: key === value }, name || "Value")),
+      );
     }
     this.choices = choices;
     this.update();
@@ -87,13 +103,21 @@ export class ResourceHistory {
     if (this.results.state !== "live") return;
     const { size } = this.results.bag;
     if (size >= MAX_POINTS && !this.bucket) return void this.subscribe(true);
-    const contents = this.bucket ? `${pluralize(size, "average")}, one per ${this.bucket.name}` : pluralize(size, "reading");
+    const contents = this.bucket
+      ? `${pluralize(size, "average")}, one per ${this.bucket.name}`
+      : pluralize(size, "reading");
     setText(this.summary, size >= MAX_POINTS ? `The latest ${contents}` : contents);
   }
 
   describeTile() {
-    const { series, bucket, period: { duration } } = this;
-    const title = [this.getResourceName(), series.name, bucket && `average per ${bucket.name}`].filter(Boolean).join(", ");
+    const {
+      series,
+      bucket,
+      period: { duration },
+    } = this;
+    const title = [this.getResourceName(), series.name, bucket && `average per ${bucket.name}`]
+      .filter(Boolean)
+      .join(", ");
     return { title, sparql: buildSeriesQuery(title, series, { duration, bucket }), view: "chart", options: {} };
   }
 

@@ -12,20 +12,33 @@ export const MAX_POINTS = 5000;
 
 /** Fetch the incoming or outgoing links of a resource, the most used first. */
 export async function fetchLinks(iri, isIncoming, signal) {
-  const rows = await selectRows(`SELECT ?property (COUNT(*) AS ?count) (SUM(IF(BOUND(?graph), 1, 0)) AS ?named)
+  const rows = await selectRows(
+    `SELECT ?property (COUNT(*) AS ?count) (SUM(IF(BOUND(?graph), 1, 0)) AS ?named)
     (SUM(IF(BOUND(?value) && isLiteral(?value), 0, 1)) AS ?nodes)
-    { ${inAnyGraph(triplePattern(iri, isIncoming))} } GROUP BY ?property ORDER BY DESC(?count) ?property`, signal);
-  return rows.filter(({ property }) => property).map(({ property, count, named, nodes }) => ({
-    iri, property: property.value, isIncoming, count: Number(count.value), leadsToNodes: nodes.value !== "0",
-    inDefaultGraph: count.value !== named.value, inNamedGraphs: named.value !== "0",
-  }));
+    { ${inAnyGraph(triplePattern(iri, isIncoming))} } GROUP BY ?property ORDER BY DESC(?count) ?property`,
+    signal,
+  );
+  return rows
+    .filter(({ property }) => property)
+    .map(({ property, count, named, nodes }) => ({
+      iri,
+      property: property.value,
+      isIncoming,
+      count: Number(count.value),
+      leadsToNodes: nodes.value !== "0",
+      inDefaultGraph: count.value !== named.value,
+      inNamedGraphs: named.value !== "0",
+    }));
 }
 
 const triplePattern = (iri, isIncoming) => (isIncoming ? `?subject ?property <${iri}>` : `<${iri}> ?property ?value`);
 
 /** Build the query for a resource's properties or references, without those of some links. */
 export function buildTriplesQuery(iri, isIncoming, omittedLinks, showsGraph) {
-  const filters = omittedLinks.map(({ property }) => `FILTER(?property != <${property}>)`).sort().join(" ");
+  const filters = omittedLinks
+    .map(({ property }) => `FILTER(?property != <${property}>)`)
+    .sort()
+    .join(" ");
   return `SELECT ${isIncoming ? "?subject ?property" : "?property ?value"}${showsGraph ? " ?graph" : ""}
     { ${inAnyGraph(triplePattern(iri, isIncoming))} ${filters} } ORDER BY ?property ${isIncoming ? "?subject" : "?value"}`;
 }
@@ -33,7 +46,10 @@ export function buildTriplesQuery(iri, isIncoming, omittedLinks, showsGraph) {
 /** Build the query for the other ends of a link. */
 export function buildLinkQuery(title, link) {
   const writer = new QueryWriter();
-  return writer.select(title, ["?resource"], inGraphsOf(link, [linkPattern(writer, link, "?resource")]), ["ORDER BY ?resource", `LIMIT ${MAX_POINTS}`]);
+  return writer.select(title, ["?resource"], inGraphsOf(link, [linkPattern(writer, link, "?resource")]), [
+    "ORDER BY ?resource",
+    `LIMIT ${MAX_POINTS}`,
+  ]);
 }
 
 export function linkPattern(writer, { iri, property, isIncoming }, variable = "?reading") {
@@ -41,7 +57,8 @@ export function linkPattern(writer, { iri, property, isIncoming }, variable = "?
   return `${(isIncoming ? terms.reverse() : terms).join(" ")} .`;
 }
 
-export const pathPattern = (writer, path, object) => `?reading ${path.map(iri => writer.iri(iri)).join("/")} ${object} .`;
+export const pathPattern = (writer, path, object) =>
+  `?reading ${path.map(iri => writer.iri(iri)).join("/")} ${object} .`;
 
 /** Make patterns match in the kinds of graph that a link occurs in. */
 export function inGraphsOf({ inDefaultGraph, inNamedGraphs }, patterns) {
@@ -56,22 +73,37 @@ export function inGraphsOf({ inDefaultGraph, inNamedGraphs }, patterns) {
  * @param options `duration` is an xsd:duration before now. `bucket` is { length, suffix }: readings whose times have the
  *   same first `length` characters are averaged, and `suffix` completes those characters to a time.
  */
-export function buildSeriesQuery(title, { link, valuePath, timePath, dimensions, unit, hasDates }, { limit = MAX_POINTS, duration, bucket } = {}) {
+export function buildSeriesQuery(
+  title,
+  { link, valuePath, timePath, dimensions, unit, hasDates },
+  { limit = MAX_POINTS, duration, bucket } = {},
+) {
   const writer = new QueryWriter();
   const xsd = name => writer.iri(XSD + name);
   const [time, value] = bucket ? ["?readingTime", "?readingValue"] : ["?time", "?value"];
   const patterns = [
     ...inGraphsOf(link, [
-      linkPattern(writer, link), pathPattern(writer, timePath, time), pathPattern(writer, valuePath, value),
+      linkPattern(writer, link),
+      pathPattern(writer, timePath, time),
+      pathPattern(writer, valuePath, value),
       // As a constant in the pattern, a dimension could make the store start from the readings of all sensors.
-      ...dimensions.map(({ path, term }) => `FILTER ${term ? "" : "NOT "}EXISTS { ${pathPattern(writer, path, term ? writer.term(term) : "?any")} }`),
+      ...dimensions.map(
+        ({ path, term }) =>
+          `FILTER ${term ? "" : "NOT "}EXISTS { ${pathPattern(writer, path, term ? writer.term(term) : "?any")} }`,
+      ),
     ]),
     `FILTER(isNumeric(${value}))`,
-    duration && `FILTER(${hasDates ? `${xsd("dateTime")}(${time})` : time} > NOW() - "${duration}"^^${xsd("duration")})`,
-    bucket && `BIND(${xsd("dateTime")}(CONCAT(SUBSTR(STR(${time}), 1, ${bucket.length}), "${bucket.suffix}", TZ(${time}))) AS ?time)`,
+    duration &&
+      `FILTER(${hasDates ? `${xsd("dateTime")}(${time})` : time} > NOW() - "${duration}"^^${xsd("duration")})`,
+    bucket &&
+      `BIND(${xsd("dateTime")}(CONCAT(SUBSTR(STR(${time}), 1, ${bucket.length}), "${bucket.suffix}", TZ(${time}))) AS ?time)`,
   ];
-  return writer.select(title, ["?time", bucket ? `(AVG(${value}) AS ?value)` : value, unit && `(${writer.term(unit)} AS ?unit)`], patterns,
-    [bucket && "GROUP BY ?time", "ORDER BY DESC(?time)", `LIMIT ${limit}`]);
+  return writer.select(
+    title,
+    ["?time", bucket ? `(AVG(${value}) AS ?value)` : value, unit && `(${writer.term(unit)} AS ?unit)`],
+    patterns,
+    [bucket && "GROUP BY ?time", "ORDER BY DESC(?time)", `LIMIT ${limit}`],
+  );
 }
 
 /** Build the query for the value of one of a resource's own properties. */
@@ -84,5 +116,8 @@ export function buildValueQuery(title, iri, property, unit) {
 
 /** Build the query for the latest reading of a series. It is a subquery, so that an added filter tests only that reading. */
 export function buildLatestReadingQuery(title, series) {
-  return buildSeriesQuery(title, series, { limit: 1 }).replace(/^SELECT .*/ms, select => `SELECT * WHERE { {\n${select}\n} }`);
+  return buildSeriesQuery(title, series, { limit: 1 }).replace(
+    /^SELECT .*/ms,
+    select => `SELECT * WHERE { {\n${select}\n} }`,
+  );
 }

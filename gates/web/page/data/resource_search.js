@@ -18,13 +18,28 @@ export class ResourceSearch {
   constructor(onToggle) {
     this.onToggle = onToggle;
     this.input = el("input", {
-      type: "search", placeholder: "Search by name", "aria-label": "Search data", autocomplete: "off",
+      type: "search",
+      placeholder: "Search by name",
+      "aria-label": "Search data",
+      autocomplete: "off",
       on: { input: () => this.handleInput() },
     });
     this.status = statusLine();
     this.body = el("tbody");
-    this.table = el("div", { class: "wide" }, el("table", { "aria-label": "Search results" },
-      el("thead", {}, el("tr", {}, el("th", {}, "Resource"), el("th", {}, "Class"), el("th", { class: "example" }, "IRI"))), this.body));
+    this.table = el(
+      "div",
+      { class: "wide" },
+      el(
+        "table",
+        { "aria-label": "Search results" },
+        el(
+          "thead",
+          {},
+          el("tr", {}, el("th", {}, "Resource"), el("th", {}, "Class"), el("th", { class: "example" }, "IRI")),
+        ),
+        this.body,
+      ),
+    );
     this.element = el("div", { class: "data-stack search-results", hidden: true }, this.status.element, this.table);
   }
 
@@ -48,18 +63,22 @@ export class ResourceSearch {
   }
 
   async search(text) {
-    const { signal } = this.controller = new AbortController();
+    const { signal } = (this.controller = new AbortController());
     const iris = new Set();
     this.body.replaceChildren();
     try {
       for (const sparql of buildSearchQueries(text)) {
-        const newIris = (await selectRows(sparql, signal)).map(({ resource }) => resource.value)
+        const newIris = (await selectRows(sparql, signal))
+          .map(({ resource }) => resource.value)
           .filter(iri => iris.size < MAX_RESULTS && !iris.has(iri) && iris.add(iri));
-        if (newIris.length) this.body.append(...await createRows(newIris, signal));
+        if (newIris.length) this.body.append(...(await createRows(newIris, signal)));
         this.table.hidden = iris.size === 0;
-        if (iris.size === MAX_RESULTS) return void this.status.show(`The first ${MAX_RESULTS} results. Type more to narrow the search.`);
+        if (iris.size === MAX_RESULTS)
+          return void this.status.show(`The first ${MAX_RESULTS} results. Type more to narrow the search.`);
       }
-      this.status.show(iris.size ? pluralize(iris.size, "result") : `No label or name contains “${text}”. Try fewer or shorter words.`);
+      this.status.show(
+        iris.size ? pluralize(iris.size, "result") : `No label or name contains “${text}”. Try fewer or shorter words.`,
+      );
     } catch (error) {
       if (!signal.aborted) this.status.show(error.message, true);
     }
@@ -68,13 +87,20 @@ export class ResourceSearch {
 
 /** Build the queries for a whole IRI or prefixed name, for labels, and for local names, which is the slowest. */
 function buildSearchQueries(text) {
-  const containsWords = variable => text.toLowerCase().split(/\s+/).map(word => `CONTAINS(LCASE(STR(${variable})), ${JSON.stringify(word)})`).join(" && ");
+  const containsWords = variable =>
+    text
+      .toLowerCase()
+      .split(/\s+/)
+      .map(word => `CONTAINS(LCASE(STR(${variable})), ${JSON.stringify(word)})`)
+      .join(" && ");
   const rank = pattern => `SELECT ?resource {
     { SELECT DISTINCT ?resource ?label { ${pattern} FILTER(isIRI(?resource) && ${containsWords("?label")}) } LIMIT ${MAX_CANDIDATES} }
   } ORDER BY STRLEN(STR(?label)) ?label LIMIT ${4 * MAX_RESULTS}`;
   const iri = text.replace(/^([\w.-]+):/, (scheme, prefix) => knownPrefixes().get(prefix) ?? scheme);
   return [
-    isValidIri(iri) && URL.canParse(iri) && `SELECT (<${iri}> AS ?resource) { ${inAnyGraph(`{ <${iri}> ?p ?o } UNION { ?s ?p <${iri}> }`)} } LIMIT 1`,
+    isValidIri(iri) &&
+      URL.canParse(iri) &&
+      `SELECT (<${iri}> AS ?resource) { ${inAnyGraph(`{ <${iri}> ?p ?o } UNION { ?s ?p <${iri}> }`)} } LIMIT 1`,
     rank(LABEL_PATTERN),
     rank(`{ SELECT DISTINCT ?resource { ${inAnyGraph("{ ?resource ?p ?o } UNION { ?s ?p ?resource }")} } }
       BIND(REPLACE(STR(?resource), "^.*[#/:](.)", "$1") AS ?label)`),
@@ -82,12 +108,20 @@ function buildSearchQueries(text) {
 }
 
 async function createRows(iris, signal) {
-  const rows = await selectRows(`SELECT DISTINCT ?resource ?type { VALUES ?resource { ${iris.map(iri => `<${iri}>`).join(" ")} }
-    ${inAnyGraph("?resource a ?type")} FILTER(isIRI(?type)) } ORDER BY DESC(STRLEN(STR(?type))) ?type`, signal);
+  const rows = await selectRows(
+    `SELECT DISTINCT ?resource ?type { VALUES ?resource { ${iris.map(iri => `<${iri}>`).join(" ")} }
+    ${inAnyGraph("?resource a ?type")} FILTER(isIRI(?type)) } ORDER BY DESC(STRLEN(STR(?type))) ?type`,
+    signal,
+  );
   return iris.map(iri => {
     const classes = rows.filter(({ resource }) => resource.value === iri).slice(0, MAX_CLASSES);
-    return el("tr", {}, el("td", {}, renderResourceLink(iri)), el("td", {}, ...classes.map(({ type }) => classBadge(type.value))),
-      el("td", { class: "example muted" }, abbreviateIri(iri) ?? iri));
+    return el(
+      "tr",
+      {},
+      el("td", {}, renderResourceLink(iri)),
+      el("td", {}, ...classes.map(({ type }) => classBadge(type.value))),
+      el("td", { class: "example muted" }, abbreviateIri(iri) ?? iri),
+    );
   });
 }
 

@@ -18,25 +18,46 @@ export class ResourceTriples {
     this.placeholder = el("span");
     this.noun = title.toLowerCase();
     this.display = new ResultsDisplay(this.results, title, { placeholder: this.placeholder });
-    this.results.addEventListener("reset", () => this.results.bag.sortBy(this.results.bag.order.map(([name]) => [name, false, true])));
+    this.results.addEventListener("reset", () =>
+      this.results.bag.sortBy(this.results.bag.order.map(([name]) => [name, false, true])),
+    );
     this.omitted = el("div");
-    this.element = el("section", { class: "resource-triples" }, el("h3", {}, title), el("div", { class: "wide" }, this.omitted, this.display.element));
+    this.element = el(
+      "section",
+      { class: "resource-triples" },
+      el("h3", {}, title),
+      el("div", { class: "wide" }, this.omitted, this.display.element),
+    );
   }
 
   /** Subscribe to the triples, given the result of `fetchLinks`. */
   show(links) {
     const largeLinks = links.filter(({ count }) => count > MAX_TRIPLES_PER_PROPERTY);
-    const sparql = buildTriplesQuery(this.iri, this.isIncoming, largeLinks, links.some(({ inNamedGraphs }) => inNamedGraphs));
+    const sparql = buildTriplesQuery(
+      this.iri,
+      this.isIncoming,
+      largeLinks,
+      links.some(({ inNamedGraphs }) => inNamedGraphs),
+    );
     if (sparql === this.sparql) return;
     this.sparql = sparql;
     this.results.run(sparql, { isLive: true });
     this.placeholder.textContent = `No ${largeLinks.length ? "other " : ""}${this.noun}`;
-    this.omitted.replaceChildren(...largeLinks.map(link => {
-      const name = shortName(link.property);
-      const href = routeHref("query", { sparql: buildLinkQuery(`${termText({ type: "uri", value: this.iri })}: ${name}`, link), live: 1 });
-      return el("p", { class: "tools omitted-link" }, el("span", { class: "spacer" }, `${name}: more than ${MAX_TRIPLES_PER_PROPERTY}`),
-        el("a", { class: "button", href, "aria-label": `View live: ${name}` }, "View live"));
-    }));
+    this.omitted.replaceChildren(
+      ...largeLinks.map(link => {
+        const name = shortName(link.property);
+        const href = routeHref("query", {
+          sparql: buildLinkQuery(`${termText({ type: "uri", value: this.iri })}: ${name}`, link),
+          live: 1,
+        });
+        return el(
+          "p",
+          { class: "tools omitted-link" },
+          el("span", { class: "spacer" }, `${name}: more than ${MAX_TRIPLES_PER_PROPERTY}`),
+          el("a", { class: "button", href, "aria-label": `View live: ${name}` }, "View live"),
+        );
+      }),
+    );
   }
 
   destroy() {

@@ -30,9 +30,14 @@ export class ResourceValues {
   /** Show the numbers among the rows of the resource's properties, and subscribe to the latest reading of each series. */
   show(rows, allSeries) {
     this.ownValues = findOwnValues(rows);
-    this.latest = allSeries.map(series => ({ series, sparql: buildSeriesQuery("Latest reading", series, { limit: 1 }) }));
+    this.latest = allSeries.map(series => ({
+      series,
+      sparql: buildSeriesQuery("Latest reading", series, { limit: 1 }),
+    }));
     const previous = this.resultsByQuery;
-    this.resultsByQuery = new Map(this.latest.map(({ sparql }) => [sparql, previous.get(sparql) ?? this.subscribe(sparql)]));
+    this.resultsByQuery = new Map(
+      this.latest.map(({ sparql }) => [sparql, previous.get(sparql) ?? this.subscribe(sparql)]),
+    );
     for (const [sparql, results] of previous) if (!this.resultsByQuery.has(sparql)) results.stop();
     this.render();
   }
@@ -45,24 +50,36 @@ export class ResourceValues {
   }
 
   render() {
-    const readings = this.latest.map(({ series, sparql }) => {
-      const results = this.resultsByQuery.get(sparql);
-      return { series, name: series.name || "Latest reading", error: results.error, ...results.rows()[0] };
-    }).filter(({ value, error }) => value || error);
+    const readings = this.latest
+      .map(({ series, sparql }) => {
+        const results = this.resultsByQuery.get(sparql);
+        return { series, name: series.name || "Latest reading", error: results.error, ...results.rows()[0] };
+      })
+      .filter(({ value, error }) => value || error);
     // A sensor's own value usually repeats its latest reading, or is newer.
-    const isSuperseded = this.latest.length === 1 && this.ownValues.some(({ isMain, time }) => (
-      isMain && time && termToTimestamp(time) >= termToTimestamp(readings[0]?.time)));
+    const isSuperseded =
+      this.latest.length === 1 &&
+      this.ownValues.some(
+        ({ isMain, time }) => isMain && time && termToTimestamp(time) >= termToTimestamp(readings[0]?.time),
+      );
     const cards = [...(isSuperseded ? [] : readings), ...this.ownValues];
     this.element.hidden = cards.length === 0;
-    patchChildren(this.element, cards.map(card => this.renderCard(card)));
+    patchChildren(
+      this.element,
+      cards.map(card => this.renderCard(card)),
+    );
   }
 
   renderCard({ name, value, unit, time, error, series, property }) {
     const title = `${this.getName()}: ${name}`;
     const sparql = series ? buildLatestReadingQuery(title, series) : buildValueQuery(title, this.iri, property, unit);
     const href = routeHref("query", queryParameters({ sparql, isLive: true, view: "number" }));
-    return el("div", {}, el("dt", { class: "tools" }, el("span", { class: "spacer" }, name), el("a", { href }, "Pin or notify")),
-      el("dd", {}, el("strong", {}, termText(value)), ` ${termText(unit)} `, el("small", {}, error || termText(time))));
+    return el(
+      "div",
+      {},
+      el("dt", { class: "tools" }, el("span", { class: "spacer" }, name), el("a", { href }, "Pin or notify")),
+      el("dd", {}, el("strong", {}, termText(value)), ` ${termText(unit)} `, el("small", {}, error || termText(time))),
+    );
   }
 
   destroy() {
@@ -73,10 +90,21 @@ export class ResourceValues {
 /** Return a resource's own numbers. Among several numbers, the unit belongs only to the one that is called a value. */
 function findOwnValues(rows) {
   const numbers = [...Map.groupBy(rows.filter(isNumberRow), ({ property }) => property.value).values()]
-    .filter(column => column.every(({ value }) => value.value === column[0].value.value)).map(([row]) => row);
-  const [time] = rows.filter(isTimeRow).map(({ value }) => value).sort((a, b) => termToTimestamp(b) - termToTimestamp(a));
+    .filter(column => column.every(({ value }) => value.value === column[0].value.value))
+    .map(([row]) => row);
+  const [time] = rows
+    .filter(isTimeRow)
+    .map(({ value }) => value)
+    .sort((a, b) => termToTimestamp(b) - termToTimestamp(a));
   return numbers.slice(0, MAX_SERIES).map(({ property, value }) => {
     const isMain = /(value|result|reading)$/i.test(property.value);
-    return { property: property.value, name: readableName(property.value), value, time, isMain, unit: isMain || numbers.length === 1 ? findOwnUnit(rows) : undefined };
+    return {
+      property: property.value,
+      name: readableName(property.value),
+      value,
+      time,
+      isMain,
+      unit: isMain || numbers.length === 1 ? findOwnUnit(rows) : undefined,
+    };
   });
 }

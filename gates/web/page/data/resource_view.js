@@ -25,13 +25,17 @@ import { MAX_SERIES, discoverSeries, isUnitRow } from "./series_discovery.js";
 
 // The pause between inspections doubles, because the shape of a busy sensor's data rarely changes.
 const [MIN_PAUSE_MS, MAX_PAUSE_MS] = [1000, 60_000];
-const NO_HISTORY = "No history is stored for this resource. A chart appears when it has several observations, each with a time and a number.";
+const NO_HISTORY =
+  "No history is stored for this resource. A chart appears when it has several observations, each with a time and a number.";
 
 /** Live page of one resource. Its queries and subscriptions end with `destroy()`. */
 export class ResourceView {
   /** @param onViewInstances Called with the number of instances, if the resource is a class and the user asks for them. */
   constructor(iri, onViewInstances) {
-    this.instancesButton = button("View instances live", () => onViewInstances(this.instanceCount), { class: "primary", hidden: true });
+    this.instancesButton = button("View instances live", () => onViewInstances(this.instanceCount), {
+      class: "primary",
+      hidden: true,
+    });
     this.iri = iri;
     this.controller = new AbortController();
     this.pauseMs = MIN_PAUSE_MS;
@@ -48,29 +52,59 @@ export class ResourceView {
     this.diagram = new Neighborhood();
     this.element = el("article", { class: "view resource-view" }, this.createHeader());
     if (!isValidIri(iri)) {
-      this.element.append(emptyState("TriangleAlert", "This is not an IRI", "The link may be incomplete.",
-        el("a", { class: "button", href: routeHref("data") }, "Search the data")));
+      this.element.append(
+        emptyState(
+          "TriangleAlert",
+          "This is not an IRI",
+          "The link may be incomplete.",
+          el("a", { class: "button", href: routeHref("data") }, "Search the data"),
+        ),
+      );
       return;
     }
-    this.element.append(this.problem, this.values.element, this.sensors.element, this.history.element, this.note,
-      el("div", { class: "data-columns" }, this.properties.element, this.references.element), this.diagram.element);
+    this.element.append(
+      this.problem,
+      this.values.element,
+      this.sensors.element,
+      this.history.element,
+      this.note,
+      el("div", { class: "data-columns" }, this.properties.element, this.references.element),
+      this.diagram.element,
+    );
     requestLabel(iri, label => setText(this.heading, label), this.heading);
     this.scheduleRender = throttle(() => this.render(), 100);
     for (const { results } of [this.properties, this.references]) {
       results.addEventListener("rows", () => this.render());
       results.addEventListener("state", this.scheduleRender);
       results.addEventListener("change", ({ detail: { added, removed, changed } }) => {
-        if (added.length || removed.length || changed.some(([, row]) => row.value?.type !== "literal")) this.requestInspection();
+        if (added.length || removed.length || changed.some(([, row]) => row.value?.type !== "literal"))
+          this.requestInspection();
       });
     }
     this.inspect();
   }
 
   createHeader() {
-    const back = el("a", { class: "button quiet", href: routeHref("data"), "aria-label": "All data", title: "All data" }, icon("ArrowLeft"));
-    return el("div", { class: "view-header" }, back, this.heading, this.classes, createStateBadge(this.properties.results), this.instancesButton,
-      el("div", { class: "resource-iri" }, el("code", { class: "muted" }, this.iri),
-        copyButton("Copy", () => this.iri, { class: "quiet", "aria-label": "Copy IRI" })));
+    const back = el(
+      "a",
+      { class: "button quiet", href: routeHref("data"), "aria-label": "All data", title: "All data" },
+      icon("ArrowLeft"),
+    );
+    return el(
+      "div",
+      { class: "view-header" },
+      back,
+      this.heading,
+      this.classes,
+      createStateBadge(this.properties.results),
+      this.instancesButton,
+      el(
+        "div",
+        { class: "resource-iri" },
+        el("code", { class: "muted" }, this.iri),
+        copyButton("Copy", () => this.iri, { class: "quiet", "aria-label": "Copy IRI" }),
+      ),
+    );
   }
 
   requestInspection() {
@@ -83,14 +117,20 @@ export class ResourceView {
     this.isInspectionBlocked = true;
     this.needsInspection = false;
     try {
-      const [outgoing, incoming] = await Promise.all([false, true].map(isIncoming => fetchLinks(this.iri, isIncoming, signal)));
+      const [outgoing, incoming] = await Promise.all(
+        [false, true].map(isIncoming => fetchLinks(this.iri, isIncoming, signal)),
+      );
       signal.throwIfAborted();
       this.instanceCount = incoming.find(({ property }) => property === RDF_TYPE)?.count;
       this.instancesButton.hidden = !this.instanceCount;
       this.properties.show(outgoing);
       this.references.show(incoming);
-      this.series = await discoverSeries([...incoming, ...outgoing].filter(({ leadsToNodes }) => leadsToNodes), signal);
-      for (const { term } of this.series.flatMap(({ dimensions }) => dimensions)) if (term?.type === "uri") requestLabel(term.value, this.scheduleRender);
+      this.series = await discoverSeries(
+        [...incoming, ...outgoing].filter(({ leadsToNodes }) => leadsToNodes),
+        signal,
+      );
+      for (const { term } of this.series.flatMap(({ dimensions }) => dimensions))
+        if (term?.type === "uri") requestLabel(term.value, this.scheduleRender);
       // The neighbors of a resource with a history are its observations.
       const sensorsQuery = this.series.length ? null : await findLinkedSensorsQuery([...incoming, ...outgoing], signal);
       signal.throwIfAborted();
@@ -116,15 +156,24 @@ export class ResourceView {
     this.problem.hidden = !this.problem.textContent;
     if (!results.hasResults) return;
     const rows = results.rows();
-    const classes = [...new Set(rows.filter(({ property, value }) => property.value === RDF_TYPE && value.type === "uri").map(({ value }) => value.value))];
+    const classes = [
+      ...new Set(
+        rows
+          .filter(({ property, value }) => property.value === RDF_TYPE && value.type === "uri")
+          .map(({ value }) => value.value),
+      ),
+    ];
     if (classes.join() !== this.shownClasses) this.classes.replaceChildren(...classes.map(classBadge));
     this.shownClasses = classes.join();
     const allSeries = describeSeries(this.series?.slice(0, MAX_SERIES) ?? [], findOwnUnit(rows));
     this.values.show(rows, allSeries);
     this.history.show(allSeries.filter(({ count }) => count > 1));
     this.diagram.show(this.iri, rows, this.references.results.rows());
-    const isSensor = allSeries.length > 0 || rows.some(isUnitRow) || classes.some(iri => /sensor$/i.test(iri))
-      || this.values.ownValues.some(({ isMain, time }) => isMain || time);
+    const isSensor =
+      allSeries.length > 0 ||
+      rows.some(isUnitRow) ||
+      classes.some(iri => /sensor$/i.test(iri)) ||
+      this.values.ownValues.some(({ isMain, time }) => isMain || time);
     setText(this.note, this.describeHistory(isSensor));
     this.note.hidden = !this.note.textContent;
   }
@@ -147,13 +196,24 @@ export class ResourceView {
 function describeSeries(allSeries, ownUnit) {
   const hasOneQuantity = new Set(allSeries.map(({ link }) => link)).size === allSeries.length;
   return allSeries.map(series => {
-    const differs = ({ path, term }) => allSeries.some(({ dimensions }) => (
-      dimensions.some(other => other.path.join() === path.join() && other.term?.value !== term?.value)));
-    const named = series.dimensions.filter(dimension => !dimension.isUnit && (differs(dimension) || /property$/i.test(dimension.path[0])));
+    const differs = ({ path, term }) =>
+      allSeries.some(({ dimensions }) =>
+        dimensions.some(other => other.path.join() === path.join() && other.term?.value !== term?.value),
+      );
+    const named = series.dimensions.filter(
+      dimension => !dimension.isUnit && (differs(dimension) || /property$/i.test(dimension.path[0])),
+    );
     const words = [
       ...(named.length ? named : series.dimensions.filter(differs)).map(({ term }) => termText(term)),
-      ...[series.nameIri, ...series.valuePath].filter(Boolean).map(readableName).filter(name => !["Value", "Result"].includes(name)),
+      ...[series.nameIri, ...series.valuePath]
+        .filter(Boolean)
+        .map(readableName)
+        .filter(name => !["Value", "Result"].includes(name)),
     ];
-    return { ...series, name: words.filter(Boolean).join(" · "), unit: series.unit ?? (hasOneQuantity ? ownUnit : undefined) };
+    return {
+      ...series,
+      name: words.filter(Boolean).join(" · "),
+      unit: series.unit ?? (hasOneQuantity ? ownUnit : undefined),
+    };
   });
 }

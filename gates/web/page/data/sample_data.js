@@ -9,23 +9,33 @@ const KEPT_READINGS = 60; // of each sensor
 const NAMESPACES = new Map([...COMMON_PREFIXES, ["sample", SAMPLE_NAMESPACE]]);
 // [name, latitude, longitude, mean temperature, mean wind speed]. Only the coordinates are real.
 const STATIONS = [
-  ["Reykjavik", 64.15, -21.94, 6, 34], ["Lisbon", 38.72, -9.14, 16, 22], ["Nairobi", -1.29, 36.82, 24.5, 14],
-  ["Delhi", 28.61, 77.21, 29, 9], ["Tokyo", 35.68, 139.69, 11, 26], ["Lima", -12.05, -77.04, 20, 17],
+  ["Reykjavik", 64.15, -21.94, 6, 34],
+  ["Lisbon", 38.72, -9.14, 16, 22],
+  ["Nairobi", -1.29, 36.82, 24.5, 14],
+  ["Delhi", 28.61, 77.21, 29, 9],
+  ["Tokyo", 35.68, 139.69, 11, 26],
+  ["Lima", -12.05, -77.04, 20, 17],
 ];
-const SENSORS = STATIONS.flatMap(([station, , longitude, temperature, wind]) => [
-  { kind: "temperature", type: "Thermometer", unit: "DEG_C", mean: temperature, amplitude: 1.4 },
-  { kind: "wind", type: "Anemometer", unit: "KiloM-PER-HR", mean: wind, amplitude: 5 },
-].map(sensor => ({ ...sensor, station, name: `sample:${station}-${sensor.kind}`, phase: longitude + sensor.mean })));
+const SENSORS = STATIONS.flatMap(([station, , longitude, temperature, wind]) =>
+  [
+    { kind: "temperature", type: "Thermometer", unit: "DEG_C", mean: temperature, amplitude: 1.4 },
+    { kind: "wind", type: "Anemometer", unit: "KiloM-PER-HR", mean: wind, amplitude: 5 },
+  ].map(sensor => ({ ...sensor, station, name: `sample:${station}-${sensor.kind}`, phase: longitude + sensor.mean })),
+);
 
 const declare = prefixes => [...prefixes].map(prefix => `PREFIX ${prefix}: <${NAMESPACES.get(prefix)}>\n`).join("");
 const PROLOGUE = declare(["sample", "sosa", "qudt", "unit", "rdfs", "wgs", "xsd"]);
 const SENSOR_VALUES = `VALUES ?sensor { ${SENSORS.map(({ name }) => name).join(" ")} }`;
 const IS_LOADED = "sample:Lisbon a sample:WeatherStation";
 const DESCRIPTIONS = [
-  ...STATIONS.map(([name, latitude, longitude]) => (
-    `sample:${name} a sample:WeatherStation ; rdfs:label "${name}" ; wgs:lat ${latitude} ; wgs:long ${longitude} .`)),
-  ...SENSORS.map(({ name, type, station, kind, unit }) => (
-    `${name} a sample:${type} ; rdfs:label "${station} ${kind}" ; sample:station sample:${station} ; qudt:hasUnit unit:${unit} .`)),
+  ...STATIONS.map(
+    ([name, latitude, longitude]) =>
+      `sample:${name} a sample:WeatherStation ; rdfs:label "${name}" ; wgs:lat ${latitude} ; wgs:long ${longitude} .`,
+  ),
+  ...SENSORS.map(
+    ({ name, type, station, kind, unit }) =>
+      `${name} a sample:${type} ; rdfs:label "${station} ${kind}" ; sample:station sample:${station} ; qudt:hasUnit unit:${unit} .`,
+  ),
 ].join("\n");
 const DELETE_VALUES = `DELETE { ?sensor sample:value ?value ; sample:time ?time }
   WHERE { ${SENSOR_VALUES} ?sensor sample:value ?value ; sample:time ?time }`;
@@ -44,26 +54,44 @@ export const DELETE_SAMPLE = `${PROLOGUE}${deleteObservations("true")} ; ${DELET
  * A reading depends only on its time, so two windows write the same triples. Once the stations are removed, it adds nothing.
  */
 export function buildReadingsUpdate(since, now) {
-  const latest = now - now % READING_INTERVAL_MS;
+  const latest = now - (now % READING_INTERVAL_MS);
   const times = Array.from({ length: KEPT_READINGS }, (_, age) => latest - age * READING_INTERVAL_MS);
   const triples = SENSORS.flatMap(sensor => [
     `${sensor.name} sample:value ${simulate(sensor, latest)} ; sample:time ${timeLiteral(latest)} .`,
-    ...times.filter(time => time > since).map(time => `${sensor.name}-${time / 1000} a sosa:Observation ; sosa:madeBySensor ${sensor.name} ;
-      sosa:resultTime ${timeLiteral(time)} ; sosa:hasSimpleResult ${simulate(sensor, time)} .`),
+    ...times
+      .filter(time => time > since)
+      .map(
+        time => `${sensor.name}-${time / 1000} a sosa:Observation ; sosa:madeBySensor ${sensor.name} ;
+      sosa:resultTime ${timeLiteral(time)} ; sosa:hasSimpleResult ${simulate(sensor, time)} .`,
+      ),
   ]);
   return `${PROLOGUE}${deleteObservations(`?time < ${timeLiteral(times.at(-1))}`)} ; ${DELETE_VALUES} ;
     INSERT { ${triples.join("\n")} } WHERE { ${IS_LOADED} }`;
 }
 
 const timeLiteral = time => `"${new Date(time).toISOString().slice(0, 19)}Z"^^xsd:dateTime`;
-const simulate = ({ mean, amplitude, phase }, time) => (
-  mean + amplitude * (Math.sin(time / 13_000 + phase) + 0.35 * Math.sin(time / 3700 + 2 * phase))).toFixed(1);
+const simulate = ({ mean, amplitude, phase }, time) =>
+  (mean + amplitude * (Math.sin(time / 13_000 + phase) + 0.35 * Math.sin(time / 3700 + 2 * phase))).toFixed(1);
 
-const tile = (title, view, width, height, sparql) => ({ title, view, width, height, sparql: `# ${title}\n${declare(usedPrefixes(sparql))}${sparql}` });
-const presentValues = type => `?sensor a sample:${type} ; sample:station ?station ;\n    sample:value ?value ; qudt:hasUnit ?unit`;
-const summaryTile = (title, type, aggregate) => tile(title, "number", 3, 2, `SELECT (${aggregate}) ?unit WHERE {
+const tile = (title, view, width, height, sparql) => ({
+  title,
+  view,
+  width,
+  height,
+  sparql: `# ${title}\n${declare(usedPrefixes(sparql))}${sparql}`,
+});
+const presentValues = type =>
+  `?sensor a sample:${type} ; sample:station ?station ;\n    sample:value ?value ; qudt:hasUnit ?unit`;
+const summaryTile = (title, type, aggregate) =>
+  tile(
+    title,
+    "number",
+    3,
+    2,
+    `SELECT (${aggregate}) ?unit WHERE {
   ${presentValues(type)} .
-} GROUP BY ?unit`);
+} GROUP BY ?unit`,
+  );
 
 export const buildSampleDashboard = () => ({
   title: "Weather stations (sample)",
@@ -72,16 +100,34 @@ export const buildSampleDashboard = () => ({
     summaryTile("Warmest", "Thermometer", "MAX(?value) AS ?temperature"),
     summaryTile("Coldest", "Thermometer", "MIN(?value) AS ?temperature"),
     summaryTile("Strongest wind", "Anemometer", "MAX(?value) AS ?speed"),
-    tile("Temperature, last two minutes", "chart", 12, 4, `SELECT ?station ?temperature ?unit ?time WHERE {
+    tile(
+      "Temperature, last two minutes",
+      "chart",
+      12,
+      4,
+      `SELECT ?station ?temperature ?unit ?time WHERE {
   ?sensor a sample:Thermometer ; sample:station ?station ; qudt:hasUnit ?unit .
   ?observation sosa:madeBySensor ?sensor ; sosa:hasSimpleResult ?temperature ; sosa:resultTime ?time .
-} ORDER BY DESC(?time) ?station`),
-    tile("Temperature by station", "map", 6, 4, `SELECT ?station ?value ?unit ?lat ?long WHERE {
+} ORDER BY DESC(?time) ?station`,
+    ),
+    tile(
+      "Temperature by station",
+      "map",
+      6,
+      4,
+      `SELECT ?station ?value ?unit ?lat ?long WHERE {
   ${presentValues("Thermometer")} .
   ?station wgs:lat ?lat ; wgs:long ?long .
-} ORDER BY ?station`),
-    tile("Wind speed", "table", 6, 4, `SELECT ?sensor ?value ?unit ?time WHERE {
+} ORDER BY ?station`,
+    ),
+    tile(
+      "Wind speed",
+      "table",
+      6,
+      4,
+      `SELECT ?sensor ?value ?unit ?time WHERE {
   ${presentValues("Anemometer")} ; sample:time ?time .
-} ORDER BY ?sensor`),
+} ORDER BY ?sensor`,
+    ),
   ],
 });

@@ -29,10 +29,14 @@ const UNIT_PROPERTY = /[#/:]((has)?units?(Code|Text|OfMeasure)?|uom|isMeasuredIn
 const STATIC_TIME_PROPERTY = /(install|commission|calibrat|manufactur|built|birth|expir)[^#/]*$/i;
 
 // These take a row of { property, value }.
-export const isUnitRow = ({ property, value }) => value.type !== "bnode" && termToNumber(value) === null
-  && (UNIT_PROPERTY.test(property.value) || (value.type === "uri" && unitSymbol(value.value) !== null));
-export const isNumberRow = ({ property, value }) => termToNumber(value) !== null && !COORDINATE_PROPERTY.test(property.value);
-export const isTimeRow = ({ property, value }) => termToTimestamp(value) !== null && !STATIC_TIME_PROPERTY.test(property.value);
+export const isUnitRow = ({ property, value }) =>
+  value.type !== "bnode" &&
+  termToNumber(value) === null &&
+  (UNIT_PROPERTY.test(property.value) || (value.type === "uri" && unitSymbol(value.value) !== null));
+export const isNumberRow = ({ property, value }) =>
+  termToNumber(value) !== null && !COORDINATE_PROPERTY.test(property.value);
+export const isTimeRow = ({ property, value }) =>
+  termToTimestamp(value) !== null && !STATIC_TIME_PROPERTY.test(property.value);
 
 /** Fetch the series behind the links of a resource, in a stable order. */
 export async function discoverSeries(links, signal) {
@@ -52,19 +56,33 @@ export async function discoverSeries(links, signal) {
 async function fetchSample(link, step, signal) {
   const writer = new QueryWriter();
   const nodes = inGraphsOf(link, [linkPattern(writer, link), step && pathPattern(writer, [step], "?node")]);
-  const rows = await selectRows(writer.select("Sample", ["DISTINCT ?reading ?property ?value"], [
-    `{ SELECT ?reading ?node ${group(nodes)} LIMIT ${SAMPLE_NODES} }`,
-    ...inGraphsOf(link, [`${step ? "?node" : "?reading"} ?property ?value`]),
-  ], [`LIMIT ${MAX_SAMPLE_ROWS}`]), signal);
-  return rows.filter(({ value }) => value.value !== link.iri).map(row => ({ ...row, path: [step, row.property.value].filter(Boolean) }));
+  const rows = await selectRows(
+    writer.select(
+      "Sample",
+      ["DISTINCT ?reading ?property ?value"],
+      [
+        `{ SELECT ?reading ?node ${group(nodes)} LIMIT ${SAMPLE_NODES} }`,
+        ...inGraphsOf(link, [`${step ? "?node" : "?reading"} ?property ?value`]),
+      ],
+      [`LIMIT ${MAX_SAMPLE_ROWS}`],
+    ),
+    signal,
+  );
+  return rows
+    .filter(({ value }) => value.value !== link.iri)
+    .map(row => ({ ...row, path: [step, row.property.value].filter(Boolean) }));
 }
 
 /** Fetch a { valuePath, timeRow, dimensionRows } for each number that the readings of a link have. */
 async function fetchShapes(link, signal) {
   const rows = await fetchSample(link, null, signal);
   const classes = rows.filter(({ property }) => property.value === RDF_TYPE).map(({ value }) => value.value);
-  if (![link.property, ...classes].some(iri => READING_NAME.test(iri)) || (!link.isIncoming && /sensor$/i.test(link.property))) {
-    const areDevices = classes.some(iri => DEVICE_CLASS.test(iri)) || rows.some(({ property }) => LABEL_PROPERTY.test(property.value));
+  if (
+    ![link.property, ...classes].some(iri => READING_NAME.test(iri)) ||
+    (!link.isIncoming && /sensor$/i.test(link.property))
+  ) {
+    const areDevices =
+      classes.some(iri => DEVICE_CLASS.test(iri)) || rows.some(({ property }) => LABEL_PROPERTY.test(property.value));
     if (areDevices || !rows.some(row => isTimeRow(row) || isNumberRow(row))) return [];
   }
   const columns = groupByPath(rows.filter(({ property }) => property.value !== RDF_TYPE));
@@ -78,39 +96,77 @@ async function fetchShapes(link, signal) {
   const firstRows = test => columns.filter(column => column.some(test)).map(column => column.find(test));
   const [timeRow] = columns.map(column => column.filter(isTimeRow)).sort((a, b) => b.length - a.length)[0] ?? [];
   if (!timeRow) return [];
-  return firstRows(isNumberRow).slice(0, MAX_SERIES + 1).map(({ path }) => ({
-    valuePath: path, timeRow,
-    dimensionRows: [...firstRows(isUnitRow).filter(row => row.path.length > 1 && row.path[0] === path[0]), ...dimensionRows],
-  }));
+  return firstRows(isNumberRow)
+    .slice(0, MAX_SERIES + 1)
+    .map(({ path }) => ({
+      valuePath: path,
+      timeRow,
+      dimensionRows: [
+        ...firstRows(isUnitRow).filter(row => row.path.length > 1 && row.path[0] === path[0]),
+        ...dimensionRows,
+      ],
+    }));
 }
 
-const groupByPath = rows => [...Map.groupBy(rows, ({ path }) => path.join(" "))].sort(([a], [b]) => a.localeCompare(b)).map(([, column]) => column);
+const groupByPath = rows =>
+  [...Map.groupBy(rows, ({ path }) => path.join(" "))]
+    .sort(([a], [b]) => a.localeCompare(b))
+    .map(([, column]) => column);
 
 function isDimension(column) {
   const [{ property, value }] = column;
   if (column.some(row => row.value.type === "bnode") || value.datatype) return false;
   if (isUnitRow(column[0]) || DIMENSION_PROPERTY.test(property.value)) return true;
-  return value.type === "uri" && !/(time|result|value)$/i.test(property.value) && 2 * new Set(column.map(row => row.value.value)).size <= column.length;
+  return (
+    value.type === "uri" &&
+    !/(time|result|value)$/i.test(property.value) &&
+    2 * new Set(column.map(row => row.value.value)).size <= column.length
+  );
 }
 
 async function fetchSeries(link, { valuePath, timeRow, dimensionRows }, signal) {
   const writer = new QueryWriter();
   const variables = dimensionRows.map((_, index) => `?dimension${index}`);
   const patterns = inGraphsOf(link, [
-    linkPattern(writer, link), pathPattern(writer, timeRow.path, "?time"), pathPattern(writer, valuePath, "?value"), "FILTER(isNumeric(?value))",
+    linkPattern(writer, link),
+    pathPattern(writer, timeRow.path, "?time"),
+    pathPattern(writer, valuePath, "?value"),
+    "FILTER(isNumeric(?value))",
     ...dimensionRows.map(({ path }, index) => `OPTIONAL { ${pathPattern(writer, path, variables[index])} }`),
   ]);
-  const rows = await selectRows(writer.select("Series",
-    [...variables, "(COUNT(DISTINCT ?reading) AS ?count) (MIN(?time) AS ?first) (MAX(?time) AS ?last)"], patterns,
-    variables.length ? [`GROUP BY ${variables.join(" ")} ORDER BY ${variables.join(" ")} LIMIT ${MAX_SERIES + 1}`] : []), signal);
+  const rows = await selectRows(
+    writer.select(
+      "Series",
+      [...variables, "(COUNT(DISTINCT ?reading) AS ?count) (MIN(?time) AS ?first) (MAX(?time) AS ?last)"],
+      patterns,
+      variables.length
+        ? [`GROUP BY ${variables.join(" ")} ORDER BY ${variables.join(" ")} LIMIT ${MAX_SERIES + 1}`]
+        : [],
+    ),
+    signal,
+  );
   // Links such as ex:indoor and ex:outdoor say what was measured, so their readings are different series.
-  const nameIri = link.isIncoming || /[#/:](has|made|makes)?(observation|measurement|reading)s?$/i.test(link.property) ? null : link.property;
+  const nameIri =
+    link.isIncoming || /[#/:](has|made|makes)?(observation|measurement|reading)s?$/i.test(link.property)
+      ? null
+      : link.property;
   return rows.map(row => {
-    const dimensions = dimensionRows.map((sample, index) => ({ path: sample.path, term: row[`dimension${index}`], isUnit: isUnitRow(sample) }));
+    const dimensions = dimensionRows.map((sample, index) => ({
+      path: sample.path,
+      term: row[`dimension${index}`],
+      isUnit: isUnitRow(sample),
+    }));
     return {
       key: [nameIri, ...dimensions.map(({ term }) => term && serializeTerm(term)), ...valuePath].join(" "),
-      link, nameIri, valuePath, timePath: timeRow.path, dimensions, unit: dimensions.find(({ isUnit, term }) => isUnit && term)?.term,
-      hasDates: !timeRow.value.value.includes("T"), count: Number(row.count.value), spanMs: termToTimestamp(row.last) - termToTimestamp(row.first),
+      link,
+      nameIri,
+      valuePath,
+      timePath: timeRow.path,
+      dimensions,
+      unit: dimensions.find(({ isUnit, term }) => isUnit && term)?.term,
+      hasDates: !timeRow.value.value.includes("T"),
+      count: Number(row.count.value),
+      spanMs: termToTimestamp(row.last) - termToTimestamp(row.first),
     };
   });
 }

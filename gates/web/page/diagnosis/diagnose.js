@@ -33,7 +33,7 @@ async function findReasons(probe, steps) {
   if (index < 0) return [explainRemainingRows(probe, steps)];
   const emptyPatterns = steps.filter(step => step.matches === 0);
   for (const step of steps[index].alternatives) {
-    if (await probe.matches(inGraphOf(step)) === false) emptyPatterns.push(step);
+    if ((await probe.matches(inGraphOf(step))) === false) emptyPatterns.push(step);
   }
   if (emptyPatterns.length === 0) return [await explainLastRows(probe, steps[index], steps.slice(0, index))];
   const findingsByTitle = new Map();
@@ -47,21 +47,30 @@ async function findReasons(probe, steps) {
 /** Explain why a step removes the rows that the earlier steps have left. */
 async function explainLastRows(probe, step, earlierSteps) {
   const { so_far: before = "", rowsLeft } = earlierSteps.at(-1) ?? {};
-  if (rowsLeft === null) return { title: `No rows are left after ${step.label}`, text: "An earlier step, which could not be counted, may be the reason." };
+  if (rowsLeft === null)
+    return {
+      title: `No rows are left after ${step.label}`,
+      text: "An earlier step, which could not be counted, may be the reason.",
+    };
   if (step.kind === "filter") {
     return {
       title: "A FILTER removes the last rows",
       text: `No row passes ${step.label}. ${await describeValues(probe, "Before the filter", step.variables, before)}`,
     };
   }
-  if (step.kind === "minus") return { title: "MINUS removes the last rows", text: `Every row also matches ${step.label}.` };
+  if (step.kind === "minus")
+    return { title: "MINUS removes the last rows", text: `Every row also matches ${step.label}.` };
   const shared = step.variables.filter(name => earlierSteps.some(({ variables }) => variables.includes(name)));
   const earlierValues = await describeValues(probe, "In the earlier patterns", shared, before);
-  if (step.kind !== "triple") return { title: "One part of the query leaves no rows", text: `No row matches ${step.label}. ${earlierValues}` };
-  return await checkInference(probe, step, before) ?? await checkDirection(probe, step, before) ?? {
-    title: "The patterns match separately, but not together",
-    text: `The join with ${step.label} removes the last rows. ${earlierValues} ${await describeValues(probe, "In this pattern", shared, inGraphOf(step))}`,
-  };
+  if (step.kind !== "triple")
+    return { title: "One part of the query leaves no rows", text: `No row matches ${step.label}. ${earlierValues}` };
+  return (
+    (await checkInference(probe, step, before)) ??
+    (await checkDirection(probe, step, before)) ?? {
+      title: "The patterns match separately, but not together",
+      text: `The join with ${step.label} removes the last rows. ${earlierValues} ${await describeValues(probe, "In this pattern", shared, inGraphOf(step))}`,
+    }
+  );
 }
 
 async function describeValues(probe, place, variables, pattern) {
@@ -86,7 +95,14 @@ function explainRemainingRows({ outline, sparql }, steps) {
     return { title: "The reason is unknown", text: "Not all parts of the query could be counted." };
   }
   if (outline.modifiers.length) {
-    return { title: `${outline.modifiers.join(" or ")} leaves no rows`, text: "The rows are lost outside the WHERE clause." };
+    return {
+      title: `${outline.modifiers.join(" or ")} leaves no rows`,
+      text: "The rows are lost outside the WHERE clause.",
+    };
   }
-  return { title: "The query has matches now", text: "The data may have changed since it ran.", fixes: [{ label: "Run again", sparql }] };
+  return {
+    title: "The query has matches now",
+    text: "The data may have changed since it ran.",
+    fixes: [{ label: "Run again", sparql }],
+  };
 }

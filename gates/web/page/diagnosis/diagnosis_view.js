@@ -6,35 +6,73 @@ import { MAX_COUNT } from "./probe.js";
 
 /** Render the result of `diagnose`. `runText(sparql)` applies a fix, and `footer` is the last element. */
 export function renderDiagnosis({ findings, steps, isTruncated, problem }, runText, footer) {
-  return el("div", { class: "diagnosis" },
+  return el(
+    "div",
+    { class: "diagnosis" },
     ...findings.map((finding, index) => renderFinding(finding, index === 0, runText)),
     problem ? el("p", { class: "notice warning" }, `Some checks failed: ${problem}`) : null,
     steps.length > 0 && renderSteps(steps),
-    isTruncated && el("p", { class: "notice" }, `Only the first ${steps.length} parts of the query were checked.`), footer);
+    isTruncated && el("p", { class: "notice" }, `Only the first ${steps.length} parts of the query were checked.`),
+    footer,
+  );
 }
 
 function renderFinding({ title, text, fixes = [] }, isFirst, runText) {
-  const buttons = fixes.filter(Boolean)
-    .map(({ label, sparql }, index) => button(label, () => runText(sparql), { class: isFirst && index === 0 && "primary" }));
-  return el("div", { class: "finding" },
-    el("h3", { tabindex: -1 }, title), el("p", {}, text), buttons.length > 0 && el("div", { class: "tools" }, ...buttons));
+  const buttons = fixes
+    .filter(Boolean)
+    .map(({ label, sparql }, index) =>
+      button(label, () => runText(sparql), { class: isFirst && index === 0 && "primary" }),
+    );
+  return el(
+    "div",
+    { class: "finding" },
+    el("h3", { tabindex: -1 }, title),
+    el("p", {}, text),
+    buttons.length > 0 && el("div", { class: "tools" }, ...buttons),
+  );
 }
 
 function renderSteps(steps) {
   const firstEmptyStep = steps.find(step => step.rowsLeft === 0);
-  const renderRow = step => el("tr", {}, el("td", {}, renderLabel(step.label)),
-    renderCount(step.matches, step.matches === 0), renderCount(step.rowsLeft, step === firstEmptyStep));
-  return el("div", { class: "wide" }, el("table", { "aria-label": "Matches of each pattern" },
-    el("thead", {}, el("tr", {}, el("th", {}, "Pattern"),
-      el("th", { class: "number", title: "Matches of this pattern by itself" }, "Matches"),
-      el("th", { class: "number", title: "Rows of this pattern together with those above it" }, "Rows left"))),
-    el("tbody", {}, ...steps.map(renderRow))));
+  const renderRow = step =>
+    el(
+      "tr",
+      {},
+      el("td", {}, renderLabel(step.label)),
+      renderCount(step.matches, step.matches === 0),
+      renderCount(step.rowsLeft, step === firstEmptyStep),
+    );
+  return el(
+    "div",
+    { class: "wide" },
+    el(
+      "table",
+      { "aria-label": "Matches of each pattern" },
+      el(
+        "thead",
+        {},
+        el(
+          "tr",
+          {},
+          el("th", {}, "Pattern"),
+          el("th", { class: "number", title: "Matches of this pattern by itself" }, "Matches"),
+          el("th", { class: "number", title: "Rows of this pattern together with those above it" }, "Rows left"),
+        ),
+      ),
+      el("tbody", {}, ...steps.map(renderRow)),
+    ),
+  );
 }
 
 /** Render SPARQL so that no line ends between a question mark and its variable name. */
-const renderLabel = label => el("code", {}, ...label.split(/(\?\w)/).map((part, index) => (index % 2 ? el("span", {}, part) : part)));
+const renderLabel = label =>
+  el("code", {}, ...label.split(/(\?\w)/).map((part, index) => (index % 2 ? el("span", {}, part) : part)));
 
 function renderCount(count, isReason) {
   if (count == null) return el("td", { class: "number muted" }, count === null ? "Unknown" : "");
-  return el("td", { class: isReason ? "number reason" : "number" }, count > MAX_COUNT ? `${formatNumber(MAX_COUNT)}+` : formatNumber(count));
+  return el(
+    "td",
+    { class: isReason ? "number reason" : "number" },
+    count > MAX_COUNT ? `${formatNumber(MAX_COUNT)}+` : formatNumber(count),
+  );
 }

@@ -15,16 +15,20 @@ const normalizedName = iri => splitIri(iri)[1].toLowerCase().replace(/[-_]/g, ""
 export async function checkNames(probe, { terms: [subject, predicate, object], predicates }) {
   const places = [
     ...predicates.map(term => [term, "?s ?name ?o"]),
-    [object, predicate.text === RDF_TYPE ? "?s a ?name" : "?s ?p ?name"], [subject, "?name ?p ?o"],
+    [object, predicate.text === RDF_TYPE ? "?s a ?name" : "?s ?p ?name"],
+    [subject, "?name ?p ?o"],
   ];
   for (const [term, pattern] of places.filter(([{ text }]) => isIri(text))) {
-    const uses = predicates.includes(term) ? `?s ${term.text} ?o` : `{ ${term.text} ?p ?o } UNION { ?s ?p ${term.text} }`;
-    if (await probe.matches(inAnyGraph(uses), "") !== false) continue;
+    const uses = predicates.includes(term)
+      ? `?s ${term.text} ?o`
+      : `{ ${term.text} ?p ?o } UNION { ?s ?p ${term.text} }`;
+    if ((await probe.matches(inAnyGraph(uses), "")) !== false) continue;
     const iri = term.text.slice(1, -1);
     const names = await findNearNames(probe, iri, pattern);
     return {
       title: `${excerpt(probe.sparql, term)} does not occur in the data${predicates.includes(term) ? " as a property" : ""}`,
-      text: names.length ? "The data has a similar name. Names must match exactly, including their case and namespace."
+      text: names.length
+        ? "The data has a similar name. Names must match exactly, including their case and namespace."
         : `No similar name was found. The full IRI is ${term.text}.`,
       fixes: names.map(name => createNameFix(probe.sparql, term, name)),
     };
@@ -33,14 +37,21 @@ export async function checkNames(probe, { terms: [subject, predicate, object], p
 }
 
 async function findNearNames(probe, iri, pattern) {
-  const fetchNames = async condition => (await probe.values("name",
-    `{ SELECT DISTINCT ?name { ${inAnyGraph(pattern)} } } FILTER(isIRI(?name) && ${condition})`, MAX_CANDIDATES, "") ?? []).map(term => term.value);
+  const fetchNames = async condition =>
+    (
+      (await probe.values(
+        "name",
+        `{ SELECT DISTINCT ?name { ${inAnyGraph(pattern)} } } FILTER(isIRI(?name) && ${condition})`,
+        MAX_CANDIDATES,
+        "",
+      )) ?? []
+    ).map(term => term.value);
   const candidates = await fetchNames("true");
   if (candidates.length === MAX_CANDIDATES) {
     // A single typo leaves one half of the name intact.
     const name = [...splitIri(iri)[1].toLowerCase()];
     for (const half of [name.slice(0, name.length >> 1), name.slice(name.length >> 1)]) {
-      candidates.push(...await fetchNames(`CONTAINS(LCASE(STR(?name)), ${JSON.stringify(half.join(""))})`));
+      candidates.push(...(await fetchNames(`CONTAINS(LCASE(STR(?name)), ${JSON.stringify(half.join(""))})`)));
     }
   }
   return rankNearNames(iri, [...new Set(candidates)]);
@@ -56,7 +67,10 @@ function rankNearNames(iri, candidates) {
     return typos > allowedTypos ? Infinity : typos + (splitIri(candidate)[0] === splitIri(iri)[0] ? 0 : 0.5);
   });
   const bestScore = Math.min(...scores);
-  return candidates.filter((_, index) => scores[index] === bestScore && bestScore < Infinity).sort().slice(0, MAX_SUGGESTIONS);
+  return candidates
+    .filter((_, index) => scores[index] === bestScore && bestScore < Infinity)
+    .sort()
+    .slice(0, MAX_SUGGESTIONS);
 }
 
 /** Count the insertions, deletions, substitutions and swaps between two texts. The count is exact up to MAX_TYPOS. */
@@ -65,9 +79,16 @@ function editDistance(a, b, budget = MAX_TYPOS) {
   if (budget === 0 || Math.abs(a.length - b.length) > budget) return Infinity;
   let start = 0;
   while (a[start] === b[start]) start += 1;
-  const edits = [[1, 0], [0, 1], [1, 1]];
+  const edits = [
+    [1, 0],
+    [0, 1],
+    [1, 1],
+  ];
   if (a[start] === b[start + 1] && a[start + 1] === b[start]) edits.push([2, 2]);
-  return 1 + Math.min(...edits.map(([skipA, skipB]) => editDistance(a.slice(start + skipA), b.slice(start + skipB), budget - 1)));
+  return (
+    1 +
+    Math.min(...edits.map(([skipA, skipB]) => editDistance(a.slice(start + skipA), b.slice(start + skipB), budget - 1)))
+  );
 }
 
 /** Replace a name, or the declaration of its prefix if the typo is there. */
@@ -76,7 +97,10 @@ function createNameFix(sparql, term, iri) {
   const declared = declaredPrefixes(sparql).get(prefix);
   const [namespace, correctName] = splitIri(iri);
   if (declared && localName === correctName && editDistance(declared, namespace) <= MAX_TYPOS) {
-    return { label: `Use PREFIX ${prefix}: <${namespace}>`, sparql: sparql.replaceAll(`<${declared}>`, () => `<${namespace}>`) };
+    return {
+      label: `Use PREFIX ${prefix}: <${namespace}>`,
+      sparql: sparql.replaceAll(`<${declared}>`, () => `<${namespace}>`),
+    };
   }
   const name = spellTerm(sparql, { type: "uri", value: iri });
   return createFix(`Use ${name}`, sparql, term.span, name);

@@ -19,14 +19,16 @@ export async function explainEmptyPattern(probe, step) {
   const values = await probe.values("_value", inGraphOf(step, `${subject} ${predicate} ?_value`), MAX_EXAMPLES);
   return {
     title: `Nothing matches ${step.label}`,
-    text: values?.length ? `The property has other values, such as ${listTerms(probe.sparql, values)}.` : "No triple combines these terms.",
+    text: values?.length
+      ? `The property has other values, such as ${listTerms(probe.sparql, values)}.`
+      : "No triple combines these terms.",
   };
 }
 
 async function checkGraphs(probe, step) {
   const { sparql, outline } = probe;
   const triple = termTexts(step).join(" ");
-  if ((step.graph || outline.dataset) && await probe.matches(triple, "")) {
+  if ((step.graph || outline.dataset) && (await probe.matches(triple, ""))) {
     return {
       title: "The data is in the default graph",
       text: `${outline.dataset ? "FROM" : "GRAPH"} restricts the query to named graphs.`,
@@ -40,17 +42,26 @@ async function checkGraphs(probe, step) {
   if (outline.dataset) return { title, text: `${location}, but the FROM clauses hide them from this pattern.` };
   if (step.graph) {
     const names = graphs.filter(graph => graph.type === "uri").map(graph => spellTerm(sparql, graph));
-    return { title, text: `${location}.`, fixes: names.map(name => createFix(`Use ${name}`, sparql, step.graph.span, `GRAPH ${name} `)) };
+    return {
+      title,
+      text: `${location}.`,
+      fixes: names.map(name => createFix(`Use ${name}`, sparql, step.graph.span, `GRAPH ${name} `)),
+    };
   }
   let variable = "graph";
   while (new RegExp(`[?$]${variable}\\b`).test(sparql)) variable += "_";
   const body = excerpt(sparql, { span: outline.where_span });
-  const isInOneGraph = await probe.matches(`GRAPH ?${variable} { ${outline.steps.findLast(({ kind }) => kind !== "filter").so_far} }`);
+  const isInOneGraph = await probe.matches(
+    `GRAPH ?${variable} { ${outline.steps.findLast(({ kind }) => kind !== "filter").so_far} }`,
+  );
   return {
     title,
-    text: `${location}, but the query reads only the default graph. Put the patterns that have no matches inside GRAPH ?${variable} { … }, `
-      + "or set sparql.union_default_graph = true in the broker's settings.",
-    fixes: isInOneGraph ? [createFix("Search named graphs", sparql, outline.where_span, ` GRAPH ?${variable} {${body}} `)] : [],
+    text:
+      `${location}, but the query reads only the default graph. Put the patterns that have no matches inside GRAPH ?${variable} { … }, ` +
+      "or set sparql.union_default_graph = true in the broker's settings.",
+    fixes: isInOneGraph
+      ? [createFix("Search named graphs", sparql, outline.where_span, ` GRAPH ?${variable} {${body}} `)]
+      : [],
   };
 }
 
@@ -62,26 +73,57 @@ export async function checkInference(probe, step, context = "") {
   const written = excerpt(probe.sparql, step.predicates[0]);
   const spell = iri => spellTerm(probe.sparql, { type: "uri", value: iri.slice(1, -1) });
   // [what the data has, the pattern that finds it as ?_via, a path that matches without inference]
-  const rules = p === RDF_TYPE ? [
-    ["instances of a subclass", `?_via ${subclass}+ ${o} . ${s} a ?_via`, () => `${written}/${spell(subclass)}*`],
-    ["instances of an equivalent class", `?_via (${subclass}|${eitherWay(owl("equivalentClass"))})+ ${o} . ${s} a ?_via`],
-    ["a property with this domain", `?_via ${rdfs("domain")}/${subclass}* ${o} . ${s} ?_via ?_other`],
-    ["a property with this range", `?_via ${rdfs("range")}/${subclass}* ${o} . ?_other ?_via ${s} FILTER(!isLiteral(${s}))`],
-  ] : [
-    ["a subproperty", `?_via (${rdfs("subPropertyOf")}|${eitherWay(owl("equivalentProperty"))})+ ${p} . ${s} ?_via ${o}`, via => `(${written}|${via})`],
-    ["the inverse property", `?_via ${eitherWay(owl("inverseOf"))} ${p} . ${o} ?_via ${s}`, via => `(${written}|^${via})`],
-    ["the other direction of a symmetric property", `${p} a ${owl("SymmetricProperty")} . ${o} ${p} ${s} BIND(${p} AS ?_via)`, eitherWay],
-    ["a chain of a transitive property", `${p} a ${owl("TransitiveProperty")} . ${s} ${p}+ ${o} BIND(${p} AS ?_via)`, via => `${via}+`],
-  ];
+  const rules =
+    p === RDF_TYPE
+      ? [
+          ["instances of a subclass", `?_via ${subclass}+ ${o} . ${s} a ?_via`, () => `${written}/${spell(subclass)}*`],
+          [
+            "instances of an equivalent class",
+            `?_via (${subclass}|${eitherWay(owl("equivalentClass"))})+ ${o} . ${s} a ?_via`,
+          ],
+          ["a property with this domain", `?_via ${rdfs("domain")}/${subclass}* ${o} . ${s} ?_via ?_other`],
+          [
+            "a property with this range",
+            `?_via ${rdfs("range")}/${subclass}* ${o} . ?_other ?_via ${s} FILTER(!isLiteral(${s}))`,
+          ],
+        ]
+      : [
+          [
+            "a subproperty",
+            `?_via (${rdfs("subPropertyOf")}|${eitherWay(owl("equivalentProperty"))})+ ${p} . ${s} ?_via ${o}`,
+            via => `(${written}|${via})`,
+          ],
+          [
+            "the inverse property",
+            `?_via ${eitherWay(owl("inverseOf"))} ${p} . ${o} ?_via ${s}`,
+            via => `(${written}|^${via})`,
+          ],
+          [
+            "the other direction of a symmetric property",
+            `${p} a ${owl("SymmetricProperty")} . ${o} ${p} ${s} BIND(${p} AS ?_via)`,
+            eitherWay,
+          ],
+          [
+            "a chain of a transitive property",
+            `${p} a ${owl("TransitiveProperty")} . ${s} ${p}+ ${o} BIND(${p} AS ?_via)`,
+            via => `${via}+`,
+          ],
+        ];
   for (const [description, pattern, buildPath] of rules) {
-    const [via] = await probe.values("_via", `{ ${context} } ${inGraphOf(step, pattern)} FILTER(isIRI(?_via))`, 1) ?? [];
+    const [via] =
+      (await probe.values("_via", `{ ${context} } ${inGraphOf(step, pattern)} FILTER(isIRI(?_via))`, 1)) ?? [];
     if (!via) continue;
     const name = spellTerm(probe.sparql, via);
     return {
       title: `${step.label} needs inference`,
-      text: `The data has ${description}: ${name}. Set inference.rules = ["rdfs-plus"] in the broker's settings to infer the missing triples.`
-        + (step.graph || probe.outline.dataset ? " Inference covers only the default graph, so the data must be there." : ""),
-      fixes: [buildPath && createFix("Use a property path instead", probe.sparql, step.predicates[0].span, buildPath(name))],
+      text:
+        `The data has ${description}: ${name}. Set inference.rules = ["rdfs-plus"] in the broker's settings to infer the missing triples.` +
+        (step.graph || probe.outline.dataset
+          ? " Inference covers only the default graph, so the data must be there."
+          : ""),
+      fixes: [
+        buildPath && createFix("Use a property path instead", probe.sparql, step.predicates[0].span, buildPath(name)),
+      ],
     };
   }
   return null;
@@ -90,20 +132,30 @@ export async function checkInference(probe, step, context = "") {
 async function checkLiteral(probe, step) {
   const [subject, predicate, object] = termTexts(step);
   if (/^[?<]/.test(object)) return null;
-  const values = await probe.values("_value", `${inGraphOf(step, `${subject} ${predicate} ?_value`)}
-    FILTER(LCASE(STR(?_value)) = LCASE(STR(${object})) || ?_value = ${object})`, MAX_EXAMPLES);
+  const values = await probe.values(
+    "_value",
+    `${inGraphOf(step, `${subject} ${predicate} ?_value`)}
+    FILTER(LCASE(STR(?_value)) = LCASE(STR(${object})) || ?_value = ${object})`,
+    MAX_EXAMPLES,
+  );
   if (!values?.length) return null;
   return {
     title: `The data has ${listTerms(probe.sparql, values)}, not ${excerpt(probe.sparql, step.terms[2])}`,
     text: "A literal matches only if its datatype, language tag and case are the same.",
-    fixes: values.map(value => spellTerm(probe.sparql, value)).map(text => createFix(`Use ${text}`, probe.sparql, step.terms[2].span, text)),
+    fixes: values
+      .map(value => spellTerm(probe.sparql, value))
+      .map(text => createFix(`Use ${text}`, probe.sparql, step.terms[2].span, text)),
   };
 }
 
 /** Check whether a triple pattern would join with the pattern `context` if its subject and object were swapped. */
 export async function checkDirection(probe, step, context = "") {
   const [subject, predicate, object] = termTexts(step);
-  if (!isIri(predicate) || !await probe.matches(`{ ${context} } ${inGraphOf(step, `${object} ${predicate} ${subject}`)}`)) return null;
+  if (
+    !isIri(predicate) ||
+    !(await probe.matches(`{ ${context} } ${inGraphOf(step, `${object} ${predicate} ${subject}`)}`))
+  )
+    return null;
   const written = excerpt(probe.sparql, step.predicates[0]);
   return {
     title: `${written} points the other way`,

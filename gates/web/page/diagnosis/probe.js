@@ -12,7 +12,8 @@ export const termTexts = step => step.terms.map(term => term.text);
 export const isIri = text => /^<[^<>]*>$/.test(text);
 
 /** Put a pattern, by default a step's own triple, into the graph that the step reads. */
-export const inGraphOf = (step, pattern = termTexts(step).join(" ")) => `${step.graph ? `GRAPH ${step.graph.text} ` : ""}{ ${pattern} }`;
+export const inGraphOf = (step, pattern = termTexts(step).join(" ")) =>
+  `${step.graph ? `GRAPH ${step.graph.text} ` : ""}{ ${pattern} }`;
 
 /** Runner of queries about the parts of one query. One that fails or takes too long returns null, and sets `problem`. */
 export class Probe {
@@ -28,7 +29,10 @@ export class Probe {
   async select(columns, pattern, limit, dataset = this.outline.dataset) {
     const signal = AbortSignal.any([this.signal, AbortSignal.timeout(QUERY_TIMEOUT_MS)]);
     try {
-      return await selectRows(`${this.outline.base} SELECT ${columns} ${dataset} { ${pattern} } LIMIT ${limit}`, signal);
+      return await selectRows(
+        `${this.outline.base} SELECT ${columns} ${dataset} { ${pattern} } LIMIT ${limit}`,
+        signal,
+      );
     } catch (error) {
       this.problem = signal.aborted ? "they took too long" : error.message;
       return null;
@@ -37,7 +41,11 @@ export class Probe {
 
   /** Count the matches of a pattern, and stop above MAX_COUNT. */
   async count(pattern) {
-    const rows = await this.select("(COUNT(*) AS ?_count)", `SELECT (1 AS ?_one) { ${pattern} } LIMIT ${MAX_COUNT + 1}`, 1);
+    const rows = await this.select(
+      "(COUNT(*) AS ?_count)",
+      `SELECT (1 AS ?_one) { ${pattern} } LIMIT ${MAX_COUNT + 1}`,
+      1,
+    );
     return rows && Number(rows[0]?._count.value ?? 0);
   }
 

@@ -4,7 +4,11 @@ import { formatIri } from "../rdf/prefixes.js";
 import { XSD, serializeTerm } from "../rdf/terms.js";
 import { declaredPrefixes } from "../rdf/tokenizer.js";
 
-const UNQUOTED_FORMS = new Map([[`${XSD}integer`, /^-?\d+$/], [`${XSD}decimal`, /^-?\d*\.\d+$/], [`${XSD}boolean`, /^(true|false)$/]]);
+const UNQUOTED_FORMS = new Map([
+  [`${XSD}integer`, /^-?\d+$/],
+  [`${XSD}decimal`, /^-?\d*\.\d+$/],
+  [`${XSD}boolean`, /^(true|false)$/],
+]);
 
 /** Return a fragment of the outline as the query spells it. */
 export const excerpt = (sparql, { span, text }) => (span ? [...sparql].slice(...span).join("") : text);
@@ -12,7 +16,9 @@ export const excerpt = (sparql, { span, text }) => (span ? [...sparql].slice(...
 /** Create a fix, { label, sparql }, that replaces a span. Return null if there is no span. */
 export function createFix(label, sparql, span, replacement) {
   const characters = [...sparql];
-  return span ? { label, sparql: characters.slice(0, span[0]).join("") + replacement + characters.slice(span[1]).join("") } : null;
+  return span
+    ? { label, sparql: characters.slice(0, span[0]).join("") + replacement + characters.slice(span[1]).join("") }
+    : null;
 }
 
 /** Write a term in SPARQL syntax, with the prefixes that the query declares. */
@@ -24,4 +30,5 @@ export function spellTerm(sparql, term) {
 }
 
 /** List terms for a sentence, and shorten long ones. */
-export const listTerms = (sparql, terms) => terms.map(term => spellTerm(sparql, term).replace(/^(.{120}).+/su, "$1…")).join(", ");
+export const listTerms = (sparql, terms) =>
+  terms.map(term => spellTerm(sparql, term).replace(/^(.{120}).+/su, "$1…")).join(", ");

@@ -20,7 +20,11 @@ export async function completeSparql(context) {
   }
   const precedingTokens = tokenize(text.slice(0, word.from));
   if (/^PREFIX$/i.test(precedingTokens.at(-1)?.text)) {
-    const options = [...knownPrefixes()].map(([name, iri]) => ({ label: `${name}:`, detail: iri, apply: `${name}: <${iri}>` }));
+    const options = [...knownPrefixes()].map(([name, iri]) => ({
+      label: `${name}:`,
+      detail: iri,
+      apply: `${name}: <${iri}>`,
+    }));
     return { from: word.from, options };
   }
   if (context.state.sliceDoc(word.from - 1, word.from) === "@") return null;
@@ -40,12 +44,12 @@ export async function completeSparql(context) {
 function findTermOptions(terms, typed, precedingTokens, declared) {
   const previous = precedingTokens.at(-1)?.text ?? "";
   const expectsClass = previous === "a" || previous === "rdf:type";
-  const expectsProperty = !expectsClass
-    && (previous === ";" || (/^[.{;]$/.test(precedingTokens.at(-2)?.text) && /^[?$<]|:/.test(previous)));
+  const expectsProperty =
+    !expectsClass && (previous === ";" || (/^[.{;]$/.test(precedingTokens.at(-2)?.text) && /^[?$<]|:/.test(previous)));
   const isFullIri = typed.startsWith("<");
   const prefix = !isFullIri && typed.includes(":") ? typed.slice(0, typed.indexOf(":")) : null;
   const searchText = typed.slice(isFullIri ? 1 : typed.indexOf(":") + 1).toLowerCase();
-  const namespace = prefix === null ? null : declared.get(prefix) ?? knownPrefixes().get(prefix);
+  const namespace = prefix === null ? null : (declared.get(prefix) ?? knownPrefixes().get(prefix));
   const scored = [];
   for (const term of terms.values()) {
     const [termNamespace, localName] = splitIri(term.iri);
@@ -65,11 +69,17 @@ function createTermOption({ iri, kind, count, label }, declared) {
   const [namespace, localName] = splitIri(iri);
   const prefix = /^[\p{L}\p{N}_][\p{L}\p{N}_-]*$/u.test(localName) ? choosePrefix(namespace, declared) : null;
   const text = prefix === null ? `<${iri}>` : `${prefix}:${localName}`;
-  const detail = [label && label !== localName && label, count && count.toLocaleString("en")].filter(Boolean).join(", ");
+  const detail = [label && label !== localName && label, count && count.toLocaleString("en")]
+    .filter(Boolean)
+    .join(", ");
   const apply = (view, _, from, to) => {
     const declaration = prefix === null || declared.has(prefix) ? "" : `PREFIX ${prefix}: <${namespace}>\n`;
     const changes = [{ from, to, insert: text }, ...(declaration ? [{ from: 0, insert: declaration }] : [])];
-    view.dispatch({ changes, selection: { anchor: from + declaration.length + text.length }, userEvent: "input.complete" });
+    view.dispatch({
+      changes,
+      selection: { anchor: from + declaration.length + text.length },
+      userEvent: "input.complete",
+    });
   };
   return { label: text, type: kind, detail, apply };
 }

@@ -38,7 +38,10 @@ async function fetchVocabulary() {
   const terms = new Map([...commonTerms()].map(term => [term.iri, { ...term, count: 0, label: "" }]));
   const mergeTerm = term => terms.set(term.iri, { count: 0, label: "", ...terms.get(term.iri), ...term });
   try {
-    const [{ classes, properties }, definitions] = await Promise.all([fetchStatistics(), sendQuery(DEFINED_TERMS_QUERY)]);
+    const [{ classes, properties }, definitions] = await Promise.all([
+      fetchStatistics(),
+      sendQuery(DEFINED_TERMS_QUERY),
+    ]);
     for (const { term, kind, label } of definitions.results.results.bindings) {
       mergeTerm({ iri: term.value, kind: kind.value, label: label?.value ?? "" });
     }

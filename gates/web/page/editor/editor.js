@@ -7,9 +7,26 @@ import { completeSparql } from "./completion.js";
 import { el } from "../ui/dom.js";
 import { findUndeclaredPrefixes, prefixDeclarations } from "../rdf/query_builder.js";
 import {
-  Decoration, EditorState, EditorView, HighlightStyle, StateEffect, StateField, StreamLanguage, autocompletion,
-  bracketMatching, closeBrackets, closeBracketsKeymap, completionKeymap, defaultKeymap, history, historyKeymap, keymap,
-  lineNumbers, sparql, syntaxHighlighting, tags,
+  Decoration,
+  EditorState,
+  EditorView,
+  HighlightStyle,
+  StateEffect,
+  StateField,
+  StreamLanguage,
+  autocompletion,
+  bracketMatching,
+  closeBrackets,
+  closeBracketsKeymap,
+  completionKeymap,
+  defaultKeymap,
+  history,
+  historyKeymap,
+  keymap,
+  lineNumbers,
+  sparql,
+  syntaxHighlighting,
+  tags,
 } from "../vendor/codemirror.js";
 
 const HIGHLIGHT_STYLE = HighlightStyle.define([
@@ -30,7 +47,11 @@ const THEME = EditorView.theme({
   // The completion list must not scroll, because a scrollable region has to be reachable by keyboard.
   ".cm-tooltip.cm-tooltip-autocomplete > ul": { maxHeight: "none", overflow: "hidden" },
   ".cm-tooltip-autocomplete ul li[aria-selected]": { background: "var(--accent)", color: "var(--page)" },
-  ".cm-error": { textDecoration: "underline wavy var(--error)", textUnderlineOffset: "3px", background: "var(--error-soft)" },
+  ".cm-error": {
+    textDecoration: "underline wavy var(--error)",
+    textUnderlineOffset: "3px",
+    background: "var(--error-soft)",
+  },
 });
 const MAX_RENDERED_COMPLETIONS = 12;
 
@@ -38,9 +59,11 @@ const MAX_RENDERED_COMPLETIONS = 12;
 const setErrorMarks = StateEffect.define();
 const errorMarks = StateField.define({
   create: () => Decoration.none,
-  update: (marks, transaction) => transaction.effects.reduce(
-    (current, effect) => (effect.is(setErrorMarks) ? effect.value : current),
-    transaction.docChanged ? Decoration.none : marks),
+  update: (marks, transaction) =>
+    transaction.effects.reduce(
+      (current, effect) => (effect.is(setErrorMarks) ? effect.value : current),
+      transaction.docChanged ? Decoration.none : marks,
+    ),
   provide: field => EditorView.decorations.from(field),
 });
 
@@ -52,9 +75,10 @@ const replaceSelectionOnInput = EditorView.domEventHandlers({
     const text = event.inputType === "insertText" ? event.data : null;
     if (text === null || main.empty || ranges.length > 1 || view.composing) return false;
     event.preventDefault();
-    const defaultInsert = () => view.state.update(view.state.replaceSelection(text),
-      { userEvent: "input.type", scrollIntoView: true });
-    const isHandled = view.state.facet(EditorView.inputHandler)
+    const defaultInsert = () =>
+      view.state.update(view.state.replaceSelection(text), { userEvent: "input.type", scrollIntoView: true });
+    const isHandled = view.state
+      .facet(EditorView.inputHandler)
       .some(handler => handler(view, main.from, main.to, text, defaultInsert));
     if (!isHandled) view.dispatch(defaultInsert());
     return true;
@@ -78,19 +102,36 @@ function insertDeclarations(view, prefixes) {
 export function createEditor({ id, label, text, onRun, onEdit = () => {} }) {
   const host = el("div", { id, class: "editor" });
   const root = host.attachShadow({ mode: "open" });
-  const runKey = { key: "Mod-Enter", run: () => (onRun(), true) };
+  const runKey = {
+    key: "Mod-Enter",
+    run: () => {
+      onRun();
+      return true;
+    },
+  };
   const view = new EditorView({
     root,
     parent: root,
     state: EditorState.create({
       doc: text,
       extensions: [
-        keymap.of([runKey]), lineNumbers(), history(), bracketMatching(), closeBrackets(), EditorView.lineWrapping,
-        replaceSelectionOnInput, declareTypedPrefix, errorMarks,
-        StreamLanguage.define(sparql), syntaxHighlighting(HIGHLIGHT_STYLE), THEME,
+        keymap.of([runKey]),
+        lineNumbers(),
+        history(),
+        bracketMatching(),
+        closeBrackets(),
+        EditorView.lineWrapping,
+        replaceSelectionOnInput,
+        declareTypedPrefix,
+        errorMarks,
+        StreamLanguage.define(sparql),
+        syntaxHighlighting(HIGHLIGHT_STYLE),
+        THEME,
         autocompletion({ override: [completeSparql], icons: false, maxRenderedOptions: MAX_RENDERED_COMPLETIONS }),
         EditorView.contentAttributes.of({ "aria-label": label, spellcheck: "false", tabindex: "0" }),
-        EditorView.updateListener.of(update => { if (update.docChanged) onEdit(); }),
+        EditorView.updateListener.of(update => {
+          if (update.docChanged) onEdit();
+        }),
         keymap.of([...closeBracketsKeymap, ...completionKeymap, ...defaultKeymap, ...historyKeymap]),
       ],
     }),
@@ -104,12 +145,17 @@ export function createEditor({ id, label, text, onRun, onEdit = () => {} }) {
       insertDeclarations(view, findUndeclaredPrefixes(view.state.doc.toString()));
       return view.state.doc.toString();
     },
-    get text() { return view.state.doc.toString(); },
-    set text(value) { view.dispatch({ changes: { from: 0, to: view.state.doc.length, insert: value } }); },
+    get text() {
+      return view.state.doc.toString();
+    },
+    set text(value) {
+      view.dispatch({ changes: { from: 0, to: view.state.doc.length, insert: value } });
+    },
     /** Underline the ranges [[from, to], ...] as errors. An empty list clears the marks. */
     markErrors(ranges) {
       const { length } = view.state.doc;
-      const clamped = ranges.map(([from, to]) => [Math.min(from, Math.max(0, length - 1)), Math.min(to, length)])
+      const clamped = ranges
+        .map(([from, to]) => [Math.min(from, Math.max(0, length - 1)), Math.min(to, length)])
         .filter(([from, to]) => from < to);
       const marks = clamped.map(([from, to]) => Decoration.mark({ class: "cm-error" }).range(from, to));
       const effects = [setErrorMarks.of(Decoration.set(marks, true))];

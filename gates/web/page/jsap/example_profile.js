@@ -6,7 +6,8 @@ export const EXAMPLE_PROFILE = {
   namespaces: { ex: "http://example.org/" },
   updates: {
     SET_TEMPERATURE: {
-      sparql: "DELETE { ?room ex:temperature ?old }\nINSERT { ?room ex:temperature ?value }\nWHERE { OPTIONAL { ?room ex:temperature ?old } }",
+      sparql:
+        "DELETE { ?room ex:temperature ?old }\nINSERT { ?room ex:temperature ?value }\nWHERE { OPTIONAL { ?room ex:temperature ?old } }",
       forcedBindings: { room, value: { type: "literal", datatype: "xsd:decimal", value: "21.5" } },
     },
     REMOVE_TEMPERATURE: { sparql: "DELETE WHERE { ?room ex:temperature ?value }", forcedBindings: { room } },

@@ -35,7 +35,8 @@ export function buildPrologue(sparql, namespaces) {
   const declared = declaredPrefixes(sparql);
   return [...usedPrefixes(sparql)]
     .filter(name => !declared.has(name) && Object.hasOwn(namespaces, name))
-    .map(name => `PREFIX ${name}: ${serializeIri(namespaces[name])} `).join("");
+    .map(name => `PREFIX ${name}: ${serializeIri(namespaces[name])} `)
+    .join("");
 }
 
 /** Yield each occurrence of a variable, with its enclosing clause and nesting depths. */
@@ -64,7 +65,8 @@ function buildReplacement(tokens, { index, clause, braceDepth, parenDepth }, ter
   if (previous === "AS" || previous === "VALUES" || enclosingKeyword === "VALUES") {
     throw new Error(`cannot bind ${variable}: the text assigns it`);
   }
-  if (enclosingKeyword === "BOUND") return { start: tokens[index - 2].start, end: tokens[index + 1].end, text: "(true)" };
+  if (enclosingKeyword === "BOUND")
+    return { start: tokens[index - 2].start, end: tokens[index + 1].end, text: "(true)" };
   if (!clause || parenDepth !== 0) return { text: term };
   if (clause !== "SELECT") return { text: `(${term})` };
   if (braceDepth > 0) throw new Error(`this page cannot bind ${variable}, because a subselect projects it`);

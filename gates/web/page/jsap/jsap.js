@@ -21,8 +21,10 @@ export function parseProfile(text) {
   }
   if (!isObject(json)) throw new Error("a profile must be a JSON object");
   const namespaces = getObject(json, "namespaces", "");
-  const parseSection = kind => Object.entries(getObject(json, SECTION_NAMES[kind], ""))
-    .map(([name, entry]) => parseEntry(kind, name, entry, json));
+  const parseSection = kind =>
+    Object.entries(getObject(json, SECTION_NAMES[kind], "")).map(([name, entry]) =>
+      parseEntry(kind, name, entry, json),
+    );
   const profile = { namespaces, updates: parseSection("update"), queries: parseSection("query") };
   if (!profile.updates.length && !profile.queries.length) throw new Error("this profile has no updates and no queries");
   return profile;
@@ -35,7 +37,10 @@ function parseEntry(kind, name, entry, profileJson) {
     if (!isObject(binding)) throw new Error(`${path}.forcedBindings.${variable} must be an object`);
     const { value } = binding;
     return {
-      variable, type: binding.type ?? "literal", datatype: binding.datatype, language: binding.language,
+      variable,
+      type: binding.type ?? "literal",
+      datatype: binding.datatype,
+      language: binding.language,
       defaults: Array.isArray(value) && value.length ? value.map(valueToString) : [valueToString(value)],
       isRequired: value == null || (value === "" && binding.type !== "literal"),
     };

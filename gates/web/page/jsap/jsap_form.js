@@ -17,11 +17,16 @@ const NUMERIC_DATATYPES = new Set(["integer", "int", "long", "decimal", "double"
 /** Create the card with the form of an update. */
 export function createUpdateCard(entry, namespaces) {
   const sendButton = el("button", { class: "primary" }, icon("Play"), "Send");
-  const form = createForm(entry, namespaces, [sendButton], preventOverlap(sendButton, async (sparql, status) => {
-    status.show("Sending…");
-    const isConfirmed = await confirmRemovals(sparql, { graphs: entry.graphs, allowsReplacement: true });
-    status.show(isConfirmed ? (await sendUpdate(sparql, entry.graphs)).message : CANCELED_MESSAGE);
-  }));
+  const form = createForm(
+    entry,
+    namespaces,
+    [sendButton],
+    preventOverlap(sendButton, async (sparql, status) => {
+      status.show("Sending…");
+      const isConfirmed = await confirmRemovals(sparql, { graphs: entry.graphs, allowsReplacement: true });
+      status.show(isConfirmed ? (await sendUpdate(sparql, entry.graphs)).message : CANCELED_MESSAGE);
+    }),
+  );
   form.classList.add("card");
   return form;
 }
@@ -30,10 +35,16 @@ export function createUpdateCard(entry, namespaces) {
 export function createQueryCard(entry, namespaces) {
   const results = new QueryResults();
   const resultsView = new ResultsView(results, `Results of ${entry.name}`);
-  const liveSwitch = toggleSwitch("Live", isOn => (isOn ? form.requestSubmit() : results.stop()), { title: "Keep the results up to date" });
+  const liveSwitch = toggleSwitch("Live", isOn => (isOn ? form.requestSubmit() : results.stop()), {
+    title: "Keep the results up to date",
+  });
   let lastRunSparql = null;
   let isSuspended = false;
-  const controls = [el("button", { class: "primary" }, icon("Play"), "Run"), liveSwitch.element, createStateBadge(results)];
+  const controls = [
+    el("button", { class: "primary" }, icon("Play"), "Run"),
+    liveSwitch.element,
+    createStateBadge(results),
+  ];
   const form = createForm(entry, namespaces, controls, (sparql, status) => {
     status.show("");
     lastRunSparql = sparql;
@@ -45,8 +56,12 @@ export function createQueryCard(entry, namespaces) {
     if (results.state === "stopped") liveSwitch.input.checked = false;
   });
   return {
-    element: el("div", { class: "card jsap-query" }, form,
-      el("section", { "aria-label": titleOf(entry) }, introduction, createProblemNotice(results), resultsView.element)),
+    element: el(
+      "div",
+      { class: "card jsap-query" },
+      form,
+      el("section", { "aria-label": titleOf(entry) }, introduction, createProblemNotice(results), resultsView.element),
+    ),
     suspend() {
       if (!results.isLive) return;
       isSuspended = true;
@@ -77,10 +92,14 @@ function createForm(entry, namespaces, controls, onSubmit) {
       status.show(error.message, true);
     }
   };
-  return el("form", { "aria-label": titleOf(entry), on: { submit, input: () => saveFieldValues(entry, fields) } },
-    el("h4", {}, entry.name), ...fields.map(field => field.element),
+  return el(
+    "form",
+    { "aria-label": titleOf(entry), on: { submit, input: () => saveFieldValues(entry, fields) } },
+    el("h4", {}, entry.name),
+    ...fields.map(field => field.element),
     el("details", {}, el("summary", {}, "SPARQL"), el("pre", { tabindex: 0 }, entry.sparql)),
-    el("div", { class: "tools" }, ...controls, status.element));
+    el("div", { class: "tools" }, ...controls, status.element),
+  );
 }
 
 const titleOf = entry => `${entry.kind === "update" ? "Update" : "Query"} ${entry.name}`;
@@ -88,7 +107,9 @@ const storageKeyOf = entry => `${entry.kind} ${entry.name}`;
 
 /** Save a form's values, so that they survive a reload. */
 function saveFieldValues(entry, fields) {
-  const values = Object.fromEntries(fields.map(({ binding, inputs }) => [binding.variable, inputs.map(input => input.value)]));
+  const values = Object.fromEntries(
+    fields.map(({ binding, inputs }) => [binding.variable, inputs.map(input => input.value)]),
+  );
   saveValue("values", { ...loadValue("values"), [storageKeyOf(entry)]: values });
 }
 
@@ -99,22 +120,33 @@ function createField(entry, binding) {
   const inputs = [];
   const inputList = el("div", { class: "values" });
   const addInput = value => {
-    const input = createInput(binding, inputs.length ? { "aria-label": `${variable}, additional value` } : { id }, value);
+    const input = createInput(
+      binding,
+      inputs.length ? { "aria-label": `${variable}, additional value` } : { id },
+      value,
+    );
     const remove = () => {
       inputs.splice(inputs.indexOf(input), 1);
       row.remove();
       inputs[0].focus();
       inputList.dispatchEvent(new Event("input", { bubbles: true }));
     };
-    const row = el("div", { class: "value" }, input, inputs.length
-      ? iconButton("X", `${variable}: remove this value`, remove)
-      : entry.kind === "query" && iconButton("Plus", `${variable}: add a value`, () => addInput("").focus()));
+    const row = el(
+      "div",
+      { class: "value" },
+      input,
+      inputs.length
+        ? iconButton("X", `${variable}: remove this value`, remove)
+        : entry.kind === "query" && iconButton("Plus", `${variable}: add a value`, () => addInput("").focus()),
+    );
     inputs.push(input);
     inputList.append(row);
     return input;
   };
   for (const value of loadValue("values")?.[storageKeyOf(entry)]?.[variable] ?? binding.defaults) addInput(value);
-  const hint = [binding.type === "uri" ? "IRI" : binding.datatype ?? binding.type, binding.language].filter(Boolean).join(", ");
+  const hint = [binding.type === "uri" ? "IRI" : (binding.datatype ?? binding.type), binding.language]
+    .filter(Boolean)
+    .join(", ");
   const element = el("div", { class: "field" }, el("label", { for: id }, variable), el("small", {}, hint), inputList);
   return { binding, inputs, element };
 }
@@ -122,8 +154,12 @@ function createField(entry, binding) {
 function createInput(binding, attributes, value) {
   const isNumeric = NUMERIC_DATATYPES.has(binding.datatype?.split(/[:#]/).at(-1));
   return el("input", {
-    type: isNumeric ? "number" : "text", step: isNumeric ? "any" : null, value, required: binding.isRequired,
-    autocomplete: "off", ...attributes,
+    type: isNumeric ? "number" : "text",
+    step: isNumeric ? "any" : null,
+    value,
+    required: binding.isRequired,
+    autocomplete: "off",
+    ...attributes,
   });
 }
 
@@ -133,7 +169,8 @@ function buildSparql(entry, namespaces, fields) {
   const termLists = new Map();
   for (const { binding, inputs } of fields) {
     const terms = inputs.map(({ value }) => {
-      if (binding.isRequired && value === "" && binding.type !== "literal") throw new Error(`${binding.variable} needs a value`);
+      if (binding.isRequired && value === "" && binding.type !== "literal")
+        throw new Error(`${binding.variable} needs a value`);
       return serializeTerm(value, binding, namespaces);
     });
     if (terms.length > 1) termLists.set(binding.variable, terms);

@@ -13,8 +13,10 @@ export function createJsapView() {
   const actions = el("div", { class: "tools" });
   const content = el("div", { id: "forms" });
   let queryCards = [];
-  const createOpenButton = style => fileButton("Open profile",
-    { id: "jsap-file", accept: ".jsap,.json,application/json", class: style }, ([file]) => openProfile(file));
+  const createOpenButton = style =>
+    fileButton("Open profile", { id: "jsap-file", accept: ".jsap,.json,application/json", class: style }, ([file]) =>
+      openProfile(file),
+    );
   const replaceQueryCards = cards => {
     for (const card of queryCards) card.destroy();
     queryCards = cards;
@@ -23,11 +25,20 @@ export function createJsapView() {
     replaceQueryCards([]);
     status.show("");
     actions.replaceChildren();
-    content.replaceChildren(el("div", { class: "card" }, emptyState("FileJson", "Run an application profile",
-      "A JSON SPARQL Application Profile (.jsap) names an application's queries and updates, and their parameters. "
-      + "Open or drop one to get a form for each. The forms use this broker, whichever host the profile names.",
-      createOpenButton("primary"),
-      button("Try an example", () => openProfile(new File([JSON.stringify(EXAMPLE_PROFILE)], "example.jsap"))))));
+    content.replaceChildren(
+      el(
+        "div",
+        { class: "card" },
+        emptyState(
+          "FileJson",
+          "Run an application profile",
+          "A JSON SPARQL Application Profile (.jsap) names an application's queries and updates, and their parameters. " +
+            "Open or drop one to get a form for each. The forms use this broker, whichever host the profile names.",
+          createOpenButton("primary"),
+          button("Try an example", () => openProfile(new File([JSON.stringify(EXAMPLE_PROFILE)], "example.jsap"))),
+        ),
+      ),
+    );
   };
   const closeProfile = () => {
     saveValue("profile", null);
@@ -41,10 +52,15 @@ export function createJsapView() {
     actions.replaceChildren(button("Close profile", closeProfile, { class: "quiet" }), createOpenButton(null));
     content.replaceChildren();
     if (updates.length) {
-      content.append(el("h3", {}, "Updates"), el("div", { class: "card-grid" }, ...updates.map(entry => createUpdateCard(entry, namespaces))));
+      content.append(
+        el("h3", {}, "Updates"),
+        el("div", { class: "card-grid" }, ...updates.map(entry => createUpdateCard(entry, namespaces))),
+      );
     }
     if (queries.length) content.append(el("h3", {}, "Queries"), ...queryCards.map(card => card.element));
-    status.show(`${name}: ${pluralize(updates.length, "update")}, ${queries.length} ${queries.length === 1 ? "query" : "queries"}`);
+    status.show(
+      `${name}: ${pluralize(updates.length, "update")}, ${queries.length} ${queries.length === 1 ? "query" : "queries"}`,
+    );
   };
   const openProfile = async file => {
     if (!file) return;
@@ -63,12 +79,22 @@ export function createJsapView() {
   if (loadValue("profile")) {
     try {
       showProfile(loadValue("profile"));
-    } catch { /* it was saved by another version of the page */ }
+    } catch {
+      /* it was saved by another version of the page */
+    }
   }
-  const element = el("div", { class: "view jsap-view" },
-    el("div", { class: "view-header" }, el("h2", {}, "JSAP"), status.element, el("span", { class: "spacer" }), actions), content);
+  const element = el(
+    "div",
+    { class: "view jsap-view" },
+    el("div", { class: "view-header" }, el("h2", {}, "JSAP"), status.element, el("span", { class: "spacer" }), actions),
+    content,
+  );
   return {
-    id: "jsap", title: "JSAP", icon: "FileJson", element, openProfile,
+    id: "jsap",
+    title: "JSAP",
+    icon: "FileJson",
+    element,
+    openProfile,
     onShow: () => queryCards.forEach(card => card.resume()),
     onHide: () => queryCards.forEach(card => card.suspend()),
   };

@@ -35,9 +35,11 @@ export function bindValueLists(sparql, termLists) {
 }
 
 function checkBindable(name, terms, uses, form) {
-  if (terms.some(term => term.startsWith("_:"))) throw new Error(`${name}: a blank node cannot be one of several values`);
+  if (terms.some(term => term.startsWith("_:")))
+    throw new Error(`${name}: a blank node cannot be one of several values`);
   if (uses.some(use => use.isAssigned)) throw new Error(`cannot bind ?${name}: the text assigns it`);
-  if (uses.some(use => use.isInSubselect)) throw new Error(`?${name} occurs in a subselect, where this page supports only one value`);
+  if (uses.some(use => use.isInSubselect))
+    throw new Error(`?${name} occurs in a subselect, where this page supports only one value`);
   if (!form) throw new Error(`${name}: an update takes one value at a time`);
 }
 
@@ -55,7 +57,10 @@ function analyzeQuery(tokens) {
     const previous = upperText(tokens[index - 1]);
     if (token.kind === "variable") {
       occurrences.push({
-        name: token.text.slice(1), index, isInSubselect: subselectDepths.length > 0, isInValuesData: valuesPart === "data",
+        name: token.text.slice(1),
+        index,
+        isInSubselect: subselectDepths.length > 0,
+        isInValuesData: valuesPart === "data",
         isAssigned: valuesPart === "variables" || previous === "AS",
       });
     } else if (token.kind === "word") {

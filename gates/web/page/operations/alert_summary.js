@@ -7,15 +7,24 @@ import { badge, formatUptime, renderTime } from "./figures.js";
 import { setContent } from "./polled_table.js";
 
 // severity: [text, style]
-const BADGES = { page: ["Critical", "error"], failing: ["Failing", "error"], ticket: ["Warning", "warning"], pending: ["Pending", ""] };
+const BADGES = {
+  page: ["Critical", "error"],
+  failing: ["Failing", "error"],
+  ticket: ["Warning", "warning"],
+  pending: ["Pending", ""],
+};
 // These rules repeat what /health reports sooner and with the reason.
 const REDUNDANT_RULES = ["TriplewireStuck", "TriplewirePartFailing"];
 
 export function createAlertSummary() {
   const [symbol, heading, uptime] = [el("span", { class: "tools" }), el("h3", { id: "alert-summary" }), el("small")];
   const list = el("div", { class: "alerts", tabindex: 0, role: "region", "aria-label": "Alerts" });
-  const element = el("div", { class: "card alert-summary" },
-    el("div", { class: "tools" }, symbol, heading, el("span", { class: "spacer" }), uptime), list);
+  const element = el(
+    "div",
+    { class: "card alert-summary" },
+    el("div", { class: "tools" }, symbol, heading, el("span", { class: "spacer" }), uptime),
+    list,
+  );
   return {
     element,
     show(report) {
@@ -33,18 +42,35 @@ export function createAlertSummary() {
 
 function collectAlerts({ health, alerts, connections }) {
   const slowConnections = connections.filter(isSlow);
-  const slowClients = slowConnections.length === 1 ? `${connectionName(slowConnections[0])} is` : `${slowConnections.length} clients are`;
+  const slowClients =
+    slowConnections.length === 1 ? `${connectionName(slowConnections[0])} is` : `${slowConnections.length} clients are`;
   return [
-    health.status === "stuck" && { severity: "page", summary: `One request has blocked all updates for ${formatUptime(health.busy_s)}` },
-    ...Object.entries(health.problems).map(([part, { reason, since }]) => ({ severity: "failing", summary: `${part}: ${reason}`, since })),
+    health.status === "stuck" && {
+      severity: "page",
+      summary: `One request has blocked all updates for ${formatUptime(health.busy_s)}`,
+    },
+    ...Object.entries(health.problems).map(([part, { reason, since }]) => ({
+      severity: "failing",
+      summary: `${part}: ${reason}`,
+      since,
+    })),
     slowConnections.length > 0 && { severity: "ticket", summary: `${slowClients} reading notifications too slowly` },
-    ...alerts.filter(({ alert }) => !REDUNDANT_RULES.includes(alert))
-      .map(alert => ({ ...alert, severity: alert.state === "firing" ? alert.severity : "pending", since: alert.since * 1000 })),
+    ...alerts
+      .filter(({ alert }) => !REDUNDANT_RULES.includes(alert))
+      .map(alert => ({
+        ...alert,
+        severity: alert.state === "firing" ? alert.severity : "pending",
+        since: alert.since * 1000,
+      })),
   ].filter(Boolean);
 }
 
 function renderAlert({ severity, summary, description, since }) {
-  return el("li", {}, badge(...BADGES[severity]),
+  return el(
+    "li",
+    {},
+    badge(...BADGES[severity]),
     el("span", { class: "spacer" }, summary, description && el("small", {}, description)),
-    since && el("small", {}, "since ", renderTime(since)));
+    since && el("small", {}, "since ", renderTime(since)),
+  );
 }

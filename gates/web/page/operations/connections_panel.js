@@ -15,21 +15,37 @@ export const isSlow = connection => connection.coalesced || connection.stalled_s
 
 /** @param refresh Called after the user has closed a connection. */
 export function createConnectionsPanel(refresh) {
-  const renderButton = connection => (
-    button("Disconnect", () => disconnect(connection).then(refresh), { "aria-label": `Disconnect connection ${connection.id}` }));
-  const table = new PolledTable("Connections", [
-    ["Client", connectionName, "name"],
-    ["State", renderState],
-    ["Address", ({ address }) => address ?? "–", "secondary"],
-    ["Connected", ({ since }) => renderTime(since * 1000), "secondary"],
-    ["Subscriptions", ({ subscriptions }) => subscriptions, "number secondary"],
-    ["Unread changes", ({ waiting }) => waiting, "number secondary"],
-    ["Action", renderButton, "actions"],
-  ], {
-    id: "connections", key: connectionName,
-    placeholder: emptyState("Link", "No connections", "Clients appear here when they connect to subscribe to a query."),
-  });
-  return { id: "connections", title: "Connections", element: table.element, show: ({ connections }) => table.show(connections) };
+  const renderButton = connection =>
+    button("Disconnect", () => disconnect(connection).then(refresh), {
+      "aria-label": `Disconnect connection ${connection.id}`,
+    });
+  const table = new PolledTable(
+    "Connections",
+    [
+      ["Client", connectionName, "name"],
+      ["State", renderState],
+      ["Address", ({ address }) => address ?? "–", "secondary"],
+      ["Connected", ({ since }) => renderTime(since * 1000), "secondary"],
+      ["Subscriptions", ({ subscriptions }) => subscriptions, "number secondary"],
+      ["Unread changes", ({ waiting }) => waiting, "number secondary"],
+      ["Action", renderButton, "actions"],
+    ],
+    {
+      id: "connections",
+      key: connectionName,
+      placeholder: emptyState(
+        "Link",
+        "No connections",
+        "Clients appear here when they connect to subscribe to a query.",
+      ),
+    },
+  );
+  return {
+    id: "connections",
+    title: "Connections",
+    element: table.element,
+    show: ({ connections }) => table.show(connections),
+  };
 }
 
 function renderState({ stalled_s: stalledSeconds, coalesced }) {

@@ -8,7 +8,9 @@ const round = (value, digits) => Number(value.toPrecision(digits));
 
 export const formatCount = orDash(formatNumber);
 export const formatRate = orDash(rate => `${formatNumber(rate < 10 ? round(rate, 2) : Math.round(rate))}/s`);
-export const formatSeconds = orDash(seconds => (seconds >= 1 ? `${round(seconds, 3)} s` : `${round(seconds * 1000, 3)} ms`));
+export const formatSeconds = orDash(seconds =>
+  seconds >= 1 ? `${round(seconds, 3)} s` : `${round(seconds * 1000, 3)} ms`,
+);
 
 /** Format a number of bytes with an SI prefix. */
 export const formatBytes = orDash(bytes => {
@@ -18,7 +20,11 @@ export const formatBytes = orDash(bytes => {
 
 /** Format a long duration in its largest whole unit, as in "3 h". */
 export function formatUptime(seconds) {
-  const [unitSeconds, unit] = [[86_400, "d"], [3600, "h"], [60, "min"]].find(([size]) => seconds >= size) ?? [1, "s"];
+  const [unitSeconds, unit] = [
+    [86_400, "d"],
+    [3600, "h"],
+    [60, "min"],
+  ].find(([size]) => seconds >= size) ?? [1, "s"];
   return `${Math.floor(seconds / unitSeconds)} ${unit}`;
 }
 

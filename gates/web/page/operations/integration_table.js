@@ -7,8 +7,18 @@ import { PolledTable } from "./polled_table.js";
 
 // For each section of /health, a function that maps an entry to the table's columns.
 const READERS = {
-  inputs: entry => ({ type: "Input", processed: entry.taken, failed: entry.refused + entry.lost, lastFailure: entry.last_refusal }),
-  outputs: entry => ({ type: "Output", processed: entry.sent, failed: entry.set_aside, lastFailure: entry.last_set_aside }),
+  inputs: entry => ({
+    type: "Input",
+    processed: entry.taken,
+    failed: entry.refused + entry.lost,
+    lastFailure: entry.last_refusal,
+  }),
+  outputs: entry => ({
+    type: "Output",
+    processed: entry.sent,
+    failed: entry.set_aside,
+    lastFailure: entry.last_set_aside,
+  }),
   triggers: entry => ({ type: "Trigger", processed: entry.runs, failed: entry.failures }),
   retention: entry => ({ type: "Retention", processed: entry.expired, failed: entry.failures }),
 };
@@ -40,19 +50,44 @@ WHERE { ?sensor <urn:t> ?t FILTER(?t > 30) }"""`;
 
 export function createIntegrationTable() {
   const title = "Inputs, outputs and triggers";
-  const showExample = () => showDialog(title,
-    el("p", {}, "Add sections like these to a file, and start the broker with ", el("code", {}, "--config FILE"), "."),
-    el("pre", { tabindex: 0 }, EXAMPLE_SETTINGS));
-  const placeholder = el("div", { class: "tools" },
-    el("span", { class: "muted" }, "None run on this broker. They connect it to MQTT, Kafka and webhooks, and react to changes."),
-    button("Show an example", showExample));
-  const table = new PolledTable(title, COLUMNS, { id: "integrations", key: row => `${row.type} ${row.name}`, placeholder });
-  return { element: el("div", { class: "titled" }, el("h3", {}, title), table.element), show: health => table.show(listRows(health)) };
+  const showExample = () =>
+    showDialog(
+      title,
+      el(
+        "p",
+        {},
+        "Add sections like these to a file, and start the broker with ",
+        el("code", {}, "--config FILE"),
+        ".",
+      ),
+      el("pre", { tabindex: 0 }, EXAMPLE_SETTINGS),
+    );
+  const placeholder = el(
+    "div",
+    { class: "tools" },
+    el(
+      "span",
+      { class: "muted" },
+      "None run on this broker. They connect it to MQTT, Kafka and webhooks, and react to changes.",
+    ),
+    button("Show an example", showExample),
+  );
+  const table = new PolledTable(title, COLUMNS, {
+    id: "integrations",
+    key: row => `${row.type} ${row.name}`,
+    placeholder,
+  });
+  return {
+    element: el("div", { class: "titled" }, el("h3", {}, title), table.element),
+    show: health => table.show(listRows(health)),
+  };
 }
 
 /** Return the table's rows, the failing ones first. */
 function listRows(health) {
   return Object.entries(READERS)
-    .flatMap(([section, read]) => Object.entries(health[section]?.of ?? {}).map(([name, entry]) => ({ ...entry, ...read(entry), name })))
+    .flatMap(([section, read]) =>
+      Object.entries(health[section]?.of ?? {}).map(([name, entry]) => ({ ...entry, ...read(entry), name })),
+    )
     .sort((a, b) => Boolean(b.trouble) - Boolean(a.trouble));
 }

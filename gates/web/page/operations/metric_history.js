@@ -15,7 +15,10 @@ export class MetricHistory {
   add(text, time) {
     const samples = parseSamples(text);
     const windowMs = Math.min(WINDOW_MS, sumSamples(samples, UPTIME_METRIC) * 1000);
-    this.scrapes = [...this.scrapes.filter(scrape => scrape.time >= time - windowMs && scrape.time < time), { time, samples }];
+    this.scrapes = [
+      ...this.scrapes.filter(scrape => scrape.time >= time - windowMs && scrape.time < time),
+      { time, samples },
+    ];
   }
 
   get latestSamples() {
@@ -43,11 +46,15 @@ export class MetricHistory {
 
   /** Return a histogram's quantile in each interval that has observations, as [[time, quantile], ...]. */
   quantilePoints(metric, fraction) {
-    return this.mapIntervals((earlier, later) => quantile(histogramBuckets(later.samples, metric, earlier.samples), fraction));
+    return this.mapIntervals((earlier, later) =>
+      quantile(histogramBuckets(later.samples, metric, earlier.samples), fraction),
+    );
   }
 
   mapIntervals(compute) {
-    return this.scrapes.slice(1).map((later, index) => [later.time, compute(this.scrapes[index], later)])
+    return this.scrapes
+      .slice(1)
+      .map((later, index) => [later.time, compute(this.scrapes[index], later)])
       .filter(([, value]) => value !== null);
   }
 }

@@ -50,20 +50,38 @@ const LATENCY_METRICS = [
 ];
 
 export function createMetricsPanel() {
-  const topicTables = Object.entries(METRICS_BY_TOPIC).map(([topic, definitions]) => createTopicTable(topic, definitions));
+  const topicTables = Object.entries(METRICS_BY_TOPIC).map(([topic, definitions]) =>
+    createTopicTable(topic, definitions),
+  );
   const latencyTable = createTextTable(["Latency", "Recent p50", "Recent p99", "Overall p50", "Overall p99"]);
   return {
-    id: "metrics", title: "Metrics",
-    element: el("div", { class: "stack" }, latencyTable.element,
+    id: "metrics",
+    title: "Metrics",
+    element: el(
+      "div",
+      { class: "stack" },
+      latencyTable.element,
       el("div", { class: "columns topics" }, ...topicTables.map(table => table.element)),
-      el("small", {}, "Counts and overall latencies begin when the broker starts. Recent latencies cover the time since you opened this view, up to three minutes.")),
+      el(
+        "small",
+        {},
+        "Counts and overall latencies begin when the broker starts. Recent latencies cover the time since you opened this view, up to three minutes.",
+      ),
+    ),
     show({ metrics }) {
       for (const table of topicTables) table.show(metrics);
-      latencyTable.show(LATENCY_METRICS.map(([title, name]) => {
-        const buckets = histogramBuckets(metrics.latestSamples, name);
-        const seconds = [metrics.quantile(name, 0.5), metrics.quantile(name, 0.99), quantile(buckets, 0.5), quantile(buckets, 0.99)];
-        return [title, ...seconds.map(formatSeconds)];
-      }));
+      latencyTable.show(
+        LATENCY_METRICS.map(([title, name]) => {
+          const buckets = histogramBuckets(metrics.latestSamples, name);
+          const seconds = [
+            metrics.quantile(name, 0.5),
+            metrics.quantile(name, 0.99),
+            quantile(buckets, 0.5),
+            quantile(buckets, 0.99),
+          ];
+          return [title, ...seconds.map(formatSeconds)];
+        }),
+      );
     },
   };
 }

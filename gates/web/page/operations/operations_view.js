@@ -22,7 +22,10 @@ export function createOperationsView() {
   const metrics = new MetricHistory();
   const poller = new Poller(refresh, POLL_INTERVAL_MS);
   const panels = [
-    createOverviewPanel(), createSubscriptionsPanel(), createConnectionsPanel(() => poller.refreshNow()), createErrorsPanel(),
+    createOverviewPanel(),
+    createSubscriptionsPanel(),
+    createConnectionsPanel(() => poller.refreshNow()),
+    createErrorsPanel(),
     createMetricsPanel(),
   ];
   let currentPanel = panels[0];
@@ -33,7 +36,9 @@ export function createOperationsView() {
   });
   const problem = el("output", { id: "operations-state", class: "notice error", hidden: true });
   const content = el("div", { hidden: true }, ...panels.map(panel => panel.element));
-  session.addEventListener("logout", () => { content.hidden = true; });
+  session.addEventListener("logout", () => {
+    content.hidden = true;
+  });
 
   function selectPanel(id) {
     currentPanel = panels.find(panel => panel.id === id) ?? panels[0];
@@ -59,13 +64,20 @@ export function createOperationsView() {
       if (signal.aborted) return;
       if (error.status === 403) poller.stop(); // each further poll would add an entry to the list of errors
       const isDenied = error.status === 401 || error.status === 403;
-      setProblem(isDenied ? `For administrators: ${error.message}` : `Cannot load the broker's state (${error.message}). Retrying…`);
+      setProblem(
+        isDenied
+          ? `For administrators: ${error.message}`
+          : `Cannot load the broker's state (${error.message}). Retrying…`,
+      );
     }
   }
 
   const header = el("div", { class: "view-header" }, el("h2", { class: "spacer" }, "Operations"), switcher.element);
   return {
-    id: "operations", title: "Operations", icon: "Activity", element: el("div", { class: "view operations" }, header, problem, content),
+    id: "operations",
+    title: "Operations",
+    icon: "Activity",
+    element: el("div", { class: "view operations" }, header, problem, content),
     getRoute,
     onNavigate: parameters => selectPanel(parameters.get("panel")),
     onShow: () => poller.start(),

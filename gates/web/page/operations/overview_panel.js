@@ -9,7 +9,9 @@ import { setContent } from "./polled_table.js";
 
 const LATENCY_METRIC = "triplewire_update_seconds";
 const THROUGHPUT_METRICS = {
-  Updates: "triplewire_updates_total", Queries: "triplewire_queries_total", Notifications: "triplewire_notifications_total",
+  Updates: "triplewire_updates_total",
+  Queries: "triplewire_queries_total",
+  Notifications: "triplewire_notifications_total",
 };
 const KEY_FIGURES = [
   ["Update rate", metrics => formatRate(metrics.rate(THROUGHPUT_METRICS.Updates))],
@@ -26,18 +28,31 @@ export function createOverviewPanel() {
   const throughputChart = createChartCard("Throughput", "per second", "Measuring…");
   const latencyChart = createChartCard("Update latency", "ms", "No updates since you opened this view.");
   return {
-    id: "overview", title: "Overview",
-    element: el("div", { class: "stack" }, alertSummary.element, el("dl", { class: "cards" }, ...figures),
-      el("div", { class: "columns" }, throughputChart.element, latencyChart.element), integrationTable.element),
+    id: "overview",
+    title: "Overview",
+    element: el(
+      "div",
+      { class: "stack" },
+      alertSummary.element,
+      el("dl", { class: "cards" }, ...figures),
+      el("div", { class: "columns" }, throughputChart.element, latencyChart.element),
+      integrationTable.element,
+    ),
     show(report) {
       const { metrics } = report;
       alertSummary.show(report);
       integrationTable.show(report.health);
       KEY_FIGURES.forEach(([, format], index) => setContent(figures[index].lastChild, format(metrics)));
-      throughputChart.show(Object.entries(THROUGHPUT_METRICS).map(([name, id]) => ({ id, name, points: metrics.ratePoints(id) })));
-      latencyChart.show(Object.entries({ p50: 0.5, p99: 0.99 }).map(([name, fraction]) => ({
-        id: name, name, points: metrics.quantilePoints(LATENCY_METRIC, fraction).map(([time, seconds]) => [time, seconds * 1000]),
-      })));
+      throughputChart.show(
+        Object.entries(THROUGHPUT_METRICS).map(([name, id]) => ({ id, name, points: metrics.ratePoints(id) })),
+      );
+      latencyChart.show(
+        Object.entries({ p50: 0.5, p99: 0.99 }).map(([name, fraction]) => ({
+          id: name,
+          name,
+          points: metrics.quantilePoints(LATENCY_METRIC, fraction).map(([time, seconds]) => [time, seconds * 1000]),
+        })),
+      );
     },
   };
 }

@@ -17,8 +17,11 @@ export class PolledTable {
     this.rowsByKey = new Map();
     this.body = el("tbody", { id });
     const headings = columns.map(([heading, , className]) => el("th", { scope: "col", class: className }, heading));
-    this.table = el("div", { class: "wide", tabindex: 0, role: "region", "aria-label": `Table: ${label}`, hidden: true },
-      el("table", { "aria-label": label }, el("thead", {}, el("tr", {}, ...headings)), this.body));
+    this.table = el(
+      "div",
+      { class: "wide", tabindex: 0, role: "region", "aria-label": `Table: ${label}`, hidden: true },
+      el("table", { "aria-label": label }, el("thead", {}, el("tr", {}, ...headings)), this.body),
+    );
     this.placeholder = el("div", { class: "card", hidden: true }, placeholder);
     this.element = el("div", { class: "polled-table" }, this.table, this.placeholder);
   }
@@ -44,12 +47,15 @@ export class PolledTable {
   }
 
   appendRow() {
-    return this.body.appendChild(el("tr", {}, ...this.columns.map(([, , className]) => el("td", { class: className }))));
+    return this.body.appendChild(
+      el("tr", {}, ...this.columns.map(([, , className]) => el("td", { class: className }))),
+    );
   }
 }
 
 /** Make a text, number or node the only content of an element, unless the element already has equal content. */
 export function setContent(element, content) {
-  const node = content instanceof Node ? content : new Text(typeof content === "number" ? formatNumber(content) : content);
+  const node =
+    content instanceof Node ? content : new Text(typeof content === "number" ? formatNumber(content) : content);
   if (!node.isEqualNode(element.firstChild)) element.replaceChildren(node);
 }

@@ -15,7 +15,9 @@ export class Poller {
     const { signal } = this.abortController;
     while (!signal.aborted) {
       if (!document.hidden) await this.refresh(signal);
-      await new Promise(resolve => { setTimeout(resolve, this.intervalMs); });
+      await new Promise(resolve => {
+        setTimeout(resolve, this.intervalMs);
+      });
     }
   }
 

@@ -29,12 +29,14 @@ export function histogramBuckets(samples, name, earlierSamples = []) {
   const totals = sumByBound(samples, name);
   const earlierTotals = sumByBound(earlierSamples, name);
   let previousCumulative = 0;
-  return [...totals].sort((a, b) => a[0] - b[0]).map(([bound, total]) => {
-    const cumulative = total - (earlierTotals.get(bound) ?? 0);
-    const count = cumulative - previousCumulative;
-    previousCumulative = cumulative;
-    return [bound, Math.max(0, count)];
-  });
+  return [...totals]
+    .sort((a, b) => a[0] - b[0])
+    .map(([bound, total]) => {
+      const cumulative = total - (earlierTotals.get(bound) ?? 0);
+      const count = cumulative - previousCumulative;
+      previousCumulative = cumulative;
+      return [bound, Math.max(0, count)];
+    });
 }
 
 function sumByBound(samples, name) {
@@ -61,4 +63,4 @@ export function quantile(buckets, fraction) {
   return null;
 }
 
-const parseValue = text => ({ "+Inf": Infinity, "-Inf": -Infinity }[text] ?? Number(text));
+const parseValue = text => ({ "+Inf": Infinity, "-Inf": -Infinity })[text] ?? Number(text);

@@ -14,20 +14,36 @@ const MAX_PREVIEW_CHARACTERS = 300;
 
 export function createSubscriptionsPanel() {
   let latestGroups = [];
-  const renderButton = ({ query }) => button("Details", () => showDetails(latestGroups.find(group => group.query === query)));
-  const table = new PolledTable("Subscriptions", [
-    ["Name", ({ query }) => queryTitle(query), "name"],
-    ["Evaluation", renderEvaluation],
-    ["Query", ({ query }) => el("code", {}, query.replace(PROLOGUE, "").slice(0, MAX_PREVIEW_CHARACTERS)), "clipped secondary"],
-    ["Variants", ({ queries }) => queries, "number secondary"],
-    ["Action", renderButton, "actions"],
-  ], {
-    id: "units", key: ({ query }) => query,
-    placeholder: emptyState("Bell", "No subscriptions", "The live queries of all clients appear here.",
-      el("a", { class: "button", href: routeHref("query") }, "Write a query")),
-  });
+  const renderButton = ({ query }) =>
+    button("Details", () => showDetails(latestGroups.find(group => group.query === query)));
+  const table = new PolledTable(
+    "Subscriptions",
+    [
+      ["Name", ({ query }) => queryTitle(query), "name"],
+      ["Evaluation", renderEvaluation],
+      [
+        "Query",
+        ({ query }) => el("code", {}, query.replace(PROLOGUE, "").slice(0, MAX_PREVIEW_CHARACTERS)),
+        "clipped secondary",
+      ],
+      ["Variants", ({ queries }) => queries, "number secondary"],
+      ["Action", renderButton, "actions"],
+    ],
+    {
+      id: "units",
+      key: ({ query }) => query,
+      placeholder: emptyState(
+        "Bell",
+        "No subscriptions",
+        "The live queries of all clients appear here.",
+        el("a", { class: "button", href: routeHref("query") }, "Write a query"),
+      ),
+    },
+  );
   return {
-    id: "subscriptions", title: "Subscriptions", element: table.element,
+    id: "subscriptions",
+    title: "Subscriptions",
+    element: table.element,
     show({ subscriptions }) {
       latestGroups = subscriptions;
       table.show(subscriptions);
@@ -36,13 +52,18 @@ export function createSubscriptionsPanel() {
 }
 
 function renderEvaluation({ evaluation }) {
-  return evaluation.startsWith(FULL_EVALUATION_PREFIX) ? badge("Re-evaluated", "warning") : badge("Incremental", "success");
+  return evaluation.startsWith(FULL_EVALUATION_PREFIX)
+    ? badge("Re-evaluated", "warning")
+    : badge("Incremental", "success");
 }
 
 function showDetails(group) {
-  showDialog(queryTitle(group.query),
+  showDialog(
+    queryTitle(group.query),
     el("p", {}, renderEvaluation(group), " ", group.evaluation.replace(FULL_EVALUATION_PREFIX, "Reason: ")),
-    group.queries > 1 && el("p", {}, `This is one of ${group.queries} similar queries that the broker evaluates together.`),
+    group.queries > 1 &&
+      el("p", {}, `This is one of ${group.queries} similar queries that the broker evaluates together.`),
     el("pre", { tabindex: 0 }, group.query),
-    el("a", { href: routeHref("query", { sparql: group.query }) }, "Open this query"));
+    el("a", { href: routeHref("query", { sparql: group.query }) }, "Open this query"),
+  );
 }

@@ -9,9 +9,16 @@ export function createFilterChips(results, runText) {
   const element = el("div", { class: "tools filter-chips" });
   results.addEventListener("reset", () => {
     const { sparql } = results;
-    element.replaceChildren(...findFilters(sparql).map(({ start, end, condition }) => el("span", { class: "badge" },
-      el("code", { title: condition }, condition),
-      iconButton("X", `Remove the filter ${condition}`, () => runText(sparql.slice(0, start) + sparql.slice(end))))));
+    element.replaceChildren(
+      ...findFilters(sparql).map(({ start, end, condition }) =>
+        el(
+          "span",
+          { class: "badge" },
+          el("code", { title: condition }, condition),
+          iconButton("X", `Remove the filter ${condition}`, () => runText(sparql.slice(0, start) + sparql.slice(end))),
+        ),
+      ),
+    );
   });
   return element;
 }
@@ -31,7 +38,11 @@ function findFilters(sparql) {
     // A filter between two triple patterns may be their only separator, and can then not simply be cut out.
     if (!isSeparated && !/^([.}]|FILTER)$/.test(upperText(next))) return;
     const takesDot = isSeparated && next?.text === ".";
-    filters.push({ start: tokens[opening - 1].start, end: takesDot ? next.end : end, condition: sparql.slice(tokens[opening].end, start) });
+    filters.push({
+      start: tokens[opening - 1].start,
+      end: takesDot ? next.end : end,
+      condition: sparql.slice(tokens[opening].end, start),
+    });
   });
   return filters;
 }

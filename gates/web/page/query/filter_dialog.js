@@ -9,14 +9,25 @@ import { el } from "../ui/dom.js";
 import { labeledButton } from "../ui/icons.js";
 import { showToast } from "../ui/toast.js";
 
-const OPERATORS = [[">", "is greater than"], ["<", "is less than"], ["=", "equals"], ["contains", "contains"]];
+const OPERATORS = [
+  [">", "is greater than"],
+  ["<", "is less than"],
+  ["=", "equals"],
+  ["contains", "contains"],
+];
 
 /** Create the button that opens the dialog. `onApply` gets the text of `getQuery()` with the filter added. */
 export function createFilterButton(results, getQuery, onApply) {
-  const filterButton = labeledButton("Funnel", "Filter", () => showFilterDialog(results, getQuery, onApply), { class: "quiet" });
+  const filterButton = labeledButton("Funnel", "Filter", () => showFilterDialog(results, getQuery, onApply), {
+    class: "quiet",
+  });
   // Without rows, the columns' types are unknown.
-  results.addEventListener("rows", () => { filterButton.disabled = results.bag.size === 0; });
-  results.addEventListener("reset", () => { filterButton.hidden = queryForm(results.sparql) !== "SELECT"; });
+  results.addEventListener("rows", () => {
+    filterButton.disabled = results.bag.size === 0;
+  });
+  results.addEventListener("reset", () => {
+    filterButton.hidden = queryForm(results.sparql) !== "SELECT";
+  });
   return filterButton;
 }
 
@@ -25,11 +36,20 @@ export function createConditionFields(results) {
   const rows = results.rows();
   const sampleTerm = name => rows.find(row => row[name])?.[name];
   const [numericName] = classifyColumns(results.variables, rows).values;
-  const column = dropdown(results.variables.map(name => [name, name]), numericName);
+  const column = dropdown(
+    results.variables.map(name => [name, name]),
+    numericName,
+  );
   const operator = dropdown(OPERATORS, numericName ? ">" : "contains");
   const valueInput = el("input", { autocomplete: "off" });
   return {
-    element: el("div", { class: "field-row" }, field("Column", column), field("Comparison", operator), field("Value", valueInput)),
+    element: el(
+      "div",
+      { class: "field-row" },
+      field("Column", column),
+      field("Comparison", operator),
+      field("Value", valueInput),
+    ),
     valueInput,
     applyTo: sparql => addFilter(sparql, column.value, operator.value, valueInput.value, sampleTerm(column.value)),
   };
@@ -39,8 +59,12 @@ function showFilterDialog(results, getQuery, onApply) {
   const condition = createConditionFields(results);
   Object.assign(condition.valueInput, { required: true, autofocus: true });
   confirmDialog({
-    title: "Filter rows", action: "Apply",
-    content: [condition.element, el("p", { class: "muted" }, "The filter becomes part of the query, so it also applies to links and tiles.")],
+    title: "Filter rows",
+    action: "Apply",
+    content: [
+      condition.element,
+      el("p", { class: "muted" }, "The filter becomes part of the query, so it also applies to links and tiles."),
+    ],
     onSubmit: () => {
       const original = getQuery();
       onApply(condition.applyTo(original));

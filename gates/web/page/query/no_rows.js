@@ -32,7 +32,9 @@ export function createNoRowsPlaceholder(results, runText) {
         const diagnosis = await diagnose(results.sparql, signal);
         if (signal.aborted) return;
         const hadFocus = element.contains(document.activeElement);
-        element.replaceChildren(renderDiagnosis(diagnosis, runText, createDiagnoseButton("RefreshCw", "Check again", signal)));
+        element.replaceChildren(
+          renderDiagnosis(diagnosis, runText, createDiagnoseButton("RefreshCw", "Check again", signal)),
+        );
         if (hadFocus) element.querySelector("h3").focus();
       } catch (error) {
         status.show(`The query could not be checked: ${error.message}`, true);
@@ -44,9 +46,13 @@ export function createNoRowsPlaceholder(results, runText) {
   results.addEventListener("rows", () => {
     if (results.bag.size > 0) clear();
     if (results.bag.size > 0 || controller) return;
-    const { signal } = controller = new AbortController();
-    const noMatches = emptyState("Inbox", "No rows", "Nothing matches this query at the moment.",
-      createDiagnoseButton("CircleHelp", "Why no rows?", signal));
+    const { signal } = (controller = new AbortController());
+    const noMatches = emptyState(
+      "Inbox",
+      "No rows",
+      "Nothing matches this query at the moment.",
+      createDiagnoseButton("CircleHelp", "Why no rows?", signal),
+    );
     const noData = createNoDataState();
     element.replaceChildren(noMatches);
     checkForData = async () => {
@@ -66,7 +72,10 @@ export function createNoRowsPlaceholder(results, runText) {
 }
 
 function createNoDataState() {
-  return emptyState("Database", hasToken() ? "The broker has no data that you may read" : "The broker has no data yet",
+  return emptyState(
+    "Database",
+    hasToken() ? "The broker has no data that you may read" : "The broker has no data yet",
     "Import an RDF or CSV file, or start the live sample.",
-    el("a", { class: "button", href: routeHref("data") }, "Import data or try the sample"));
+    el("a", { class: "button", href: routeHref("data") }, "Import data or try the sample"),
+  );
 }

@@ -13,10 +13,16 @@ import { queryTitle } from "./query_title.js";
 import { desktopPermission } from "./result_alerts.js";
 import { buildSnippets } from "./snippets.js";
 
-const TRIGGERS = [["new-rows", "When a row starts to match"], ["any-change", "When anything changes"], ["off", "Never"]];
+const TRIGGERS = [
+  ["new-rows", "When a row starts to match"],
+  ["any-change", "When anything changes"],
+  ["off", "Never"],
+];
 const PERMISSION_NOTES = {
-  denied: "The browser blocks desktop notifications for this site, so you get only a message in this page and a badge on the tab.",
-  unavailable: "Desktop notifications need HTTPS or localhost, so you get only a message in this page and a badge on the tab.",
+  denied:
+    "The browser blocks desktop notifications for this site, so you get only a message in this page and a badge on the tab.",
+  unavailable:
+    "Desktop notifications need HTTPS or localhost, so you get only a message in this page and a badge on the tab.",
 };
 
 /** Let the user configure a ResultAlerts. `subscribe(sparql)` must make a query live; it may have gained a filter. */
@@ -31,9 +37,12 @@ export function showNotifyDialog(alerts, subscribe) {
   condition.element.addEventListener("input", snippetViewer.refresh);
   const note = PERMISSION_NOTES[desktopPermission()] ?? "You get a desktop notification and a badge on the tab.";
   confirmDialog({
-    title: "Notify me", action: "Save",
+    title: "Notify me",
+    action: "Save",
     content: [
-      condition.element, field("In this browser", trigger), el("p", { class: "muted" }, `${note} This page must stay open.`),
+      condition.element,
+      field("In this browser", trigger),
+      el("p", { class: "muted" }, `${note} This page must stay open.`),
       el("details", {}, el("summary", {}, "Without a browser: webhook or code"), snippetViewer.element),
     ],
     onSubmit: () => {
@@ -55,12 +64,18 @@ function createSnippetViewer(buildQuery) {
     try {
       const snippet = build(buildQuery()).find(candidate => candidate.id === id);
       [hint.textContent, code.textContent] = [snippet.hint, snippet.code];
-    } catch (error) { // the condition's value is invalid
+    } catch (error) {
+      // the condition's value is invalid
       [hint.textContent, code.textContent] = [error.message, ""];
     }
   };
   show(selectedId);
-  const toolbar = el("div", { class: "tools" },
-    segmentedControl("Kind of code", choices, show).element, el("span", { class: "spacer" }), copyButton("Copy", () => code.textContent));
+  const toolbar = el(
+    "div",
+    { class: "tools" },
+    segmentedControl("Kind of code", choices, show).element,
+    el("span", { class: "spacer" }),
+    copyButton("Copy", () => code.textContent),
+  );
   return { element: el("div", { class: "snippets" }, toolbar, hint, code), refresh: () => show(selectedId) };
 }

@@ -31,7 +31,13 @@ export class QueryPanel {
     this.onChange = onChange;
     this.lastRunSparql = null;
     this.results = new QueryResults();
-    this.editor = createEditor({ id: `${id}-text`, label: "Query", text, onRun: () => this.runEditorText(), onEdit: onChange });
+    this.editor = createEditor({
+      id: `${id}-text`,
+      label: "Query",
+      text,
+      onRun: () => this.runEditorText(),
+      onEdit: onChange,
+    });
     const runText = sparql => {
       this.editor.text = sparql;
       this.runEditorText();
@@ -41,12 +47,24 @@ export class QueryPanel {
       tools: [createFilterButton(this.results, () => this.text, runText)],
       onViewChange: onRouteChange,
     });
-    this.introduction = emptyState("Table", "Results appear here", "Press Run or Ctrl+Enter. Turn on Live to keep them up to date as the data changes.");
-    this.element = el("div", { id, role: "tabpanel", "aria-labelledby": `tab-${id}`, class: "query-panel", hidden: true },
-      this.editor.element, this.createToolbar(), createFilterChips(this.results, runText),
-      createProblemNotice(this.results), this.introduction, this.resultsView.element);
+    this.introduction = emptyState(
+      "Table",
+      "Results appear here",
+      "Press Run or Ctrl+Enter. Turn on Live to keep them up to date as the data changes.",
+    );
+    this.element = el(
+      "div",
+      { id, role: "tabpanel", "aria-labelledby": `tab-${id}`, class: "query-panel", hidden: true },
+      this.editor.element,
+      this.createToolbar(),
+      createFilterChips(this.results, runText),
+      createProblemNotice(this.results),
+      this.introduction,
+      this.resultsView.element,
+    );
     this.alerts = new ResultAlerts(this.results, {
-      tag: id, onReveal,
+      tag: id,
+      onReveal,
       isInView: () => document.hasFocus() && this.element.offsetParent !== null,
       onChange: () => {
         this.updateControls();
@@ -63,20 +81,34 @@ export class QueryPanel {
   }
 
   createToolbar() {
-    const action = (iconName, text, onClick, title) => labeledButton(iconName, text, onClick, { class: "quiet", title });
-    this.liveSwitch = toggleSwitch("Live", isOn => (isOn ? this.runEditorText() : this.results.stop()), { title: "Keep the results up to date" });
+    const action = (iconName, text, onClick, title) =>
+      labeledButton(iconName, text, onClick, { class: "quiet", title });
+    this.liveSwitch = toggleSwitch("Live", isOn => (isOn ? this.runEditorText() : this.results.stop()), {
+      title: "Keep the results up to date",
+    });
     this.cancelButton = action("Square", "Cancel", () => this.results.stop());
     this.editorButton = action("Pencil", "", () => this.setEditorOpen(this.editor.element.hidden));
-    this.notifyButton = action("Bell", "Notify me", () => this.configureAlerts(), "Get a notification when the results change");
+    this.notifyButton = action(
+      "Bell",
+      "Notify me",
+      () => this.configureAlerts(),
+      "Get a notification when the results change",
+    );
     this.resultActions = [
       this.notifyButton,
       action("Pin", "Pin", () => pinToDashboard(this.describeTile(), this.results), "Pin these results to a dashboard"),
       action("Link", "Share", () => copyLink(routeHref("query", this.routeParameters)), "Copy a link to these results"),
     ];
-    return el("div", { class: "tools query-toolbar" },
+    return el(
+      "div",
+      { class: "tools query-toolbar" },
       labeledButton("Play", "Run", () => this.runEditorText(), { class: "primary", title: "Ctrl+Enter" }),
-      this.liveSwitch.element, createStateBadge(this.results), createEvaluationBadge(this.results), this.cancelButton,
-      el("div", { class: "query-actions" }, this.editorButton, ...this.resultActions));
+      this.liveSwitch.element,
+      createStateBadge(this.results),
+      createEvaluationBadge(this.results),
+      this.cancelButton,
+      el("div", { class: "query-actions" }, this.editorButton, ...this.resultActions),
+    );
   }
 
   get text() {
@@ -87,7 +119,12 @@ export class QueryPanel {
   get routeParameters() {
     if (this.lastRunSparql === null) return {};
     const { view, options } = this.resultsView.display;
-    return queryParameters({ sparql: this.lastRunSparql, isLive: this.liveSwitch.input.checked, view: view.id, options });
+    return queryParameters({
+      sparql: this.lastRunSparql,
+      isLive: this.liveSwitch.input.checked,
+      view: view.id,
+      options,
+    });
   }
 
   /** What must be stored to restore this panel after a reload. */
@@ -116,9 +153,12 @@ export class QueryPanel {
   /** Show the view of a route, and run its query unless the results are current. */
   restore({ sparql, isLive, view, options }) {
     const { display } = this.resultsView;
-    if (display.view.id !== view || JSON.stringify(display.options) !== JSON.stringify(options)) this.resultsView.setView(view, options);
-    const isCurrent = this.lastRunSparql === sparql && this.results.isLive === isLive
-      && (this.results.hasResults || this.results.state !== "failed");
+    if (display.view.id !== view || JSON.stringify(display.options) !== JSON.stringify(options))
+      this.resultsView.setView(view, options);
+    const isCurrent =
+      this.lastRunSparql === sparql &&
+      this.results.isLive === isLive &&
+      (this.results.hasResults || this.results.state !== "failed");
     if (!isCurrent) this.run(sparql, isLive);
   }
 

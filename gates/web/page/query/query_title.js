@@ -14,7 +14,9 @@ export function queryTitle(sparql) {
 }
 
 function findClassName(tokens) {
-  const token = tokens.find(({ kind }, index) => ["pname", "iri"].includes(kind) && ["a", "rdf:type"].includes(tokens[index - 1]?.text));
+  const token = tokens.find(
+    ({ kind }, index) => ["pname", "iri"].includes(kind) && ["a", "rdf:type"].includes(tokens[index - 1]?.text),
+  );
   const name = token?.kind === "iri" ? shortName(token.text.slice(1, -1)) : token?.text.replace(/^[^:]*:/, "");
   return name?.replaceAll("_", " ");
 }

@@ -30,9 +30,22 @@ export class QueryView {
   constructor() {
     this.panelsById = new Map();
     this.tabsById = new Map();
-    this.tabList = el("div", { role: "tablist", "aria-label": "Queries", on: { keydown: event => this.handleKey(event) } });
-    this.element = el("div", { class: "query-view" }, el("h2", { class: "visually-hidden" }, "Query"),
-      el("div", { class: "query-tabs" }, this.tabList, iconButton("Plus", "New query", () => this.openEmptyPanel())));
+    this.tabList = el("div", {
+      role: "tablist",
+      "aria-label": "Queries",
+      on: { keydown: event => this.handleKey(event) },
+    });
+    this.element = el(
+      "div",
+      { class: "query-view" },
+      el("h2", { class: "visually-hidden" }, "Query"),
+      el(
+        "div",
+        { class: "query-tabs" },
+        this.tabList,
+        iconButton("Plus", "New query", () => this.openEmptyPanel()),
+      ),
+    );
     for (const id of storedKeys(PANEL_KEY_PREFIX)) this.restorePanel(id, loadValue(id));
     this.showPanel(this.panelsById.get(loadValue("current")) ?? this.panels[0] ?? this.addPanel(DEFAULT_QUERY));
     addEventListener("focus", () => this.element.offsetParent && this.onShow());
@@ -59,7 +72,8 @@ export class QueryView {
       if (ownPanel) this.showPanel(ownPanel);
       return;
     }
-    const panel = ownPanel ?? this.panels.find(({ text }) => text === route.sparql) ?? this.openLinkedQuery(route.sparql);
+    const panel =
+      ownPanel ?? this.panels.find(({ text }) => text === route.sparql) ?? this.openLinkedQuery(route.sparql);
     this.showPanel(panel);
     panel.restore(route);
     recordRoute("query", routeOf(panel), true);
@@ -88,7 +102,8 @@ export class QueryView {
 
   /** Subscribe again for the alerts that failed before the user logged in. */
   restartAlerts() {
-    for (const panel of this.panels) if (panel.alerts.isEnabled && !panel.results.isLive) panel.run(panel.lastRunSparql, true);
+    for (const panel of this.panels)
+      if (panel.alerts.isEnabled && !panel.results.isLive) panel.run(panel.lastRunSparql, true);
   }
 
   addPanel(text, id = generateKey(PANEL_KEY_PREFIX)) {
@@ -105,12 +120,21 @@ export class QueryView {
         if (this.panelsById.has(id)) this.selectPanel(panel);
       },
     });
-    const attributes = { type: "button", role: "tab", id: `tab-${id}`, "aria-controls": id, "aria-keyshortcuts": "Delete" };
+    const attributes = {
+      type: "button",
+      role: "tab",
+      id: `tab-${id}`,
+      "aria-controls": id,
+      "aria-keyshortcuts": "Delete",
+    };
     // A tab must not contain a button, so keyboard users close it with Delete (WAI-ARIA Authoring Practices, Tabs).
     const closeIcon = el("span", { class: "close-tab", title: "Close (Delete key)", "aria-hidden": "true" }, icon("X"));
     const click = ({ target }) => (closeIcon.contains(target) ? this.closePanel(panel) : this.selectPanel(panel));
     this.panelsById.set(id, panel);
-    this.tabsById.set(id, el("button", { ...attributes, on: { click } }, el("span"), createCounter(), icon("Bell"), closeIcon));
+    this.tabsById.set(
+      id,
+      el("button", { ...attributes, on: { click } }, el("span"), createCounter(), icon("Bell"), closeIcon),
+    );
     this.tabList.append(this.tabsById.get(id));
     this.element.append(panel.element);
     this.updateTab(panel);
@@ -173,12 +197,16 @@ export class QueryView {
     const index = this.panels.indexOf(panel);
     panel.alerts.markSeen();
     this.removePanel(panel);
-    if (panel === this.currentPanel) this.selectPanel(this.panels[index] ?? this.panels.at(-1) ?? this.addPanel(DEFAULT_QUERY));
+    if (panel === this.currentPanel)
+      this.selectPanel(this.panels[index] ?? this.panels.at(-1) ?? this.addPanel(DEFAULT_QUERY));
     this.tabsById.get(this.currentPanel.id).focus();
-    showToast(`Closed “${queryTitle(savedState.text)}”.`, ["Undo", () => {
-      navigate("query");
-      this.selectPanel(this.restorePanel(id, savedState));
-    }]);
+    showToast(`Closed “${queryTitle(savedState.text)}”.`, [
+      "Undo",
+      () => {
+        navigate("query");
+        this.selectPanel(this.restorePanel(id, savedState));
+      },
+    ]);
   }
 }
 

@@ -13,7 +13,8 @@ const MIN_INTERVAL_MS = 5000; // changes in between are combined into one deskto
 const LABEL_WAIT_MS = 500;
 
 /** Whether this browser may show desktop notifications: "granted", "denied", "default" or "unavailable". */
-export const desktopPermission = () => (isSecureContext && window.Notification ? Notification.permission : "unavailable");
+export const desktopPermission = () =>
+  isSecureContext && window.Notification ? Notification.permission : "unavailable";
 
 /** Watcher that tells the user about changes to a QueryResults. */
 export class ResultAlerts {
@@ -28,7 +29,10 @@ export class ResultAlerts {
     this.unseenCount = 0;
     this.pendingLines = []; // functions, because the labels in a line may not have arrived yet
     this.pendingCount = 0;
-    this.scheduleNotification = throttle(() => setTimeout(() => this.showNotification(), LABEL_WAIT_MS), MIN_INTERVAL_MS);
+    this.scheduleNotification = throttle(
+      () => setTimeout(() => this.showNotification(), LABEL_WAIT_MS),
+      MIN_INTERVAL_MS,
+    );
     results.addEventListener("change", ({ detail }) => this.isEnabled && this.handleChange(detail));
     results.addEventListener("state", () => this.isEnabled && this.handleState());
   }
@@ -60,17 +64,21 @@ export class ResultAlerts {
     const { variables } = this.results;
     const wantsAll = this.trigger === "any-change";
     // A row that only has a new reading is not a new row. One that names another resource, or turns true, is.
-    const isNew = ([before, row]) => changedVariables(variables, before, row).some(name => !isMeasurement(row[name]) || row[name].value === "true");
+    const isNew = ([before, row]) =>
+      changedVariables(variables, before, row).some(name => !isMeasurement(row[name]) || row[name].value === "true");
     const events = [
       ...added.map(row => ({ row })),
       ...changed.filter(pair => wantsAll || isNew(pair)).map(([before, row]) => ({ row, before })),
       ...(wantsAll ? removed.map(row => ({ row, prefix: "Removed: " })) : []),
     ];
     if (events.length === 0) return;
-    this.report(events.length, events.slice(0, MAX_LINES).map(({ row, before, prefix = "" }) => {
-      for (const term of Object.values(row)) if (term.type === "uri") requestLabel(term.value, () => {});
-      return () => prefix + describeRow(variables, row, before);
-    }));
+    this.report(
+      events.length,
+      events.slice(0, MAX_LINES).map(({ row, before, prefix = "" }) => {
+        for (const term of Object.values(row)) if (term.type === "uri") requestLabel(term.value, () => {});
+        return () => prefix + describeRow(variables, row, before);
+      }),
+    );
   }
 
   report(count, lines) {
@@ -96,6 +104,8 @@ export class ResultAlerts {
         window.focus();
         this.onReveal();
       };
-    } catch { /* phones allow notifications only from a service worker; the badge still counts */ }
+    } catch {
+      /* phones allow notifications only from a service worker; the badge still counts */
+    }
   }
 }

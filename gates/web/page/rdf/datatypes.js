@@ -8,14 +8,33 @@ const DATE = "-?\\d{4,}-(0[1-9]|1[0-2])-(0[1-9]|[12]\\d|3[01])";
 const TIME = "(([01]\\d|2[0-3]):[0-5]\\d:[0-5]\\d(\\.\\d+)?|24:00:00)";
 const ZONE = "(Z|[+-]\\d\\d:[0-5]\\d)";
 const INTEGER_TYPES = [
-  "integer", "long", "int", "short", "byte", "nonNegativeInteger", "positiveInteger", "unsignedLong", "unsignedInt",
-  "unsignedShort", "unsignedByte", "nonPositiveInteger", "negativeInteger",
+  "integer",
+  "long",
+  "int",
+  "short",
+  "byte",
+  "nonNegativeInteger",
+  "positiveInteger",
+  "unsignedLong",
+  "unsignedInt",
+  "unsignedShort",
+  "unsignedByte",
+  "nonPositiveInteger",
+  "negativeInteger",
 ];
-const PATTERNS_BY_DATATYPE = new Map(Object.entries({
-  boolean: "true|false|1|0", decimal: DECIMAL, double: FLOAT, float: FLOAT,
-  dateTime: `${DATE}T${TIME}${ZONE}?`, dateTimeStamp: `${DATE}T${TIME}${ZONE}`, date: `${DATE}${ZONE}?`, time: `${TIME}${ZONE}?`,
-  ...Object.fromEntries(INTEGER_TYPES.map(name => [name, "[+-]?\\d+"])),
-}).map(([name, pattern]) => [XSD + name, new RegExp(`^(${pattern})$`)]));
+const PATTERNS_BY_DATATYPE = new Map(
+  Object.entries({
+    boolean: "true|false|1|0",
+    decimal: DECIMAL,
+    double: FLOAT,
+    float: FLOAT,
+    dateTime: `${DATE}T${TIME}${ZONE}?`,
+    dateTimeStamp: `${DATE}T${TIME}${ZONE}`,
+    date: `${DATE}${ZONE}?`,
+    time: `${TIME}${ZONE}?`,
+    ...Object.fromEntries(INTEGER_TYPES.map(name => [name, "[+-]?\\d+"])),
+  }).map(([name, pattern]) => [XSD + name, new RegExp(`^(${pattern})$`)]),
+);
 
 /** Return `text` trimmed if it is valid for the datatype, or throw. For an unknown datatype, return it unchanged. */
 export function validateLexicalForm(text, datatype) {

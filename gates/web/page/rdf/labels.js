@@ -11,9 +11,15 @@ const MAX_PENDING_IRIS = 2000; // older requests are for rows that are no longer
 const MAX_LABELS = 20_000; // in the cache, and in the result of a search
 const PREFERRED_LANGUAGES = [...navigator.languages.map(tag => tag.split("-")[0].toLowerCase()), "en", ""];
 const LABEL_PROPERTIES = [
-  "http://www.w3.org/2004/02/skos/core#prefLabel", "http://www.w3.org/2000/01/rdf-schema#label", "http://schema.org/name",
-  "https://schema.org/name", "http://xmlns.com/foaf/0.1/name", "http://purl.org/dc/terms/title",
-].map(iri => `<${iri}>`).join(" ");
+  "http://www.w3.org/2004/02/skos/core#prefLabel",
+  "http://www.w3.org/2000/01/rdf-schema#label",
+  "http://schema.org/name",
+  "https://schema.org/name",
+  "http://xmlns.com/foaf/0.1/name",
+  "http://purl.org/dc/terms/title",
+]
+  .map(iri => `<${iri}>`)
+  .join(" ");
 export const LABEL_PATTERN = `VALUES ?property { ${LABEL_PROPERTIES} }
   { ?resource ?property ?label } UNION { GRAPH ?graph { ?resource ?property ?label } }`;
 
@@ -31,7 +37,7 @@ let batchTimer = null;
 export function requestLabel(iri, onLabel, element = null) {
   let shownLabel = null;
   const onChange = label => {
-    if (label && label !== shownLabel) onLabel(shownLabel = label);
+    if (label && label !== shownLabel) onLabel((shownLabel = label));
   };
   if (element) {
     element.toggleAttribute("data-labeled", true);
@@ -64,7 +70,7 @@ function deliverLabel(iri, onLabel) {
 function scheduleFetch(iri, ...callbacks) {
   if (pendingCallbacks.has(iri)) pendingCallbacks.get(iri).push(...callbacks);
   else pendingCallbacks.set(iri, callbacks);
-  batchTimer ??= setTimeout(fetchNextBatch, BATCH_DELAY_MS);
+  if (batchTimer === null) batchTimer = setTimeout(fetchNextBatch, BATCH_DELAY_MS);
 }
 
 setInterval(() => {
@@ -82,7 +88,10 @@ async function fetchNextBatch() {
   pendingCallbacks.clear();
   for (const [iri, callbacks] of requests) pendingCallbacks.set(iri, callbacks);
   if (pendingCallbacks.size) batchTimer = setTimeout(fetchNextBatch, BATCH_DELAY_MS);
-  const iris = [...batch.keys()].filter(isValidIri).map(iri => `<${iri}>`).join(" ");
+  const iris = [...batch.keys()]
+    .filter(isValidIri)
+    .map(iri => `<${iri}>`)
+    .join(" ");
   const expiresAt = Date.now() + LIFETIME_MS;
   // Renew the entries first, so that a slow or failing request is not repeated at once.
   for (const iri of batch.keys()) if (labelCache.has(iri)) labelCache.get(iri).expiresAt = expiresAt;
@@ -100,7 +109,9 @@ async function fetchNextBatch() {
       if (labelCache.size > MAX_LABELS) labelCache.delete(labelCache.keys().next().value);
       for (const onLabel of batch.get(iri)) onLabel(row?.label.value);
     }
-  } catch { /* the IRIs are shown with their old labels, or without any */ }
+  } catch {
+    /* the IRIs are shown with their old labels, or without any */
+  }
 }
 
 /** Return the IRIs of up to MAX_LABELS resources with a label that contains a lowercase text. */

@@ -5,7 +5,8 @@ import { loadValue, saveValue } from "../ui/storage.js";
 import { COMMON_PREFIXES } from "./common_vocabularies.js";
 
 // A local name that needs no escapes
-const LOCAL_NAME = /^(?!.*[ªµº²³¹¼½¾])(?:[\p{L}\p{N}_]|%[0-9A-F]{2})(?:(?:[\p{L}\p{N}_.-]|%[0-9A-F]{2})*(?:[\p{L}\p{N}_-]|%[0-9A-F]{2}))?$/iu;
+const LOCAL_NAME =
+  /^(?!.*[ªµº²³¹¼½¾])(?:[\p{L}\p{N}_]|%[0-9A-F]{2})(?:(?:[\p{L}\p{N}_.-]|%[0-9A-F]{2})*(?:[\p{L}\p{N}_-]|%[0-9A-F]{2}))?$/iu;
 const PREFIX_NAME = /^[a-z]([\w.-]*[\w-])?$/i;
 const ABSOLUTE_IRI = /^[a-z][a-z\d+.-]*:[^<>"{}|^`\\\x00-\x20]*$/i;
 const FIXED_PREFIXES = new Set(["rdf", "rdfs", "xsd", "owl"]); // a file cannot redefine these
@@ -13,16 +14,19 @@ const STORAGE_KEY = "prefixes";
 const MAX_REMEMBERED_PREFIXES = 300;
 
 let knownPrefixCache = null;
-addEventListener("storage", () => { knownPrefixCache = null; }); // another window may have imported a file
+addEventListener("storage", () => {
+  knownPrefixCache = null;
+}); // another window may have imported a file
 
 /** Return whether a text is an absolute IRI that can stand between angle brackets. */
 export const isValidIri = text => ABSOLUTE_IRI.test(text);
 
-const canRemember = ([prefix, namespace]) => PREFIX_NAME.test(prefix) && !FIXED_PREFIXES.has(prefix) && isValidIri(namespace);
+const canRemember = ([prefix, namespace]) =>
+  PREFIX_NAME.test(prefix) && !FIXED_PREFIXES.has(prefix) && isValidIri(namespace);
 const loadRememberedPrefixes = () => Object.entries(loadValue(STORAGE_KEY) ?? {}).filter(canRemember);
 
 /** Return a map from each known prefix to its namespace. */
-export const knownPrefixes = () => knownPrefixCache ??= new Map([...COMMON_PREFIXES, ...loadRememberedPrefixes()]);
+export const knownPrefixes = () => (knownPrefixCache ??= new Map([...COMMON_PREFIXES, ...loadRememberedPrefixes()]));
 
 /** Add [[prefix, namespace], ...] to the known prefixes. The latest namespace of a prefix wins. */
 export function rememberPrefixes(declarations) {
@@ -57,8 +61,17 @@ export const formatIri = (iri, prefixes = prefixesByNamespace()) => abbreviateIr
 export function choosePrefix(namespace, declared = new Map()) {
   const existing = prefixesByNamespace(declared).get(namespace);
   if (existing !== undefined) return existing;
-  const lastSegment = namespace.replace(/[#/:]+$/, "").split(/[/:#]/).at(-1).replace(/\.\w+$/, "");
-  const stem = lastSegment.toLowerCase().replace(/[^a-z0-9]+/g, "").replace(/^\d+/, "").slice(0, 12) || "ns";
+  const lastSegment = namespace
+    .replace(/[#/:]+$/, "")
+    .split(/[/:#]/)
+    .at(-1)
+    .replace(/\.\w+$/, "");
+  const stem =
+    lastSegment
+      .toLowerCase()
+      .replace(/[^a-z0-9]+/g, "")
+      .replace(/^\d+/, "")
+      .slice(0, 12) || "ns";
   let prefix = stem;
   for (let suffix = 2; declared.has(prefix) || knownPrefixes().has(prefix); suffix += 1) prefix = stem + suffix;
   return prefix;

@@ -41,28 +41,43 @@ export function buildClassQuery(classIri, totalInstances, { properties, sampleSi
   // Events are listed newest first. Other resources are not sorted by time, because each change would move their row.
   const isEvent = /(observation|measurement|reading|event)$/i.test(classIri);
   const time = isEvent && required.find(({ example }) => termToTimestamp(example) !== null)?.variable;
-  return writer.select(readableName(classIri), [subject, ...columns.map(({ variable }) => variable)], writer.inGraph(graph, patterns),
-    [`ORDER BY ${time ? `DESC(${time}) ` : ""}${subject}`, limitClause(totalInstances, isEvent)]);
+  return writer.select(
+    readableName(classIri),
+    [subject, ...columns.map(({ variable }) => variable)],
+    writer.inGraph(graph, patterns),
+    [`ORDER BY ${time ? `DESC(${time}) ` : ""}${subject}`, limitClause(totalInstances, isEvent)],
+  );
 }
 
 /** Build a query for the subjects and values of a property. */
 export function buildPropertyQuery(iri, tripleCount, graph = null) {
   const writer = new QueryWriter();
   const [subject, value] = [writer.variable("resource"), writer.variable(iri)];
-  return writer.select(readableName(iri), [subject, value], writer.inGraph(graph, [`${subject} ${writer.iri(iri)} ${value} .`]),
-    [`ORDER BY ${subject}`, limitClause(tripleCount)]);
+  return writer.select(
+    readableName(iri),
+    [subject, value],
+    writer.inGraph(graph, [`${subject} ${writer.iri(iri)} ${value} .`]),
+    [`ORDER BY ${subject}`, limitClause(tripleCount)],
+  );
 }
 
 /** Build a query for the latest SOSA observations, given the IRIs of their sensors and observed properties. */
 export function buildObservationQuery(title, sensors, properties, observationCount) {
   const writer = new QueryWriter();
   const sosa = name => writer.iri(SOSA + name);
-  const restrict = (variable, iris) => iris.length <= MAX_LISTED_VALUES && `FILTER(${variable} IN (${iris.map(iri => writer.iri(iri)).join(", ")}))`;
-  return writer.select(title, ["?sensor", "?value", "?property", "?time"], [
-    `?observation ${sosa("madeBySensor")} ?sensor ; ${sosa("observedProperty")} ?property ;`,
-    `  ${sosa("hasSimpleResult")} ?value ; ${sosa("resultTime")} ?time .`,
-    restrict("?sensor", sensors), restrict("?property", properties),
-  ], ["ORDER BY DESC(?time) ?sensor ?property", observationCount > MAX_CHART_ROWS && `LIMIT ${MAX_CHART_ROWS}`]);
+  const restrict = (variable, iris) =>
+    iris.length <= MAX_LISTED_VALUES && `FILTER(${variable} IN (${iris.map(iri => writer.iri(iri)).join(", ")}))`;
+  return writer.select(
+    title,
+    ["?sensor", "?value", "?property", "?time"],
+    [
+      `?observation ${sosa("madeBySensor")} ?sensor ; ${sosa("observedProperty")} ?property ;`,
+      `  ${sosa("hasSimpleResult")} ?value ; ${sosa("resultTime")} ?time .`,
+      restrict("?sensor", sensors),
+      restrict("?property", properties),
+    ],
+    ["ORDER BY DESC(?time) ?sensor ?property", observationCount > MAX_CHART_ROWS && `LIMIT ${MAX_CHART_ROWS}`],
+  );
 }
 
 const limitClause = (rowCount, keepsGrowing = false) => (keepsGrowing || rowCount > MAX_ROWS) && `LIMIT ${MAX_ROWS}`;
@@ -76,13 +91,19 @@ function columnRank({ iri, example }) {
 }
 
 /** Return PREFIX declarations for those of the given prefixes that are known. */
-export const prefixDeclarations = prefixes => prefixes.filter(prefix => knownPrefixes().has(prefix))
-  .map(prefix => `PREFIX ${prefix}: <${knownPrefixes().get(prefix)}>\n`).join("");
+export const prefixDeclarations = prefixes =>
+  prefixes
+    .filter(prefix => knownPrefixes().has(prefix))
+    .map(prefix => `PREFIX ${prefix}: <${knownPrefixes().get(prefix)}>\n`)
+    .join("");
 
 /** Return the prefixes that a text uses but does not declare. A declaration counts even before its IRI is typed. */
 export function findUndeclaredPrefixes(sparql) {
   const tokens = tokenize(sparql);
-  const declared = new Set(tokens.flatMap((token, index) => (
-    upperText(token) === "PREFIX" && tokens[index + 1]?.kind === "pname" ? [tokens[index + 1].text.slice(0, -1)] : [])));
+  const declared = new Set(
+    tokens.flatMap((token, index) =>
+      upperText(token) === "PREFIX" && tokens[index + 1]?.kind === "pname" ? [tokens[index + 1].text.slice(0, -1)] : [],
+    ),
+  );
   return [...usedPrefixes(sparql)].filter(prefix => !declared.has(prefix));
 }

@@ -21,7 +21,9 @@ export function addFilter(sparql, variable, operator, value, sampleTerm) {
   if (open < 0 || close < 0) throw new Error("the query has no WHERE block to add a filter to");
   const [head, tail] = [tokens.slice(0, open), tokens.slice(close + 1)];
   const prefixes = new Map([...declaredPrefixes(sparql)].map(([prefix, namespace]) => [namespace, prefix]));
-  const condition = buildCondition(expandAlias(sparql, head, variable), operator, value, sampleTerm, iri => formatIri(iri, prefixes));
+  const condition = buildCondition(expandAlias(sparql, head, variable), operator, value, sampleTerm, iri =>
+    formatIri(iri, prefixes),
+  );
   const separator = sparql.includes("\n") ? "\n" : " ";
   const outerTokens = [...head, ...tail];
   if (findAlias(outerTokens, variable) >= 0 && outerTokens.some(({ text }) => GROUPING_KEYWORD.test(text))) {
@@ -47,15 +49,21 @@ function tokenizeWithDepth(sparql) {
 }
 
 /** Return the index of the AS that defines a variable, or -1. */
-const findAlias = (tokens, name) => tokens.findIndex((token, index) => upperText(token) === "AS" && tokens[index + 1]?.text.slice(1) === name);
+const findAlias = (tokens, name) =>
+  tokens.findIndex((token, index) => upperText(token) === "AS" && tokens[index + 1]?.text.slice(1) === name);
 
 /** Return the expression that SELECT assigns to a variable, because FILTER and HAVING do not see such variables. */
 function expandAlias(sparql, tokens, name) {
   const end = findAlias(tokens, name);
   if (end < 0) return `?${name}`;
   const start = tokens.slice(0, end).findLastIndex(({ depth }) => depth === 0);
-  const parts = tokens.slice(start + 1, end).map((token, index) => sparql.slice(tokens[start + index].end, token.start)
-    + (token.kind === "variable" ? expandAlias(sparql, tokens.slice(0, start), token.text.slice(1)) : token.text));
+  const parts = tokens
+    .slice(start + 1, end)
+    .map(
+      (token, index) =>
+        sparql.slice(tokens[start + index].end, token.start) +
+        (token.kind === "variable" ? expandAlias(sparql, tokens.slice(0, start), token.text.slice(1)) : token.text),
+    );
   return `(${parts.join("")})`;
 }
 
@@ -64,16 +72,20 @@ function buildCondition(expression, operator, value, sampleTerm, writeIri) {
   if (datatype?.startsWith(XSD_DATE_TIME)) return compareTime(expression, operator, value, sampleTerm, writeIri);
   if (operator !== "contains" && termToNumber(sampleTerm) !== null) {
     if (/^[\d.\s-]+,[\d,.\s]+$/.test(value)) throw new Error("write the number without a comma, as in 1000 or 21.5");
-    if (value.trim() === "" || !Number.isFinite(Number(value))) throw new Error(`${value || "an empty value"} is not a number`);
+    if (value.trim() === "" || !Number.isFinite(Number(value)))
+      throw new Error(`${value || "an empty value"} is not a number`);
     return `${expression} ${operator} ${Number(value)}`;
   }
   if (operator !== "contains" && datatype) {
     return `${expression} ${operator} ${JSON.stringify(validateLexicalForm(value, datatype))}^^${writeIri(datatype)}`;
   }
   const quoted = JSON.stringify(value);
-  const compare = text => (operator === "contains" ? `CONTAINS(LCASE(${text}), LCASE(${quoted}))` : `${text} ${operator} ${quoted}`);
+  const compare = text =>
+    operator === "contains" ? `CONTAINS(LCASE(${text}), LCASE(${quoted}))` : `${text} ${operator} ${quoted}`;
   if (sampleTerm?.type !== "uri" || isValidIri(value)) return compare(`STR(${expression})`);
-  const byName = compare(operator === "contains" ? `STR(${expression})` : `REPLACE(STR(${expression}), "^.*[#/:]", "")`);
+  const byName = compare(
+    operator === "contains" ? `STR(${expression})` : `REPLACE(STR(${expression}), "^.*[#/:]", "")`,
+  );
   const labelProperty = cachedLabelProperty(sampleTerm.value);
   if (!labelProperty || !expression.startsWith("?")) return byName;
   const pattern = `${expression} ${writeIri(labelProperty)} ?_label`;
@@ -89,8 +101,11 @@ function compareTime(expression, operator, value, sampleTerm, writeIri) {
   if (!day || Number.isNaN(start.getTime()) || !new Date(day).toISOString().startsWith(day)) {
     throw new Error(`${value || "an empty value"} is not a time such as 2026-05-01 17:30`);
   }
-  const end = minute ? new Date(start.getTime() + (fraction ? 1 : second ? 1000 : 60_000)) : new Date(`${day}T24:00:00${zone}`);
-  const literal = date => `"${date.toISOString().replace(/(\.000)?Z/, hasZone ? "Z" : "")}"^^${writeIri(XSD_DATE_TIME)}`;
+  const end = minute
+    ? new Date(start.getTime() + (fraction ? 1 : second ? 1000 : 60_000))
+    : new Date(`${day}T24:00:00${zone}`);
+  const literal = date =>
+    `"${date.toISOString().replace(/(\.000)?Z/, hasZone ? "Z" : "")}"^^${writeIri(XSD_DATE_TIME)}`;
   if (operator === ">" && second) return `${expression} >= ${literal(end)}`; // the table hides fractions of a second
   if (["<", ">"].includes(operator)) return `${expression} ${operator} ${literal(start)}`;
   return `${expression} >= ${literal(start)} && ${expression} < ${literal(end)}`;

@@ -5,25 +5,43 @@ import { shortName } from "./term_view.js";
 import { serializeTerm } from "./terms.js";
 
 export const RDF_TYPE = "http://www.w3.org/1999/02/22-rdf-syntax-ns#type";
-const BETTER_NAMES = new Map(Object.entries({
-  hasSimpleResult: "value", numericValue: "value", resultTime: "time", madeBySensor: "sensor", isMeasuredIn: "unit",
-}));
+const BETTER_NAMES = new Map(
+  Object.entries({
+    hasSimpleResult: "value",
+    numericValue: "value",
+    resultTime: "time",
+    madeBySensor: "sensor",
+    isMeasuredIn: "unit",
+  }),
+);
 
 const capitalize = word => word.replace(/^./u, letter => letter.toUpperCase());
 
 /** Split an IRI's local name into words, without a leading "has" or "is". */
 function splitWords(iri) {
   const name = shortName(iri);
-  return (BETTER_NAMES.get(name) ?? name).replace(/^(has|is)(?=[\p{Lu}_-])/u, "")
-    .replace(/(?<=[\p{Ll}\d])(?=\p{Lu})|(?<=\p{Lu})(?=\p{Lu}\p{Ll})/gu, " ")
-    .match(/[[\p{L}\d]--[ªµº]]+/gv) ?? ["value"]; // SPARQL allows all letters but these three in a name
+  return (
+    (BETTER_NAMES.get(name) ?? name)
+      .replace(/^(has|is)(?=[\p{Lu}_-])/u, "")
+      .replace(/(?<=[\p{Ll}\d])(?=\p{Lu})|(?<=\p{Lu})(?=\p{Lu}\p{Ll})/gu, " ")
+      .match(/[[\p{L}\d]--[ªµº]]+/gv) ?? ["value"]
+  ); // SPARQL allows all letters but these three in a name
 }
 
 /** Turn the IRI of a class or property into a title, such as "CO2 sensor". */
-export const readableName = iri => capitalize(splitWords(iri).map(word => (/\p{Ll}/u.test(word) ? word.toLowerCase() : word)).join(" "));
+export const readableName = iri =>
+  capitalize(
+    splitWords(iri)
+      .map(word => (/\p{Ll}/u.test(word) ? word.toLowerCase() : word))
+      .join(" "),
+  );
 
 /** Indent patterns between braces. Falsy patterns are skipped. */
-export const group = patterns => `{\n${patterns.filter(Boolean).join("\n").replace(/(?<=^|\n)/g, "  ")}\n}`;
+export const group = patterns =>
+  `{\n${patterns
+    .filter(Boolean)
+    .join("\n")
+    .replace(/(?<=^|\n)/g, "  ")}\n}`;
 
 /** Writer of one query, which collects its prefixes and keeps its variable names unique. */
 export class QueryWriter {
@@ -46,7 +64,9 @@ export class QueryWriter {
 
   /** Return a new variable that is named after an IRI, such as ?co2Sensor. */
   variable(iri) {
-    const stem = splitWords(iri).map((word, index) => (index ? capitalize(word.toLowerCase()) : word.toLowerCase())).join("");
+    const stem = splitWords(iri)
+      .map((word, index) => (index ? capitalize(word.toLowerCase()) : word.toLowerCase()))
+      .join("");
     let name = stem;
     for (let suffix = 2; this.usedNames.has(name); suffix += 1) name = stem + suffix;
     this.usedNames.add(name);
@@ -63,7 +83,9 @@ export class QueryWriter {
     return [
       `# ${title.replace(/[\s\\]+/g, " ")}`, // a line break, or an escape for one, would end the comment
       ...[...this.declared].map(([prefix, namespace]) => `PREFIX ${prefix}: <${namespace}>`).sort(),
-      `SELECT ${projection.filter(Boolean).join(" ")}`, `WHERE ${group(patterns)}`, ...modifiers.filter(Boolean),
+      `SELECT ${projection.filter(Boolean).join(" ")}`,
+      `WHERE ${group(patterns)}`,
+      ...modifiers.filter(Boolean),
     ].join("\n");
   }
 }

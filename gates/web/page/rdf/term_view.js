@@ -34,7 +34,8 @@ export function termText(term) {
   if (!term) return "";
   if (term.type === "uri") return unitSymbol(term.value) ?? cachedLabel(term.value) ?? shortName(term.value);
   if (term.type === "bnode") return `_:${term.value}`;
-  if (term.type === "triple") return `« ${["subject", "predicate", "object"].map(part => termText(term.value[part])).join(" ")} »`;
+  if (term.type === "triple")
+    return `« ${["subject", "predicate", "object"].map(part => termText(term.value[part])).join(" ")} »`;
   const number = termToNumber(term);
   if (number !== null && LONG_FRACTION.test(term.value)) {
     return String(Number(Math.abs(number) < 1 ? number.toPrecision(6) : number.toFixed(6)));
@@ -65,7 +66,14 @@ export function renderExactTerm(term) {
 export function renderResourceLink(iri) {
   const symbol = unitSymbol(iri);
   const link = el("a", { class: "resource", href: resourceHref(iri), title: iri }, symbol ?? shortName(iri));
-  if (symbol === null) requestLabel(iri, label => { link.textContent = label; }, link);
+  if (symbol === null)
+    requestLabel(
+      iri,
+      label => {
+        link.textContent = label;
+      },
+      link,
+    );
   return link;
 }
 

@@ -1,10 +1,26 @@
 // Conversion of RDF terms, as in SPARQL's JSON results, to text, numbers and timestamps.
 
 export const XSD = "http://www.w3.org/2001/XMLSchema#";
-const NUMERIC_TYPES = new Set([
-  "integer", "decimal", "double", "float", "int", "long", "short", "byte", "nonNegativeInteger", "positiveInteger",
-  "nonPositiveInteger", "negativeInteger", "unsignedInt", "unsignedLong", "unsignedShort", "unsignedByte",
-].map(name => XSD + name));
+const NUMERIC_TYPES = new Set(
+  [
+    "integer",
+    "decimal",
+    "double",
+    "float",
+    "int",
+    "long",
+    "short",
+    "byte",
+    "nonNegativeInteger",
+    "positiveInteger",
+    "nonPositiveInteger",
+    "negativeInteger",
+    "unsignedInt",
+    "unsignedLong",
+    "unsignedShort",
+    "unsignedByte",
+  ].map(name => XSD + name),
+);
 const DATE_TYPES = new Set(["dateTime", "date", "dateTimeStamp", "gYear", "gYearMonth"].map(name => XSD + name));
 const MEASUREMENT_TYPES = new Set([...NUMERIC_TYPES, ...DATE_TYPES, `${XSD}boolean`]);
 const DATE_PATTERN = /^(-?)(\d{4,})(-\d\d)?(-\d\d)?(T[\d:.]+)?(Z|[+-]\d\d:\d\d)?$/;
@@ -13,7 +29,8 @@ const DATE_PATTERN = /^(-?)(\d{4,})(-\d\d)?(-\d\d)?(T[\d:.]+)?(Z|[+-]\d\d:\d\d)?
 export function serializeTerm(term) {
   if (term.type === "uri") return `<${term.value}>`;
   if (term.type === "bnode") return `_:${term.value}`;
-  if (term.type === "triple") return `<<( ${["subject", "predicate", "object"].map(part => serializeTerm(term.value[part])).join(" ")} )>>`;
+  if (term.type === "triple")
+    return `<<( ${["subject", "predicate", "object"].map(part => serializeTerm(term.value[part])).join(" ")} )>>`;
   const language = [term["xml:lang"], term["its:dir"]].filter(Boolean).join("--");
   return JSON.stringify(term.value) + (language ? `@${language}` : term.datatype ? `^^<${term.datatype}>` : "");
 }
@@ -38,7 +55,8 @@ export function termToNumber(term) {
 /** Return a date or time literal as milliseconds since 1970, or null for any other term. The default zone is UTC. */
 export function termToTimestamp(term) {
   if (!term || !DATE_TYPES.has(term.datatype)) return null;
-  const [match, sign, year, month = "-01", day = "-01", time = "T00:00:00", zone = "Z"] = DATE_PATTERN.exec(term.value) ?? [];
+  const [match, sign, year, month = "-01", day = "-01", time = "T00:00:00", zone = "Z"] =
+    DATE_PATTERN.exec(term.value) ?? [];
   if (match === undefined) return null;
   const expandedYear = sign || year.length > 4 ? `${sign || "+"}${year.padStart(6, "0")}` : year; // ECMA-262, 21.4.1.32.1
   const timestamp = Date.parse(expandedYear + month + day + time + zone);
@@ -55,6 +73,7 @@ export function rowKey(row, variables) {
 /** Encode a term with the length of its value, so that concatenated keys are unambiguous. */
 function termKey(term) {
   if (!term) return "-";
-  if (term.type === "triple") return `(${termKey(term.value.subject)}${termKey(term.value.predicate)}${termKey(term.value.object)})`;
+  if (term.type === "triple")
+    return `(${termKey(term.value.subject)}${termKey(term.value.predicate)}${termKey(term.value.object)})`;
   return `${term.type} ${term.datatype ?? ""} ${term["xml:lang"] ?? ""} ${term["its:dir"] ?? ""} ${term.value.length} ${term.value}`;
 }

@@ -12,7 +12,9 @@ export async function parseTriples(text) {
 
 /** Serialize rows as N-Triples, which is also valid Turtle. */
 export function serializeTriples(rows) {
-  return rows.map(({ subject, predicate, object }) => `${[subject, predicate, object].map(serializeTerm).join(" ")} .\n`).join("");
+  return rows
+    .map(({ subject, predicate, object }) => `${[subject, predicate, object].map(serializeTerm).join(" ")} .\n`)
+    .join("");
 }
 
 function tripleToRow({ subject, predicate, object }) {

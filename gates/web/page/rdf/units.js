@@ -2,17 +2,61 @@
 
 const QUDT_UNIT = /^https?:\/\/qudt\.org\/vocab\/unit\/(.+)$/;
 // The names of other units, such as W and PPB, are readable as they are.
-const SYMBOLS = new Map(Object.entries({
-  DEG_C: "°C", DEG_F: "°F", DEG: "°", PERCENT: "%", PERCENT_RH: "% RH", PPM: "ppm", PPB: "ppb", LUX: "lx", HZ: "Hz",
-  PA: "Pa", HectoPA: "hPa", KiloPA: "kPa", BAR: "bar", MilliBAR: "mbar", PSI: "psi", DeciB: "dB",
-  KiloW: "kW", MegaW: "MW", "W-HR": "Wh", "KiloW-HR": "kWh", "MegaW-HR": "MWh", MilliV: "mV", MilliA: "mA",
-  M: "m", MilliM: "mm", CentiM: "cm", KiloM: "km", M2: "m²", M3: "m³", FT: "ft", FT2: "ft²", FT3: "ft³", MI: "mi",
-  SEC: "s", MilliSEC: "ms", MIN: "min", HR: "h", DAY: "d", GM: "g", KiloGM: "kg", MilliGM: "mg", MicroGM: "µg",
-}));
+const SYMBOLS = new Map(
+  Object.entries({
+    DEG_C: "°C",
+    DEG_F: "°F",
+    DEG: "°",
+    PERCENT: "%",
+    PERCENT_RH: "% RH",
+    PPM: "ppm",
+    PPB: "ppb",
+    LUX: "lx",
+    HZ: "Hz",
+    PA: "Pa",
+    HectoPA: "hPa",
+    KiloPA: "kPa",
+    BAR: "bar",
+    MilliBAR: "mbar",
+    PSI: "psi",
+    DeciB: "dB",
+    KiloW: "kW",
+    MegaW: "MW",
+    "W-HR": "Wh",
+    "KiloW-HR": "kWh",
+    "MegaW-HR": "MWh",
+    MilliV: "mV",
+    MilliA: "mA",
+    M: "m",
+    MilliM: "mm",
+    CentiM: "cm",
+    KiloM: "km",
+    M2: "m²",
+    M3: "m³",
+    FT: "ft",
+    FT2: "ft²",
+    FT3: "ft³",
+    MI: "mi",
+    SEC: "s",
+    MilliSEC: "ms",
+    MIN: "min",
+    HR: "h",
+    DAY: "d",
+    GM: "g",
+    KiloGM: "kg",
+    MilliGM: "mg",
+    MicroGM: "µg",
+  }),
+);
 
 /** Return the symbol for the IRI of a QUDT unit, such as "m³/h", or null for any other IRI. */
 export function unitSymbol(iri) {
-  return QUDT_UNIT.exec(iri)?.[1].split("-PER-").map(name => SYMBOLS.get(name) ?? name).join("/") ?? null;
+  return (
+    QUDT_UNIT.exec(iri)?.[1]
+      .split("-PER-")
+      .map(name => SYMBOLS.get(name) ?? name)
+      .join("/") ?? null
+  );
 }
 
 /** Return the variable that holds the unit of each row's value, or undefined. */

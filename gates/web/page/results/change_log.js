@@ -20,10 +20,15 @@ export function describeRow(variables, row, before = row) {
   const isTime = name => termToTimestamp(row[name]) !== null;
   const omittedNames = changedNames.every(isTime) ? [] : changedNames.filter(isTime);
   const unitName = findUnitVariable(variables, [row]);
-  return variables.filter(name => !omittedNames.includes(name) && (row[name] || before[name])).map((name, index) => {
-    const separator = name === unitName ? " " : " · ";
-    return (index ? separator : "") + (changedNames.includes(name) ? `${text(before[name])} → ` : "") + text(row[name]);
-  }).join("");
+  return variables
+    .filter(name => !omittedNames.includes(name) && (row[name] || before[name]))
+    .map((name, index) => {
+      const separator = name === unitName ? " " : " · ";
+      return (
+        (index ? separator : "") + (changedNames.includes(name) ? `${text(before[name])} → ` : "") + text(row[name])
+      );
+    })
+    .join("");
 }
 
 /** List of the latest changes to a QueryResults, newest first. */
@@ -33,7 +38,13 @@ export class ChangeLog {
     this.notifications = [];
     this.list = el("ol", { class: "log", tabindex: 0, "aria-label": "Changes, newest first" });
     this.placeholder = el("p", { class: "placeholder" }, "No changes yet");
-    this.element = el("div", { class: "change-log", hidden: true }, el("h3", {}, "Recent changes"), this.list, this.placeholder);
+    this.element = el(
+      "div",
+      { class: "change-log", hidden: true },
+      el("h3", {}, "Recent changes"),
+      this.list,
+      this.placeholder,
+    );
     const scheduleDraw = throttle(() => this.draw(), 250);
     results.addEventListener("reset", () => {
       this.notifications = [];
@@ -53,21 +64,43 @@ export class ChangeLog {
   record({ sequence, receivedAt, added, removed, changed }) {
     const lines = [
       ...added.slice(0, MAX_ROWS_PER_KIND).map(row => ({ kind: "Added", style: "success", row })),
-      ...changed.slice(0, MAX_ROWS_PER_KIND).map(([before, row]) => ({ kind: "Changed", style: "warning", row, before })),
+      ...changed
+        .slice(0, MAX_ROWS_PER_KIND)
+        .map(([before, row]) => ({ kind: "Changed", style: "warning", row, before })),
       ...removed.slice(0, MAX_ROWS_PER_KIND).map(row => ({ kind: "Removed", style: "error", row })),
     ];
     const omittedCount = added.length + changed.length + removed.length - lines.length;
-    this.notifications = [{ sequence, receivedAt, lines, omittedCount }, ...this.notifications.slice(0, MAX_NOTIFICATIONS - 1)];
+    this.notifications = [
+      { sequence, receivedAt, lines, omittedCount },
+      ...this.notifications.slice(0, MAX_NOTIFICATIONS - 1),
+    ];
   }
 
   draw() {
     if (this.element.hidden) return;
     this.placeholder.hidden = this.notifications.length > 0;
-    this.list.replaceChildren(...this.notifications.map(({ sequence, receivedAt, lines, omittedCount }) => el("li", {},
-      el("time", { class: "muted" }, formatTime(receivedAt), sequence === 0 && " (after reconnecting)"),
-      el("div", {},
-        ...lines.map(({ kind, style, row, before }) => (
-          el("div", {}, el("span", { class: `badge ${style}` }, kind), " ", describeRow(this.results.variables, row, before)))),
-        omittedCount > 0 && el("div", { class: "muted" }, `and ${pluralize(omittedCount, "more row")}`)))));
+    this.list.replaceChildren(
+      ...this.notifications.map(({ sequence, receivedAt, lines, omittedCount }) =>
+        el(
+          "li",
+          {},
+          el("time", { class: "muted" }, formatTime(receivedAt), sequence === 0 && " (after reconnecting)"),
+          el(
+            "div",
+            {},
+            ...lines.map(({ kind, style, row, before }) =>
+              el(
+                "div",
+                {},
+                el("span", { class: `badge ${style}` }, kind),
+                " ",
+                describeRow(this.results.variables, row, before),
+              ),
+            ),
+            omittedCount > 0 && el("div", { class: "muted" }, `and ${pluralize(omittedCount, "more row")}`),
+          ),
+        ),
+      ),
+    );
   }
 }

@@ -10,12 +10,21 @@ const ORDER_BY_ENDS = new Set(["LIMIT", "OFFSET", "VALUES"]);
 export function parseOrderBy(sparql) {
   const tokens = tokenize(sparql);
   const order = [];
-  for (let index = findOrderBy(tokens); index < tokens.length && !ORDER_BY_ENDS.has(upperText(tokens[index])); index += 1) {
+  for (
+    let index = findOrderBy(tokens);
+    index < tokens.length && !ORDER_BY_ENDS.has(upperText(tokens[index]));
+    index += 1
+  ) {
     const [token, open, argument, close] = tokens.slice(index, index + 4);
     const keyword = upperText(token);
     if (token.kind === "variable") {
       order.push([token.text.slice(1), false]);
-    } else if (["ASC", "DESC"].includes(keyword) && open?.text === "(" && argument?.kind === "variable" && close?.text === ")") {
+    } else if (
+      ["ASC", "DESC"].includes(keyword) &&
+      open?.text === "(" &&
+      argument?.kind === "variable" &&
+      close?.text === ")"
+    ) {
       order.push([argument.text.slice(1), keyword === "DESC"]);
       index += 3;
     } else {
@@ -67,5 +76,8 @@ export function compareSortKeys(keysA, keysB, order) {
 /** Return rows sorted by their first variable, then by their second, and so on. */
 export function sortByAllColumns(variables, rows) {
   const order = variables.map(name => [name, false]);
-  return rows.map(row => [sortKeys(row, order), row]).sort(([a], [b]) => compareSortKeys(a, b, order)).map(([, row]) => row);
+  return rows
+    .map(row => [sortKeys(row, order), row])
+    .sort(([a], [b]) => compareSortKeys(a, b, order))
+    .map(([, row]) => row);
 }

@@ -96,7 +96,7 @@ export class QueryResults extends EventTarget {
   }
 
   async runOnce(sparql, graphs) {
-    const controller = this.pendingQuery = new AbortController();
+    const controller = (this.pendingQuery = new AbortController());
     const startedAt = performance.now();
     try {
       const response = await sendQuery(sparql, graphs, controller.signal);
@@ -106,7 +106,8 @@ export class QueryResults extends EventTarget {
       this.pendingQuery = null;
       this.reset(sparql, graphs);
       this.durationMs = durationMs;
-      if (rows.length > MAX_ROWS) this.warning = `Only the first ${formatNumber(MAX_ROWS)} of ${formatNumber(rows.length)} rows are shown.`;
+      if (rows.length > MAX_ROWS)
+        this.warning = `Only the first ${formatNumber(MAX_ROWS)} of ${formatNumber(rows.length)} rows are shown.`;
       this.bag.fill(variables, rows.slice(0, MAX_ROWS));
       this.emit("reset");
       this.emit("rows");
@@ -119,21 +120,25 @@ export class QueryResults extends EventTarget {
   }
 
   subscribe(sparql, graphs) {
-    const subscription = this.pendingSubscription = new Subscription(sparql, {
-      onNotification: notification => {
-        if (subscription === this.pendingSubscription) this.activate(subscription, notification);
-        else this.batcher.push([notification, Date.now()]);
+    const subscription = (this.pendingSubscription = new Subscription(
+      sparql,
+      {
+        onNotification: notification => {
+          if (subscription === this.pendingSubscription) this.activate(subscription, notification);
+          else this.batcher.push([notification, Date.now()]);
+        },
+        onLive: () => this.setWarning(""),
+        onInterrupted: reason => this.setWarning(reason),
+        onEnd: reason => {
+          if (subscription === this.pendingSubscription) this.pendingSubscription = null;
+          else this.endSubscription();
+          this.warning = "";
+          this.reject(sparql, reason);
+          this.emit("state");
+        },
       },
-      onLive: () => this.setWarning(""),
-      onInterrupted: reason => this.setWarning(reason),
-      onEnd: reason => {
-        if (subscription === this.pendingSubscription) this.pendingSubscription = null;
-        else this.endSubscription();
-        this.warning = "";
-        this.reject(sparql, reason);
-        this.emit("state");
-      },
-    }, graphs);
+      graphs,
+    ));
   }
 
   /** Replace the current subscription with the pending one, whose initial results have arrived. */
@@ -141,14 +146,20 @@ export class QueryResults extends EventTarget {
     this.reset(subscription.sparql, subscription.graphs);
     this.subscription = subscription;
     this.pendingSubscription = null;
-    const { head: { vars: variables }, results: { bindings: rows } } = addedResults;
+    const {
+      head: { vars: variables },
+      results: { bindings: rows },
+    } = addedResults;
     const order = parseOrderBy(subscription.sparql);
     // Without ORDER BY, the rows of a tile would be in another order each time that it opens.
     const needsStableOrder = order?.length === 0 && rows.length <= MAX_PRESORTED_ROWS;
     this.bag.fill(variables, needsStableOrder ? sortByAllColumns(variables, rows) : rows);
     this.queryOrder = order?.every(([name]) => this.variables.includes(name)) ? order : null;
     if (this.queryOrder?.length) this.bag.sortBy(this.queryOrder);
-    this.tickTimer = setInterval(() => this.bag.expireHighlights(performance.now()) && this.emit("highlights"), TICK_MS);
+    this.tickTimer = setInterval(
+      () => this.bag.expireHighlights(performance.now()) && this.emit("highlights"),
+      TICK_MS,
+    );
     this.emit("reset");
     this.applyNotifications([]);
     this.emit("state");
@@ -217,5 +228,8 @@ export class QueryResults extends EventTarget {
 async function readRows({ results, text }) {
   if (results === undefined) return { variables: ["subject", "predicate", "object"], rows: await parseTriples(text) };
   if (results.results) return { variables: results.head.vars, rows: results.results.bindings };
-  return { variables: ["boolean"], rows: [{ boolean: { type: "literal", value: String(results.boolean), datatype: XSD_BOOLEAN } }] };
+  return {
+    variables: ["boolean"],
+    rows: [{ boolean: { type: "literal", value: String(results.boolean), datatype: XSD_BOOLEAN } }],
+  };
 }

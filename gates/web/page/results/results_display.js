@@ -18,7 +18,12 @@ export class ResultsDisplay {
    *   show. `isCompact` and `onOptionsChange()` are as in visualizations.js.
    */
   constructor(results, label, settings = {}) {
-    const { isCompact = false, placeholder = "No rows", filterEntries = entries => entries, onOptionsChange = () => {} } = settings;
+    const {
+      isCompact = false,
+      placeholder = "No rows",
+      filterEntries = entries => entries,
+      onOptionsChange = () => {},
+    } = settings;
     Object.assign(this, { results, label, isCompact, filterEntries, onOptionsChange });
     this.view = TABLE_VIEW;
     this.options = {};
@@ -28,7 +33,14 @@ export class ResultsDisplay {
     this.canvas = el("div", { class: "visualization", hidden: true });
     this.placeholder = el("div", { class: "placeholder", hidden: true }, placeholder);
     this.requirement = el("div", { class: "placeholder", hidden: true });
-    this.element = el("div", { class: "results-display" }, this.table.element, this.canvas, this.placeholder, this.requirement);
+    this.element = el(
+      "div",
+      { class: "results-display" },
+      this.table.element,
+      this.canvas,
+      this.placeholder,
+      this.requirement,
+    );
     this.table.element.hidden = true;
     this.scheduleDraw = throttle(() => this.draw(), DRAW_INTERVAL_MS);
     results.addEventListener("reset", () => this.reset());
@@ -52,7 +64,8 @@ export class ResultsDisplay {
 
   /** Freeze or unfreeze the display. The results stay up to date while it is frozen. */
   setPaused(isPaused) {
-    const copyEntries = () => this.results.bag.entries.filter(({ state }) => state !== "removed").map(({ row }) => ({ row, state: "" }));
+    const copyEntries = () =>
+      this.results.bag.entries.filter(({ state }) => state !== "removed").map(({ row }) => ({ row, state: "" }));
     this.pausedEntries = isPaused ? copyEntries() : null;
     this.refresh();
   }
@@ -107,7 +120,11 @@ export class ResultsDisplay {
       this.options = options;
       this.onOptionsChange();
     };
-    const visualization = this.view.create(this.label, { isCompact: this.isCompact, options: this.options, onOptionsChange });
+    const visualization = this.view.create(this.label, {
+      isCompact: this.isCompact,
+      options: this.options,
+      onOptionsChange,
+    });
     this.canvas.replaceChildren(visualization.element);
     return visualization;
   }

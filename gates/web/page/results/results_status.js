@@ -7,7 +7,10 @@ import { formatNumber } from "../ui/format.js";
 
 // state: [text, style]
 const BADGES = {
-  running: ["Running…", ""], live: ["Live", "success"], interrupted: ["Reconnecting", "warning"], stopped: ["Stopped", ""],
+  running: ["Running…", ""],
+  live: ["Live", "success"],
+  interrupted: ["Reconnecting", "warning"],
+  stopped: ["Stopped", ""],
   failed: ["Error", "error"],
 };
 
@@ -29,7 +32,10 @@ export function createProblemNotice(results) {
   results.addEventListener("state", () => {
     notice.hidden = !results.problem;
     notice.className = `query-problem notice ${results.error ? "error" : "warning"}`;
-    setText(notice, results.problem + (results.error && results.bag.size ? "\nThe previous results are still shown." : ""));
+    setText(
+      notice,
+      results.problem + (results.error && results.bag.size ? "\nThe previous results are still shown." : ""),
+    );
   });
   return notice;
 }
@@ -37,22 +43,32 @@ export function createProblemNotice(results) {
 /** Create a button that says how the broker keeps live results up to date, and opens the details. */
 export function createEvaluationBadge(results) {
   let details = [];
-  const badge = button("", () => showDialog("How this query is kept up to date", ...details), { class: "quiet evaluation", hidden: true });
-  results.addEventListener("state", () => { badge.hidden ||= !results.isLive; });
+  const badge = button("", () => showDialog("How this query is kept up to date", ...details), {
+    class: "quiet evaluation",
+    hidden: true,
+  });
+  results.addEventListener("state", () => {
+    badge.hidden ||= !results.isLive;
+  });
   results.addEventListener("reset", async () => {
     const { sparql, isLive } = results;
     badge.hidden = true;
-    const explanation = isLive && await explainQuery(sparql).catch(() => null); // the subscription reports errors itself
+    const explanation = isLive && (await explainQuery(sparql).catch(() => null)); // the subscription reports errors itself
     if (!explanation || results.sparql !== sparql || !results.isLive) return;
     const isIncremental = !explanation.followed.startsWith(FULL_EVALUATION_PREFIX);
     badge.textContent = isIncremental ? "Incremental" : "Re-evaluated";
     badge.hidden = false;
     details = [
-      el("p", {}, isIncremental
-        ? "After an update, the broker computes only the rows that the update can affect."
-        : "After each update that can affect it, the broker runs the whole query again. That is slow on a large dataset."),
+      el(
+        "p",
+        {},
+        isIncremental
+          ? "After an update, the broker computes only the rows that the update can affect."
+          : "After each update that can affect it, the broker runs the whole query again. That is slow on a large dataset.",
+      ),
       el("pre", { tabindex: 0 }, explanation.followed.replace(FULL_EVALUATION_PREFIX, "Reason: ")),
-      el("h3", {}, "Triples that can affect it"), el("pre", { tabindex: 0 }, explanation.touched_by.join("\n") || "None"),
+      el("h3", {}, "Triples that can affect it"),
+      el("pre", { tabindex: 0 }, explanation.touched_by.join("\n") || "None"),
     ];
   });
   return badge;

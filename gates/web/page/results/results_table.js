@@ -86,8 +86,10 @@ export class ResultsTable {
     const { bag, queryOrder } = this.results;
     const isDescending = bag.order.length === 1 && bag.order[0][0] === name ? bag.order[0][1] : null;
     const isByName = !this.showsExactTerms && bag.size <= MAX_ROWS_SORTED_BY_LABEL;
-    const originalOrder = queryOrder?.[0]?.[0] === name ? [[name, false, isByName]] : queryOrder ?? [];
-    bag.sortBy(isDescending === null ? [[name, false, isByName]] : isDescending ? originalOrder : [[name, true, isByName]]);
+    const originalOrder = queryOrder?.[0]?.[0] === name ? [[name, false, isByName]] : (queryOrder ?? []);
+    bag.sortBy(
+      isDescending === null ? [[name, false, isByName]] : isDescending ? originalOrder : [[name, true, isByName]],
+    );
     this.onSort();
     this.grid.headerRow.children[bag.variables.indexOf(name)].firstChild.focus();
   }

@@ -27,7 +27,8 @@ export class ResultsView {
     this.noRows = el("div", {}, placeholder);
     this.noMatches = el("div", {}, "No matching rows");
     this.display = new ResultsDisplay(results, label, {
-      placeholder: el("div", {}, this.noRows, this.noMatches), onOptionsChange: onViewChange,
+      placeholder: el("div", {}, this.noRows, this.noMatches),
+      onOptionsChange: onViewChange,
       filterEntries: entries => this.search.filter(entries, results.variables),
     });
     this.viewSwitch = segmentedControl("View", VIEWS, id => {
@@ -36,14 +37,41 @@ export class ResultsView {
     });
     this.changeLog = new ChangeLog(results);
     this.rowCount = el("output", { class: "size", "aria-live": "off" });
-    this.orderNote = el("p", { class: "notice", hidden: true }, "New rows appear at the top. To keep them sorted, select the values that ORDER BY uses.");
+    this.orderNote = el(
+      "p",
+      { class: "notice", hidden: true },
+      "New rows appear at the top. To keep them sorted, select the values that ORDER BY uses.",
+    );
     this.pauseButton = iconButton("Pause", "Pause", () => this.setPaused(!this.display.isPaused));
-    this.logButton = iconButton("History", "Recent changes", () => this.showChangeLog(this.changeLog.element.hidden), { "aria-pressed": "false" });
-    const toolbar = el("div", { class: "tools results-toolbar" }, this.viewSwitch.element, this.rowCount,
-      el("div", { class: "results-tools" }, this.search.element, ...tools, this.pauseButton, this.logButton,
-        iconButton("Code", "Show IRIs and datatypes", event => this.toggleExactTerms(event.currentTarget), { "aria-pressed": "false" }),
-        menuButton("Download", "Download", () => this.listDownloads())));
-    this.element = el("div", { class: "results", hidden: true }, toolbar, this.orderNote, this.display.element, this.changeLog.element);
+    this.logButton = iconButton("History", "Recent changes", () => this.showChangeLog(this.changeLog.element.hidden), {
+      "aria-pressed": "false",
+    });
+    const toolbar = el(
+      "div",
+      { class: "tools results-toolbar" },
+      this.viewSwitch.element,
+      this.rowCount,
+      el(
+        "div",
+        { class: "results-tools" },
+        this.search.element,
+        ...tools,
+        this.pauseButton,
+        this.logButton,
+        iconButton("Code", "Show IRIs and datatypes", event => this.toggleExactTerms(event.currentTarget), {
+          "aria-pressed": "false",
+        }),
+        menuButton("Download", "Download", () => this.listDownloads()),
+      ),
+    );
+    this.element = el(
+      "div",
+      { class: "results", hidden: true },
+      toolbar,
+      this.orderNote,
+      this.display.element,
+      this.changeLog.element,
+    );
     this.scheduleViewUpdate = throttle(() => this.offerViews(), 500);
     results.addEventListener("reset", () => this.reset());
     results.addEventListener("rows", () => this.handleRows());
@@ -87,7 +115,8 @@ export class ResultsView {
   offerViews() {
     const sampleRows = this.results.bag.sampleRows();
     for (const view of VIEWS) {
-      this.viewSwitch.buttonsById.get(view.id).hidden = view !== this.display.view && !view.accepts(this.results.variables, sampleRows);
+      this.viewSwitch.buttonsById.get(view.id).hidden =
+        view !== this.display.view && !view.accepts(this.results.variables, sampleRows);
     }
   }
 
@@ -127,10 +156,17 @@ export class ResultsView {
   listDownloads() {
     const { variables, sparql } = this.results;
     const form = queryForm(sparql);
-    const toJson = rows => JSON.stringify(form === "ASK"
-      ? { head: {}, boolean: rows[0].boolean.value === "true" } : { head: { vars: variables }, results: { bindings: rows } });
-    const item = (title, extension, type, serialize) => (
-      ["Download", title, () => downloadFile(`results.${extension}`, type, serialize(this.display.rows()))]);
+    const toJson = rows =>
+      JSON.stringify(
+        form === "ASK"
+          ? { head: {}, boolean: rows[0].boolean.value === "true" }
+          : { head: { vars: variables }, results: { bindings: rows } },
+      );
+    const item = (title, extension, type, serialize) => [
+      "Download",
+      title,
+      () => downloadFile(`results.${extension}`, type, serialize(this.display.rows())),
+    ];
     return [
       item("CSV", "csv", "text/csv", rows => resultsToCsv(variables, rows)),
       item("JSON", "json", "application/sparql-results+json", toJson),

@@ -44,8 +44,10 @@ export class RowBag {
   applyNotification({ sequence, addedResults, removedResults }, now) {
     let [added, removed] = [addedResults, removedResults].map(side => side.results.bindings);
     if (sequence === 0) [added, removed] = this.deltaTo(added);
-    const change = added.length && removed.length
-      ? pairRows(this.variables, this.sampleRows(), removed, added) : { added, removed, changed: [] };
+    const change =
+      added.length && removed.length
+        ? pairRows(this.variables, this.sampleRows(), removed, added)
+        : { added, removed, changed: [] };
     for (const row of change.removed) this.highlight(this.takeEntry(row), "removed", now);
     this.size -= change.removed.length;
     this.changeRows(change.changed, now);
@@ -56,7 +58,9 @@ export class RowBag {
   /** Throw if there are more rows than the page can keep up to date. */
   checkLiveSize() {
     if (this.size <= MAX_LIVE_ROWS) return;
-    throw new Error(`Live results can have at most ${MAX_LIVE_ROWS.toLocaleString("en-US")} rows. Add a FILTER or a LIMIT.`);
+    throw new Error(
+      `Live results can have at most ${MAX_LIVE_ROWS.toLocaleString("en-US")} rows. Add a FILTER or a LIMIT.`,
+    );
   }
 
   /** Give entries their new rows. An entry keeps its position unless the order requires another. */
@@ -186,4 +190,8 @@ export class RowBag {
 }
 
 /** Return the rows of entries in display order, without the removed ones that are still highlighted. */
-export const entriesToRows = entries => entries.filter(entry => entry.state !== "removed").reverse().map(entry => entry.row);
+export const entriesToRows = entries =>
+  entries
+    .filter(entry => entry.state !== "removed")
+    .reverse()
+    .map(entry => entry.row);

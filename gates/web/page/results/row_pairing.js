@@ -23,7 +23,8 @@ export function pairRows(variables, sampleRows, removed, added) {
 }
 
 /** Return the variables whose terms differ between two rows. */
-export const changedVariables = (variables, before, after) => variables.filter(name => rowKey(before, [name]) !== rowKey(after, [name]));
+export const changedVariables = (variables, before, after) =>
+  variables.filter(name => rowKey(before, [name]) !== rowKey(after, [name]));
 
 /** Return the variables that identify a row within each of `rowSets`, or null. */
 function findKey(variables, sampleRows, rowSets) {

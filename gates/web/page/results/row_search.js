@@ -15,7 +15,10 @@ export class RowSearch {
   constructor(onChange) {
     this.onChange = onChange;
     this.input = el("input", {
-      type: "search", "aria-label": "Search rows", placeholder: "Search rows", on: { input: () => this.handleInput() },
+      type: "search",
+      "aria-label": "Search rows",
+      placeholder: "Search rows",
+      on: { input: () => this.handleInput() },
     });
     this.matchCount = el("output");
     this.element = el("div", { class: "row-search", hidden: true }, this.matchCount, this.input);
@@ -35,7 +38,8 @@ export class RowSearch {
     clearTimeout(this.labelTimer);
     this.searchId += 1;
     this.irisWithMatchingLabel = new Set();
-    const [namespace, prefix] = [...this.prefixes ?? []].find(([, name]) => text.startsWith(`${name.toLowerCase()}:`)) ?? [];
+    const [namespace, prefix] =
+      [...(this.prefixes ?? [])].find(([, name]) => text.startsWith(`${name.toLowerCase()}:`)) ?? [];
     const expanded = namespace === undefined ? [] : [namespace.toLowerCase() + text.slice(prefix.length + 1)];
     this.searchTexts = text ? [text, ...expanded] : [];
   }
@@ -68,14 +72,17 @@ export class RowSearch {
   matches(entry, variables) {
     if (entry.searchedRow !== entry.row) {
       // Local times and rounded numbers are displayed differently from their values. Labels are searched in the broker.
-      const texts = variables.map(name => entry.row[name]).flatMap(term => [plainValue(term), term?.datatype ? termText(term) : ""]);
+      const texts = variables
+        .map(name => entry.row[name])
+        .flatMap(term => [plainValue(term), term?.datatype ? termText(term) : ""]);
       Object.assign(entry, { searchedRow: entry.row, searchableText: texts.join("\n").toLowerCase(), searchId: null });
     }
     if (entry.searchId === this.searchId) return entry.isMatch;
     entry.searchId = this.searchId;
     const iris = this.irisWithMatchingLabel;
-    entry.isMatch = this.searchTexts.some(text => entry.searchableText.includes(text))
-      || (iris.size > 0 && variables.some(name => iris.has(entry.row[name]?.value)));
+    entry.isMatch =
+      this.searchTexts.some(text => entry.searchableText.includes(text)) ||
+      (iris.size > 0 && variables.some(name => iris.has(entry.row[name]?.value)));
     return entry.isMatch;
   }
 }

@@ -11,7 +11,9 @@ const PERSISTENCE_SECTIONS = ["journal", "endpoint", "following"]; // the data i
 export function pollHealth(element, onResponse) {
   const refresh = () => refreshHealth(element, onResponse);
   session.addEventListener("change", refresh);
-  setInterval(() => { if (!document.hidden) refresh(); }, POLL_INTERVAL_MS);
+  setInterval(() => {
+    if (!document.hidden) refresh();
+  }, POLL_INTERVAL_MS);
   refresh();
 }
 

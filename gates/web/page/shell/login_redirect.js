@@ -14,7 +14,13 @@ export function installLoginRedirect(tabs) {
     tabs.select("login");
   });
   const nameLabel = el("span");
-  const userInfo = el("span", { id: "user", hidden: true }, nameLabel, " ", button("Log out", logOut, { class: "quiet" }));
+  const userInfo = el(
+    "span",
+    { id: "user", hidden: true },
+    nameLabel,
+    " ",
+    button("Log out", logOut, { class: "quiet" }),
+  );
   document.getElementById("theme").before(userInfo);
   session.addEventListener("change", () => {
     userInfo.hidden = !hasToken();

@@ -21,11 +21,17 @@ export function createLoginView() {
         secretField.input.value = tokenField.input.value = "";
       }
     };
-    return el("form", { class: "card", "aria-label": title, on: { submit } },
-      el("h3", {}, title), ...fields.map(({ element }) => element), el("button", { class: fields.includes(secretField) ? "primary" : null }, buttonText));
+    return el(
+      "form",
+      { class: "card", "aria-label": title, on: { submit } },
+      el("h3", {}, title),
+      ...fields.map(({ element }) => element),
+      el("button", { class: fields.includes(secretField) ? "primary" : null }, buttonText),
+    );
   };
-  const credentialsForm = createForm("With credentials", [clientIdField, secretField], "Log in",
-    () => logIn(clientIdField.input.value.trim(), secretField.input.value));
+  const credentialsForm = createForm("With credentials", [clientIdField, secretField], "Log in", () =>
+    logIn(clientIdField.input.value.trim(), secretField.input.value),
+  );
   const tokenForm = createForm("With a token", [tokenField], "Use token", () => {
     const token = tokenField.input.value.trim();
     if (!/^[A-Za-z0-9._~+/-]+=*$/.test(token)) throw new Error("this is not a bearer token (RFC 6750, 2.1)");
@@ -43,10 +49,20 @@ export function createLoginView() {
   };
   session.addEventListener("logout", () => report("Logged out."));
   session.addEventListener("expire", () => report("The token has expired: log in again."));
-  const element = el("div", { class: "view login" },
-    el("div", {}, el("h2", {}, "Log in"), el("p", { class: "muted" }, "This broker requires authentication."), status.element),
-    credentialsForm, tokenForm,
-    el("small", {}, "The token is kept in memory until it expires or you close the page. The secret is not stored."));
+  const element = el(
+    "div",
+    { class: "view login" },
+    el(
+      "div",
+      {},
+      el("h2", {}, "Log in"),
+      el("p", { class: "muted" }, "This broker requires authentication."),
+      status.element,
+    ),
+    credentialsForm,
+    tokenForm,
+    el("small", {}, "The token is kept in memory until it expires or you close the page. The secret is not stored."),
+  );
   return { id: "login", title: "Login", icon: "LogIn", element };
 }
 

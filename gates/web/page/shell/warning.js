@@ -8,8 +8,10 @@ export function installWarningDismissal() {
   const warning = document.getElementById("warning");
   if (warning === null) return;
   warning.hidden = loadValue("dismissed-warning") === warning.textContent;
-  warning.append(iconButton("X", "Dismiss this warning", () => {
-    warning.hidden = true;
-    saveValue("dismissed-warning", warning.textContent);
-  }));
+  warning.append(
+    iconButton("X", "Dismiss this warning", () => {
+      warning.hidden = true;
+      saveValue("dismissed-warning", warning.textContent);
+    }),
+  );
 }

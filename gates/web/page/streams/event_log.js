@@ -21,16 +21,31 @@ export class EventLog {
     this.summary = el("span", { id: "stream-rate", class: "muted" });
     this.chart = createChartCard("Events", "per second", "Measuring…");
     this.grid = new Grid("Events", {
-      renderCells: ({ time, source, syntax, body }) => [renderTime(time), source, syntax, renderTerm({ type: "literal", value: body })],
+      renderCells: ({ time, source, syntax, body }) => [
+        renderTime(time),
+        source,
+        syntax,
+        renderTerm({ type: "literal", value: body }),
+      ],
     });
     this.grid.setColumns(["Time", "Source", "Syntax", "Body"]);
     this.example = el("pre", { tabindex: 0 });
-    this.placeholder = el("div", { class: "card" },
-      el("h3", {}, "No events yet"), el("p", { class: "muted" }, "New events appear here as they arrive."), this.example);
+    this.placeholder = el(
+      "div",
+      { class: "card" },
+      el("h3", {}, "No events yet"),
+      el("p", { class: "muted" }, "New events appear here as they arrive."),
+      this.example,
+    );
     this.batcher = new FrameBatcher(events => this.addEvents(events));
-    this.element = el("div", { class: "event-log", hidden: true },
+    this.element = el(
+      "div",
+      { class: "event-log", hidden: true },
       el("div", { class: "tools" }, ...controls, el("span", { class: "spacer" }), this.summary),
-      this.chart.element, this.grid.element, this.placeholder);
+      this.chart.element,
+      this.grid.element,
+      this.placeholder,
+    );
   }
 
   /** Clear the log, and start measuring the rate of a stream. */
@@ -87,8 +102,10 @@ export class EventLog {
     const endSecond = currentSecond();
     const firstSecond = Math.max(this.startSecond, endSecond - CHART_SECONDS);
     for (const second of this.countsBySecond.keys()) if (second < firstSecond) this.countsBySecond.delete(second);
-    const points = Array.from({ length: endSecond - firstSecond },
-      (_, index) => [(firstSecond + index) * 1000, this.countsBySecond.get(firstSecond + index) ?? 0]);
+    const points = Array.from({ length: endSecond - firstSecond }, (_, index) => [
+      (firstSecond + index) * 1000,
+      this.countsBySecond.get(firstSecond + index) ?? 0,
+    ]);
     const recentPoints = points.slice(-RATE_SECONDS);
     this.rate = recentPoints.reduce((sum, [, count]) => sum + count, 0) / (recentPoints.length || 1);
     this.showSummary();
@@ -100,7 +117,12 @@ function parseEvent(data) {
   try {
     const event = JSON.parse(data);
     const body = typeof event.Body === "string" ? event.Body : JSON.stringify(event.Body ?? "");
-    return { time: event.Timestamp, source: event["Source-Id"] ?? "", syntax: event.Syntax ?? "", body: truncate(body) };
+    return {
+      time: event.Timestamp,
+      source: event["Source-Id"] ?? "",
+      syntax: event.Syntax ?? "",
+      body: truncate(body),
+    };
   } catch {
     return { source: "", syntax: "", body: truncate(data) };
   }

@@ -27,7 +27,9 @@ export class EventStream {
     let retryMs = INITIAL_RETRY_MS;
     while (!signal.aborted) {
       try {
-        await this.readConnection(() => { retryMs = INITIAL_RETRY_MS; });
+        await this.readConnection(() => {
+          retryMs = INITIAL_RETRY_MS;
+        });
       } catch (error) {
         if (signal.aborted) return;
         if (error.isPermanent) {
@@ -37,7 +39,9 @@ export class EventStream {
       }
       if (signal.aborted) return;
       this.callbacks.onDisconnect();
-      await new Promise(resolve => { setTimeout(resolve, retryMs); });
+      await new Promise(resolve => {
+        setTimeout(resolve, retryMs);
+      });
       retryMs = Math.min(retryMs * 2, MAX_RETRY_MS);
     }
   }
@@ -54,7 +58,7 @@ export class EventStream {
     onAccepted();
     this.callbacks.onConnect();
     let buffer = "";
-    for (const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();;) {
+    for (const reader = response.body.pipeThrough(new TextDecoderStream()).getReader(); ; ) {
       const { value, done } = await reader.read();
       if (done) return;
       const events = (buffer + value).split(/\r?\n\r?\n/);

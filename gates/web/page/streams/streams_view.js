@@ -21,8 +21,15 @@ export function createStreamsView() {
   const state = el("output", { id: "stream-state" });
   const stopButton = labeledButton("Square", "Stop", () => stop());
   const eventLog = new EventLog(stopButton, state);
-  const introduction = el("div", { hidden: true }, emptyState("Radio", "See events as they arrive",
-    "A stream carries events from publishers to any number of consumers. Subscribe to one above to see its events and their rate."));
+  const introduction = el(
+    "div",
+    { hidden: true },
+    emptyState(
+      "Radio",
+      "See events as they arrive",
+      "A stream carries events from publishers to any number of consumers. Subscribe to one above to see its events and their rate.",
+    ),
+  );
   let eventStream = null;
   let subscribedUrl = null;
   let streams = [];
@@ -76,10 +83,16 @@ export function createStreamsView() {
     }
   }
 
-  const header = el("div", { class: "view-header" },
-    el("h2", { class: "spacer" }, "Streams"), labeledButton("RefreshCw", "Refresh", () => poller.start(), { class: "quiet" }));
+  const header = el(
+    "div",
+    { class: "view-header" },
+    el("h2", { class: "spacer" }, "Streams"),
+    labeledButton("RefreshCw", "Refresh", () => poller.start(), { class: "quiet" }),
+  );
   return {
-    id: "streams", title: "Streams", icon: "Radio",
+    id: "streams",
+    title: "Streams",
+    icon: "Radio",
     element: el("div", { class: "view streams" }, header, problem, table.element, introduction, eventLog.element),
     onShow: () => poller.start(),
     onHide() {
@@ -90,25 +103,39 @@ export function createStreamsView() {
 }
 
 function createStreamTable(onSubscribe, isSubscribed) {
-  const renderAction = stream => (isSubscribed(stream)
-    ? badge("Subscribed") : button("Subscribe", () => onSubscribe(stream), { "aria-label": `Subscribe to ${stream.title}` }));
-  return new PolledTable("Streams", [
-    ["Name", renderName, "name"],
-    ["Type", stream => badge(stream.type), "secondary"],
-    ["Rate, 1 min", stream => formatRate(stream.rate), "number"],
-    ["Events in history", stream => stream.historySize, "number secondary"],
-    ["Sources", stream => stream.sourceCount, "number secondary"],
-    ["Last event", stream => renderTime(stream.newestTime), "number"],
-    ["Action", renderAction, "actions"],
-  ], {
-    key: stream => stream.url,
-    placeholder: emptyState("Radio", "No streams",
-      "The broker has no streams that you may read. A section [streams.NAME] in its settings creates one."),
-  });
+  const renderAction = stream =>
+    isSubscribed(stream)
+      ? badge("Subscribed")
+      : button("Subscribe", () => onSubscribe(stream), { "aria-label": `Subscribe to ${stream.title}` });
+  return new PolledTable(
+    "Streams",
+    [
+      ["Name", renderName, "name"],
+      ["Type", stream => badge(stream.type), "secondary"],
+      ["Rate, 1 min", stream => formatRate(stream.rate), "number"],
+      ["Events in history", stream => stream.historySize, "number secondary"],
+      ["Sources", stream => stream.sourceCount, "number secondary"],
+      ["Last event", stream => renderTime(stream.newestTime), "number"],
+      ["Action", renderAction, "actions"],
+    ],
+    {
+      key: stream => stream.url,
+      placeholder: emptyState(
+        "Radio",
+        "No streams",
+        "The broker has no streams that you may read. A section [streams.NAME] in its settings creates one.",
+      ),
+    },
+  );
 }
 
 function renderName({ title, overlayUrl }) {
-  const attributes = { href: overlayUrl, target: "_blank", rel: "noopener noreferrer", "aria-label": `Overlay of ${title}` };
+  const attributes = {
+    href: overlayUrl,
+    target: "_blank",
+    rel: "noopener noreferrer",
+    "aria-label": `Overlay of ${title}`,
+  };
   return el("span", {}, title, overlayUrl && el("a", attributes, "Overlay"));
 }
 

@@ -9,9 +9,12 @@ export function announce(text) {
   const isScheduled = pendingText !== null;
   pendingText = text;
   if (isScheduled) return;
-  setTimeout(() => {
-    document.getElementById("live").textContent = pendingText;
-    pendingText = null;
-    lastAnnouncedAt = performance.now();
-  }, Math.max(0, lastAnnouncedAt + MIN_INTERVAL_MS - performance.now()));
+  setTimeout(
+    () => {
+      document.getElementById("live").textContent = pendingText;
+      pendingText = null;
+      lastAnnouncedAt = performance.now();
+    },
+    Math.max(0, lastAnnouncedAt + MIN_INTERVAL_MS - performance.now()),
+  );
 }

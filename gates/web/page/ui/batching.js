@@ -48,11 +48,15 @@ export function throttle(action, intervalMs) {
   let timer = null;
   let nextRunAt = 0;
   return () => {
-    timer ??= setTimeout(() => {
-      timer = null;
-      const startedAt = performance.now();
-      action();
-      nextRunAt = performance.now() + Math.max(intervalMs, 10 * (performance.now() - startedAt));
-    }, Math.max(0, nextRunAt - performance.now()));
+    if (timer !== null) return;
+    timer = setTimeout(
+      () => {
+        timer = null;
+        const startedAt = performance.now();
+        action();
+        nextRunAt = performance.now() + Math.max(intervalMs, 10 * (performance.now() - startedAt));
+      },
+      Math.max(0, nextRunAt - performance.now()),
+    );
   };
 }

@@ -11,7 +11,11 @@ const CONFIRMATION_MS = 2000;
 
 /** Copy a text, and return whether that worked. If not, show the text for the user to copy. */
 export async function copyText(text) {
-  const isCopied = await navigator.clipboard?.writeText(text).then(() => true, () => false) || copyWithCommand(text);
+  const isCopied =
+    (await navigator.clipboard?.writeText(text).then(
+      () => true,
+      () => false,
+    )) || copyWithCommand(text);
   if (!isCopied) showDialog("Copy this text", el("pre", { tabindex: 0 }, text));
   return isCopied;
 }
@@ -20,22 +24,37 @@ export async function copyText(text) {
 export async function copyLink(href, message = "Link copied.") {
   const isLoopback = /^(localhost|127\.[\d.]+|\[::1\])$/.test(location.hostname);
   const url = new URL(href, location.href).href;
-  if (!await copyText(url)) return;
+  if (!(await copyText(url))) return;
   if (!isLoopback) return showToast(message);
   const input = el("input", { value: url });
-  showDialog("Share", el("p", {}, message),
-    el("p", { class: "muted" }, `It works only on this computer. For others, replace ${location.hostname} with an address at which they can reach the broker.`),
-    field("Link", input), copyButton("Copy", () => input.value));
+  showDialog(
+    "Share",
+    el("p", {}, message),
+    el(
+      "p",
+      { class: "muted" },
+      `It works only on this computer. For others, replace ${location.hostname} with an address at which they can reach the broker.`,
+    ),
+    field("Link", input),
+    copyButton("Copy", () => input.value),
+  );
 }
 
 /** Create a button that copies the result of `getText()`, and confirms it for a moment. */
 export function copyButton(label, getText, attributes = {}) {
-  const control = labeledButton("Copy", label, async () => {
-    if (!await copyText(getText())) return;
-    control.lastChild.textContent = "Copied";
-    announce("Copied");
-    setTimeout(() => { control.lastChild.textContent = label; }, CONFIRMATION_MS);
-  }, attributes);
+  const control = labeledButton(
+    "Copy",
+    label,
+    async () => {
+      if (!(await copyText(getText()))) return;
+      control.lastChild.textContent = "Copied";
+      announce("Copied");
+      setTimeout(() => {
+        control.lastChild.textContent = label;
+      }, CONFIRMATION_MS);
+    },
+    attributes,
+  );
   return control;
 }
 

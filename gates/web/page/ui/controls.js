@@ -7,13 +7,17 @@ let fieldCount = 0;
 
 /** Put a visible label above an input. */
 export function field(label, input) {
-  input.id ||= `field-${fieldCount += 1}`;
+  input.id ||= `field-${(fieldCount += 1)}`;
   return el("div", { class: "field" }, el("label", { for: input.id }, label), input);
 }
 
 /** Create a <select> from [[value, text], ...]. */
 export function dropdown(choices, selectedValue, attributes = {}) {
-  return el("select", attributes, ...choices.map(([value, text]) => el("option", { value, selected: value === selectedValue }, text)));
+  return el(
+    "select",
+    attributes,
+    ...choices.map(([value, text]) => el("option", { value, selected: value === selectedValue }, text)),
+  );
 }
 
 /** Create an on/off switch. Return { element, input }. */
@@ -33,15 +37,21 @@ export function segmentedControl(label, choices, onSelect) {
   const select = selectedId => {
     for (const [id, choiceButton] of buttonsById) choiceButton.setAttribute("aria-pressed", String(id === selectedId));
   };
-  const buttonsById = new Map(choices.map(({ id, title, icon: iconName }) => {
-    const onClick = () => {
-      select(id);
-      onSelect(id);
-    };
-    return [id, iconName ? labeledButton(iconName, title, onClick) : button(title, onClick)];
-  }));
+  const buttonsById = new Map(
+    choices.map(({ id, title, icon: iconName }) => {
+      const onClick = () => {
+        select(id);
+        onSelect(id);
+      };
+      return [id, iconName ? labeledButton(iconName, title, onClick) : button(title, onClick)];
+    }),
+  );
   select(choices[0].id);
-  return { element: el("div", { class: "segmented", role: "group", "aria-label": label }, ...buttonsById.values()), buttonsById, select };
+  return {
+    element: el("div", { class: "segmented", role: "group", "aria-label": label }, ...buttonsById.values()),
+    buttonsById,
+    select,
+  };
 }
 
 /** Create a button that opens the browser's file chooser, and calls `onFiles` with an array of files. */
@@ -52,11 +62,22 @@ export function fileButton(text, { id, accept, multiple = false, ...attributes }
     if (files.length) onFiles(files);
   };
   const input = el("input", { id, type: "file", accept, multiple, hidden: true, on: { change } });
-  return el("span", { class: "tools" }, labeledButton("Upload", text, () => input.click(), attributes), input);
+  return el(
+    "span",
+    { class: "tools" },
+    labeledButton("Upload", text, () => input.click(), attributes),
+    input,
+  );
 }
 
 /** Create the placeholder for a view without content, with the buttons that lead on. */
 export function emptyState(iconName, title, text, ...actions) {
-  return el("div", { class: "empty-state" },
-    icon(iconName), el("h3", {}, title), el("p", {}, text), el("div", { class: "tools" }, ...actions));
+  return el(
+    "div",
+    { class: "empty-state" },
+    icon(iconName),
+    el("h3", {}, title),
+    el("p", {}, text),
+    el("div", { class: "tools" }, ...actions),
+  );
 }

@@ -27,7 +27,8 @@ export function confirmDialog({ title, content, action, isDestructive = false, o
   };
   const actions = actionRow(
     button("Cancel", () => dialog.close(), { autofocus: isDestructive }),
-    el("button", { class: isDestructive ? "danger" : "primary" }, action));
+    el("button", { class: isDestructive ? "danger" : "primary" }, action),
+  );
   const dialog = openDialog(title, el("form", { on: { submit } }, ...content, status.element, actions));
   return new Promise(resolve => dialog.addEventListener("close", () => resolve(dialog.returnValue === "submitted")));
 }

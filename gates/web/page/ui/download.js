@@ -3,8 +3,8 @@
 import { plainValue } from "../rdf/terms.js";
 
 /** Serialize rows as CSV (SPARQL 1.1 Query Results CSV, 3). */
-export const resultsToCsv = (variables, rows) => (
-  csvLine(variables) + rows.map(row => csvLine(variables.map(name => plainValue(row[name])))).join(""));
+export const resultsToCsv = (variables, rows) =>
+  csvLine(variables) + rows.map(row => csvLine(variables.map(name => plainValue(row[name])))).join("");
 
 export const csvLine = values => `${values.map(value => quoteField(escapeFormula(String(value)))).join(",")}\r\n`;
 

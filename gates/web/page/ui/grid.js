@@ -32,10 +32,17 @@ export class Grid {
     this.bottomSpacer = el("tr", { class: "gap", "aria-hidden": "true" }, el("td"));
     this.body = el("tbody", {}, this.topSpacer, this.bottomSpacer);
     this.table = el("table", { "aria-label": label, "aria-rowcount": 0 }, el("thead", {}, this.headerRow), this.body);
-    this.element = el("div", {
-      class: "grid", tabindex: 0, role: "region", "aria-label": label,
-      on: { scroll: () => this.scheduleRefresh(), keydown: event => this.handleKey(event) },
-    }, this.table);
+    this.element = el(
+      "div",
+      {
+        class: "grid",
+        tabindex: 0,
+        role: "region",
+        "aria-label": label,
+        on: { scroll: () => this.scheduleRefresh(), keydown: event => this.handleKey(event) },
+      },
+      this.table,
+    );
     new ResizeObserver(() => this.scheduleRefresh()).observe(this.element);
   }
 
@@ -46,8 +53,11 @@ export class Grid {
    */
   setColumns(names, order = [], numericNames = []) {
     this.columnClasses = names.map(name => (numericNames.includes(name) ? "number" : null));
-    this.headerRow.replaceChildren(...names.map((name, column) => (
-      this.createHeading(name, order[0]?.[0] === name && order[0], this.columnClasses[column]))));
+    this.headerRow.replaceChildren(
+      ...names.map((name, column) =>
+        this.createHeading(name, order[0]?.[0] === name && order[0], this.columnClasses[column]),
+      ),
+    );
     for (const spacer of [this.topSpacer, this.bottomSpacer]) spacer.firstChild.colSpan = Math.max(1, names.length);
     this.rowElements.clear();
     this.body.replaceChildren(this.topSpacer, this.bottomSpacer);
@@ -56,7 +66,8 @@ export class Grid {
   createHeading(name, sortCondition, className) {
     const direction = sortCondition && (sortCondition[1] ? "descending" : "ascending");
     const content = this.onSort
-      ? el("button", { type: "button", class: "sort", on: { click: () => this.onSort(name) } }, name) : name;
+      ? el("button", { type: "button", class: "sort", on: { click: () => this.onSort(name) } }, name)
+      : name;
     return el("th", { scope: "col", class: className, "aria-sort": direction }, content);
   }
 
@@ -98,7 +109,9 @@ export class Grid {
   keepColumnWidths() {
     const headings = [...this.headerRow.children];
     const widths = headings.map(heading => heading.offsetWidth);
-    headings.forEach((heading, column) => { heading.style.minWidth = `${widths[column]}px`; });
+    headings.forEach((heading, column) => {
+      heading.style.minWidth = `${widths[column]}px`;
+    });
   }
 
   /** Give the table the height of all its rows. This must happen before the visible area is measured. */
@@ -114,8 +127,15 @@ export class Grid {
   }
 
   renderRow(row, index) {
-    const rowElement = this.rowElements.get(row) ?? el("tr", {}, ...this.renderCells(row).map((content, column) => (
-      setCellContent(el("td", { class: this.columnClasses[column] }), content))));
+    const rowElement =
+      this.rowElements.get(row) ??
+      el(
+        "tr",
+        {},
+        ...this.renderCells(row).map((content, column) =>
+          setCellContent(el("td", { class: this.columnClasses[column] }), content),
+        ),
+      );
     this.updateCells(row, rowElement.cells);
     const className = this.rowClass(row);
     if (rowElement.className !== className) rowElement.className = className;
@@ -152,8 +172,10 @@ export class Grid {
 /** Return the nearest link or button in the direction of an arrow key, or null. */
 function findAdjacentLink(cell, key) {
   const sibling = {
-    ArrowDown: "nextElementSibling", ArrowRight: "nextElementSibling",
-    ArrowUp: "previousElementSibling", ArrowLeft: "previousElementSibling",
+    ArrowDown: "nextElementSibling",
+    ArrowRight: "nextElementSibling",
+    ArrowUp: "previousElementSibling",
+    ArrowLeft: "previousElementSibling",
   }[key];
   if (sibling === undefined) return null;
   const isHorizontal = key === "ArrowLeft" || key === "ArrowRight";

@@ -5,6 +5,7 @@ import { el, svg } from "./dom.js";
 
 /** Create a decorative icon, such as icon("Play"). */
 export function icon(name) {
+  // biome-ignore lint/performance/noDynamicNamespaceImportAccess: the page is not bundled, and uses every icon
   const shapes = ICONS[name].map(([tag, attributes]) => svg(tag, attributes));
   return svg("svg", { class: "icon", viewBox: "0 0 24 24", "aria-hidden": "true" }, ...shapes);
 }

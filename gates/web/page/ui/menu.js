@@ -11,10 +11,16 @@ export function menuButton(iconName, label, getItems) {
   const opener = iconButton(iconName, label, event => {
     if (menu.matches(":popover-open")) return;
     event.preventDefault(); // the menu must be open before it can be measured
-    menu.replaceChildren(...getItems().filter(Boolean).map(([itemIcon, text, action]) => labeledButton(itemIcon, text, () => {
-      menu.hidePopover();
-      action();
-    })));
+    menu.replaceChildren(
+      ...getItems()
+        .filter(Boolean)
+        .map(([itemIcon, text, action]) =>
+          labeledButton(itemIcon, text, () => {
+            menu.hidePopover();
+            action();
+          }),
+        ),
+    );
     menu.showPopover();
     const { right, bottom } = opener.getBoundingClientRect();
     menu.style.left = `${Math.max(MARGIN, right - menu.offsetWidth)}px`;

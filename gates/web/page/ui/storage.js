@@ -29,8 +29,10 @@ export const generateKey = prefix => prefix + Date.now().toString(36) + Math.ran
 /** Return the sorted keys that start with `prefix`. */
 export function storedKeys(prefix) {
   try {
-    return Object.keys(localStorage).filter(key => key.startsWith(KEY_PREFIX + prefix))
-      .map(key => key.slice(KEY_PREFIX.length)).sort();
+    return Object.keys(localStorage)
+      .filter(key => key.startsWith(KEY_PREFIX + prefix))
+      .map(key => key.slice(KEY_PREFIX.length))
+      .sort();
   } catch {
     return [];
   }

@@ -34,13 +34,31 @@ export class Tabs {
   }
 
   addView(view) {
-    const tab = el("button", {
-      type: "button", role: "tab", id: `tab-${view.id}`, "aria-controls": `panel-${view.id}`, tabindex: -1,
-      "aria-selected": "false", on: { click: () => this.select(view.id) },
-    }, icon(view.icon), view.title, view.badge);
-    const panel = el("section", {
-      role: "tabpanel", id: `panel-${view.id}`, "aria-labelledby": `tab-${view.id}`, hidden: true,
-    }, view.element);
+    const tab = el(
+      "button",
+      {
+        type: "button",
+        role: "tab",
+        id: `tab-${view.id}`,
+        "aria-controls": `panel-${view.id}`,
+        tabindex: -1,
+        "aria-selected": "false",
+        on: { click: () => this.select(view.id) },
+      },
+      icon(view.icon),
+      view.title,
+      view.badge,
+    );
+    const panel = el(
+      "section",
+      {
+        role: "tabpanel",
+        id: `panel-${view.id}`,
+        "aria-labelledby": `tab-${view.id}`,
+        hidden: true,
+      },
+      view.element,
+    );
     this.tabList.append(tab);
     this.panelContainer.append(panel);
     this.tabsById.set(view.id, { tab, panel, view });
@@ -55,7 +73,9 @@ export class Tabs {
     this.show(id);
     if (!isAvailable) recordRoute(id, this.routeOf(id), true);
     if (this.tabsById.has(requestedId) && !isAvailable) this.deferredId = requestedId;
-    this.tabsById.get(id).view.onNavigate?.(isAvailable ? parameters : new URLSearchParams(), isAvailable ? state : null);
+    this.tabsById
+      .get(id)
+      .view.onNavigate?.(isAvailable ? parameters : new URLSearchParams(), isAvailable ? state : null);
   }
 
   firstId() {
@@ -110,7 +130,14 @@ export class Tabs {
 export function tabForKey(ids, currentId, event) {
   const index = ids.indexOf(currentId);
   const [next, previous] = [(index + 1) % ids.length, (index - 1 + ids.length) % ids.length];
-  const targetIndex = { ArrowRight: next, ArrowDown: next, ArrowLeft: previous, ArrowUp: previous, Home: 0, End: ids.length - 1 }[event.key];
+  const targetIndex = {
+    ArrowRight: next,
+    ArrowDown: next,
+    ArrowLeft: previous,
+    ArrowUp: previous,
+    Home: 0,
+    End: ids.length - 1,
+  }[event.key];
   if (targetIndex !== undefined) event.preventDefault();
   return ids[targetIndex];
 }

@@ -7,11 +7,15 @@ const THEMES = ["system", "light", "dark"];
 
 export function createThemeSwitch() {
   let theme = loadTheme();
-  const switchButton = button("", () => {
-    theme = THEMES[(THEMES.indexOf(theme) + 1) % THEMES.length];
-    saveTheme(theme);
-    applyTheme();
-  }, { id: "theme", class: "quiet" });
+  const switchButton = button(
+    "",
+    () => {
+      theme = THEMES[(THEMES.indexOf(theme) + 1) % THEMES.length];
+      saveTheme(theme);
+      applyTheme();
+    },
+    { id: "theme", class: "quiet" },
+  );
   const applyTheme = () => {
     if (theme === "system") delete document.documentElement.dataset.theme;
     else document.documentElement.dataset.theme = theme;
@@ -34,5 +38,7 @@ function saveTheme(theme) {
   try {
     if (theme === "system") localStorage.removeItem(STORAGE_KEY);
     else localStorage.setItem(STORAGE_KEY, theme);
-  } catch { /* the choice then lasts until the page is closed */ }
+  } catch {
+    /* the choice then lasts until the page is closed */
+  }
 }

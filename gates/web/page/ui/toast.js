@@ -14,11 +14,16 @@ export function showToast(text, action = null) {
   const toast = document.getElementById("toast");
   toast.replaceChildren(text);
   if (action) {
-    toast.append(button(action[0], () => {
-      hideToast();
-      action[1]();
-    }));
+    toast.append(
+      button(action[0], () => {
+        hideToast();
+        action[1]();
+      }),
+    );
   }
   clearTimeout(hideTimer);
-  hideTimer = setTimeout(hideToast, action ? VISIBLE_WITH_ACTION_MS : Math.max(MIN_VISIBLE_MS, text.length * READING_MS_PER_CHARACTER));
+  hideTimer = setTimeout(
+    hideToast,
+    action ? VISIBLE_WITH_ACTION_MS : Math.max(MIN_VISIBLE_MS, text.length * READING_MS_PER_CHARACTER),
+  );
 }

@@ -29,39 +29,73 @@ export async function confirmRemovals(sparql, { graphs = {}, allowsReplacement =
     const count = Number((await selectRows(preview.count_query, signal))[0]?.count.value ?? 0);
     if (count === 0 && preview.caveats.length === 0) return true;
     if (allowsReplacement && preview.replaces > 0 && count <= preview.replaces) return true;
-    if (count === 0) return askWithoutCount(`None were found, but that is only an estimate. ${preview.caveats.join(" ")}`);
-    return askWithCount(count, await selectRows(`${preview.quads_query} LIMIT ${SAMPLE_SIZE}`, signal).catch(() => []), preview);
+    if (count === 0)
+      return askWithoutCount(`None were found, but that is only an estimate. ${preview.caveats.join(" ")}`);
+    return askWithCount(
+      count,
+      await selectRows(`${preview.quads_query} LIMIT ${SAMPLE_SIZE}`, signal).catch(() => []),
+      preview,
+    );
   } catch (error) {
     if (error.status === 401 || errorRanges(sparql, error.message).length) throw error;
-    return askWithoutCount(signal.aborted ? `Counting took more than ${TIMEOUT_MS / 1000} seconds.` : `Counting failed: ${error.message}`);
+    return askWithoutCount(
+      signal.aborted ? `Counting took more than ${TIMEOUT_MS / 1000} seconds.` : `Counting failed: ${error.message}`,
+    );
   }
 }
 
 function askWithCount(count, quads, { caveats, replaces }) {
   const verb = replaces ? "Replace" : "Remove";
-  return ask(`${verb} ${caveats.length ? "about " : ""}${pluralize(count, "triple")}?`, verb,
+  return ask(
+    `${verb} ${caveats.length ? "about " : ""}${pluralize(count, "triple")}?`,
+    verb,
     el("p", {}, `This update removes ${replaces ? "the old values" : "data from the broker"}. It cannot be undone.`),
     caveats.length > 0 && warning(`The number is an estimate. ${caveats.join(" ")}`),
     quads.length > 0 && renderQuads(quads),
-    quads.length > 0 && count > quads.length && el("p", { class: "muted" }, `and ${formatNumber(count - quads.length)} more`));
+    quads.length > 0 &&
+      count > quads.length &&
+      el("p", { class: "muted" }, `and ${formatNumber(count - quads.length)} more`),
+  );
 }
 
 function askWithoutCount(reason) {
-  return ask("This update may remove data", "Send anyway",
-    el("p", {}, "The number of triples that it removes is unknown. It cannot be undone."), warning(reason));
+  return ask(
+    "This update may remove data",
+    "Send anyway",
+    el("p", {}, "The number of triples that it removes is unknown. It cannot be undone."),
+    warning(reason),
+  );
 }
 
 function ask(title, action, ...content) {
-  return confirmDialog({ title, action, isDestructive: true, content: [el("div", { class: "removal-preview" }, ...content)] });
+  return confirmDialog({
+    title,
+    action,
+    isDestructive: true,
+    content: [el("div", { class: "removal-preview" }, ...content)],
+  });
 }
 
 const warning = text => el("p", { class: "notice warning" }, text);
 
 function renderQuads(quads) {
   const headings = ["Subject", "Predicate", "Object", ...(quads.some(quad => quad.graph.value) ? ["Graph"] : [])];
-  const renderCell = (quad, name) => (name === "graph" && !quad.graph.value
-    ? el("td", { class: "muted" }, "Default") : el("td", { title: serializeTerm(quad[name]) }, termText(quad[name])));
-  return el("div", { class: "wide", tabindex: 0, role: "group", "aria-label": "Triples to remove" }, el("table", {},
-    el("thead", {}, el("tr", {}, ...headings.map(heading => el("th", {}, heading)))),
-    el("tbody", {}, ...quads.map(quad => el("tr", {}, ...headings.map(heading => renderCell(quad, heading.toLowerCase())))))));
+  const renderCell = (quad, name) =>
+    name === "graph" && !quad.graph.value
+      ? el("td", { class: "muted" }, "Default")
+      : el("td", { title: serializeTerm(quad[name]) }, termText(quad[name]));
+  return el(
+    "div",
+    { class: "wide", tabindex: 0, role: "group", "aria-label": "Triples to remove" },
+    el(
+      "table",
+      {},
+      el("thead", {}, el("tr", {}, ...headings.map(heading => el("th", {}, heading)))),
+      el(
+        "tbody",
+        {},
+        ...quads.map(quad => el("tr", {}, ...headings.map(heading => renderCell(quad, heading.toLowerCase())))),
+      ),
+    ),
+  );
 }

@@ -16,7 +16,9 @@ INSERT DATA { ex:kitchen ex:temperature 21.5 }`;
 
 export function createUpdateView() {
   const status = statusLine("update-status");
-  const setText = sparql => { editor.text = sparql; };
+  const setText = sparql => {
+    editor.text = sparql;
+  };
   const history = createHistory(sparql => {
     setText(sparql);
     editor.focus();
@@ -26,7 +28,7 @@ export function createUpdateView() {
     const sparql = editor.declareMissingPrefixes();
     try {
       status.show("Checking…");
-      if (!await confirmRemovals(sparql)) {
+      if (!(await confirmRemovals(sparql))) {
         status.show(CANCELED_MESSAGE);
         return;
       }
@@ -40,13 +42,24 @@ export function createUpdateView() {
     }
   });
   const editor = createEditor({
-    id: "update", label: "Update", text: loadValue("update")?.text ?? DEFAULT_UPDATE, onRun: send,
+    id: "update",
+    label: "Update",
+    text: loadValue("update")?.text ?? DEFAULT_UPDATE,
+    onRun: send,
     onEdit: () => saveValue("update", { text: editor.text }),
   });
-  const element = el("div", { class: "view update-view" },
-    el("div", { class: "view-header" }, el("h2", {}, "Update"),
-      el("span", { class: "muted" }, "An update that removes triples shows them and asks first.")),
-    el("div", { class: "card" }, editor.element, el("div", { class: "tools" }, sendButton, status.element)), history.element);
+  const element = el(
+    "div",
+    { class: "view update-view" },
+    el(
+      "div",
+      { class: "view-header" },
+      el("h2", {}, "Update"),
+      el("span", { class: "muted" }, "An update that removes triples shows them and asks first."),
+    ),
+    el("div", { class: "card" }, editor.element, el("div", { class: "tools" }, sendButton, status.element)),
+    history.element,
+  );
   return { id: "update", title: "Update", icon: "Pencil", element, setText };
 }
 
@@ -57,9 +70,18 @@ function createHistory(onEdit) {
   const add = (sparql, message) => {
     const excerpt = sparql.replace(LEADING_PREFIXES, "").slice(0, 200);
     introduction.hidden = true;
-    list.prepend(el("li", {}, el("time", { class: "muted" }, formatTime(Date.now())),
-      el("div", {}, el("code", {}, excerpt), el("span", { class: "muted" }, message)),
-      labeledButton("Pencil", "Edit", () => onEdit(sparql), { class: "quiet", "aria-label": `Edit again: ${excerpt.slice(0, 80)}` })));
+    list.prepend(
+      el(
+        "li",
+        {},
+        el("time", { class: "muted" }, formatTime(Date.now())),
+        el("div", {}, el("code", {}, excerpt), el("span", { class: "muted" }, message)),
+        labeledButton("Pencil", "Edit", () => onEdit(sparql), {
+          class: "quiet",
+          "aria-label": `Edit again: ${excerpt.slice(0, 80)}`,
+        }),
+      ),
+    );
     list.children[MAX_HISTORY_ENTRIES]?.remove();
   };
   return { element: el("div", { class: "card" }, el("h3", {}, "History"), introduction, list), add };
