@@ -10,6 +10,7 @@ from triplewire.broker.model import Row, Term
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
 from triplewire.broker.sparql.tree import VOLATILE_FUNCTIONS, Exists, Expression, FunctionCall
+from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 
 _EMPTY_STORE = Store()
 _ROWS_PER_QUERY = 1000
@@ -59,7 +60,7 @@ class RowQuery:
             patterns.append(f"VALUES ({' '.join(self._variables)}) {{ {batch} }}")
         results: list[Row] = []
         for pattern in patterns:
-            solutions = _EMPTY_STORE.query(self._query.build_text(now_ns, pattern))
+            solutions = run_translated_query(_EMPTY_STORE, self._query.build_text(now_ns, pattern))
             assert isinstance(solutions, QuerySolutions), "the query is a SELECT"
             results += map(tuple, solutions)
         return results
@@ -68,5 +69,5 @@ class RowQuery:
 def _to_expression(term: Term) -> str:
     if isinstance(term, Triple):
         return f"TRIPLE({_to_expression(term.subject)}, {term.predicate}, {_to_expression(term.object)})"
-    # Oxigraph uses the argument of BNODE as the label.
+    # Oxigraph uses the argument of BNODE as the label. The rows are not translated, so it still does here.
     return f'BNODE("{term.value}")' if isinstance(term, BlankNode) else str(term)

@@ -20,6 +20,7 @@ from pyoxigraph import BlankNode, QueryBoolean, QueryResultsFormat, QuerySolutio
 
 from triplewire.broker.model import QueryForm
 from triplewire.broker.sparql.long_texts import contains_any
+from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 
 from . import wire
 from .backlog import apply_encoded_deltas
@@ -125,7 +126,7 @@ class ReaderProcessLoop:
         writer = _QueryResultFrameWriter(self._parent_channel, expected_form, expected_format)
         for attempts_left in reversed(range(self._max_attempts)):
             try:
-                result = self._ensure_store_open().query(text, **options)
+                result = run_translated_query(self._ensure_store_open(), text, options)
                 format_ = writer.negotiate_format(detect_query_form(result))
                 if format_ is not None:
                     result.serialize(writer, format_)  # type: ignore[arg-type]  # write() and flush() are enough

@@ -13,6 +13,7 @@ import pyoxigraph
 from pyoxigraph import BlankNode, Literal, NamedNode
 
 from triplewire.broker.model import Row, Term
+from triplewire.broker.sparql.workarounds.evaluation import WORKAROUND_FUNCTIONS
 
 RECORD_SOLUTION_FUNCTION_IRI = NamedNode("urn:x-triplewire:note")
 NEW_BLANK_NODE_FUNCTION_IRI = NamedNode("urn:x-triplewire:blank")
@@ -34,6 +35,7 @@ def execute_dry_run(store: pyoxigraph.Store, sparql: str, options: Mapping[str, 
         return _TRUE_LITERAL
 
     functions: dict[NamedNode, Callable[..., Any]] = {
+        **WORKAROUND_FUNCTIONS,
         RECORD_SOLUTION_FUNCTION_IRI: record,
         NEW_BLANK_NODE_FUNCTION_IRI: lambda *_: BlankNode(),
     }

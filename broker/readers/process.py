@@ -21,7 +21,7 @@ from triplewire.broker.errors import (
 )
 from triplewire.broker.model import QuadDelta, QueryForm
 from triplewire.broker.sparql.budget import query_fingerprint
-from triplewire.broker.sparql.sorting import may_have_order_by, rewrite_to_sort_by_type_first
+from triplewire.broker.sparql.workarounds.sorting import may_have_order_by, rewrite_to_sort_by_type_first
 from triplewire.broker.wire.media import ResponseFormat
 
 from . import wire
@@ -41,7 +41,7 @@ _MAX_START_DURATION_S = 30.0
 
 
 class OrderByCrashedProcessError(RequestError):
-    """Raised if a process crashed while sorting, before any results. A retry sorts safely (`sparql.sorting`)."""
+    """Raised if a process crashed while sorting, before any results. A retry sorts safely (`workarounds.sorting`)."""
 
 
 class ReaderProcessDiskFullError(StoreError):

@@ -14,7 +14,7 @@ from collections.abc import Callable, Hashable
 from typing import NamedTuple
 
 from .shapes import split_without_lexer_check
-from .sorting import may_have_order_by
+from .workarounds.sorting import may_have_order_by
 
 # A join over this many solutions takes a few milliseconds.
 _LOGARITHM_OF_MAX_JOIN_STEPS = math.log(30_000)

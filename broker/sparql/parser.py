@@ -25,7 +25,7 @@ from .diagnosis import raise_if_text_is_file_name
 from .lexer import Token
 from .prologue import Prologue
 from .term_parser import UndeclaredPrefixPolicy
-from .tree import Constant, GroupGraphPattern, ModifyUpdate, Select, SyntaxExtension, UpdateOperation
+from .tree import Constant, Expression, GroupGraphPattern, ModifyUpdate, Select, SyntaxExtension, UpdateOperation
 from .update_parser import UpdateParser
 
 _MAX_CHARS_FOR_PARSE_RETRY = 1_000_000  # to parse a longer text twice would delay its error by seconds
@@ -157,6 +157,14 @@ class SparqlTextRewriter:
         return " ".join(
             filter(None, self._token_texts[self._token_index_at_offset(start) : self._token_index_at_offset(end)])
         )
+
+    def text_of(self, node: Expression | GroupGraphPattern) -> str:
+        """Return the current text of an expression or a group."""
+        return self.text_between(node.start_offset, node.end_offset)
+
+    def replace_expression(self, expression: Expression, text: str) -> None:
+        """Replace an expression with `text` in brackets, which FILTER and ORDER BY may need."""
+        self.replace(expression.start_offset, expression.end_offset, f"( {text} )")
 
     def replace(self, start: int, end: int, text: str) -> None:
         """Replace the tokens that begin between `start` and `end` with `text`. There must be at least one."""

@@ -1,11 +1,10 @@
 """The translation of a query into the text that Oxigraph evaluates.
 
 Every query and every WHERE clause passes through here once on its way to Oxigraph. The result is the normal spelling
-(see `parser`) with all rewrites applied. Each rewrite preserves the meaning that the standard gives the text:
+(see `parser`), with the `workarounds` applied, and with the patterns inside EXISTS joined from what is bound
+(`ordering`). Each rewrite preserves the meaning that the standard gives the text.
 
-- `ordering` joins the patterns inside EXISTS from what is bound.
-- `columns` fixes the order of `SELECT *`, and lets a column use an earlier one.
-- `time_arithmetic` makes sums of times and durations independent of Oxigraph's order of operands.
+The result may call Python functions, so evaluate it with `workarounds.evaluation`, and never send it to an endpoint.
 """
 
 from __future__ import annotations
@@ -16,14 +15,18 @@ from functools import lru_cache
 from triplewire.broker.errors import SparqlSyntaxError
 
 from . import placeholders
-from .columns import SelectAliasInliner, expand_select_star
 from .now import format_now_literal
 from .ordering import order_exists_patterns
 from .parser import ParsedSparql, SparqlTextRewriter, parse_query
 from .prologue import Prologue
 from .shapes import SparqlTextShape, split_into_shape_and_constants
-from .time_arithmetic import DateTimeSumRewriter
-from .tree import Expression, FunctionCall, Select, walk
+from .tree import BinaryOperationChain, Expression, FunctionCall, Select, Term, TreeNode, walk
+from .workarounds.blank_nodes import BlankNodeRewriter
+from .workarounds.columns import SelectAliasInliner, expand_select_star
+from .workarounds.copies import CopyCounts
+from .workarounds.functions import rewrite_empty_in_list, rewrite_group_concat
+from .workarounds.products import rewrite_product
+from .workarounds.time_arithmetic import DateTimeSumRewriter
 
 _NOW_PLACEHOLDER = f"<{placeholders.IRI_NAMESPACE}now>"
 _VALUES_PLACEHOLDER = f"<{placeholders.IRI_NAMESPACE}values>"
@@ -80,16 +83,23 @@ def _translate_query_shape(
 ) -> placeholders.TextsAndConstantIndexes | None:
     """Rewrite a query for Oxigraph with gaps for its constants, so that similar queries reuse the result.
 
-    Return None for a syntax error, which must be located in the client's own text.
+    Return None if the client's own text is needed, as it is to locate a syntax error.
     """
     try:
-        return placeholders.split_at_constants(
-            _apply_oxigraph_workarounds(
-                parse_query(query_shape.build_example_text(), defaults, query_shape.constant_indexes_by_offset())
-            )
-        )
+        parsed = parse_query(query_shape.build_example_text(), defaults, query_shape.constant_indexes_by_offset())
+        if any(map(_starts_inside_placeholder, walk(parsed.syntax_tree))):
+            return None
+        return placeholders.split_at_constants(_apply_oxigraph_workarounds(parsed))
     except SparqlSyntaxError:
         return None
+
+
+def _starts_inside_placeholder(node: TreeNode) -> bool:
+    """Check for the product in `?a -2 * ?b`, which cannot be rewritten because `-2` is one placeholder."""
+    match node:
+        case BinaryOperationChain(_, [Term(constant), *_]):
+            return not constant.text
+    return False
 
 
 def _apply_oxigraph_workarounds(parsed: ParsedSparql[Select]) -> str:
@@ -98,27 +108,23 @@ def _apply_oxigraph_workarounds(parsed: ParsedSparql[Select]) -> str:
     expand_select_star(parsed, rewriter)
     for node in walk(parsed.syntax_tree):
         if isinstance(node, FunctionCall) and node.name == "NOW":
-            rewriter.replace(node.start_offset, node.end_offset, f"( {_NOW_PLACEHOLDER} )")
-    columns = SelectAliasInliner(parsed, rewriter)
-    sums = DateTimeSumRewriter(rewriter)
-    for node in walk(parsed.syntax_tree, services=False):  # another endpoint evaluates those, and needs no workarounds
+            rewriter.replace_expression(node, _NOW_PLACEHOLDER)
+    nodes = list(walk(parsed.syntax_tree, services=False))  # another endpoint evaluates those, and needs no workarounds
+    copies = CopyCounts()
+    columns = SelectAliasInliner(parsed, rewriter, copies)
+    sums = DateTimeSumRewriter(rewriter, copies)
+    blank_nodes = BlankNodeRewriter(parsed, rewriter)
+    for node in nodes:
+        blank_nodes.bind_shared_seeds(node)
+    for node in nodes:
         if isinstance(node, Expression):
+            copies.inherit_from_operands(node)
             columns.replace_alias_with_expression(node)
             sums.rewrite_if_time_sum(node)
-            _rewrite_empty_in_list(node, rewriter)
+            rewrite_product(node, rewriter, copies)
+            blank_nodes.rewrite_call(node)
+            rewrite_group_concat(node, rewriter, copies)
+            rewrite_empty_in_list(node, rewriter)
     if parsed.syntax_tree.where_body_start_offset:
         rewriter.insert_after(parsed.syntax_tree.where_body_start_offset - 1, _VALUES_PLACEHOLDER)
     return rewriter.text()
-
-
-def _rewrite_empty_in_list(expression: Expression, rewriter: SparqlTextRewriter) -> None:
-    """Make `x IN ()` false and `x NOT IN ()` true (SPARQL 1.1 Query, 17.4.1.9).
-
-    Oxigraph gives an error unless x has a boolean value.
-    """
-    match expression:
-        case FunctionCall("IN" | "NOT IN" as name, [operand]):
-            # The operand stays, because an aggregate in it makes the query group its solutions.
-            text = rewriter.text_between(operand.start_offset, operand.end_offset)
-            constant = "false &&" if name == "IN" else "true ||"
-            rewriter.replace(expression.start_offset, expression.end_offset, f"( {constant} {text} )")

@@ -51,6 +51,7 @@ from triplewire.broker.sparql.network_access import restrict_remote_access
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.texts import read_dataset_clauses
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
+from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 from triplewire.broker.update.graph_writes import compute_graph_write_delta
 from triplewire.broker.update.planners import build_update_planners
 from triplewire.broker.update.staged import PendingQuadChanges
@@ -153,7 +154,7 @@ class EmbeddedStore:
 
     def _evaluate_on_this_thread(self, validated: ValidatedQuery) -> Bindings:
         with translate_query_errors(validated):
-            result = self.dataset.store.query(validated.text, **validated.build_oxigraph_options())
+            result = run_translated_query(self.dataset.store, validated.text, validated.build_oxigraph_options())
             return collect_bindings(result, self._limits.result_rows)
 
     def take_snapshot(self, check_canceled: CancelCheck, undo: QuadDelta | None = None) -> PointInTimeDatasetView:
@@ -201,7 +202,7 @@ class EmbeddedStore:
                 self.reader_pool.run_query(validated, choose_format, sink, sink.raise_if_canceled)
             return
         with translate_query_errors(validated):
-            result = self.dataset.store.query(validated.text, **validated.build_oxigraph_options())
+            result = run_translated_query(self.dataset.store, validated.text, validated.build_oxigraph_options())
         form = detect_query_form(result)
         format_ = choose_format(form)
         sink.start(form, format_)

@@ -24,6 +24,7 @@ from triplewire.broker.readers.pool import ReaderProcessPool
 from triplewire.broker.readers.process import PointInTimeReaderProcess
 from triplewire.broker.readers.query import CancelCheck, ValidatedQuery
 from triplewire.broker.sparql.budget import QueryTimeBudget, query_fingerprint
+from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 from triplewire.broker.update.plan import evaluate_select_query
 
 from .rows import ResultRowCollector, collect_bindings, evaluate_with_variable_values, limit_cpu_time
@@ -166,7 +167,7 @@ class TimeLimitedQueryEvaluator:
 
     def _evaluate_on_core_thread(self, query: ValidatedQuery) -> Bindings:
         with translate_query_errors(query):
-            result = self._dataset.store.query(query.text, **query.build_oxigraph_options())
+            result = run_translated_query(self._dataset.store, query.text, query.build_oxigraph_options())
             return collect_bindings(result, self._limits.result_rows, self._time_budget.limit_s)
 
     def _evaluate_in_reader_process(self, query: ValidatedQuery, deadline: float) -> Bindings:

@@ -25,12 +25,12 @@ from triplewire.broker.errors import RequestError
 from triplewire.broker.model import Bindings, Row
 from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.budget import SlowQueryCooldowns
-from triplewire.broker.sparql.columns import select_star_columns
 from triplewire.broker.sparql.guard import JENA_EXTENSION_IRI_SUBSTRINGS
 from triplewire.broker.sparql.join_order import TermBinding, pattern_selectivity
 from triplewire.broker.sparql.parser import parse_query
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.shapes import SparqlTextShape, split_into_shape_and_constants
+from triplewire.broker.sparql.workarounds.columns import select_star_columns
 from triplewire.broker.update.slots import (
     CompiledQuadPattern,
     PreparedTermTable,

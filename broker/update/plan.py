@@ -36,6 +36,7 @@ from triplewire.broker.rights import ALL_RIGHTS, Rights
 from triplewire.broker.sparql import placeholders
 from triplewire.broker.sparql.long_values import LargeValuesBlock
 from triplewire.broker.sparql.translation import translate_pattern_for_oxigraph
+from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 
 from .authorization import UNREADABLE_GRAPH_PLACEHOLDER, restrict_named_graphs
 from .canonical import check_term_lengths
@@ -79,7 +80,7 @@ def evaluate_select_query(
     store: pyoxigraph.Store, sparql: str, options: Mapping[str, Any]
 ) -> Iterable[Iterable[Term | None]]:
     """Evaluate a SELECT on the calling thread, and return its solutions."""
-    solutions = store.query(sparql, **options)
+    solutions = run_translated_query(store, sparql, options)
     assert isinstance(solutions, QuerySolutions)
     return solutions
 

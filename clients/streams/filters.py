@@ -24,7 +24,7 @@ from typing import TypeAlias
 
 from pyoxigraph import Quad, QueryBoolean, Store
 
-from triplewire.broker.errors import UnsupportedMediaType
+from triplewire.broker.errors import RequestError, UnsupportedMediaType
 from triplewire.broker.wire.event_bodies import iter_iris, parse_body_quads
 from triplewire.broker.wire.items import Item
 from triplewire.broker.wire.media import rdf_format
@@ -82,8 +82,15 @@ def make_ask_query_filter(ask: str) -> EventPredicate:
     Raises:
         ValueError: The text is not an ASK query.
     """
+    from triplewire.broker.sparql.prologue import Prologue
+    from triplewire.broker.sparql.translation import translate_query_for_oxigraph
+    from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
+
     try:
-        result = Store().query(ask)
+        translated = translate_query_for_oxigraph(ask, Prologue.get_cached()).build_text()
+        result = run_translated_query(Store(), translated)
+    except RequestError as error:
+        raise ValueError(f"not SPARQL: {error.description}") from error
     except SyntaxError as error:
         raise ValueError(f"not SPARQL: {error.msg}") from error
     if not isinstance(result, QueryBoolean):
@@ -95,7 +102,7 @@ def make_ask_query_filter(ask: str) -> EventPredicate:
             return False
         store = Store()
         store.extend(Quad(*quad.triple) for quad in quads)
-        return bool(store.query(ask))
+        return bool(run_translated_query(store, translated))
 
     return passes
 

@@ -23,6 +23,7 @@ from triplewire.broker.sparql.parser import parse_query
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
 from triplewire.broker.sparql.validation import check_syntax
+from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 
 from .index_keys import Requirement, build_term_key, merge_alternatives
 from .parsed_event import ParsedEvent
@@ -62,7 +63,7 @@ class AskFilter:
         if not size or size**self.triple_pattern_count > MAX_EVALUATION_STEPS:
             return False
         try:
-            return bool(parsed.body_as_rdf_store.query(self.query_text))
+            return bool(run_translated_query(parsed.body_as_rdf_store, self.query_text))
         except (ValueError, RuntimeError, OSError):  # For example, a regular expression is too large.
             return False
 
@@ -80,7 +81,7 @@ def parse_ask_filter(text: str, limits: LimitsConfig) -> AskFilter:
         pattern_count = _count_triple_patterns(parsed.syntax_tree, parsed.syntax_extensions)
         check_syntax(text, defaults, update=False)
         translated = translate_query_for_oxigraph(text, defaults).build_text()
-        Store().query(translated)
+        run_translated_query(Store(), translated)
     except SparqlSyntaxError as error:
         raise MalformedRequest(f"ask is not SPARQL: {error.description}") from error
     except (ValueError, RuntimeError) as error:

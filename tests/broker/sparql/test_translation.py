@@ -14,6 +14,7 @@ from triplewire.broker.sparql.now import format_now_literal
 from triplewire.broker.sparql.parser import SparqlTextRewriter, parse_query
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
+from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 
 MOMENT = 1_800_000_000_123_456_789
 LITERAL = '"2027-01-15T08:00:00.123456789Z"^^<http://www.w3.org/2001/XMLSchema#dateTime>'
@@ -33,7 +34,7 @@ def translated(text):
 
 def columns(text):
     """Return the result variables that Oxigraph reports for a query."""
-    answer = pyoxigraph.Store().query(translated(text), base_iri=BASE, prefixes={"ex": "http://x/"})
+    answer = run_translated_query(pyoxigraph.Store(), translated(text), {"base_iri": BASE})
     return " ".join(variable.value for variable in answer.variables)
 
 
@@ -156,9 +157,9 @@ def test_translation_preserves_results_except_for_column_order(data, text):
     except SyntaxError:
         return
     if not isinstance(before, pyoxigraph.QuerySolutions):
-        assert type(store.query(translated(text))) is type(before)
+        assert type(run_translated_query(store, translated(text))) is type(before)
         return
-    after = store.query(translated(text))
+    after = run_translated_query(store, translated(text))
     names = [variable.value for variable in before.variables]
     assert sorted(names) == sorted(variable.value for variable in after.variables)
     rows = ([tuple(str(solution[name]) for name in names) for solution in answer] for answer in (before, after))

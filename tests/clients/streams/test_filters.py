@@ -21,6 +21,7 @@ def passing(item, *given):
     [
         ("source", "s", True),
         ("source", "t", False),
+        ("ask", "ASK { ?s ?p ?v FILTER(1 / ?v * 0.3 = 0.1) }", True),
         ("application", "a", True),
         ("application", "", False),
         ("event-type", "T", True),

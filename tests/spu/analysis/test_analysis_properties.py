@@ -45,6 +45,7 @@ from w3c.manifests import cases, path_of
 from triplewire.broker.model import Bindings, QuadDelta, Query, QueryForm
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
+from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 from triplewire.spu.analysis import analyze_query
 from triplewire.spu.lookups.routes import find_affected_key_values
 from triplewire.spu.numbers import compare_in_oxigraph
@@ -133,7 +134,7 @@ class SmallDataset:
 
     def restricted(self, query: Query, values: str = "", **more) -> Bindings:
         text = translate_query_for_oxigraph(query.sparql, Prologue.get_cached(self.base_iri)).build_text(values=values)
-        answer = self.store.query(text, **self.options(query), **more)
+        answer = run_translated_query(self.store, text, self.options(query) | more)
         if isinstance(answer, QueryBoolean):
             return Bindings(("boolean",), ((Literal(bool(answer)),),))
         if isinstance(answer, QuerySolutions):

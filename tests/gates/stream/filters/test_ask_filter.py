@@ -36,6 +36,7 @@ READING = b"""
         ("ASK { ?o ?p <urn:s1> OPTIONAL { ?o <urn:none> ?n } }", True),
         ("ASK { ?o a/^a ?o }", True),
         ("ASK { ?o <http://www.w3.org/ns/sosa/madeBySensor>+ <urn:s1> }", True),
+        ("ASK { ?o ?p ?v FILTER(?v / 3 * 1.8 > 12) }", True),
         ("ASK { }", True),
     ],
 )

@@ -8,10 +8,10 @@ default because it is slower, and because it separates dates from the times betw
 
 from __future__ import annotations
 
-from .lexer import replace_text_spans
-from .parser import parse_query_or_where_clauses
-from .texts import is_update
-from .tree import Select, walk
+from triplewire.broker.sparql.lexer import replace_text_spans
+from triplewire.broker.sparql.parser import parse_query_or_where_clauses
+from triplewire.broker.sparql.texts import is_update
+from triplewire.broker.sparql.tree import Select, walk
 
 _VALUE_TYPE_SORT_EXPRESSION = (
     'IF(!isLiteral({0}), "", IF(isNumeric({0}) && {0} = {0}, "0", '

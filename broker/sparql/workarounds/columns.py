@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from .diagnosis import syntax_error
-from .parser import ParsedSparql, SparqlTextRewriter
-from .tree import (
+from triplewire.broker.sparql.diagnosis import syntax_error
+from triplewire.broker.sparql.parser import ParsedSparql, SparqlTextRewriter
+from triplewire.broker.sparql.tree import (
     AGGREGATES,
     VOLATILE_FUNCTIONS,
     Expression,
@@ -14,6 +14,8 @@ from .tree import (
     variables_in_scope,
     walk,
 )
+
+from .copies import CopyCounts
 
 # Columns that each use the one before twice would double in length each time.
 _MAX_INLINED_EXPRESSION_CHARS = 20_000
@@ -50,12 +52,12 @@ class SelectAliasInliner:
     is complete before it is copied.
     """
 
-    def __init__(self, parsed: ParsedSparql[Select], rewriter: SparqlTextRewriter) -> None:
+    def __init__(self, parsed: ParsedSparql[Select], rewriter: SparqlTextRewriter, copies: CopyCounts) -> None:
+        self._copies = copies
         self._query_text = parsed.text
         self._rewriter = rewriter
-        self._definitions_by_alias_use: dict[
-            Expression, tuple[str, Expression]
-        ] = {}  # a variable or a BOUND: the name and its definition
+        # For a variable or a BOUND: the column's name and its definition.
+        self._definitions_by_alias_use: dict[Expression, tuple[str, Expression]] = {}
         for node in walk(parsed.syntax_tree, services=False):
             if isinstance(node, Select) and node.is_aggregate:
                 earlier: dict[str, Expression] = {}
@@ -98,3 +100,4 @@ class SelectAliasInliner:
             # False exactly if evaluating it fails.
             text = f"COALESCE( IF( ISIRI{text} , true , true ) , false )"
         self._rewriter.replace(expression.start_offset, expression.end_offset, text)
+        self._copies[expression] = self._copies[definition]

@@ -14,6 +14,7 @@ from support.stores import PROLOGUE, ask, embedded
 from triplewire.broker.model import Update
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
+from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 
 NAMES = ["t", "ts", "since", "seen", "ttl", "timeout", "a", "expires"]
 OLD = '"2020-01-01T00:00:00Z"^^xsd:dateTime'
@@ -133,7 +134,7 @@ sums = st.recursive(
 def test_sums_of_numbers_keep_their_value(expression, a, b, c):
     text = f"SELECT ({expression} AS ?sum) {{ VALUES (?a ?b ?c) {{ ({a} {b} {c}) }} }}"
     translated = translate_query_for_oxigraph(text, Prologue.get_cached()).build_text()
-    assert [*map(tuple, Store().query(translated))] == [*map(tuple, Store().query(text))]
+    assert [*map(tuple, run_translated_query(Store(), translated))] == [*map(tuple, Store().query(text))]
 
 
 @pytest.mark.parametrize("expression", [" + ".join(["?a"] * 500), "(?a + " * 100 + "?a" + ")" * 100])

@@ -10,7 +10,7 @@ Subtraction keeps its order, so a sum that may involve a time is written without
     ?a + ?b              IF(isNumeric(?a), ?a + ?b, COALESCE(?a - -(?b), ?b - -(?a)))
 
 The last form repeats its operands, which would grow exponentially in a long sum. So repetition stops at
-`_MAX_OPERAND_COPIES`, and the rest of the sum assumes that the time comes first. Only a sum that has more than three
+`MAX_COPIES`, and the rest of the sum assumes that the time comes first. Only a sum that has more than three
 stored durations before its time is affected; it has no value.
 """
 
@@ -20,12 +20,9 @@ from enum import Enum, auto
 from typing import NamedTuple
 
 from triplewire.broker.namespaces import XSD
-
-from .parser import SparqlTextRewriter
-from .tree import (
-    VOLATILE_FUNCTIONS,
+from triplewire.broker.sparql.parser import SparqlTextRewriter
+from triplewire.broker.sparql.tree import (
     BinaryOperationChain,
-    Exists,
     Expression,
     FunctionCall,
     Term,
@@ -33,7 +30,7 @@ from .tree import (
     Variable,
 )
 
-_MAX_OPERAND_COPIES = 8
+from .copies import MAX_COPIES, CopyCounts
 
 
 class _StaticType(Enum):
@@ -59,7 +56,7 @@ _TYPE_PRESERVING_FUNCTIONS = frozenset({"IF", "COALESCE", "MIN", "MAX", "SAMPLE"
 class _Operand(NamedTuple):
     sparql_text: str
     static_type: _StaticType
-    duplication_count: int  # how often `text` repeats the part of the original that it repeats most
+    duplication_count: float  # see `CopyCounts`
 
 
 class DateTimeSumRewriter:
@@ -68,19 +65,13 @@ class DateTimeSumRewriter:
     Call `rewrite_if_time_sum` for each expression, operands first, as `tree.walk` yields them.
     """
 
-    def __init__(self, rewriter: SparqlTextRewriter) -> None:
+    def __init__(self, rewriter: SparqlTextRewriter, copies: CopyCounts) -> None:
         self._rewriter = rewriter
         self._static_types_by_expression: dict[Expression, _StaticType] = {}
-        self._duplication_counts_by_expression: dict[Expression, int] = {}
+        self._copies = copies
 
     def rewrite_if_time_sum(self, expression: Expression) -> None:
         """If an expression may add a duration to a time, rewrite it as a subtraction, which Oxigraph cannot reorder."""
-        copies = max((self._duplication_counts_by_expression[child] for child in expression.children), default=1)
-        if isinstance(expression, Exists) or (
-            isinstance(expression, FunctionCall) and expression.name in VOLATILE_FUNCTIONS
-        ):
-            copies = _MAX_OPERAND_COPIES  # a copy would repeat blank node labels, or have another value
-        self._duplication_counts_by_expression[expression] = copies
         self._static_types_by_expression[expression] = self._infer_type(expression)
         if (
             isinstance(expression, BinaryOperationChain)
@@ -92,9 +83,9 @@ class DateTimeSumRewriter:
     def _rewrite_sum_as_subtraction(self, sum_: BinaryOperationChain) -> None:
         operands = [
             _Operand(
-                self._rewriter.text_between(operand.start_offset, operand.end_offset),
+                self._rewriter.text_of(operand),
                 self._static_types_by_expression[operand],
-                self._duplication_counts_by_expression[operand],
+                self._copies[operand],
             )
             for operand in sum_.operands
         ]
@@ -106,15 +97,13 @@ class DateTimeSumRewriter:
                 else _build_subtraction(result, operand)
             )
         text, copies = result.sparql_text, result.duplication_count
-        if self._duplication_counts_by_expression[sum_] < _MAX_OPERAND_COPIES and all(
-            operand.static_type is _StaticType.UNKNOWN for operand in operands
-        ):
+        if self._copies[sum_] < MAX_COPIES and all(operand.static_type is _StaticType.UNKNOWN for operand in operands):
             # Numbers keep their own sum: negation differs for the smallest integer and for zero.
-            original = self._rewriter.text_between(sum_.start_offset, sum_.end_offset)
+            original = self._rewriter.text_of(sum_)
             text = f"IF( ISNUMERIC( {operands[0].sparql_text} ) , {original} , {text} )"
-            copies += 2 * self._duplication_counts_by_expression[sum_]
-        self._rewriter.replace(sum_.start_offset, sum_.end_offset, f"( {text} )")
-        self._duplication_counts_by_expression[sum_] = copies
+            copies += 2 * self._copies[sum_]
+        self._rewriter.replace_expression(sum_, text)
+        self._copies[sum_] = copies
 
     def _infer_type(self, expression: Expression) -> _StaticType:
         types = [self._static_types_by_expression[child] for child in expression.children]
@@ -171,6 +160,6 @@ def _build_order_independent_addition(left: _Operand, right: _Operand) -> _Opera
         return _Operand(time_first, result_type, copies)
     if right.static_type is _StaticType.TIME or left.static_type is _StaticType.DURATION:
         return _Operand(time_second, result_type, copies)
-    if 2 * copies > _MAX_OPERAND_COPIES:
+    if 2 * copies > MAX_COPIES:
         return _Operand(time_first, result_type, copies)
     return _Operand(f"COALESCE( {time_first} , {time_second} )", result_type, 2 * copies)

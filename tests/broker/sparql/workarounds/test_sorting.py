@@ -11,8 +11,8 @@ from support.sparql import Sparql
 from support.subscriber import Subscriber, values
 
 from triplewire.broker.sparql.prologue import Prologue
-from triplewire.broker.sparql.sorting import may_have_order_by, rewrite_to_sort_by_type_first
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
+from triplewire.broker.sparql.workarounds.sorting import may_have_order_by, rewrite_to_sort_by_type_first
 
 NUMBERS = Random(1).sample(range(300), 300)
 MIXED = {

@@ -1,0 +1,1 @@
+"""The workarounds for Oxigraph's departures from the standard."""

@@ -1,0 +1,152 @@
+"""The workaround for products and quotients of decimals that Oxigraph leaves without a value.
+
+Oxigraph's decimals have 18 digits after the point. It reports an overflow if a product needs more, if a divisor has
+many digits, and for zero divided by a fraction. XPath Functions and Operators, 4.2, demands a rounded or truncated
+result instead. So a Python function computes what Oxigraph cannot:
+
+    ?a * ?b / ?c         COALESCE(?a * ?b / ?c, <urn:x-triplewire:product>("*/", ?a, ?b, ?c))
+
+The function is only called for the rows that need it. Where the operands must not be repeated (see `copies`), it stands
+alone. It therefore handles all numeric types, and gives Oxigraph's own result wherever Oxigraph has one. That is why a
+quotient is truncated, while a product is rounded.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+import struct
+from decimal import MAX_EMAX, MIN_EMIN, ROUND_DOWN, ROUND_HALF_EVEN, Context, Decimal
+from enum import IntEnum
+from typing import NamedTuple
+
+from pyoxigraph import Literal, NamedNode
+
+from triplewire.broker.namespaces import XSD
+from triplewire.broker.sparql.parser import SparqlTextRewriter
+from triplewire.broker.sparql.tree import BinaryOperationChain, Expression, FunctionCall
+
+from .copies import CopyCounts
+
+PRODUCT_FUNCTION = NamedNode("urn:x-triplewire:product")
+
+_FLOATING_POINT_FUNCTIONS = frozenset({"RAND", f"<{XSD}double>", f"<{XSD}float>"})
+_DECIMAL_PLACES = 18
+_SMALLEST_DECIMAL = Decimal(f"1e-{_DECIMAL_PLACES}")
+_DECIMAL_BOUNDS = (Decimal(f"{-(2**127)}e-{_DECIMAL_PLACES}"), Decimal(f"{2**127 - 1}e-{_DECIMAL_PLACES}"))
+_INTEGER_BOUNDS = (Decimal(-(2**63)), Decimal(2**63 - 1))
+# The product of two decimals of the store has at most 78 digits.
+_CONTEXT = Context(prec=80, rounding=ROUND_DOWN, Emin=MIN_EMIN, Emax=MAX_EMAX)
+
+
+class _NumericType(IntEnum):
+    """A numeric datatype. An operation promotes its operands to the greater of their types."""
+
+    INTEGER = 0
+    DECIMAL = 1
+    FLOAT = 2
+    DOUBLE = 3
+
+
+class _Number(NamedTuple):
+    type: _NumericType
+    value: Decimal | float  # a Decimal for integers and decimals
+
+
+_DATATYPES = {type_: NamedNode(f"{XSD}{type_.name.lower()}") for type_ in _NumericType}
+_TYPES_BY_DATATYPE = {datatype: type_ for type_, datatype in _DATATYPES.items()}
+_DECIMAL_REGEX = r"[+-]?(?:[0-9]++\.?[0-9]*+|\.[0-9]++)"
+_FLOATING_POINT_PATTERN = re.compile(rf"{_DECIMAL_REGEX}(?:[eE][+-]?[0-9]++)?|[+-]?INF|NaN")
+_LEXICAL_PATTERNS = {
+    _NumericType.INTEGER: re.compile(r"[+-]?[0-9]++"),
+    _NumericType.DECIMAL: re.compile(_DECIMAL_REGEX),
+    _NumericType.FLOAT: _FLOATING_POINT_PATTERN,
+    _NumericType.DOUBLE: _FLOATING_POINT_PATTERN,
+}
+
+
+def rewrite_product(expression: Expression, rewriter: SparqlTextRewriter, copies: CopyCounts) -> None:
+    """If an expression is a chain of `*` and `/`, let `PRODUCT_FUNCTION` compute it where Oxigraph fails."""
+    if not isinstance(expression, BinaryOperationChain) or expression.operators[0] not in "*/":
+        return
+    if any(
+        isinstance(operand, FunctionCall) and operand.name in _FLOATING_POINT_FUNCTIONS
+        for operand in expression.operands[:2]
+    ):
+        return  # no step has two decimals
+    operands = " , ".join(map(rewriter.text_of, expression.operands))
+    text = f'{PRODUCT_FUNCTION} ( "{"".join(expression.operators)}" , {operands} )'
+    if copies.try_double(expression):
+        text = f"COALESCE( {rewriter.text_of(expression)} , {text} )"
+    rewriter.replace_expression(expression, text)
+
+
+def compute_product(operators: Literal, *operands: object) -> Literal | None:
+    """Multiply and divide the operands from left to right. `operators` has a `*` or a `/` for each step.
+
+    Return None, which is an error in SPARQL, for an operand that is no number, a division by zero, or an overflow.
+    """
+    try:
+        result, *numbers = map(_parse_number, operands)
+        for operator, number in zip(operators.value, numbers, strict=True):
+            result = _apply_operator(result, operator, number)
+    except (ValueError, ArithmeticError):
+        return None
+    if isinstance(result.value, Decimal):
+        text = f"{result.value:f}"
+    else:
+        text = repr(result.value).replace("inf", "INF").replace("nan", "NaN")
+    return Literal(text, datatype=_DATATYPES[result.type])
+
+
+def _parse_number(term: object) -> _Number:
+    """Read a number, also one with more digits than Oxigraph can read. Raise `ValueError` for any other term."""
+    if isinstance(term, Literal) and (type_ := _TYPES_BY_DATATYPE.get(term.datatype)) is not None:
+        text = term.value
+        if _LEXICAL_PATTERNS[type_].fullmatch(text):
+            if type_ <= _NumericType.DECIMAL:
+                return _Number(type_, Decimal(text))
+            return _Number(type_, _round_to_precision(float(text), type_))
+    raise ValueError("the term is not a number")
+
+
+def _apply_operator(left: _Number, operator: str, right: _Number) -> _Number:
+    type_ = max(left.type, right.type)
+    if not (isinstance(left.value, Decimal) and isinstance(right.value, Decimal)):
+        first, second = (_round_to_precision(_to_double(number.value), type_) for number in (left, right))
+        return _Number(type_, _round_to_precision(first * second if operator == "*" else _divide(first, second), type_))
+    if operator == "/":
+        type_ = _NumericType.DECIMAL
+        value = _CONTEXT.divide(left.value, right.value).quantize(_SMALLEST_DECIMAL, ROUND_DOWN, _CONTEXT)
+    else:
+        value = _CONTEXT.multiply(left.value, right.value)
+        if type_ is _NumericType.DECIMAL:
+            value = value.quantize(_SMALLEST_DECIMAL, ROUND_HALF_EVEN, _CONTEXT)
+    minimum, maximum = _DECIMAL_BOUNDS if type_ is _NumericType.DECIMAL else _INTEGER_BOUNDS
+    if not minimum <= value <= maximum:
+        raise OverflowError
+    return _Number(type_, value or Decimal(0))  # decimals have no negative zero
+
+
+def _to_double(value: Decimal | float) -> float:
+    """Convert a number as Oxigraph does, which rounds a decimal's digits before it divides them by a power of ten."""
+    if not isinstance(value, Decimal):
+        return value
+    integer_part, _, fraction = f"{value:f}".partition(".")
+    fraction = fraction[:_DECIMAL_PLACES].rstrip("0")
+    return float(integer_part + fraction) / 10.0 ** len(fraction)
+
+
+def _divide(dividend: float, divisor: float) -> float:
+    """Divide as IEEE 754 does, where a division by zero is not an error."""
+    return dividend / divisor if divisor else dividend * math.copysign(math.inf, divisor)
+
+
+def _round_to_precision(value: float, type_: _NumericType) -> float:
+    if type_ is _NumericType.DOUBLE:
+        return value
+    try:
+        single: float = struct.unpack("<f", struct.pack("<f", value))[0]
+    except OverflowError:
+        return math.copysign(math.inf, value)
+    return single

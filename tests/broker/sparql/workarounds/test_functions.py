@@ -1,0 +1,22 @@
+"""GROUP_CONCAT joins the texts of any values into a string without a language."""
+
+from __future__ import annotations
+
+import pytest
+from support.stores import ask, embedded
+
+
+@pytest.mark.parametrize(
+    ("argument", "values", "text"),
+    [
+        ("?v", "'a'@en 'a'@en", "a a"),
+        ("DISTINCT ?v", "'a'@en 'a'@en", "a"),
+        ("DISTINCT ?v", "'a'@en 'a'@de", "a a"),
+        ("?v ; SEPARATOR = ','", "1.5 1.5", "1.5,1.5"),
+        ("DISTINCT ?v", "<urn:a> <urn:a>", "urn:a"),
+        ("?v", "", ""),
+    ],
+)
+def test_group_concat_gives_a_plain_string(argument, values, text):
+    query = f"SELECT (GROUP_CONCAT({argument}) AS ?text) (LANG(?text) AS ?language) {{ VALUES ?v {{ {values} }} }}"
+    assert ask(embedded(), query) == [f"{text} "]
