@@ -87,6 +87,14 @@ class Dataset:
         return self.persistent_storage is not None and self.persistent_storage.flush_interval_s is not None
 
     @property
+    def committed_sequence_number(self) -> int:
+        """The sequence number of the last record that other brokers can replicate. Read it on the event loop."""
+        last_sequence = self.last_sequence_number  # first, because a write is queued before this number rises
+        queue = self.shared_journal_queue
+        oldest_write = None if queue is None else queue.oldest_uncommitted_write
+        return last_sequence if oldest_write is None else min(last_sequence, oldest_write.sequence_number - 1)
+
+    @property
     def has_forked_reader_processes(self) -> bool:
         """Whether reader processes that are forks of this process read the store."""
         return self._store_holder.has_forked_reader_processes

@@ -62,6 +62,12 @@ class SharedJournalQueue:
         # `take_uncommitted_writes` sets the last of these before it clears the others.
         return self._needs_confirmation or bool(self._queued_writes) or self._is_committing
 
+    @property
+    def oldest_uncommitted_write(self) -> UncommittedWrite | None:
+        """The oldest write that the journal may lack, if there is one. Read it on the event loop."""
+        writes = self._writes_in_flight or self._queued_writes
+        return writes[0] if writes else None
+
     def check_is_writer(self) -> None:
         """Raise `NotTheJournalWriter` unless this broker is the writer, and let the next `sync` confirm that it is."""
         if self._writer_state is not _WriterState.IS_WRITER:

@@ -36,6 +36,7 @@ from triplewire.gates.sparql.idempotency import build_forwarding_headers
 from triplewire.gates.sparql.update import SPARQL_UPDATE
 
 from . import restricted_writes
+from .last_record import LAST_SEQUENCE_HEADER
 from .leader import create_leader_client
 
 _MAX_CACHED_UPDATE_RESULTS = 1000
@@ -117,7 +118,7 @@ class UpdateForwarder:
         self._graph_store_url = f"{base}{paths.journal}/graphs" if shared else f"{base}{paths.graph_store}"
 
     async def submit(self, request: CoreRequest, *, bulk: bool = False) -> UpdateResult | None:
-        """Send a write to the leader, and wait until its change has been replicated to this broker.
+        """Send a write to the leader, and wait until its change and those of its triggers have reached this broker.
 
         Raises:
             UnsupportedOperation: `follow.updates` forbids forwarding.
@@ -126,9 +127,9 @@ class UpdateForwarder:
         if self._config.updates == "refuse":
             raise UnsupportedOperation(f"this broker follows {self._leader_url}: updates go there (follow.updates)")
         assert isinstance(request, Update | GraphStoreWrite)
-        headers = (
-            build_traceparent_headers() | build_forwarding_headers(request) | ({"Priority": "u=6"} if bulk else {})
-        )
+        headers = build_traceparent_headers() | build_forwarding_headers(request) | {LAST_SEQUENCE_HEADER: "?1"}
+        if bulk:
+            headers["Priority"] = "u=6"
         response = await _await_response(self._send_request(request, headers))
         trace = CURRENT_TRACE.get()
         if trace is not None:
@@ -138,6 +139,8 @@ class UpdateForwarder:
         created = response.status_code == 201
         sequence = response.headers.get(JOURNAL_SEQUENCE_HEADER)
         local_result = None if sequence is None else await self._wait_until_record_replicated(int(sequence))
+        if (last_sequence := response.headers.get(LAST_SEQUENCE_HEADER)) is not None:  # earlier versions send none
+            await self._wait_until_record_replicated(int(last_sequence))
         if IDEMPOTENT_REPLAYED_HEADER in response.headers:
             empty_delta = QuadDelta(frozenset(), frozenset())
             return UpdateResult(
@@ -167,7 +170,7 @@ class UpdateForwarder:
             return await self._applied_records.wait_until_applied(sequence, self._config.timeout_s)
         except TimeoutError:
             raise DeadlineExceeded(
-                f"the leader applied the update as record {sequence}, which was not replicated within "
+                f"the leader applied the update, but its record {sequence} was not replicated within "
                 f"{self._config.timeout_s} s"
             ) from None
 

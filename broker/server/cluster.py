@@ -11,6 +11,7 @@ import httpx
 from triplewire.broker.config import Config
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.replication.cluster_gates import RepublishGate, SharedStateGate
+from triplewire.broker.replication.last_record import LastRecordGate
 from triplewire.broker.replication.leader import ChangingLeaderAuth
 from triplewire.broker.replication.replica import KafkaReplica
 from triplewire.broker.replication.replicated_state import ReplicatedState
@@ -43,6 +44,7 @@ class KafkaCluster:
     ) -> None:
         self._config = config
         self._scheduler = scheduler
+        self._dataset = store.dataset
         self._security = access_control.cluster_security
         self.replica = KafkaReplica(config, store, scheduler, self._create_writer_auth())
         self.shared_state = ReplicatedState(self.replica)
@@ -69,8 +71,9 @@ class KafkaCluster:
         base = self._config.paths.journal
         scheduler = self._scheduler
         graph_gate = graph_store.GraphStoreGate(scheduler, scheduler, query_gate, f"{base}/graphs")
-        router.add_route(f"{base}/graphs", graph_gate, graph_store.METHODS, Scope.ADMIN)
-        router.add_route(f"{base}/update", update.UpdateGate(scheduler), update.METHODS, Scope.ADMIN)
+        router.add_route(f"{base}/graphs", LastRecordGate(graph_gate, self._dataset), graph_store.METHODS, Scope.ADMIN)
+        update_gate = LastRecordGate(update.UpdateGate(scheduler), self._dataset)
+        router.add_route(f"{base}/update", update_gate, update.METHODS, Scope.ADMIN)
         router.add_route(f"{base}/state", SharedStateGate(self.replica), update.METHODS, Scope.ADMIN)
         router.add_route(f"{base}/republish", RepublishGate(self.replica), update.METHODS, Scope.ADMIN)
 

@@ -18,6 +18,7 @@ from triplewire.broker.engine.timetable import QueryDeadlineSchedule
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.model import ClockTick, Query
 from triplewire.broker.replication import restricted_writes
+from triplewire.broker.replication.last_record import LastRecordGate
 from triplewire.broker.replication.writer_role import WriterRole
 from triplewire.broker.rights import Scope
 from triplewire.broker.runtime.extras import describe_missing_extra
@@ -250,8 +251,8 @@ class Broker:
             self.operations_monitor.subscriber_connections,
         )
         # A scope of None means that the gate checks the scope of each operation.
-        traced = self._wrap_with_tracing
-        router.add_route(paths.graph_store, traced(graph_store_gate), graph_store.METHODS, None, with_subpaths=True)
+        wrap = self._wrap_write_gate
+        router.add_route(paths.graph_store, wrap(graph_store_gate), graph_store.METHODS, None, with_subpaths=True)
         router.add_route(paths.subscribe, events_gate, sse.METHODS, Scope.SUBSCRIBE)
         if isinstance(self.store, EmbeddedStore):
             self.journal_replication_gate = JournalReplicationGate(self.store.dataset, config.journal, authority)
@@ -262,7 +263,7 @@ class Broker:
         if config.store.data or config.journal.kafka:
             router.add_route(
                 f"{paths.journal}{restricted_writes.SUBPATH}",
-                traced(restricted_writes.RestrictedWriteGate(self.scheduler)),
+                wrap(restricted_writes.RestrictedWriteGate(self.scheduler)),
                 restricted_writes.METHODS,
                 Scope.ADMIN,
             )
@@ -278,8 +279,8 @@ class Broker:
         router.add_route(explain.REMOVALS_URL_PATH, removals_gate, update.METHODS, Scope.UPDATE)
         router.add_route(echo.ECHO_URL_PATH, echo.EchoGate(), echo.METHODS, None)
         router.add_route(paths.query, query_gate, query.METHODS, Scope.QUERY)
-        router.add_route(paths.update, traced(update_gate), update.METHODS, Scope.UPDATE)
-        endpoint_gate = traced(endpoint.QueryAndUpdateGate(query_gate, update_gate))
+        router.add_route(paths.update, wrap(update_gate), update.METHODS, Scope.UPDATE)
+        endpoint_gate = wrap(endpoint.QueryAndUpdateGate(query_gate, update_gate))
         router.add_route(paths.sparql, endpoint_gate, endpoint.METHODS, None)
         if paths.query == paths.update:
             router.add_route(paths.query, endpoint_gate, endpoint.METHODS, None)
@@ -302,6 +303,12 @@ class Broker:
             warning=describe_exposure_to_web_pages(self.config),
             routers=(*self.access_control.oauth_routes, self.streams.create_routes(), operations),
         )
+
+    def _wrap_write_gate(self, gate: HttpPathHandler) -> HttpPathHandler:
+        """Add tracing to a gate that accepts writes, and with a journal what other brokers need to forward them."""
+        if isinstance(self.store, EmbeddedStore) and self.store.last_sequence_number is not None:
+            gate = LastRecordGate(gate, self.store.dataset)
+        return self._wrap_with_tracing(gate)
 
     def _wrap_with_tracing(self, gate: HttpPathHandler) -> HttpPathHandler:
         return gate if self.tracer is None else TracedGate(gate, self.tracer)

@@ -274,3 +274,21 @@ def test_broker_refuses_to_start_with_both_the_follow_and_data_options(tmp_path)
     with pytest.raises(RuntimeError, match=r"follow\.url excludes"):
         RunningBroker.start("--follow", "http://127.0.0.1:9", "--data", str(tmp_path), memory=False)
     assert not list(Path(tmp_path).iterdir())
+
+
+def test_follower_responds_after_the_triggers_that_an_update_caused(pair):
+    pair.leader.stop()
+    pair.leader = pair.lead(
+        "--set=triggers.copy.update=INSERT { ?s <urn:copy> ?o } WHERE { ?s <http://example.org/p> ?o }",
+        "--set=scheduler.evaluation_s=30",
+    )
+    follower = pair.follow()
+    with httpx.Client(base_url=follower.http, headers={"Content-Type": "text/turtle"}) as client:
+        for number in range(60):
+            triple = f"<urn:s> <http://example.org/p> {number} ."
+            if number % 2:
+                client.post("/rdf-graph-store?default", content=triple).raise_for_status()
+            else:
+                update(follower, f"INSERT DATA {{ {triple} }}")
+            ask = {"query": f"ASK {{ ?s <urn:copy> {number} }}"}
+            assert client.get("/query", params=ask).json()["boolean"]
