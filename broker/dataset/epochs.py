@@ -53,6 +53,11 @@ class JournalEpochHistory:
         return all(sequence <= last_sequence for _, last_sequence in later_epochs)
 
 
+def forget_epochs(directory: Path) -> None:
+    """Make all followers start again from a snapshot, because the dataset changes without a journal record."""
+    (directory / _EPOCHS_FILE).unlink(missing_ok=True)
+
+
 def _read_epochs(path: Path) -> list[tuple[str, int]]:
     try:
         return [(str(name), int(last)) for name, last in json.loads(path.read_bytes())]

@@ -3,6 +3,10 @@
 An empty dataset is filled by Oxigraph's bulk loader, and one snapshot is written at the end. For any other
 dataset, a file is first loaded into a staging store. Its new quads are then written as ordinary deltas, so
 that the journal has the complete history. Either way, a file that can't be parsed leaves nothing behind.
+
+The loader does not know the rules of inference. It keeps the inferred triples of a dump with their markers
+(`broker/wire/dumps.py`), and the broker's next start corrects them. They then do not count toward its limit on newly
+inferred triples.
 """
 
 from __future__ import annotations
@@ -10,16 +14,21 @@ from __future__ import annotations
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
-from itertools import islice
+from itertools import filterfalse, islice
 from pathlib import Path
 from typing import IO, Self
 
 import pyoxigraph
-from pyoxigraph import BlankNode, NamedNode, RdfFormat
+from pyoxigraph import BlankNode, NamedNode, Quad, RdfFormat
 
 from triplewire.broker.config import JournalConfig, StoreConfig
-from triplewire.broker.model import QuadDelta
+from triplewire.broker.errors import Forbidden
+from triplewire.broker.journal.snapshot import list_snapshot_sequence_numbers
+from triplewire.broker.model import INFERRED_GRAPH, QuadDelta
+from triplewire.broker.wire.dumps import build_marker, is_marker
 
+from .delta_writer import write_delta
+from .epochs import forget_epochs
 from .opening import open_dataset
 
 JOURNAL_CLIENT_NAME = "load"
@@ -43,40 +52,66 @@ class OfflineRdfLoader:
         journal = self._dataset.persistent_storage.journal
         # A dataset without a history needs no records, only a snapshot.
         self._is_initial_load = (
-            journal.last_sequence_number == 0 and not self._dataset.deleted_quad_tracker.current_quad_count
+            journal.last_sequence_number == 0
+            and not self._dataset.deleted_quad_tracker.current_quad_count
+            and not list_snapshot_sequence_numbers(directory)
         )
         self._needs_snapshot = False
 
-    def load(self, source: IO[bytes], format_: RdfFormat, base_iri: str, graph: str | None) -> None:
+    def load(
+        self, source: IO[bytes], format_: RdfFormat, base_iri: str, graph: str | None, *, may_have_markers: bool = True
+    ) -> None:
         """Load one RDF file. Triples without a graph go into `graph`, or into the default graph if that is None.
+
+        Loading can be faster if the caller knows that the file marks no triples as inferred, and says so with
+        `may_have_markers`.
 
         Raises:
             SyntaxError: The file can't be parsed. None of it was loaded.
+            Forbidden: `graph` is reserved for the broker.
             StoreError, OSError: The data can't be written.
         """
         to_graph = NamedNode(graph) if graph is not None else None
-        if self._is_initial_load:
-            self._dataset.store.bulk_load(source, format_, base_iri=base_iri, to_graph=to_graph, lenient=False)
-            self._needs_snapshot = True
-            return
-        with self._open_temporary_store() as staging:
-            staging.bulk_load(source, format_, base_iri=base_iri, to_graph=to_graph, lenient=False)
-            self._write_new_quads(staging)
-
-    def _write_new_quads(self, staging: pyoxigraph.Store) -> None:
+        if to_graph == INFERRED_GRAPH:
+            raise Forbidden(f"only the broker writes the graph {INFERRED_GRAPH}; load into the default graph")
         store = self._dataset.store
-        quads = staging.quads_for_pattern(None, None, None)
+        if self._is_initial_load:
+            forget_epochs(self._directory)
+            is_first_file = not self._needs_snapshot
+            if (is_first_file and to_graph is None) or not (may_have_markers or _has_markers(store)):
+                store.bulk_load(source, format_, base_iri=base_iri, to_graph=to_graph, lenient=False)
+                self._needs_snapshot = True
+                return
+        with self._open_temporary_store() as staging:
+            # Markers apply to the file's default graph, so that graph must stay apart until they have been read.
+            staged_graph = None if may_have_markers and format_.supports_datasets else to_graph
+            staging.bulk_load(source, format_, base_iri=base_iri, to_graph=staged_graph, lenient=False)
+            self._write_new_quads(staging, to_graph)
+
+    def _write_new_quads(self, staging: pyoxigraph.Store, to_graph: NamedNode | None) -> None:
+        store = self._dataset.store
+        has_markers = _has_markers(staging) or _has_markers(store)
+        quads: Iterator[Quad] = staging.quads_for_pattern(None, None, None)
+        if to_graph is not None:
+            quads = _move_asserted_triples(staging, to_graph)
         while chunk := list(islice(quads, _QUADS_PER_JOURNAL_RECORD)):
-            new_quads = frozenset(quad for quad in chunk if quad not in store)
-            if new_quads:
-                self._dataset.write_delta(QuadDelta(new_quads, frozenset()), JOURNAL_CLIENT_NAME)
+            if has_markers:
+                self._write(_build_delta_with_markers(chunk, staging, store))
+            else:
+                self._write(QuadDelta(frozenset(quad for quad in chunk if quad not in store), frozenset()))
         graphs = frozenset(
             graph
             for graph in staging.named_graphs()
-            if not isinstance(graph, BlankNode) and not store.contains_named_graph(graph)
+            if not isinstance(graph, BlankNode) and graph != INFERRED_GRAPH and not store.contains_named_graph(graph)
         )
-        if graphs:
-            self._dataset.write_delta(QuadDelta(frozenset(), frozenset(), graphs), JOURNAL_CLIENT_NAME)
+        self._write(QuadDelta(frozenset(), frozenset(), graphs))
+
+    def _write(self, delta: QuadDelta) -> None:
+        if self._is_initial_load:
+            self._needs_snapshot = True
+            write_delta(self._dataset.store, delta)
+        elif delta:
+            self._dataset.write_delta(delta, JOURNAL_CLIENT_NAME)
 
     @contextmanager
     def _open_temporary_store(self) -> Iterator[pyoxigraph.Store]:
@@ -99,3 +134,36 @@ class OfflineRdfLoader:
                 self._dataset.write_snapshot()
         finally:
             self._dataset.close()
+
+
+def _has_markers(store: pyoxigraph.Store) -> bool:
+    return next(store.quads_for_pattern(None, None, None, INFERRED_GRAPH), None) is not None
+
+
+def _move_asserted_triples(staging: pyoxigraph.Store, to_graph: NamedNode) -> Iterator[Quad]:
+    """Yield the staged quads, with the asserted triples of the default graph in `to_graph` and no inferred ones."""
+    for quad in staging.quads_for_pattern(None, None, None):
+        marker = build_marker(quad)
+        if marker is None:
+            yield quad
+        elif marker not in staging:
+            yield Quad(quad.subject, quad.predicate, quad.object, to_graph)
+
+
+def _build_delta_with_markers(quads: list[Quad], staging: pyoxigraph.Store, store: pyoxigraph.Store) -> QuadDelta:
+    """Return the delta that adds staged quads. A triple ends up inferred only if neither store asserts it.
+
+    A triple and its marker are in the same delta, so an interrupted load does not leave the triple asserted.
+    """
+    inserted, deleted = set(), set()
+    for quad in filterfalse(is_marker, quads):
+        is_new = quad not in store
+        if is_new:
+            inserted.add(quad)
+        if (marker := build_marker(quad)) is None:
+            continue
+        if marker not in staging and marker in store:
+            deleted.add(marker)
+        elif is_new and marker in staging and marker not in store:
+            inserted.add(marker)
+    return QuadDelta(inserted, deleted)

@@ -116,7 +116,7 @@ def _restore_disk_store(directory: Path, journal: Journal, config: JournalConfig
     if not _has_journal_records_or_snapshots(directory, journal) and (position is None or position.sequence == 0):
         remove_journal_position_file(directory)
         store = open_store(path)
-        if next(store.quads_for_pattern(None, None, None), None) or next(store.named_graphs(), None):
+        if not _is_empty(store):
             take_snapshot(journal, store, config, time.time())
         write_journal_position(directory, journal.last_sequence_number)
         return store
@@ -124,6 +124,9 @@ def _restore_disk_store(directory: Path, journal: Journal, config: JournalConfig
         return _rebuild_disk_store(directory, path, journal)
     if position.sequence > journal.last_sequence_number:
         return _restart_journal_from_store(directory, position.sequence, journal)
+    # The first load writes a snapshot and no record. If the memory engine made it, position 0 does not include it.
+    if position.sequence == 0 and list_snapshot_sequence_numbers(directory) and _is_empty(open_store(path)):
+        return _rebuild_disk_store(directory, path, journal)
     store = open_store(path)
     with JournalReader(directory, position.sequence) as reader:
         replay_journal_records(store, reader)
@@ -131,6 +134,10 @@ def _restore_disk_store(directory: Path, journal: Journal, config: JournalConfig
         # The machine lost power, so the store may have deltas that the journal lost. The store's content prevails.
         take_snapshot(journal, store, config, time.time())
     return store
+
+
+def _is_empty(store: pyoxigraph.Store) -> bool:
+    return next(store.quads_for_pattern(None, None, None), None) is None and next(store.named_graphs(), None) is None
 
 
 def _restart_journal_from_store(directory: Path, sequence: int, journal: Journal) -> pyoxigraph.Store:

@@ -13,10 +13,12 @@ import pyoxigraph
 from pyoxigraph import BlankNode, DefaultGraph, Quad, RdfFormat, Triple
 
 from triplewire.broker.errors import MalformedRequest, RequestError, RequestTooLarge, TermTooLong
+from triplewire.broker.model import INFERRED_GRAPH
 from triplewire.broker.sparql.long_texts import join_in_chunks
 from triplewire.broker.text_files import transcode_to_utf8
 
 from .depth import check_rdf_nesting_depth
+from .dumps import DumpMarkers
 from .media import bare_media_type, media_type_parameter, rdf_format
 
 _MAX_MULTIPART_FORM_PARTS = 100_000
@@ -102,6 +104,16 @@ def to_nquads(documents: list[RdfDocument], base: str, max_depth: int) -> str:
     """
     quads = chain.from_iterable(_parse_quads(document, base, max_depth) for document in documents)
     return join_in_chunks(_serialize_in_chunks(_reject_blank_graph_names(quads), RdfFormat.N_QUADS))
+
+
+def to_asserted_nquads(documents: list[RdfDocument], base: str, max_depth: int) -> str:
+    """Convert RDF documents like `to_nquads`, but leave out the inferred triples of a dump, and their markers."""
+    text = to_nquads(documents, base, max_depth)
+    if str(INFERRED_GRAPH) not in text:
+        return text
+    markers = DumpMarkers(pyoxigraph.parse(text, format=RdfFormat.N_QUADS))
+    asserted = markers.select_asserted(pyoxigraph.parse(text, format=RdfFormat.N_QUADS))
+    return join_in_chunks(_serialize_in_chunks(asserted, RdfFormat.N_QUADS))
 
 
 def _serialize_in_chunks(statements: Iterator[Triple] | Iterator[Quad], format_: RdfFormat) -> Iterator[str]:

@@ -6,13 +6,13 @@ import gzip
 import sys
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TypeAlias
 
 import click
-from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad, RdfFormat, Triple, parse
+from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad, RdfFormat, Triple
 from rich.console import Console
 from rich.progress import Progress
 
@@ -23,6 +23,7 @@ from triplewire.clients.settings import ClientSettings
 from triplewire.clients.sparql import SparqlClient
 
 from .common import CredentialAndTlsOptions, credential_and_tls_options, url_option
+from .dump_files import may_be_dump, read_asserted_quads
 from .help import SectionedCommand, format_examples
 from .rdf_files import RDF_FORMATS, SUPPORTED_EXTENSIONS, detect_format, open_rdf_file
 
@@ -80,6 +81,8 @@ def load(  # noqa: PLR0917 - one for each option
     each, and after an error the earlier batches stay. Triples that share a blank node are sent together, at the end
     of the file.
 
+    A dump of a broker with inference keeps its asserted and inferred triples apart, if it is one file.
+
     --data is much faster, and loads each file completely or not at all. For CSV and other data that
     is not RDF, use `triplewire import`.
     """
@@ -104,8 +107,7 @@ def _load_into_broker(
     loaded = 0
     for file, format_ in formats.items():
         try:
-            with open_rdf_file(file, advance) as source:
-                quads = parse(source, format_, base_iri=file.resolve().as_uri())
+            with closing(read_asserted_quads(file, format_, advance)) as quads:
                 for batch in split_into_batches(quads, graph, size):
                     _send_batch(client, batch)
                     loaded += batch.triple_count
@@ -141,8 +143,10 @@ def _load_into_directory(
     with OfflineRdfLoader(data, engine) as loader:
         for file, format_ in formats.items():
             try:
+                # The loader needs no hint for a single file, unless its triples go into another graph.
+                may_have_markers = (len(formats) == 1 and graph is None) or may_be_dump(file, format_)
                 with open_rdf_file(file, advance) as source:
-                    loader.load(source, format_, file.resolve().as_uri(), graph)
+                    loader.load(source, format_, file.resolve().as_uri(), graph, may_have_markers=may_have_markers)
             except (SyntaxError, EOFError, gzip.BadGzipFile) as error:
                 raise click.ClickException(f"{file}: {_describe_parse_error(error)}") from error
     print(f"loaded into {data}", file=sys.stderr)

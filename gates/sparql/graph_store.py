@@ -1,7 +1,7 @@
 """The SPARQL 1.1 Graph Store HTTP Protocol, which reads and writes graphs as RDF documents.
 
 A request names its graph by `?graph=`, by `?default`, or by its own URL. If it names none, a document of quads
-stands for the whole dataset, as in Apache Jena.
+stands for the whole dataset, as in Apache Jena. Of a dump with inferred triples, only the asserted quads are written.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import Forbidden, GraphNotFound, MalformedRequest, MethodNotAllowed
 from triplewire.broker.model import GraphStoreOperation, GraphStoreWrite, Query
 from triplewire.broker.rights import DEFAULT_GRAPH, Scope
-from triplewire.broker.wire.documents import RdfDocument, extract_rdf_documents, to_nquads, to_ntriples
+from triplewire.broker.wire.documents import RdfDocument, extract_rdf_documents, to_asserted_nquads, to_ntriples
 from triplewire.broker.wire.media import N_QUADS, TRIG, ResponseFormat, negotiate_response_format
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import HttpResponse
@@ -131,7 +131,9 @@ class GraphStoreGate:
         rights = request.client_access.rights
         target = f"graph {graph or ''}" if names_graph else "store"
         if not names_graph and request.media_type in _DATASET_MEDIA_TYPES:
-            quads, fingerprint = await self._read_rdf_body_and_fingerprint(request, target, request.url, to_nquads)
+            quads, fingerprint = await self._read_rdf_body_and_fingerprint(
+                request, target, request.url, to_asserted_nquads
+            )
             await self._apply_write(
                 GraphStoreWrite(edit, None, quads, rights, is_whole_dataset=True),
                 fingerprint,

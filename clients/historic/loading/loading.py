@@ -96,7 +96,8 @@ def load_into_data_directory(
 
     with OfflineRdfLoader(data, engine) as loader:
         try:
-            loader.load(files.open_concatenated(count_bytes), RdfFormat.N_QUADS, files.directory, graph)
+            source = files.open_concatenated(count_bytes)
+            loader.load(source, RdfFormat.N_QUADS, files.directory, graph, may_have_markers=False)
         except SyntaxError as error:
             raise PartFilesError(f"{files.directory}: {error}") from error
     return time.monotonic() - started_at

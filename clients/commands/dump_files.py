@@ -1,0 +1,92 @@
+"""Reading RDF files that may be dumps of a broker with inference."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Generator, Iterator
+from itertools import chain
+from pathlib import Path
+
+from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad, RdfFormat, parse
+
+from triplewire.broker.namespaces import STANDARD_PREFIXES
+from triplewire.broker.wire.dumps import DumpMarkers, is_marker
+
+from .rdf_files import open_rdf_file
+
+# Any usual way to abbreviate the name of one of the broker's own graphs leaves this part of it in the file.
+_OWN_GRAPH_TEXT = b"triplewire"
+_SCAN_BYTES = 1 << 20
+_RDFS, _OWL = STANDARD_PREFIXES["rdfs"], STANDARD_PREFIXES["owl"]
+_SCHEMA_PREDICATES = frozenset(
+    [NamedNode(_RDFS + name) for name in ("subClassOf", "subPropertyOf", "domain", "range")]
+    + [NamedNode(_OWL + name) for name in ("equivalentClass", "equivalentProperty", "inverseOf")]
+)
+_SCHEMA_CLASSES = frozenset(NamedNode(_OWL + name) for name in ("SymmetricProperty", "TransitiveProperty"))
+
+
+def may_be_dump(file: Path, format_: RdfFormat) -> bool:
+    """Return False if a quick search shows that a file marks no triples as inferred."""
+    if not format_.supports_datasets:
+        return False
+    with open_rdf_file(file) as source:
+        tail = b""
+        while block := source.read(_SCAN_BYTES):
+            if _OWN_GRAPH_TEXT in tail + block:
+                return True
+            tail = block[-len(_OWN_GRAPH_TEXT) :]
+    return False
+
+
+def read_asserted_quads(file: Path, format_: RdfFormat, advance: Callable[[int], None]) -> Generator[Quad, None, None]:
+    """Yield the quads of a file, without those that it marks as inferred. `advance` gets the size of each read.
+
+    A file in a format for datasets is read twice, because a marker can come after its triple. The schema of a dump is
+    yielded first: sent after the data, one of its triples could infer more than a broker allows for one update.
+
+    Raises:
+        SyntaxError, EOFError, gzip.BadGzipFile: The file is invalid. For a dataset, no quad has been yielded.
+    """
+    schema: list[Quad] = []
+    markers = DumpMarkers()
+    if format_.supports_datasets:
+        markers = DumpMarkers(_collect_schema(_read_quads(file, format_, lambda _: None), schema))
+    quads = _read_quads(file, format_, advance)
+    if not markers:
+        yield from quads
+        return
+    inferred_count = 0
+    for quad in chain(schema, (quad for quad in quads if not _is_schema(quad))):
+        if markers.is_inferred(quad):
+            inferred_count += 1
+        elif not is_marker(quad):
+            yield quad
+    if inferred_count < len(markers):
+        print(
+            f"{file}: {len(markers) - inferred_count} triples are marked as inferred, but are not in this file. "
+            "Join the parts of a dump before you load it, or its inferred triples become asserted.",
+            file=sys.stderr,
+        )
+
+
+def _read_quads(file: Path, format_: RdfFormat, advance: Callable[[int], None]) -> Iterator[Quad]:
+    with open_rdf_file(file, advance) as source:
+        yield from parse(source, format_, base_iri=file.resolve().as_uri())
+
+
+def _collect_schema(quads: Iterator[Quad], schema: list[Quad]) -> Iterator[Quad]:
+    """Yield all quads, and append those of the schema to `schema`."""
+    for quad in quads:
+        if _is_schema(quad):
+            schema.append(quad)
+        yield quad
+
+
+def _is_schema(quad: Quad) -> bool:
+    """Return whether a quad is schema that can be sent early. A blank node must stay with its other quads."""
+    return (
+        (quad.predicate in _SCHEMA_PREDICATES or quad.object in _SCHEMA_CLASSES)
+        and isinstance(quad.graph_name, DefaultGraph)
+        and not isinstance(quad.subject, BlankNode)
+        and isinstance(quad.object, NamedNode)
+    )
