@@ -7,8 +7,9 @@ Theory of operation. The method is delete and rederive:
 2. Add the newly asserted triples. Put back each removed triple that one rule derives from what is left.
 3. Add the consequences of all triples of step 2, until nothing new follows.
 
-Rules create no terms, so step 3 ends. The computation only reads the store, and needs no counters or other state
-besides the dataset. There is therefore nothing to repair after a failed write, a crash, or a change of the writer.
+Rules create no terms, so step 3 ends. The computation only reads the store, and needs no counters. Its only state
+besides the dataset are the generalized triples (graphs.py), which `recompute` finds again. There is therefore nothing
+else to repair after a failed write, a crash, or a change of the writer.
 """
 
 from __future__ import annotations
@@ -21,17 +22,27 @@ from pyoxigraph import Quad
 from triplewire.broker.errors import RequestTooLarge
 from triplewire.broker.model import INFERRED_GRAPH, QuadDelta, Term
 
-from .graphs import DEFAULT_GRAPH, Fact, PendingGraph, to_fact
+from .graphs import DEFAULT_GRAPH, Fact, PendingGraph, encode_generalized, is_generalized, to_fact
 from .joins import PredicateJoins, RuleIndex, RuleJoin
 
 
 class DeltaCorrection(NamedTuple):
-    """The difference between a change of the asserted quads and the resulting change of the store."""
+    """The difference between a change of the asserted quads and the resulting change of the store.
+
+    The last two sets are the change of the generalized triples, as `encode_generalized` returns them.
+    """
 
     also_inserted: set[Quad]
     not_inserted: set[Quad]
     also_deleted: set[Quad]
     not_deleted: set[Quad]
+    generalized_inserted: set[Quad]
+    generalized_deleted: set[Quad]
+
+    @classmethod
+    def create_empty(cls) -> DeltaCorrection:
+        """Return a correction that changes nothing."""
+        return cls(*(set() for _ in cls._fields))
 
 
 class ClosureComputation:
@@ -50,8 +61,10 @@ class ClosureComputation:
         # A list that the callback shares, because a reference to `self` would leave large sets to the cycle collector.
         location = self._current_rule_location = [""]
         self._graph = PendingGraph(self._stored, lambda: checkpoint(location[0]))
-        self._correction = DeltaCorrection(set(), set(), set(), set())
+        self._correction = DeltaCorrection.create_empty()
         self._newly_inferred: list[Fact] = []
+        self._counted_triple_count = 0
+        self._is_recomputing = False
         self._unprocessed: list[Fact] = []
         # The index knows only the stored schema. For these terms, the schema may have grown.
         self._newly_described: dict[Term, PredicateJoins | None] = {}
@@ -82,6 +95,7 @@ class ClosureComputation:
 
     def recompute(self) -> DeltaCorrection:
         """Compute all inferred triples from the asserted ones, and return how they differ from the stored ones."""
+        self._is_recomputing = True
         for fact in self._stored.read_inferred():
             self._graph.count_step()
             if fact in self._stored:
@@ -98,17 +112,12 @@ class ClosureComputation:
         return correction
 
     def _read_insertions(self, quads: Iterable[Quad]) -> set[Fact]:
-        """Return the triples that become asserted. Those that an imported dataset lists as inferred do not."""
-        asserted, listed_as_inferred = set(), set()
+        """Return the triples that become asserted."""
+        asserted = set()
         for quad in quads:
             self._graph.count_step()
             if quad.graph_name == DEFAULT_GRAPH:
                 asserted.add(to_fact(quad))
-            elif quad.graph_name == INFERRED_GRAPH:
-                listed_as_inferred.add(to_fact(quad))
-                self._correction.not_inserted.add(quad)
-        self._correction.not_inserted.update(Quad(*fact) for fact in asserted & listed_as_inferred)
-        asserted -= listed_as_inferred
         return asserted
 
     def _read_deletions(self, quads: Iterable[Quad]) -> set[Fact]:
@@ -169,7 +178,9 @@ class ClosureComputation:
             missing.add(derived)
             if derived not in graph.removed:
                 self._newly_inferred.append(derived)
-                if len(self._newly_inferred) > self._max_triples:
+                # Each start finds all generalized triples anew, and must not fail because they have accumulated.
+                self._counted_triple_count += not (self._is_recomputing and is_generalized(derived))
+                if self._counted_triple_count > self._max_triples:
                     raise RequestTooLarge(
                         f"more than {self._max_triples} triples would be inferred (inference.max_triples), "
                         f"the last by the rule at {join.rule.location}: nothing has changed"
@@ -179,11 +190,14 @@ class ClosureComputation:
 
     def _finish(self, no_longer_inferred: Iterable[Fact]) -> DeltaCorrection:
         correction = self._correction
-        for quads, facts in (
-            (correction.also_inserted, self._newly_inferred),
-            (correction.also_deleted, no_longer_inferred),
+        for quads, generalized_quads, facts in (
+            (correction.also_inserted, correction.generalized_inserted, self._newly_inferred),
+            (correction.also_deleted, correction.generalized_deleted, no_longer_inferred),
         ):
             for fact in facts:
                 self._graph.count_step()
-                quads.update((Quad(*fact), Quad(*fact, INFERRED_GRAPH)))
+                if is_generalized(fact):
+                    generalized_quads.add(encode_generalized(fact))
+                else:
+                    quads.update((Quad(*fact), Quad(*fact, INFERRED_GRAPH)))
         return correction

@@ -28,7 +28,7 @@ from triplewire.broker.update.quad_sets import amend_quad_set
 from triplewire.broker.update.staged import PendingQuadChanges
 
 from .closure import ClosureComputation, DeltaCorrection
-from .graphs import DEFAULT_GRAPH, to_fact
+from .graphs import DEFAULT_GRAPH, decode_generalized, encode_generalized, to_fact
 from .joins import RuleIndex
 from .rules import Rule
 from .runner import Computation, ComputationRunner
@@ -75,6 +75,8 @@ class RuleReasoner:
         self._busy_s = 0.0
         # By how much the last computed delta changes the count, once it is written.
         self._unwritten_growth = 0
+        # The correction of that delta, if it changes the triples of properties without a name.
+        self._unwritten_correction: DeltaCorrection | None = None
         if config.inference.rules:
             dataset.add_change_listener(self._record_write)
 
@@ -82,15 +84,16 @@ class RuleReasoner:
         """Return the store as the planners must see it."""
         return cast("pyoxigraph.Store", AssertedQuads(self._dataset.store, self._index))
 
-    def add_consequences(self, delta: QuadDelta, *, is_dataset_import: bool = False) -> QuadDelta:
+    def add_consequences(self, delta: QuadDelta) -> QuadDelta:
         """Turn a change of the asserted quads into the change of the store.
 
         Raises:
-            Forbidden: The change inserts into the graph of inferred triples, and is no import of a whole dataset.
+            Forbidden: The change inserts into the graph of inferred triples.
             BrokerError, CannotRunInline: As `ComputationRunner.run` does.
         """
         self._unwritten_growth = 0
-        if not self._concerns_rules(delta, is_dataset_import=is_dataset_import):
+        self._unwritten_correction = None
+        if not self._concerns_rules(delta):
             return delta
         if DEFAULT_GRAPH in delta.emptied_graphs and not delta.inserted:
             return self._delete_all_inferred(delta)
@@ -112,6 +115,7 @@ class RuleReasoner:
         store = self._dataset.store
         self._triple_count = sum(1 for _ in store.quads_for_pattern(None, None, None, INFERRED_GRAPH))
         delta = self._apply_correction(QuadDelta(frozenset(), frozenset()), correction)
+        self._update_generalized_triples()  # they can change although the delta is empty, and so is never written
         if not self._rule_count and store.contains_named_graph(INFERRED_GRAPH):
             return replace(delta, dropped_graphs=_ONLY_INFERRED_GRAPH)
         return delta
@@ -126,7 +130,7 @@ class RuleReasoner:
             "refused": self._refused_count,
         }
 
-    def _concerns_rules(self, delta: QuadDelta, *, is_dataset_import: bool) -> bool:
+    def _concerns_rules(self, delta: QuadDelta) -> bool:
         """Return whether a rule can use or produce a changed quad, or the graph of inferred triples is changed."""
         is_concerned = False
         inserted_count = len(delta.inserted)
@@ -135,7 +139,7 @@ class RuleReasoner:
             if graph == DEFAULT_GRAPH:
                 is_concerned = is_concerned or any(self._index.find_joins(quad.predicate))
             elif graph == INFERRED_GRAPH:
-                if number <= inserted_count and not is_dataset_import:
+                if number <= inserted_count:
                     raise Forbidden(f"only the broker writes the graph {INFERRED_GRAPH}; insert into the default graph")
                 is_concerned = True
             if not number % _QUADS_PER_PAUSE and self._pause is not None:
@@ -163,6 +167,8 @@ class RuleReasoner:
                 emptied_graphs=delta.emptied_graphs | _ONLY_INFERRED_GRAPH,
             )
         self._unwritten_growth = -self._triple_count
+        generalized = set(map(encode_generalized, self._index.stored_graph.generalized.facts))
+        self._unwritten_correction = DeltaCorrection.create_empty()._replace(generalized_deleted=generalized)
         return delta
 
     def _apply_correction(self, delta: QuadDelta, correction: DeltaCorrection) -> QuadDelta:
@@ -182,9 +188,22 @@ class RuleReasoner:
             implicitly_created_graphs=new_graphs,
         )
         self._unwritten_growth = added_count - removed_count
+        if correction.generalized_inserted or correction.generalized_deleted:
+            self._unwritten_correction = correction
         return result
 
     def _record_write(self, delta: QuadDelta) -> None:
         self._index.invalidate(delta)
         self._triple_count += self._unwritten_growth
         self._unwritten_growth = 0
+        self._update_generalized_triples()
+
+    def _update_generalized_triples(self) -> None:
+        correction = self._unwritten_correction
+        self._unwritten_correction = None
+        if correction is not None:
+            generalized = self._index.stored_graph.generalized
+            for quad in correction.generalized_deleted:
+                generalized.discard(decode_generalized(quad))
+            for quad in correction.generalized_inserted:
+                generalized.add(decode_generalized(quad))

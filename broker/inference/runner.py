@@ -104,7 +104,7 @@ def _decode_result(data: bytes) -> DeltaCorrection:
     result = pickle.loads(data)  # noqa: S301 - from our own fork
     if isinstance(result, Exception):
         raise result
-    correction = DeltaCorrection(set(), set(), set(), set())
+    correction = DeltaCorrection.create_empty()
     for number, chunk in result:
         correction[number].update(parse_quads(chunk))
     return correction

@@ -286,7 +286,7 @@ class EmbeddedStore:
         pause = None if self.query_evaluator is None else self.query_evaluator.release_store_lock_briefly
         delta = compute_graph_write_delta(self.view_asserted_quads(), write, self._sparql_config.base_iri, pause)
         if self.reasoner is not None:
-            delta = self.reasoner.add_consequences(delta, is_dataset_import=write.is_whole_dataset)
+            delta = self.reasoner.add_consequences(delta)
         self._write_delta(delta, before_write, write, write.graph if creates_graph else None)
         return creates_graph
 

@@ -47,7 +47,7 @@ class Reasoner(Protocol):
     def view_asserted_quads(self) -> pyoxigraph.Store:
         """Return a view of the store for which `in` is false of inferred quads."""
 
-    def add_consequences(self, delta: QuadDelta, *, is_dataset_import: bool = False) -> QuadDelta:
+    def add_consequences(self, delta: QuadDelta) -> QuadDelta:
         """Turn a change of the asserted quads into the change of the store."""
 
     def recompute(self) -> QuadDelta:

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import contextlib
+from functools import partial
 from random import Random
 
 import pytest
-from pyoxigraph import Store
-from support.automation import PREFIXES, RDFS_PLUS, AutomatedBroker, compute_naive_closure, random_update
+from pyoxigraph import BlankNode, NamedNode, Quad, RdfFormat, Store, parse
+from support.automation import PREFIXES, RDFS_PLUS, AutomatedBroker, compute_naive_closure, random_triple, random_update
 from support.examples import examples
 
 from triplewire.broker.errors import StoreError
 from triplewire.broker.model import INFERRED_GRAPH
+from triplewire.broker.store.protocol import ignore_before_write
 
 QUERIES = (
     "SELECT * { ?x a :C }",
@@ -63,3 +65,34 @@ def test_dataset_equals_naive_fixpoint_across_failed_writes_and_restarts_with_ot
     with AutomatedBroker(**settings) as broker:
         assert broker.quads == set(asserted)
         assert not broker.store.has_graph(INFERRED_GRAPH.value)
+
+
+def remove_names(quads):
+    """Replace `:q` and `:r` with blank nodes, and leave out the quads that RDF then does not allow."""
+    nodes = {NamedNode(PREFIXES[""] + name): BlankNode(name) for name in "qr"}
+    return {Quad(*(nodes.get(term, term) for term in quad)) for quad in quads if quad.predicate not in nodes}
+
+
+@pytest.mark.parametrize("seed", range(examples(100)))
+@pytest.mark.hypothesis
+def test_properties_without_a_name_imply_the_same_as_properties_with_one(seed, tmp_path):
+    rng, asserted = Random(seed), set()
+    settings = {"store": {"data": str(tmp_path)}, "journal": {"fsync": "never"}, "inference": {"rules": ["rdfs-plus"]}}
+    prologue = "".join(f"PREFIX {name}: <{iri}> " for name, iri in PREFIXES.items())
+    for _ in range(2):
+        with AutomatedBroker(**settings) as broker:
+            for _ in range(25):
+                text = "".join(f"{random_triple(rng)} . " for _ in range(4)).replace("01", "1")
+                inserted = {quad for quad in parse(prologue + text, RdfFormat.TURTLE) if remove_names([quad])}
+                deleted = {quad for quad in sorted(asserted, key=str) if rng.random() < 0.15}
+                write = partial(broker.store.write_quads, remove_names(deleted), remove_names(inserted))
+                if rng.random() < 0.04:
+                    broker.update("CLEAR DEFAULT")
+                    asserted = set()
+                elif rng.random() < 0.1:
+                    with broker.failing_writes(), contextlib.suppress(StoreError):
+                        write(ignore_before_write)
+                else:
+                    write(ignore_before_write)
+                    asserted = (asserted - deleted) | inserted
+                assert broker.quads == remove_names(compute_naive_closure(asserted))

@@ -6,7 +6,7 @@ import pytest
 from support.automation import READER_PROCESSES, AutomatedBroker, compute_naive_closure
 
 from triplewire.broker.errors import ConfigError, DeadlineExceeded, Forbidden, RequestTooLarge
-from triplewire.broker.model import INFERRED_GRAPH, GraphStoreOperation, GraphStoreWrite, Update
+from triplewire.broker.model import INFERRED_GRAPH, Update
 
 RULES = {"rules": ["rdfs-plus"]}
 SCHEMA = "INSERT DATA { :C rdfs:subClassOf :D . :D rdfs:subClassOf :E }"
@@ -53,14 +53,43 @@ def test_graph_of_inferred_triples_is_reserved_without_inference_too(update):
         broker.update(update % INFERRED_GRAPH)
 
 
-def test_import_of_an_exported_dataset_does_not_assert_its_inferred_triples(broker):
-    broker.update("INSERT DATA { :a a :C }")
-    exported = broker.quads
-    text = "".join(f"{quad} .\n" for quad in exported)
-    with AutomatedBroker(inference=RULES) as empty:
-        for target in (broker, empty):
-            target.execute(GraphStoreWrite(GraphStoreOperation.REPLACE, None, text, is_whole_dataset=True))
-            assert target.quads == exported
+@pytest.mark.parametrize(
+    ("schema", "consequences"),
+    [
+        (":p rdfs:subPropertyOf [ owl:inverseOf :q ]", [":b :q :a", ":c :q :b"]),
+        (":p owl:equivalentProperty [ owl:inverseOf :q ]", [":b :q :a", ":c :q :b"]),
+        ("[ owl:inverseOf :p ] rdfs:subPropertyOf [ owl:inverseOf :q ]", [":a :q :b", ":b :q :c"]),
+        ("[ owl:inverseOf :p ] rdfs:domain :X", [":b a :X", ":c a :X"]),
+        (":p rdfs:subPropertyOf [ rdfs:range :X ]", [":b a :X", ":c a :X"]),
+        ("[ owl:inverseOf :p ] a owl:TransitiveProperty", [":a :p :c"]),
+    ],
+)
+def test_property_without_a_name_takes_part_in_inference(broker, schema, consequences):
+    def find_consequences():
+        return [triple for triple in consequences if broker.select(f"SELECT (1 AS ?n) {{ {triple} }}")]
+
+    data = "DATA { :a :p :b . :b :p :c }"
+    broker.update(f"INSERT {data}")
+    broker.update(f"INSERT DATA {{ {schema} }}")
+    assert find_consequences() == consequences
+    broker.update(f"DELETE {data}")
+    assert find_consequences() == []
+    broker.update(f"INSERT {data}")
+    assert find_consequences() == consequences
+
+
+def test_large_change_of_a_property_without_a_name_survives_a_fork_and_a_restart(tmp_path):
+    settings = {"scheduler": READER_PROCESSES, "store": {"data": str(tmp_path)}}
+    parts = "SELECT ?part { ?part :partOf :house }"
+    with AutomatedBroker(inference=RULES, **settings) as broker:
+        broker.update(f"INSERT DATA {{ :house :hasPart {', '.join(f':n{number}' for number in range(2500))} }}")
+        broker.update("INSERT DATA { :hasPart rdfs:subPropertyOf [ owl:inverseOf :partOf ] }")
+        assert broker.store.health()["inference"]["background"] == 1
+        broker.update("DELETE DATA { :house :hasPart :n0 }")
+        assert len(broker.select(parts)) == 2499
+    with AutomatedBroker(inference=RULES | {"max_triples": 1}, **settings) as broker:
+        broker.update("DELETE DATA { :house :hasPart :n1 }")
+        assert len(broker.select(parts)) == 2498
 
 
 @pytest.mark.parametrize(("engine", "fork_count"), [("memory", 2), pytest.param("disk", 0, marks=pytest.mark.slow)])
