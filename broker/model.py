@@ -27,7 +27,7 @@ from .rights import ALL_RIGHTS, GraphSet, Rights, graph_name_for_rights
 
 Term: TypeAlias = NamedNode | BlankNode | Literal | Triple
 Row: TypeAlias = tuple[Term | None, ...]
-SubscriberId: TypeAlias = int
+SubscriberId: TypeAlias = int | str  # the number of a connection, or the name of a trigger
 GraphName: TypeAlias = NamedNode | BlankNode | DefaultGraph
 
 # With inference, this graph repeats the triples of the default graph that are inferred and not asserted.
@@ -73,7 +73,7 @@ class Update:
 
     An update with an idempotency `idempotency_key` is applied once, however often it is sent
     (`broker/store/idempotency.py`). The broker sets `sender_client_id`, the client that owns the key, and
-    `request_digest`, a digest of the request.
+    `request_digest`, a digest of the request. The scheduler sets `is_bulk` if the update is part of a load.
     """
 
     sparql: Final[str]
@@ -83,6 +83,7 @@ class Update:
     idempotency_key: Final[str] = ""
     sender_client_id: Final[str] = ""
     request_digest: Final[str] = ""
+    is_bulk: Final[bool] = False
 
 
 class GraphStoreOperation(Enum):
@@ -98,7 +99,7 @@ class GraphStoreWrite:
     """A write request of the Graph Store HTTP Protocol. A `graph` of None is the default graph.
 
     `triples` is N-Triples text, which every kind of store can read, or N-Quads if `is_whole_dataset` is set.
-    `idempotency_key`, `sender_client_id` and `request_digest` are as in `Update`.
+    `idempotency_key`, `sender_client_id`, `request_digest` and `is_bulk` are as in `Update`.
     """
 
     operation: GraphStoreOperation
@@ -109,6 +110,7 @@ class GraphStoreWrite:
     idempotency_key: str = ""
     sender_client_id: str = ""
     request_digest: str = ""
+    is_bulk: bool = False
 
 
 class IdempotencyReceipt(NamedTuple):
@@ -478,10 +480,10 @@ class UpdateResult:
 
 
 @dataclass(frozen=True, slots=True)
-class BackgroundQueryOutput:
-    """The results of background work: messages for subscribers, replies to earlier subscribe requests, and new tasks.
+class FollowUp:
+    """The output that is delivered after a request's own: messages, replies to earlier subscribes, and new tasks.
 
-    The notifications that triggers and retention cause are delivered this way too.
+    It comes from background evaluation, and from the updates of triggers and retention.
     """
 
     subscriber_messages: tuple[tuple[SubscriberId, CoreOutputMessage], ...] = ()
@@ -494,13 +496,13 @@ class CoreRequestOutcome:
     """The result of one request to the core: the sender's reply, and the messages for subscribers in delivery order.
 
     The reply to a subscribe request is its first message. If there is none, the reply comes later, in the
-    `background_query_output` of another outcome. If `remote_write_future` is set, the real outcome is that of the
+    `follow_up` of another outcome. If `remote_write_future` is set, the real outcome is that of the
     `OffloadedTaskDone` request for that future.
     """
 
     update_result: Final[UpdateResult | None] = None
     subscriber_messages: Final[tuple[tuple[SubscriberId, CoreOutputMessage], ...]] = ()
-    background_query_output: Final[BackgroundQueryOutput | None] = None
+    follow_up: Final[FollowUp | None] = None
     remote_write_future: Final[Future[bool] | None] = None
 
 

@@ -1,4 +1,4 @@
 """Triggers and retention: the updates that a broker makes by itself.
 
-Start reading at core.py. A broker that uses neither feature does not import this package.
+Start reading at automation.py. A broker that uses neither feature does not import this package.
 """

@@ -92,13 +92,14 @@ class RetentionPolicy:
         self._spared_subjects.clear()
 
     def expire_batch(self, now_ns: int, delete: Callable[[set[Quad]], None]) -> None:
-        """Call `delete` with the quads of some expired subjects. The caller holds the store lock.
+        """Call `delete` with the quads of some expired subjects.
 
         Raises:
             BrokerError: The store failed. The subjects remain in the queue.
         """
         if not self._is_loaded:
-            self._load_times()
+            with self._store.store_lock:
+                self._load_times()
         started_at = time.perf_counter()
         now_s = now_ns // NS_PER_SECOND
         catch_up_size = min(self._inserted_since_batch, _MAX_CATCH_UP_SIZE) if self._has_backlog else 0
@@ -108,9 +109,11 @@ class RetentionPolicy:
         self._inserted_since_batch = 0
         try:
             candidates = {(quad.subject, quad.graph_name) for quad in times}
-            spared = {subject for subject in candidates if self._has_recent_time(subject, now_s)}
+            with self._store.store_lock:
+                spared = {subject for subject in candidates if self._has_recent_time(subject, now_s)}
+                quads = self._collect_quads(candidates - spared)
             self._spared_subjects |= spared
-            if quads := self._collect_quads(candidates - spared):
+            if quads:
                 delete(quads)
         except BaseException:
             for quad in times:

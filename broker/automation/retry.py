@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import Iterable
 
 from triplewire.broker.errors import BrokerError
 from triplewire.broker.runtime.backoff import Backoff
@@ -37,3 +38,13 @@ class RetrySchedule:
         self.error = ""
         self.retry_at_ns = 0
         self._backoff.reset()
+
+
+def is_due(due_at_ns: int | None, now_ns: int) -> bool:
+    """Check whether a time has come. None is never."""
+    return due_at_ns is not None and due_at_ns <= now_ns
+
+
+def find_earliest(times_ns: Iterable[int | None]) -> int | None:
+    """Return the earliest of some times. None is never."""
+    return min((time_ns for time_ns in times_ns if time_ns is not None), default=None)

@@ -24,11 +24,11 @@ from functools import partial
 
 from triplewire.broker.errors import BrokerError, ShuttingDown, TimeBudgetExceeded, TooManyRequests
 from triplewire.broker.model import (
-    BackgroundQueryOutput,
     Bindings,
     BindingsDelta,
     CoreOutputMessage,
     Failure,
+    FollowUp,
     Notification,
     OffloadedWork,
     QuadDelta,
@@ -96,7 +96,7 @@ class BackgroundQueryCoordinator:
         self._subscribe_responses: list[tuple[SubscribeRequest, Notification | BrokerError]] = []
         self._outgoing_subscriber_messages: list[tuple[SubscriberId, CoreOutputMessage]] = []
 
-    def collect_messages_and_tasks(self) -> BackgroundQueryOutput | None:
+    def collect_messages_and_tasks(self) -> FollowUp | None:
         """Start waiting evaluations, and return the messages, responses and tasks created since the last call."""
         while self._evaluation_backlog and len(self._result_handlers_by_task) < self._max_concurrent_tasks:
             entry = self._evaluation_backlog.popleft()
@@ -106,7 +106,7 @@ class BackgroundQueryCoordinator:
                 self._start_full_evaluation([entry], self._take_current_snapshot)
         if not (self._outgoing_subscriber_messages or self._subscribe_responses or self._tasks_to_start):
             return None
-        results = BackgroundQueryOutput(
+        results = FollowUp(
             tuple(self._outgoing_subscriber_messages),
             tuple(self._subscribe_responses),
             tuple(self._tasks_to_start),

@@ -25,7 +25,7 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TypeAlias
+from typing import Protocol, TypeAlias
 
 from triplewire.broker.errors import (
     BrokerError,
@@ -61,7 +61,8 @@ from triplewire.broker.model import (
     Update,
     UpdateResult,
 )
-from triplewire.broker.store.protocol import Store
+from triplewire.broker.rights import ALL_RIGHTS, Rights
+from triplewire.broker.store.protocol import BeforeWriteCallback, Store
 from triplewire.broker.telemetry import metrics
 from triplewire.broker.telemetry.tracing import SpanAttribute, Trace
 from triplewire.spu.instances import QueryTemplateInstance
@@ -82,13 +83,30 @@ _StoreWriteFunction: TypeAlias = Callable[[Callable[[QuadDelta | PossibleDataset
 _MAX_CLOCK_TICK_DURATION_S = 0.02
 
 
+class RequestExecutor(Protocol):
+    """The interface through which the scheduler uses the core, or the automation that wraps the core."""
+
+    clock: Callable[[], int]  # nanoseconds since 1970
+
+    @property
+    def next_clock_tick_at_ns(self) -> int | None:
+        """The time at which the next `ClockTick` is needed. Any thread may read it."""
+
+    def execute_request(self, request: CoreRequest, trace: Trace | None = None) -> CoreRequestOutcome:
+        """Execute one request and return its outcome."""
+
+    def try_update_inline(self, update: Update) -> CoreRequestOutcome | None:
+        """Apply an update on the calling thread if it is known to be fast. Otherwise change nothing and return None."""
+
+
 @dataclass(slots=True)
 class _PreparedWrite:
-    """The state of a write in progress: its changed quads, if known, and the subscriptions that it can affect.
+    """The state of a write in progress: its sender's rights, its changed quads if known, and the affected queries.
 
     Each affected query group is stored with the error that it raised while reading the old data, if any.
     """
 
+    rights: Rights
     quad_delta: QuadDelta | None
     errors_by_affected_group: dict[QueryGroup, Exception | None]
 
@@ -112,7 +130,9 @@ class Core:
         self._store_lock = store.store_lock
         self._subscriptions = subscriptions
         self._query_deadline_schedule = subscriptions.query_deadline_schedule
+        self.clock = self._query_deadline_schedule.clock
         self._background = background
+        self._write_checks: list[Callable[[QuadDelta, Rights], None]] = []
         self._inline_update_policy = InlineUpdatePolicy(store, self._apply_update_on_event_loop)
         # How to finish each slow write, by its future.
         self._pending_remote_writes: dict[object, _StoreWriteFunction] = {}
@@ -133,28 +153,57 @@ class Core:
         """
         with self._store_lock:
             self._request_trace = trace
-            self._request_time_ns = self._query_deadline_schedule.clock()
+            self._request_time_ns = self.clock()
             return self._attach_background_output(self._dispatch_request(request))
 
     def try_update_inline(self, update: Update) -> CoreRequestOutcome | None:
         """Apply an update on the calling thread if it is known to be fast. Otherwise change nothing and return None."""
         return self._inline_update_policy.try_update_on_event_loop(update)
 
+    def execute_write(self, write: Callable[[BeforeWriteCallback], None]) -> CoreRequestOutcome:
+        """Execute a write of the broker itself. `write` changes the store, to which it must pass its argument.
+
+        Raises:
+            BrokerError: The write failed, and nothing has changed.
+        """
+
+        def store_write(before_write: BeforeWriteCallback) -> bool:
+            write(before_write)
+            return False
+
+        with self._store_lock:
+            self._request_trace = None
+            self._request_time_ns = self.clock()
+            return self._attach_background_output(self._write_and_notify(store_write))
+
+    def add_write_check(self, check: Callable[[QuadDelta, Rights], None]) -> None:
+        """Call `check` before each write, with its exact delta and its sender's rights. It raises to refuse."""
+        self._write_checks.append(check)
+
+    def is_subscription_lagging(self, spuid: str) -> bool:
+        """Check whether the results that a subscription has received can be older than the dataset."""
+        return self._background is not None and self._background.is_lagging(spuid)
+
+    def can_affect_subscription(self, delta: QuadDelta, spuid: str) -> bool:
+        """Check whether a delta can change the results of a subscription."""
+        return self._subscriptions.find_query_group(spuid) in self._subscriptions.find_affected_query_groups(delta)
+
     def _apply_update_on_event_loop(self, update: Update, policy: InlineUpdatePolicy) -> CoreRequestOutcome:
         self._request_trace = None
-        self._request_time_ns = self._query_deadline_schedule.clock()
-        return self._attach_background_output(self._write_and_notify(partial(self._apply_update, update), policy))
+        self._request_time_ns = self.clock()
+        outcome = self._write_and_notify(partial(self._apply_update, update), update.rights, policy)
+        return self._attach_background_output(outcome)
 
     def _attach_background_output(self, outcome: CoreRequestOutcome) -> CoreRequestOutcome:
         results = None if self._background is None else self._background.collect_messages_and_tasks()
-        return outcome if results is None else replace(outcome, background_query_output=results)
+        return outcome if results is None else replace(outcome, follow_up=results)
 
     def _dispatch_request(self, request: CoreRequest) -> CoreRequestOutcome:
         match request:
             case Update():
-                return self._write_and_notify(partial(self._apply_update, request))
+                return self._write_and_notify(partial(self._apply_update, request), request.rights)
             case GraphStoreWrite():
-                return self._write_and_notify(partial(self._store.write_graph, request))
+                return self._write_and_notify(partial(self._store.write_graph, request), request.rights)
             case JournalReplayRequest():
                 return self._write_and_notify(partial(self._apply_replicated_delta, request))
             case SubscribeRequest():
@@ -187,10 +236,10 @@ class Core:
         return False
 
     def _write_and_notify(
-        self, store_write: _StoreWriteFunction, inline: InlineUpdatePolicy | None = None
+        self, store_write: _StoreWriteFunction, rights: Rights = ALL_RIGHTS, inline: InlineUpdatePolicy | None = None
     ) -> CoreRequestOutcome:
         """Call `store_write` to change the dataset, and return its result with the notifications for subscribers."""
-        prepared = _PreparedWrite(None, {})
+        prepared = _PreparedWrite(rights, None, {})
         try:
             created_graph = store_write(partial(self._prepare_affected_query_groups, prepared, inline))
         except RemoteWritePending as remote_write:
@@ -247,6 +296,9 @@ class Core:
         if trace is not None:
             trace.end_span("plan")
         delta = prepared.quad_delta = None if isinstance(change, PossibleDatasetChanges) else change
+        if delta is not None:
+            for check in self._write_checks:
+                check(delta, prepared.rights)
         affected_groups = self._subscriptions.find_affected_query_groups(change, self._store)
         if inline is not None:
             inline.check_affected_group_count(affected_groups)

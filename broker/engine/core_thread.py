@@ -50,13 +50,12 @@ from triplewire.broker.store.protocol import Store
 from triplewire.broker.telemetry import metrics
 from triplewire.broker.telemetry.tracing import Trace
 
-from .core import Core
+from .core import RequestExecutor
 from .result_stream import call_on_loop
 from .rollback import cancel_out_notifications, ends_rollback
 
 log = logging.getLogger("triplewire.broker.scheduler")
 
-_RequestT = TypeVar("_RequestT")
 _ResultT = TypeVar("_ResultT")
 
 # The broker makes these requests itself, and its state would be inconsistent if one were dropped.
@@ -84,7 +83,9 @@ class CoreThread:
         finished_jobs: The jobs that are ready for delivery, each with its outcome or error, in the core's order.
     """
 
-    def __init__(self, core: Core, store: Store, config: SchedulerConfig, on_finished: Callable[[], None]) -> None:
+    def __init__(
+        self, core: RequestExecutor, store: Store, config: SchedulerConfig, on_finished: Callable[[], None]
+    ) -> None:
         """Start the threads. `on_finished` is called on the event loop, and must empty `finished_jobs`."""
         self._core = core
         self._store = store
@@ -166,9 +167,10 @@ class CoreThread:
         timeout_s = self._config.timeout_s
         if waited_s > timeout_s and not isinstance(job.request, _REQUESTS_WITHOUT_TIMEOUT):
             return DeadlineExceeded(f"the request waited more than {timeout_s} s (scheduler.timeout_s)")
-        if job.trace is None:
-            return call_core_catching_errors(self._core.execute_request, job.request)
-        return call_core_catching_errors(partial(self._core.execute_request, trace=job.trace), job.request)
+        execute = self._core.execute_request
+        if job.trace is not None:
+            execute = partial(execute, trace=job.trace)
+        return call_core_catching_errors(f"{type(job.request).__name__} request", partial(execute, job.request))
 
     # --- on the sync thread -------------------------------------------------------------------------------------
 
@@ -233,19 +235,19 @@ class CoreThread:
         self._on_finished()
 
 
-def call_core_catching_errors(handle: Callable[[_RequestT], _ResultT], request: _RequestT) -> _ResultT | BrokerError:
-    """Return `handle(request)`. If it raises, return the exception as a BrokerError for the request's sender."""
+def call_core_catching_errors(name: str, action: Callable[[], _ResultT]) -> _ResultT | BrokerError:
+    """Return the result of `action`, or its exception as a BrokerError. `name` says in the log what has failed."""
     try:
-        return handle(request)
+        return action()
     except BrokerError as error:
         if isinstance(error, EngineError):
             # A store error, such as a full disk, repeats with every request and needs no traceback.
             is_bug = not isinstance(error, StoreError)
-            log.log(logging.ERROR, "%s request failed: %s", type(request).__name__, error, exc_info=is_bug)
+            log.log(logging.ERROR, "%s failed: %s", name, error, exc_info=is_bug)
         return strip_tracebacks(error)
     except MemoryError:
-        log.error("%s request failed: out of memory", type(request).__name__)  # noqa: TRY400 - the traceback is arbitrary
+        log.error("%s failed: out of memory", name)  # noqa: TRY400 - the traceback is arbitrary
         return StoreError("there is not enough memory; the request was not carried out")
     except BaseException:  # a panic in Oxigraph is a BaseException, and must not end the thread
-        log.exception("%s request failed", type(request).__name__)
+        log.exception("%s failed", name)
         return EngineError("internal error: the request was not carried out")

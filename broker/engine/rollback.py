@@ -14,10 +14,10 @@ from typing import TypeAlias
 from triplewire.broker.coalescing import CoalescedDelta
 from triplewire.broker.errors import BrokerError
 from triplewire.broker.model import (
-    BackgroundQueryOutput,
     CoreOutputMessage,
     CoreRequest,
     CoreRequestOutcome,
+    FollowUp,
     JournalReplayRequest,
     Notification,
     SubscriberId,
@@ -42,8 +42,8 @@ def cancel_out_notifications(
     for outcome in outcomes:
         if isinstance(outcome, BrokerError):
             continue
-        background = outcome.background_query_output or BackgroundQueryOutput()
-        for subscriber, message in (*outcome.subscriber_messages, *background.subscriber_messages):
+        follow_up = outcome.follow_up or FollowUp()
+        for subscriber, message in (*outcome.subscriber_messages, *follow_up.subscriber_messages):
             if isinstance(message, Notification):
                 change = net_changes.setdefault((subscriber, message.spuid), CoalescedDelta(message.delta.vars))
                 change.add(message.delta)
@@ -60,6 +60,6 @@ def _rewrite_outcome(outcome: CoreRequestOutcome, net_changes: _NetChanges) -> C
         return subscriber, replace(message, delta=change.net_delta())
 
     messages = tuple(starmap(rewrite, outcome.subscriber_messages))  # these are delivered first
-    if (background := outcome.background_query_output) is not None:
-        background = replace(background, subscriber_messages=tuple(starmap(rewrite, background.subscriber_messages)))
-    return replace(outcome, subscriber_messages=messages, background_query_output=background)
+    if (follow_up := outcome.follow_up) is not None:
+        follow_up = replace(follow_up, subscriber_messages=tuple(starmap(rewrite, follow_up.subscriber_messages)))
+    return replace(outcome, subscriber_messages=messages, follow_up=follow_up)

@@ -24,12 +24,14 @@ import asyncio
 import logging
 import time
 from dataclasses import replace
+from functools import partial
 
 from triplewire.broker.config import LimitsConfig, SchedulerConfig
 from triplewire.broker.errors import ShuttingDown
 from triplewire.broker.model import (
     Bindings,
     CoreRequest,
+    GraphStoreWrite,
     JournalReplayRequest,
     Query,
     SubscribeRequest,
@@ -43,7 +45,7 @@ from triplewire.broker.readers.query import ResultFormatChooser
 from triplewire.broker.store.protocol import Store
 from triplewire.broker.telemetry.tracing import CURRENT_TRACE
 
-from .core import Core
+from .core import RequestExecutor
 from .core_thread import call_core_catching_errors
 from .counters import SchedulerStatistics
 from .query_pool import QueryThreadPool
@@ -71,7 +73,7 @@ class Scheduler:
         lost_connections: The disconnected subscribers that can still resume.
     """
 
-    def __init__(self, core: Core, store: Store, config: SchedulerConfig, limits: LimitsConfig) -> None:
+    def __init__(self, core: RequestExecutor, store: Store, config: SchedulerConfig, limits: LimitsConfig) -> None:
         self._core = core
         self.statistics = SchedulerStatistics()
         self.lost_connections = LostConnectionRegistry(limits, asyncio.get_running_loop(), self._end_expired_subscriber)
@@ -106,7 +108,9 @@ class Scheduler:
         self._write_queue.check_capacity(request)
         if isinstance(request, SubscribeRequest) and request.resume_point is not None:
             return await self._resume_subscription(request, request.resume_point)
-        if isinstance(request, Update) and not bulk:
+        if bulk and isinstance(request, Update | GraphStoreWrite):
+            request = replace(request, is_bulk=True)
+        elif isinstance(request, Update):
             result = self.try_update_inline(request)
             if result is not None:
                 return result
@@ -133,7 +137,7 @@ class Scheduler:
         if not self._write_queue.is_core_thread_idle or self._is_closing or CURRENT_TRACE.get() is not None:
             return None
         started_at = time.monotonic()
-        outcome = call_core_catching_errors(self._core.try_update_inline, update)
+        outcome = call_core_catching_errors("Update request", partial(self._core.try_update_inline, update))
         return None if outcome is None else self._write_queue.deliver_inline_update_outcome(outcome, started_at)
 
     def enqueue_replicated_delta(self, change: JournalReplayRequest) -> asyncio.Future[UpdateResult | None]:

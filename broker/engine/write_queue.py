@@ -27,10 +27,10 @@ from functools import partial
 from triplewire.broker.config import SchedulerConfig
 from triplewire.broker.errors import BrokerError, TooManyRequests
 from triplewire.broker.model import (
-    BackgroundQueryOutput,
     CoreOutputMessage,
     CoreRequest,
     CoreRequestOutcome,
+    FollowUp,
     OffloadedTaskDone,
     OffloadedWork,
     SubscribeRequest,
@@ -43,7 +43,7 @@ from triplewire.broker.store.protocol import Store
 from triplewire.broker.telemetry import metrics
 from triplewire.broker.telemetry.tracing import CURRENT_TRACE
 
-from .core import Core
+from .core import RequestExecutor
 from .core_thread import CoreJob, CoreThread
 from .counters import SchedulerStatistics
 from .result_stream import call_on_loop
@@ -63,7 +63,7 @@ class WriteQueue:
 
     def __init__(
         self,
-        core: Core,
+        core: RequestExecutor,
         store: Store,
         config: SchedulerConfig,
         send_queues: SendQueueRegistry,
@@ -74,7 +74,9 @@ class WriteQueue:
         self._statistics = statistics
         self._loop = asyncio.get_running_loop()
         self.core_thread = CoreThread(core, store, config, self._deliver_finished_job_outcomes)
-        self._clock_tick_timer = ClockTickTimer(self._loop, lambda: core.next_clock_tick_at_ns, self.enqueue)
+        self._clock_tick_timer = ClockTickTimer(
+            self._loop, lambda: core.next_clock_tick_at_ns, self.enqueue, core.clock
+        )
         self._background_query_threads = WorkerThreads(config.evaluators, "evaluator")
         self._background_tasks: set[OffloadedWork] = set()
         self._jobs_awaiting_initial_results: dict[int, CoreJob] = {}  # by the id() of the request
@@ -161,8 +163,8 @@ class WriteQueue:
             self._complete_subscribe_request(job, job.request, response)
         else:
             self._jobs_awaiting_initial_results[id(job.request)] = job
-        if outcome.background_query_output is not None:
-            self._deliver_background_query_output(outcome.background_query_output)
+        if outcome.follow_up is not None:
+            self._deliver_follow_up(outcome.follow_up)
 
     def _complete_job(self, job: CoreJob, outcome: CoreRequestOutcome) -> None:
         """Queue a finished request's notifications for the subscribers, and then give its sender the result."""
@@ -211,16 +213,16 @@ class WriteQueue:
             self._statistics.notification_count += len(outcome.subscriber_messages)
         self._statistics.update_count += 1
         self.update_latency_histogram.observe(duration_s)
-        if outcome.background_query_output is not None:
-            self._deliver_background_query_output(outcome.background_query_output)
+        if outcome.follow_up is not None:
+            self._deliver_follow_up(outcome.follow_up)
         self._clock_tick_timer.reschedule()
         assert outcome.update_result is not None, "the embedded store completes every write before it returns"
         return outcome.update_result
 
     # --- background evaluation ----------------------------------------------------------------------------------
 
-    def _deliver_background_query_output(self, results: BackgroundQueryOutput) -> None:
-        """Deliver the initial results and notifications of background evaluations, and start new tasks."""
+    def _deliver_follow_up(self, results: FollowUp) -> None:
+        """Deliver the initial results and notifications that follow a request's own, and start new tasks."""
         # Initial results must precede the notifications of the same subscription.
         for request, response in results.subscribe_replies:
             job = self._jobs_awaiting_initial_results.pop(id(request))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import time
 from collections.abc import AsyncIterator, Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
@@ -153,12 +154,16 @@ async def _open_ports(broker: Broker, tls: ServerCertificate | None) -> AsyncIte
 
 @contextlib.asynccontextmanager
 async def serve_broker(
-    config: Config, open_gates: GateOpener = _open_ports, *, repair: bool = False
+    config: Config,
+    open_gates: GateOpener = _open_ports,
+    *,
+    repair: bool = False,
+    clock: Callable[[], int] = time.time_ns,
 ) -> AsyncIterator[RunningServer]:
     """Run a broker for the duration of the block. Then finish the accepted requests, flush the store, and close it.
 
     `open_gates` makes the broker reachable, by default on its own ports.
-    With `repair`, a broker on Kafka starts with what is readable of damaged topics.
+    With `repair`, a broker on Kafka starts with what is readable of damaged topics. `clock` is as for `Broker`.
 
     Raises:
         ConfigError: The certificate or a security setting is invalid.
@@ -170,7 +175,7 @@ async def serve_broker(
         access_control = stack.enter_context(open_access_control(config))
         store = open_store(config)
         stack.callback(store.close)
-        broker = Broker(config, store, access_control)
+        broker = Broker(config, store, access_control, clock)
         if broker.cluster is not None:
             broker.cluster.replica.skips_damage = repair
 

@@ -21,7 +21,7 @@ from .ports import ListeningAddresses
 from .streams import BrokerEventStreams
 
 if TYPE_CHECKING:
-    from triplewire.broker.automation.core import AutomatedCore
+    from triplewire.broker.automation.automation import Automation
     from triplewire.broker.remote_store.store import EndpointStore
     from triplewire.broker.replication.follower import Follower
     from triplewire.broker.replication.replica import KafkaReplica
@@ -44,7 +44,7 @@ class BrokerParts(Protocol):
     subscriptions: SubscriptionRegistry
     streams: BrokerEventStreams
     connectors: Connectors
-    automated_core: AutomatedCore | None
+    automation: Automation | None
     journal_replication_gate: JournalReplicationGate | None
     follower: Follower | KafkaReplica | None
     cluster: KafkaCluster | None
@@ -84,8 +84,8 @@ class BrokerStatus:
             "failed": statistics.failed_request_count,
         }
         health |= broker.store.health() | broker.connectors.health()
-        if broker.automated_core is not None:
-            health |= broker.automated_core.health()
+        if broker.automation is not None:
+            health |= broker.automation.health()
         if broker.journal_replication_gate is not None and "journal" in health:
             health["journal"]["followers"] = broker.journal_replication_gate.follower_count
             health["journal"]["followers_behind"] = broker.journal_replication_gate.max_follower_lag_records
@@ -142,8 +142,8 @@ class BrokerStatus:
         if broker.cluster is not None:
             problems |= broker.cluster.health_problems()
         problems |= broker.connectors.describe_failing_connectors()
-        if broker.automated_core is not None:
-            problems |= broker.automated_core.health_problems()
+        if broker.automation is not None:
+            problems |= broker.automation.health_problems()
         return {part: reason for part, reason in problems.items() if reason}
 
 

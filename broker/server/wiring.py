@@ -48,7 +48,7 @@ from .streams import BrokerEventStreams
 from .text_explainer import explain_patterns, explain_removals
 
 if TYPE_CHECKING:
-    from triplewire.broker.automation.core import AutomatedCore
+    from triplewire.broker.automation.automation import Automation
     from triplewire.broker.remote_store.store import EndpointStore
     from triplewire.broker.replication.follower import Follower
     from triplewire.broker.replication.forwarder import UpdateForwarder
@@ -80,15 +80,24 @@ def open_access_control(config: Config) -> Iterator[AccessControl]:
 
 
 class Broker:
-    """All parts of one broker, connected to each other. Create it on the event loop."""
+    """All parts of one broker, connected to each other. Create it on the event loop.
 
-    def __init__(self, config: Config, store: EmbeddedStore | EndpointStore, access_control: AccessControl) -> None:
+    `clock` gives subscriptions, triggers and retention the time, in nanoseconds since 1970.
+    """
+
+    def __init__(
+        self,
+        config: Config,
+        store: EmbeddedStore | EndpointStore,
+        access_control: AccessControl,
+        clock: Callable[[], int] = time.time_ns,
+    ) -> None:
         self.config = config
         self.store = store
         self.access_control = access_control
         self.quotas = Quotas(config.limits)
         self.origin_policy = create_origin_policy(config)
-        timetable = QueryDeadlineSchedule(reevaluation_interval_s=config.scheduler.reevaluation_interval_s)
+        timetable = QueryDeadlineSchedule(clock, config.scheduler.reevaluation_interval_s)
         background = None
         max_concurrent = config.scheduler.evaluators
         if isinstance(store, EmbeddedStore):
@@ -116,13 +125,13 @@ class Broker:
             background = BackgroundQueryCoordinator(
                 store, self.subscriptions, _MAX_REMOTE_ENDPOINT_OUTAGE_S, max_concurrent
             )
-        self.automated_core: AutomatedCore | None = None
+        core = Core(store, self.subscriptions, background)
+        self.automation: Automation | None = None
         if isinstance(store, EmbeddedStore) and _needs_automation(config):
-            from triplewire.broker.automation.core import AutomatedCore
+            from triplewire.broker.automation.automation import Automation
 
-            self.automated_core = AutomatedCore(store, self.subscriptions, background, config)
-        core = self.automated_core or Core(store, self.subscriptions, background)
-        self.scheduler = Scheduler(core, store, config.scheduler, config.limits)
+            self.automation = Automation(core, store, config)
+        self.scheduler = Scheduler(self.automation or core, store, config.scheduler, config.limits)
         self.status_reporter = BrokerStatus(self)
         self.operations_monitor = OperationsMonitor(self.status_reporter.create_metrics)
         self.tracer = _create_tracer(config.tracing)
@@ -315,18 +324,18 @@ class Broker:
 
     def run_automation(self) -> contextlib.AbstractAsyncContextManager[None]:
         """Return a context in which triggers and retention run whenever this broker is the writer."""
-        if self.automated_core is None:
+        if self.automation is None:
             return contextlib.nullcontext()
-        return self.writer_role.run_while_writer(partial(self._run_automation_term, self.automated_core))
+        return self.writer_role.run_while_writer(partial(self._run_automation_term, self.automation))
 
     @contextlib.asynccontextmanager
-    async def _run_automation_term(self, core: AutomatedCore) -> AsyncIterator[None]:
-        core.start_term()
+    async def _run_automation_term(self, automation: Automation) -> AsyncIterator[None]:
+        automation.start_term()
         try:
             await self.scheduler.submit(ClockTick())
             yield
         finally:
-            core.end_term()
+            automation.end_term()
 
     def run_connectors(self) -> contextlib.AbstractAsyncContextManager[None]:
         """Run the inputs and outputs while the block runs. Of the brokers on Kafka, only the writer runs them."""

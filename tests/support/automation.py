@@ -9,10 +9,11 @@ from unittest import mock
 
 from pyoxigraph import DefaultGraph, Quad, Store
 
-from triplewire.broker.automation.core import AutomatedCore
+from triplewire.broker.automation.automation import Automation
 from triplewire.broker.config import Config, build_section
 from triplewire.broker.config.checks import check_config
 from triplewire.broker.engine.background import BackgroundQueryCoordinator
+from triplewire.broker.engine.core import Core
 from triplewire.broker.engine.subscriptions import SubscriptionRegistry
 from triplewire.broker.engine.timetable import QueryDeadlineSchedule
 from triplewire.broker.errors import StoreError
@@ -43,7 +44,7 @@ class AutomatedBroker(ManualClockCore):
         self.background = self.store.query_evaluator and BackgroundQueryCoordinator(
             self.store, self.subscriptions, 60, 2
         )
-        self.core = AutomatedCore(self.store, self.subscriptions, self.background, config)
+        self.core = Automation(Core(self.store, self.subscriptions, self.background), self.store, config)
         self.core.start_term()
         self.execute(ClockTick())
 
@@ -58,9 +59,9 @@ class AutomatedBroker(ManualClockCore):
 
     def _hear(self, outcome):
         super()._hear(outcome)
-        if outcome.background_query_output is not None:
-            super()._hear(outcome.background_query_output)
-            self.tasks += outcome.background_query_output.tasks_to_start
+        if outcome.follow_up is not None:
+            super()._hear(outcome.follow_up)
+            self.tasks += outcome.follow_up.tasks_to_start
 
     def advance(self, seconds=0):
         """Let time pass, do all work that is due, and return the number of ticks."""

@@ -113,12 +113,12 @@ class RandomlyDeferringCore:
                 self.results_by_spuid[message.spuid].receive(message)
             else:
                 assert not isinstance(message, Failure), message
-        if outcome.background_query_output is not None:
-            for subscribe, answer in outcome.background_query_output.subscribe_replies:
+        if outcome.follow_up is not None:
+            for subscribe, answer in outcome.follow_up.subscribe_replies:
                 self.answer(subscribe, answer)
-            for _, message in outcome.background_query_output.subscriber_messages:
+            for _, message in outcome.follow_up.subscriber_messages:
                 self.results_by_spuid[message.spuid].receive(message)
-            self.tasks += outcome.background_query_output.tasks_to_start
+            self.tasks += outcome.follow_up.tasks_to_start
 
     def answer(self, request, answer):
         results = self.pending_subscribes.pop(id(request))[1]

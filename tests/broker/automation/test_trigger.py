@@ -39,7 +39,7 @@ def move_triggers_to_background(broker):
 
 @pytest.fixture(autouse=True)
 def _unlimited_time_for_triggers(monkeypatch):
-    monkeypatch.setattr("triplewire.broker.automation.core._MAX_TRIGGER_CPU_S", 1000)
+    monkeypatch.setattr("triplewire.broker.automation.runner._MAX_TRIGGER_CPU_S", 1000)
 
 
 @pytest.mark.parametrize("seed", range(examples(5)))
@@ -113,7 +113,7 @@ def test_trigger_that_only_observes_a_loop_of_two_others_is_not_stopped():
 
 
 def test_backlog_runs_in_batches_behind_new_solutions(monkeypatch):
-    monkeypatch.setattr("triplewire.broker.automation.core._MAX_TRIGGER_CPU_S", -1)
+    monkeypatch.setattr("triplewire.broker.automation.runner._MAX_TRIGGER_CPU_S", -1)
     with AutomatedBroker(triggers={"open": {"update": OPEN, "max_depth": 2}}) as broker:
         broker.update(f"INSERT DATA {{ {' '.join(f':s{number} :value 9 .' for number in range(400))} }}")
         set_value(broker, "a", 9)

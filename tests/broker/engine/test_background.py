@@ -139,7 +139,7 @@ def test_failed_snapshot_ends_only_the_affected_subscriptions(broker):
     broker.timeout_probability = 1.0  # the ASK needs a query to know whether another row is left
     with patch.object(broker.store, "take_snapshot", side_effect=StoreError("no process can be made")):
         outcome = broker.core.execute_request(Update("PREFIX : <http://example.org/> DELETE DATA { :a :p 1 }"))
-    ((_, failure),) = outcome.background_query_output.subscriber_messages
+    ((_, failure),) = outcome.follow_up.subscriber_messages
     assert (failure.spuid, failure.description) == (lost.spuid, "no process can be made")
     ((_, change),) = outcome.subscriber_messages
     assert (change.spuid, change.sequence) == (other.spuid, 1)
@@ -156,7 +156,7 @@ def test_canceled_background_evaluation_sends_no_error_to_established_subscriber
     task.abandon()
     task.run()
     assert isinstance(task.error, ShuttingDown)
-    assert broker.core.execute_request(OffloadedTaskDone(task)).background_query_output is None
+    assert broker.core.execute_request(OffloadedTaskDone(task)).follow_up is None
 
 
 def test_loading_of_initial_results_is_canceled_when_the_query_moves_to_the_background(broker):
@@ -211,8 +211,8 @@ def test_failure_in_a_background_task_keeps_subscriptions_whose_queries_were_eva
     with patch.object(PointInTimeDatasetView, "evaluate", twice):
         shared_task.run()
     outcome = broker.core.execute_request(OffloadedTaskDone(shared_task))
-    broker.tasks = [*outcome.background_query_output.tasks_to_start]
-    ((_, failure),) = outcome.background_query_output.subscriber_messages
+    broker.tasks = [*outcome.follow_up.tasks_to_start]
+    ((_, failure),) = outcome.follow_up.subscriber_messages
     assert broker.results_by_spuid[failure.spuid].query == asked_queries[-1]
     assert len(broker.subscriptions) == 2
 
@@ -239,8 +239,8 @@ def test_subscriber_is_told_to_resubscribe_if_too_many_background_evaluations_ar
     subscribe_to_60_groups(broker)
     apply_updates(broker, *(f"DELETE DATA {{ :a :p{n} 1 }}" for n in range(34)))
     outcome = broker.core.execute_request(Update("PREFIX : <http://example.org/> DELETE DATA { :a :p34 1 }"))
-    ((_, failure),) = outcome.background_query_output.subscriber_messages
-    assert (len(broker.tasks), outcome.background_query_output.tasks_to_start) == (34, ())
+    ((_, failure),) = outcome.follow_up.subscriber_messages
+    assert (len(broker.tasks), outcome.follow_up.tasks_to_start) == (34, ())
     assert "subscribe again" in failure.description
 
 

@@ -6,7 +6,7 @@ from pyoxigraph import Literal
 
 from triplewire.broker.engine.rollback import cancel_out_notifications
 from triplewire.broker.errors import NotTheJournalWriter
-from triplewire.broker.model import BackgroundQueryOutput, BindingsDelta, CoreRequestOutcome, Notification
+from triplewire.broker.model import BindingsDelta, CoreRequestOutcome, FollowUp, Notification
 
 
 def notify(sequence, added="", removed=""):
@@ -16,10 +16,10 @@ def notify(sequence, added="", removed=""):
 
 def test_only_committed_rows_remain_and_sequence_numbers_have_no_gap():
     error = NotTheJournalWriter("x")
-    write = CoreRequestOutcome(None, notify(0, "ab"), BackgroundQueryOutput(notify(1, "c", "a")))
+    write = CoreRequestOutcome(None, notify(0, "ab"), FollowUp(notify(1, "c", "a")))
     undo = CoreRequestOutcome(None, notify(2, "a", "bc"))
     assert cancel_out_notifications([write, error, undo]) == [
-        CoreRequestOutcome(None, notify(0, "a"), BackgroundQueryOutput(notify(1))),
+        CoreRequestOutcome(None, notify(0, "a"), FollowUp(notify(1))),
         error,
         CoreRequestOutcome(None, notify(2)),
     ]

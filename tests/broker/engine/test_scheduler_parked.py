@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections import Counter
 from types import SimpleNamespace
 from unittest.mock import patch
@@ -17,9 +18,9 @@ from triplewire.broker.engine import write_queue
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import TooManyRequests
 from triplewire.broker.model import (
-    BackgroundQueryOutput,
     BindingsDelta,
     CoreRequestOutcome,
+    FollowUp,
     Notification,
     SubscribeRequest,
     UpdateResult,
@@ -32,6 +33,7 @@ class DeferringCore:
     def __init__(self):
         self.parked_requests = []
         self.next_clock_tick_at_ns = None
+        self.clock = time.time_ns
 
     def try_update_inline(self, _):
         """Refuse to run any update inline."""
@@ -48,9 +50,7 @@ class DeferringCore:
             (parked, Notification(f"spuid:{index}", None, 0, empty_delta)) for index, parked in enumerate(subscribes)
         ]
         changes = [(parked.subscriber, Notification(first.spuid, None, 1, empty_delta)) for parked, first in responses]
-        return CoreRequestOutcome(
-            UpdateResult(0), background_query_output=BackgroundQueryOutput(tuple(changes), tuple(responses))
-        )
+        return CoreRequestOutcome(UpdateResult(0), follow_up=FollowUp(tuple(changes), tuple(responses)))
 
 
 @pytest.fixture

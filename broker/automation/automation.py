@@ -1,0 +1,182 @@
+"""The wrapper of the core that makes the broker's own updates between the requests of clients.
+
+Theory of operation. The scheduler passes each request to `Automation`, which lets the core execute it, and then runs
+the triggers that have new solutions (`runner.py`). So a trigger sees each state of the dataset, and its update comes
+before the next client's. Each of the broker's own updates is an ordinary write with its own journal record. Its
+notifications are delivered as the follow-up of the request.
+
+Work that does not fit into a request waits for a `ClockTick`, as do retries and retention. The tick timer leaves at
+least half of the core's time to clients.
+
+All of this happens only during a *term*, while the broker is the writer.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+from pyoxigraph import Quad
+
+from triplewire.broker.config import Config
+from triplewire.broker.engine.core import Core
+from triplewire.broker.engine.core_thread import call_core_catching_errors
+from triplewire.broker.errors import NotTheJournalWriter
+from triplewire.broker.model import (
+    ClockTick,
+    CoreRequest,
+    CoreRequestOutcome,
+    GraphStoreWrite,
+    JournalReplayRequest,
+    Update,
+)
+from triplewire.broker.sparql.prologue import Prologue
+from triplewire.broker.store.embedded import EmbeddedStore
+from triplewire.broker.telemetry.tracing import Trace
+
+from .retention import RetentionPolicy
+from .retry import RetrySchedule, find_earliest, is_due
+from .runner import TriggerRunner
+
+_TRIGGER_TOTALS = ("runs", "solutions", "waiting", "failures", "stopped")
+_RETENTION_TOTALS = ("watched", "expired", "quads", "invalid", "failures")
+
+
+class Automation:
+    """A `RequestExecutor` that adds triggers and retention to a core.
+
+    It also checks the inferred triples when the broker takes over as the writer.
+
+    Raises:
+        InvalidSetting: A trigger or a retention policy is invalid.
+    """
+
+    def __init__(self, core: Core, store: EmbeddedStore, config: Config) -> None:
+        self.clock = core.clock
+        self._core = core
+        self._store = store
+        self._runner = TriggerRunner(core, store, config)
+        prologue = Prologue.get_cached(config.sparql.base_iri, config.sparql.prefixes)
+        self._policies = [
+            RetentionPolicy(name, policy, prologue, store)
+            for name, policy in config.retention.items()
+            if policy.is_enabled
+        ]
+        # Whether the inferred triples come from another writer, which may have had other rules.
+        self._must_recompute = store.reasoner is not None and store.dataset.shared_journal_queue is not None
+        self._recompute_retry = RetrySchedule("recomputing the inferred triples")
+        # The event loop sets the first, and the core thread copies it to the second.
+        self._announced_term: object | None = None
+        self._term: object | None = None
+        self._next_work_at_ns: int | None = None
+
+    def start_term(self) -> None:
+        """Start the triggers and retention with the next request. Any thread may call this."""
+        self._announced_term = object()
+
+    def end_term(self) -> None:
+        """Stop the triggers and retention with the next request. Any thread may call this."""
+        self._announced_term = None
+
+    @property
+    def next_clock_tick_at_ns(self) -> int | None:
+        """The time at which a subscription, a trigger or retention needs the next `ClockTick`."""
+        return find_earliest((self._core.next_clock_tick_at_ns, self._next_work_at_ns))
+
+    def try_update_inline(self, update: Update) -> CoreRequestOutcome | None:
+        """Apply a fast update on the calling thread, unless there are triggers, which need the core thread."""
+        if self._runner.triggers:
+            return None
+        outcome = self._core.try_update_inline(update)
+        self._schedule_next_work()
+        return outcome
+
+    def execute_request(self, request: CoreRequest, trace: Trace | None = None) -> CoreRequestOutcome:
+        """Execute one request, and then the broker's own updates. A failure of those does not fail the request."""
+        if isinstance(request, JournalReplayRequest):
+            self._must_recompute = self._store.reasoner is not None
+        elif self._must_recompute and not self._recompute_retry.error and isinstance(request, Update | GraphStoreWrite):
+            raise NotTheJournalWriter("this broker is not the writer at the moment; nothing has changed")
+        outcome = self._core.execute_request(request, trace)
+        messages = self._runner.receive_request_outcome(outcome)
+        if self._term is not self._announced_term:
+            self._switch_term()
+        if self._term is not None:
+            if isinstance(request, ClockTick):
+                self._do_scheduled_work()
+            self._runner.run_triggers(includes_backlog=isinstance(request, ClockTick))
+        self._schedule_next_work()
+        result = outcome.update_result
+        if result is not None and result.notification_count != len(messages):
+            result = replace(result, notification_count=len(messages))
+        return CoreRequestOutcome(result, messages, self._runner.take_follow_up())
+
+    # --- scheduled work -----------------------------------------------------------------------------------------
+
+    def _switch_term(self) -> None:
+        self._term = self._announced_term
+        self._runner.reset()
+        for policy in self._policies:
+            policy.reset()
+        self._recompute_retry.reset()
+
+    def _schedule_next_work(self) -> None:
+        times = [trigger.next_work_at_ns for trigger in self._runner.triggers.values()]
+        times += [policy.next_work_at_ns for policy in self._policies]
+        if self._must_recompute:
+            times.append(self._recompute_retry.retry_at_ns)
+        self._next_work_at_ns = None if self._term is None else find_earliest(times)
+
+    def _do_scheduled_work(self) -> None:
+        now_ns = self.clock()
+        if self._must_recompute and self._recompute_retry.retry_at_ns <= now_ns:
+            self._recompute_inferred_triples()
+        self._runner.retry_due_work(now_ns)
+        for policy in self._policies:
+            if is_due(policy.next_work_at_ns, now_ns):
+                expire = partial(policy.expire_batch, now_ns, self._delete_quads)
+                if error := call_core_catching_errors(f"the retention policy {policy.name}", expire):
+                    policy.record_failure(error, now_ns)
+
+    def _recompute_inferred_triples(self) -> None:
+        recompute = partial(self._runner.write, self._store.recompute_inferred_triples)
+        if error := call_core_catching_errors("recomputing the inferred triples", recompute):
+            self._recompute_retry.record_failure(error, self.clock())
+        else:
+            self._must_recompute = False
+            self._recompute_retry.reset()
+
+    def _delete_quads(self, quads: set[Quad]) -> None:
+        self._runner.write(partial(self._store.write_quads, quads, ()))
+
+    # --- status, for any thread ---------------------------------------------------------------------------------
+
+    def health(self) -> dict[str, Any]:
+        """Return the `triggers` and `retention` sections of the health report, if the broker has any."""
+        report = {}
+        if triggers := {trigger.name: trigger.health() for trigger in self._runner.triggers.values()}:
+            report["triggers"] = _add_totals(triggers, _TRIGGER_TOTALS)
+        if policies := {policy.name: policy.health(self.clock()) for policy in self._policies}:
+            lag_s = max(policy["lag_s"] for policy in policies.values())
+            report["retention"] = {"lag_s": lag_s, **_add_totals(policies, _RETENTION_TOTALS)}
+        return report
+
+    def health_problems(self) -> dict[str, str]:
+        """Return the names and errors of the failing triggers and policies, by component.
+
+        An empty text is no problem.
+        """
+        if self._announced_term is None:
+            return {}
+        return {"inference": self._recompute_retry.error} | {
+            component: "; ".join(
+                f"{name}: {state['trouble']}" for name, state in section["of"].items() if state["trouble"]
+            )
+            for component, section in self.health().items()
+        }
+
+
+def _add_totals(states: dict[str, dict[str, Any]], counters: Iterable[str]) -> dict[str, Any]:
+    return {**{name: sum(state[name] for state in states.values()) for name in counters}, "of": states}

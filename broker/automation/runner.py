@@ -1,0 +1,229 @@
+"""The runner of triggers, which keeps their solutions current and applies their updates.
+
+Each trigger subscribes to its WHERE clause, with its name as the subscriber ID. Every outcome of the core passes
+through the runner, which gives the triggers their messages and keeps the rest for the clients.
+
+The newest solutions run first. Triggers that cause each other thus reach their depth limit quickly, even if each run
+doubles the solutions, and a backlog does not delay the reaction to a new reading.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from functools import partial
+from itertools import count
+from typing import TypeAlias
+
+from triplewire.broker.config import Config
+from triplewire.broker.engine.core import Core
+from triplewire.broker.engine.core_thread import call_core_catching_errors
+from triplewire.broker.errors import BrokerError
+from triplewire.broker.model import (
+    CoreOutputMessage,
+    CoreRequest,
+    CoreRequestOutcome,
+    Failure,
+    FollowUp,
+    Notification,
+    QuadDelta,
+    Row,
+    SubscribeRequest,
+    SubscriberId,
+    SubscriberLeft,
+)
+from triplewire.broker.store.embedded import EmbeddedStore
+from triplewire.broker.store.protocol import BeforeWriteCallback
+
+from .retry import is_due
+from .trigger import Cause, Trigger, TriggerChain
+from .trigger_update import load_trigger_update
+
+_AddressedMessages: TypeAlias = tuple[tuple[SubscriberId, CoreOutputMessage], ...]
+
+# After this much processor time, or this multiple of it in elapsed time, triggers yield to the next request.
+_MAX_TRIGGER_CPU_S = 0.025
+_MAX_ELAPSED_TO_CPU_RATIO = 10
+
+
+class TriggerRunner:
+    """The triggers of a broker, and the output for clients that its own updates have caused.
+
+    Raises:
+        InvalidSetting: A trigger is invalid.
+    """
+
+    def __init__(self, core: Core, store: EmbeddedStore, config: Config) -> None:
+        self.triggers: dict[SubscriberId, Trigger] = {
+            name: Trigger(name, load_trigger_update(name, trigger, config), trigger.max_depth)
+            for name, trigger in config.triggers.items()
+            if trigger.is_enabled
+        }
+        self._core = core
+        self._store = store
+        self._serial_numbers = count(1)
+        self._request_serial_number = 0  # causes with a higher number belong to the current request
+        self._follow_ups: list[FollowUp] = []
+
+    def receive_request_outcome(self, outcome: CoreRequestOutcome) -> _AddressedMessages:
+        """Give the triggers their messages from the outcome of a new request, and return those for clients."""
+        self._request_serial_number = next(self._serial_numbers)
+        messages = self._route_messages(outcome, ())
+        self._route_follow_up(outcome.follow_up)
+        return messages
+
+    def write(self, write: Callable[[BeforeWriteCallback], None], chain: TriggerChain = ()) -> None:
+        """Let the core execute a write of the broker itself, which the runs in `chain` have led to."""
+        self._route_own_outcome(self._core.execute_write(write), chain)
+
+    def take_follow_up(self) -> FollowUp | None:
+        """Return the output for clients that has been collected since the last call, in order."""
+        parts = self._follow_ups
+        if not parts:
+            return None
+        self._follow_ups = []
+        return FollowUp(
+            tuple(message for part in parts for message in part.subscriber_messages),
+            tuple(reply for part in parts for reply in part.subscribe_replies),
+            tuple(task for part in parts for task in part.tasks_to_start),
+        )
+
+    # --- subscriptions ------------------------------------------------------------------------------------------
+
+    def reset(self) -> None:
+        """End the triggers' subscriptions, and forget their solutions."""
+        for trigger in self.triggers.values():
+            self._end_subscription(trigger)
+            trigger.is_stopped = False
+
+    def retry_due_work(self, now_ns: int) -> None:
+        """Make the solutions pending whose retry is due, and start the subscriptions that are missing."""
+        for trigger in self.triggers.values():
+            if is_due(trigger.next_work_at_ns, now_ns):
+                trigger.requeue_due_solutions(self._serial_numbers, now_ns)
+        # In reverse, because the newest solutions run first, and the first trigger of the settings should.
+        for trigger in reversed(self.triggers.values()):
+            if not trigger.is_subscribed and is_due(trigger.next_work_at_ns, now_ns):
+                trigger.is_subscribed = True
+                if error := self._execute_own_request(trigger, SubscribeRequest(trigger.update.query, trigger.name)):
+                    trigger.record_subscription_failure(error, now_ns)
+
+    def _end_subscription(self, trigger: Trigger) -> None:
+        trigger.reset()
+        self._execute_own_request(trigger, SubscriberLeft(trigger.name))
+
+    def _execute_own_request(self, trigger: Trigger, request: CoreRequest) -> BrokerError | None:
+        return call_core_catching_errors(
+            f"the subscription of the trigger {trigger.name}",
+            lambda: self._route_own_outcome(self._core.execute_request(request), ()),
+        )
+
+    def _is_lagging(self, trigger: Trigger) -> bool:
+        return self._core.is_subscription_lagging(trigger.spuid)
+
+    # --- runs ---------------------------------------------------------------------------------------------------
+
+    def run_triggers(self, *, includes_backlog: bool) -> None:
+        """Run the triggers for the current request's solutions, or for all pending ones, until the time is used up."""
+        deadline = 0.0
+        triggers = list(self.triggers.values())
+        elapsed_deadline = time.monotonic() + _MAX_ELAPSED_TO_CPU_RATIO * _MAX_TRIGGER_CPU_S
+        while candidates := [
+            (cause, trigger)
+            for trigger in triggers
+            if (cause := trigger.newest_cause) is not None
+            and (includes_backlog or cause.serial_number > self._request_serial_number)
+        ]:
+            deadline = deadline or time.thread_time() + _MAX_TRIGGER_CPU_S
+            cause, trigger = max(candidates, key=lambda candidate: candidate[0].serial_number)
+            if cause.chain.count(trigger.name) >= trigger.max_depth:
+                trigger.is_stopped = True
+                self._end_subscription(trigger)
+                continue
+            # Waiting for a reader process takes no processor time, so such a trigger gets only one run.
+            needs_queries = self._is_lagging(trigger)
+            rows = trigger.take_batch(cause)
+            run = partial(self._run_trigger, trigger, rows, cause)
+            if error := call_core_catching_errors(f"the trigger {trigger.name}", run):
+                trigger.record_failure(rows, cause, error, self._core.clock())
+            if error or needs_queries:
+                triggers.remove(trigger)
+            if time.thread_time() > deadline or time.monotonic() > elapsed_deadline:
+                return
+
+    def _run_trigger(self, trigger: Trigger, rows: list[Row], cause: Cause) -> None:
+        """Apply a trigger's update for `rows`, after removing from that list the solutions that no longer hold."""
+        rows[:] = self._confirm_solutions(trigger, rows, cause)
+        if not rows:
+            return
+        chain = (*cause.chain, trigger.name)
+        self.write(partial(self._store.write_quads, *trigger.update.build_quads(trigger.to_solutions(rows))), chain)
+        applied_rows, rows[:] = rows.copy(), []  # a later error must not cause another run
+        try:
+            self._confirm_solutions(trigger, applied_rows, cause._replace(chain=chain))
+        finally:
+            trigger.record_run(applied_rows)
+
+    def _confirm_solutions(self, trigger: Trigger, rows: list[Row], cause: Cause) -> list[Row]:
+        """If a trigger's subscription lags, return the rows that a query confirms, and set the others aside."""
+        if not self._is_lagging(trigger):
+            return rows
+        query = trigger.update.narrow_query(trigger.to_solutions(rows), trigger.variables)
+        with self._store.store_lock:
+            current_rows = set(self._store.evaluate_within_update_limits(query))
+        trigger.record_unconfirmed((row for row in rows if row not in current_rows), cause, self._core.clock())
+        return [row for row in rows if row in current_rows]
+
+    # --- messages -----------------------------------------------------------------------------------------------
+
+    def _route_own_outcome(self, outcome: CoreRequestOutcome, chain: TriggerChain) -> None:
+        if messages := self._route_messages(outcome, chain):
+            self._follow_ups.append(FollowUp(messages))
+        self._route_follow_up(outcome.follow_up)
+
+    def _route_messages(self, outcome: CoreRequestOutcome, chain: TriggerChain) -> _AddressedMessages:
+        """Give the triggers their messages from an outcome, and return those for clients."""
+        if not self.triggers:
+            return outcome.subscriber_messages
+        if outcome.update_result is not None and outcome.update_result.delta:
+            self._record_unseen_write(outcome.update_result.delta, chain)
+        cause = Cause(next(self._serial_numbers), chain)
+        for subscriber, message in outcome.subscriber_messages:
+            if subscriber in self.triggers:
+                self._deliver(self.triggers[subscriber], message, cause)
+        return tuple(entry for entry in outcome.subscriber_messages if entry[0] not in self.triggers)
+
+    def _record_unseen_write(self, delta: QuadDelta, chain: TriggerChain) -> None:
+        """Remember what caused a write, for the triggers that will learn of it from a background evaluation."""
+        for trigger in filter(self._is_lagging, self.triggers.values()):
+            if self._core.can_affect_subscription(delta, trigger.spuid):
+                trigger.chain_of_unseen_write = chain
+
+    def _route_follow_up(self, follow_up: FollowUp | None) -> None:
+        triggers = self.triggers
+        if follow_up is None:
+            return
+        messages: list[tuple[SubscriberId, CoreOutputMessage | BrokerError]] = [
+            *((request.subscriber, reply) for request, reply in follow_up.subscribe_replies),
+            *follow_up.subscriber_messages,
+        ]
+        for subscriber, message in messages:
+            if (trigger := triggers.get(subscriber)) is not None:
+                chain = trigger.chain_of_unseen_write
+                trigger.chain_of_unseen_write = ()
+                self._deliver(trigger, message, Cause(next(self._serial_numbers), chain))
+        self._follow_ups.append(
+            FollowUp(
+                tuple(entry for entry in follow_up.subscriber_messages if entry[0] not in triggers),
+                tuple(entry for entry in follow_up.subscribe_replies if entry[0].subscriber not in triggers),
+                follow_up.tasks_to_start,
+            )
+        )
+
+    def _deliver(self, trigger: Trigger, message: CoreOutputMessage | BrokerError, cause: Cause) -> None:
+        if not trigger.is_subscribed:
+            return
+        if isinstance(message, Notification):
+            trigger.receive(message, cause)
+        elif isinstance(message, Failure | BrokerError):
+            trigger.record_subscription_failure(BrokerError(message.description), self._core.clock())
