@@ -6,7 +6,7 @@ before the next client's. Each of the broker's own updates is an ordinary write 
 notifications are delivered as the follow-up of the request.
 
 Work that does not fit into a request waits for a `ClockTick`, as do retries and retention. The tick timer leaves at
-least half of the core's time to clients.
+least half of the core's time to clients. Only if retention cannot keep pace in that half does a request wait for it.
 
 All of this happens only during a *term*, while the broker is the writer.
 """
@@ -23,19 +23,22 @@ from pyoxigraph import Quad
 from triplewire.broker.config import Config
 from triplewire.broker.engine.core import Core
 from triplewire.broker.engine.core_thread import call_core_catching_errors
-from triplewire.broker.errors import NotTheJournalWriter
+from triplewire.broker.errors import BrokerError, NotTheJournalWriter
 from triplewire.broker.model import (
     ClockTick,
     CoreRequest,
     CoreRequestOutcome,
     GraphStoreWrite,
     JournalReplayRequest,
+    QuadDelta,
     Update,
 )
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.telemetry.tracing import Trace
 
+from .append_guard import AppendGuard
+from .loops import NO_CHAIN, TriggerChain
 from .retention import RetentionPolicy
 from .retry import RetrySchedule, find_earliest, is_due
 from .runner import TriggerRunner
@@ -57,13 +60,17 @@ class Automation:
         self.clock = core.clock
         self._core = core
         self._store = store
-        self._runner = TriggerRunner(core, store, config)
+        self._runner = TriggerRunner(core, store, config, self._record_trigger_write)
         prologue = Prologue.get_cached(config.sparql.base_iri, config.sparql.prefixes)
         self._policies = [
-            RetentionPolicy(name, policy, prologue, store)
+            RetentionPolicy(name, policy, prologue, store, core.clock)
             for name, policy in config.retention.items()
             if policy.is_enabled
         ]
+        for policy in self._policies:
+            core.add_write_check(AppendGuard(policy).check_write)
+        # By policy, the runs that have written expired times which it has yet to delete.
+        self._chains_of_expired_times: dict[str, TriggerChain] = {}
         # Whether the inferred triples come from another writer, which may have had other rules.
         self._must_recompute = store.reasoner is not None and store.dataset.shared_journal_queue is not None
         self._recompute_retry = RetrySchedule("recomputing the inferred triples")
@@ -86,8 +93,8 @@ class Automation:
         return find_earliest((self._core.next_clock_tick_at_ns, self._next_work_at_ns))
 
     def try_update_inline(self, update: Update) -> CoreRequestOutcome | None:
-        """Apply a fast update on the calling thread, unless there are triggers, which need the core thread."""
-        if self._runner.triggers:
+        """Apply a fast update on the calling thread, unless triggers or retention may have to follow it."""
+        if self._runner.triggers or any(policy.is_outpaced for policy in self._policies):
             return None
         outcome = self._core.try_update_inline(update)
         self._schedule_next_work()
@@ -104,14 +111,26 @@ class Automation:
         if self._term is not self._announced_term:
             self._switch_term()
         if self._term is not None:
-            if isinstance(request, ClockTick):
-                self._do_scheduled_work()
-            self._runner.run_triggers(includes_backlog=isinstance(request, ClockTick))
+            self._make_own_updates(request, outcome)
         self._schedule_next_work()
         result = outcome.update_result
         if result is not None and result.notification_count != len(messages):
             result = replace(result, notification_count=len(messages))
         return CoreRequestOutcome(result, messages, self._runner.take_follow_up())
+
+    def _make_own_updates(self, request: CoreRequest, outcome: CoreRequestOutcome) -> None:
+        result = outcome.update_result
+        if isinstance(request, ClockTick):
+            self._do_scheduled_work()
+        elif isinstance(request, Update | GraphStoreWrite) and request.is_bulk and result and result.delta is not None:
+            for policy in self._policies:
+                policy.pause_for_load(result.delta)
+        self._runner.run_triggers(includes_backlog=isinstance(request, ClockTick))
+        if outpaced_policies := [policy for policy in self._policies if policy.is_outpaced]:
+            for policy in outpaced_policies:
+                while policy.is_outpaced:
+                    self._expire_batch(policy)
+            self._runner.run_triggers(includes_backlog=False)
 
     # --- scheduled work -----------------------------------------------------------------------------------------
 
@@ -136,27 +155,42 @@ class Automation:
         self._runner.retry_due_work(now_ns)
         for policy in self._policies:
             if is_due(policy.next_work_at_ns, now_ns):
-                expire = partial(policy.expire_batch, now_ns, self._delete_quads)
-                if error := call_core_catching_errors(f"the retention policy {policy.name}", expire):
-                    policy.record_failure(error, now_ns)
+                self._expire_batch(policy)
 
     def _recompute_inferred_triples(self) -> None:
         recompute = partial(self._runner.write, self._store.recompute_inferred_triples)
-        if error := call_core_catching_errors("recomputing the inferred triples", recompute):
+        if isinstance(error := call_core_catching_errors("recomputing the inferred triples", recompute), BrokerError):
             self._recompute_retry.record_failure(error, self.clock())
         else:
             self._must_recompute = False
             self._recompute_retry.reset()
 
-    def _delete_quads(self, quads: set[Quad]) -> None:
-        self._runner.write(partial(self._store.write_quads, quads, ()))
+    # --- retention ----------------------------------------------------------------------------------------------
+
+    def _expire_batch(self, policy: RetentionPolicy) -> None:
+        def delete(quads: set[Quad]) -> None:
+            chain = self._chains_of_expired_times.get(policy.name, NO_CHAIN)
+            self._runner.write(partial(self._store.write_quads, quads, ()), chain)
+
+        now_ns = self.clock()
+        expire = partial(policy.expire_batch, now_ns, delete)
+        if error := call_core_catching_errors(f"the retention policy {policy.name}", expire):
+            policy.record_failure(error, now_ns)
+        elif not is_due(policy.next_work_at_ns, now_ns):
+            self._chains_of_expired_times.pop(policy.name, None)
+
+    def _record_trigger_write(self, delta: QuadDelta, chain: TriggerChain) -> None:
+        for policy in self._policies:
+            if policy.count_expired_times(delta.inserted):
+                earlier = self._chains_of_expired_times.get(policy.name, NO_CHAIN)
+                self._chains_of_expired_times[policy.name] = earlier | chain.add_expiry(policy.name)
 
     # --- status, for any thread ---------------------------------------------------------------------------------
 
     def health(self) -> dict[str, Any]:
         """Return the `triggers` and `retention` sections of the health report, if the broker has any."""
         report = {}
-        if triggers := {trigger.name: trigger.health() for trigger in self._runner.triggers.values()}:
+        if triggers := {trigger.name: trigger.health(self.clock()) for trigger in self._runner.triggers.values()}:
             report["triggers"] = _add_totals(triggers, _TRIGGER_TOTALS)
         if policies := {policy.name: policy.health(self.clock()) for policy in self._policies}:
             lag_s = max(policy["lag_s"] for policy in policies.values())

@@ -4,7 +4,11 @@ Each trigger subscribes to its WHERE clause, with its name as the subscriber ID.
 through the runner, which gives the triggers their messages and keeps the rest for the clients.
 
 The newest solutions run first. Triggers that cause each other thus reach their depth limit quickly, even if each run
-doubles the solutions, and a backlog does not delay the reaction to a new reading.
+doubles the solutions, and a backlog does not delay the reaction to a new reading. `batches.py` decides which runs
+are written together, and `loops.py` which solutions must not run.
+
+A chain of runs also continues where a solution does not come directly from a write: through a background evaluation,
+through a time that is due at once, and through the deletion of a time that had expired when it was written.
 """
 
 from __future__ import annotations
@@ -35,8 +39,10 @@ from triplewire.broker.model import (
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.store.protocol import BeforeWriteCallback
 
+from .batches import choose_batch
+from .loops import NO_CHAIN, TriggerChain
 from .retry import is_due
-from .trigger import Cause, Trigger, TriggerChain
+from .trigger import Cause, Trigger
 from .trigger_update import load_trigger_update
 
 _AddressedMessages: TypeAlias = tuple[tuple[SubscriberId, CoreOutputMessage], ...]
@@ -44,16 +50,24 @@ _AddressedMessages: TypeAlias = tuple[tuple[SubscriberId, CoreOutputMessage], ..
 # After this much processor time, or this multiple of it in elapsed time, triggers yield to the next request.
 _MAX_TRIGGER_CPU_S = 0.025
 _MAX_ELAPSED_TO_CPU_RATIO = 10
+# A run that makes a trigger due within this time continues its chain. With a longer delay, the trigger is a timer.
+_MAX_IMMINENT_DELAY_NS = 10_000_000
+# The clock tick for such a solution can be this late.
+_MAX_TICK_DELAY_NS = 500_000_000
 
 
 class TriggerRunner:
     """The triggers of a broker, and the output for clients that its own updates have caused.
 
+    `on_run` is called with the delta and the chain of each batch that a trigger has written.
+
     Raises:
         InvalidSetting: A trigger is invalid.
     """
 
-    def __init__(self, core: Core, store: EmbeddedStore, config: Config) -> None:
+    def __init__(
+        self, core: Core, store: EmbeddedStore, config: Config, on_run: Callable[[QuadDelta, TriggerChain], None]
+    ) -> None:
         self.triggers: dict[SubscriberId, Trigger] = {
             name: Trigger(name, load_trigger_update(name, trigger, config), trigger.max_depth)
             for name, trigger in config.triggers.items()
@@ -61,6 +75,7 @@ class TriggerRunner:
         }
         self._core = core
         self._store = store
+        self._on_run = on_run
         self._serial_numbers = count(1)
         self._request_serial_number = 0  # causes with a higher number belong to the current request
         self._follow_ups: list[FollowUp] = []
@@ -68,13 +83,17 @@ class TriggerRunner:
     def receive_request_outcome(self, outcome: CoreRequestOutcome) -> _AddressedMessages:
         """Give the triggers their messages from the outcome of a new request, and return those for clients."""
         self._request_serial_number = next(self._serial_numbers)
-        messages = self._route_messages(outcome, ())
+        messages = self._route_messages(outcome, NO_CHAIN)
         self._route_follow_up(outcome.follow_up)
         return messages
 
-    def write(self, write: Callable[[BeforeWriteCallback], None], chain: TriggerChain = ()) -> None:
-        """Let the core execute a write of the broker itself, which the runs in `chain` have led to."""
-        self._route_own_outcome(self._core.execute_write(write), chain)
+    def write(self, write: Callable[[BeforeWriteCallback], None], chain: TriggerChain = NO_CHAIN) -> QuadDelta:
+        """Let the core execute a write of the broker itself, which `chain` has led to, and return its delta."""
+        outcome = self._core.execute_write(write)
+        self._route_own_outcome(outcome, chain)
+        assert outcome.update_result is not None
+        assert outcome.update_result.delta is not None, "the embedded store reports exact deltas"
+        return outcome.update_result.delta
 
     def take_follow_up(self) -> FollowUp | None:
         """Return the output for clients that has been collected since the last call, in order."""
@@ -93,8 +112,8 @@ class TriggerRunner:
     def reset(self) -> None:
         """End the triggers' subscriptions, and forget their solutions."""
         for trigger in self.triggers.values():
-            self._end_subscription(trigger)
-            trigger.is_stopped = False
+            trigger.reset()
+            self._execute_own_request(trigger, SubscriberLeft(trigger.name))
 
     def retry_due_work(self, now_ns: int) -> None:
         """Make the solutions pending whose retry is due, and start the subscriptions that are missing."""
@@ -108,14 +127,10 @@ class TriggerRunner:
                 if error := self._execute_own_request(trigger, SubscribeRequest(trigger.update.query, trigger.name)):
                     trigger.record_subscription_failure(error, now_ns)
 
-    def _end_subscription(self, trigger: Trigger) -> None:
-        trigger.reset()
-        self._execute_own_request(trigger, SubscriberLeft(trigger.name))
-
     def _execute_own_request(self, trigger: Trigger, request: CoreRequest) -> BrokerError | None:
         return call_core_catching_errors(
             f"the subscription of the trigger {trigger.name}",
-            lambda: self._route_own_outcome(self._core.execute_request(request), ()),
+            lambda: self._route_own_outcome(self._core.execute_request(request), NO_CHAIN),
         )
 
     def _is_lagging(self, trigger: Trigger) -> bool:
@@ -136,33 +151,54 @@ class TriggerRunner:
         ]:
             deadline = deadline or time.thread_time() + _MAX_TRIGGER_CPU_S
             cause, trigger = max(candidates, key=lambda candidate: candidate[0].serial_number)
-            if cause.chain.count(trigger.name) >= trigger.max_depth:
-                trigger.is_stopped = True
-                self._end_subscription(trigger)
-                continue
             # Waiting for a reader process takes no processor time, so such a trigger gets only one run.
             needs_queries = self._is_lagging(trigger)
-            rows = trigger.take_batch(cause)
-            run = partial(self._run_trigger, trigger, rows, cause)
+            rows = trigger.list_newest_rows(cause)
+            run = partial(self._run_batch, trigger, rows, cause)
             if error := call_core_catching_errors(f"the trigger {trigger.name}", run):
                 trigger.record_failure(rows, cause, error, self._core.clock())
             if error or needs_queries:
                 triggers.remove(trigger)
             if time.thread_time() > deadline or time.monotonic() > elapsed_deadline:
-                return
+                break
+        for trigger in self.triggers.values():
+            trigger.record_backlog(self._core.clock())
 
-    def _run_trigger(self, trigger: Trigger, rows: list[Row], cause: Cause) -> None:
-        """Apply a trigger's update for `rows`, after removing from that list the solutions that no longer hold."""
+    def _run_batch(self, trigger: Trigger, rows: list[Row], cause: Cause) -> None:
+        """Write the runs for some of the pending `rows`. After an error, that list has the solutions that failed."""
+        store = self._store
+        now_ns = self._core.clock()
+        with store.store_lock:
+            looping = cause.chain.find_looping_rows(trigger.name, trigger.max_depth, rows, store.match_quads, now_ns)
+        if looping:
+            trigger.stop_rows(looping, cause.chain.describe_loop(trigger.name, trigger.max_depth))
+            return
         rows[:] = self._confirm_solutions(trigger, rows, cause)
         if not rows:
             return
-        chain = (*cause.chain, trigger.name)
-        self.write(partial(self._store.write_quads, *trigger.update.build_quads(trigger.to_solutions(rows))), chain)
-        applied_rows, rows[:] = rows.copy(), []  # a later error must not cause another run
+        candidates = trigger.update.build_runs(trigger.to_solutions(rows), now_ns)
+        runs = choose_batch(trigger.update, candidates, store)
+        rows[:] = (tuple(run.solution.values()) for run in runs)
+        deleted = [quad for run in runs for quad in run.deleted]
+        inserted = [quad for run in runs for quad in run.inserted]
+        with store.store_lock:
+            chain = cause.chain.add_runs(trigger.name, rows, inserted, store.match_quads, now_ns)
+        trigger.start_runs(rows, runs, len(candidates))
+        delta = self.write(partial(store.write_quads, deleted, inserted), chain)
+        applied_rows = rows.copy()
+        rows.clear()  # a later error must not cause another run
         try:
+            self._record_written_times(delta, chain, now_ns)
             self._confirm_solutions(trigger, applied_rows, cause._replace(chain=chain))
         finally:
-            trigger.record_run(applied_rows)
+            trigger.record_runs(applied_rows)
+
+    def _record_written_times(self, delta: QuadDelta, chain: TriggerChain, now_ns: int) -> None:
+        """Let a chain continue through the times that it has written, if the clock or retention reacts at once."""
+        self._on_run(delta, chain)
+        for trigger in self.triggers.values():
+            if trigger.update.has_deadline_between(delta.inserted, now_ns, now_ns + _MAX_IMMINENT_DELAY_NS):
+                trigger.imminent_chain = chain, self._core.clock() + _MAX_TICK_DELAY_NS
 
     def _confirm_solutions(self, trigger: Trigger, rows: list[Row], cause: Cause) -> list[Row]:
         """If a trigger's subscription lags, return the rows that a query confirms, and set the others aside."""
@@ -185,13 +221,21 @@ class TriggerRunner:
         """Give the triggers their messages from an outcome, and return those for clients."""
         if not self.triggers:
             return outcome.subscriber_messages
+        serial_number = next(self._serial_numbers)
         if outcome.update_result is not None and outcome.update_result.delta:
             self._record_unseen_write(outcome.update_result.delta, chain)
-        cause = Cause(next(self._serial_numbers), chain)
         for subscriber, message in outcome.subscriber_messages:
-            if subscriber in self.triggers:
-                self._deliver(self.triggers[subscriber], message, cause)
+            if (trigger := self.triggers.get(subscriber)) is not None:
+                is_write = outcome.update_result is not None
+                self._deliver(
+                    trigger, message, Cause(serial_number, chain if is_write else self._find_clock_chain(trigger))
+                )
         return tuple(entry for entry in outcome.subscriber_messages if entry[0] not in self.triggers)
+
+    def _find_clock_chain(self, trigger: Trigger) -> TriggerChain:
+        """Return the chain for solutions that the passage of time has brought."""
+        chain, valid_until_ns = trigger.imminent_chain
+        return chain if self._core.clock() <= valid_until_ns else NO_CHAIN
 
     def _record_unseen_write(self, delta: QuadDelta, chain: TriggerChain) -> None:
         """Remember what caused a write, for the triggers that will learn of it from a background evaluation."""
@@ -210,7 +254,7 @@ class TriggerRunner:
         for subscriber, message in messages:
             if (trigger := triggers.get(subscriber)) is not None:
                 chain = trigger.chain_of_unseen_write
-                trigger.chain_of_unseen_write = ()
+                trigger.chain_of_unseen_write = NO_CHAIN
                 self._deliver(trigger, message, Cause(next(self._serial_numbers), chain))
         self._follow_ups.append(
             FollowUp(

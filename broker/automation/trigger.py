@@ -3,11 +3,15 @@
 A solution enters as *pending*, and leaves whenever the subscription removes it. In between::
 
     pending --> done
+       |------> stopped, if it is part of a loop
        |------> failed -------> pending, after a back-off
        '------> unconfirmed --> pending, after a second
 
 Only a subscription that lags behind the dataset has unconfirmed solutions: it lists them, but they do not hold. They
 are checked again because they can come back before the subscription has noticed that they were gone.
+
+A run that stores NOW() in place of an old time changes its own solution, if that has the old time. The changed solution
+stays done, because each further run would only replace the time again.
 
 None of this is stored. After a restart or a takeover, all solutions are pending.
 """
@@ -15,25 +19,25 @@ None of this is stored. After a restart or a takeover, all solutions are pending
 from __future__ import annotations
 
 import logging
-from collections import Counter, OrderedDict
+from collections import Counter, OrderedDict, deque
 from collections.abc import Iterable, Iterator
-from itertools import islice, takewhile
-from typing import Any, NamedTuple, TypeAlias
+from itertools import compress, islice, takewhile
+from typing import Any, NamedTuple
 
 from triplewire.broker.errors import BrokerError, RequestError
-from triplewire.broker.model import BindingsDelta, Notification, Row
+from triplewire.broker.model import BindingsDelta, Notification, Row, Term
 from triplewire.broker.update.plan import Solution
 from triplewire.spu.deadlines import NS_PER_SECOND
 
+from .loops import NO_CHAIN, TriggerChain
 from .retry import RetrySchedule
-from .trigger_update import TriggerUpdate
+from .trigger_update import Run, TriggerUpdate
 
 log = logging.getLogger("triplewire.broker.automation")
 
-# The names of triggers whose runs have caused one another, starting after a client's update or a clock tick.
-TriggerChain: TypeAlias = tuple[str, ...]
-
-_MAX_SOLUTIONS_PER_RUN = 100
+_MAX_BATCH_SIZE = 100
+_MAX_REMEMBERED_NEW_VALUES = 1000
+_MAX_HEALTHY_BACKLOG_S = 60
 
 
 class Cause(NamedTuple):
@@ -50,15 +54,17 @@ class Trigger:
         is_subscribed: Whether a subscription exists or has been requested.
         spuid: The ID of the subscription, once it has delivered its initial results.
         chain_of_unseen_write: The chain of the last write that the lagging subscription has not yet reported.
+        imminent_chain: The chain of a write whose time is about to change the solutions, and until when it applies.
     """
 
     def __init__(self, name: str, update: TriggerUpdate, max_depth: int) -> None:
         self.name = name
         self.update = update
         self.max_depth = max_depth
-        self.is_subscribed = self.is_stopped = False
+        self.is_subscribed = False
         self.spuid = ""
-        self.chain_of_unseen_write: TriggerChain = ()
+        self.chain_of_unseen_write = NO_CHAIN
+        self.imminent_chain = NO_CHAIN, 0
         self.variables: tuple[str, ...] = ()
         self.subscribe_retry = RetrySchedule(f"the subscription of the trigger {name}")
         self._run_retry = RetrySchedule(f"the trigger {name}")
@@ -66,6 +72,11 @@ class Trigger:
         self._pending: OrderedDict[Row, Cause] = OrderedDict()
         self._failed: dict[Row, Cause] = {}
         self._unconfirmed: dict[Row, Cause] = {}
+        self._stopped: set[Row] = set()
+        self._stop_reason = ""
+        self._new_values: deque[Term] = deque(maxlen=_MAX_REMEMBERED_NEW_VALUES)
+        self._batch_size = _MAX_BATCH_SIZE
+        self._backlog_since_ns: int | None = None
         self._recheck_at_ns = 0
         self._retries_singly = self._has_warned_of_repeats = False
         self._run_count = self._solution_count = 0
@@ -78,13 +89,34 @@ class Trigger:
             self.variables = delta.vars
             self.subscribe_retry.reset()
             delta = BindingsDelta.between(delta.vars, self._rows, delta.added)
-        self._pending.update((row, cause) for row in delta.added if row not in self._rows)
+        new_rows = [row for row in delta.added if row not in self._rows]
+        if self._new_values and delta.removed:
+            new_rows = self._drop_replacements_of_done_rows(new_rows, delta.removed)
+        self._pending.update((row, cause) for row in new_rows)
         delta.apply_in_place(self._rows)
         for row in delta.removed:
             if row not in self._rows:
                 for rows in (self._pending, self._failed, self._unconfirmed):
                     rows.pop(row, None)
+                self._stopped.discard(row)
         self._clear_error_if_recovered()
+
+    def _drop_replacements_of_done_rows(self, new_rows: list[Row], removed_rows: Iterable[Row]) -> list[Row]:
+        """Leave out the solutions that differ from done ones only by a value with which a run has replaced another."""
+        is_replaced = [name in self.update.replaced_variables for name in self.variables]
+        is_kept = [not flag for flag in is_replaced]
+        new_values = set(self._new_values)
+        done: set[Row] = set()
+        waiting: set[Row] = set()
+        for row in removed_rows:
+            is_waiting = row in self._pending or row in self._failed or row in self._stopped
+            (waiting if is_waiting else done).add(tuple(compress(row, is_kept)))
+        done -= waiting
+        return [
+            row
+            for row in new_rows
+            if new_values.isdisjoint(compress(row, is_replaced)) or tuple(compress(row, is_kept)) not in done
+        ]
 
     def record_subscription_failure(self, error: BrokerError, now_ns: int) -> None:
         """Suspend the trigger until it has subscribed again."""
@@ -96,8 +128,9 @@ class Trigger:
         """Forget the subscription, its solutions and its errors."""
         self.is_subscribed = False
         self.spuid = ""
-        self.chain_of_unseen_write = ()
-        for rows in (self._rows, self._pending, self._failed, self._unconfirmed):
+        self.chain_of_unseen_write = NO_CHAIN
+        self._backlog_since_ns = None
+        for rows in (self._rows, self._pending, self._failed, self._unconfirmed, self._stopped):
             rows.clear()
         self._run_retry.reset()
         self.subscribe_retry.reset()
@@ -111,34 +144,36 @@ class Trigger:
     def next_work_at_ns(self) -> int | None:
         """The time at which the trigger has something to do, or None if it waits for new solutions."""
         if not self.spuid:
-            return None if self.is_subscribed or self.is_stopped else self.subscribe_retry.retry_at_ns
+            return None if self.is_subscribed else self.subscribe_retry.retry_at_ns
         if self._pending:
             return 0
         queues = ((self._failed, self._run_retry.retry_at_ns), (self._unconfirmed, self._recheck_at_ns))
         return min((due_at_ns for rows, due_at_ns in queues if rows), default=None)
 
-    def take_batch(self, cause: Cause) -> list[Row]:
-        """Remove and return some of the newest pending solutions, which have this cause."""
+    def list_newest_rows(self, cause: Cause) -> list[Row]:
+        """Return some of the newest pending solutions, which have this cause. They are the candidates for a batch."""
         newest = takewhile(lambda row: self._pending[row] == cause, reversed(self._pending))
-        rows = list(islice(newest, _MAX_SOLUTIONS_PER_RUN))
-        for row in rows:
-            del self._pending[row]
-        return rows
+        return list(islice(newest, self._batch_size))
 
     def to_solutions(self, rows: Iterable[Row]) -> list[Solution]:
         """Convert rows of the subscription to mappings from the names of variables."""
         return [dict(zip(self.variables, row, strict=True)) for row in rows]
 
-    def record_run(self, rows: list[Row]) -> None:
-        """Count a successful run, and warn once if a restart would repeat its effect."""
+    def start_runs(self, rows: list[Row], runs: list[Run], candidate_count: int) -> None:
+        """Mark the solutions of a batch as done, just before it is written, and adapt the number of candidates."""
+        for row in rows:
+            del self._pending[row]
+        if self.update.replaced_variables:
+            self._new_values.extend(value for run in runs for value in run.new_values if value is not None)
+        # The planning for the other candidates was wasted.
+        self._batch_size = min(2 * (len(rows) if len(rows) < candidate_count else self._batch_size), _MAX_BATCH_SIZE)
+
+    def record_runs(self, rows: list[Row]) -> None:
+        """Count a written batch, and warn once if a restart would repeat its effect."""
         self._run_count += 1
         self._solution_count += len(rows)
         self._clear_error_if_recovered()
-        if (
-            self.update.creates_new_values
-            and not self._has_warned_of_repeats
-            and any(row in self._rows and row not in self._unconfirmed for row in rows)
-        ):
+        if self.update.creates_new_values and not self._has_warned_of_repeats and self._count_remaining():
             self._has_warned_of_repeats = True
             log.warning(
                 "a solution of the trigger %s remains after its update, so a restart will repeat that update; "
@@ -146,9 +181,23 @@ class Trigger:
                 self.name,
             )
 
+    def record_backlog(self, now_ns: int) -> None:
+        """Note since when solutions have been left pending at the end of each request."""
+        if not self._pending:
+            self._backlog_since_ns = None
+        elif self._backlog_since_ns is None:
+            self._backlog_since_ns = now_ns
+
+    def stop_rows(self, rows: list[Row], reason: str) -> None:
+        """Never run for these pending solutions, because they are part of a loop."""
+        self._stop_reason = reason
+        self._stopped.update(rows)
+        for row in rows:
+            del self._pending[row]
+
     def record_failure(self, rows: list[Row], cause: Cause, error: BrokerError, now_ns: int) -> None:
         """Schedule another run for these solutions. If one of them may be at fault, each is retried on its own."""
-        self._failed.update((row, cause) for row in rows if row in self._rows)
+        self._set_aside(rows, cause, self._failed)
         self._retries_singly = isinstance(error, RequestError)
         self._run_retry.record_failure(error, now_ns)
 
@@ -156,7 +205,13 @@ class Trigger:
         """Schedule another check of solutions that the subscription lists, but that do not hold now."""
         if not self._unconfirmed:
             self._recheck_at_ns = now_ns + NS_PER_SECOND
-        self._unconfirmed.update((row, cause) for row in rows if row in self._rows)
+        self._set_aside(rows, cause, self._unconfirmed)
+
+    def _set_aside(self, rows: Iterable[Row], cause: Cause, causes_by_row: dict[Row, Cause]) -> None:
+        for row in rows:
+            if row in self._rows:
+                self._pending.pop(row, None)
+                causes_by_row[row] = cause
 
     def requeue_due_solutions(self, serial_numbers: Iterator[int], now_ns: int) -> None:
         """Make the failed and the unconfirmed solutions pending again, behind all others, if their time has come."""
@@ -174,21 +229,26 @@ class Trigger:
         if not self._failed and not self._pending:
             self._run_retry.reset()
 
-    def health(self) -> dict[str, Any]:
+    def _count_remaining(self) -> int:
+        unfinished_count = sum(map(len, (self._pending, self._failed, self._unconfirmed, self._stopped)))
+        return max(0, len(self._rows) - unfinished_count)
+
+    def health(self, now_ns: int) -> dict[str, Any]:
         """Return the trigger's counters and its current problem. Any thread may call this."""
-        waiting_count = len(self._pending) + len(self._failed)
-        problem = self.subscribe_retry.error or self._run_retry.error
-        if self.is_stopped:
-            problem = (
-                f"stopped, because it caused itself {self.max_depth} times in a row "
-                f"(triggers.{self.name}.max_depth); correct the trigger and restart the broker"
-            )
         return {
             "runs": self._run_count,
             "solutions": self._solution_count,
-            "waiting": waiting_count,
-            "remaining": max(0, len(self._rows) - waiting_count - len(self._unconfirmed)),
+            "waiting": len(self._pending) + len(self._failed),
+            "remaining": self._count_remaining(),
             "failures": self._run_retry.failure_count + self.subscribe_retry.failure_count,
-            "stopped": self.is_stopped,
-            "trouble": problem,
+            "stopped": bool(self._stopped),
+            "trouble": self.subscribe_retry.error or self._run_retry.error or self._describe_delay(now_ns),
         }
+
+    def _describe_delay(self, now_ns: int) -> str:
+        if self._stopped:
+            return f"stopped for {len(self._stopped)} of its solutions, because {self._stop_reason}"
+        since_ns = self._backlog_since_ns
+        if since_ns is not None and now_ns - since_ns > _MAX_HEALTHY_BACKLOG_S * NS_PER_SECOND:
+            return f"solutions have been waiting for more than {_MAX_HEALTHY_BACKLOG_S} s"
+        return ""

@@ -7,19 +7,22 @@ are therefore *deferred*: they are cut from the end of the WHERE clause, and eva
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Mapping, Sequence
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from itertools import takewhile
-from typing import Any
+from typing import Any, NamedTuple
 
 import pyoxigraph
-from pyoxigraph import DefaultGraph, NamedNode, Quad
+from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad, Variable
 
 from triplewire.broker.config import Config, TriggerConfig
 from triplewire.broker.errors import InvalidSetting, ProfileError, RequestError, SparqlSyntaxError
-from triplewire.broker.model import Query, Update
+from triplewire.broker.model import Query, Term, Update
+from triplewire.broker.namespaces import XSD
 from triplewire.broker.sparql import placeholders, tree
 from triplewire.broker.sparql.diagnosis import syntax_error
+from triplewire.broker.sparql.now import format_now_literal
 from triplewire.broker.sparql.parser import (
     ParsedSparql,
     SparqlTextRewriter,
@@ -34,9 +37,21 @@ from triplewire.broker.update.operations import ModifyOperation, parse_operation
 from triplewire.broker.update.plan import Solution, evaluate_select_query
 from triplewire.broker.update.templates import QuadTemplate, reject_quads_with_placeholders
 from triplewire.broker.update.validation import validate_update
+from triplewire.spu.analysis.analysis import analyze_query
+from triplewire.spu.deadlines import now_comparison_deadlines
 
 _GET_VALUE_FUNCTION = NamedNode(f"{placeholders.IRI_NAMESPACE}solution-value")
+_XSD_DATE_TIME = NamedNode(f"{XSD}dateTime")
 _DEFERRED_FUNCTIONS = tree.VOLATILE_FUNCTIONS | {"NOW"}
+
+
+class Run(NamedTuple):
+    """The quads that a trigger changes for one solution, and the values that its deferred BINDs gave for it."""
+
+    solution: Solution
+    deleted: list[Quad]
+    inserted: list[Quad]
+    new_values: list[Term | None]
 
 
 def load_trigger_update(name: str, trigger: TriggerConfig, config: Config) -> TriggerUpdate:
@@ -64,7 +79,10 @@ class TriggerUpdate:
 
     Attributes:
         query: The query whose rows are those solutions.
+        analysis: The analysis of that query.
         creates_new_values: Whether two runs for the same solution insert different quads.
+        replaced_variables: The variables that the WHERE clause binds only so that their values can be deleted.
+        star_variables: The variables that occur in only one block of triple patterns, and not in a property path.
 
     Raises:
         RequestError: The update is invalid, or cannot be a trigger.
@@ -91,11 +109,13 @@ class TriggerUpdate:
         deferred = _find_deferred_binds(where)
         _check_where_clause(parsed, where, deferred)
         rewriter = SparqlTextRewriter(parsed)
+        self._row_variable = next(unused_variable_names("row", parsed.variable_names()))
+        self._now_variable = next(unused_variable_names("now", parsed.variable_names()))
+        _replace_now_calls(rewriter, deferred, f"(?{self._now_variable})")
         self._deferred_text = " ".join(_cut_bind(parsed, rewriter, bind) for bind in deferred)
         self._deferred_outputs = [bind.variable for bind in deferred]
         inputs = {name for bind in deferred for name in bind.expression.variables}
-        self._deferred_inputs = sorted(inputs.difference(self._deferred_outputs))
-        self._row_variable = next(unused_variable_names("row", parsed.variable_names()))
+        self._deferred_inputs = [*sorted(inputs.difference(self._deferred_outputs)), self._now_variable]
         self._leading_variables = _find_leading_variables(where)
         self._pattern = rewriter.text_between(where.start_offset + 1, where.end_offset - 1)
         default_graphs = update.using_graphs or tuple(graph.value for graph in operation.using_graphs)
@@ -107,6 +127,15 @@ class TriggerUpdate:
             else:
                 default_graphs = (operation.with_graph.value,)
         self.query = Query(self._format_select("*"), default_graphs, named_graphs)
+        self.analysis = analyze_query(
+            self.query,
+            base_iri=self._base_iri,
+            prefixes=config.sparql.prefixes,
+            union_default_graph=config.sparql.union_default_graph,
+        )
+        self._time_dependence = self.analysis.time_dependence
+        self.replaced_variables = _find_replaced_variables(parsed, where, operation)
+        self.star_variables = _find_star_variables(where)
         self.creates_new_values = bool(deferred) or any(
             template.blank_node_variables for template in operation.templates
         )
@@ -128,21 +157,37 @@ class TriggerUpdate:
         rows = {f"({' '.join(str(solution[name]) for name in names)})" for solution in solutions}
         return replace(self.query, sparql=self._format_select(columns, f"VALUES ({header}) {{ {' '.join(rows)} }} "))
 
-    def build_quads(self, solutions: Sequence[Solution]) -> tuple[list[Quad], list[Quad]]:
-        """Return the quads to delete and to insert for these solutions. Raise `RequestError` for an illegal term."""
+    def build_runs(self, solutions: Sequence[Solution], now_ns: int) -> list[Run]:
+        """Return the run for each solution, with `now_ns` as NOW(). Raise `RequestError` for an illegal term."""
+        if not self._deferred_text:
+            return [self._build_run(solution, solution) for solution in solutions]
+        now = {self._now_variable: _create_time_literal(now_ns)}
+        complete_solutions = self._evaluate_deferred_binds([{**solution, **now} for solution in solutions])
+        return [self._build_run(*pair) for pair in zip(solutions, complete_solutions, strict=True)]
+
+    def _build_run(self, solution: Solution, values: Solution) -> Run:
         operation = self._operation
         graph = operation.with_graph or DefaultGraph()
-        complete_solutions = self._evaluate_deferred_binds(solutions) if self._deferred_text else solutions
-        for solution in complete_solutions:
-            check_term_lengths(solution.values())
+        check_term_lengths(values.values())
 
         def fill(template: QuadTemplate | None) -> list[Quad]:
-            if template is None:
-                return []
-            return [quad for values in complete_solutions for quad in template.instantiate_quads(values, graph)]
+            return [] if template is None else list(template.instantiate_quads(values, graph))
 
-        inserted = reject_quads_with_placeholders(fill(operation.insert_template))
-        return fill(operation.delete_template), list(inserted)
+        inserted = list(reject_quads_with_placeholders(fill(operation.insert_template)))
+        return Run(
+            solution, fill(operation.delete_template), inserted, [values[name] for name in self._deferred_outputs]
+        )
+
+    def has_deadline_between(self, quads: Iterable[Quad], start_ns: int, end_ns: int) -> bool:
+        """Check whether the time in one of the quads can change the solutions in a period, through NOW()."""
+        timing = self._time_dependence
+        return timing is not None and any(
+            start_ns <= deadline_ns <= end_ns
+            for source in timing.timestamp_sources
+            for quad in quads
+            if source.predicate in {None, quad.predicate}
+            for deadline_ns in now_comparison_deadlines(quad.object, timing.offsets_from_timestamp_ns)
+        )
 
     def _evaluate_deferred_binds(self, solutions: Sequence[Solution]) -> list[Solution]:
         """Extend each solution. Its values reach Oxigraph through a function, since text cannot name blank nodes."""
@@ -166,7 +211,12 @@ class TriggerUpdate:
             ),
             options,
         )
-        return [{**solutions[int(number.value)], **dict(zip(outputs, values, strict=True))} for number, *values in rows]
+        values_by_number = {int(number.value): dict(zip(outputs, values, strict=True)) for number, *values in rows}
+        return [{**solution, **values_by_number[number]} for number, solution in enumerate(solutions)]
+
+
+def _create_time_literal(time_ns: int) -> Literal:
+    return Literal(format_now_literal(time_ns).split('"')[1], datatype=_XSD_DATE_TIME)
 
 
 def _find_deferred_binds(where: tree.GroupGraphPattern) -> list[tree.Bind]:
@@ -221,6 +271,33 @@ def _cut_bind(parsed: ParsedSparql[object], rewriter: SparqlTextRewriter, bind: 
     text = rewriter.text_between(start, end)
     rewriter.replace(start, end + 1 if parsed.text[end] == "." else end, "")
     return text
+
+
+def _replace_now_calls(rewriter: SparqlTextRewriter, binds: list[tree.Bind], text: str) -> None:
+    for bind in binds:
+        for part in bind.expression.subexpressions():
+            if isinstance(part, tree.FunctionCall) and part.name == "NOW":
+                rewriter.replace(part.start_offset, part.end_offset, text)
+
+
+def _find_replaced_variables(
+    parsed: ParsedSparql[object], where: tree.GroupGraphPattern, operation: ModifyOperation
+) -> set[str]:
+    if operation.delete_template is None or operation.insert_template is None:
+        return set()
+    counts = Counter(token.text[1:] for token in parsed.variable_tokens if token.start_offset > where.start_offset)
+    names = set(operation.delete_template.variables).difference(operation.insert_template.variables)
+    return {name for name in names if counts[name] == 1}
+
+
+def _find_star_variables(where: tree.GroupGraphPattern) -> set[Variable]:
+    blocks = [node for node in tree.walk(where) if isinstance(node, tree.TriplesBlock)]
+    counts = Counter(name for block in blocks for name in tree.variables_in_scope(block))
+    for block in blocks:
+        for triple in block.triple_patterns:
+            if not tree.is_plain_triple_pattern(triple):
+                counts.update(tree.variables_of_triple(triple))
+    return {Variable(name) for name, count in counts.items() if count == 1 and not name.startswith("_:")}
 
 
 def _find_leading_variables(group: tree.GroupGraphPattern) -> list[str]:

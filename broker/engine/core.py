@@ -61,7 +61,6 @@ from triplewire.broker.model import (
     Update,
     UpdateResult,
 )
-from triplewire.broker.rights import ALL_RIGHTS, Rights
 from triplewire.broker.store.protocol import BeforeWriteCallback, Store
 from triplewire.broker.telemetry import metrics
 from triplewire.broker.telemetry.tracing import SpanAttribute, Trace
@@ -76,6 +75,7 @@ from .subscriptions import SubscriptionRegistry
 log = logging.getLogger("triplewire.broker.core")
 
 _AddressedMessages: TypeAlias = list[tuple[SubscriberId, CoreOutputMessage]]
+_ClientWrite: TypeAlias = Update | GraphStoreWrite
 # A write of the store. It takes the callback for step 2, and returns whether it created a graph.
 _StoreWriteFunction: TypeAlias = Callable[[Callable[[QuadDelta | PossibleDatasetChanges | None], None]], bool]
 
@@ -101,12 +101,12 @@ class RequestExecutor(Protocol):
 
 @dataclass(slots=True)
 class _PreparedWrite:
-    """The state of a write in progress: its sender's rights, its changed quads if known, and the affected queries.
+    """The state of a write in progress: the client's request, the changed quads if known, and the affected queries.
 
     Each affected query group is stored with the error that it raised while reading the old data, if any.
     """
 
-    rights: Rights
+    request: _ClientWrite | None
     quad_delta: QuadDelta | None
     errors_by_affected_group: dict[QueryGroup, Exception | None]
 
@@ -132,7 +132,7 @@ class Core:
         self._query_deadline_schedule = subscriptions.query_deadline_schedule
         self.clock = self._query_deadline_schedule.clock
         self._background = background
-        self._write_checks: list[Callable[[QuadDelta, Rights], None]] = []
+        self._write_checks: list[Callable[[QuadDelta, _ClientWrite], None]] = []
         self._inline_update_policy = InlineUpdatePolicy(store, self._apply_update_on_event_loop)
         # How to finish each slow write, by its future.
         self._pending_remote_writes: dict[object, _StoreWriteFunction] = {}
@@ -176,8 +176,8 @@ class Core:
             self._request_time_ns = self.clock()
             return self._attach_background_output(self._write_and_notify(store_write))
 
-    def add_write_check(self, check: Callable[[QuadDelta, Rights], None]) -> None:
-        """Call `check` before each write, with its exact delta and its sender's rights. It raises to refuse."""
+    def add_write_check(self, check: Callable[[QuadDelta, _ClientWrite], None]) -> None:
+        """Call `check` before each write of a client, with the exact delta and the request. It raises to refuse."""
         self._write_checks.append(check)
 
     def is_subscription_lagging(self, spuid: str) -> bool:
@@ -191,7 +191,7 @@ class Core:
     def _apply_update_on_event_loop(self, update: Update, policy: InlineUpdatePolicy) -> CoreRequestOutcome:
         self._request_trace = None
         self._request_time_ns = self.clock()
-        outcome = self._write_and_notify(partial(self._apply_update, update), update.rights, policy)
+        outcome = self._write_and_notify(partial(self._apply_update, update), update, policy)
         return self._attach_background_output(outcome)
 
     def _attach_background_output(self, outcome: CoreRequestOutcome) -> CoreRequestOutcome:
@@ -201,9 +201,9 @@ class Core:
     def _dispatch_request(self, request: CoreRequest) -> CoreRequestOutcome:
         match request:
             case Update():
-                return self._write_and_notify(partial(self._apply_update, request), request.rights)
+                return self._write_and_notify(partial(self._apply_update, request), request)
             case GraphStoreWrite():
-                return self._write_and_notify(partial(self._store.write_graph, request), request.rights)
+                return self._write_and_notify(partial(self._store.write_graph, request), request)
             case JournalReplayRequest():
                 return self._write_and_notify(partial(self._apply_replicated_delta, request))
             case SubscribeRequest():
@@ -236,10 +236,13 @@ class Core:
         return False
 
     def _write_and_notify(
-        self, store_write: _StoreWriteFunction, rights: Rights = ALL_RIGHTS, inline: InlineUpdatePolicy | None = None
+        self,
+        store_write: _StoreWriteFunction,
+        request: _ClientWrite | None = None,
+        inline: InlineUpdatePolicy | None = None,
     ) -> CoreRequestOutcome:
         """Call `store_write` to change the dataset, and return its result with the notifications for subscribers."""
-        prepared = _PreparedWrite(rights, None, {})
+        prepared = _PreparedWrite(request, None, {})
         try:
             created_graph = store_write(partial(self._prepare_affected_query_groups, prepared, inline))
         except RemoteWritePending as remote_write:
@@ -296,9 +299,9 @@ class Core:
         if trace is not None:
             trace.end_span("plan")
         delta = prepared.quad_delta = None if isinstance(change, PossibleDatasetChanges) else change
-        if delta is not None:
+        if delta is not None and prepared.request is not None:
             for check in self._write_checks:
-                check(delta, prepared.rights)
+                check(delta, prepared.request)
         affected_groups = self._subscriptions.find_affected_query_groups(change, self._store)
         if inline is not None:
             inline.check_affected_group_count(affected_groups)

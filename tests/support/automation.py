@@ -25,12 +25,27 @@ from .clocked import ANALYSE, SECOND, START, ManualClockCore
 from .stores import EX
 
 PREFIXES = {**STANDARD_PREFIXES, "": EX}
+SENSOR_PREFIXES = """PREFIX sosa: <http://www.w3.org/ns/sosa/> PREFIX qudt: <http://qudt.org/schema/qudt/>
+    PREFIX time: <http://www.w3.org/2006/time#> """
 RDFS_PLUS = files("triplewire.broker.inference").joinpath("rdfs-plus.rq").read_text(encoding="utf-8")
 READER_PROCESSES = {"reader_isolation": "process", "evaluation_s": 100.0}
 
 
+def retention(**settings):
+    return {"old": {"time_property": f"{EX}at", "max_age": "PT10S", **settings}}
+
+
+def triggers(**updates):
+    return {name: {"update": update} for name, update in updates.items()}
+
+
 class AutomatedBroker(ManualClockCore):
-    """The store and the core for some sections of settings. Use it as a context manager."""
+    """The store and the core for some sections of settings. Use it as a context manager.
+
+    Each reading of the clock advances it by `tick_ns`.
+    """
+
+    tick_ns = 0
 
     def __init__(self, now=START, **sections):
         defaults = {"sparql": {"prefixes": PREFIXES}, "scheduler": {"reader_isolation": "thread"}}
@@ -39,7 +54,7 @@ class AutomatedBroker(ManualClockCore):
         self.now, self.views_by_spuid, self.tasks = now, {}, []
         self.store = open_store(config)
         self.subscriptions = SubscriptionRegistry(
-            config.limits, analyze_query=ANALYSE, timetable=QueryDeadlineSchedule(lambda: self.now)
+            config.limits, analyze_query=ANALYSE, timetable=QueryDeadlineSchedule(self._read_clock)
         )
         self.background = self.store.query_evaluator and BackgroundQueryCoordinator(
             self.store, self.subscriptions, 60, 2
@@ -47,6 +62,10 @@ class AutomatedBroker(ManualClockCore):
         self.core = Automation(Core(self.store, self.subscriptions, self.background), self.store, config)
         self.core.start_term()
         self.execute(ClockTick())
+
+    def _read_clock(self):
+        self.now += self.tick_ns
+        return self.now
 
     def __enter__(self):
         return self
@@ -72,6 +91,14 @@ class AutomatedBroker(ManualClockCore):
             task = self.tasks.pop(0)
             task.run()
             self.execute(OffloadedTaskDone(task))
+
+    def move_subscriptions_to_background(self):
+        self.finish_background_tasks()
+        with self.store.store_lock:
+            for group in self.subscriptions.find_affected_query_groups(None):
+                self.background.move_group_to_background(group)
+        self.execute(ClockTick())
+        self.finish_background_tasks()
 
     def select(self, query):
         """Return the rows of a query as sorted strings, without the namespace of the examples."""

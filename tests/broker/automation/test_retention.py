@@ -6,18 +6,14 @@ from random import Random
 
 import pytest
 from pyoxigraph import Store
-from support.automation import PREFIXES, AutomatedBroker
-from support.clocked import time_literal
+from support.automation import PREFIXES, SENSOR_PREFIXES, AutomatedBroker, retention
+from support.clocked import SECOND, time_literal
 from support.examples import examples
 
 from triplewire.broker.errors import InvalidSetting
-from triplewire.broker.model import ClockTick
+from triplewire.broker.model import ClockTick, Update
 
 OLD, NEW = time_literal(-100), time_literal(0)
-
-
-def retention(**settings):
-    return {"old": {"time_property": "http://example.org/at", "max_age": "PT10S", **settings}}
 
 
 @pytest.mark.parametrize("seed", range(examples(10)))
@@ -62,11 +58,20 @@ def test_dataset_equals_a_naive_sweep_after_each_update(seed):
         ),
         (':o :at "2027-01-14Z"^^xsd:date ; :v 1 . :p :at "2027-01-15Z"^^xsd:date ; :v 2', ["2"]),
         (':o :at "2020-01-01T00:00:00Z"^^xsd:dateTimeStamp ; :v 1', []),
+        (f":o :at {OLD} ; sosa:hasResult :r . :r a qudt:QuantityValue ; :v 1 ; :has [ :v 2 ]", []),
+        (f":o :at {OLD} ; sosa:hasResult :open . :open a :State ; :v 1", ["1"]),
+        (f":o :at {OLD} ; sosa:hasResult :r . :r a qudt:QuantityValue ; :v 1 . :room :setpoint :r", ["1"]),
+        (f":o :at {OLD} ; :limit :r . :r a qudt:QuantityValue ; :v 1", ["1"]),
+        (f":o :at {OLD} ; sosa:phenomenonTime :t . :t a time:Instant ; :v 1", []),
+        (
+            f":o :at {OLD} ; sosa:phenomenonTime :t . :p :at {NEW} ; sosa:phenomenonTime :t . :t a time:Instant ; :v 1",
+            ["1"],
+        ),
     ],
 )
-def test_subject_is_deleted_with_the_blank_nodes_that_only_it_refers_to(data, remaining):
+def test_subject_is_deleted_with_the_parts_that_only_it_refers_to(data, remaining):
     with AutomatedBroker(retention=retention(), inference={"rules": ["rdfs-plus"]}) as broker:
-        broker.update(f"INSERT DATA {{ {data} }}")
+        broker.update(f"{SENSOR_PREFIXES} INSERT DATA {{ {data} }}")
         broker.advance()
         assert broker.select("SELECT ?v { ?s :v ?v }") == remaining
 
@@ -110,6 +115,58 @@ def test_retention_keeps_pace_with_clients_although_every_batch_is_slow(monkeypa
             broker.update(f"INSERT DATA {{ {f'[] :at {OLD} . ' * 50} }}")
             broker.execute(ClockTick())
             assert len(broker.quads) < 50
+
+
+def test_writer_of_large_updates_waits_for_retention_even_without_any_tick():
+    with AutomatedBroker(retention=retention(max_age="PT3S")) as broker:
+        for second in range(10):
+            broker.update(f"INSERT DATA {{ {f'[] :at {time_literal(second)} . ' * 1000} }}")
+            assert len(broker.quads) <= 4 * 1000
+            assert broker.core.health()["retention"]["lag_s"] == 0
+            broker.now += SECOND
+
+
+def test_only_a_lasting_lag_is_a_problem():
+    with AutomatedBroker(retention=retention()) as broker:
+        broker.update(f"INSERT DATA {{ {f'[] :at {NEW} . ' * 100} }}")
+        broker.now += 100 * SECOND
+        for is_problem in (False, False, True):
+            broker.execute(ClockTick())
+            assert bool(broker.core.health_problems()["retention"]) == is_problem
+            broker.now += 20 * SECOND
+        broker.advance()
+        assert not broker.core.health_problems()["retention"]
+
+
+def load(broker, triples):
+    broker.execute(Update(f"{SENSOR_PREFIXES} INSERT DATA {{ {triples} }}", is_bulk=True))
+
+
+def test_observation_expires_whole_although_a_load_sends_its_triples_apart():
+    with AutomatedBroker(retention=retention()) as broker:
+        for triples in (
+            f":o :at {OLD}",
+            ":o sosa:hasResult :r",
+            *(f":r :v {n}" for n in range(9)),
+            ":r a qudt:QuantityValue",
+        ):
+            load(broker, triples)
+            broker.advance(9)
+            assert not broker.core.health_problems()["retention"]
+        assert len(broker.quads) == 12
+        assert broker.core.health()["retention"]["of"]["old"]["loaded_expired"] == 1
+        broker.advance(1)
+        assert not broker.quads
+
+
+def test_endless_load_pauses_retention_for_an_hour_at_a_time():
+    with AutomatedBroker(retention=retention()) as broker:
+        sizes = []
+        for _ in range(900):
+            load(broker, f"[] :at {OLD}")
+            broker.advance(9)
+            sizes.append(broker.core.health()["retention"]["watched"])
+        assert sizes[398:401] == sizes[798:801] == [399, 0, 1]
 
 
 def test_replaced_times_are_no_longer_watched():

@@ -1,45 +1,26 @@
-"""Triggers on a core with a manual clock: when they run, and what happens if they fail or never settle."""
+"""Triggers on a core with a manual clock: when they run, and what happens if they fail."""
 
 from __future__ import annotations
 
 from random import Random
 
 import pytest
-from support.automation import READER_PROCESSES, AutomatedBroker
+from support.automation import READER_PROCESSES, AutomatedBroker, triggers
 from support.clocked import SECOND, START, time_literal
 from support.examples import examples
 
-from triplewire.broker.model import ClockTick, OffloadedTaskDone
+from triplewire.broker.model import OffloadedTaskDone
 
 OPEN = """INSERT { ?s :open ?alarm . ?alarm :of ?s }
     WHERE { ?s :value ?v FILTER(?v > 5) FILTER NOT EXISTS { ?s :open ?any } BIND(UUID() AS ?alarm) }"""
 CLOSE = "DELETE { ?s :open ?alarm } WHERE { ?s :open ?alarm ; :value ?v FILTER(?v <= 5) }"
 TIMEOUT = """INSERT { [] :of ?s } WHERE {
     ?s :since ?t FILTER(?t <= NOW() - "PT10S"^^xsd:duration) FILTER NOT EXISTS { ?a :of ?s } }"""
-COUNT_UP = "DELETE { ?s :n ?n } INSERT { ?s :n ?m } WHERE { ?s :n ?n BIND(?n + 1 AS ?m) }"
 ALARMS = "SELECT ?s { ?alarm :of ?s }"
-
-
-def triggers(**updates):
-    return {name: {"update": update} for name, update in updates.items()}
 
 
 def set_value(broker, sensor, value):
     broker.update(f"DELETE WHERE {{ :{sensor} :value ?v }} ; INSERT DATA {{ :{sensor} :value {value} }}")
-
-
-def move_triggers_to_background(broker):
-    broker.finish_background_tasks()
-    with broker.store.store_lock:
-        for group in broker.subscriptions.find_affected_query_groups(None):
-            broker.background.move_group_to_background(group)
-    broker.execute(ClockTick())
-    broker.finish_background_tasks()
-
-
-@pytest.fixture(autouse=True)
-def _unlimited_time_for_triggers(monkeypatch):
-    monkeypatch.setattr("triplewire.broker.automation.runner._MAX_TRIGGER_CPU_S", 1000)
 
 
 @pytest.mark.parametrize("seed", range(examples(5)))
@@ -89,29 +70,6 @@ def test_solution_that_remains_is_not_run_again_but_reported(caplog):
         assert [record.levelname for record in caplog.records] == ["WARNING"]
 
 
-@pytest.mark.parametrize("update", [COUNT_UP, "INSERT { [] :n 1 . [] :n 2 } WHERE { ?s :n ?n }"])
-def test_trigger_that_never_settles_is_stopped_while_others_continue(update):
-    with AutomatedBroker(triggers={"loop": {"update": update, "max_depth": 20}} | triggers(open=OPEN)) as broker:
-        broker.update("INSERT DATA { :a :n 0 }")
-        set_value(broker, "a", 9)
-        assert broker.core.health()["triggers"]["of"]["loop"]["runs"] == 20
-        assert "triggers.loop.max_depth" in broker.core.health_problems()["triggers"]
-        assert broker.select(ALARMS) == ["a"]
-        assert broker.core.next_clock_tick_at_ns is None
-
-
-def test_trigger_that_only_observes_a_loop_of_two_others_is_not_stopped():
-    move = "DELETE { ?s a :%s } INSERT { ?s a :%s } WHERE { ?s a :%s }"
-    log = "INSERT { [] :of ?s } WHERE { ?s a :A }"
-    with AutomatedBroker(triggers=triggers(log=log, there=move % tuple("ABA"), back=move % tuple("BAB"))) as broker:
-        broker.update("INSERT DATA { :a a :A }")
-        assert [state["stopped"] for state in broker.core.health()["triggers"]["of"].values()] == [
-            False,
-            True,
-            False,
-        ]
-
-
 def test_backlog_runs_in_batches_behind_new_solutions(monkeypatch):
     monkeypatch.setattr("triplewire.broker.automation.runner._MAX_TRIGGER_CPU_S", -1)
     with AutomatedBroker(triggers={"open": {"update": OPEN, "max_depth": 2}}) as broker:
@@ -121,6 +79,36 @@ def test_backlog_runs_in_batches_behind_new_solutions(monkeypatch):
         assert broker.core.health()["triggers"]["waiting"] == 300
         assert broker.advance() == 3
         assert len(broker.select(ALARMS)) == 401
+
+
+def test_lasting_backlog_is_reported(monkeypatch):
+    monkeypatch.setattr("triplewire.broker.automation.runner._MAX_TRIGGER_CPU_S", -1)
+    with AutomatedBroker(triggers=triggers(open=OPEN)) as broker:
+        broker.update(f"INSERT DATA {{ {'[] :value 9 . ' * 400} }}")
+        assert not broker.core.health_problems()["triggers"]
+        broker.now += 61 * SECOND
+        assert "open" in broker.core.health_problems()["triggers"]
+        broker.advance()
+        assert not broker.core.health_problems()["triggers"]
+
+
+@pytest.mark.parametrize("scheduler", [{"reader_isolation": "thread"}, READER_PROCESSES], ids=["core", "background"])
+def test_last_changed_is_stored_once_for_each_change(scheduler):
+    changed = """DELETE { ?room :changed ?old } INSERT { ?room :changed ?now }
+        WHERE { ?room :has ?s . ?s :value ?v OPTIONAL { ?room :changed ?old } BIND(NOW() AS ?now) }"""
+    with AutomatedBroker(triggers=triggers(changed=changed), scheduler=scheduler) as broker:
+        if broker.background:
+            broker.move_subscriptions_to_background()
+        broker.tick_ns = 1
+        broker.update("INSERT DATA { :room :has :a, :b }")
+        for number, sensor in enumerate("abab", 1):
+            broker.advance(60)
+            set_value(broker, sensor, number)
+            broker.finish_background_tasks()
+            (changed_at,) = broker.select("SELECT ?t { :room :changed ?t }")
+            assert changed_at.startswith(f"2027-01-15T08:0{number}:00")
+            assert broker.core.health()["triggers"]["solutions"] == number
+        assert not broker.core.health_problems()["triggers"]
 
 
 def test_failed_run_is_reported_and_retried():
@@ -158,7 +146,7 @@ def test_failed_subscription_is_renewed_without_repeating_solutions():
 
 def test_trigger_in_the_background_runs_only_for_solutions_that_hold():
     with AutomatedBroker(triggers=triggers(open=OPEN), scheduler=READER_PROCESSES) as broker:
-        move_triggers_to_background(broker)
+        broker.move_subscriptions_to_background()
         broker.update("INSERT DATA { :a :value 9 . :b :value 9 }")
         set_value(broker, "a", 1)
         assert broker.select(ALARMS) == []
@@ -172,7 +160,7 @@ def test_trigger_in_the_background_runs_only_for_solutions_that_hold():
 def test_triggers_in_the_background_leave_no_solution_unhandled(seed):
     rng = Random(seed)
     with AutomatedBroker(triggers=triggers(open=OPEN, close=CLOSE), scheduler=READER_PROCESSES) as broker:
-        move_triggers_to_background(broker)
+        broker.move_subscriptions_to_background()
         for _ in range(25):
             if broker.tasks and rng.random() < 0.5:
                 task = broker.tasks.pop(rng.randrange(len(broker.tasks)))
@@ -186,13 +174,3 @@ def test_triggers_in_the_background_leave_no_solution_unhandled(seed):
             broker.finish_background_tasks()
         assert broker.select("SELECT ?s { ?s :open ?alarm }") == broker.select("SELECT ?s { ?s :value 9 }")
         assert not broker.core.health()["triggers"]["failures"]
-
-
-def test_trigger_in_the_background_is_stopped_if_it_never_settles():
-    settings = {"loop": {"update": COUNT_UP, "max_depth": 3}}
-    with AutomatedBroker(triggers=settings, scheduler=READER_PROCESSES) as broker:
-        move_triggers_to_background(broker)
-        broker.update("INSERT DATA { :a :n 0 }")
-        broker.finish_background_tasks()
-        assert broker.select("SELECT ?n { :a :n ?n }") == ["3"]
-        assert broker.core.health()["triggers"]["stopped"] == 1
