@@ -76,7 +76,7 @@ class JsapRequestBuilder:
         """
         updates = [self.build_update(name, values) for values in rows]
         if not updates:
-            raise ProfileError(name, "there are no rows of values")
+            raise ProfileError(name, "expected at least one row of values")
         return combine_updates(updates)
 
     def build_subscription(self, name: str, values: VariableValues) -> OperationWithEndpoint[Query]:
@@ -126,7 +126,7 @@ class JsapRequestBuilder:
         if not oauth.enable:
             return self._find_registered_credentials(identity or "", settings)
         if not oauth.token:
-            raise ProfileError("oauth", "enabled, but there is no URL to get tokens from")
+            raise ProfileError("oauth", "enabled, but no token URL is set")
         if identity is None:
             identities = CredentialsFile().identities(oauth.token)
             if len(identities) != 1:
@@ -152,7 +152,7 @@ class JsapRequestBuilder:
         addresses = EndpointUrls.from_url(urls[0]) if urls else None
         if addresses is None or identity not in CredentialsFile().identities(addresses.oauth_token):
             logger.warning(
-                "identity %r is not used: the profile's oauth is not enabled, and it is not registered at %s",
+                "ignoring identity %r: the profile does not enable oauth, and the identity is not registered at %s",
                 identity,
                 "any broker" if addresses is None else addresses.oauth_token,
             )

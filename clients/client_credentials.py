@@ -249,7 +249,7 @@ class ClientCredentials:
 
     def _register_identity(self, original_error: BrokerRefused | None = None) -> HttpFlow[ClientSecret]:
         if self._register_url is None:
-            raise ClientError(f"no credentials for {self.identity!r} at {self.at}: register it first")
+            raise ClientError(f"no credentials for {self.identity!r} at {self.at}: register this identity first")
         previous_secret = self._client_secret
         try:
             secret = yield from oauth.register_client(self._register_url, self.identity, self._settings)

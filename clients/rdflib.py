@@ -54,7 +54,7 @@ def term(given: Term) -> RdflibTerm:
             return rdflib.BNode(given.value)
         case Literal():
             return _to_rdflib_literal(given)
-    raise ValueError(f"rdflib has no term like {given}")
+    raise ValueError(f"cannot convert {given} to an rdflib term")
 
 
 def _to_rdflib_literal(literal: Literal) -> rdflib.Literal:
@@ -164,7 +164,7 @@ class LiveGraph(Closing, rdflib.Graph):
             ClientError: The subscription has ended.
         """
         if changes < 1:
-            raise ValueError(f"there is nothing to wait for: changes={changes}")
+            raise ValueError(f"changes must be at least 1, not {changes}")
         self._subscribed_triple_store.wait_for_changes(changes, timeout_s)
         return self
 
@@ -231,7 +231,7 @@ class _SubscribedTripleStore(SimpleMemory):
 
     def add(self, *_: Any, **__: Any) -> NoReturn:
         """Raise `TypeError`, because this store is a read-only copy of query results from the broker."""
-        raise TypeError("a live graph can't be changed here: update the broker")
+        raise TypeError("a live graph is read-only: send an update to the broker instead")
 
     remove = add
 

@@ -57,7 +57,7 @@ def check_host(document: JsonMembers) -> Iterator[Problem]:
         for protocol in (HTTP_PROTOCOL_KEY, SUBSCRIBE_PROTOCOL_KEY)
     )
     if not get_string(document, "host") and not all(hosts):
-        yield make_warning("host", "missing; operations can't be sent anywhere")
+        yield make_warning("host", "missing; queries and updates have no address to be sent to")
 
 
 def check_namespaces(document: JsonMembers) -> Iterator[Problem]:

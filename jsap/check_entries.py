@@ -209,7 +209,7 @@ def _check_syntax_after_binding(entry: Entry, namespaces: Mapping[str, str], *, 
         yield make_error(problem.path, problem.description)
         return
     if not first_keyword(bound_sparql):
-        yield make_error(path, f"there is no {'update' if is_update else 'query'} in it")
+        yield make_error(path, f"the SPARQL text contains no {'update' if is_update else 'query'}")
         return
     find_fault, find_fault_as_other_kind = (
         (find_update_syntax_error, find_query_syntax_error)

@@ -201,11 +201,11 @@ def _find_included_file(name: str, folder: Path | None, path: str) -> Path:
     rely on this.
     """
     if folder is None:
-        raise ProfileError(path, f"there is no folder to look for {name!r} in")
+        raise ProfileError(path, f"cannot include {name!r}: the profile has no folder to resolve it against")
     try:
         parts = urlsplit(name)
     except ValueError as error:
-        raise ProfileError(path, f"{name!r} names no file: {error}") from error
+        raise ProfileError(path, f"{name!r} is not a valid file name: {error}") from error
     if parts.scheme not in {"", "file"} and len(parts.scheme) > 1:  # one letter is a drive
         raise ProfileError(path, f"{name!r} is not a file; only files are included")
     named_path = Path(unquote(parts.path) if parts.scheme == "file" else name)
@@ -223,7 +223,7 @@ def _merge_top_level_value(name: str, parent: JsonMembers, child: Any) -> Any:
     if not isinstance(parent_value, dict):
         return child
     if not isinstance(child, dict):
-        raise ProfileError(name, f"an object in one file, {json_type_name(child)} in another")
+        raise ProfileError(name, f"cannot merge an object in one file with {json_type_name(child)} in another")
     match name:
         case "updates" | "queries" | "namespaces":
             return {**parent_value, **child}

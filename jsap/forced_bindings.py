@@ -73,7 +73,7 @@ def check_variable_names(sparql: str, values: Mapping[str, object]) -> None:
         if name not in variable_names:
             raise ProfileError(
                 name,
-                f"there is no ?{name} in the text{format_similar_or_all_names_hint(name, variable_names)}",
+                f"there is no ?{name} in the SPARQL text{format_similar_or_all_names_hint(name, variable_names)}",
             )
 
 
@@ -162,7 +162,7 @@ def _reject_relative_iris(
         if term_text.startswith("<") and caller_values.get(name) is not None and not _ABSOLUTE_IRI.match(term_text):
             raise ProfileError(
                 join_dotted_path(path, name),
-                f"{term_text} is not an absolute IRI, and the text has no BASE to complete it",
+                f"{term_text} is not an absolute IRI, and the SPARQL text has no BASE to resolve it against",
             )
 
 
@@ -185,7 +185,7 @@ class _SingleValueVariableBinder:
         if use.role is VariableRole.AS_OR_VALUES_TARGET:
             raise ProfileError(
                 join_dotted_path(self.path_for_error_messages, use.name),
-                f"?{use.name} can't be forced: the text assigns it by AS or VALUES",
+                f"?{use.name} can't be bound: the SPARQL text assigns it with AS or VALUES",
             )
         if use.role is VariableRole.LIMIT_OR_OFFSET:
             return self._build_token_replacement_edit(
@@ -351,7 +351,7 @@ class _MultiValueVariableBinder:
         if any(use.role is VariableRole.AS_OR_VALUES_TARGET for use in uses):
             raise ProfileError(
                 join_dotted_path(self.path_for_error_messages, name),
-                f"?{name} can't be forced: the text assigns it by AS or VALUES",
+                f"?{name} can't be bound: the SPARQL text assigns it with AS or VALUES",
             )
         scope_indexes = sorted(
             {use.scope_index for use in uses if not self._is_describe_without_where(use.scope_index)}
@@ -369,7 +369,7 @@ class _MultiValueVariableBinder:
         if non_projecting_scopes and len(scopes) > 1:
             raise ProfileError(
                 join_dotted_path(self.path_for_error_messages, name),
-                f"?{name} is used in a subselect that does not return it: one value at a time",
+                f"?{name} can take only one value, because a subquery uses it without selecting it",
             )
         return scope_indexes
 

@@ -117,7 +117,7 @@ def fits_oxigraph_decimal(value: Decimal) -> bool:
 def _format_number(value: Any, datatype: str) -> tuple[str, str]:
     """Write a number for a numeric datatype; return the lexical form and the datatype that was used."""
     if isinstance(value, bool) or not isinstance(value, int | float | Decimal):
-        raise ValueError(f"{value!r} is not a number, as {datatype} is")  # noqa: TRY004 - the type comes from the caller's data
+        raise ValueError(f"expected a number for {datatype}, not {value!r}")  # noqa: TRY004 - the type comes from the caller's data
     if datatype in _FLOAT_DATATYPES:
         nearest = float(value)
         if math.isinf(nearest) and isinstance(value, Decimal) and value.is_finite():

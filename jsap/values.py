@@ -140,7 +140,7 @@ def _read_datetime(text: str, term: Literal) -> datetime:
     if _SUB_MICROSECOND_DIGITS_PATTERN.search(text):
         return ExactDateTime.fromisoformat(text).with_term(term)
     if "T24" in text:  # Python 3.14 reads it, earlier versions do not
-        raise ValueError("the end of a day")
+        raise ValueError("Python cannot represent the time 24:00:00")
     return datetime.fromisoformat(text)
 
 
@@ -148,7 +148,7 @@ def _read_time(text: str, term: Literal) -> time:
     if _SUB_MICROSECOND_DIGITS_PATTERN.search(text):
         return ExactTime.fromisoformat(text).with_term(term)
     if text.startswith("24"):
-        raise ValueError("the end of a day")
+        raise ValueError("Python cannot represent the time 24:00:00")
     return time.fromisoformat(text)
 
 
@@ -161,7 +161,7 @@ def _read_duration(text: str, term: Literal) -> timedelta:
     """Convert an XSD duration to a timedelta. Raise ValueError if it has years or months, whose length varies."""
     match = _DAY_TIME_DURATION_PATTERN.fullmatch(text)
     if match is None:
-        raise ValueError("years and months")
+        raise ValueError("a timedelta cannot represent years or months")
     sign, *numbers, fraction = match.groups("")
     days, hours, minutes, seconds = (int(number or 0) for number in numbers)
     seconds += ((days * 24 + hours) * 60 + minutes) * 60

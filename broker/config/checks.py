@@ -60,7 +60,7 @@ def _check_automation(config: Config) -> None:
             raise InvalidSetting(path, "set both time_property and max_age")
     paths = [*triggers, *policies, *(["inference.rules"] if config.inference.rules else [])]
     if paths and config.store.query_endpoint:
-        raise InvalidSetting(paths[0], "this needs the embedded store; remove it, or store.query_endpoint")
+        raise InvalidSetting(paths[0], "requires the embedded store; remove this setting or store.query_endpoint")
     if config.inference.rules and config.sparql.union_default_graph:
         raise InvalidSetting(
             "inference.rules", "inference covers only the default graph; turn off sparql.union_default_graph"
@@ -84,7 +84,7 @@ def _check_kafka_journal_settings(config: Config) -> None:
     )
     host = config.tls.host if config.tls.certificate else config.http.host
     if host in _WILDCARD_HOSTS and not journal.url:
-        raise ConfigError("journal.url must say where the other brokers reach this one")
+        raise ConfigError("journal.url must be set to the URL at which the other brokers reach this broker")
     if journal.url and not journal.url.startswith(("http://", "https://")):
         raise ConfigError(f"journal.url must be an http or https URL, not {journal.url!r:.200}")
 

@@ -40,14 +40,16 @@ def check_streams(config: Config) -> None:
     """Raise `ConfigError` if a stream's settings are invalid, or conflict with other settings."""
     active_names = {name for name, stream in config.streams.items() if stream.kind != "none"}
     if len(active_names) > config.stream.streams:
-        raise ConfigError(f"streams: there are {len(active_names)}, and stream.streams = {config.stream.streams}")
+        raise ConfigError(
+            f"streams: {len(active_names)} are configured, but the limit is {config.stream.streams} (stream.streams)"
+        )
     for name, stream in config.streams.items():
         check_stream(name, stream)
         check_stream_dependencies(name, stream, config, active_names)
         if stream.overlay and stream.store_graph and config.store.data and not stream.keep:
             # The store outlives the process, but the stream would forget which events of other relays it has
             # stored.
-            raise ConfigError(f"streams.{name}.overlay and store_graph need keep where there is store.data")
+            raise ConfigError(f"streams.{name}.keep is required when overlay, store_graph and store.data are all set")
     _check_stream_dependency_cycles(config.streams)
 
 

@@ -198,7 +198,7 @@ def _reject_partial_results(response: httpx.Response) -> httpx.Response:
         return response
     response.close()
     reason = "206, its time ran out" if max_rows is None else f"it gives {max_rows} rows at most: see ResultSetMaxRows"
-    raise EndpointError(f"the SPARQL endpoint answered with a part of the results only ({reason})")
+    raise EndpointError(f"the SPARQL endpoint returned incomplete results ({reason})")
 
 
 def _parse_retry_delay(response: httpx.Response, body: str) -> float | None:

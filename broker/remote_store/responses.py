@@ -83,11 +83,13 @@ def _read_body(response: httpx.Response, max_bytes: int, timeout_s: float | None
         for chunk in response.iter_bytes(_CHUNK_BYTES):
             content += chunk
             if len(content) > max_bytes:
-                raise RequestTooLarge(f"the answer has more than {max_bytes} bytes (limits.subscription_bytes)")
+                raise RequestTooLarge(
+                    f"the SPARQL endpoint's response exceeds {max_bytes} bytes (limits.subscription_bytes)"
+                )
             if deadline is not None and time.monotonic() > deadline:
-                raise EndpointUnavailable("the SPARQL endpoint's response takes too long")
+                raise EndpointUnavailable("timed out reading the SPARQL endpoint's response")
     except httpx.HTTPError as error:
-        raise EndpointUnavailable(f"the SPARQL endpoint's answer broke off: {error!r}") from error
+        raise EndpointUnavailable(f"the SPARQL endpoint's response was interrupted: {error!r}") from error
     finally:
         response.close()
     return bytes(content)
@@ -124,10 +126,12 @@ def stream_results_to_sink(
     except (httpx.HTTPError, SyntaxError, OSError, ValueError) as error:
         if body.transport_error is not None:
             transport_error = body.transport_error
-            raise EndpointError(f"the endpoint's answer broke off: {transport_error!r}") from transport_error
+            raise EndpointError(
+                f"the SPARQL endpoint's response was interrupted: {transport_error!r}"
+            ) from transport_error
         raise _make_parse_error(error) from error
     if not body.is_complete(format_ if _is_media_type(content_type, format_) else None):
-        raise EndpointError("the endpoint's answer broke off: it ends in the middle")
+        raise EndpointError("the SPARQL endpoint's response is truncated")
 
 
 def write_ask_result(results: Bindings, format_: ResponseFormat, sink: CancelableResultSink) -> None:
@@ -212,4 +216,4 @@ def _detect_graph_format(content_type: str | None) -> RdfFormat:
 
 
 def _make_parse_error(error: Exception) -> EndpointError:
-    return EndpointError(f"the SPARQL endpoint's answer can't be read: {error}")
+    return EndpointError(f"cannot parse the SPARQL endpoint's response: {error}")

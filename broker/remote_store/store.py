@@ -165,7 +165,7 @@ class EndpointStore:
         except EndpointUnavailable as error:
             if self._max_wait_s is None or time.monotonic() < started_at + self._max_wait_s:
                 raise
-            raise TimeBudgetExceeded("the SPARQL endpoint takes too long") from error
+            raise TimeBudgetExceeded("the SPARQL endpoint did not respond in time") from error
 
     def take_snapshot(self, check_canceled: CancelCheck, undo: QuadDelta | None = None) -> RetryingEndpointView:
         """Return a view of the endpoint for background evaluation. `check_canceled` raises to stop its retries.

@@ -41,7 +41,7 @@ class KafkaTokenProvider(AbstractTokenProvider):  # type: ignore[misc]  # aiokaf
             try:
                 await self._fetch_token(secret)
             except (httpx.HTTPError, ValueError, KeyError, TypeError) as error:
-                raise KafkaConnectionError(f"{self._path}.token_url gave no token: {error!r}") from error
+                raise KafkaConnectionError(f"{self._path}.token_url did not return a token: {error!r}") from error
         return self._token
 
     async def _fetch_token(self, secret: str) -> None:
@@ -54,7 +54,7 @@ class KafkaTokenProvider(AbstractTokenProvider):  # type: ignore[misc]  # aiokaf
         async with httpx.AsyncClient(verify=client_context(config.ca)) as http:
             response = await http.post(config.token_url, data=form, auth=credentials)
         if response.status_code in _REFUSAL_STATUSES:
-            raise AuthenticationFailedError(f"{self._path}.token_url refuses the client: {response.text:.200}")
+            raise AuthenticationFailedError(f"{self._path}.token_url rejected the client: {response.text:.200}")
         document = response.raise_for_status().json()
         self._token = str(document["access_token"])
         self._renew_at = time.monotonic() + float(document.get("expires_in", _DEFAULT_TOKEN_LIFETIME_S)) / 2

@@ -30,5 +30,5 @@ def translate_sqlite_errors(error_class: Callable[[str], Exception], file_descri
     try:
         yield
     except sqlite3.Error as error:
-        reason = "another program has it" if "locked" in str(error) else error
+        reason = "another program has locked it" if "locked" in str(error) else error
         raise error_class(f"{file_description} can't be used: {reason}") from error

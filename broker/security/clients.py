@@ -257,7 +257,9 @@ class OAuthClientDatabase:
                 self._database.execute("BEGIN IMMEDIATE")
                 yield self._database
         except sqlite3.Error as error:
-            raise EngineError("the clients can't be stored", code="storing_credentials") from error
+            raise EngineError(
+                "cannot write to the database of registered clients", code="storing_credentials"
+            ) from error
 
 
 def _open_database(path: Path, lock_timeout_s: float) -> sqlite3.Connection:
@@ -297,7 +299,7 @@ def check_client_count(count: int, max_clients: int) -> None:
     """Raise `Overloaded` if there is no room for another client."""
     if count >= max_clients:
         raise Overloaded(
-            f"there are {count} clients, as many as may be registered (security.clients)",
+            f"the limit of registered clients is reached: there are {count} (security.clients)",
             code="storing_credentials",
         )
 
@@ -305,4 +307,4 @@ def check_client_count(count: int, max_clients: int) -> None:
 def check_may_register(existing_client: RegisteredClient | None, *, allow_reregistration: bool) -> None:
     """Raise `Unauthorized` if the client that has an identity prevents its registration."""
     if existing_client is not None and (existing_client.revoked_at is not None or not allow_reregistration):
-        raise Unauthorized("the identity may not register", code="not_authorized_identity")
+        raise Unauthorized("this identity is not allowed to register", code="not_authorized_identity")

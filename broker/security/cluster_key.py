@@ -62,7 +62,9 @@ class ClusterKey:
         try:
             self._peer_cipher.decrypt(token.removeprefix(PEER_TOKEN_PREFIX), _PEER_TOKEN_LIFETIME_S)
         except (InvalidToken, ValueError):
-            raise invalid_token_error("the brokers differ in security.cluster_key, or in their clocks") from None
+            raise invalid_token_error(
+                "invalid cluster token: check that all brokers have the same security.cluster_key and time"
+            ) from None
 
 
 def _derive_cipher(secret: bytes, purpose: str) -> Fernet:

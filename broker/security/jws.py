@@ -86,7 +86,7 @@ class Jws:
             Unauthorized: The header names an algorithm other than `algorithm`, or the signature is wrong.
         """
         if self.algorithm != algorithm:
-            raise invalid_token_error("the token is not signed by its key's algorithm")
+            raise invalid_token_error("the token's alg does not match the algorithm of its signing key")
         try:
             _JWS_VERIFIER.decode(self.token, key, algorithms=[algorithm])
         except PyJWTError as error:

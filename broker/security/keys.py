@@ -159,7 +159,9 @@ class SigningKeys(ABC):
 
     def _check_key_count(self) -> None:
         if len(self.list_active_keys()) >= MAX_ACTIVE_KEYS:
-            raise TooManyRequests(f"{MAX_ACTIVE_KEYS} keys are still in use: wait until tokens have expired")
+            raise TooManyRequests(
+                f"{MAX_ACTIVE_KEYS} signing keys are still in use: wait until their tokens have expired"
+            )
 
     def _generate_key(self) -> SigningKey:
         created = math.floor(self._wall_clock() * 1000)
@@ -190,7 +192,7 @@ class SigningKeyStore(SigningKeys):
                     self._create_key()
                 self._delete_expired_keys()
         except OSError as error:
-            raise ConfigError(f"security.directory: the keys can't be kept: {error}") from error
+            raise ConfigError(f"security.directory: cannot store the signing keys: {error}") from error
 
     @property
     def current_signing_key(self) -> SigningKey:
@@ -210,7 +212,7 @@ class SigningKeyStore(SigningKeys):
                 with self._keys_lock:
                     self._reload_keys()
             except (OSError, ConfigError):
-                _log.exception("the signing keys could not be read again")
+                _log.exception("cannot reload the signing keys")
             key = super().find(kid)
         return key
 
@@ -306,7 +308,7 @@ def _ensure_private_folder(path: Path) -> None:
 def _restrict_file_mode_to_owner(path: Path, mode: int) -> None:
     if path.stat().st_mode & 0o077:
         path.chmod(mode)
-        _log.warning("%s was open to others; its permissions are now restricted", path)
+        _log.warning("%s was accessible to other users; its permissions are now restricted", path)
 
 
 def _load_key(path: Path, created: float) -> SigningKey:

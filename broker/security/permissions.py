@@ -66,7 +66,7 @@ class Permissions:
         try:
             self._parsed_permissions = _load_file(self._path)
         except ConfigError as error:
-            _log.error("the permissions stay as they were: %s", error)
+            _log.error("cannot reload the permissions; the previous ones stay in force: %s", error)
             return False
         _log.info(
             "loaded the permissions of %d clients from %s",
@@ -185,7 +185,7 @@ def _reject_unknown_toml_keys(table: dict[str, Any], path: str, keys: Collection
     for key in table:
         if key not in keys:
             where = f"{path}.{key}" if path else key
-            raise ConfigError(f"{where} is not known here; there are {', '.join(sorted(keys))}")
+            raise ConfigError(f"{where} is not a known key; expected one of {', '.join(sorted(keys))}")
 
 
 def _parse_string_list(table: dict[str, Any], key: str, path: str) -> list[str]:

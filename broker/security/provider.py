@@ -84,13 +84,13 @@ class IdentityProvider:
         self._validate_claims(jws.claims)  # reject most invalid tokens before fetching a key
         key = await self._public_key_cache.find(jws.kid, jws.algorithm)
         if key is None:
-            raise invalid_token_error("the token's key is not one of the provider's")
+            raise invalid_token_error("the token's signing key is not among the identity provider's keys")
         jws.verify(key.key, jws.algorithm)
         return self._validate_claims(jws.claims)
 
     def _validate_claims(self, claims: dict[str, Any]) -> TokenClaims:
         if require_string_claim(claims, "iss") != self.issuer:
-            raise invalid_token_error("the token is another issuer's")
+            raise invalid_token_error("the token is from a different issuer")
         if claims.get("token_use", "access") != "access" or claims.get("typ") in _NON_ACCESS_TOKEN_TYPES:
             raise invalid_token_error("the token is not an access token")
         # Amazon Cognito's access tokens have no audience, and name the client that they were issued to instead.
@@ -287,7 +287,7 @@ class IdentityProviderKeyCache:
             raise _InvalidProviderResponse(f"the metadata at {issuer} names another issuer")
         url = document.get("jwks_uri")
         if not isinstance(url, str) or not _is_secure_url(url):
-            raise _InvalidProviderResponse(f"{issuer} has no jwks_uri of https:")
+            raise _InvalidProviderResponse(f"{issuer} has no jwks_uri with an https URL in its metadata")
         return url
 
 
@@ -311,9 +311,9 @@ async def _fetch_json(http: httpx.AsyncClient, url: str, *, optional: bool = Fal
         if optional and response.status_code == 404:
             return {}
         if response.status_code != 200:
-            raise _InvalidProviderResponse(f"{url} answers {response.status_code}")
+            raise _InvalidProviderResponse(f"{url} returned HTTP status {response.status_code}")
         if response.headers.get("content-encoding", "identity") != "identity":
-            raise _InvalidProviderResponse(f"{url} is compressed")
+            raise _InvalidProviderResponse(f"{url} returned a compressed response, which is not supported")
         content = bytearray()
         async for chunk in response.aiter_raw():
             content += chunk

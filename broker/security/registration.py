@@ -58,12 +58,12 @@ class RegistrationPolicy:
         """
         if not identity or len(identity) > MAX_IDENTITY_CHARS or not identity.isprintable():
             raise RequestError(
-                f"client_identity must be 1 to {MAX_IDENTITY_CHARS} characters that can be printed",
+                f"client_identity must be 1 to {MAX_IDENTITY_CHARS} printable characters",
                 code="invalid_client_metadata",
             )
         allowed = self._mode_allows_identity(identity) and (local or Scope.ADMIN not in self.allowed_scopes(identity))
         if not self.is_test_client(identity) and not allowed:
-            raise Unauthorized("the identity may not register", code="not_authorized_identity")
+            raise Unauthorized("this identity is not allowed to register", code="not_authorized_identity")
 
     def _mode_allows_identity(self, identity: str) -> bool:
         match self._registration_mode:

@@ -126,7 +126,7 @@ class TokenAuthority:
             claims = self._local_token_issuer.verify_jws(jws)
             valid_until = claims.expires_at
         else:
-            raise invalid_token_error("the token is another issuer's")
+            raise invalid_token_error("the token is from a different issuer")
         return self._cache_token(token, claims, valid_until)
 
     def revalidate_access(self, access: Access) -> Access | None:

@@ -84,13 +84,13 @@ class TokenIssuer:
             raise invalid_token_error("the token is not an access token")
         key = self._signing_keys.find(jws.kid or "")
         if key is None:
-            raise invalid_token_error("the token's key is not known, or not any more")
+            raise invalid_token_error("the token's signing key is unknown or has been retired")
         jws.verify(key.public_key, key.algorithm)
         return self._validate_claims(jws.claims)
 
     def _check_issuer(self, issuer: str) -> None:
         if issuer != self.issuer:
-            raise invalid_token_error("the token is another issuer's")
+            raise invalid_token_error("the token is from a different issuer")
 
     def _validate_times(self, claims: dict[str, Any]) -> float:
         return validate_time_claims(claims, self._wall_clock())
@@ -107,7 +107,7 @@ class TokenIssuer:
             require_time_claim(claims, "nbf") < require_time_claim(claims, "iat")
             or require_time_claim(claims, "iat") > expires
         ):
-            raise invalid_token_error("the token's times contradict each other")
+            raise invalid_token_error("the token's claim iat is later than its nbf or exp")
         scope = claims.get("scope")
         if not isinstance(scope, str):
             raise invalid_token_error("the token's claim scope must be a string")
@@ -178,7 +178,7 @@ class TokenGranter:
         permitted = self._registration_policy.allowed_scopes(client_id)
         scopes = permitted if requested_scopes is None else permitted & requested_scopes
         if not scopes:
-            raise RequestError("the client may have none of these scopes", code="invalid_scope")
+            raise RequestError("the client is not allowed any of the requested scopes", code="invalid_scope")
         last_token = None if self._reissue_policy == "new" else self._find_still_valid_previous_token(client_id)
         if last_token is not None:
             if self._reissue_policy == "refuse":

@@ -123,7 +123,7 @@ def _check_xml_depth(data: bytes, max_depth: int) -> None:
         parser.Parse(data, True)
     except (expat.ExpatError, LookupError) as error:  # LookupError: unknown encoding
         if isinstance(error, expat.ExpatError) and "amplification" in str(error):
-            raise QueryTooComplex(f"the document's entities multiply too much: {error}") from error
+            raise QueryTooComplex(f"the document's XML entities expand to too much text: {error}") from error
         raise RequestError(f"the body is not RDF/XML: {error}", code="parsing failed") from error
 
 

@@ -74,7 +74,7 @@ def _validate_n3_syntax(body: bytes) -> None:
         for _ in pyoxigraph.parse(body, format=RdfFormat.N3, base_iri=_BASE_IRI):
             pass
     except (SyntaxError, ValueError) as error:
-        raise ItemError(f"is not N3 of RDF: {ascii(str(error))[1:-1]:.300}", "body") from error
+        raise ItemError(f"is not valid RDF in N3 syntax: {ascii(str(error))[1:-1]:.300}", "body") from error
 
 
 def parse_body_quads(body: bytes, format_: RdfFormat) -> tuple[Quad, ...]:

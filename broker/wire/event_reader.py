@@ -153,7 +153,7 @@ class EventReader(IncrementalEventReader):
                 ItemError(f"{missing_bytes} bytes of {self._current_event_headers.body_length} are missing", "body")
             )
         elif self._partial_header_bytes:
-            self._record_error(ItemError("the empty line after them is missing", "headers"))
+            self._record_error(ItemError("must be followed by an empty line", "headers"))
         self._raise_if_failed()
         return []
 

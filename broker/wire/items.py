@@ -262,12 +262,12 @@ def _check_header_value(name: str, value: str) -> None:
     match = _FORBIDDEN_HEADER_CHARACTER.search(value)
     if match is not None:
         raise ItemError(
-            f"must have no {match.group()!a}; it is {_quote_truncated(value)}",
+            f"must not contain {match.group()!a}; it is {_quote_truncated(value)}",
             format_header_name_for_error(name),
         )
     if value.strip(HEADER_WHITESPACE) != value:
         raise ItemError(
-            f"must have no space around it; it is {_quote_truncated(value)}",
+            f"must not begin or end with whitespace; it is {_quote_truncated(value)}",
             format_header_name_for_error(name),
         )
 
@@ -289,7 +289,7 @@ def _check_extension_headers(headers: tuple[tuple[str, str], ...]) -> None:
 
 def _check_aggregator_ids_header(aggregator_ids: tuple[str, ...]) -> None:
     if "" in aggregator_ids or any("," in aggregator_id for aggregator_id in aggregator_ids):
-        raise ItemError("each must be an id without a comma", "Aggregator-Ids")
+        raise ItemError("each ID must be non-empty and contain no comma", "Aggregator-Ids")
 
 
 def _quote_truncated(value: str) -> str:

@@ -304,7 +304,7 @@ def decode_broker_message(text: str | bytes) -> BrokerMessage:
         raise
     except (KeyError, TypeError, ValueError, OverflowError) as error:
         raise ProtocolError(f"the broker's message lacks a member: {text!r:.100}") from error
-    raise ProtocolError(f"the broker's message is not known: {text!r:.100}")
+    raise ProtocolError(f"the broker sent a message of an unknown type: {text!r:.100}")
 
 
 def _decode_notification(body: dict[str, Any]) -> Notification:

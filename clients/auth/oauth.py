@@ -121,11 +121,11 @@ def discover_provider_endpoints(issuer: str, settings: ClientSettings) -> HttpFl
             _oauth_metadata_url(issuer, "oauth-authorization-server"), settings
         )
     if str(document.get("issuer", "")).rstrip("/") != issuer.rstrip("/"):
-        raise BrokerMisbehaved(f"the metadata of {issuer} is another issuer's")  # RFC 8414, 3.3
+        raise BrokerMisbehaved(f"the OAuth metadata of {issuer} names a different issuer")  # RFC 8414, 3.3
     url = document.get("token_endpoint")
     revoke_url = document.get("revocation_endpoint")
     if not isinstance(url, str) or urlsplit(url).scheme not in {"http", "https"}:
-        raise BrokerMisbehaved(f"the metadata of {issuer} names no token_endpoint")
+        raise BrokerMisbehaved(f"the OAuth metadata of {issuer} has no token_endpoint")
     return IdentityProviderEndpoints(url, revoke_url if isinstance(revoke_url, str) else None)
 
 

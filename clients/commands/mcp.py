@@ -152,7 +152,7 @@ def _create_server(
     broker = BrokerMcpServer(addressing, settings, authorization, limits, read_only=read_only)
     if len(broker.tools.definitions) > limits.tools:
         raise click.UsageError(
-            f"the profile makes {len(broker.tools.definitions)} tools, more than {limits.tools}: "
+            f"the profile needs {len(broker.tools.definitions)} tools, but the limit is {limits.tools}: "
             "--set tools=N allows more"
         )
     return broker

@@ -40,9 +40,9 @@ class MetricsSnapshot:
                 for sample in family.samples:
                     samples.setdefault(sample.name, {})[frozenset(sample.labels.items())] = sample.value
         except (ValueError, KeyError, IndexError) as error:
-            raise BrokerMisbehaved(f"the response is not a page of metrics: {error!s:.200}") from error
+            raise BrokerMisbehaved(f"the response is not in the Prometheus text format: {error!s:.200}") from error
         if "triplewire_healthy" not in samples:
-            raise BrokerMisbehaved("the metrics there are not those of a Triplewire broker")
+            raise BrokerMisbehaved("the server is not a Triplewire broker: its metrics lack triplewire_healthy")
         return cls(samples, at)
 
     def sum_matching_samples(self, name: str, **labels: str) -> float | None:

@@ -54,7 +54,7 @@ class Batch:
         """
         request = self._request_builder.build_update(update, {**(values or {}), **bindings})
         if self._updates and _get_update_url_and_graphs(request) != _get_update_url_and_graphs(self._updates[0]):
-            raise ProfileError("", f"{update!r:.100} has another URL or other graphs than the updates before it")
+            raise ProfileError("", f"{update!r:.100} must use the same URL and graphs as the earlier updates")
         self._updates.append(request)
 
     def whole(self) -> OperationWithEndpoint[Update] | None:

@@ -186,7 +186,9 @@ class UpdateOutboxSender:
                 if isinstance(error, ClientError):  # a token function that raised may work the next time
                     self._fail_awaited_updates_for_url(queued.update.url, error)
             if verdict is not logged_verdict:
-                logger.warning("updates wait for the broker: %s: %.300s", type(error).__name__, error)
+                logger.warning(
+                    "updates are queued until the broker is available: %s: %.300s", type(error).__name__, error
+                )
                 logged_verdict = verdict
             self._failover.switch_to_next_broker()
             if self._outbox.is_stored_in_file:

@@ -179,7 +179,7 @@ class McpBrokerClient:
 
         if not await self._pass_body_chunks_to_consumer(reply, append_chunk):
             raise ToolRefused(
-                f"{url} has more than the {self._limits.scanned_bytes} bytes that are read; ask for fewer"
+                f"the response from {url} exceeds the limit of {self._limits.scanned_bytes} bytes; request fewer items"
             )
         return bytes(data)
 

@@ -67,7 +67,7 @@ class McpCaller:
         await self._evict_subscription_if_at_limit()
         if len(self._subscriptions_by_id) >= self._limits.subscriptions:
             raise ToolRefused(
-                f"there are {self._limits.subscriptions} subscriptions already: unsubscribe from one first"
+                f"the limit of {self._limits.subscriptions} subscriptions is reached: unsubscribe from one first"
             )
         subscription_id = secrets.token_urlsafe(16)
         sparql = request.operation.sparql

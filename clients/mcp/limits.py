@@ -47,7 +47,7 @@ class McpLimits:
         for override in overrides:
             name, _, value = override.partition("=")
             if name not in types:
-                raise ConfigError(f"{name} is not a limit; there are {', '.join(types)}")
+                raise ConfigError(f"{name} is not a limit; choose from {', '.join(types)}")
             values[name] = _parse_positive_number(name, value, types[name])
         return cls(**values)  # type: ignore[arg-type]  # each value has its field's type
 

@@ -79,7 +79,7 @@ class McpTools:
         """
         if name not in self._argument_validators_by_tool:
             raise ToolRefused(
-                f"there is no tool {name[:100]!r}; there are {', '.join(self._argument_validators_by_tool)}"
+                f"there is no tool {name[:100]!r}; choose from {', '.join(self._argument_validators_by_tool)}"
             )
         values = dict(arguments)
         self._validate_arguments(name, values)

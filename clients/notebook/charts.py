@@ -103,7 +103,7 @@ def chart(
     """
     selection = ChartDataSelection(x, (y,) if isinstance(y, str) else tuple(y), by, points)
     if not selection.y_variables or points < 1 or every_s <= 0:
-        raise ValueError("y names at least one variable, points is at least 1, and every_s more than 0")
+        raise ValueError("y must name a variable, points must be at least 1, and every_s must be more than 0")
     screen: NotebookCellChartOutput | PngFileChartOutput | None = None
     if to is not None:
         screen = PngFileChartOutput(to)

@@ -283,7 +283,7 @@ def _build_timestamp_column(cells: Sequence[DatatypeAndText]) -> Any:
     if 0 < zoned_count < len(present):
         # One sensor without a time zone must not turn the whole column into text.
         warnings.warn(
-            f"{len(present) - zoned_count} of {len(present)} times have no zone: they are taken for UTC",
+            f"{len(present) - zoned_count} of {len(present)} times have no zone: assuming UTC",
             stacklevel=2,
         )
     return (index.tz_localize("UTC") if zoned_count else index).array

@@ -155,7 +155,7 @@ class Live(Closing):
             ClientError: The subscription has ended.
         """
         if changes < 1:
-            raise ValueError(f"there is nothing to wait for: changes={changes}")
+            raise ValueError(f"changes must be at least 1, not {changes}")
         self._subscription_state.wait_for_changes(changes, timeout_s)
         return self.frame
 

@@ -66,7 +66,7 @@ class ChartDataSelection:
         unknown = [name for name in required if name not in data.columns]
         if unknown:
             available = ", ".join(name for name in data.columns if name != ARRIVAL_TIME_COLUMN) or "none"
-            raise ValueError(f"{', '.join(unknown)}: not a variable of the query; there are {available}")
+            raise ValueError(f"{', '.join(unknown)}: not a variable of the query; available: {available}")
         for name in self.y_variables:
             _to_float_array(name, data[name])
 
@@ -110,7 +110,7 @@ def _to_float_array(name: str, cells: pd.Series[Any]) -> np.ndarray[Any, np.dtyp
         for cell in cells.dropna():
             if not isinstance(cell, Number):
                 text = str(cell)[:60]
-                raise ValueError(f"{name} is not a number everywhere: {text!r}")  # noqa: TRY004 - the value is wrong, not the argument's type
+                raise ValueError(f"{name} has a value that is not a number: {text!r}")  # noqa: TRY004 - the value is wrong, not the argument's type
     return np.array([np.nan if cell is pd.NA or cell is None else float(cell) for cell in cells], dtype=np.float64)
 
 

@@ -36,7 +36,7 @@ class EndpointUrls:
         """
         parts = urlsplit(url)
         if parts.scheme not in {"http", "https"} or not parts.hostname:
-            raise ValueError(f"a broker's URL starts with http:// or https:// and a host; {url!r} does not")
+            raise ValueError(f"the broker's URL must start with http:// or https:// and a host, not {url!r}")
         host = f"{parts.scheme}://{parts.netloc}"
         if parts.path.endswith("/") or not parts.path:
             base = host + parts.path.rstrip("/")
@@ -66,7 +66,7 @@ def to_websocket_url(url: str) -> str:
     """
     parts = urlsplit(url)
     if parts.scheme not in _WEBSOCKET_SCHEME_BY_URL_SCHEME or not parts.hostname:
-        raise ValueError(f"a WebSocket URL starts with ws:// or wss:// and a host; {url!r} does not")
+        raise ValueError(f"the WebSocket URL must start with ws:// or wss:// and a host, not {url!r}")
     path = f"{parts.path}subscribe" if parts.path.endswith("/") else parts.path or "/subscribe"
     return urlunsplit((_WEBSOCKET_SCHEME_BY_URL_SCHEME[parts.scheme], parts.netloc, path, parts.query, ""))
 

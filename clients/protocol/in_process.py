@@ -37,7 +37,7 @@ class InProcessTransport(httpx.AsyncBaseTransport):
             async with asyncio.timeout(request.extensions.get("timeout", {}).get("read")):
                 return await _submit(self._serve_request(request, await request.aread()), self._loop)
         except TimeoutError as error:
-            raise httpx.ReadTimeout("no response in time") from error
+            raise httpx.ReadTimeout("the broker did not respond before the timeout") from error
 
     async def open_websocket(self, url: str) -> InProcessWebSocket:
         """Open a WebSocket to the path of `url`, or raise `ConnectionLost`."""

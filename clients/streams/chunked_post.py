@@ -135,7 +135,7 @@ async def _read_response(reader: asyncio.StreamReader, url: str) -> HttpReply:
         try:
             parser.feed_data(data)
         except httptools.HttpParserError as error:
-            raise BrokerMisbehaved(f"{url} did not speak HTTP: {format_reason(error)}") from error
+            raise BrokerMisbehaved(f"{url} sent an invalid HTTP response: {format_reason(error)}") from error
     if not received_bytes or not parser.get_status_code():
         raise ConnectionDropped(f"{url} closed the connection without a response")
     return HttpReply(parser.get_status_code(), response.headers, response.body)

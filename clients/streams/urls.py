@@ -40,7 +40,7 @@ def _build_stream_endpoint_url(url: str, endpoint: str, accepted_endpoints: tupl
     parts = urlsplit(url)
     stream_path, _, last_segment = parts.path.rstrip("/").rpartition("/")
     if parts.scheme not in {"http", "https"} or not parts.hostname or not last_segment:
-        raise ValueError(f"a stream's URL is like http://localhost:8001/events; {url!r} is not")
+        raise ValueError(f"expected a stream URL such as http://localhost:8001/events, not {url!r}")
     # A single segment is always the stream's name, because a stream may be called `stream`.
     if stream_path and last_segment in accepted_endpoints:
         return url

@@ -57,7 +57,7 @@ def chat(name: str | None, clients: int | None, messages: int | None, patience: 
     )
     if name is not None:
         if clients is not None or messages is not None:
-            raise click.UsageError("--name is for one user, --clients and --messages are for many")
+            raise click.UsageError("--name starts an interactive chat, and cannot be used with --clients or --messages")
         return run_until_done_or_signal(run_interactive_chat(profile, name))
     clients = clients or profile.extended.get("clients", 10)
     messages = messages or profile.extended.get("messages", 10)

@@ -87,7 +87,10 @@ class MqttAdapter:
         if not readings:
             self.message_counts.unparsable += 1
             self._warn_once_per_topic(
-                message.topic, "no format finds a number in %.75r of topic %s", message.payload, message.topic
+                message.topic,
+                "no format extracts a number from the payload %.75r (topic %s)",
+                message.payload,
+                message.topic,
             )
         for reading in readings:
             observations = self._topic_to_observation_index.get_observations(reading.name)

@@ -114,7 +114,9 @@ class PayloadFormat:
             value = _compile_pattern(pattern, join_dotted_path(path, "value"))
             name = get_string(item, "name", path) or "{topic}"
             if "value" not in value.groupindex:
-                raise ProfileError(join_dotted_path(path, "value"), "it has no group (?<value>...)")
+                raise ProfileError(
+                    join_dotted_path(path, "value"), "the regular expression needs a group (?<value>...)"
+                )
             _check_template_placeholders(
                 name, {"topic", *topic.groupindex, *value.groupindex}, join_dotted_path(path, "name")
             )
@@ -189,7 +191,8 @@ def _check_template_placeholders(template: str, allowed: set[str], path: str) ->
     unknown = set(_PLACEHOLDER_PATTERN.findall(template)) - allowed
     if unknown:
         raise ProfileError(
-            path, f"{template!r} has {', '.join(sorted(unknown))}; there are {', '.join(sorted(allowed))}"
+            path,
+            f"unknown placeholder {', '.join(sorted(unknown))} in {template!r}; use {', '.join(sorted(allowed))}",
         )
 
 

@@ -58,7 +58,7 @@ class OAuthEndpoints:
         grant_types = registration.get("grant_types")
         if not isinstance(grant_types, list) or CLIENT_CREDENTIALS_GRANT_TYPE not in grant_types:
             raise RequestError(
-                f"grant_types must have {CLIENT_CREDENTIALS_GRANT_TYPE}: there is no other",
+                f"grant_types must include {CLIENT_CREDENTIALS_GRANT_TYPE}, the only supported grant type",
                 code="invalid_grant",
             )
         client_id, secret = await self._server.register_client(
@@ -92,7 +92,7 @@ class OAuthEndpoints:
         login = await self._authenticate_form_request(request, form)
         if grant_type != CLIENT_CREDENTIALS_GRANT_TYPE:
             raise RequestError(
-                f"grant_type must be {CLIENT_CREDENTIALS_GRANT_TYPE}: there is no other",
+                f"grant_type must be {CLIENT_CREDENTIALS_GRANT_TYPE}, the only supported grant type",
                 code="unsupported_grant_type",
             )
         return build_token_response(await self._server.issue_token(login, requested_scopes), 200)
@@ -184,7 +184,7 @@ def _get_client_address(request: Request) -> str:
         MalformedRequest: The address is unknown, so failed attempts could not be limited.
     """
     if request.client is None:
-        raise MalformedRequest("the request has no address")
+        raise MalformedRequest("the client's network address is unknown")
     return request.client.host
 
 
@@ -201,7 +201,7 @@ def has_form_body(request: Request) -> bool:
     """
     accept = request.headers.get("accept", "*/*").lower()
     if not any(media_range in accept for media_range in ("json", "*/*", "application/*")) and accept.strip():
-        raise RequestError("the response is application/json, which Accept does not name", code="accept_error")
+        raise RequestError("the Accept header must allow application/json", code="accept_error")
     media_type = bare_media_type(request.headers.get("content-type"))
     if media_type == FORM_MEDIA_TYPE:
         return True
@@ -290,7 +290,7 @@ def parse_basic_credentials(request: Request) -> list[tuple[str, str]]:
 
 def invalid_client_error() -> Unauthorized:
     """Return the `invalid_client` error of RFC 6749, which is the same for an unknown client and a wrong secret."""
-    return _unauthorized_error("the client or its secret is wrong", "invalid_client")
+    return _unauthorized_error("the client ID or secret is wrong", "invalid_client")
 
 
 def _unauthorized_error(description: str, code: str) -> Unauthorized:

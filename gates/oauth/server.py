@@ -74,7 +74,7 @@ class BoundedThreadPool:
             TooManyRequests: The queue is full.
         """
         if not self._remaining_capacity:
-            raise TooManyRequests("too many clients log in or register at once; try again in a second")
+            raise TooManyRequests("too many concurrent logins and registrations; try again in a second")
         self._remaining_capacity -= 1
         try:
             await self._free_thread_semaphore.acquire()
@@ -282,7 +282,7 @@ class AuthorizationServer:
         if not self.components.registration_policy.is_test_client(login.client_id):
             client = self.components.client_database.find_active_client(login.client_id)
             if client is None or client.secret_hash != login.secret_hash:
-                raise Unauthorized("the client or its secret is wrong", code="invalid_client")
+                raise Unauthorized("the client ID or secret is wrong", code="invalid_client")
         return self.components.token_granter.grant(login.client_id, requested_scopes)
 
     async def revoke_token(self, login: AuthenticatedClient, token: str) -> None:
@@ -296,7 +296,7 @@ class AuthorizationServer:
         except Unauthorized:
             return
         if claims.client_id != login.client_id:
-            raise RequestError("the token is another client's", code="invalid_grant")
+            raise RequestError("the token was issued to a different client", code="invalid_grant")
         await self.revoke_token_by_id(login.client_id, claims.jti, claims.expires_at)
 
     async def revoke_token_by_id(self, client_id: str, jti: str, expires: float) -> None:

@@ -129,7 +129,9 @@ class StreamHub:
             if name in candidate.stream.config.of and not candidate.is_closing
         )
         if dependents:
-            raise RequestError(f"{', '.join(dependents)} is made of {name}", code="stream_in_use")
+            raise RequestError(
+                f"cannot remove the stream {name}: it is a source of {', '.join(dependents)}", code="stream_in_use"
+            )
         managed.is_closing = True  # The name stays reserved while others may still use the stream.
         del self.feeds_by_stream_name[name]
         try:
@@ -189,11 +191,11 @@ class StreamHub:
         check_stream_dependencies(name, config, self._config, self.feeds_by_stream_name)
         for setting in _SETTINGS_FORBIDDEN_AT_RUNTIME:
             if getattr(config, setting):
-                raise ConfigError(f"streams.{name}.{setting} can be set in the settings only")
+                raise ConfigError(
+                    f"streams.{name}.{setting} cannot be set at run time; set it in the broker's settings"
+                )
         if config.url and not self._config.security.enabled:
-            raise ConfigError(
-                f"streams.{name}.url: a stream elsewhere can be added at run time only with authentication"
-            )
+            raise ConfigError(f"streams.{name}.url: adding a remote stream at run time requires security.enabled")
         if config.kind == "none" or len(self._streams_by_name) >= self._config.stream.streams:
             raise ConfigError(f"streams.{name}: there are {len(self._streams_by_name)} streams (stream.streams)")
 

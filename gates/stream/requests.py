@@ -209,7 +209,7 @@ class StreamRequest:
             return parse_bearer_token(header)
         if header is not None:
             raise Unauthorized(
-                "there is a token in the header and one in the URL",
+                "send the token in the Authorization header or in the URL, not in both",
                 code="invalid_request",
                 www_authenticate_challenge='Bearer error="invalid_request"',
             )

@@ -365,7 +365,9 @@ class BoundedSendQueue:
                 if self._is_connection_lost:
                     raise ResumedOnAnotherConnection from error
                 metrics.SLOW_SUBSCRIBERS_DISCONNECTED.inc()
-                raise SlowSubscriber(f"a message took more than {self._limits.send_s} s") from error
+                raise SlowSubscriber(
+                    f"sending a message took more than {self._limits.send_s} s (limits.send_s)"
+                ) from error
             finally:
                 self._send_timeout = None
         if not self._is_connection_lost:

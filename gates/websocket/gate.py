@@ -142,7 +142,7 @@ class WebSocketGate:
         def disconnect() -> None:
             tasks.add(
                 asyncio.create_task(
-                    _close_or_abort(connection, CLOSE_CODE_BY_ADMINISTRATOR, "an administrator ended it")
+                    _close_or_abort(connection, CLOSE_CODE_BY_ADMINISTRATOR, "an administrator closed the connection")
                 )
             )
 

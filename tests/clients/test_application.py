@@ -111,7 +111,7 @@ def test_explicit_authorization_overrides_profile(secure):
 def test_profile_without_oauth_authenticates_only_if_the_identity_has_stored_credentials(profile, fake, caplog):
     application = JsapRequestBuilder(profile)
     assert application.resolve_authorization(None, "Ann", ClientSettings()) is None
-    assert "identity 'Ann' is not used" in caplog.text
+    assert "ignoring identity 'Ann'" in caplog.text
 
     CredentialsFile().save(f"{fake.http}/oauth/token", StoredCredentials("Ann", "a", "s"))
     credentials = application.resolve_authorization(None, "Ann", ClientSettings())
@@ -130,7 +130,7 @@ def test_identity_defaults_to_the_only_registered_one(secure, caplog):
 
 
 def test_oauth_without_token_url_raises_profile_error(secure):
-    with pytest.raises(ProfileError, match="no URL to get tokens from"):
+    with pytest.raises(ProfileError, match="no token URL"):
         secure(tokenRequest=None).resolve_authorization(None, "Ann", ClientSettings())
 
 
@@ -138,7 +138,7 @@ def test_keycloak_credentials_use_form_encoded_token_requests_and_never_self_reg
     """Keycloak's administrators issue the secrets."""
     credentials = secure(provider="keycloak").resolve_authorization(None, "Ann", ClientSettings())
 
-    with pytest.raises(ClientError, match="register it first"):
+    with pytest.raises(ClientError, match="register this identity"):
         credentials.token()
     assert credentials._uses_form_encoded_request
 

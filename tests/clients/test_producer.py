@@ -48,7 +48,7 @@ ROWS = [{"sensor": "ex:one", "value": 6}, {"sensor": "ex:two", "value": 7}]
 def test_update_many_sends_all_rows_in_one_request(fake, profile):
     with Producer(profile, "MEASURE") as producer:
         producer.update_many(ROWS)
-        with pytest.raises(ProfileError, match="no rows"):
+        with pytest.raises(ProfileError, match="one row"):
             producer.update_many([])
 
     assert len(fake.requests) == 1

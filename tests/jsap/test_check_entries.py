@@ -122,9 +122,9 @@ def test_undeclared_prefix_is_reported_once_at_its_first_use():
     [
         ("INSERT DATA {<a> <b> <c>}", False, ["error: E.sparql: this is an update; it belongs under updates"]),
         ("SELECT * {?s ?p ?o}", True, ["error: E.sparql: this is a query; it belongs under queries"]),
-        ("", False, ["error: E.sparql: there is no query in it"]),
-        ("PREFIX a: <b> # c", True, ["error: E.sparql: there is no update in it"]),
-        ("...", False, ["error: E.sparql: there is no query in it"]),
+        ("", False, ["error: E.sparql: the SPARQL text contains no query"]),
+        ("PREFIX a: <b> # c", True, ["error: E.sparql: the SPARQL text contains no update"]),
+        ("...", False, ["error: E.sparql: the SPARQL text contains no query"]),
         ("INSERT DATA {<a> <b> ?c, ?d}", True, [
             "error: E.sparql, line 1, column 22: cannot have variables: ?c"]),
     ],
@@ -147,7 +147,7 @@ def test_syntax_error_position_refers_to_the_text_before_values_are_substituted(
 
 def test_binding_for_a_variable_that_bind_as_assigns_is_an_error():
     (problem,) = _problems("SELECT * {BIND(1 AS ?v)}", {"v": {"type": "literal", "value": "x"}})
-    assert problem == "error: E.forcedBindings.v: ?v can't be forced: the text assigns it by AS or VALUES"
+    assert problem == "error: E.forcedBindings.v: ?v can't be bound: the SPARQL text assigns it with AS or VALUES"
 
 
 @given(

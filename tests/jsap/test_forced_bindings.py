@@ -114,7 +114,7 @@ def test_construct_and_describe_return_triples_after_an_iri_is_substituted():
 )
 @pytest.mark.parametrize("value", ["urn:a", ["urn:a", "urn:b"]])
 def test_variable_assigned_by_as_or_values_cannot_be_bound(text, value):
-    with pytest.raises(ProfileError, match=r"v: \?v can't be forced: the text assigns it"):
+    with pytest.raises(ProfileError, match=r"v: \?v can't be bound: the SPARQL text assigns it"):
         _bind_v(text, value)
 
 

@@ -128,7 +128,7 @@ def test_include_with_file_uri_not_found_at_root_is_read_beside_the_including_fi
         ("none.jsap", "there is no file .*none.jsap to include"),
         ("file:///none.jsap", "there is no file .*none.jsap to include"),
         ("http://localhost/a.jsap", "not a file"),
-        ("http://[", "names no file"),
+        ("http://[", "not a valid file name"),
         ("a\0b", "there is no file"),
     ],
 )
@@ -160,14 +160,14 @@ def test_malformed_include_error_names_the_file(tmp_path, write):
 
 def test_document_without_base_folder_cannot_include_files():
     """The document may be untrusted, so it must not read files."""
-    with pytest.raises(ProfileError, match="no folder to look for 'x'") as raised:
+    with pytest.raises(ProfileError, match="cannot include 'x'") as raised:
         resolve_includes({"include": "x"}, None)
     assert raised.value.path == "include[0]"
 
 
 def test_merging_an_object_with_an_array_is_an_error(write):
     path = write(parent={"include": "child.jsap", "queries": {}}, child={"queries": []})
-    with pytest.raises(ProfileError, match="queries: an object in one file, an array in another"):
+    with pytest.raises(ProfileError, match="queries: cannot merge"):
         load_document_with_includes(path)
 
 

@@ -115,7 +115,7 @@ def test_list_in_an_update_pattern_is_rejected_but_allowed_in_values_data():
 )
 def test_list_is_rejected_if_a_subselect_hides_the_variable(text):
     """The subselect has a separate variable, so no VALUES block could keep both equal."""
-    with pytest.raises(ProfileError, match="is used in a subselect that does not return it"):
+    with pytest.raises(ProfileError, match="can take only one value"):
         _bind_list(text, "urn:a", "urn:b")
 
 

@@ -25,7 +25,7 @@ INCLUDED_WRONG = {
     "error: updates.WRONG.sparql, line 1, column 38: expected",
     "error: queries.WRONG.sparql, line 1, column 46: expected",
 }
-NO_HOST = "warning: host: missing; operations can't be sent anywhere"
+NO_HOST = "warning: host: missing; queries and updates have no address to be sent to"
 
 
 def _undeclared_sepa_prefix_errors(*places):

@@ -82,7 +82,7 @@ def warn_about_missed_events(gap: Gap) -> None:
         chain, publisher, first, last = gap.missing
         if chain == ANY_PUBLISHER_CHAIN_ID:
             between = f"{_format_time(first)} and {_format_time(last)}"
-            print(f"triplewire: events may be missing that were published between {between}", file=sys.stderr)
+            print(f"triplewire: events may be missing from those published between {between}", file=sys.stderr)
             return
         count = last - first + 1
         of_publisher = f" of {escape_control_characters(publisher)}" if publisher else ""

@@ -64,7 +64,7 @@ def publish(
             count += _publish_events(publisher, reader.finish())
         except ItemError as error:
             raise click.ClickException(
-                f"{file.name}: {error}; published before that: {_format_event_count(count)}"
+                f"{file.name}: {error}; published before the error: {_format_event_count(count)}"
             ) from error
     print(f"{_format_event_count(count)} published", file=sys.stderr)
 

@@ -89,7 +89,7 @@ class ControlMessageRouter:
             has_events=message.has_published_events,
             earlier_claims=heads,
         ):
-            raise Unauthorized("there are too many chains")
+            raise Unauthorized("this node has reached its limit of publisher chains")
         self._memberships_by_chain[chain] = membership
 
     def handle_cached_ranges(self, message: CachedEventRangesMessage, link: PeerLink) -> None:

@@ -73,7 +73,7 @@ class LinkConnection(Connection):
         if not isinstance(event, Frame) or event.opcode not in DATA_OPCODES:
             super().process_event(event)
         elif event.opcode is not Opcode.BINARY or not event.fin:
-            self.close_with_error(CLOSE_PROTOCOL_ERROR, "messages are single binary frames")
+            self.close_with_error(CLOSE_PROTOCOL_ERROR, "each message must be a single binary frame")
         elif self.link is not None:
             self.link.handle_frame(bytes(event.data))
         elif self.protocol.state is State.CONNECTING:

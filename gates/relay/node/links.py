@@ -198,7 +198,7 @@ class LinkManager:
             response.headers["Upgrade"] = "websocket"
             return response
         if len(self._links_by_peer) >= self._config.links:
-            raise TooManyRequests("there are too many links")
+            raise TooManyRequests("this node has reached its limit of links")
         peer = request.headers.get(NODE_ID_HEADER, "")
         scheme, _, ticket = request.headers.get("Authorization", "").partition(" ")
         if scheme.lower() != "bearer" or not ticket or not peer:
@@ -210,7 +210,7 @@ class LinkManager:
         assert isinstance(connection, IncomingLinkConnection)
         assert connection.request is not None
         if connection.subprotocol != WEBSOCKET_SUBPROTOCOL:
-            await connection.close(1002, f"the subprotocol is {WEBSOCKET_SUBPROTOCOL}")
+            await connection.close(1002, f"the subprotocol must be {WEBSOCKET_SUBPROTOCOL}")
             return
         self._unauthenticated_connections.pop(connection, None)
         await self._serve_link(connection.request.headers[NODE_ID_HEADER], connection)
@@ -285,11 +285,11 @@ class LinkManager:
             and self._is_dialed_by_smaller_node_id(existing)
             and not self._is_dialed_by_smaller_node_id(link)
         ):
-            await connection.close(CLOSE_DUPLICATE_LINK, "there is another link")
+            await connection.close(CLOSE_DUPLICATE_LINK, "the two nodes are already linked")
             return
         if existing is not None:
             self._remove_link(existing)
-            existing.start_closing(CLOSE_DUPLICATE_LINK, "there is another link")
+            existing.start_closing(CLOSE_DUPLICATE_LINK, "the two nodes are already linked")
         self._links_by_peer[peer] = link
         self._counters.links_opened += 1
         log.info("link to %s opened (%s)", peer, "outgoing" if link.is_outgoing else "incoming")

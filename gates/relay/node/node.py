@@ -254,7 +254,7 @@ class RelayNode:
             self._join_stream(membership)
         self._drop_expired_certificate(membership)
         if membership.local_publisher_chain is None or not membership.local_publisher_chain.certificate_token:
-            raise Overloaded(f"no tracker lets {self.node_id} publish in {stream} yet")
+            raise Overloaded(f"no tracker has authorized {self.node_id} to publish to {stream} yet")
         sent_futures = membership.local_publisher_chain.append_events(events)
         await wait_until_sent(sent_futures)
         await asyncio.sleep(0)  # The links write in the next iteration of the event loop.
@@ -392,7 +392,7 @@ class RelayNode:
             raise Unauthorized("the ticket is for other nodes")
         membership = self._memberships_by_stream.get(verified_ticket.stream_name)
         if membership is None or not membership.is_joined:
-            raise Unauthorized(f"{self.node_id} is not in {verified_ticket.stream_name}")
+            raise Unauthorized(f"the node {self.node_id} has not joined the stream {verified_ticket.stream_name}")
 
     def get_peer_url_and_ticket(self, peer: str) -> NeighborContact | None:
         """Return the URL and ticket for dialing `peer`, or None if this node should not dial it."""

@@ -79,7 +79,7 @@ class TrackerAccessControl:
         """
         access.require_scope(Scope.SUBSCRIBE)
         if owner is not None and _get_issuer_and_client_id(owner) != _get_issuer_and_client_id(access):
-            raise Forbidden(f"the node {node!r:.200} belongs to another client while it is alive")
+            raise Forbidden(f"the node {node!r:.200} is still active and belongs to another client")
 
     def get_join_refusal_reason(self, stream: str, access: Access) -> str:
         """Return why a client's node may not join a stream, or "" if it may."""

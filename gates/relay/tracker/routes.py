@@ -254,7 +254,7 @@ class OverlayRoutes:
         target = request.query_params.get("to")
         if source is None:
             if target is not None:
-                raise MalformedRequest("the parameter to needs the parameter from")
+                raise MalformedRequest("the URL parameter 'to' requires the parameter 'from'")
             statistics = await self._latency_estimates.get_statistics(stream)
             overlay = self._tracker_state.overlay_manager.get_overlay(stream)
             collecting = overlay is not None and overlay.link_reporting_grace_period is not None

@@ -207,7 +207,7 @@ class TrackerState:
         if origin_id is None or record is None or origin_id not in overlay.members_by_node_id:
             raise NotFound(f"there is no chain {chain!r:.40} in the stream {stream!r:.200}")
         if origin_id == node_id:
-            raise Forbidden("the chain is the node's own")
+            raise Forbidden("the requesting node is itself the publisher of this chain")
         return NeighborContact(
             origin_id,
             record.last_reported_status.links_at,

@@ -201,7 +201,7 @@ def parse_triple_filter(text: str) -> TripleFilter:
         position = match.end()
     if position < len(text) or len(terms) != _TERMS_PER_TRIPLE_PATTERN:
         raise MalformedRequest(
-            f'triple must be three of <IRI>, "literal", ?variable, * with spaces between them: {text:.200}'
+            f'triple must be three terms separated by spaces, each <IRI>, "literal", ?variable or *: {text:.200}'
         )
     return TripleFilter((terms[0], terms[1], terms[2]))
 

@@ -157,7 +157,7 @@ class HistoryFile:
         while offset < self.size_bytes:
             chunk = os.pread(self._fd, min(_COPY_CHUNK_BYTES, self.size_bytes - offset), offset)
             if not chunk:
-                raise OSError(0, "the file is shorter than it was")
+                raise OSError(0, "the history file was truncated while it was being copied")
             _write_all(fd, chunk)
             offset += len(chunk)
 

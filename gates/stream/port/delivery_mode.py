@@ -49,7 +49,7 @@ def accept_websocket(request: StreamRequest) -> tuple[bytes, StreamFormat]:
         Request(request.path, headers, method=request.method, protocol=f"HTTP/{request.http_version}")
     )
     if protocol.handshake_exc is not None:
-        raise MalformedRequest(f"this is not a WebSocket's handshake: {protocol.handshake_exc}")
+        raise MalformedRequest(f"invalid WebSocket handshake: {protocol.handshake_exc}")
     if protocol.subprotocol is not None:
         return response.serialize(), FORMAT_BY_WEBSOCKET_SUBPROTOCOL[protocol.subprotocol]
     wants_native = WEBSOCKET_BINARY_FORMAT.media_type in request.headers.get("accept", "")
@@ -61,7 +61,7 @@ def _select_subprotocol(_: ServerProtocol, offered: Sequence[Subprotocol]) -> Su
         if name in FORMAT_BY_WEBSOCKET_SUBPROTOCOL:
             return name
     if offered:
-        raise NegotiationError(f"the subprotocols here are {', '.join(FORMAT_BY_WEBSOCKET_SUBPROTOCOL)}")
+        raise NegotiationError(f"the supported subprotocols are {', '.join(FORMAT_BY_WEBSOCKET_SUBPROTOCOL)}")
     return None
 
 

@@ -282,7 +282,7 @@ class StreamPortConnection(asyncio.Protocol):
         """
         method = self._parser.get_method()
         if method == b"CONNECT":
-            self._stop_parsing_and_send_error(MalformedRequest("this is not a proxy"))
+            self._stop_parsing_and_send_error(MalformedRequest("CONNECT is not supported: this server is not a proxy"))
             return
         head = [b"%b %b HTTP/%b" % (method, self._url, self._parser.get_http_version().encode())]
         head += [f"{name}: {value}".encode("latin-1") for name, value in self._headers.items() if name != "upgrade"]

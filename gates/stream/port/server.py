@@ -209,7 +209,9 @@ class StreamServer:
             response = self._build_error_response(connection, request, error)
         except Exception:
             log.exception("%s %s failed", request.method, request.path)
-            response = self._build_error_response(connection, request, EngineError("internal error; the log has more"))
+            response = self._build_error_response(
+                connection, request, EngineError("internal error; see the broker's log for details")
+            )
         if response is not None:
             connection.send_response(response)
 

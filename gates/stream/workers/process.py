@@ -137,7 +137,7 @@ class WorkerProcess:
                 if not self.ready_future.done():
                     self.ready_future.set_result(None)
             case _:
-                raise AssertionError(f"not a message of a worker: {message!r}")
+                raise AssertionError(f"unexpected message from a stream worker: {message!r}")
 
     def _on_channel_closed(self) -> None:
         self.quota_ledger.close()
@@ -161,7 +161,7 @@ class WorkerProcess:
             response = WorkerCallResponse(
                 request.call_id,
                 None,
-                SerializedError.from_error(EngineError("internal error; the log has more")),
+                SerializedError.from_error(EngineError("internal error; see the broker's log for details")),
             )
         self.channel.send(response)
 

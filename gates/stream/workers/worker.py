@@ -219,7 +219,7 @@ class StreamWorker:
             case StopWorker():
                 self._start_or_stop_task = asyncio.get_running_loop().create_task(self._stop_server())
             case _:
-                raise AssertionError(f"not a message for a worker: {message!r}")
+                raise AssertionError(f"unexpected message from the main process: {message!r}")
 
     def _on_channel_closed(self) -> None:
         self._calls.fail_pending_calls()

@@ -76,7 +76,7 @@ def test_streams_are_read_from_toml_tables(tmp_path):
         ),
         (
             [*STORED, "store.data=d"],
-            "streams.a.overlay and store_graph need keep where there is store.data",
+            "streams.a.keep is required",
         ),
         (["streams.a.kind=subscription"], "streams.a: a subscription needs query or jsap"),
         (
@@ -117,7 +117,7 @@ def test_streams_are_read_from_toml_tables(tmp_path):
             ],
             "itself",
         ),
-        (["stream.streams=0"], "streams: there are 1, and stream.streams = 0"),
+        (["stream.streams=0"], "the limit is 0"),
         (["stream.unread=forget"], "stream.unread must be one of skip, close"),
         (["stream.consumers=0"], "stream.consumers must be at least 1"),
         (["stream.host=0.0.0.0"], "stream.host = '0.0.0.0' opens the broker to the network"),

@@ -72,16 +72,16 @@ GARBAGE = [
 @pytest.mark.parametrize("kind", ["application/sparql-results+json", "text/html"])
 def test_unparsable_select_results_raise_endpoint_error(stub, stub_store, kind, text):
     stub.answer = (200, kind, text)
-    with pytest.raises(EndpointError, match="can't be read"):
+    with pytest.raises(EndpointError, match="cannot parse"):
         stub_store.evaluate(SELECT)
-    with pytest.raises(EndpointError, match="can't be read"):
+    with pytest.raises(EndpointError, match="cannot parse"):
         stub_store.write_query_results(SELECT, lambda _: CSV_RESULTS_FORMAT, MemoryResultSink())
 
 
 @pytest.mark.parametrize("text", ["garbage", "<a> <b>", b"\xff\xfe"])
 def test_unparsable_triples_raise_endpoint_error_on_conversion(stub, stub_store, text):
     stub.answer = (200, "application/n-triples", text)
-    with pytest.raises(EndpointError, match="can't be read"):
+    with pytest.raises(EndpointError, match="cannot parse"):
         stub_store.write_query_results(CONSTRUCT, lambda _: TURTLE, MemoryResultSink())
 
 
@@ -102,7 +102,7 @@ def test_lone_surrogates_are_rejected_before_sending(stub_store, operation):
 @pytest.mark.parametrize("format_", [JSON_RESULTS_FORMAT, CSV_RESULTS_FORMAT])
 def test_streamed_response_that_breaks_off_raises_endpoint_error(stub, stub_store, format_):
     stub.missing = 100
-    with pytest.raises(EndpointError, match="broke off"):
+    with pytest.raises(EndpointError, match=r"interrupted|truncated"):
         stub_store.write_query_results(SELECT, lambda _: format_, MemoryResultSink())
 
 

@@ -72,7 +72,7 @@ def test_endpoint_response_that_ends_midway_raises_endpoint_error(stub, stub_sto
     """Fuseki sends status 200 first, and reports a timeout only at the end of the body."""
     stub.answer = (200, kind, text)
     query = CONSTRUCT if format_ is N_TRIPLES else SELECT
-    with pytest.raises(EndpointError, match=r"broke off|can.t be read"):
+    with pytest.raises(EndpointError, match=r"interrupted|truncated|cannot parse"):
         stub_store.write_query_results(query, lambda _: format_, MemoryResultSink())
 
 

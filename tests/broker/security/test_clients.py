@@ -74,7 +74,7 @@ def test_identity_registers_only_once_unless_reregistration_is_allowed(clients):
     clients.check_can_register("sensor")
     clients.register_client("sensor", "first")
     for attempt in (clients.check_can_register, lambda identity: clients.register_client(identity, "second")):
-        with pytest.raises(Unauthorized, match="may not register") as refused:
+        with pytest.raises(Unauthorized, match="not allowed to register") as refused:
             attempt("sensor")
         assert refused.value.code == "not_authorized_identity"
     assert clients.find_active_client("sensor").secret_hash == "first"
@@ -117,9 +117,9 @@ def test_revoked_client_is_not_found_and_all_its_tokens_are_revoked(clients, clo
 def test_revoked_identity_cannot_register_again(clients, again):
     clients.register_client("sensor", "hash")
     clients.revoke_client("sensor")
-    with pytest.raises(Unauthorized, match="may not register"):
+    with pytest.raises(Unauthorized, match="not allowed to register"):
         clients.register_client("sensor", "new", allow_reregistration=again)
-    with pytest.raises(Unauthorized, match="may not register"):
+    with pytest.raises(Unauthorized, match="not allowed to register"):
         clients.check_can_register("sensor", allow_reregistration=again)
 
 
@@ -264,7 +264,7 @@ def test_failed_database_write_changes_nothing(clients):
         lambda: clients.revoke_client("sensor"),
         lambda: clients.revoke_token("sensor", "jti", NOW + 50),
     ):
-        with pytest.raises(EngineError, match=r"^the clients can't be stored$"):
+        with pytest.raises(EngineError, match=r"^cannot write to the database of registered clients$"):
             write()
     clients._database.execute("PRAGMA query_only = OFF")
     assert clients.find_active_client("new") is None

@@ -122,7 +122,7 @@ async def test_token_is_rejected_until_its_nbf(world):
 async def test_token_issued_in_the_future_or_later_than_its_nbf_is_rejected(world):
     now = world.clock()
     await assert_rejected(world, world.signed(world.claims(iat=now + 5, nbf=now)), "future")
-    await assert_rejected(world, world.signed(world.claims(iat=now, nbf=now - 5)), "contradict")
+    await assert_rejected(world, world.signed(world.claims(iat=now, nbf=now - 5)), "iat is later")
 
 
 @pytest.mark.parametrize(
@@ -142,7 +142,7 @@ async def test_wrong_issuer_is_rejected(world, issuer):
 
 
 async def test_token_with_an_unknown_key_id_is_rejected(world, stranger):
-    await assert_rejected(world, world.signed(key=stranger), "key is not known")
+    await assert_rejected(world, world.signed(key=stranger), "key is unknown")
 
 
 async def test_token_signed_by_a_foreign_key_under_the_broker_key_id_is_rejected(world, stranger):
@@ -167,8 +167,8 @@ async def test_token_signed_by_a_foreign_key_under_the_broker_key_id_is_rejected
 )
 async def test_token_whose_key_id_is_a_path_or_injection_is_rejected(world, kid):
     header = {"alg": "HS256", "kid": kid, "typ": "at+jwt"}
-    await assert_rejected(world, sign_with_hmac(header, world.claims(), b""), "key is not known")
-    await assert_rejected(world, world.signed(kid=kid), "key is not known")
+    await assert_rejected(world, sign_with_hmac(header, world.claims(), b""), "key is unknown")
+    await assert_rejected(world, world.signed(kid=kid), "key is unknown")
 
 
 async def test_token_without_kid_is_rejected(world):
@@ -177,7 +177,7 @@ async def test_token_without_kid_is_rejected(world):
         json.dumps(world.claims()).encode(), world.keys.current_signing_key.private_key, headers=header
     )
     assert "kid" not in jwt.get_unverified_header(token)
-    await assert_rejected(world, token, "key is not known")
+    await assert_rejected(world, token, "key is unknown")
 
 
 @pytest.mark.parametrize("member", ["jwk", "jku", "x5u", "x5c"])
@@ -192,7 +192,7 @@ async def test_key_embedded_or_linked_in_the_header_is_ignored(world, stranger, 
     }
     kid = world.keys.current_signing_key.kid if named else stranger.kid
     token = world.signed(key=stranger, kid=kid, **{member: values[member]})
-    await assert_rejected(world, token, "signature" if named else "key is not known")
+    await assert_rejected(world, token, "signature" if named else "key is unknown")
 
 
 async def test_token_type_other_than_access_token_is_rejected(world):
@@ -318,8 +318,8 @@ async def test_rotated_signing_key_is_accepted_only_until_its_tokens_expire(tmp_
     world.clock.now += 59
     assert world.tokens.verify(issued.token)
     world.clock.now += 2
-    await assert_rejected(world, issued.token, "key is not known")
-    await assert_rejected(world, world.signed(key=old), "key is not known")
+    await assert_rejected(world, issued.token, "key is unknown")
+    await assert_rejected(world, world.signed(key=old), "key is unknown")
 
 
 async def test_token_scopes_beyond_the_client_permissions_are_not_granted(world):

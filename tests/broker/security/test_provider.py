@@ -126,7 +126,7 @@ async def test_provider_key_rotation_accepts_new_and_rejects_old_tokens(provider
     new = provider.token()
     keys_clock.now += 6
     assert (await judge.verify_jws(Jws.parse(new))).client_id == "app"
-    with pytest.raises(Unauthorized, match="key is not one of the provider's"):
+    with pytest.raises(Unauthorized, match="key is not among"):
         await judge.verify_jws(Jws.parse(old))
 
 
@@ -182,7 +182,7 @@ async def test_unknown_issuer_is_rejected_without_fetching_keys(provider, tmp_pa
     token = PyJWS().encode(
         payload, PROVIDER_KEY.private_key, headers={"alg": "ES256", "kid": PROVIDER_KEY.kid, "typ": "at+jwt"}
     )
-    with pytest.raises(Unauthorized, match="key is not known"):
+    with pytest.raises(Unauthorized, match="key is unknown"):
         await guarded.verify_token(token)
     assert provider.asked(JWKS) == request_count
 
@@ -191,9 +191,9 @@ async def test_token_signed_by_the_broker_in_the_name_of_the_provider_or_vice_ve
     world = SecurityHarness(tmp_path)
     provider = IdentityProvider(SecurityConfig(provider=PROVIDER_URL), world.clock, StaticProviderKeys())
     guarded = TokenAuthority(world.tokens, world.permissions, world.revoked, provider, wall_clock=world.clock)
-    with pytest.raises(Unauthorized, match="key is not known"):
+    with pytest.raises(Unauthorized, match="key is unknown"):
         await guarded.verify_token(world.signed(key=PROVIDER_KEY))
-    with pytest.raises(Unauthorized, match="key is not one of the provider's"):
+    with pytest.raises(Unauthorized, match="key is not among"):
         await guarded.verify_token(world.signed(world.claims(iss=PROVIDER_URL)))
     assert (
         await guarded.verify_token(world.signed(world.claims(iss=PROVIDER_URL), key=PROVIDER_KEY))

@@ -222,13 +222,13 @@ async def test_keys_are_fetched_after_the_provider_recovers(clock):
     ("behavior", "logged"),
     [
         ({"issuer": "http://127.0.0.1:1"}, "another issuer"),
-        ({"jwks_uri": "http://keys.example/jwks"}, "no jwks_uri of https"),
-        ({"jwks_uri": "file:///etc/passwd"}, "no jwks_uri of https"),
+        ({"jwks_uri": "http://keys.example/jwks"}, "no jwks_uri with an https"),
+        ({"jwks_uri": "file:///etc/passwd"}, "no jwks_uri with an https"),
         ({"padding": 10_000_000}, "more than 524288 bytes"),
         ({"compress": True}, "compressed"),
-        ({"redirect": "http://127.0.0.1:1/"}, "answers 302"),
-        ({"status": 500}, "answers 500"),
-        ({"status": 404}, "answers 404"),
+        ({"redirect": "http://127.0.0.1:1/"}, "status 302"),
+        ({"status": 500}, "status 500"),
+        ({"status": 404}, "status 404"),
     ],
     ids=["issuer", "plain", "file", "huge", "compressed", "redirect", "broken", "missing"],
 )

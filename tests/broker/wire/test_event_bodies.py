@@ -55,11 +55,11 @@ def test_event_body_is_accepted_unchanged_if_valid_or_of_a_media_type_that_is_no
 @pytest.mark.parametrize(
     ("syntax", "body", "why"),
     [
-        ("text/n3", b"<a> <b>", "body: is not N3 of RDF: "),
-        ("text/n3", b"a:b <b> <c> .", "body: is not N3 of RDF: "),
-        ("text/n3", b"{ <a> <b> ?x } => { <a> <c> ?x } .", "body: is not N3 of RDF: variables"),
-        ("text/n3", b"<a> <b> '\xff' .", "body: is not N3 of RDF: "),
-        ("TEXT/N3 ;x=y", b"<a", "body: is not N3 of RDF: "),
+        ("text/n3", b"<a> <b>", "body: is not valid RDF in N3 syntax: "),
+        ("text/n3", b"a:b <b> <c> .", "body: is not valid RDF in N3 syntax: "),
+        ("text/n3", b"{ <a> <b> ?x } => { <a> <c> ?x } .", "body: is not valid RDF in N3 syntax: variables"),
+        ("text/n3", b"<a> <b> '\xff' .", "body: is not valid RDF in N3 syntax: "),
+        ("TEXT/N3 ;x=y", b"<a", "body: is not valid RDF in N3 syntax: "),
         ("application/json", b"", "body: is not JSON"),
         ("application/json; charset=utf-8", b"{", "body: is not JSON"),
         ("application/json", b"[NaN]", "body: is not JSON"),

@@ -143,9 +143,9 @@ def test_custom_header_with_characters_that_could_inject_another_header_is_rejec
     with pytest.raises(ItemError, match="header name"):
         item(headers=((f"X{unfit}Y", "a"),))
     if unfit in FORBIDDEN_CHARACTERS:
-        with pytest.raises(ItemError, match="X-Y: must have no"):
+        with pytest.raises(ItemError, match="X-Y: must not contain"):
             item(headers=(("X-Y", f"a{unfit}b"),))
-        with pytest.raises(ItemError, match="Aggregator-Ids: must have no"):
+        with pytest.raises(ItemError, match="Aggregator-Ids: must not contain"):
             item(aggregator_ids=("a", f"b{unfit}"))
 
 
@@ -176,11 +176,11 @@ def test_event_header_values_with_inner_whitespace_punctuation_or_unicode_are_ac
 @pytest.mark.parametrize("value", [" a", "a ", "\ta", "a\t", " ", "a |  "])
 def test_event_header_value_with_leading_or_trailing_whitespace_is_rejected(value):
     """Parsers strip it, so the event would change in transit."""
-    with pytest.raises(ItemError, match="no space around it"):
+    with pytest.raises(ItemError, match="whitespace"):
         item(event_type=value)
-    with pytest.raises(ItemError, match="no space around it"):
+    with pytest.raises(ItemError, match="whitespace"):
         item(headers=(("X", value),))
-    with pytest.raises(ItemError, match="no space around it"):
+    with pytest.raises(ItemError, match="whitespace"):
         item(aggregator_ids=(value,))
 
 
@@ -202,7 +202,7 @@ def test_repeated_extension_header_is_rejected():
 
 @pytest.mark.parametrize("ids", [("",), ("a", ""), ("a,b",), (",",)])
 def test_empty_aggregator_id_or_one_with_comma_is_rejected(ids):
-    with pytest.raises(ItemError, match="an id without a comma"):
+    with pytest.raises(ItemError, match="no comma"):
         item(aggregator_ids=ids)
 
 

@@ -188,7 +188,7 @@ def test_metadata_with_wrong_issuer_or_invalid_endpoint_is_rejected(document):
     flow = oauth.discover_provider_endpoints("https://idp", SETTINGS)
     next(flow)
 
-    with pytest.raises(BrokerMisbehaved, match="the metadata of https://idp"):
+    with pytest.raises(BrokerMisbehaved, match="metadata of https://idp"):
         flow.send(reply(200, document))
 
 

@@ -38,7 +38,7 @@ def test_jsap_profile_that_would_give_too_many_mcp_tools_is_a_usage_error(tmp_pa
     }
     file.write_text(json.dumps({"host": "b", "queries": queries, "sparql11protocol": protocol}))
     assert run(["mcp", "--jsap", str(file)]) == 2
-    assert "makes 208 tools, more than 128: --set tools=N" in capsys.readouterr().err
+    assert "needs 208 tools, but the limit is 128: --set tools=N" in capsys.readouterr().err
 
 
 def test_missing_mcp_package_exits_with_1_and_prints_the_install_command():

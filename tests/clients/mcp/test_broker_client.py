@@ -62,5 +62,5 @@ async def test_reading_a_stream_url_encodes_its_name_and_raises_for_invalid_or_o
         await link.read_stream_events(fake.http, "a/../b", 5, None)
     assert fake.requests[-1]["path"] == "/a%2F..%2Fb/long-polling"
     fake.replies.append((200, {}, b"x" * 2000))
-    with pytest.raises(ToolRefused, match="more than the 1000 bytes"):
+    with pytest.raises(ToolRefused, match="limit of 1000 bytes"):
         await link.read_stream_events(fake.http, "s", 5, None)

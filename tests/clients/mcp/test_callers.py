@@ -105,7 +105,7 @@ async def test_long_unread_subscription_is_evicted_for_a_new_one_at_the_subscrip
         await caller.subscribe(subscription_request(fake)),
     )
     caller.adjust_resource_listener_count(listened.id, 1)
-    with pytest.raises(ToolRefused, match="there are 2 subscriptions already"):
+    with pytest.raises(ToolRefused, match="limit of 2 subscriptions"):
         await caller.subscribe(subscription_request(fake))
     clock.monotonic = lambda: 301.0
     third = await caller.subscribe(subscription_request(fake))

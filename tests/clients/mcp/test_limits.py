@@ -20,5 +20,5 @@ def test_invalid_value_raises_with_name_of_limit(given):
 
 
 def test_unknown_limit_raises_and_lists_valid_names():
-    with pytest.raises(ConfigError, match="row is not a limit; there are rows, "):
+    with pytest.raises(ConfigError, match="row is not a limit; choose from rows, "):
         McpLimits.from_overrides(["row=1"])

@@ -226,7 +226,7 @@ async def test_limits_on_subscriptions_rows_and_bytes_are_enforced(options):
         assert "more than the 3 rows" in message
         await agent.call("subscribe", sparql="ASK { ?s ?p 1 }")
         growing = await agent.call("subscribe", sparql="SELECT ?g { ?s <http://x/grows> ?g }")
-        assert "there are 2 subscriptions already" in await agent.refused("subscribe", sparql="ASK {}")
+        assert "limit of 2 subscriptions" in await agent.refused("subscribe", sparql="ASK {}")
         await agent.call("update", sparql="INSERT DATA { <x:a> <http://x/grows> 1, 2, 3, 4 }")
         async with asyncio.timeout(30):
             while "ended" not in (read := await agent.read(growing["resource"])):

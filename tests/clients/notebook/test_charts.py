@@ -85,7 +85,7 @@ def test_chart_shows_error_message_instead_of_plot_while_a_y_value_is_not_numeri
     live_chart = chart(live, x="room", y="t")
     fake.update(insert("a", '"hot"'))
     live.wait(timeout_s=30)
-    assert live_chart.draw().texts[0].get_text() == "t is not a number everywhere: 'hot'"
+    assert live_chart.draw().texts[0].get_text() == "t has a value that is not a number: 'hot'"
 
     fake.update('DELETE DATA { <urn:a> <urn:t> "hot" } ; INSERT DATA { <urn:a> <urn:t> 1 }')
     live.wait(timeout_s=30)

@@ -129,7 +129,7 @@ def test_failed_constructor_raises_and_leaves_no_subscriber_thread(broker):
 
 
 def test_waiting_for_zero_changes_raises_value_error(live):
-    with pytest.raises(ValueError, match="changes=0"):
+    with pytest.raises(ValueError, match="at least 1"):
         live.wait(0)
 
 

@@ -66,10 +66,10 @@ def test_huge_integers_are_plotted_as_doubles():
     ],
 )
 def test_unknown_variable_raises_and_lists_available_ones(choice):
-    with pytest.raises(ValueError, match="w: not a variable of the query; there are room, at, t, u"):
+    with pytest.raises(ValueError, match="w: not a variable of the query; available: room, at, t, u"):
         choice.validate_variables(DATA)
 
 
 def test_text_y_variable_raises_with_offending_value():
-    with pytest.raises(ValueError, match="room is not a number everywhere: 'hall'"):
+    with pytest.raises(ValueError, match="room has a value that is not a number: 'hall'"):
         ChartDataSelection("at", ("room",)).validate_variables(DATA)

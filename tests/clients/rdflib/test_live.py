@@ -59,9 +59,9 @@ def test_indexes_keep_no_entries_of_removed_triples(fake, live):
 
 
 def test_adding_or_removing_triples_raises_type_error(live):
-    with pytest.raises(TypeError, match="update the broker"):
+    with pytest.raises(TypeError, match="read-only"):
         live.add((A, IS, Literal(2)))
-    with pytest.raises(TypeError, match="update the broker"):
+    with pytest.raises(TypeError, match="read-only"):
         live.remove((A, None, None))
     assert len(live) == 1
 

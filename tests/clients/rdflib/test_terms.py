@@ -40,5 +40,5 @@ def test_triples_converted_to_an_rdflib_graph_serialize_as_n_triples():
 
 
 def test_converting_a_triple_term_to_rdflib_raises_value_error():
-    with pytest.raises(ValueError, match="rdflib has no term"):
+    with pytest.raises(ValueError, match="to an rdflib term"):
         term(Triple(NamedNode("urn:a"), NamedNode("urn:b"), Literal(1)))

@@ -108,7 +108,7 @@ async def test_non_http_response_raises_broker_misbehaved(response_bytes):
         await reader.read()
 
     async with posting(work) as post:
-        with pytest.raises(BrokerMisbehaved, match="did not speak HTTP"):
+        with pytest.raises(BrokerMisbehaved, match="invalid HTTP response"):
             await post.finish(30)
 
 

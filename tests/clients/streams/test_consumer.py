@@ -239,7 +239,7 @@ async def test_requesting_next_batch_marks_previous_batch_processed(stream, quic
 
 
 def test_invalid_url_is_rejected_by_constructor():
-    with pytest.raises(ValueError, match="a stream's URL"):
+    with pytest.raises(ValueError, match="stream URL"):
         StreamConsumer("http://localhost:8001")
 
 

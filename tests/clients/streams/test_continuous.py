@@ -131,5 +131,5 @@ def test_blocking_publisher_can_be_shared_by_threads(stream, quick, item):
 
 
 def test_invalid_url_is_rejected_by_constructor():
-    with pytest.raises(ValueError, match="a stream's URL"):
+    with pytest.raises(ValueError, match="stream URL"):
         ContinuousPublisher("http://localhost")

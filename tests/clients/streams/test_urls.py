@@ -33,9 +33,9 @@ def test_given_endpoint_name_is_appended_only_if_the_stream_url_has_none():
 
 @pytest.mark.parametrize("url", ["http://h", "http://h/", "ws://h/events", "/events", "events", "http:///events"])
 def test_url_without_stream_is_rejected_with_an_example(url):
-    with pytest.raises(ValueError, match="like http://localhost:8001/events"):
+    with pytest.raises(ValueError, match="http://localhost:8001/events"):
         consume_url(url)
-    with pytest.raises(ValueError, match="like http"):
+    with pytest.raises(ValueError, match="stream URL"):
         publish_url(url)
 
 

@@ -114,7 +114,7 @@ def test_second_process_cannot_open_the_queue_file(tmp_path):
         text=True,
         check=False,
     )
-    assert "another program has it" in process.stderr
+    assert "another program has locked it" in process.stderr
     queue.close()
 
 

@@ -56,7 +56,7 @@ def test_token_has_only_scopes_that_are_both_requested_and_permitted(backend):
     assert grants.grant("a").issued_token.scopes == {Scope.QUERY, Scope.UPDATE}
     assert grants.grant("a", frozenset({Scope.QUERY, Scope.ADMIN})).issued_token.scopes == {Scope.QUERY}
     for requested in (frozenset({Scope.ADMIN}), frozenset()):
-        with pytest.raises(RequestError, match="none of these scopes") as refused:
+        with pytest.raises(RequestError, match="requested scopes") as refused:
             grants.grant("a", requested)
         assert refused.value.code == "invalid_scope"
     assert backend.issued == 2

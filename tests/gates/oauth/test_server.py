@@ -147,7 +147,7 @@ async def test_storage_failure_gets_500_with_details_only_in_the_log(office, mon
 
     def fail(*_, **__):
         cause = OSError("disk full at /secret/path")
-        raise EngineError("the clients can't be stored", code="storing_credentials") from cause
+        raise EngineError("cannot write to the database of registered clients", code="storing_credentials") from cause
 
     monkeypatch.setattr(office.clients, "register_client", fail)
     response = await office.post("/oauth/register", json=registration_of("sensor"), headers=JSON)
@@ -243,6 +243,6 @@ async def test_hashing_storage_and_signing_run_outside_the_event_loop(offices, m
 async def test_login_rejected_by_a_full_hashing_queue_does_not_count_as_a_failed_attempt(offices):
     office = offices(attempts_per_minute=1)
     office.server._secret_hashing_pool._remaining_capacity = 0
-    with pytest.raises(TooManyRequests, match="log in or register at once"):
+    with pytest.raises(TooManyRequests, match="concurrent logins"):
         await office.server.authenticate([("nobody", "x")], "192.0.2.1")
     office.parts.failed_attempt_limiter.check_address_not_blocked("192.0.2.1")

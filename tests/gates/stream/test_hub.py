@@ -153,7 +153,7 @@ async def test_streams_are_added_and_removed_at_run_time(hub_of):
     await asyncio.sleep(0)
     await hub.feeds_by_stream_name["events"].publish([item("e1", event_type="alarm")], "us")
     await until(lambda: history_ids(alarms) == ["e1"])
-    with pytest.raises(RequestError, match="alarms is made of events"):
+    with pytest.raises(RequestError, match="events: it is a source of alarms"):
         await hub.remove_stream("events")
     await hub.remove_stream("alarms")
     assert alarms.closed
@@ -172,10 +172,10 @@ async def test_streams_are_added_and_removed_at_run_time(hub_of):
         ("a", {"kind": "none"}, "streams.a"),
         ("a", {"kind": "join", "of": ("b",)}, "there is no stream 'b'"),
         ("a", {"keep": True}, "streams.a.keep"),
-        ("a", {"kind": "filter", "of": ("events",), "python": "os:getcwd"}, "in the settings only"),
-        ("a", {"kind": "subscription", "jsap": "/etc/passwd", "id": "x"}, "in the settings only"),
-        ("a", {"kind": "relay", "url": "http://x/y", "ca": "/etc/passwd"}, "in the settings only"),
-        ("a", {"kind": "relay", "url": "http://x/y"}, "only with authentication"),
+        ("a", {"kind": "filter", "of": ("events",), "python": "os:getcwd"}, "cannot be set at run time"),
+        ("a", {"kind": "subscription", "jsap": "/etc/passwd", "id": "x"}, "cannot be set at run time"),
+        ("a", {"kind": "relay", "url": "http://x/y", "ca": "/etc/passwd"}, "cannot be set at run time"),
+        ("a", {"kind": "relay", "url": "http://x/y"}, "requires security.enabled"),
         ("a", {"kind": "filter", "of": ("events",), "only": ("x",)}, "expected kind=value"),
     ],
 )

@@ -160,5 +160,5 @@ def test_malformed_url_token_is_rejected(query):
 
 def test_token_in_both_header_and_url_is_rejected():
     """RFC 6750, 2 forbids using two methods at once."""
-    with pytest.raises(Unauthorized, match="one in the URL"):
+    with pytest.raises(Unauthorized, match="not in both"):
         socket("access_token=abc", authorization="Bearer abc").bearer_token()

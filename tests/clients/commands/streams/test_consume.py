@@ -114,7 +114,7 @@ def test_notices_of_lost_events_go_to_stderr_and_are_not_printed_as_events(strea
     assert errors.decode().splitlines() == [
         "triplewire: 3 events are missing: 7 to 9 of the chain 00ff of client\\u001B",
         "triplewire: 1 event is missing: 12 of the chain 00ff",
-        "triplewire: events may be missing that were published between"
+        "triplewire: events may be missing from those published between"
         " 1970-01-01T01:00:00+00:00 and 1970-01-01T02:00:00+00:00",
     ]
 

@@ -211,7 +211,7 @@ async def test_token_of_another_issuer_is_refused(world, tmp_path):
     settings = SecurityConfig(enabled=True, issuer="https://127.0.0.1:1", provider_timeout_s=1)
     authority = create_tracker_security(settings).token_authority
     token = world.tokens.issue("relay", ALL_SCOPES, 60).token
-    with pytest.raises(Unauthorized, match="another issuer's"):
+    with pytest.raises(Unauthorized, match="different issuer"):
         await authority.verify_token(token)
 
 
