@@ -13,6 +13,7 @@ import socket
 import sys
 import tempfile
 import time
+from pathlib import Path
 
 PACKAGES = ("broker", "gates", "jsap", "spu", "clients")
 # Modules that the project imports lazily.
@@ -107,5 +108,6 @@ def adopt_process_state(request, files) -> None:
 if __name__ == "__main__":
     preload()
     module, *arguments = serve(socket.socket(fileno=int(sys.argv[1])))["argv"]
+    sys.path.append(str(Path(__file__).parents[1]))  # some programs are modules of the tests
     sys.argv = [module, *arguments]
     runpy.run_module(module, run_name="__main__", alter_sys=True)

@@ -1,0 +1,130 @@
+"""A program that runs one broker after another, with a clock that the test sets. `processes.py` controls it.
+
+Each line of standard input is a call of a method of `Host`, and each line of output its result, both in JSON. Starting
+a broker in a running process is much cheaper than starting a process, so only a kill needs a new one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import os
+import signal
+import sys
+from unittest import mock
+
+import uvloop
+
+from triplewire.broker.config import Config, build_section
+from triplewire.broker.model import ClockTick
+from triplewire.broker.rights import UNRESTRICTED_ACCESS, Access, Rights
+from triplewire.broker.security.authority import AllowAllAuthority
+from triplewire.broker.server import app, ports
+from triplewire.broker.server.access_control import AccessControl
+
+_MAX_TICKS = 1000
+
+
+class NamedClients(AllowAllAuthority):
+    """An authority for which a token is the name of a client. A follower has no token, and may do anything."""
+
+    def __init__(self, rights_by_name):
+        self._access_by_name = {
+            name: Access(name, rights=Rights(*(None if graphs is None else frozenset(graphs) for graphs in rights)))
+            for name, rights in rights_by_name.items()
+        }
+
+    def get_cached_token_access(self, token):
+        return self._access_by_name[token]
+
+    async def verify_token(self, token):
+        return UNRESTRICTED_ACCESS if token is None else self._access_by_name[token]
+
+
+class Host:
+    """The commands of the test."""
+
+    def __init__(self):
+        self._now_ns = 0
+        self._broker = None
+        self._stack = contextlib.AsyncExitStack()
+        self._connection_count = 0
+
+    async def start(self, settings, rights_by_name, now_s):
+        """Start a broker, and return its HTTP port."""
+        self._now_ns = now_s * 10**9
+        self._connection_count = 0
+        config = build_section(Config, settings)
+        access_control = contextlib.nullcontext(AccessControl(NamedClients(rights_by_name)))
+        with mock.patch.object(app, "open_access_control", return_value=access_control):
+            serving = app.serve_broker(config, self._open_ports, clock=lambda: self._now_ns)
+            server = await self._stack.enter_async_context(serving)
+        return int(server.addresses.http.rpartition(":")[2])
+
+    @contextlib.asynccontextmanager
+    async def _open_ports(self, broker, _):
+        self._broker = broker
+        config = broker.config
+        async with (
+            ports.bind_http_sockets(config, None) as sockets,
+            ports.open_websocket_ports(config, broker.create_websocket_gate(), None) as websockets,
+            ports.open_http_ports(
+                config, broker.create_router(), websockets, None, broker.quotas, sockets=sockets
+            ) as addresses,
+        ):
+            yield addresses
+
+    async def stop(self):
+        await self._stack.aclose()
+        self._broker = None
+
+    async def settle(self, now_s):
+        """Set the clock, wait until the broker has done all work that is due, and return its health report."""
+        broker = self._broker
+        now_ns = now_s * 10**9
+        if now_ns != self._now_ns:
+            self._now_ns = now_ns
+            await broker.scheduler.submit(ClockTick())
+        for _ in range(_MAX_TICKS):
+            # A tick of the broker's own timer may be in progress, and this one returns after it.
+            await broker.scheduler.submit(ClockTick())
+            due_at_ns = broker.automation and broker.automation.next_clock_tick_at_ns
+            if due_at_ns is None or due_at_ns > now_ns:
+                return broker.status_reporter.health()
+        raise AssertionError("the broker does not settle")
+
+    async def catch_up(self, sequence, has_leader_restarted):
+        """Wait until a follower has exactly the records of its leader, whose last one is `sequence`."""
+        state = self._broker.follower.replication_state
+        min_connections = self._connection_count + has_leader_restarted
+        async with asyncio.timeout(60):
+            while not (
+                state.connected
+                and state.connection_count >= min_connections
+                and state.applied_sequence_number == sequence
+            ):
+                await asyncio.sleep(0.002)
+        self._connection_count = state.connection_count
+
+    async def die_after(self, write_count):
+        """Kill this process when the dataset has had so many more writes, before any client hears of the last."""
+        remaining = iter(range(write_count - 1, -1, -1))
+        self._broker.store.dataset.add_change_listener(
+            lambda _: next(remaining) or os.kill(os.getpid(), signal.SIGKILL)
+        )
+
+
+async def _serve_commands():
+    host = Host()
+    commands = asyncio.StreamReader()
+    await asyncio.get_running_loop().connect_read_pipe(lambda: asyncio.StreamReaderProtocol(commands), sys.stdin)
+    async for line in commands:
+        name, *arguments = json.loads(line)
+        print(json.dumps(await getattr(host, name)(*arguments)), flush=True)
+    await host.stop()
+
+
+if __name__ == "__main__":
+    with mock.patch("triplewire.broker.replication.follower.MAX_RETRY_DELAY_S", 0.03):
+        uvloop.run(_serve_commands())

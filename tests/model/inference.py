@@ -1,0 +1,77 @@
+"""Naive inference: all rules are applied to all triples until nothing new follows."""
+
+from __future__ import annotations
+
+from functools import lru_cache
+
+from .naive import Feature
+from .rdf import DEFAULT, PROLOGUE, TYPE, View, is_blank, is_literal
+
+INFERRED = "tw:inferred"
+SENSORS = (":s1", ":s2", ":s3")
+ROOMS = (":kitchen", ":floor", ":house")
+_SUBCLASS, _SUBPROPERTY = "rdfs:subClassOf", "rdfs:subPropertyOf"
+_OWN_RULE = "CONSTRUCT { ?thing :in ?whole } WHERE { ?thing :in ?part . ?part :partOf ?whole }"
+
+
+class Inference(Feature):
+    """The rule set `rdfs-plus`, and one rule from a file."""
+
+    def __init__(self):
+        self.is_enabled = True  # this takes effect with a restart
+
+    def build_settings(self, directory):
+        (directory / "site.rq").write_text(PROLOGUE + _OWN_RULE)
+        return {"inference": {"rules": ["rdfs-plus", str(directory / "site.rq")] if self.is_enabled else []}}
+
+    def draw_quads(self, rng, model):
+        c, d = rng.sample([":Thermometer", ":Probe", ":Sensor"], 2)
+        p, q = rng.sample([":in", ":partOf", ":hasPart"], 2)
+        sensor, (room, other) = rng.choice(SENSORS), rng.sample(ROOMS, 2)
+        triples = rng.choice(
+            [
+                *[[(sensor, TYPE, c)], [(c, _SUBCLASS, d)], [(rng.choice([sensor, other]), p, room)]] * 3,
+                [(c, "owl:equivalentClass", d)],
+                [(p, rng.choice([_SUBPROPERTY, "owl:equivalentProperty", "owl:inverseOf"]), q)],
+                [(p, TYPE, rng.choice(["owl:TransitiveProperty", "owl:SymmetricProperty"]))],
+                [(p, _SUBPROPERTY, "_:inverse"), ("_:inverse", "owl:inverseOf", q)],
+                [(rng.choice([p, ":temperature"]), rng.choice(["rdfs:domain", "rdfs:range"]), c)],
+            ]
+        )
+        return [(*triple, DEFAULT) for triple in triples]
+
+    def derive(self, asserted):
+        return _infer(frozenset(quad for quad in asserted if quad[3] == DEFAULT)) if self.is_enabled else ()
+
+    def check_health(self, model, report):
+        if self.is_enabled:
+            assert report["inference"]["triples"] == sum(quad[3] == INFERRED for quad in model.view.quads)
+
+
+@lru_cache(maxsize=16)
+def _infer(asserted):
+    quads = set(asserted)
+    while new := {(*triple, DEFAULT) for triple in _apply_rules(View(quads)) if not is_literal(triple[0])} - quads:
+        quads |= new
+    return {(s, p, o, graph) for s, p, o, _ in quads - asserted if not is_blank(p) for graph in (DEFAULT, INFERRED)}
+
+
+def _apply_rules(view):
+    pairs = view.pairs
+
+    def join(first, second):
+        return [(x, z) for x, y in pairs(first) for z in view.objects(y, second)]
+
+    yield from ((x, TYPE, d) for x, d in join(TYPE, _SUBCLASS))
+    yield from ((x, q, y) for p, q in pairs(_SUBPROPERTY) for x, y in pairs(p))
+    for equivalent, narrower in (("owl:equivalentClass", _SUBCLASS), ("owl:equivalentProperty", _SUBPROPERTY)):
+        yield from (triple for x, y in pairs(equivalent) for triple in ((x, narrower, y), (y, narrower, x)))
+    for p, q in pairs("owl:inverseOf"):
+        yield from ((y, q, x) for x, y in pairs(p))
+        yield from ((y, p, x) for x, y in pairs(q))
+    yield from ((y, p, x) for p in view.subjects(TYPE, "owl:SymmetricProperty") for x, y in pairs(p))
+    for p in (_SUBCLASS, _SUBPROPERTY, *view.subjects(TYPE, "owl:TransitiveProperty")):
+        yield from ((x, p, z) for x, z in join(p, p))
+    yield from ((x, TYPE, c) for p, c in pairs("rdfs:domain") for x, _ in pairs(p))
+    yield from ((y, TYPE, c) for p, c in pairs("rdfs:range") for _, y in pairs(p))
+    yield from ((x, ":in", z) for x, z in join(":in", ":partOf"))

@@ -1,0 +1,326 @@
+"""A leader, an optional follower and the model, with the steps that change them together."""
+
+from __future__ import annotations
+
+import contextlib
+import shutil
+from http.client import HTTPException
+from itertools import count
+from typing import NamedTuple
+
+from triplewire.clients import cli
+
+from .inference import Inference
+from .naive import CLIENTS, OPERATOR, Change, Model, RefusedError
+from .queries import QUERIES
+from .rdf import (
+    DEFAULT,
+    PREFIXES,
+    PROLOGUE,
+    describe_blank_nodes,
+    expand,
+    format_quads,
+    parse_nquads,
+    rename_blank_nodes,
+)
+from .retention import MAX_AGE_S, PAUSE_AFTER_LOAD_S, Retention
+from .triggers import ALARM_IN, Triggers
+from .writes import build_dataset_write, draw_insertion, draw_quads, draw_write
+
+STEP_WEIGHTS = {}
+
+
+def step(weight):
+    """Make a method one of the random steps."""
+
+    def register(method):
+        STEP_WEIGHTS[method] = weight
+        return method
+
+    return register
+
+
+class RdfFile(NamedTuple):
+    """The text of a file, and the quads that loading it must assert."""
+
+    text: str
+    asserted: frozenset
+    suffix: str = ".nq"
+
+
+class Scenario:
+    """One example. Each step does the same to the brokers and to the model, and `check` compares them.
+
+    The leader always listens on `port`, so that the follower finds it after a restart.
+    """
+
+    def __init__(self, rng, directory, leader, follower, port):
+        self._rng = rng
+        self._directory = directory
+        self._leader = leader
+        self._follower = follower
+        self._port = port
+        self._numbers = count(1)
+        self._inference = Inference()
+        self._model = Model([self._inference, Triggers(), Retention()])
+        self._data = self._name_path("data")
+        self._has_leader_restarted = False
+        self._keyed_writes = []
+        self._dumps = []
+        self._backups = []
+        self._asserted_by_sequence = {}  # the settled states that the current journal has
+
+    def run(self, step_count):
+        self._start_leader()
+        if self._rng.random() < 0.3:
+            print("start a follower")
+            self._follower.start(
+                self._build_settings() | {"follow": {"url": self._url(self._leader)}}, self._model.now_s
+            )
+            self.subscribe()
+        for _ in range(2):
+            self._send(self._leader, OPERATOR, draw_insertion(self._rng, self._model))
+            self.check()
+        for method in self._rng.choices(list(STEP_WEIGHTS), list(STEP_WEIGHTS.values()), k=step_count):
+            print(f"--- {method.__name__}")
+            method(self)
+            self.check()
+
+    def check(self):
+        """Let the brokers and the model finish their work, and compare their datasets and subscriptions."""
+        model = self._model
+        model.settle()
+        health = self._leader.call("settle", model.now_s)
+        sequence = health["journal"]["last_sequence"]
+        self._asserted_by_sequence[sequence] = model.asserted
+        if self._follower.port:
+            self._follower.call("catch_up", sequence, self._has_leader_restarted)
+            self._follower.call("settle", model.now_s)
+        self._has_leader_restarted = False
+        for broker in self._running_brokers:
+            _assert_same(parse_nquads(broker.download()), model.view.quads, self._name(broker))
+            for subscription in broker.update_subscriptions():
+                expected = QUERIES[subscription.query](model.view_as(subscription.client), model.now_s)
+                _assert_same(subscription.rows, expected, f"{subscription.query} at {self._name(broker)}")
+        assert not health["problems"]
+        assert health["dataset"]["quads"] == len(model.view.quads)
+        for feature in model.features:
+            feature.check_health(model, health)
+
+    # --- clients ----------------------------------------------------------------------------------------------------
+
+    @step(40)
+    def write(self):
+        key = self._rng.choice([None, f"key-{next(self._numbers)}"])
+        self._send(self._draw_broker(), self._draw_client(), draw_write(self._rng, self._model), key)
+
+    @step(5)
+    def retry(self):
+        """Use an earlier idempotency key again, usually for the same request."""
+        if self._keyed_writes:
+            client, write, key = self._rng.choice(self._keyed_writes)
+            other_client, other_write = self._draw_client(), draw_insertion(self._rng, self._model)
+            client, write = self._rng.choice([*[(client, write)] * 4, (other_client, write), (client, other_write)])
+            self._send(self._draw_broker(), client, write, key)
+
+    @step(5)
+    def subscribe(self):
+        broker = self._draw_broker()
+        for query in self._rng.sample(list(QUERIES), 2):
+            client = self._draw_client()
+            print(f"{client.name} subscribes at {self._name(broker)}: {query}")
+            broker.subscribe(client, query)
+
+    @step(10)
+    def pass_time(self):
+        self._model.now_s += self._rng.choice([1, 5, PAUSE_AFTER_LOAD_S - 1, PAUSE_AFTER_LOAD_S, 15, MAX_AGE_S])
+        print(f"the time is {self._model.now_s}")
+
+    # --- dumps and loads --------------------------------------------------------------------------------------------
+
+    @step(5)
+    def take_dump(self):
+        if self._rng.random() < 0.5:
+            self._dumps.append(RdfFile(self._draw_broker().download(), self._model.asserted))
+            return
+        sequence, asserted = self._rng.choice(list(self._asserted_by_sequence.items()))
+        path = self._name_path("restored.nq")
+        _run_command("journal", "restore", self._data, path, "--at", sequence)
+        self._dumps.append(RdfFile(path.read_text(), asserted))
+
+    @step(4)
+    def upload_dump(self):
+        dump = self._draw_dump()
+        write = build_dataset_write(self._rng.choice(["PUT", "POST"]), dump.text, dump.asserted)
+        self._send(self._draw_broker(), self._draw_client(), write)
+
+    @step(5)
+    def load(self):
+        """Run `triplewire load` against a running broker, in one request or in many."""
+        file = self._draw_file()
+        options = ["--url", self._url(self._draw_broker()), "--token", OPERATOR.name]
+        if self._rng.random() < 0.6:
+            options += ["--batch-bytes", self._rng.choice([300, 1500])]
+            lines = [line for line in file.text.splitlines(keepends=True) if expand(ALARM_IN) not in line]
+            file = RdfFile("".join(lines), {quad for quad in file.asserted if quad[1] != ALARM_IN}, file.suffix)
+        self._load([file], *options)
+        if file.asserted:
+            for feature in self._model.features:
+                feature.record_load(self._model)
+
+    # --- restarts ---------------------------------------------------------------------------------------------------
+
+    @step(1)
+    def restart(self):
+        self._stop_leader()
+        self._start_leader()
+
+    @step(1.5)
+    def kill_during_write(self):
+        """Kill the leader after the record of a write or of one of its consequences, and then retry the write."""
+        client, write, key = self._draw_client(), draw_write(self._rng, self._model), f"key-{next(self._numbers)}"
+        self._leader.call("die_after", self._rng.randint(1, 3))
+        with contextlib.suppress(OSError, HTTPException):
+            self._leader.send(client, write.http, key)
+        self._leader.kill()
+        print(f"killed during the write of {client.name}: {write.http}")
+        with contextlib.suppress(RefusedError):
+            self._model.write(client, write, key)
+        self._start_leader()
+        self.check()
+        self._send(self._draw_broker(), client, write, key)
+
+    @step(1.5)
+    def load_into_directory(self):
+        """Run `triplewire load --data`, for the leader's directory or for a new one."""
+        files = [self._draw_file() for _ in range(self._rng.randint(1, 2))]
+        self._stop_leader()
+        if self._rng.random() < 0.3:
+            self._switch_directory(frozenset(), {})
+        self._load(files, "--data", self._data, *self._rng.choice([[], ["--engine", "memory"]]))
+        self._start_leader()
+
+    @step(1.5)
+    def back_up_or_restore(self):
+        model = self._model
+        if not self._backups:
+            path = self._name_path("backup")
+            if max(self._asserted_by_sequence) > 0:
+                _run_command("journal", "backup", self._data, path)
+                self._backups.append((path, model.asserted, dict(model.requests_by_key)))
+            return
+        path, asserted, requests_by_key = self._backups.pop()
+        self._stop_leader()
+        self._switch_directory(asserted, requests_by_key)
+        shutil.copytree(path, self._data)
+        self._start_leader()
+
+    # --- helpers ----------------------------------------------------------------------------------------------------
+
+    @property
+    def _running_brokers(self):
+        return [broker for broker in (self._leader, self._follower) if broker.port]
+
+    def _name(self, broker):
+        return "the leader" if broker is self._leader else "the follower"
+
+    def _url(self, broker):
+        return f"http://127.0.0.1:{broker.port}"
+
+    def _name_path(self, name):
+        return self._directory / f"{next(self._numbers)}-{name}"
+
+    def _draw_broker(self):
+        return self._rng.choice(self._running_brokers)
+
+    def _draw_client(self):
+        return self._rng.choice([OPERATOR, OPERATOR, *CLIENTS])
+
+    def _draw_dump(self):
+        """Return an earlier dump, with its lines in a random order."""
+        if not self._dumps:
+            self.take_dump()
+        dump = self._rng.choice(self._dumps)
+        lines = sorted(dump.text.splitlines(keepends=True))
+        self._rng.shuffle(lines)
+        return dump._replace(text="".join(lines))
+
+    def _draw_file(self):
+        if self._rng.random() < 0.6:
+            return self._draw_dump()
+        inferred = sorted(quad for quad in self._model.view.quads - self._model.asserted if quad[3] == DEFAULT)
+        quads = draw_quads(self._rng, self._model) + [quad for quad in inferred if "_:" not in "".join(quad)][:2]
+        return RdfFile(PROLOGUE + format_quads(quads), frozenset(quads), ".trig")
+
+    def _send(self, broker, client, write, key=None):
+        """Send a write, and check that the broker accepts, repeats or refuses it as the model does."""
+        print(f"{client.name} sends to {self._name(broker)} with the key {key}: {write.http}")
+        response = broker.send(client, write.http, key)
+        try:
+            expected = "repeated" if self._model.write(client, write, key) else "applied"
+        except RefusedError as error:
+            (expected,) = error.args
+        outcome = "repeated" if response.getheader("Idempotent-Replayed") else "applied"
+        assert (outcome if response.status < 300 else response.status) == expected, response.text
+        if key is not None:
+            self._keyed_writes.append((client, write, key))
+
+    def _load(self, files, *options):
+        graph = self._rng.choice([DEFAULT] * 5 + [":loaded"])
+        paths = [self._name_path(f"load{file.suffix}") for file in files]
+        for file, path in zip(files, paths, strict=True):
+            path.write_text(file.text)
+            quads = [(s, p, o, g or graph) for s, p, o, g in rename_blank_nodes(file.asserted)]
+            self._model.apply(Change(inserted=quads))
+        _run_command("load", *options, *(["--graph", expand(graph)] if graph else []), *paths)
+
+    def _switch_directory(self, asserted, requests_by_key):
+        self._data = self._name_path("data")
+        self._asserted_by_sequence = {}
+        self._model.apply(Change(self._model.asserted, asserted))
+        self._model.requests_by_key = requests_by_key
+
+    def _build_settings(self):
+        return {
+            "http": {"host": "127.0.0.1", "port": 0, "keep_alive_s": 600.0},
+            "websocket": {"host": "127.0.0.1", "port": 0},
+            "sparql": {"prefixes": PREFIXES},
+            # On a busy machine, queries must not move to the background, where nothing says when they are done.
+            "scheduler": {"reader_isolation": "thread", "evaluation_s": 100.0},
+        }
+
+    def _stop_leader(self):
+        stop = self._rng.choice([self._leader.stop, self._leader.kill])
+        print(f"{stop.__name__} the leader")
+        stop()
+
+    def _start_leader(self):
+        rng = self._rng
+        self._inference.is_enabled = rng.random() < 0.9
+        engine = rng.choice(["memory"] * 4 + ["disk"])
+        settings = self._build_settings()
+        settings["http"]["port"] = self._port
+        settings["store"] = {"data": str(self._data), "engine": engine}
+        settings["journal"] = {"fsync": "never", "snapshot_bytes": rng.choice([2000, 10**8])}
+        if engine == "memory" and rng.random() < 0.1:  # those of the disk engine are not forks, and start slowly
+            settings["scheduler"]["reader_isolation"] = "process"
+        for feature in self._model.features:
+            settings |= feature.build_settings(self._directory)
+        print(
+            "start the leader with", {name: settings[name] for name in ("store", "journal", "scheduler", "inference")}
+        )
+        self._leader.start(settings, self._model.now_s)
+        self._model.restart()
+        self._has_leader_restarted = self._follower.port is not None
+
+
+def _run_command(*arguments):
+    print("triplewire", *arguments)
+    assert cli.run(list(map(str, arguments))) == 0
+
+
+def _assert_same(rows, expected_rows, subject):
+    actual, expected = describe_blank_nodes(rows), describe_blank_nodes(expected_rows)
+    assert actual == expected, (
+        f"{subject} has too many {sorted(actual - expected)}, and lacks {sorted(expected - actual)}"
+    )
