@@ -468,7 +468,8 @@ class UpdateResult:
     `delta` is the exact change, or None if a remote store does not report it. `journal_sequence_number` is the number
     of the journal record, or None without a journal. With `was_already_applied`, an earlier request with the same
     idempotency key made the change: `was_graph_created` and `journal_sequence_number` describe that request, and
-    `created_graph_iri` is the graph that it created.
+    `created_graph_iri` is the graph that it created. For a request of a load, `expired_time_count` is the number of
+    inserted times that are too old for a retention policy, in the graphs that the sender may read.
     """
 
     notification_count: Final[int] = 0
@@ -477,6 +478,7 @@ class UpdateResult:
     journal_sequence_number: Final[int | None] = field(default=None, compare=False)
     was_already_applied: Final[bool] = False
     created_graph_iri: Final[str] = ""
+    expired_time_count: Final[int] = 0
 
 
 @dataclass(frozen=True, slots=True)

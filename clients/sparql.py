@@ -147,6 +147,11 @@ class SparqlClient(Closing):
         """Add N-Triples to a graph, or to the default graph, with the Graph Store Protocol. Raises like `query`."""
         self._driver.run_flow(self._flows.add_to_graph(self._endpoint_urls.graph_store, graph, triples))
 
+    @property
+    def expired_time_count(self) -> int:
+        """The number of times in this client's low-priority writes that were too old for a retention policy."""
+        return self._flows.expired_time_count
+
     def close(self) -> None:
         """Close the connections. The client cannot be used afterwards."""
         self._driver.close()

@@ -32,7 +32,9 @@ from triplewire.broker.model import (
     JournalReplayRequest,
     QuadDelta,
     Update,
+    UpdateResult,
 )
+from triplewire.broker.rights import Rights, graph_name_for_rights
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.telemetry.tracing import Trace
@@ -110,21 +112,19 @@ class Automation:
         messages = self._runner.receive_request_outcome(outcome)
         if self._term is not self._announced_term:
             self._switch_term()
-        if self._term is not None:
-            self._make_own_updates(request, outcome)
-        self._schedule_next_work()
         result = outcome.update_result
+        if result is not None and isinstance(request, Update | GraphStoreWrite) and request.is_bulk:
+            result = self._record_load(result, request.rights)
+        if self._term is not None:
+            self._make_own_updates(request)
+        self._schedule_next_work()
         if result is not None and result.notification_count != len(messages):
             result = replace(result, notification_count=len(messages))
         return CoreRequestOutcome(result, messages, self._runner.take_follow_up())
 
-    def _make_own_updates(self, request: CoreRequest, outcome: CoreRequestOutcome) -> None:
-        result = outcome.update_result
+    def _make_own_updates(self, request: CoreRequest) -> None:
         if isinstance(request, ClockTick):
             self._do_scheduled_work()
-        elif isinstance(request, Update | GraphStoreWrite) and request.is_bulk and result and result.delta is not None:
-            for policy in self._policies:
-                policy.pause_for_load(result.delta)
         self._runner.run_triggers(includes_backlog=isinstance(request, ClockTick))
         if outpaced_policies := [policy for policy in self._policies if policy.is_outpaced]:
             for policy in outpaced_policies:
@@ -167,6 +167,16 @@ class Automation:
 
     # --- retention ----------------------------------------------------------------------------------------------
 
+    def _record_load(self, result: UpdateResult, rights: Rights) -> UpdateResult:
+        """Pause retention after a request of a load, and tell the sender how many of its times have expired."""
+        assert result.delta is not None, "the embedded store reports exact deltas"
+        expired_times: set[Quad] = set()
+        for policy in self._policies:
+            policy.pause_for_load()
+            expired_times.update(filter(policy.is_expired_time, result.delta.inserted))
+        count = sum(rights.may_read(graph_name_for_rights(quad.graph_name)) for quad in expired_times)
+        return replace(result, expired_time_count=count)
+
     def _expire_batch(self, policy: RetentionPolicy) -> None:
         def delete(quads: set[Quad]) -> None:
             chain = self._chains_of_expired_times.get(policy.name, NO_CHAIN)
@@ -181,7 +191,7 @@ class Automation:
 
     def _record_trigger_write(self, delta: QuadDelta, chain: TriggerChain) -> None:
         for policy in self._policies:
-            if policy.count_expired_times(delta.inserted):
+            if any(map(policy.is_expired_time, delta.inserted)):
                 earlier = self._chains_of_expired_times.get(policy.name, NO_CHAIN)
                 self._chains_of_expired_times[policy.name] = earlier | chain.add_expiry(policy.name)
 

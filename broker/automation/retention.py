@@ -14,7 +14,7 @@ expired would stay forever, so a policy pauses until the load has ended.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from typing import Any
 
 from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad
@@ -90,7 +90,6 @@ class RetentionPolicy:
         self._load_started_at_ns: int | None = None
         self._load_ends_at_ns = self._paused_until_ns = 0
         self._lagging_since_ns: int | None = None
-        self._loaded_expired_count = 0
         self._expired_count = self._deleted_quad_count = self._invalid_time_count = 0
         self._earliest_expiry_s: int | None = None
         store.dataset.add_change_listener(self._record_write)
@@ -163,8 +162,8 @@ class RetentionPolicy:
         """Postpone the next batch, because the last one has failed."""
         self._retry.record_failure(error, now_ns)
 
-    def pause_for_load(self, delta: QuadDelta) -> None:
-        """Postpone the next batch, because a request of a load has just written `delta`."""
+    def pause_for_load(self) -> None:
+        """Postpone the next batch, because a request of a load has just been applied."""
         now_ns = self._clock()
         if self._load_started_at_ns is None or not (self.is_load_running or self._has_backlog):
             self._load_started_at_ns = now_ns
@@ -172,12 +171,6 @@ class RetentionPolicy:
         self._paused_until_ns = min(self._load_ends_at_ns, self._load_started_at_ns + _MAX_PAUSE_NS)
         if now_ns < self._paused_until_ns:
             self._debt = 0
-        self._loaded_expired_count += self.count_expired_times(delta.inserted)
-
-    def count_expired_times(self, quads: Iterable[Quad]) -> int:
-        """Count the quads that give their subject a time which has expired."""
-        now_s = self._clock() // NS_PER_SECOND
-        return sum(is_due(self.find_expiry_second(quad), now_s) for quad in quads)
 
     def health(self, now_ns: int) -> dict[str, Any]:
         """Return the policy's counters and its current problem. Any thread may call this."""
@@ -192,7 +185,6 @@ class RetentionPolicy:
             "expired": self._expired_count,
             "quads": self._deleted_quad_count,
             "invalid": self._invalid_time_count,
-            "loaded_expired": self._loaded_expired_count,
             "lag_s": lag_s,
             "failures": self._retry.failure_count,
             "trouble": self._retry.error or (f"the oldest subject is overdue by {lag_s} s" if is_behind else ""),
@@ -259,6 +251,11 @@ class RetentionPolicy:
     def find_expiry_second(self, quad: Quad) -> int | None:
         """Return the second at which a quad's time expires, or None if it gives its subject no valid time."""
         return _find_expiry_second(quad.object, self._max_age_ns) if self._is_time_quad(quad) else None
+
+    def is_expired_time(self, quad: Quad) -> bool:
+        """Check whether a quad gives its subject a time that has expired."""
+        second = self.find_expiry_second(quad)
+        return second is not None and second * NS_PER_SECOND <= self._clock()
 
     def find_expiry_seconds(self, subject: SubjectInGraph) -> list[int]:
         """Return the seconds at which the stored times of a subject expire."""

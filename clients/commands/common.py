@@ -259,3 +259,13 @@ def run_until_signal(work: Coroutine[Any, Any, None]) -> None:
 def report_disconnect(error: Exception | None) -> None:
     """Print that the connection was lost and is being reopened. `error` is None if the stream ended normally."""
     print(f"triplewire: {error or 'the stream has ended'}; connecting again", file=sys.stderr)
+
+
+def warn_of_expired_times(count: int) -> None:
+    """Tell the user if the broker's retention policies will delete some of what a command has loaded."""
+    if count:
+        click.echo(
+            f"warning: {count:,} of the loaded times are too old for a retention policy of the broker, "
+            "which will delete their subjects",
+            err=True,
+        )

@@ -22,7 +22,7 @@ from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.settings import ClientSettings
 from triplewire.clients.sparql import SparqlClient
 
-from .common import CredentialAndTlsOptions, credential_and_tls_options, url_option
+from .common import CredentialAndTlsOptions, credential_and_tls_options, url_option, warn_of_expired_times
 from .dump_files import may_be_dump, read_asserted_quads
 from .help import SectionedCommand, format_examples
 from .rdf_files import RDF_FORMATS, SUPPORTED_EXTENSIONS, detect_format, open_rdf_file
@@ -119,6 +119,7 @@ def _load_into_broker(
             print(f"{file}: {loaded} triples were loaded before the interruption", file=sys.stderr)
             raise
     print(f"{loaded} triples loaded", file=sys.stderr)
+    warn_of_expired_times(client.expired_time_count)
 
 
 def _send_batch(client: SparqlClient, batch: LoadBatch) -> None:

@@ -170,6 +170,8 @@ class HttpRequestFlows:
 class SparqlRequestFlows(HttpRequestFlows):
     """A factory of flows (generators without I/O) that send SPARQL queries, updates and Graph Store requests."""
 
+    expired_time_count = 0  # the sum of the header Triplewire-Expired
+
     def query(self, url: str, query: Query, method: Method = Method.POST) -> HttpFlow[QueryResults]:
         """Run a query. Return `Bindings` for SELECT and ASK, or triples for CONSTRUCT and DESCRIBE."""
         reply = yield from self.request_or_raise(build_query_request(url, query, method), RESULTS_ACCEPT_HEADER)
@@ -182,13 +184,18 @@ class SparqlRequestFlows(HttpRequestFlows):
 
     def update(self, url: str, update: Update, method: Method = Method.POST) -> HttpFlow[None]:
         """Send an update. The flow ends when the broker has applied it and notified its subscribers."""
-        yield from self.request_or_raise(build_update_request(url, update, method), "application/json")
+        yield from self._write(build_update_request(url, update, method))
 
     def add_to_graph(self, url: str, graph: str | None, triples: bytes) -> HttpFlow[None]:
         """Add N-Triples to a graph, or to the default graph if `graph` is None (Graph Store Protocol, 5.5)."""
         params = (("default", ""),) if graph is None else (("graph", graph),)
         call = HttpRequestStep("POST", url, params, {"content-type": N_TRIPLES.media_type}, triples)
-        yield from self.request_or_raise(call, "application/json")
+        yield from self._write(call)
+
+    def _write(self, call: HttpRequestStep) -> HttpFlow[None]:
+        reply = yield from self.request_or_raise(call, "application/json")
+        if (count := reply.headers.get("triplewire-expired", "")).isdecimal():
+            self.expired_time_count += int(count)
 
 
 def create_retry_backoff(settings: ClientSettings) -> Backoff:

@@ -58,6 +58,13 @@ groups:
           summary: "A component of {{ $labels.instance }} is failing: {{ $labels.part }}"
           description: "The component recovers automatically once the cause is fixed; /health and the log show the cause."
 
+      - alert: TriplewireRetentionBehind
+        expr: triplewire_retention_lag_seconds > 60
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Retention at {{ $labels.instance }} is {{ $value | humanizeDuration }} behind"
+
       - alert: TriplewireStreamNotKept
         expr: triplewire_problem{part="streams"} == 1
         for: 1m

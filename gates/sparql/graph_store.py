@@ -28,9 +28,9 @@ from triplewire.broker.wire.media import N_QUADS, TRIG, ResponseFormat, negotiat
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import HttpResponse
 
-from .idempotency import build_replayed_response_headers, compute_request_fingerprint, read_idempotency_key
+from .idempotency import compute_request_fingerprint, read_idempotency_key
 from .query import QueryGate
-from .update import WriteExecutor, get_journal_sequence_if_permitted
+from .update import WriteExecutor, build_write_response_headers, get_journal_sequence_if_permitted
 
 log = logging.getLogger("triplewire.gates.sparql")
 
@@ -222,7 +222,7 @@ class GraphStoreGate:
         is_forwarded = key is not None and key.original_request_fingerprint is not None
         if updated.was_already_applied and (location or is_forwarded):
             location = updated.created_graph_iri  # the name that the first request generated
-        headers = build_replayed_response_headers(updated) + ([("Location", location)] if location else [])
+        headers = build_write_response_headers(updated) + ([("Location", location)] if location else [])
         rights = request.client_access.rights
         created = updated.was_graph_created and rights.may_read(write.graph or DEFAULT_GRAPH)
         await response.send(

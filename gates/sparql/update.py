@@ -142,7 +142,7 @@ def _build_response(
     )
     if updated.was_already_applied:
         body = _REPEATED_REQUEST_RESPONSE_BODY
-    headers = build_replayed_response_headers(updated)
+    headers = build_write_response_headers(updated)
     if encode_quads is not None and delta is not None:
         body = b'%b, "quads": %b}' % (
             body[:-1],
@@ -152,6 +152,14 @@ def _build_response(
     return UnencodedHttpReply(
         200, JSON_CONTENT_TYPE, body, headers, get_journal_sequence_if_permitted(updated, readable_graphs)
     )
+
+
+def build_write_response_headers(updated: UpdateResult) -> list[tuple[str, str]]:
+    """Return the headers that describe the result of an update or a Graph Store write."""
+    headers = build_replayed_response_headers(updated)
+    if updated.expired_time_count:
+        headers.append(("Triplewire-Expired", str(updated.expired_time_count)))
+    return headers
 
 
 def get_journal_sequence_if_permitted(updated: UpdateResult, readable_graphs: GraphSet) -> int | None:

@@ -234,3 +234,16 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, job: j, instance: a}
             exp_annotations: {summary: "a has 850 files open, close to its limit"}
+
+  - name: retention stays behind; elsewhere it catches up after a load
+    interval: 1m
+    input_series:
+      - {series: 'triplewire_retention_lag_seconds{instance="a"}', values: "120x30"}
+      - {series: 'triplewire_retention_lag_seconds{instance="b"}', values: "86400x10 1x20"}
+    alert_rule_test:
+      - {alertname: TriplewireRetentionBehind, eval_time: 10m}
+      - alertname: TriplewireRetentionBehind
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: ticket, instance: a}
+            exp_annotations: {summary: "Retention at a is 2m 0s behind"}

@@ -36,7 +36,8 @@ def metrics_of(expressions):
 def shown(tmp_path_factory):
     """Collect the sample names exported by a leader and its follower that have a subscriber."""
     directory = tmp_path_factory.mktemp("data")
-    leader = RunningBroker.start("--data", str(directory), memory=False)
+    policy = ("--set=retention.old.time_property=urn:at", "--set=retention.old.max_age=P1D")
+    leader = RunningBroker.start("--data", str(directory), *policy, memory=False)
     follower = RunningBroker.start("--follow", leader.http, memory=False)
     try:
         with Subscriber(leader.ws) as subscriber:
@@ -79,6 +80,12 @@ def test_dashboard_shows_every_exported_metric_except_a_known_list_of_omissions(
         "triplewire_streams",
         "triplewire_stream_loops_total",
         "triplewire_stream_items_kept",
+        "triplewire_retention_times",
+        "triplewire_retention_invalid_times",
+        "triplewire_retention_subjects_total",
+        "triplewire_retention_quads_total",
+        "triplewire_retention_failures_total",
+        "triplewire_retention_lag_seconds",
     }
 
 

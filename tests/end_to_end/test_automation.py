@@ -13,7 +13,7 @@ import httpx
 import pytest
 from paho.mqtt import publish
 from pyoxigraph import RdfFormat, Store, parse
-from support.automation import PREFIXES, compute_naive_closure, random_update
+from support.automation import PREFIXES, SENSOR_PREFIXES, compute_naive_closure, random_update
 from support.building import SODA, find_soda_hall_files, read_tutorial_file
 from support.following import PREFIX, rows, update, wait_until_caught_up
 from support.running import RunningBroker, free_port
@@ -21,6 +21,9 @@ from support.sharing import SharedDatasetCluster
 from support.subscriber import AccumulatedResults, Subscriber, bag
 from support.waiting import wait_until
 from support.webhooks import WebhookServer
+
+from triplewire.broker.namespaces import XSD
+from triplewire.clients import cli
 
 SETTINGS = (
     "inference.rules=rdfs-plus",
@@ -81,6 +84,23 @@ def test_retention_deletes_what_an_inline_update_has_inserted(start):
         subscriber.subscribe("SELECT * { ?s ?p ?o }")
         update(broker, 'INSERT DATA { :o :at "2020-01-01T00:00:00Z"^^xsd:dateTime }')
         assert subscriber.notification()["addedResults"] == subscriber.notification()["removedResults"]
+
+
+@pytest.mark.slow
+def test_load_that_is_sorted_by_predicate_warns_and_expires_whole(start, tmp_path, capsys):
+    broker = start(*(f"--set={setting}" for setting in SETTINGS if setting.startswith("retention")))
+    lines = (
+        ':o{0} :at "2020-01-01T00:00:00Z"^^xsd:dateTime .',
+        ":o{0} sosa:hasResult :r{0} .",
+        ":r{0} qudt:numericValue {0} .",
+        ":r{0} a qudt:QuantityValue .",
+    )
+    triples = "\n".join(line.format(number) for line in lines for number in range(1000))
+    (tmp_path / "old.ttl").write_text(f"{PREFIX} {SENSOR_PREFIXES} PREFIX xsd: <{XSD}> {triples} :kept :at 1 .")
+    assert cli.run(["load", "--url", broker.http, "--batch-bytes=10000", str(tmp_path / "old.ttl")]) == 0
+    assert "warning: 1,000 " in capsys.readouterr().err
+    wait_until(lambda: not health(broker)["retention"]["watched"])
+    assert len(read_quads(broker)) == 1
 
 
 @pytest.mark.parametrize(
@@ -211,9 +231,9 @@ def test_tutorial_settings_monitor_soda_hall_across_kills(start, mosquitto, tmp_
     broker.kill()
     broker = start(*arguments)
     wait_for_messages(2)
-    update(broker, "INSERT { ?a b:acknowledgedBy 'desk' } WHERE { ?a b:of b:temp_sensor_hvac_zone_C180 }")
+    report(("C180", 21))
     wait_for_messages(3)
     bodies = {message.id: message.body.decode() for message in pager.came}.values()
     texts = [body.replace(f"{SODA}temp_sensor_hvac_zone_", "") for body in bodies]
-    assert texts == ["too warm: C180", "too warm: C300B", "acknowledged: C180"]
+    assert texts == ["too warm: C180", "too warm: C300B", "back to normal: C180"]
     assert len(rows(broker, "SELECT * { ?a a b:Alarm }")) == 2

@@ -18,7 +18,12 @@ import click
 from pyoxigraph import NamedNode
 
 from triplewire.broker.runtime.extras import describe_missing_extra
-from triplewire.clients.commands.common import CredentialAndTlsOptions, credential_and_tls_options, url_option
+from triplewire.clients.commands.common import (
+    CredentialAndTlsOptions,
+    credential_and_tls_options,
+    url_option,
+    warn_of_expired_times,
+)
 from triplewire.clients.commands.help import SectionOption
 from triplewire.clients.historic.loading.loading import (
     load_into_broker,
@@ -210,6 +215,7 @@ class LoadDestination:
             f"quads loaded in {_format_duration_and_rate(summary.sent_line_count, summary.duration_s)}"
             f"{resumed_note}"
         )
+        warn_of_expired_times(client.expired_time_count)
 
     def _load_into_data_directory(self, files: NQuadsPartFiles, data: Path) -> None:
         with progress_bar("loading", files.total_bytes, "bytes") as on_progress:

@@ -12,6 +12,7 @@ from support.examples import examples
 
 from triplewire.broker.errors import InvalidSetting
 from triplewire.broker.model import ClockTick, Update
+from triplewire.broker.rights import Rights
 
 OLD, NEW = time_literal(-100), time_literal(0)
 
@@ -154,9 +155,16 @@ def test_observation_expires_whole_although_a_load_sends_its_triples_apart():
             broker.advance(9)
             assert not broker.core.health_problems()["retention"]
         assert len(broker.quads) == 12
-        assert broker.core.health()["retention"]["of"]["old"]["loaded_expired"] == 1
         broker.advance(1)
         assert not broker.quads
+
+
+@pytest.mark.parametrize(("readable_graphs", "count"), [(None, 2), (frozenset({""}), 1)])
+def test_sender_of_a_load_learns_how_many_times_have_expired_in_its_graphs(readable_graphs, count):
+    text = f"INSERT DATA {{ :a :at {OLD} . :b :at {NEW} GRAPH :g {{ :c :at {OLD} }} }}"
+    with AutomatedBroker(retention=retention()) as broker:
+        outcome = broker.core.execute_request(Update(text, rights=Rights(readable_graphs), is_bulk=True))
+        assert outcome.update_result.expired_time_count == count
 
 
 def test_endless_load_pauses_retention_for_an_hour_at_a_time():

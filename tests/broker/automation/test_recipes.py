@@ -1,0 +1,85 @@
+"""The recipes of the manual's page on triggers, with a manual clock and across restarts."""
+
+from __future__ import annotations
+
+import re
+import tomllib
+from pathlib import Path
+
+import pytest
+from support.automation import SENSOR_PREFIXES, AutomatedBroker
+from support.clocked import time_literal
+
+PAGE = (Path(__file__).parents[3] / "docs" / "use" / "triggers.md").read_text(encoding="utf-8")
+
+
+@pytest.fixture
+def start(tmp_path):
+    """A function that starts a broker with the settings under a heading, and always with the same data."""
+
+    def start_broker(heading, **sections):
+        prefixes, recipe = (
+            tomllib.loads(re.search(rf"# {name}\n.*?```{{ .toml .*?\n(.*?)```", PAGE, re.DOTALL)[1])
+            for name in ("Recipes", heading)
+        )
+        return AutomatedBroker(store={"data": str(tmp_path)}, **prefixes, **recipe, **sections)
+
+    return start_broker
+
+
+def set_temperature(broker, value):
+    broker.update(f"DELETE WHERE {{ :a :temperature ?t }} ; INSERT DATA {{ :a :temperature {value} }}")
+
+
+def test_alarm_clears_and_is_raised_again(start):
+    counts = "SELECT (COUNT(?a) AS ?raised) (COUNT(?t) AS ?cleared) { ?a a :Alarm OPTIONAL { ?a :clearedAt ?t } }"
+    for value, expected in [(31, "1 0"), (35, "1 0"), (29, "1 0"), (27, "1 1"), (29, "1 1"), (31, "2 1"), (20, "2 2")]:
+        with start("An alarm that clears") as broker:
+            set_temperature(broker, value)
+            assert broker.select(counts) == [expected]
+    with start("An alarm that clears") as broker:
+        set_temperature(broker, 31)
+        broker.advance(31 * 86_400)
+        assert broker.select(counts) == ["1 0"]
+        assert not any(broker.core.health_problems().values())
+
+
+def test_counter_counts_each_event_once(start):
+    for events, expected in [(1, 1), (30, 31), (0, 31)]:
+        with start("A counter") as broker:
+            broker.update(f"INSERT DATA {{ {'[] :opened :front . [] :opened :back . ' * events} }}")
+            assert broker.select("SELECT ?door ?n { ?door :count ?n }") == [f"back {expected}", f"front {expected}"]
+            assert len(broker.quads) == 2
+
+
+def test_last_changed_ignores_equal_values_and_restarts(start):
+    for minute, (value, changed_minute) in enumerate([(20, 1), (20, 1), (21, 3), (20, 4), (20, 4)], 1):
+        with start("Last changed") as broker:
+            broker.advance(60 * minute)
+            set_temperature(broker, value)
+            assert broker.select("SELECT ?t { :a :changedAt ?t }") == [f"2027-01-15T08:0{changed_minute}:00Z"]
+
+
+def test_hourly_summary_includes_late_observations_and_outlives_them(start):
+    def observe(*readings):
+        triples = (
+            f"[] sosa:madeBySensor :{sensor} ; sosa:resultTime {time_literal(60 * minute)} ; "
+            f"sosa:hasSimpleResult {value}"
+            for sensor, minute, value in readings
+        )
+        broker.update(f"{SENSOR_PREFIXES} INSERT DATA {{ {' . '.join(triples)} }}")
+
+    retention = {"old": {"time_property": "sosa:resultTime", "max_age": "P1D"}}
+    with start("An hourly summary", retention=retention) as broker:
+        observe(("a", 0, 20), ("a", 30, 20), ("a", 61, 5), ("b", 59, 7))
+    with start("An hourly summary", retention=retention) as broker:
+        observe(("a", 10, 23))
+        broker.advance(2 * 86_400)
+        assert broker.select(
+            "SELECT ?s ?h ?n (?sum / ?n AS ?mean) { [] :sensor ?s ; :hour ?h ; :count ?n ; :sum ?sum }"
+        ) == [
+            "a 2027-01-15T08:00:00Z 3 21",
+            "a 2027-01-15T09:00:00Z 1 5",
+            "b 2027-01-15T08:00:00Z 1 7",
+        ]
+        assert len(broker.quads) == 12
