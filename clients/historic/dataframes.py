@@ -1,6 +1,9 @@
 """The public functions for Spark programs: from DataFrames to quads, and from quads into a broker.
 
 They run in the caller's session, which may use Spark Connect, and change none of its settings.
+
+The caller starts that session before calling any function here. Importing this module therefore sets JAVA_HOME, if
+Spark could not start otherwise.
 """
 
 from __future__ import annotations
@@ -10,7 +13,7 @@ import gzip
 import os
 import tempfile
 from collections.abc import Iterable, Mapping, Sequence
-from contextlib import ExitStack, nullcontext
+from contextlib import ExitStack, nullcontext, suppress
 from functools import cached_property
 from pathlib import Path
 from typing import Final, Self
@@ -29,10 +32,12 @@ from triplewire.clients.historic.sources.unpacked import unpack_sources
 from triplewire.clients.settings import ClientSettings
 from triplewire.clients.sparql import SparqlClient
 
-from .errors import HistoryError, SourceError
+from .errors import HistoryError, JavaNotFound, SourceError
 from .mappings import read_mapping
 from .part_files import MANIFEST_FILE, NQuadsPartFiles, PartFileManifestEntry
 from .plan import MappingPlan
+from .spark.java import set_java_home
+from .spark.session import read_setting
 
 _TERM_COLUMNS: Final = ("subject", "predicate", "object", "graph")
 # These values change how Spark parses times, and no expression can override them. Neither is a default.
@@ -40,6 +45,10 @@ _UNSUPPORTED_SETTINGS: Final = {
     "spark.sql.timestampType": "TIMESTAMP_NTZ",
     "spark.sql.legacy.timeParserPolicy": "LEGACY",
 }
+
+# A client of Spark Connect needs no Java.
+with suppress(JavaNotFound):
+    set_java_home()
 
 
 class MappedQuads:
@@ -109,7 +118,7 @@ def map_to_quads(
         HistoryError: The session has a setting with which times would be misread.
     """
     for key, value in _UNSUPPORTED_SETTINGS.items():
-        if str(spark.conf.get(key)).upper() == value:
+        if (read_setting(spark, key) or "").upper() == value:
             raise HistoryError(f"times can't be mapped while {key} is {value}: unset it")
     plan = mapping if isinstance(mapping, MappingPlan) else read_mapping(Path(mapping).absolute(), base)
     dataframes = _name_dataframes(plan, data)

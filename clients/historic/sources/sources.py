@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from pyspark.sql import DataFrame, SparkSession
+from pyspark.sql import Column, DataFrame, SparkSession
 from pyspark.sql import functions as F
+from pyspark.sql import types as T
 
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.journal.source import JOURNAL_SPARK_FORMAT_NAME, register_spark_data_sources
@@ -43,7 +44,7 @@ def read_parquet_or_orc_table(spark: SparkSession, source: MappingSource) -> Sou
         files = loaded.inputFiles()
     if not files or not loaded.columns:
         raise SourceError(f"{source.path}: there are no files in it")
-    row = F.struct("*")
+    row = _build_row(loaded)
     if source.format == "parquet":
         index = F.col("_metadata.row_index")
         block = F.lit(0).cast("bigint")
@@ -97,7 +98,7 @@ def wrap_dataframe(frame: DataFrame, source: MappingSource) -> SourceTable:
     """
     if frame.isStreaming:
         raise SourceError(f"{source.name}: the DataFrame is a stream: map each batch in foreachBatch")
-    rows = frame.select(F.struct("*").alias(PARSED_ROW_COLUMN)).withColumns(
+    rows = frame.select(_build_row(frame).alias(PARSED_ROW_COLUMN)).withColumns(
         {
             FILE_URI_COLUMN: F.lit(source.name),
             FILE_SPLIT_OFFSET_COLUMN: F.lit(0).cast("bigint"),
@@ -108,6 +109,35 @@ def wrap_dataframe(frame: DataFrame, source: MappingSource) -> SourceTable:
     )
     no_lines = rows.select(FILE_URI_COLUMN, FILE_SPLIT_OFFSET_COLUMN, ROW_INDEX_COLUMN).limit(0)
     return SourceTable(source, rows, no_lines, estimated_bytes=_ASSUMED_DATAFRAME_BYTES, has_row_order=False)
+
+
+def _build_row(frame: DataFrame) -> Column:
+    """Return a struct of all columns, in which texts have no collation.
+
+    RDF compares texts exactly, and Spark's functions refuse many collations, or a mix of two.
+    """
+    plain_schema = _remove_collations(frame.schema)
+    return F.struct("*") if plain_schema == frame.schema else F.struct("*").cast(plain_schema)
+
+
+def _remove_collations(data_type: T.DataType) -> T.DataType:
+    match data_type:
+        case T.StringType():
+            return T.StringType()
+        case T.ArrayType():
+            return T.ArrayType(_remove_collations(data_type.elementType), data_type.containsNull)
+        case T.MapType():
+            key_type, value_type = _remove_collations(data_type.keyType), _remove_collations(data_type.valueType)
+            return T.MapType(key_type, value_type, data_type.valueContainsNull)
+        case T.StructType():
+            return T.StructType(
+                [
+                    T.StructField(field.name, _remove_collations(field.dataType), field.nullable, field.metadata)
+                    for field in data_type
+                ]
+            )
+        case _:
+            return data_type
 
 
 def read_journal_table(spark: SparkSession, source: MappingSource) -> SourceTable:

@@ -22,7 +22,7 @@ from triplewire.clients.historic.errors import HistoryError
 
 from .failures import check_master, describe_spark_failure
 from .internals import cache_java_function_lookups, is_jvm_running, is_spark_running
-from .java import find_java_home
+from .java import set_java_home
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -181,8 +181,7 @@ def build_session_settings(
 
 def _set_launcher_environment(master: str) -> None:
     """Choose Java and Python through environment variables, which are the only settings that Spark's launcher reads."""
-    if home := find_java_home():
-        os.environ["JAVA_HOME"] = home
+    set_java_home()
     # The launcher is a JVM of its own, which only prints the driver's command line.
     os.environ.setdefault("SPARK_LAUNCHER_OPTS", _QUICK_COMPILER_JVM_OPTIONS)
     if master.startswith("local"):
@@ -200,6 +199,14 @@ def _quiet_startup_jvm_options() -> list[str]:
     if not isinstance(config_file, Path) or not config_file.is_file() or " " in str(config_file):
         return []
     return [f"-Dlog4j2.configurationFile={config_file.as_uri()}"]
+
+
+def read_setting(spark: SparkSession, key: str) -> str | None:
+    """Return the value of a setting, or None if the session does not reveal it, as managed services may not."""
+    try:
+        return spark.conf.get(key)
+    except (PySparkException, Py4JJavaError):
+        return None
 
 
 def map_in_arrow(

@@ -12,6 +12,7 @@ from urllib.parse import quote
 
 import pytest
 from py4j.java_gateway import GatewayClient
+from pyspark.errors import AnalysisException
 from support.plain_mapping import plain_mapping
 from support.spark import s3_settings
 
@@ -19,6 +20,7 @@ from triplewire.clients.historic import load_quads, map_to_quads
 from triplewire.clients.historic.errors import HistoryError, SourceError
 from triplewire.clients.historic.mapping_run import run_mapping
 from triplewire.clients.historic.mappings import read_mapping
+from triplewire.clients.historic.sources.sources import wrap_dataframe
 from triplewire.clients.historic.spark.internals import get_jvm
 
 MAPPING = """
@@ -225,3 +227,41 @@ def test_quads_are_loaded_only_if_all_are_valid(spark, fake):
         ("urn:o", "urn:g"),
         ("a <b> .", "urn:g"),
     }
+
+
+@pytest.mark.parametrize("collation", ["UTF8_LCASE", "UNICODE_CI", "UTF8_BINARY_RTRIM"])
+def test_columns_with_a_collation_give_the_same_quads_as_plain_columns(berlin, tmp_path, collation):
+    readings = READINGS + "A,2024-03-31 02:30:00,1.5\n"
+    (tmp_path / "a.csv").write_text(readings)
+    mapping = write_mapping(tmp_path, MAPPING % 'format = "parquet"\npath = "collated"')
+    expected, _ = map_plainly(mapping, readings)
+    collated = berlin.read.csv(str(tmp_path / "a.csv"), header=True).selectExpr(
+        *(f"{name} COLLATE {collation} AS {name}" for name in ("station", "at", "t"))
+    )
+    assert collect_lines(map_to_quads(berlin, mapping, collated)) == expected
+    collated.write.parquet(str(tmp_path / "collated"))
+    assert collect_lines(map_to_quads(berlin, mapping)) == expected
+
+
+def test_nested_texts_lose_their_collation(berlin, tmp_path):
+    (source,) = read_mapping(write_mapping(tmp_path, MAPPING % 'format = "dataframe"')).sources
+    query = "SELECT named_struct('a', array({0})) AS s, map({0}, {0}) AS m, 1 AS n"
+    plain, collated = (
+        wrap_dataframe(berlin.sql(query.format(text)), source).dataframe for text in ("'x'", "'x' COLLATE UNICODE_CI")
+    )
+    assert collated.dtypes == plain.dtypes
+    assert collated.collect() == plain.collect()
+
+
+def test_session_that_hides_its_settings_can_map(berlin, tmp_path):
+    (tmp_path / "a.csv").write_text(READINGS)
+    mapping = write_mapping(tmp_path, MAPPING % 'path = "a.csv"')
+    get_setting = type(berlin.conf).get
+
+    def hide_setting(conf, key, *default):
+        if key in {"spark.sql.timestampType", "spark.sql.legacy.timeParserPolicy"}:
+            raise AnalysisException(f"[CONFIG_NOT_AVAILABLE] Configuration {key} is not available.")
+        return get_setting(conf, key, *default)
+
+    with patch.object(type(berlin.conf), "get", hide_setting):
+        assert collect_lines(map_to_quads(berlin, mapping)) == map_plainly(mapping, READINGS)[0]
