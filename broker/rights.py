@@ -114,8 +114,7 @@ def resolve_readable_dataset(
     if any(request_graphs):
         default, named = request_graphs
     elif any(from_graphs):
-        default = all_readable if union else from_graphs[0]
-        named = from_graphs[1]
+        default, named = from_graphs
     else:
         default = all_readable if union else (DEFAULT_GRAPH,)
         named = all_named

@@ -52,6 +52,7 @@ from .tree import (
     path_always_matches_quad,
     variables_of_triple,
 )
+from .workarounds.paths import may_match_absent_constant
 
 # Oxigraph's time to plan a chain of LATERAL grows with the square of its length.
 _MAX_PATTERNS_IN_LATERAL_CHAIN = 24
@@ -254,6 +255,12 @@ class _JoinPlanner:
         blanks = [name for name in names if name.startswith("_:")]
         if any(self._triple_blocks_by_blank_node.setdefault(blank, run) is not run for blank in blanks):
             raise _ReusedBlankNodeError
+        nodes = _find_graph_nodes(patterns)
+        if paths := [pattern for pattern in patterns if may_match_absent_constant(pattern[:3], nodes)]:
+            # The translation will put VALUES for their variables into the place of these patterns.
+            if not exists:
+                self.values_block_variables.update(*(path.variable_names for path in paths))
+            return names
         if (
             given is None
             or not 1 < len(patterns) <= _MAX_PATTERNS_IN_LATERAL_CHAIN
@@ -312,15 +319,20 @@ def _connected_components(
     return components
 
 
-def _format_lateral_chain(patterns: list[_ReorderablePattern], bound: set[str]) -> str:
-    """Write patterns as a chain of LATERAL, taking the most selective one at each step."""
-    parts = []
-    nodes = {
+def _find_graph_nodes(patterns: Sequence[_ReorderablePattern]) -> set[SubjectOrObject]:
+    """Return the variables and constants that each solution of the patterns has as the subject or object of a quad."""
+    return {
         end
         for pattern in patterns
         if path_always_matches_quad(pattern.property_path)
         for end in (pattern.subject, pattern.object)
     }
+
+
+def _format_lateral_chain(patterns: list[_ReorderablePattern], bound: set[str]) -> str:
+    """Write patterns as a chain of LATERAL, taking the most selective one at each step."""
+    parts = []
+    nodes = _find_graph_nodes(patterns)
     while patterns:
         best = max(patterns, key=lambda pattern: pattern.estimate_selectivity(bound, nodes))
         patterns = [pattern for pattern in patterns if pattern is not best]

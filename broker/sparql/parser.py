@@ -180,6 +180,12 @@ class SparqlTextRewriter:
         """Insert text after the token that begins at `offset`."""
         self.replace(offset, offset + 1, f"{self.text_between(offset, offset + 1)} {text}")
 
+    def enclose_content(self, group: GroupGraphPattern, opening: str, closing: str) -> None:
+        """Insert texts after a group's opening brace and before its closing brace, around all earlier insertions."""
+        start, end = group.start_offset, group.end_offset
+        self.replace(start, start + 1, f"{{ {opening}{self.text_between(start, start + 1)[1:]}")
+        self.replace(end - 1, end, f"{self.text_between(end - 1, end)[:-1]}{closing} }}")
+
     def text(self) -> str:
         """Return the whole edited SPARQL text, with all IRIs written in full."""
         return " ".join(filter(None, [self._base_declaration, *self._token_texts]))

@@ -27,7 +27,7 @@ _SPACE_OR_COMMENTS = r"(?:[ \t\r\n]++|\#[^\r\n]*+)*+"
 _DECLARATION_REGEX_TEMPLATE = (
     rf"(?ai:PREFIX){_SPACE_OR_COMMENTS}({{}}[^:<>{{{{}}}}()\"'#\\ \t\r\n]*+):{_SPACE_OR_COMMENTS}({{}}{{iri}})"
     rf"|(?ai:BASE){_SPACE_OR_COMMENTS}({{}}{{iri}})"
-    rf"""|(?ai:VERSION){_SPACE_OR_COMMENTS}(?:"[^"\\\r\n]*+"|'[^'\\\r\n]*+')"""
+    rf"""|(?ai:VERSION){_SPACE_OR_COMMENTS}(?:"(?:[^"\\\r\n]|\\.)*+"|'(?:[^'\\\r\n]|\\.)*+')"""
 )
 _DECLARATION_PATTERN = re.compile(
     f"{_SPACE_OR_COMMENTS}({_DECLARATION_REGEX_TEMPLATE.format('', '', '', iri=IRI_REGEX)})"

@@ -11,7 +11,7 @@ has no shape, and callers take their general path with the original text.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator, Sequence
 from functools import lru_cache
 from operator import itemgetter
 from typing import NamedTuple
@@ -72,6 +72,14 @@ class SparqlTextShape(NamedTuple):
         for constant, part in zip(constants, fragments, strict=True):
             parts += (constant, part)
         return "".join(parts)
+
+    def keep_constants(self, constants: Sequence[str], kept: Container[str]) -> tuple[SparqlTextShape, tuple[str, ...]]:
+        """Return the shape in which those `constants` that are in `kept` are fixed text, and the other constants."""
+        gaps = [constant if constant in kept else "\0" for constant in constants]
+        text = self._replace(prologue_text="").fill_in_constants(gaps)
+        indexes = [index for index, constant in enumerate(constants) if constant not in kept]
+        shape = SparqlTextShape(self.prologue_text, text, tuple(self.constant_kinds[index] for index in indexes))
+        return shape, tuple(constants[index] for index in indexes)
 
     def build_example_text(self) -> str:
         """Build a SPARQL text with dummy constants, to parse in place of all texts that differ only in constants."""

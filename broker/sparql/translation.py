@@ -20,12 +20,17 @@ from .ordering import order_exists_patterns
 from .parser import ParsedSparql, SparqlTextRewriter, parse_query
 from .prologue import Prologue
 from .shapes import SparqlTextShape, split_into_shape_and_constants
-from .tree import BinaryOperationChain, Expression, FunctionCall, Select, Term, TreeNode, walk
+from .tree import BinaryOperationChain, Expression, FunctionCall, GroupGraphPattern, Select, Term, TreeNode, walk
 from .workarounds.blank_nodes import BlankNodeRewriter
-from .workarounds.columns import SelectAliasInliner, expand_select_star
+from .workarounds.casts import EXACT_CASTS, rewrite_cast
+from .workarounds.columns import SelectAliasInliner, expand_select_star, rewrite_renamed_group_keys
 from .workarounds.copies import CopyCounts
+from .workarounds.datasets import BasicGraphPatternRewriter
 from .workarounds.functions import rewrite_empty_in_list, rewrite_group_concat
+from .workarounds.graphs import rename_shadowing_variables, rewrite_group_in_graph
+from .workarounds.patterns import find_group_contexts
 from .workarounds.products import rewrite_product
+from .workarounds.replacements import rewrite_replacement
 from .workarounds.time_arithmetic import DateTimeSumRewriter
 
 _NOW_PLACEHOLDER = f"<{placeholders.IRI_NAMESPACE}now>"
@@ -56,30 +61,37 @@ class TranslatedQuery:
         return text.replace(_VALUES_PLACEHOLDER, values)
 
 
-def translate_query_for_oxigraph(sparql: str, defaults: Prologue) -> TranslatedQuery:
+def translate_query_for_oxigraph(sparql: str, defaults: Prologue, *, merges_graphs: bool = False) -> TranslatedQuery:
     """Rewrite a query into a normalized, equivalent text that avoids Oxigraph's known bugs.
 
     The query must have passed the complexity limits of `guard`. `defaults` must come from `Prologue.get_cached`.
+    `merges_graphs` says that the query's default graph is the merge of several graphs.
 
     Raises:
         SparqlSyntaxError: The text is not a query.
         QueryTooComplex: See `parse_query`.
     """
     shaped = split_into_shape_and_constants(sparql, defaults)
-    parts = None if shaped is None else _translate_query_shape(shaped[0], defaults)
+    if shaped is not None and not EXACT_CASTS.isdisjoint(shaped[1]):  # their rewrite must see the function's IRI
+        shaped = shaped[0].keep_constants(shaped[1], EXACT_CASTS)
+    parts = None if shaped is None else _translate_query_shape(shaped[0], defaults, merges_graphs)
     if shaped is None or parts is None:
-        return TranslatedQuery(_apply_oxigraph_workarounds(parse_query(sparql, defaults)))
+        parsed = parse_query(sparql, defaults)
+        if renamed := rename_shadowing_variables(parsed):
+            parsed = parse_query(renamed, defaults)
+        return TranslatedQuery(_apply_oxigraph_workarounds(parsed, merges_graphs))
     return TranslatedQuery(placeholders.fill_in_constants(parts, shaped[1]))
 
 
-def translate_pattern_for_oxigraph(pattern: str) -> str:
+def translate_pattern_for_oxigraph(pattern: str, *, merges_graphs: bool = False) -> str:
     """Rewrite a group graph pattern with full IRIs, such as an update's WHERE clause, to avoid Oxigraph's bugs."""
-    return translate_query_for_oxigraph(f"ASK {pattern}", Prologue.get_cached()).build_text().removeprefix("ASK ")
+    query = translate_query_for_oxigraph(f"ASK {pattern}", Prologue.get_cached(), merges_graphs=merges_graphs)
+    return query.build_text().removeprefix("ASK ")
 
 
 @lru_cache(maxsize=1024)
 def _translate_query_shape(
-    query_shape: SparqlTextShape, defaults: Prologue
+    query_shape: SparqlTextShape, defaults: Prologue, merges_graphs: bool
 ) -> placeholders.TextsAndConstantIndexes | None:
     """Rewrite a query for Oxigraph with gaps for its constants, so that similar queries reuse the result.
 
@@ -87,9 +99,9 @@ def _translate_query_shape(
     """
     try:
         parsed = parse_query(query_shape.build_example_text(), defaults, query_shape.constant_indexes_by_offset())
-        if any(map(_starts_inside_placeholder, walk(parsed.syntax_tree))):
+        if any(map(_starts_inside_placeholder, walk(parsed.syntax_tree))) or rename_shadowing_variables(parsed):
             return None
-        return placeholders.split_at_constants(_apply_oxigraph_workarounds(parsed))
+        return placeholders.split_at_constants(_apply_oxigraph_workarounds(parsed, merges_graphs))
     except SparqlSyntaxError:
         return None
 
@@ -102,7 +114,7 @@ def _starts_inside_placeholder(node: TreeNode) -> bool:
     return False
 
 
-def _apply_oxigraph_workarounds(parsed: ParsedSparql[Select]) -> str:
+def _apply_oxigraph_workarounds(parsed: ParsedSparql[Select], merges_graphs: bool) -> str:
     rewriter = SparqlTextRewriter(parsed)
     order_exists_patterns(parsed, rewriter)
     expand_select_star(parsed, rewriter)
@@ -114,17 +126,28 @@ def _apply_oxigraph_workarounds(parsed: ParsedSparql[Select]) -> str:
     columns = SelectAliasInliner(parsed, rewriter, copies)
     sums = DateTimeSumRewriter(rewriter, copies)
     blank_nodes = BlankNodeRewriter(parsed, rewriter)
+    contexts = find_group_contexts(parsed.syntax_tree)
+    patterns = BasicGraphPatternRewriter(parsed, rewriter, contexts)
+    if merges_graphs:
+        patterns.plan_merged_default_graph()
     for node in nodes:
         blank_nodes.bind_shared_seeds(node)
+        rewrite_renamed_group_keys(node, rewriter)
     for node in nodes:
         if isinstance(node, Expression):
             copies.inherit_from_operands(node)
             columns.replace_alias_with_expression(node)
             sums.rewrite_if_time_sum(node)
             rewrite_product(node, rewriter, copies)
+            rewrite_cast(node, rewriter, copies)
+            rewrite_replacement(node, rewriter, copies)
             blank_nodes.rewrite_call(node)
             rewrite_group_concat(node, rewriter, copies)
             rewrite_empty_in_list(node, rewriter)
+        elif isinstance(node, GroupGraphPattern) and node.end_offset:  # else it only joins a trailing VALUES
+            patterns.rewrite_group(node)
+            rewrite_group_in_graph(node, contexts[node.start_offset], rewriter)
+            blank_nodes.bind_seed_of_columns(node)
     if parsed.syntax_tree.where_body_start_offset:
         rewriter.insert_after(parsed.syntax_tree.where_body_start_offset - 1, _VALUES_PLACEHOLDER)
     return rewriter.text()

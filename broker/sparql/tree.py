@@ -64,7 +64,12 @@ class Constant:
 class TripleTerm:
     """An RDF 1.2 triple term, `<<( s p o )>>`, that contains variables or placeholders for constants."""
 
-    variables: frozenset[str]
+    triple: Triple
+
+    @property
+    def variables(self) -> set[str]:
+        """The variables and blank nodes in the term."""
+        return variables_of_triple(self.triple)
 
 
 SubjectOrObject: TypeAlias = str | Constant | TripleTerm
@@ -113,6 +118,7 @@ class NegatedPropertySet:
 
     has_forward_predicates: bool
     has_inverse_predicates: bool
+    text: str = field(default="", compare=False)
 
 
 PropertyPath: TypeAlias = (
@@ -505,6 +511,14 @@ class Select:
     def is_construct_where(self) -> bool:
         """Whether the query is the short form of CONSTRUCT, whose pattern is also its template."""
         return self.construct_template is not None and self.construct_template.end_offset == self.where_end_offset
+
+    @property
+    def written_where(self) -> GroupGraphPattern:
+        """The WHERE clause without a trailing VALUES."""
+        match self.where.elements:
+            case [UnionPattern([group]), _] if self.has_trailing_values:
+                return group
+        return self.where
 
     @property
     def has_limit_or_offset(self) -> bool:

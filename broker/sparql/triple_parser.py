@@ -20,7 +20,6 @@ from .tree import (
     TermKind,
     TriplesBlock,
     TripleTerm,
-    variables_of_triple,
 )
 
 SUBJECT_OR_OBJECT_START_TOKENS = IRI_START_TOKENS | LITERAL_START_TOKENS | {"variable", "bnode", "[", "(", "<<", "<<("}
@@ -66,8 +65,8 @@ class TripleParser(TermParser):
         subject = self.read_subject_or_object(into)
         is_empty = self.previous_token.text in {"]", ")"} and self.normalized_token_texts[-2:-1] == [opener]
         may_stand_alone = opener in {"[", "(", "<<"} and not is_empty
-        if not may_stand_alone or self._is_at_predicate():
-            self._read_property_list(subject, into)
+        if not may_stand_alone or self.is_at_predicate():
+            self.read_property_list(subject, into)
 
     def add_triple(
         self,
@@ -79,6 +78,9 @@ class TripleParser(TermParser):
     ) -> None:
         """Append a parsed triple pattern to the block `into`. `verb` is the text of its predicate or path."""
         into.add(subject, path, object_, verb)
+
+    def finish_reifier_syntax(self) -> None:
+        """Let a subclass respell the tokens so far, which end with a reifier, or where one is implied."""
 
     def name_blank_node(self, label: str | None, offset: int) -> str:
         """Return the name of a blank node at `offset`: its label, or a new name."""
@@ -100,7 +102,7 @@ class TripleParser(TermParser):
         if self.accept("["):
             blank = self.name_blank_node(None, start)
             if self.lookahead != "]":
-                self._read_property_list(blank, into)
+                self.read_property_list(blank, into)
             self.expect("]", "; or ]")
             return blank
         if self.accept("("):
@@ -142,7 +144,7 @@ class TripleParser(TermParser):
     def _read_quoted_triple_content(self, into: TriplesBlock) -> TripleTerm:
         subject = self.read_subject_or_object(into)
         predicate = self._read_predicate()
-        return TripleTerm(frozenset(variables_of_triple((subject, predicate, self.read_subject_or_object(into)))))
+        return TripleTerm((subject, predicate, self.read_subject_or_object(into)))
 
     def _read_reifier(self, triple: TripleTerm, into: TriplesBlock) -> SubjectOrObject:
         """Read an optional `~ name`, and return the node that reifies `triple`."""
@@ -155,12 +157,14 @@ class TripleParser(TermParser):
             if is_named
             else self.name_blank_node(None, self.previous_token.start_offset)
         )
+        self.finish_reifier_syntax()
         self.add_triple(into, reifier, PredicatePath(_RDF_REIFIES), triple, _RDF_REIFIES.text)
         return reifier
 
     # --- predicates and objects -------------------------------------------------------------------------------------
 
-    def _read_property_list(self, subject: SubjectOrObject, into: TriplesBlock) -> None:
+    def read_property_list(self, subject: SubjectOrObject, into: TriplesBlock) -> None:
+        """Read the predicates and objects of a subject."""
         while True:
             first_piece = len(self.normalized_token_texts)
             path = (
@@ -176,7 +180,7 @@ class TripleParser(TermParser):
                 return
             while self.accept(";"):
                 pass
-            if not self._is_at_predicate():
+            if not self.is_at_predicate():
                 return
 
     def _read_object(self, subject: SubjectOrObject, path: PropertyPath, verb: str, into: TriplesBlock) -> None:
@@ -185,12 +189,13 @@ class TripleParser(TermParser):
         object_ = self.read_subject_or_object(into)
         self.add_triple(into, subject, path, object_, verb)
         while self.lookahead in {"~", "{|"}:
-            reifier = self._read_reifier(TripleTerm(frozenset(variables_of_triple((subject, path, object_)))), into)
+            reifier = self._read_reifier(TripleTerm((subject, path, object_)), into)
             if self.accept("{|"):
-                self._read_property_list(reifier, into)
+                self.read_property_list(reifier, into)
                 self.expect("|}")
 
-    def _is_at_predicate(self) -> bool:
+    def is_at_predicate(self) -> bool:
+        """Check whether the current token can begin a predicate or a path."""
         return self.lookahead in (_PREDICATE_START_TOKENS if self.is_in_template_or_data else _PATH_START_TOKENS)
 
     def _read_predicate(self) -> PredicatePath:
@@ -235,6 +240,7 @@ class TripleParser(TermParser):
         return InversePath(path) if is_inverse else path
 
     def _read_negated_property_set(self) -> NegatedPropertySet:
+        first_piece = len(self.normalized_token_texts) - 1
         inverted: list[bool] = []
         is_bracketed = self.accept("(")
         while not inverted or (is_bracketed and self.accept("|")):
@@ -242,4 +248,8 @@ class TripleParser(TermParser):
             self._read_predicate_iri()
         if is_bracketed:
             self.expect(")", "| or )")
-        return NegatedPropertySet(has_forward_predicates=not all(inverted), has_inverse_predicates=any(inverted))
+        return NegatedPropertySet(
+            has_forward_predicates=not all(inverted),
+            has_inverse_predicates=any(inverted),
+            text=self.normalized_text_since(first_piece),
+        )

@@ -22,6 +22,7 @@ from .tree import (
     TriplesBlock,
     UpdateOperation,
 )
+from .trig import OMITTED_TERM, respell_reifier
 from .triple_parser import SUBJECT_OR_OBJECT_START_TOKENS
 
 _TOKENS_PER_TRIG_CHUNK = 4096
@@ -176,14 +177,40 @@ class UpdateParser(QueryParser):
 
     def _read_quad_block_triples(self) -> None:
         while self.lookahead in SUBJECT_OR_OBJECT_START_TOKENS:
-            if self.lookahead in LITERAL_START_TOKENS:
-                self.raise_syntax_error(self.token.start_offset, "a literal cannot be the subject of a triple")
-            self.read_subject_triples(TriplesBlock())
+            self._read_quad_block_subject_triples()
             if not self.accept("."):
                 if self.lookahead in SUBJECT_OR_OBJECT_START_TOKENS:
                     self.raise_missing_dot_error()
                 self.token_start_offsets.append(self.previous_token.end_offset)
                 self.normalized_token_texts.append(".")  # TriG requires it
+
+    def _read_quad_block_subject_triples(self) -> None:
+        """Read a subject with its predicates and objects, and stand in for what TriG cannot express."""
+        assert self._open_quad_block is not None
+        opener, start, triples = self.lookahead, self.token.start_offset, TriplesBlock()
+        if opener in LITERAL_START_TOKENS or opener == "<<(":
+            if self._open_quad_block.clause_keywords.endswith("DATA"):
+                kind = "a triple term" if opener == "<<(" else "a literal"
+                self.raise_syntax_error(start, f"{kind} cannot be the subject of a triple")
+            first = len(self.normalized_token_texts)
+            subject = self.read_subject_or_object(triples)
+            del self.normalized_token_texts[first + 1 :], self.token_start_offsets[first + 1 :]
+            self.normalized_token_texts[-1] = OMITTED_TERM
+            self.read_property_list(subject, triples)
+        elif opener == "(":
+            subject = self.read_subject_or_object(triples)
+            if self.is_at_predicate() or isinstance(subject, Constant):  # `()` is rdf:nil, which needs a predicate
+                self.read_property_list(subject, triples)
+            else:
+                self.token_start_offsets.append(self.previous_token.end_offset)
+                self.normalized_token_texts.append(f"{OMITTED_TERM} {OMITTED_TERM}")
+        else:
+            self.read_subject_triples(triples)
+
+    def finish_reifier_syntax(self) -> None:
+        """In data or a template, spell a reifier so that Oxigraph's TriG reader understands it."""
+        if self._open_quad_block is not None:
+            respell_reifier(self.normalized_token_texts)
 
     def _flush_tokens_to_trig_chunk(self, block: _OpenQuadBlock) -> None:
         block.trig_chunks.append(self.normalized_text_since(block.first_token_index) + " ")

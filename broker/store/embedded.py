@@ -412,10 +412,13 @@ class EmbeddedStore:
         config = self._sparql_config
         check_query_limits(query.sparql, self._limits)
         reject_jena_extensions(query.sparql)
-        translated = translate_query_for_oxigraph(query.sparql, self._default_prologue)
+        requested = self._find_requested_graphs(query)
+        default_graphs, named_graphs = self._resolve_query_dataset(query, requested)
+        translated = translate_query_for_oxigraph(
+            query.sparql, self._default_prologue, merges_graphs=bool(requested[0]) and len(default_graphs or ()) > 1
+        )
         text = translated.build_text()
         restrict_remote_access(text, config)
-        default_graphs, named_graphs = self._resolve_query_dataset(query)
         return ValidatedQuery(
             text,
             config.base_iri,
@@ -428,18 +431,27 @@ class EmbeddedStore:
             original_text=query.sparql,
         )
 
+    def _find_requested_graphs(self, query: Query) -> list[list[str]]:
+        """Return the default and the named graphs of the request's parameters, or else of FROM, each graph once.
+
+        The lists are also empty for a single FROM, unless something else restricts or extends the dataset.
+        """
+        requested = (query.default_graphs, query.named_graphs)
+        if not any(requested) and (
+            query.readable_graphs is not None
+            or self._sparql_config.union_default_graph
+            or query.sparql.upper().count("FROM") > 1
+        ):
+            requested = read_dataset_clauses(query.sparql, self._default_prologue)
+        return [[parse_absolute_iri(graph).value for graph in dict.fromkeys(graphs)] for graphs in requested]
+
     def _resolve_query_dataset(
-        self, query: Query
+        self, query: Query, requested: list[list[str]]
     ) -> tuple[tuple[NamedNode | DefaultGraph, ...] | None, tuple[NamedNode, ...] | None]:
-        """Return the default and named graphs that a query may see, or two Nones if only FROM restricts it."""
-        requested = [
-            [parse_absolute_iri(graph).value for graph in graphs]
-            for graphs in (query.default_graphs, query.named_graphs)
-        ]
+        """Return the default and named graphs that a query may see, or two Nones if Oxigraph may choose them."""
         if query.readable_graphs is not None:
-            from_clauses = read_dataset_clauses(query.sparql, self._default_prologue)
             default, named = resolve_readable_dataset(
-                query.readable_graphs, requested, from_clauses, union=self._sparql_config.union_default_graph
+                query.readable_graphs, requested, (), union=self._sparql_config.union_default_graph
             )
         elif any(requested):
             default, named = map(tuple, requested)

@@ -236,15 +236,13 @@ class UpdateDeltaBuilder:
         variables = operation.template_variables
         projection = " ".join([f"?{name}" for name in variables]) or "(1 AS ?solution)"
         options: dict[str, Any] = {"base_iri": self._base_iri}
-        if operation.visible_graphs is not None:
-            options["default_graph"] = list(operation.visible_graphs.default_graphs)
-            options["named_graphs"] = list(operation.visible_graphs.named_graphs)
-        elif operation.using_graphs or operation.using_named_graphs:
-            options["default_graph"] = list(operation.using_graphs)
-            options["named_graphs"] = list(operation.using_named_graphs)
+        default_graphs, named_graphs = _list_dataset_graphs(operation)
+        if operation.visible_graphs is not None or default_graphs or named_graphs:
+            options["default_graph"] = default_graphs
+            options["named_graphs"] = named_graphs
         elif operation.with_graph is not None:
             options["default_graph"] = operation.with_graph
-        translated = translate_pattern_for_oxigraph(operation.where_text)
+        translated = translate_pattern_for_oxigraph(operation.where_text, merges_graphs=len(default_graphs) > 1)
         for where in (
             [translated]
             if self._large_values_block is None
@@ -347,24 +345,28 @@ def _serialize_to_record_solutions(index: int, operation: ModifyOperation) -> st
     if operation.insert_template is not None:
         parts.append(f"INSERT {{ {operation.insert_template.to_sparql(_BLANK_NODE_VARIABLE_PREFIX)} }}")
     using, where = _build_using_clauses(operation)
-    where = translate_pattern_for_oxigraph(where)
+    where = translate_pattern_for_oxigraph(where, merges_graphs=len(_list_dataset_graphs(operation)[0]) > 1)
     parts += using
     parts.append(f"WHERE {{ {{ SELECT {projection} WHERE {where} }} {' '.join(blank_bindings)} {record_call} }}")
     return " ".join(parts)
 
 
+def _list_dataset_graphs(operation: ModifyOperation) -> tuple[list[GraphRef], list[NamedNode]]:
+    """Return the default and the named graphs to which USING or the client's rights restrict WHERE, each once."""
+    visible = operation.visible_graphs
+    return (
+        list(dict.fromkeys(operation.using_graphs if visible is None else visible.default_graphs)),
+        list(dict.fromkeys(operation.using_named_graphs if visible is None else visible.named_graphs)),
+    )
+
+
 def _build_using_clauses(operation: ModifyOperation) -> tuple[list[str], str]:
     """Return an operation's USING and USING NAMED clauses, and its WHERE clause restricted to visible graphs."""
-    default_graphs = operation.using_graphs
-    named_graphs = operation.using_named_graphs
+    default_graphs, named_graphs = _list_dataset_graphs(operation)
     if operation.visible_graphs is not None:
-        if DefaultGraph() in operation.visible_graphs.default_graphs:  # USING can't name the default graph
+        if DefaultGraph() in default_graphs:  # USING can't name the default graph
             return [], restrict_named_graphs(operation.where_text, operation.visible_graphs.named_graphs)
-        default_graphs = tuple(
-            graph for graph in operation.visible_graphs.default_graphs if isinstance(graph, NamedNode)
-        )
-        default_graphs = default_graphs or (UNREADABLE_GRAPH_PLACEHOLDER,)
-        named_graphs = operation.visible_graphs.named_graphs
+        default_graphs = default_graphs or [UNREADABLE_GRAPH_PLACEHOLDER]
     using = [f"USING {graph}" for graph in default_graphs] + [f"USING NAMED {graph}" for graph in named_graphs]
     return using, operation.where_text
 

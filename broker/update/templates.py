@@ -24,6 +24,7 @@ from triplewire.broker.namespaces import XSD
 from triplewire.broker.sparql import placeholders, tree
 from triplewire.broker.sparql.long_texts import CHUNK_CHARS, Utf8TextStream
 from triplewire.broker.sparql.prologue import has_scheme
+from triplewire.broker.sparql.trig import OMITTED_TERM, has_omitted_term
 
 _NUMBER_REGEXES_AND_DATATYPES = (
     (re.compile(r"[+-]?[0-9]+"), NamedNode(f"{XSD}integer")),
@@ -121,6 +122,8 @@ class QuadTemplate:
         names: dict[str, str] = {}
         variables: dict[str, None] = {}
         quads: list[Any] = list(parse_trig(block.trig_chunks, base_iri))
+        if any(OMITTED_TERM in chunk for chunk in block.trig_chunks):
+            quads = [quad for quad in quads if not has_omitted_term(quad)]
         # The cache makes equal terms share one object.
         convert = lru_cache(maxsize=256)(partial(_convert_to_template_term, names=names, variables=variables))
         for index, quad in enumerate(quads):
@@ -347,4 +350,4 @@ def serialize_template_term(term: TemplateTerm, blank_prefix: str) -> str:
             serialize_template_term(part, blank_prefix) for part in (term.subject, term.predicate, term.object)
         )
         return f"<<( {inner} )>>"
-    return str(term)
+    return f"<<( {term} )>>" if isinstance(term, Triple) else str(term)

@@ -360,7 +360,7 @@ class TriplePatternCollector:
         part = self._analyze_group_pattern(element.group_pattern, context, outer_variables)
         if isinstance(name, str) and (name in part.mentioned_variables or part.has_sub_select):
             # Either the name is also used inside, and the two are only joined at the end of the group, or there is
-            # a sub-SELECT, in whose rows Oxigraph leaves the variable unbound.
+            # a sub-SELECT, into which a value for the variable cannot be substituted.
             context, outer_variables = GraphContext("each"), set()
             part = self._analyze_group_pattern(element.group_pattern, context, outer_variables)
             part.unsubstitutable_variables.add(name)
@@ -509,7 +509,8 @@ class TriplePatternCollector:
     ) -> None:
         """Add patterns for the quads that decide whether a path matches with length zero.
 
-        Such a path matches every node of the graph, and a constant only if some quad has it as subject or object.
+        Such a path matches every node of the graph. As a step of a longer path, or at a remote endpoint, it may match
+        a constant only if some quad has that as subject or object.
         """
         ends = [end for end in (subject, object_) if isinstance(end, Constant)]
         if not ends:

@@ -62,7 +62,7 @@ def test_default_named_and_blank_graphs_get_distinct_names_for_rights_checks():
         ([(), ()], [(), ()], True, ((DEFAULT_GRAPH, G), (G,))),
         ([(), ()], [(G, H), ()], False, ((G,), ())),
         ([(), ()], [(), (G, H)], False, ((), (G,))),
-        ([(), ()], [(H,), (H,)], True, ((DEFAULT_GRAPH, G), ())),
+        ([(), ()], [(H,), (H,)], True, ((), ())),
         ([(H, G), (H,)], [(G,), (G,)], False, ((G,), ())),
         ([(), (G,)], [(), ()], False, ((), (G,))),
         ([(H,), ()], [(), ()], True, ((), ())),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from pathlib import Path
 
 import pytest
 from pyoxigraph import BlankNode, Literal, NamedNode
@@ -179,3 +180,8 @@ def test_all_manifest_entries_are_loaded():
     }
     assert len(dialogues("sparql11/protocol/manifest.ttl")) == 34
     assert len(dialogues("sparql11/graph-store-protocol/manifest-*.ttl")) == 13
+
+
+def test_manual_names_every_expected_failure():
+    manual = (Path(__file__).parents[2] / "docs/reference/sparql.md").read_text(encoding="utf-8")
+    assert [name for name in expected_failures() if f"`{name.rpartition('/')[2]}`" not in manual] == []

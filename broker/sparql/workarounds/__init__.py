@@ -1,1 +1,23 @@
-"""The workarounds for Oxigraph's departures from the standard."""
+"""The workarounds for Oxigraph's departures from the standard.
+
+| module            | what Oxigraph does                                                                           |
+|-------------------|----------------------------------------------------------------------------------------------|
+| `blank_nodes`     | Returns the same node for `BNODE(text)` in every solution and every request.                 |
+| `casts`           | Loses digits when it casts a double to an integer or a decimal.                              |
+| `columns`         | Sorts the columns of `SELECT *`. Refuses some names in queries with aggregates.              |
+| `datasets`        | Matches a triple once for each default graph that has it.                                    |
+| `functions`       | Fails on `IN ()`. In GROUP_CONCAT, keeps a language tag, and fails on IRIs and numbers.      |
+| `graphs`          | Does not evaluate a sub-SELECT, VALUES or MINUS in each graph of `GRAPH ?g`.                 |
+| `paths`           | Finds no path of length zero at a constant that is not in the data.                          |
+| `products`        | Leaves many products and quotients of decimals without a value.                              |
+| `replacements`    | Reads the replacement string of REPLACE in another syntax.                                   |
+| `sorting`         | Aborts when it sorts values that cannot be compared.                                         |
+| `time_arithmetic` | Swaps the operands of `+`, and then cannot add a time to a duration.                         |
+
+`translation` applies most of them to each query and WHERE clause, with the help of `copies` and `patterns`, and
+`evaluation` runs the result. One more workaround is outside this package, because the parser applies it: `sparql.trig`,
+for the annotations that Oxigraph's TriG reader gets wrong.
+
+`tests/broker/sparql/workarounds/test_oxigraph.py` has a test for each fault, which fails once Oxigraph no longer has
+it. The faults that remain are in `docs/reference/sparql.md`.
+"""

@@ -38,6 +38,7 @@ class BlankNodeRewriter:
         self._rewriter = rewriter
         self._new_names = unused_variable_names("triplewire_seed", parsed.variable_names())
         self._seeds_by_call: dict[Expression, str] = {}
+        self._seed_binds_by_where_offset: dict[int, str] = {}
 
     def bind_shared_seeds(self, node: TreeNode) -> None:
         """If a node is a group or a SELECT, bind the seeds that its calls share. Call this before `rewrite_call`."""
@@ -57,14 +58,18 @@ class BlankNodeRewriter:
             if len(calls) > 1 and node.is_aggregate:
                 self._seeds_by_call.update(dict.fromkeys(calls, _SEED_OF_GROUP))
             elif len(calls) > 1 and not node.has_trailing_values:  # those would be joined after the seed is bound
-                self._rewriter.insert_after(node.where_body_start_offset - 1, "{")
-                self._rewriter.insert_after(node.where_end_offset - 1, f"{self._bind_seed(calls)} }}")
+                self._seed_binds_by_where_offset[node.where.start_offset] = self._bind_seed(calls)
 
     def _bind_seed(self, calls: Iterable[Expression]) -> str:
         """Give the calls a new variable as their seed, and return the BIND that sets it."""
         seed = f"?{next(self._new_names)}"
         self._seeds_by_call.update(dict.fromkeys(calls, seed))
         return f"BIND ( {_NEW_SEED} AS {seed} )"
+
+    def bind_seed_of_columns(self, group: GroupGraphPattern) -> None:
+        """If a group is the WHERE clause of columns that share a seed, bind it after the group's other rewrites."""
+        if bind := self._seed_binds_by_where_offset.get(group.start_offset):
+            self._rewriter.enclose_content(group, "{", f"}} {bind}")
 
     def rewrite_call(self, expression: Expression) -> None:
         """If an expression is `BNODE(text)`, make its label depend on the solution."""

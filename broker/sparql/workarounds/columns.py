@@ -1,4 +1,4 @@
-"""Rewrites of the SELECT clause: the order of `SELECT *`, and columns that use earlier columns."""
+"""The workarounds for columns: the order of `SELECT *`, columns that use earlier columns, and renamed group keys."""
 
 from __future__ import annotations
 
@@ -7,9 +7,11 @@ from triplewire.broker.sparql.parser import ParsedSparql, SparqlTextRewriter
 from triplewire.broker.sparql.tree import (
     AGGREGATES,
     VOLATILE_FUNCTIONS,
+    Column,
     Expression,
     FunctionCall,
     Select,
+    TreeNode,
     Variable,
     variables_in_scope,
     walk,
@@ -42,6 +44,13 @@ def expand_select_star(parsed: ParsedSparql[Select], rewriter: SparqlTextRewrite
         and (names := select_star_columns(parsed))
     ):
         rewriter.replace(*select.star_text_span, " ".join(f"?{name}" for name in names))
+
+
+def rewrite_renamed_group_keys(node: TreeNode, rewriter: SparqlTextRewriter) -> None:
+    """Make `GROUP BY (?a AS ?b)` bind ?b. Oxigraph ignores the new name unless the key is computed."""
+    for key in node.group_by if isinstance(node, Select) else ():
+        if isinstance(key, Column) and isinstance(key.expression, Variable) and key.expression.name != key.variable:
+            rewriter.replace_expression(key.expression, f"COALESCE( ?{key.expression.name} )")
 
 
 class SelectAliasInliner:

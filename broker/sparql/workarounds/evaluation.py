@@ -8,8 +8,12 @@ from typing import Any
 from pyoxigraph import NamedNode, QueryBoolean, QuerySolutions, QueryTriples, Store
 
 from .products import PRODUCT_FUNCTION, compute_product
+from .replacements import REPLACEMENT_FUNCTION, convert_replacement
 
-WORKAROUND_FUNCTIONS: dict[NamedNode, Callable[..., Any]] = {PRODUCT_FUNCTION: compute_product}
+WORKAROUND_FUNCTIONS: dict[NamedNode, Callable[..., Any]] = {
+    PRODUCT_FUNCTION: compute_product,
+    REPLACEMENT_FUNCTION: convert_replacement,
+}
 
 
 def run_translated_query(

@@ -30,7 +30,6 @@ from .copies import CopyCounts
 
 PRODUCT_FUNCTION = NamedNode("urn:x-triplewire:product")
 
-_FLOATING_POINT_FUNCTIONS = frozenset({"RAND", f"<{XSD}double>", f"<{XSD}float>"})
 _DECIMAL_PLACES = 18
 _SMALLEST_DECIMAL = Decimal(f"1e-{_DECIMAL_PLACES}")
 _DECIMAL_BOUNDS = (Decimal(f"{-(2**127)}e-{_DECIMAL_PLACES}"), Decimal(f"{2**127 - 1}e-{_DECIMAL_PLACES}"))
@@ -69,11 +68,8 @@ def rewrite_product(expression: Expression, rewriter: SparqlTextRewriter, copies
     """If an expression is a chain of `*` and `/`, let `PRODUCT_FUNCTION` compute it where Oxigraph fails."""
     if not isinstance(expression, BinaryOperationChain) or expression.operators[0] not in "*/":
         return
-    if any(
-        isinstance(operand, FunctionCall) and operand.name in _FLOATING_POINT_FUNCTIONS
-        for operand in expression.operands[:2]
-    ):
-        return  # no step has two decimals
+    if any(isinstance(operand, FunctionCall) and operand.name == "RAND" for operand in expression.operands[:2]):
+        return  # each step gives a double
     operands = " , ".join(map(rewriter.text_of, expression.operands))
     text = f'{PRODUCT_FUNCTION} ( "{"".join(expression.operators)}" , {operands} )'
     if copies.try_double(expression):

@@ -8,7 +8,7 @@ from pyoxigraph import Store
 from triplewire.broker.errors import SparqlSyntaxError
 from triplewire.broker.model import Update
 from triplewire.broker.sparql.parser import SparqlTextRewriter, parse_query, parse_update
-from triplewire.broker.sparql.prologue import Prologue
+from triplewire.broker.sparql.prologue import Prologue, end_of_declarations
 from triplewire.broker.update.general_planner import GeneralUpdatePlanner
 
 BASE = "http://base/"
@@ -154,3 +154,8 @@ def test_long_prefixed_name_is_read_in_linear_time():
     """Looking up every suffix of the name would hit the test timeout."""
     with pytest.raises(SparqlSyntaxError):
         parse_query(f"ASK {{ ?s ?p {'a' * 900_000}:b }}", prologue())
+
+
+def test_version_may_have_an_escape():
+    declaration = r'VERSION "1\u002E2"'
+    assert end_of_declarations(f"{declaration} SELECT * {{}}") == len(declaration)

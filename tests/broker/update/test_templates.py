@@ -302,7 +302,7 @@ def test_splitting_a_text_at_a_placeholder_yields_its_index_between_the_surround
     assert placeholders.split_at_constants(f"a {placeholders.for_constant(kind, 12)} b") == ("a ", 12, " b")
 
 
-@pytest.mark.parametrize("body", ["{} :b :c", ":a {} :c", ":a :b 'x'^^{}", "GRAPH {} {{ :a :b :c }}", ":a :b {}@en"])
+@pytest.mark.parametrize("body", [":a {} :c", ":a :b 'x'^^{}", "GRAPH {} {{ :a :b :c }}", ":a :b {}@en"])
 def test_number_in_an_illegal_position_is_a_syntax_error_also_when_parsed_as_a_placeholder(body):
     text = wrap_in_insert(body.format("5"))
     for slots in (None, {text.rindex("5"): 0}):

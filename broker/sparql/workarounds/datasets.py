@@ -1,0 +1,157 @@
+"""The workaround for a default graph that is merged from several graphs, and the rewriter of basic graph patterns.
+
+A triple that is in two of those graphs is in the merge once (SPARQL 1.1 Query, 13.2.1), but Oxigraph matches it twice.
+DISTINCT removes the repeated solutions. It must see all that tells two true solutions apart, so blank nodes and the
+inner nodes of sequence paths become *hidden* variables, and a hidden variable records the branch of each UNION.
+
+One DISTINCT around the whole WHERE clause leaves Oxigraph's plan as it is. That is exact unless the clause has another
+source of equal solutions, such as VALUES or a sub-SELECT, or calls a function such as UUID(). Then each basic graph
+pattern gets its own DISTINCT, inside a LATERAL so that the solutions before it still narrow its search.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+
+from triplewire.broker.sparql.parser import ParsedSparql, SparqlTextRewriter, unused_variable_names
+from triplewire.broker.sparql.tree import (
+    VOLATILE_FUNCTIONS,
+    Bind,
+    Filter,
+    GroupGraphPattern,
+    Lateral,
+    NamedGraphPattern,
+    OptionalPattern,
+    Select,
+    Service,
+    SubSelect,
+    TreeNode,
+    TriplesBlock,
+    UnionPattern,
+    Values,
+    split_sequence_path,
+    unused_blank_nodes,
+    variables_in_scope,
+    walk,
+)
+
+from .paths import format_triples, may_match_absent_constant
+from .patterns import GroupContext, list_basic_graph_patterns, replace_basic_graph_pattern
+
+
+class BasicGraphPatternRewriter:
+    """A rewriter of a query's triple patterns, for merged default graphs and for the workaround in `paths`.
+
+    Call `rewrite_group` for each group, inner ones first. `contexts` comes from `find_group_contexts`.
+    """
+
+    def __init__(
+        self, parsed: ParsedSparql[Select], rewriter: SparqlTextRewriter, contexts: dict[int, GroupContext]
+    ) -> None:
+        self._query = parsed.syntax_tree
+        self._rewriter = rewriter
+        self._contexts = contexts
+        self._new_names = unused_variable_names("triplewire_hidden", parsed.variable_names())
+        self._hidden_names: dict[str, str] = defaultdict(self._new_names.__next__)  # by blank node
+        self._inner_path_nodes = unused_blank_nodes()
+        # The offsets of the groups that need a DISTINCT, by its place.
+        self._distinct_as_whole: set[int] = set()
+        self._inside_distinct: set[int] = set()
+        self._distinct_by_pattern: set[int] = set()
+
+    def plan_merged_default_graph(self) -> None:
+        """Choose the places for DISTINCT, so that a triple which is in several default graphs matches once."""
+        if self._query.is_construct_where or _reuses_blank_node_label(self._query):
+            return  # the first has no place for it, and Oxigraph must refuse the second
+        for node in walk(self._query, services=False):
+            if isinstance(node, Select) and node.where_end_offset:
+                groups = list(_find_joined_groups(node.written_where))
+                merged = {
+                    group.start_offset
+                    for group in groups
+                    if self._contexts[group.start_offset].graph_name is None and list_basic_graph_patterns(group)
+                }
+                if merged and all(map(_has_distinct_solutions, groups)):
+                    self._distinct_as_whole.add(node.written_where.start_offset)
+                    self._inside_distinct.update(group.start_offset for group in groups)
+                else:
+                    self._distinct_by_pattern |= merged
+
+    def rewrite_group(self, group: GroupGraphPattern) -> None:
+        """Rewrite the basic graph patterns of a group that need it."""
+        offset = group.start_offset
+        context = self._contexts[offset]
+        for blocks in list_basic_graph_patterns(group):
+            triples = [triple for block in blocks for triple in block.triple_patterns]
+            if offset in self._distinct_by_pattern:
+                opening, closing = self._format_distinct(blocks)
+                text = f"LATERAL {{ {opening} {self._format_with_hidden_variables(blocks, context)} {closing} }}"
+            elif offset in self._inside_distinct:
+                text = self._format_with_hidden_variables(blocks, context)
+            elif any(may_match_absent_constant(triple, context.graph_nodes) for triple in triples):
+                text = format_triples(triples, context, self._format_blank_node, self._new_names)
+            else:
+                continue
+            replace_basic_graph_pattern(blocks, text, self._rewriter)
+        if offset in self._inside_distinct:
+            self._record_union_branches(group)
+        if offset in self._distinct_as_whole:
+            self._rewriter.enclose_content(group, *self._format_distinct([group]))
+
+    def _format_blank_node(self, name: str) -> str:
+        return f"_:{self._hidden_names[name]}"
+
+    def _format_with_hidden_variables(self, blocks: Sequence[TriplesBlock], context: GroupContext) -> str:
+        steps = [
+            step
+            for block in blocks
+            for triple in block.triple_patterns
+            for step in split_sequence_path(triple, self._inner_path_nodes)
+        ]
+        return format_triples(steps, context, lambda name: f"?{self._hidden_names[name]}", self._new_names)
+
+    def _record_union_branches(self, group: GroupGraphPattern) -> None:
+        for element in group.elements:
+            if isinstance(element, UnionPattern) and len(element.branches) > 1:
+                name = next(self._new_names)
+                for number, branch in enumerate(element.branches):
+                    self._rewriter.enclose_content(branch, "{", f"}} BIND ( {number} AS ?{name} )")
+
+    def _format_distinct(self, patterns: Sequence[TreeNode]) -> tuple[str, str]:
+        """Return the texts before and after patterns that remove repeated solutions, and then the hidden variables."""
+        names = sorted({name for pattern in patterns for name in variables_in_scope(pattern)})
+        columns = " ".join(f"?{name}" for name in names if not name.startswith("_:"))
+        return f"SELECT {columns or f'?{next(self._new_names)}'} {{ SELECT DISTINCT * {{", "} }"
+
+
+def _find_joined_groups(group: GroupGraphPattern) -> Iterator[GroupGraphPattern]:
+    """Yield a group, and the groups in it whose solutions become part of its own, except those of sub-SELECTs."""
+    yield group
+    for element in group.elements:
+        if isinstance(element, UnionPattern):
+            for branch in element.branches:
+                yield from _find_joined_groups(branch)
+        elif isinstance(element, OptionalPattern | Lateral | NamedGraphPattern):
+            yield from _find_joined_groups(element.group_pattern)
+
+
+def _has_distinct_solutions(group: GroupGraphPattern) -> bool:
+    """Check that a group's own elements neither repeat a solution, nor make the copies of a solution differ."""
+    return not any(
+        isinstance(element, Values | SubSelect | Service)
+        or (isinstance(element, Bind | Filter) and element.expression.called_function_names & VOLATILE_FUNCTIONS)
+        for element in group.elements
+    )
+
+
+def _reuses_blank_node_label(query: Select) -> bool:
+    labels = [
+        name
+        for node in walk(query)
+        if isinstance(node, GroupGraphPattern)
+        for blocks in list_basic_graph_patterns(node)
+        for name in set[str]().union(*map(variables_in_scope, blocks))
+        if name.startswith("_:")
+    ]
+    return len(labels) > len(set(labels))

@@ -1,0 +1,135 @@
+"""What the workarounds for graph patterns share: the surroundings of each group, and a writer of triple patterns."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from itertools import groupby
+from typing import NamedTuple
+
+from triplewire.broker.sparql.parser import SparqlTextRewriter
+from triplewire.broker.sparql.tree import (
+    AlternativePath,
+    Constant,
+    Exists,
+    Filter,
+    GroupGraphPattern,
+    InversePath,
+    Lateral,
+    NamedGraphPattern,
+    NegatedPropertySet,
+    PredicatePath,
+    PropertyPath,
+    RepeatedPath,
+    Select,
+    SequencePath,
+    Service,
+    SubjectOrObject,
+    TreeNode,
+    Triple,
+    TriplesBlock,
+    TripleTerm,
+    children_of,
+    path_always_matches_quad,
+    variables_in_scope,
+)
+
+
+class GroupContext(NamedTuple):
+    """The surroundings of a group.
+
+    Attributes:
+        graph_name: The name after the innermost enclosing GRAPH, or None in the default graph.
+        lateral_variables: The variables before an enclosing LATERAL. Oxigraph refuses AS and VALUES for them.
+        graph_nodes: The variables and constants that every solution has as the subject or object of a triple.
+    """
+
+    graph_name: str | Constant | None = None
+    lateral_variables: frozenset[str] = frozenset()
+    graph_nodes: frozenset[SubjectOrObject] = frozenset()
+
+
+def find_group_contexts(query: Select) -> dict[int, GroupContext]:
+    """Return the context of each group outside SERVICE, by the group's offset."""
+    contexts: dict[int, GroupContext] = {}
+    pending: list[tuple[TreeNode, GroupContext]] = [(query, GroupContext())]
+    while pending:
+        node, context = pending.pop()
+        if isinstance(node, GroupGraphPattern):
+            context = context._replace(graph_nodes=context.graph_nodes.union(_find_graph_nodes(node)))
+            contexts[node.start_offset] = context
+            pending += _enter_elements(node, context)
+        elif not isinstance(node, Service):
+            if isinstance(node, NamedGraphPattern):
+                context = context._replace(graph_name=node.graph_name)
+            elif isinstance(node, Exists):
+                context = context._replace(lateral_variables=frozenset())
+            pending += [(child, context) for child in children_of(node)]
+    return contexts
+
+
+def _enter_elements(group: GroupGraphPattern, context: GroupContext) -> Iterator[tuple[TreeNode, GroupContext]]:
+    has_lateral = any(isinstance(element, Lateral) for element in group.elements)
+    variables = context.lateral_variables
+    for element in group.elements:
+        if isinstance(element, Lateral):
+            yield element, context._replace(lateral_variables=variables)
+        else:
+            yield element, context._replace(graph_nodes=frozenset())
+        if has_lateral:
+            variables |= variables_in_scope(element)
+
+
+def _find_graph_nodes(group: GroupGraphPattern) -> Iterator[SubjectOrObject]:
+    for element in group.elements:
+        if isinstance(element, TriplesBlock):
+            for subject, path, object_ in element.triple_patterns:
+                if path_always_matches_quad(path):
+                    yield from (subject, object_)
+        elif isinstance(element, Lateral):
+            yield from _find_graph_nodes(element.group_pattern)
+
+
+def list_basic_graph_patterns(group: GroupGraphPattern) -> list[list[TriplesBlock]]:
+    """List a group's basic graph patterns, each of which is the blocks of triples that only FILTERs separate."""
+    elements = (element for element in group.elements if not isinstance(element, Filter))
+    return [
+        [block for block in run if isinstance(block, TriplesBlock)]
+        for is_triples, run in groupby(elements, lambda element: isinstance(element, TriplesBlock))
+        if is_triples
+    ]
+
+
+def replace_basic_graph_pattern(blocks: Sequence[TriplesBlock], text: str, rewriter: SparqlTextRewriter) -> None:
+    """Put a text in the place of the first block of triples, and remove the other blocks."""
+    for block in blocks:
+        rewriter.replace(block.start_offset, block.end_offset, text if block is blocks[0] else "")
+
+
+def format_triple(triple: Triple, format_blank_node: Callable[[str], str]) -> str:
+    """Write a triple pattern, without a dot."""
+
+    def format_node(node: SubjectOrObject) -> str:
+        if isinstance(node, TripleTerm):
+            return f"<<( {format_triple(node.triple, format_blank_node)} )>>"
+        if isinstance(node, Constant):
+            return node.text
+        return format_blank_node(node) if node.startswith("_:") else f"?{node}"
+
+    subject, path, object_ = triple
+    return f"{format_node(subject)} {_format_path(path)} {format_node(object_)}"
+
+
+def _format_path(path: PropertyPath) -> str:
+    match path:
+        case PredicatePath(predicate):
+            return f"?{predicate}" if isinstance(predicate, str) else predicate.text
+        case InversePath(inner):
+            return f"( ^ {_format_path(inner)} )"
+        case SequencePath(steps):
+            return f"( {' / '.join(map(_format_path, steps))} )"
+        case AlternativePath(paths):
+            return f"( {' | '.join(map(_format_path, paths))} )"
+        case RepeatedPath(inner, allows_zero_length, is_transitive):
+            return f"( {_format_path(inner)} {('*' if allows_zero_length else '+') if is_transitive else '?'} )"
+        case NegatedPropertySet():
+            return f"( {path.text} )"

@@ -1,0 +1,97 @@
+"""Each workaround is still needed. If a test here fails after an upgrade of Oxigraph, remove that workaround."""
+
+from __future__ import annotations
+
+import pkgutil
+import re
+import subprocess
+import sys
+from itertools import permutations
+
+import pytest
+from pyoxigraph import RdfFormat, parse
+from support.stores import EX, PROLOGUE, ask, embedded
+
+from triplewire.broker.model import Update
+from triplewire.broker.namespaces import STANDARD_PREFIXES
+from triplewire.broker.sparql import workarounds
+
+DATA = ":a :n 1 ; :at '2020-01-01'^^xsd:date GRAPH :g { :a :n 1 } GRAPH :h { :a :n 1 . :b :n 2 }"
+# A module, a query that Oxigraph gets wrong, and the right rows.
+FAULTS = [
+    ("blank_nodes", "SELECT (COUNT(DISTINCT BNODE('x')) AS ?n) { VALUES ?v { 1 2 } }", ["2"]),
+    ("casts", "SELECT (xsd:integer(3.6e6) AS ?n) {}", ["3600000"]),
+    ("casts", "SELECT (xsd:decimal(1234.5e0) AS ?n) {}", ["1234.5"]),
+    ("columns", "SELECT * { VALUES (?b ?a) { (1 2) } }", ["1 2"]),
+    ("columns", "SELECT (COUNT(*) AS ?n) (?n + 1 AS ?m) {}", ["1 2"]),
+    ("columns", "SELECT ?m (COUNT(*) AS ?count) { ?s :n ?n } GROUP BY (?n AS ?m)", ["1 1"]),
+    ("datasets", "SELECT (SUM(?n) AS ?sum) FROM :g FROM :h { ?s :n ?n }", ["3"]),
+    ("datasets", "SELECT ?n FROM NAMED :g FROM NAMED :g { GRAPH ?g { ?s :n ?n } }", ["1"]),
+    ("functions", "SELECT (:a IN () AS ?in) {}", ["false"]),
+    ("functions", "SELECT (LANG(GROUP_CONCAT('a'@en)) AS ?language) {}", [""]),
+    ("functions", "SELECT (GROUP_CONCAT(1) AS ?text) {}", ["1"]),
+    ("graphs", "SELECT ?n { GRAPH ?g { SELECT (COUNT(*) AS ?n) { ?s ?p ?o } } }", ["1", "2"]),
+    ("graphs", "SELECT ?g { GRAPH ?g { VALUES ?n { 1 } } }", [f"{EX}g", f"{EX}h"]),
+    ("graphs", "SELECT ?n { GRAPH ?g { :b :n ?n MINUS { :a :n ?m } } }", ["2"]),
+    ("paths", "SELECT ?c { :Sensor rdfs:subClassOf* ?c }", [f"{EX}Sensor"]),
+    ("products", "SELECT (1 / 3 * 0.3 AS ?n) {}", ["0.1"]),
+    ("products", "SELECT (0 / 2.5 AS ?n) {}", ["0"]),
+    ("products", "SELECT (250 / (7 / 3) AS ?n) {}", ["107.142857142857142872"]),
+    ("replacements", "SELECT (REPLACE('ab', '(a)', '$1_') AS ?text) {}", ["a_b"]),
+]
+TESTED_SEPARATELY = {"sorting", "time_arithmetic"}
+HELPER_MODULES = {"copies", "evaluation", "patterns"}
+
+
+@pytest.fixture
+def store():
+    store = embedded()
+    store.apply_update(Update(f"{PROLOGUE} INSERT DATA {{ {DATA} }}"))
+    return store
+
+
+def ask_oxigraph(store, query):
+    try:
+        rows = store.dataset.store.query(PROLOGUE + query, prefixes=STANDARD_PREFIXES)
+    except SyntaxError:
+        return None
+    return sorted(" ".join(getattr(term, "value", "-") for term in row) for row in rows)
+
+
+def test_every_workaround_is_listed_and_tested():
+    modules = {module.name for module in pkgutil.iter_modules(workarounds.__path__)} - HELPER_MODULES
+    assert modules == set(re.findall(r"^\| `(\w+)`", workarounds.__doc__, re.MULTILINE))
+    assert modules == {module for module, _, _ in FAULTS} | TESTED_SEPARATELY
+
+
+@pytest.mark.parametrize(("module", "query", "rows"), FAULTS)
+def test_broker_is_right_where_oxigraph_is_wrong(store, module, query, rows):
+    assert ask(store, query) == rows
+    assert ask_oxigraph(store, query) != rows, f"a part of `{module}` is no longer needed"
+
+
+def test_oxigraph_adds_a_duration_to_a_time_only_under_some_names(store):
+    query = "SELECT (?{0} + ?{1} AS ?sum) {{ :a :at ?{0} VALUES ?{1} {{ 'P1D'^^xsd:duration }} }}"
+    assert ["-"] in [ask_oxigraph(store, query.format(*names)) for names in permutations("abc", 2)]
+
+
+def test_oxigraph_aborts_when_it_sorts_numbers_among_strings():
+    program = """if True:
+        import random, resource, pyoxigraph
+        resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+        values = " ".join(f'"{n}"' if n % 2 else str(n) for n in random.Random(1).sample(range(300), 300))
+        list(pyoxigraph.Store().query(f"SELECT * {{ VALUES ?v {{ {values} }} }} ORDER BY ?v"))
+    """
+    process = subprocess.run([sys.executable, "-c", program], capture_output=True, check=False)
+    assert process.returncode
+    assert b"total order" in process.stderr
+
+
+def test_trig_reader_puts_a_second_annotation_block_on_the_first_reifier():
+    quads = parse(f"{PROLOGUE} :x :p 1 ~ :r {{| :q 2 |}} {{| :q 4 |}} .", RdfFormat.TRIG)
+    assert {quad.subject.value for quad in quads} == {f"{EX}x", f"{EX}r"}
+
+
+def test_trig_reader_refuses_an_anonymous_reifier():
+    with pytest.raises(SyntaxError):
+        list(parse(f"{PROLOGUE} :x :p 1 ~ [] .", RdfFormat.TRIG))
