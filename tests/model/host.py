@@ -82,14 +82,15 @@ class Host:
     async def settle(self, now_s):
         """Set the clock, wait until the broker has done all work that is due, and return its health report."""
         broker = self._broker
-        now_ns = now_s * 10**9
-        if now_ns != self._now_ns:
-            self._now_ns = now_ns
-            await broker.scheduler.submit(ClockTick())
+        now_ns = self._now_ns = now_s * 10**9
         for _ in range(_MAX_TICKS):
-            # A tick of the broker's own timer may be in progress, and this one returns after it.
+            # The first tick is unconditional, because one of the broker's own timer may be in progress.
             await broker.scheduler.submit(ClockTick())
-            due_at_ns = broker.automation and broker.automation.next_clock_tick_at_ns
+            due_at_ns = (
+                broker.subscriptions.query_deadline_schedule.next_deadline_ns
+                if broker.automation is None
+                else broker.automation.next_clock_tick_at_ns
+            )
             if due_at_ns is None or due_at_ns > now_ns:
                 return broker.status_reporter.health()
         raise AssertionError("the broker does not settle")

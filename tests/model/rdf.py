@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from datetime import UTC, datetime
 from functools import cache
-from itertools import count
+from itertools import count, filterfalse
 
 PREFIXES = {
     "": "http://example.org/",
@@ -53,7 +53,7 @@ def is_literal(term):
 
 
 def is_ground(quad):
-    return not any(map(is_blank, quad))
+    return " _:" not in " " + " ".join(quad)
 
 
 def rename_blank_nodes(quads):
@@ -111,13 +111,12 @@ def describe_blank_nodes(rows):
 
     Two results are equal if the inputs differ only in the labels of their blank nodes.
     """
-    rows = list(rows)
-    names = {term: "_:" for row in rows for term in row if is_blank(term)}
-    blank_rows = [row for row in rows if not is_ground(row)]
+    blank_rows = list(filterfalse(is_ground, rows))
+    names = {term: "_:" for row in blank_rows for term in row if is_blank(term)}
     for _ in range(2):
         surroundings = defaultdict(list)
         for row in blank_rows:
             for node in filter(is_blank, row):
                 surroundings[node].append(tuple("*" if term == node else names.get(term, term) for term in row))
         names = {node: f"_:{hash(tuple(sorted(around))):x}" for node, around in surroundings.items()}
-    return Counter(tuple(names.get(term, term) for term in row) for row in rows)
+    return Counter([*filter(is_ground, rows), *(tuple(names.get(term, term) for term in row) for row in blank_rows)])

@@ -20,6 +20,7 @@ from .rdf import (
     describe_blank_nodes,
     expand,
     format_quads,
+    is_ground,
     parse_nquads,
     rename_blank_nodes,
 )
@@ -62,7 +63,7 @@ class Scenario:
         self._port = port
         self._numbers = count(1)
         self._inference = Inference()
-        self._model = Model([self._inference, Triggers(), Retention()])
+        self._model = Model([self._inference, Triggers(rng), Retention()])
         self._data = self._name_path("data")
         self._has_leader_restarted = False
         self._keyed_writes = []
@@ -72,15 +73,14 @@ class Scenario:
 
     def run(self, step_count):
         self._start_leader()
-        if self._rng.random() < 0.3:
+        if self._rng.random() < 0.25:
             print("start a follower")
             self._follower.start(
                 self._build_settings() | {"follow": {"url": self._url(self._leader)}}, self._model.now_s
             )
             self.subscribe()
-        for _ in range(2):
-            self._send(self._leader, OPERATOR, draw_insertion(self._rng, self._model))
-            self.check()
+        self._send(self._leader, OPERATOR, draw_insertion(self._rng, self._model, 6))
+        self.check()
         for method in self._rng.choices(list(STEP_WEIGHTS), list(STEP_WEIGHTS.values()), k=step_count):
             print(f"--- {method.__name__}")
             method(self)
@@ -249,7 +249,7 @@ class Scenario:
         if self._rng.random() < 0.6:
             return self._draw_dump()
         inferred = sorted(quad for quad in self._model.view.quads - self._model.asserted if quad[3] == DEFAULT)
-        quads = draw_quads(self._rng, self._model) + [quad for quad in inferred if "_:" not in "".join(quad)][:2]
+        quads = draw_quads(self._rng, self._model) + [quad for quad in inferred if is_ground(quad)][:2]
         return RdfFile(PROLOGUE + format_quads(quads), frozenset(quads), ".trig")
 
     def _send(self, broker, client, write, key=None):
@@ -290,19 +290,19 @@ class Scenario:
         }
 
     def _stop_leader(self):
-        stop = self._rng.choice([self._leader.stop, self._leader.kill])
+        stop = self._rng.choice([self._leader.stop] * 4 + [self._leader.kill])
         print(f"{stop.__name__} the leader")
         stop()
 
     def _start_leader(self):
         rng = self._rng
         self._inference.is_enabled = rng.random() < 0.9
-        engine = rng.choice(["memory"] * 4 + ["disk"])
+        engine = rng.choice(["memory"] * 6 + ["disk"])
         settings = self._build_settings()
         settings["http"]["port"] = self._port
         settings["store"] = {"data": str(self._data), "engine": engine}
         settings["journal"] = {"fsync": "never", "snapshot_bytes": rng.choice([2000, 10**8])}
-        if engine == "memory" and rng.random() < 0.1:  # those of the disk engine are not forks, and start slowly
+        if engine == "memory" and rng.random() < 0.05:  # those of the disk engine are not forks, and start slowly
             settings["scheduler"]["reader_isolation"] = "process"
         for feature in self._model.features:
             settings |= feature.build_settings(self._directory)

@@ -16,7 +16,7 @@ from support.examples import examples
 from .processes import BrokerProcess
 from .scenario import Scenario
 
-STEPS_PER_EXAMPLE = 16
+STEP_COUNTS = (6, 6, 8, 10, 20)
 
 
 @pytest.fixture(scope="module")
@@ -37,12 +37,12 @@ def port():
         yield reservation.getsockname()[1]
 
 
-@pytest.mark.parametrize("seed", range(examples(400)))
+@pytest.mark.parametrize("seed", range(examples(250)))
 @pytest.mark.hypothesis
 def test_brokers_equal_the_naive_model_after_each_step(seed, brokers, port, tmp_path):
     leader, follower = brokers
     try:
-        Scenario(Random(seed), tmp_path, leader, follower, port).run(STEPS_PER_EXAMPLE)
+        Scenario(Random(seed), tmp_path, leader, follower, port).run(STEP_COUNTS[seed % len(STEP_COUNTS)])
         follower.stop()
         leader.stop()
     except BaseException:

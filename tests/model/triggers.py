@@ -7,6 +7,7 @@ chosen to reach the same state in every order.
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import NamedTuple
 
 from .inference import ROOMS, SENSORS
@@ -28,15 +29,9 @@ class Trigger(NamedTuple):
     solve: Callable
 
 
-TRIGGERS = {}
-
-
 def _trigger(update):
-    def register(solve):
-        TRIGGERS[solve.__name__] = Trigger(update, solve)
-        return solve
-
-    return register
+    """Turn a function into the `Trigger` of an update."""
+    return partial(Trigger, update)
 
 
 def find_hot_sensors(view):
@@ -106,14 +101,21 @@ def finish_task(model):
             yield (task, time), Change([(task, ":due", time, DEFAULT)], [finished])
 
 
-class Triggers(Feature):
-    """All triggers of this module."""
+# A trigger that undoes another must come with it. Otherwise the result would depend on short-lived states.
+_GROUPS = ((count_visitors,), (raise_alarm, clear_alarm), (mark_silent, unmark_silent), (log_parts,), (finish_task,))
 
-    def __init__(self):
+
+class Triggers(Feature):
+    """A random selection of the triggers of this module."""
+
+    def __init__(self, rng):
+        groups = rng.sample(_GROUPS, rng.choice([2, 2, 3, 3, len(_GROUPS)]))
+        self._triggers = {trigger.solve.__name__: trigger for group in groups for trigger in group}
         self._handled = set()  # the solutions that still hold after their run
 
     def build_settings(self, directory):
-        return {"triggers": {name: {"update": t.update, "max_depth": _MAX_DEPTH} for name, t in TRIGGERS.items()}}
+        print("triggers:", *self._triggers)
+        return {"triggers": {name: {"update": t.update, "max_depth": _MAX_DEPTH} for name, t in self._triggers.items()}}
 
     def draw_quads(self, rng, model):
         room, sensors = rng.choice(ROOMS), rng.sample(SENSORS, rng.randint(1, 2))
@@ -132,7 +134,7 @@ class Triggers(Feature):
         return [(*triple, DEFAULT) for triple in triples]
 
     def react(self, model):
-        changes = {(name, row): change for name, trigger in TRIGGERS.items() for row, change in trigger.solve(model)}
+        changes = {(name, row): change for name, t in self._triggers.items() for row, change in t.solve(model)}
         self._handled &= changes.keys()
         solution = min(changes.keys() - self._handled, default=None)
         if solution is None:

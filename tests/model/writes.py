@@ -27,9 +27,9 @@ class Write(NamedTuple):
     plan: Callable
 
 
-def draw_quads(rng, model):
+def draw_quads(rng, model, part_count=None):
     """Return random quads for some of the model's features."""
-    features = rng.choices(model.features, k=rng.randint(1, 3))
+    features = rng.choices(model.features, k=part_count or rng.randint(1, 3))
     return [quad for feature in features for quad in feature.draw_quads(rng, model)]
 
 
@@ -38,8 +38,8 @@ def draw_write(rng, model):
     return draw(rng, model)
 
 
-def draw_insertion(rng, model):
-    quads = draw_quads(rng, model)
+def draw_insertion(rng, model, part_count=None):
+    quads = draw_quads(rng, model, part_count)
     return _update(f"INSERT DATA {{ {format_quads(quads)} }}", lambda *_: Change(inserted=rename_blank_nodes(quads)))
 
 
