@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Unpack
 
 from triplewire.broker.config import Config, load_with_keywords
+from triplewire.broker.config.origins import ANY_ORIGIN
 from triplewire.broker.errors import (
     BrokerError,
     ClientError,
@@ -34,26 +35,34 @@ from triplewire.broker.server.wiring import Broker
 from triplewire.clients.connections.asynchronous import ConnectionOptions, load_profile_for_local_broker
 from triplewire.clients.connections.blocking import connect
 from triplewire.clients.protocol.in_process import InProcessTransport
+from triplewire.gates.http.admission import AdmissionMiddleware, AuthorizeFunction, Grant
 from triplewire.gates.http.asgi import AsgiApplication, AsgiScope, Receive, Send
 from triplewire.gates.http.hosted import HostedGates
-from triplewire.gates.http.origin_check import OriginCheckMiddleware, refuse_request
-from triplewire.gates.origins import describe_exposure_to_web_pages
+from triplewire.gates.http.origin_check import CookieCheckMiddleware, OriginCheckMiddleware, refuse_request
+from triplewire.gates.origins import OriginPolicy, create_cookie_policy
 from triplewire.gates.tls import ServerCertificate
 
-__all__ = ["BrokerApplication", "create_app"]
+__all__ = ["BrokerApplication", "Grant", "create_app"]
 
 log = logging.getLogger("triplewire.broker.app")
 
-_NOT_RUNNING = "the broker is not running: it needs its lifespan, as in FastAPI(lifespan=broker.lifespan)"
+_NOT_RUNNING = "the broker is not running; start it with the application, as in FastAPI(lifespan=broker.lifespan)"
 
 
 def create_app(
-    config: str | PathLike[str] | None = None, *, open_stream_port: bool = False, **settings: object
+    config: str | PathLike[str] | None = None,
+    *,
+    authorize: AuthorizeFunction | None = None,
+    open_stream_port: bool = False,
+    **settings: object,
 ) -> BrokerApplication:
     """Create a broker as an ASGI application. The broker starts and stops with the application's lifespan.
 
     Args:
         config: The path of a settings file. `TRIPLEWIRE_` environment variables override the file.
+        authorize: A function, plain or `async`, that is called with Starlette's `HTTPConnection` for each HTTP request
+            and each WebSocket. It returns a `Grant` to admit the client with those rights, `True` to treat the client
+            as a broker without this function would, or `None` or `False` to refuse it. It may raise `HTTPException`.
         open_stream_port: Whether to listen on the stream port, which does not run over ASGI.
         **settings: Settings that override both, with `__` in place of the dot, such as `store__data="data"`.
 
@@ -61,18 +70,29 @@ def create_app(
         ConfigError: The file cannot be read, or a setting is invalid.
     """
     path = None if config is None else Path(config)
-    return BrokerApplication(load_with_keywords(path, settings), open_stream_port=open_stream_port)
+    return BrokerApplication(load_with_keywords(path, settings), authorize=authorize, open_stream_port=open_stream_port)
 
 
 class BrokerApplication:
     """An ASGI application that serves everything on a broker's HTTP port, as returned by `create_app`."""
 
-    def __init__(self, config: Config, *, open_stream_port: bool = False) -> None:
+    def __init__(
+        self, config: Config, *, authorize: AuthorizeFunction | None = None, open_stream_port: bool = False
+    ) -> None:
         if config.journal.kafka and not config.journal.url:
-            raise ConfigError("journal.url must say where the other brokers reach this one, with its mount path")
+            raise ConfigError(
+                "journal.url is missing; set it to the URL at which the other brokers reach this one, including the"
+                " mount path"
+            )
         if config.relay.trackers and not open_stream_port:
             raise ConfigError("relay.trackers needs the stream port: pass open_stream_port=True")
+        if authorize is not None and open_stream_port and not config.security.enabled:
+            raise ConfigError(
+                "authorize does not protect the stream port; set security.enabled so that the port requires tokens,"
+                " or leave out open_stream_port"
+            )
         self._config = config
+        self._authorize = authorize
         self._open_stream_port = open_stream_port
         self._gates: AsgiApplication | None = None
         self._transport: InProcessTransport | None = None
@@ -98,8 +118,6 @@ class BrokerApplication:
                         " one worker, or run `triplewire serve` and connect the workers to it"
                     ) from None
                 raise
-            if warning := describe_exposure_to_web_pages(self._config):
-                log.warning("Triplewire: %s", warning)
             try:
                 yield
             finally:
@@ -138,9 +156,12 @@ class BrokerApplication:
     async def _open_gates(self, broker: Broker, tls: ServerCertificate | None) -> AsyncIterator[ListeningAddresses]:
         public = HostedGates(broker.create_router(), broker.create_websocket_gate().serve_asgi, self._config.limits)
         private = broker.create_in_process_gates()
-        policy = broker.origin_policy
+        if self._authorize is not None:
+            broker.exposure_warning = ""
+        if broker.exposure_warning:
+            log.warning("Triplewire: %s", broker.exposure_warning)
         async with broker.streams.serve(tls, open_port=self._open_stream_port) as stream_addresses:
-            self._gates = public if policy is None else OriginCheckMiddleware(public, policy)
+            self._gates = self._add_access_checks(public, broker.origin_policy)
             self._transport = InProcessTransport(private)
             try:
                 yield ListeningAddresses("", "", **stream_addresses._asdict())
@@ -149,6 +170,17 @@ class BrokerApplication:
                 self._gates = self._transport = None
                 public.abort_all()
                 private.abort_all()
+
+    def _add_access_checks(self, gates: AsgiApplication, origin_policy: OriginPolicy | None) -> AsgiApplication:
+        """Wrap the gates in the checks of a request's origin, of its cookies, and of `authorize`, in that order."""
+        config = self._config
+        if self._authorize is not None:
+            gates = AdmissionMiddleware(gates, self._authorize)
+            gates = CookieCheckMiddleware(gates, create_cookie_policy(config), checks_http_logins=True)
+        elif ANY_ORIGIN in config.http.allowed_origins and not config.security.enabled:
+            # The host's middleware may have admitted the client by a cookie.
+            gates = CookieCheckMiddleware(gates, create_cookie_policy(config), checks_http_logins=False)
+        return gates if origin_policy is None else OriginCheckMiddleware(gates, origin_policy)
 
     async def _serve_lifespan(self, receive: Receive, send: Send) -> None:
         phase = (await receive())["type"]
@@ -172,15 +204,16 @@ class BrokerApplication:
         except ValueError:  # a Unix socket, or a test client
             return None
         security = self._config.security
-        if not security.enabled and not security.open_to_network:
+        if not security.enabled and not security.open_to_network and self._authorize is None:
             return Forbidden(
-                "the broker has no authentication, so it serves only this machine: set security.enabled, or"
-                " security.open_to_network if the application or a firewall protects it"
+                "the broker has no authentication, so it serves only this machine. Pass authorize to create_app, or set"
+                " security.enabled. Set security.open_to_network only if a firewall or ASGI middleware protects the"
+                ' broker; @app.middleware("http") does not, because it does not see WebSockets'
             )
         if security.enabled and not security.tokens_without_tls and scope.get("scheme") not in {"https", "wss"}:
             return Forbidden(
-                "tokens must not cross the network in plain text: use TLS, or set security.tokens_without_tls if a"
-                " proxy in front speaks TLS"
+                "this request did not use TLS, so others on the network could read its token; use https or wss, or set"
+                " security.tokens_without_tls if a reverse proxy terminates TLS"
             )
         return None
 

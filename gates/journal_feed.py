@@ -31,6 +31,7 @@ from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.quad_lines import OXIGRAPH_VERSION
 from triplewire.broker.rights import Access, Scope
 from triplewire.broker.security.authority import Authority
+from triplewire.gates.http.asgi import choose_authority
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import HttpResponse
 
@@ -151,7 +152,8 @@ class JournalReplicationGate:
         log.info("a follower connected at record %d", sequence)
         send_task = asyncio.create_task(self._stream_records(response, journal, sequence))
         disconnect_task = asyncio.create_task(request.wait_for_disconnect())
-        expiry_task = asyncio.create_task(wait_until_unauthorized(self._authority, request.client_access, Scope.ADMIN))
+        authority = choose_authority(request.scope, self._authority)
+        expiry_task = asyncio.create_task(wait_until_unauthorized(authority, request.client_access, Scope.ADMIN))
         try:
             await asyncio.wait({send_task, disconnect_task, expiry_task}, return_when=asyncio.FIRST_COMPLETED)
             if send_task.done():

@@ -91,6 +91,12 @@ def create_origin_policy(config: Config) -> OriginPolicy | None:
     return OriginPolicy(origins, LOCAL_ORIGINS in entries, frozenset(hostnames))
 
 
+def create_cookie_policy(config: Config) -> OriginPolicy:
+    """Create the policy for requests with a host application's login: only its own and the listed origins pass."""
+    origins = frozenset(filter(None, map(parse_origin, config.http.allowed_origins)))
+    return OriginPolicy(origins, allows_local_pages=False, known_hostnames=frozenset())
+
+
 def describe_exposure_to_web_pages(config: Config) -> str:
     """Return a warning if the broker has no authentication and allows every origin, or else an empty string."""
     if config.security.enabled or ANY_ORIGIN not in config.http.allowed_origins:

@@ -97,6 +97,7 @@ class Broker:
         self.access_control = access_control
         self.quotas = Quotas(config.limits)
         self.origin_policy = create_origin_policy(config)
+        self.exposure_warning = describe_exposure_to_web_pages(config)  # shown in the web interface
         timetable = QueryDeadlineSchedule(clock, config.scheduler.reevaluation_interval_s)
         background = None
         max_concurrent = config.scheduler.evaluators
@@ -309,7 +310,7 @@ class Broker:
             self.status_reporter.create_metrics(),
             units=partial(self.subscriptions.describe_largest_query_groups, _MAX_QUERIES_IN_WEB_INTERFACE),
             streams=self.streams.get_stream_port_url_origin,
-            warning=describe_exposure_to_web_pages(self.config),
+            warning=self.exposure_warning,
             routers=(*self.access_control.oauth_routes, self.streams.create_routes(), operations),
         )
 

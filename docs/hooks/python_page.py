@@ -66,7 +66,7 @@ NAMES_BY_SECTION = {
         "clients.rdflib.graph",
         "clients.rdflib.LiveGraph",
     ),
-    "ASGI": ("broker.asgi.create_app", "broker.asgi.BrokerApplication"),
+    "ASGI": ("broker.asgi.create_app", "broker.asgi.BrokerApplication", "broker.asgi.Grant"),
     "Testing": ("clients.testing.EmbeddedBroker", "clients.testing.embedded_broker"),
     "Errors": (
         "clients.ClientError",

@@ -25,14 +25,16 @@ because it may run under another ASGI server, for example in a test.
     Send the next `size` bytes of the response body without chunked encoding. Present only for HTTP/1.0, which has no
     chunks; the application calls it before every ASGI event.
 
-Two more keys are set directly in the scope: `RATE_LIMIT_COUNTED_SCOPE_KEY` by the fast path, and
-`router.CLIENT_ACCESS_ASGI_KEY` by the router.
+Three more keys are set directly in the scope: `RATE_LIMIT_COUNTED_SCOPE_KEY` by the fast path,
+`GRANTED_AUTHORITY_SCOPE_KEY` by `admission.py`, and `router.CLIENT_ACCESS_ASGI_KEY` by the router.
 """
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, MutableMapping
 from typing import Any, TypeAlias
+
+from triplewire.broker.security.authority import Authority
 
 AsgiScope: TypeAlias = MutableMapping[str, Any]
 Receive: TypeAlias = Callable[[], Awaitable[MutableMapping[str, Any]]]
@@ -48,6 +50,14 @@ DISABLE_CHUNKING_EXTENSION = "triplewire.disable_chunking"
 
 # True if the fast path counted the request against the rate limits before it fell back to ASGI.
 RATE_LIMIT_COUNTED_SCOPE_KEY = "triplewire.counted"
+# The authority that replaces the broker's own for a client to which the host application has granted rights.
+GRANTED_AUTHORITY_SCOPE_KEY = "triplewire.authority"
+
+
+def choose_authority(scope: AsgiScope, token_authority: Authority) -> Authority:
+    """Return the authority for a request: the host application's grant if there is one, or else `token_authority`."""
+    authority: Authority = scope.get(GRANTED_AUTHORITY_SCOPE_KEY, token_authority)
+    return authority
 
 
 def get_extension(scope: AsgiScope, name: str) -> Any:

@@ -1,19 +1,21 @@
-"""Enforcement of the origin policy for ASGI requests and on the fast path. It is absent if every origin is allowed."""
+"""Enforcement of the origin policy for ASGI requests and on the fast path."""
 
 from __future__ import annotations
 
 import logging
+from collections.abc import Iterable
 from typing import Any
 
-from triplewire.broker.errors import BrokerError
+from triplewire.broker.errors import BrokerError, Forbidden
 from triplewire.broker.runtime.loopback import is_loopback
 from triplewire.broker.telemetry import metrics
 from triplewire.broker.telemetry.logs import FAILED_REQUEST_LOG_EXTRA
 from triplewire.gates.origins import OriginPolicy
 
-from .asgi import AsgiScope, Receive, Send
+from .asgi import AsgiApplication, AsgiScope, Receive, Send
 from .prepared import FastPathRefusal, FastPathRequestHandler
-from .response import JSON_CONTENT_TYPE, build_error_reply
+from .request import RequestHead
+from .response import JSON_CONTENT_TYPE, add_common_headers, build_error_reply, encode_asgi_headers
 
 log = logging.getLogger("triplewire.gates.http")
 
@@ -53,6 +55,48 @@ class OriginCheckMiddleware:
         )
 
 
+class CookieCheckMiddleware:
+    """ASGI middleware that refuses the requests in which a foreign web page would use the browser's login.
+
+    A host application may admit a user by a cookie, which the browser also attaches to the WebSockets and form posts
+    of other pages. CORS does not apply to those, and the host's CORS middleware can replace the broker's headers. So
+    only the request's origin can tell whether the user meant to send it.
+
+    Args:
+        application: The application to protect.
+        policy: The pages that may use the login.
+        checks_http_logins: Whether a login with Basic or a similar scheme is refused like a cookie. For a WebSocket it
+            always is. For HTTP, the page may have set the header itself.
+    """
+
+    def __init__(self, application: AsgiApplication, policy: OriginPolicy, *, checks_http_logins: bool) -> None:
+        self._application = application
+        self._policy = policy
+        self._checks_http_logins = checks_http_logins
+
+    async def __call__(self, scope: AsgiScope, receive: Receive, send: Send) -> None:
+        """Respond with 403 if a foreign page uses the browser's login, and otherwise call the application."""
+        headers = RequestHead(scope).headers
+        origin = headers.get("origin")
+        # Only the browser can set Sec-Fetch-Site. It identifies our own pages if a proxy has replaced the Host header.
+        is_trusted = headers.get("sec-fetch-site") == "same-origin" or self._policy.allows_origin(
+            origin, headers.get("host")
+        )
+        if is_trusted or not self._has_browser_login(scope, headers):
+            await self._application(scope, receive, send)
+            return
+        description = (
+            f"a page from {origin!r:.100} may not use the browser's cookies or login here;"
+            " to allow that, list this exact origin in http.allowed_origins"
+        )
+        await refuse_request(scope, send, Forbidden(description, code="origin_not_allowed"))
+
+    def _has_browser_login(self, scope: AsgiScope, headers: dict[str, str]) -> bool:
+        scheme = headers.get("authorization", "").partition(" ")[0].lower()
+        checks_scheme = self._checks_http_logins or scope["type"] == "websocket"
+        return "cookie" in headers or (checks_scheme and scheme not in {"", "bearer"})
+
+
 def _read_origin_and_host(scope: AsgiScope) -> tuple[str | None, str | None]:
     """Return the Origin and Host headers. A repeated header is joined, so it matches nothing that is allowed."""
     values: dict[bytes, str] = {}
@@ -69,7 +113,9 @@ def report_refusal(protocol: str, error: BrokerError) -> None:
     metrics.count_error_response(protocol, error.status)
 
 
-async def refuse_request(scope: AsgiScope, send: Send, error: BrokerError) -> None:
+async def refuse_request(
+    scope: AsgiScope, send: Send, error: BrokerError, extra_headers: Iterable[tuple[str, str]] = ()
+) -> None:
     """Respond to an HTTP request or a WebSocket handshake with an error, without CORS headers."""
     report_refusal(scope["type"], error)
     event_type = "http.response"
@@ -79,7 +125,7 @@ async def refuse_request(scope: AsgiScope, send: Send, error: BrokerError) -> No
             await send({"type": "websocket.close"})  # the server responds with a plain 403
             return
     body = build_error_reply(error).body
-    headers = [(b"content-type", JSON_CONTENT_TYPE.encode()), (b"x-content-type-options", b"nosniff")]
+    headers = encode_asgi_headers(add_common_headers((("Content-Type", JSON_CONTENT_TYPE), *extra_headers), None))
     if scope["type"] == "http":  # for a handshake, some servers would add a second length
         headers.append((b"content-length", b"%d" % len(body)))
     await send({"type": f"{event_type}.start", "status": error.status, "headers": headers})

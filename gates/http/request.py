@@ -187,6 +187,7 @@ class HttpRequest:
     is_counted_against_rate_limit: bool = False
     parsed_head: RequestHead = field(init=False)
     _body_reader: BodyReader | None = field(default=None, init=False)
+    _disconnect_watcher: asyncio.Task[None] | None = field(default=None, init=False)
 
     def __post_init__(self) -> None:
         self.parsed_head = RequestHead(self.scope)
@@ -361,7 +362,22 @@ class HttpRequest:
         return UrlParameters.parse(self.decode_body(body).encode(), "the form")
 
     async def wait_for_disconnect(self) -> None:
-        """Wait until the client disconnects."""
+        """Wait until the client disconnects. Call this only after reading the body.
+
+        All calls share one task, which outlives a canceled call. ASGI does not promise that `receive` can be called
+        again after a cancellation, and some servers then report a disconnect.
+        """
+        if self._disconnect_watcher is None:
+            self._disconnect_watcher = asyncio.create_task(self._receive_until_disconnect())
+        await asyncio.shield(self._disconnect_watcher)
+
+    def stop_watching_connection(self) -> None:
+        """End the task behind `wait_for_disconnect`. The router calls this when the request has been served or aborted."""
+        if self._disconnect_watcher is not None:
+            self._disconnect_watcher.cancel()
+            self._disconnect_watcher = None
+
+    async def _receive_until_disconnect(self) -> None:
         while (await self.receive())["type"] != "http.disconnect":
             pass
 

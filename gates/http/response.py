@@ -9,6 +9,7 @@ from collections.abc import Iterable
 from functools import lru_cache
 from typing import NamedTuple
 
+from triplewire.broker.config.origins import ANY_ORIGIN
 from triplewire.broker.errors import BrokerError, Forbidden, MethodNotAllowed, Overloaded, Unauthorized
 from triplewire.broker.model import Failure
 from triplewire.broker.wire.subscribe import encode_failure, json_to_utf8
@@ -22,7 +23,7 @@ JOURNAL_SEQUENCE_HEADER = "Triplewire-Sequence"  # the sequence number of an upd
 IDEMPOTENT_REPLAYED_HEADER = "Idempotent-Replayed"  # marks the response to a repeated request
 _JOURNAL_SEQUENCE_HEADER_FORMAT = f"{JOURNAL_SEQUENCE_HEADER.lower()}: %d\r\n".encode()
 _CORS_EXPOSED_HEADERS = (
-    f"Location, Retry-After, Content-Encoding, WWW-Authenticate, {JOURNAL_SEQUENCE_HEADER}, "
+    f"ETag, Location, Retry-After, Content-Encoding, WWW-Authenticate, {JOURNAL_SEQUENCE_HEADER}, "
     f"{IDEMPOTENT_REPLAYED_HEADER}"
 )
 JSON_CONTENT_TYPE = "application/json; charset=utf-8"
@@ -64,24 +65,24 @@ class EncodedResponse(NamedTuple):
 def encode_response(request: HttpRequest, reply: UnencodedHttpReply) -> EncodedResponse:
     """Encode a reply with its length and the common headers, compressing a large body if the client accepts gzip."""
     status, content_type, body, headers, sequence = reply
-    header_lines = _encode_headers(request.parsed_head.headers.get("origin"), content_type, *headers)
-    if sequence is not None:
-        header_lines += _JOURNAL_SEQUENCE_HEADER_FORMAT % sequence
     if len(body) >= request.http_config.gzip_bytes:
-        header_lines += b"vary: Accept-Encoding\r\n"
+        headers = (*headers, ("Vary", "Accept-Encoding"))
         if accepts_gzip(request):
             body = gzip.compress(body, _GZIP_LEVEL, mtime=0)
-            header_lines += b"content-encoding: gzip\r\n"
+            headers = (*headers, ("Content-Encoding", "gzip"))
+    header_lines = _encode_headers(choose_allowed_origin(request), content_type, *headers)
+    if sequence is not None:
+        header_lines += _JOURNAL_SEQUENCE_HEADER_FORMAT % sequence
     if status not in {204, 304}:
         header_lines += b"content-length: %d\r\n" % len(body)
     return EncodedResponse(status, header_lines, b"" if request.scope["method"] == "HEAD" else body)
 
 
 @lru_cache(maxsize=256)
-def _encode_headers(origin: str | None, content_type: str | None, *headers: tuple[str, str]) -> bytes:
+def _encode_headers(allowed_origin: str | None, content_type: str | None, *headers: tuple[str, str]) -> bytes:
     """Encode the header lines of a response. Raise RuntimeError if a value contains a control character."""
     type_header = [("Content-Type", content_type)] if content_type else []
-    return b"".join(map(_encode_header_line, (*type_header, *headers, NOSNIFF_HEADER, *build_cors_headers(origin))))
+    return b"".join(map(_encode_header_line, add_common_headers((*type_header, *headers), allowed_origin)))
 
 
 def _encode_header_line(header: tuple[str, str]) -> bytes:
@@ -123,7 +124,7 @@ class HttpResponse:
     ) -> None:
         """Send the status and headers of a streamed response. Continue with `send_chunk` and `end_streaming`."""
         await self._send_status_and_headers(
-            status, _encode_headers(self._request.header("origin"), content_type, *headers)
+            status, _encode_headers(choose_allowed_origin(self._request), content_type, *headers)
         )
 
     async def _send_status_and_headers(self, status: int, header_lines: bytes) -> None:
@@ -172,18 +173,40 @@ def build_error_headers(error: BrokerError) -> list[tuple[str, str]]:
     return []
 
 
-def build_cors_headers(origin: str | None) -> list[tuple[str, str]]:
-    """Return the CORS headers that let a page from `origin` read the response.
+def choose_allowed_origin(request: HttpRequest) -> str | None:
+    """Return the value of Access-Control-Allow-Origin, or None if the request does not come from a web page.
 
-    `origin_check.py` refuses others earlier.
+    `origin_check.py` has already refused the origins that are not allowed. If all are, the value is `*` and not the
+    request's origin, because a browser does not accept `*` for a request with cookies (Fetch, 4.10), even if a proxy
+    or a host application adds Access-Control-Allow-Credentials.
     """
-    if origin is None:
-        return []
-    return [
-        ("Access-Control-Allow-Origin", origin),
-        ("Access-Control-Expose-Headers", _CORS_EXPOSED_HEADERS),
-        ("Vary", "Origin"),
-    ]
+    origin = request.parsed_head.headers.get("origin")
+    return ANY_ORIGIN if origin is not None and ANY_ORIGIN in request.http_config.allowed_origins else origin
+
+
+def add_common_headers(headers: Iterable[tuple[str, str]], allowed_origin: str | None) -> list[tuple[str, str]]:
+    """Return `headers` with those that every response has: nosniff, Vary, and for a web page the CORS headers.
+
+    Vary names Origin even if the request has none, or a cache would serve the response to pages too. It is a single
+    line, because Starlette's middleware drops all but the first.
+    """
+    all_headers = []
+    vary_names = []
+    for name, value in headers:
+        if name.lower() == "vary":
+            vary_names += value.split(", ")
+        else:
+            all_headers.append((name, value))
+    all_headers += [NOSNIFF_HEADER, ("Vary", ", ".join(dict.fromkeys((*vary_names, "Origin"))))]
+    if allowed_origin is not None:
+        all_headers.append(("Access-Control-Allow-Origin", allowed_origin))
+        all_headers.append(("Access-Control-Expose-Headers", _CORS_EXPOSED_HEADERS))
+    return all_headers
+
+
+def encode_asgi_headers(headers: Iterable[tuple[str, str]]) -> list[tuple[bytes, bytes]]:
+    """Encode headers for an ASGI event."""
+    return [(name.lower().encode(), value.encode("latin-1", "replace")) for name, value in headers]
 
 
 async def respond_to_options(request: HttpRequest, allowed_methods: tuple[str, ...]) -> None:

@@ -20,11 +20,11 @@ from triplewire.broker.security.authority import Authority, authenticate
 from triplewire.broker.telemetry.tracing import CURRENT_TRACE
 from triplewire.gates.quotas import Quotas
 
-from .asgi import RATE_LIMIT_COUNTED_SCOPE_KEY, AsgiApplication, AsgiScope, Receive, Send
+from .asgi import GRANTED_AUTHORITY_SCOPE_KEY, RATE_LIMIT_COUNTED_SCOPE_KEY, AsgiApplication, AsgiScope, Receive, Send
 from .error_replies import log_and_build_error_reply
 from .prepared import AuthorizingFastPathHandler, FastPathOperation, FastPathRequestHandler
 from .request import ClientDisconnected, HttpRequest
-from .response import NOSNIFF_HEADER, HttpResponse, build_cors_headers, respond_to_options
+from .response import HttpResponse, add_common_headers, choose_allowed_origin, encode_asgi_headers, respond_to_options
 
 if TYPE_CHECKING:
     from triplewire.broker.telemetry.trace_export import Tracer
@@ -217,6 +217,7 @@ class Router:
         else:
             await self._dispatch(request, route)
         finally:
+            request.stop_watching_connection()
             self._quotas.count_received_bytes(
                 request.client_access.client_id, request.client_address, request.received_body_bytes
             )
@@ -277,19 +278,20 @@ class Router:
         return False
 
     async def _authenticate(self, request: HttpRequest) -> Access:
+        granted_authority = request.scope.get(GRANTED_AUTHORITY_SCOPE_KEY)
+        if granted_authority is not None:  # any Authorization header belongs to the host application
+            return await authenticate(granted_authority, None)
         return await authenticate(self._authority, request.bearer_token())
 
 
 def _wrap_send_with_cors(request: HttpRequest) -> Send:
     """Return an ASGI `send` function that adds the CORS and nosniff headers to the response."""
-    extra_headers = [
-        (name.lower().encode(), value.encode("latin-1", "replace"))
-        for name, value in (NOSNIFF_HEADER, *build_cors_headers(request.header("origin")))
-    ]
+    allowed_origin = choose_allowed_origin(request)
 
     async def send(event: MutableMapping[str, Any]) -> None:
         if event["type"] == "http.response.start":
-            event["headers"] = [*event["headers"], *extra_headers]
+            headers = [(name.decode("latin-1"), value.decode("latin-1")) for name, value in event["headers"]]
+            event["headers"] = encode_asgi_headers(add_common_headers(headers, allowed_origin))
         await request.send(event)
 
     return send
@@ -304,6 +306,7 @@ async def _serve_and_report_errors(gate: HttpPathHandler, request: HttpRequest) 
     except asyncio.CancelledError:
         # This client is delaying the shutdown. uvicorn would log the cancellation as an application error.
         request.abort()
+        request.stop_watching_connection()  # a `receive` that began before the abort may never return
         await request.wait_for_disconnect()
     except Exception as error:  # noqa: BLE001 - the error is logged and sent to the client
         await _send_error(request, response, error)

@@ -32,6 +32,7 @@ from triplewire.broker.rights import Scope
 from triplewire.broker.security.authority import Authority
 from triplewire.broker.wire.media import bare_media_type
 from triplewire.broker.wire.subscribe import TokenRenewedMessage, json_to_utf8
+from triplewire.gates.http.asgi import choose_authority
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import HttpResponse
 from triplewire.gates.sparql.query import read_query
@@ -89,8 +90,9 @@ class ServerSentEventsGate:
 
     async def _run_subscription(self, query: Query, request: HttpRequest, response: HttpResponse) -> None:
         access = request.client_access
+        authority = choose_authority(request.scope, self._authority)
         # The client cannot send a new token on this connection, so the stream ends as soon as a renewal is due.
-        send_queue, leases = create_send_queue(self._authority, self._limits, math.inf)
+        send_queue, leases = create_send_queue(authority, self._limits, math.inf)
         subscriber = self._scheduler.add_subscriber(leases or send_queue)
         try:
             alias = request.url_parameters().get_single("alias")

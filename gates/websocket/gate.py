@@ -15,7 +15,7 @@ from triplewire.broker.config import LimitsConfig, PathsConfig
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import BrokerError
 from triplewire.broker.security.authority import AllowAllAuthority, Authority
-from triplewire.gates.http.asgi import AsgiScope, Receive, Send
+from triplewire.gates.http.asgi import AsgiScope, Receive, Send, choose_authority
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.subscribers.connections import SubscriberConnection, SubscriberConnections
 from triplewire.gates.subscribers.send_queue import ResumedOnAnotherConnection, SlowSubscriber
@@ -112,20 +112,20 @@ class WebSocketGate:
 
     async def serve_connection(self, connection: ServerConnection) -> None:
         """Serve a connection to one of the broker's own ports until it closes."""
-        await self._serve(ServerSocket(connection))
+        await self._serve(ServerSocket(connection), self._authority)
 
     async def serve_asgi(self, scope: AsgiScope, receive: Receive, send: Send) -> None:
         """Accept a connection from an ASGI server, and serve it until it closes."""
         connection = AsgiWebSocket(scope, receive, send, self._limits.message_bytes)
         if await connection.accept():
-            await self._serve(connection)
+            await self._serve(connection, choose_authority(scope, self._authority))
 
-    async def _serve(self, connection: SubscriberSocket) -> None:
+    async def _serve(self, connection: SubscriberSocket, authority: Authority) -> None:
         try:
             session = WebSocketSession(
                 self._scheduler,
                 self._limits,
-                self._authority,
+                authority,
                 self._quotas,
                 self._renewal_grace_s,
                 address=_get_client_address(connection),
@@ -136,7 +136,7 @@ class WebSocketGate:
             return
         log.info("subscriber %d opened from %s", session.subscriber_id, connection.remote_address)
         tasks = {asyncio.create_task(self._send_queued_messages(session, connection))}
-        if self._authentication_timeout_s and not isinstance(self._authority, AllowAllAuthority):
+        if self._authentication_timeout_s and not isinstance(authority, AllowAllAuthority):
             tasks.add(asyncio.create_task(self._close_if_unauthenticated(session, connection)))
 
         def disconnect() -> None:

@@ -225,7 +225,7 @@ def test_api8_cors_does_not_allow_credentials(broker):
         params={"query": "ASK {}"},
         headers=broker.headers("all") | {"Origin": "https://elsewhere.example"},
     )
-    assert response.headers["access-control-allow-origin"] == "https://elsewhere.example"
+    assert response.headers["access-control-allow-origin"] == "*"
     assert "access-control-allow-credentials" not in response.headers
 
 

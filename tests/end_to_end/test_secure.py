@@ -87,7 +87,7 @@ def test_cors_preflight_needs_no_token_and_www_authenticate_is_exposed_to_browse
     assert response.headers["access-control-allow-headers"] == "authorization"
     response = broker.http.get("/query", headers={"Origin": "https://a.example"})
 
-    assert response.headers["access-control-allow-origin"] == "https://a.example"
+    assert response.headers["access-control-allow-origin"] == "*"
     assert "WWW-Authenticate" in response.headers["access-control-expose-headers"]
 
 

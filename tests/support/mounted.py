@@ -1,4 +1,4 @@
-"""A FastAPI application with a broker mounted at /tw, under plain uvicorn in its own process."""
+"""A FastAPI application with a broker mounted at /tw, under an ASGI server in its own process."""
 
 from __future__ import annotations
 
@@ -18,14 +18,19 @@ broker = create_app()
 app = FastAPI(lifespan=broker.lifespan)
 app.mount("/tw", broker)
 """
+_SERVER_ARGUMENTS = {
+    "uvicorn": "--port {port} --timeout-graceful-shutdown 3",
+    "gunicorn": "--bind 127.0.0.1:{port} --worker-class asgi --graceful-timeout 3 --no-control-socket",
+    "granian": "--port {port} --interface asgi --workers-kill-timeout 5",
+}
 
 
 @contextmanager
-def mounted_broker(folder, python=sys.executable, environment=os.environ):
+def mounted_broker(folder, python=sys.executable, environment=os.environ, *, source=EXAMPLE, server_name="uvicorn"):
     """Run the application in `folder`, and yield the broker's URL. Check afterwards that it shut down cleanly."""
-    (folder / "main.py").write_text(EXAMPLE, encoding="utf-8")
-    log, port = folder / "uvicorn.log", free_port()
-    command = [python, "-m", "uvicorn", "main:app", "--port", str(port), "--timeout-graceful-shutdown", "3"]
+    (folder / "main.py").write_text(source, encoding="utf-8")
+    log, port = folder / f"{server_name}.log", free_port()
+    command = [python, "-m", server_name, "main:app", *_SERVER_ARGUMENTS[server_name].format(port=port).split()]
     with (
         log.open("wb") as output,
         subprocess.Popen(command, cwd=folder, env=environment, stdout=output, stderr=output) as server,
@@ -36,5 +41,5 @@ def mounted_broker(folder, python=sys.executable, environment=os.environ):
             yield f"http://127.0.0.1:{port}/tw"
         finally:
             server.terminate()
-    assert "Application shutdown complete" in log.read_text()
+    assert server_name != "uvicorn" or "Application shutdown complete" in log.read_text()
     assert "Traceback" not in log.read_text(), log.read_text()

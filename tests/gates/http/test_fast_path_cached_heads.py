@@ -107,7 +107,7 @@ def test_status_and_cors_headers_are_not_carried_over_from_the_previous_request(
         assert json.loads(body)["status_code"] == 400
         raw.send(build_post("/update", "INSERT DATA { <urn:s> <urn:p> 3 }", "Origin: http://a.example"))
         status, fields, _ = raw.response()
-        assert (status, fields["Access-Control-Allow-Origin"]) == (200, "http://a.example")
+        assert (status, fields["Access-Control-Allow-Origin"]) == (200, "*")
 
 
 def test_concurrent_clients_each_get_their_pipelined_responses_in_order(shared_broker):

@@ -37,7 +37,7 @@ def test_preflight_allows_any_origin_method_and_header(sparql, path, origin):
     )
 
     assert (response.status_code, response.content) == (204, b"")
-    assert response.headers["access-control-allow-origin"] == origin
+    assert response.headers["access-control-allow-origin"] == "*"
     assert response.headers["access-control-allow-methods"] == "POST"
     assert response.headers["access-control-allow-headers"] == "content-type,authorization"
 
@@ -63,9 +63,12 @@ def test_every_response_has_cors_headers_if_the_request_has_an_origin(sparql, me
     response = sparql.http.request(method, path, headers=ORIGIN)
 
     assert response.status_code == status
-    assert response.headers["access-control-allow-origin"] == ORIGIN["Origin"]
+    assert response.headers["access-control-allow-origin"] == "*"
     assert "Origin" in response.headers["vary"]
-    assert "access-control-allow-origin" not in sparql.http.request(method, path).headers
+    without_origin = sparql.http.request(method, path).headers
+    assert "access-control-allow-origin" not in without_origin
+    (vary,) = without_origin.get_list("vary")
+    assert "Origin" in vary
 
 
 @pytest.mark.parametrize(
