@@ -15,7 +15,7 @@ import time
 from collections import OrderedDict
 from collections.abc import Callable, Iterator
 from itertools import chain
-from typing import Generic, TypeVar
+from typing import Generic, NamedTuple, TypeVar
 
 from triplewire.broker.config import IdempotencyConfig
 from triplewire.broker.errors import IdempotencyKeyOutOfOrder, IdempotencyKeyReused
@@ -95,6 +95,21 @@ class PerSenderFairCache(Generic[_Value]):
             self._largest_sender_entry_count = new_size
 
 
+class _NumberedKey(NamedTuple):
+    name: str
+    number: int
+
+
+def _parse_numbered_key(key: str) -> _NumberedKey | None:
+    """Split a key `NAME:NUMBER`, or return None. Padded numbers count separately, so `a:01` is not `a:1`."""
+    match = NUMBERED_IDEMPOTENCY_KEY_REGEX.fullmatch(key)
+    if match is None:
+        return None
+    name, digits = match.groups()
+    is_padded = len(digits) > 1 and digits.startswith("0")
+    return _NumberedKey(f"{name}({len(digits)} digits)" if is_padded else name, int(digits))
+
+
 class IdempotencyReceiptTable:
     """The outcomes of applied requests, by sender and idempotency key. The table is not thread-safe."""
 
@@ -117,9 +132,9 @@ class IdempotencyReceiptTable:
             IdempotencyKeyReused: The sender used the key for a different request.
             IdempotencyKeyOutOfOrder: The key is numbered, has no receipt, and a higher number was applied.
         """
-        if numbered := NUMBERED_IDEMPOTENCY_KEY_REGEX.fullmatch(key):
+        if numbered := _parse_numbered_key(key):
             try:
-                receipt = self._find_by_numbered_key(sender, numbered[1], int(numbered[2]))
+                receipt = self._find_by_numbered_key(sender, numbered.name, numbered.number)
             except IdempotencyKeyOutOfOrder:
                 if fingerprint:
                     raise
@@ -137,12 +152,12 @@ class IdempotencyReceiptTable:
 
     def add(self, receipt: IdempotencyReceipt) -> None:
         """Store the outcome of an applied request under its sender and idempotency key."""
-        if numbered := NUMBERED_IDEMPOTENCY_KEY_REGEX.fullmatch(receipt.key):
-            receipts = self._receipts_by_key_prefix.get(receipt.sender_client_id, numbered[1]) or {}
-            receipts[int(numbered[2])] = receipt
+        if numbered := _parse_numbered_key(receipt.key):
+            receipts = self._receipts_by_key_prefix.get(receipt.sender_client_id, numbered.name) or {}
+            receipts[numbered.number] = receipt
             if len(receipts) > MAX_RECEIPTS_PER_KEY_PREFIX:
                 del receipts[min(receipts)]
-            self._receipts_by_key_prefix.put(receipt.sender_client_id, numbered[1], receipts)
+            self._receipts_by_key_prefix.put(receipt.sender_client_id, numbered.name, receipts)
         elif not self._is_expired(receipt):
             if receipt.applied_at_ms >= self._next_purge_at_ms:
                 self._receipts_by_opaque_key.remove_oldest_while(self._is_expired)
@@ -151,11 +166,11 @@ class IdempotencyReceiptTable:
 
     def remove(self, receipt: IdempotencyReceipt) -> None:
         """Forget the idempotency key and outcome of a request whose change was rolled back."""
-        if numbered := NUMBERED_IDEMPOTENCY_KEY_REGEX.fullmatch(receipt.key):
-            receipts = self._receipts_by_key_prefix.get(receipt.sender_client_id, numbered[1]) or {}
-            receipts.pop(int(numbered[2]), None)
+        if numbered := _parse_numbered_key(receipt.key):
+            receipts = self._receipts_by_key_prefix.get(receipt.sender_client_id, numbered.name) or {}
+            receipts.pop(numbered.number, None)
             if not receipts:
-                self._receipts_by_key_prefix.remove(receipt.sender_client_id, numbered[1])
+                self._receipts_by_key_prefix.remove(receipt.sender_client_id, numbered.name)
         else:
             self._receipts_by_opaque_key.remove(receipt.sender_client_id, receipt.key)
 

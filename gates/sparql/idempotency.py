@@ -27,7 +27,11 @@ MAX_KEY_CHARS = 255
 # record, so its receipt reaches the other brokers, and is rolled back if Kafka does not confirm it.
 BROKER_REQUEST_FINGERPRINT = "0" * 32
 
-_QUOTED_STRING = re.compile(r'"((?:[^"\\]|\\["\\])*)"')  # RFC 8941, 3.3.3
+# The draft's value is an Item of RFC 8941, 3.3: a string with optional parameters, which mean nothing here.
+_STRING = r'"(?:[^"\\]|\\["\\])*+"'
+_PARAMETER_VALUE = rf"{_STRING}|-?[0-9]+(?:\.[0-9]+)?|[A-Za-z*][\w!#$%&'*+.^`|~:/-]*|:[A-Za-z0-9+/=]*:|\?[01]"
+_STRING_ITEM = re.compile(rf"({_STRING})(?:; *[a-z*][a-z0-9_.*-]*(?:=(?:{_PARAMETER_VALUE}))?)*+", re.ASCII)
+_REPEATED_STRING_ITEM = re.compile(rf"{_STRING_ITEM.pattern}[ \t]*,", re.ASCII)  # as a proxy joins header lines
 _BACKSLASH_ESCAPE_PATTERN = re.compile(r"\\(.)")
 _FORWARDED_KEY_HEADER_PATTERN = re.compile(r"([0-9a-f]{32})?;([!-~]{0,2048})")
 
@@ -56,17 +60,23 @@ class RequestIdempotencyKey(NamedTuple):
 
 
 def read_idempotency_key(request: HttpRequest) -> RequestIdempotencyKey | None:
-    """Return the Idempotency-Key header of a request without any quotes, or None if the header is absent.
+    """Return the Idempotency-Key header of a request without quotes and parameters, or None if it is absent.
+
+    A value that is not a quoted string is the key as it stands.
 
     Raises:
-        MalformedRequest: The key is empty, too long, or not printable ASCII.
+        MalformedRequest: There are several keys, or the key is empty, too long, or not printable ASCII.
     """
     value = request.header("idempotency-key")
     if value is None:
         return None
     text = value.strip(" \t")
-    if string := _QUOTED_STRING.fullmatch(text):
-        text = _BACKSLASH_ESCAPE_PATTERN.sub(r"\1", string[1])
+    if "," in text and (
+        _REPEATED_STRING_ITEM.match(text) or sum(name == b"idempotency-key" for name, _ in request.scope["headers"]) > 1
+    ):
+        raise MalformedRequest(f"a request can have only one {KEY_HEADER}, not {value!r:.100}")
+    if item := _STRING_ITEM.fullmatch(text):
+        text = _BACKSLASH_ESCAPE_PATTERN.sub(r"\1", item[1][1:-1])
     if not (0 < len(text) <= MAX_KEY_CHARS and text.isascii() and text.isprintable()):
         raise MalformedRequest(
             f"the {KEY_HEADER} must have 1 to {MAX_KEY_CHARS} printable ASCII characters, as a UUID has, "

@@ -40,7 +40,27 @@ def test_quoted_and_unquoted_idempotency_key_count_as_the_same_key(broker, key):
     assert count_inserted(broker, name) == 1
 
 
-@pytest.mark.parametrize("key", [b"", b'""', b"k" * 256, "ä".encode()])
+@pytest.mark.parametrize("parameters", [";v=1", '; a;b="x;,\\"y";c=?0;d=:aGk=:;e=-1.5;f=t/1'])
+def test_parameters_are_no_part_of_a_quoted_key(broker, parameters):
+    name = uuid4()
+    post(broker, f'"{name}"{parameters}', build_insert(name))
+    assert REPLAYED in post(broker, f'"{name}"', build_insert(name)).headers
+
+
+def test_keys_that_only_look_alike_are_different(broker):
+    keys = ["pad:1", "pad:01", "pad:001", "pad;v=1", "pad;v=2", "pad", "pad, pad", '"pad, other"', '"pad']
+    for is_retry in (False, True):
+        assert {REPLAYED in post(broker, key, build_insert("alike")).headers for key in keys} == {is_retry}
+    assert count_inserted(broker, "alike") == len(keys)
+
+
+def test_two_key_headers_are_refused(broker):
+    headers = [("Idempotency-Key", "one"), ("Idempotency-Key", "two")]
+    response = httpx.post(f"{broker.http}/update", data={"update": build_insert("two")}, headers=headers, timeout=30)
+    assert (response.status_code, count_inserted(broker, "two")) == (400, 0)
+
+
+@pytest.mark.parametrize("key", [b"", b'""', b"k" * 256, "ä".encode(), b'"a", "b"'])
 def test_malformed_key_is_refused(broker, key):
     assert post(broker, key, build_insert("malformed")).status_code == 400
     assert count_inserted(broker, "malformed") == 0
