@@ -19,6 +19,7 @@ A `BrokerError` has the code, the HTTP status and the description that the clien
         Conflict                      409
           IdempotencyKeyOutOfOrder         a numbered idempotency key is lower than the last one
         Gone                          410
+        PreconditionFailed            412  If-Match or If-None-Match; nothing has changed
         RequestTooLarge               413
           TermTooLong
         UnsupportedMediaType          415
@@ -185,6 +186,13 @@ class IdempotencyKeyReused(RequestError):
 
     code = "idempotency_key_reused"
     status = 422
+
+
+class PreconditionFailed(RequestError):
+    """The request's If-Match or If-None-Match header does not hold for the current data."""
+
+    code = "precondition_failed"
+    status = 412
 
 
 class RequestTooLarge(RequestError):

@@ -94,6 +94,32 @@ class GraphStoreOperation(Enum):
     DROP = "DELETE"
 
 
+ANY_DIGEST = "*"  # matches a graph that exists
+
+
+class GraphPrecondition(NamedTuple):
+    """The condition of a Graph Store write, from If-Match and If-None-Match, in terms of digests of content.
+
+    Attributes:
+        graph: The IRI of the graph to check, "" for the default graph, or None for all that the client may read.
+        required_digests: The digests of which one must match, or None.
+        excluded_digests: The digests of which none may match.
+    """
+
+    graph: str | None
+    required_digests: Sequence[str] | None
+    excluded_digests: Sequence[str]
+
+    @property
+    def compares_digests(self) -> bool:
+        """Whether the condition depends on the content, and not only on whether the graph exists."""
+        return any(digest != ANY_DIGEST for digest in chain(self.required_digests or (), self.excluded_digests))
+
+    def select_graphs(self, rights: Rights) -> GraphSet:
+        """Return the graphs whose digest is compared, for a client with these rights."""
+        return rights.readable_graphs if self.graph is None else frozenset({self.graph})
+
+
 @dataclass(frozen=True, slots=True)
 class GraphStoreWrite:
     """A write request of the Graph Store HTTP Protocol. A `graph` of None is the default graph.
@@ -111,6 +137,7 @@ class GraphStoreWrite:
     sender_client_id: str = ""
     request_digest: str = ""
     is_bulk: bool = False
+    precondition: GraphPrecondition | None = None
 
 
 class IdempotencyReceipt(NamedTuple):

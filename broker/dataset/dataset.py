@@ -30,6 +30,7 @@ from .churn import DeletedQuadTracker
 from .compaction import MemoryStoreCompactor
 from .current_store import OxigraphStoreHolder
 from .delta_writer import add_implicitly_created_graphs
+from .digests import GraphDigests
 from .maintenance import DatasetMaintenance
 from .persistence import DurableWriter, PersistentStorage
 from .shared_journal_queue import SharedJournalQueue, UncommittedWrite
@@ -41,6 +42,7 @@ class Dataset:
     Attributes:
         store_lock: Held by the core while it uses the store. Forks and store replacements wait for it.
         deleted_quad_tracker: The counts of live and dead quads.
+        graph_digests: The digests of the graphs' content.
         persistent_storage: The data directory and its journal, or None if the dataset is not persistent.
         shared_journal_queue: The writes on their way to a journal that several brokers share, or None without such a
             journal.
@@ -67,6 +69,7 @@ class Dataset:
         self._write_listeners: list[Callable[[QuadDelta], None]] = [self._maintenance_scheduler.record_write]
         self.store_lock = self._store_holder.store_lock
         self.deleted_quad_tracker = deleted_quad_tracker
+        self.graph_digests = GraphDigests(self._store_holder)
         self.persistent_storage = persistent_storage
         self.shared_journal_queue = shared_journal_queue
         self.maintenance_stats = self._maintenance_scheduler.stats
@@ -140,22 +143,23 @@ class Dataset:
             NotTheJournalWriter: Another broker is the writer. Nothing has changed.
             StoreError: The delta can't be written. Nothing has changed.
         """
-        with self._store_holder.write_lock:
-            if self.shared_journal_queue is not None:
-                change = self.shared_journal_queue.encode_write_as_record(
-                    add_implicitly_created_graphs(self.store, delta), self.last_sequence_number + 1, client
-                )
-                self._store_holder.apply_delta(delta)
-                self.shared_journal_queue.add(change)
-                self.last_sequence_number = change.sequence_number
-            elif self._durable_writer is not None:
-                self.last_sequence_number = self._durable_writer.write(delta, client)
-            else:
-                self._store_holder.apply_delta(delta)
-            if self._compactor.deltas_written_during_copy is not None:
-                self._compactor.deltas_written_during_copy.append(delta)
-        for listener in self._write_listeners:
-            listener(delta)
+        with self.graph_digests.track_write(delta):
+            with self._store_holder.write_lock:
+                if self.shared_journal_queue is not None:
+                    change = self.shared_journal_queue.encode_write_as_record(
+                        add_implicitly_created_graphs(self.store, delta), self.last_sequence_number + 1, client
+                    )
+                    self._store_holder.apply_delta(delta)
+                    self.shared_journal_queue.add(change)
+                    self.last_sequence_number = change.sequence_number
+                elif self._durable_writer is not None:
+                    self.last_sequence_number = self._durable_writer.write(delta, client)
+                else:
+                    self._store_holder.apply_delta(delta)
+                if self._compactor.deltas_written_during_copy is not None:
+                    self._compactor.deltas_written_during_copy.append(delta)
+            for listener in self._write_listeners:
+                listener(delta)
 
     def apply_replicated_delta(self, delta: QuadDelta, sequence: int, *, allow_gap: bool = False) -> None:
         """Apply the delta of another broker's journal record. The dataset must not have a journal of its own.
@@ -169,12 +173,13 @@ class Dataset:
         if sequence != self.last_sequence_number + 1 and not allow_gap:
             raise StoreError(f"record {sequence} does not follow record {self.last_sequence_number}")
         if delta:
-            with self._store_holder.write_lock:
-                self._store_holder.apply_delta(delta)
-                if self._compactor.deltas_written_during_copy is not None:
-                    self._compactor.deltas_written_during_copy.append(delta)
-            for listener in self._write_listeners:
-                listener(delta)
+            with self.graph_digests.track_write(delta):
+                with self._store_holder.write_lock:
+                    self._store_holder.apply_delta(delta)
+                    if self._compactor.deltas_written_during_copy is not None:
+                        self._compactor.deltas_written_during_copy.append(delta)
+                for listener in self._write_listeners:
+                    listener(delta)
         self.last_sequence_number = sequence
 
     def give_up_writer_role(self) -> list[UncommittedWrite]:

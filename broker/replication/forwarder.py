@@ -141,8 +141,8 @@ class UpdateForwarder:
         local_result = None if sequence is None else await self._wait_until_record_replicated(int(sequence))
         if (last_sequence := response.headers.get(LAST_SEQUENCE_HEADER)) is not None:  # earlier versions send none
             await self._wait_until_record_replicated(int(last_sequence))
+        empty_delta = QuadDelta(frozenset(), frozenset())
         if IDEMPOTENT_REPLAYED_HEADER in response.headers:
-            empty_delta = QuadDelta(frozenset(), frozenset())
             return UpdateResult(
                 0,
                 created,
@@ -150,6 +150,8 @@ class UpdateForwarder:
                 was_already_applied=True,
                 created_graph_iri=response.headers.get("Location", ""),
             )
+        if sequence is None and last_sequence is not None:  # only a write that changes nothing has no record
+            return UpdateResult(0, created, empty_delta)
         return (
             UpdateResult(0, created)
             if local_result is None
@@ -175,7 +177,7 @@ class UpdateForwarder:
             ) from None
 
     async def _send_request(self, request: Update | GraphStoreWrite, headers: dict[str, str]) -> httpx.Response:
-        if restricted_writes.is_restricted(request.rights):
+        if restricted_writes.needs_restricted_route(request):
             body = restricted_writes.encode_restricted_write(request)
             return await self._http.post(self._restricted_write_url, content=body, headers=headers)
         if isinstance(request, GraphStoreWrite):
@@ -217,7 +219,7 @@ async def _await_response(request: Awaitable[httpx.Response]) -> httpx.Response:
 
 def _response_confirms_write(request: Update | GraphStoreWrite, response: httpx.Response) -> bool:
     """Return whether the leader has applied the request. A proxy may send a page of its own with status 200."""
-    if isinstance(request, GraphStoreWrite) or restricted_writes.is_restricted(request.rights):
+    if isinstance(request, GraphStoreWrite) or restricted_writes.needs_restricted_route(request):
         return response.status_code in {201, 204}
     return is_update_confirmation(response.status_code, response.content)
 

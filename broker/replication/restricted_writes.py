@@ -1,7 +1,7 @@
-"""Forwarding of writes whose clients have rights to only some graphs.
+"""Forwarding of writes that have a precondition, or whose clients have rights to only some graphs.
 
-Only the broker that plans a write knows which graphs it touches, so the client's rights travel with the write. They
-have a route of their own, because a broker of an earlier version would ignore a header and apply the write with the
+Only the broker that plans a write can check those, so they travel with the write. They have a route of their own,
+because a broker of an earlier version would ignore a header, and apply the write unconditionally and with the
 forwarder's rights. The body is one line of JSON, followed by the text of the update or by the triples.
 """
 
@@ -11,10 +11,11 @@ import json
 from typing import Any
 
 from triplewire.broker.errors import Forbidden, MalformedRequest, MethodNotAllowed
-from triplewire.broker.model import GraphStoreOperation, GraphStoreWrite, Update
+from triplewire.broker.model import GraphPrecondition, GraphStoreOperation, GraphStoreWrite, Update
 from triplewire.broker.rights import Rights, Scope
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import HttpResponse
+from triplewire.gates.sparql.conditional import DigestReader
 from triplewire.gates.sparql.idempotency import build_replayed_response_headers, read_idempotency_key
 from triplewire.gates.sparql.update import WriteExecutor
 
@@ -25,6 +26,11 @@ METHODS = ("POST", "OPTIONS")
 def is_restricted(rights: Rights) -> bool:
     """Return whether there is a graph that a client may not read or write. The right to write includes appending."""
     return rights.readable_graphs is not None or rights.writable_graphs is not None
+
+
+def needs_restricted_route(write: Update | GraphStoreWrite) -> bool:
+    """Return whether a write must be forwarded on this module's route."""
+    return is_restricted(write.rights) or (isinstance(write, GraphStoreWrite) and write.precondition is not None)
 
 
 def encode_restricted_write(write: Update | GraphStoreWrite) -> bytes:
@@ -39,7 +45,9 @@ def encode_restricted_write(write: Update | GraphStoreWrite) -> bytes:
         head |= {"using": write.using_graphs, "using_named": write.using_named_graphs}
         text = write.sparql
     else:
-        head |= {"method": write.operation.value, "graph": write.graph, "dataset": write.is_whole_dataset}
+        target = {"method": write.operation.value, "graph": write.graph, "dataset": write.is_whole_dataset}
+        # The nesting makes a broker that knows no preconditions refuse the write.
+        head |= target if write.precondition is None else {"if": write.precondition, "then": target}
         text = write.triples
     return f"{json.dumps(head, default=sorted)}\n{text}".encode()
 
@@ -51,9 +59,13 @@ def decode_restricted_write(body: str) -> Update | GraphStoreWrite:
         head = json.loads(line)
         graph_lists = head["read"], head["append"], head["write"]
         rights = Rights(*(None if graphs is None else frozenset(graphs) for graphs in graph_lists))
+        precondition = None
+        if "if" in head:
+            precondition = GraphPrecondition(*head["if"])
+            head = head["then"]
         if "method" in head:
             operation = GraphStoreOperation(head["method"])
-            return GraphStoreWrite(operation, head["graph"], text, rights, head["dataset"])
+            return GraphStoreWrite(operation, head["graph"], text, rights, head["dataset"], precondition=precondition)
         return Update(text, tuple(head["using"]), tuple(head["using_named"]), rights)
     except (ValueError, KeyError, TypeError, RecursionError) as error:
         raise MalformedRequest(f"the body is not a forwarded write: {error!r:.200}") from error
@@ -68,8 +80,9 @@ def require_post(request: HttpRequest) -> None:
 class RestrictedWriteGate:
     """The HTTP handler that applies a forwarded write with the rights of its original client."""
 
-    def __init__(self, write_executor: WriteExecutor) -> None:
+    def __init__(self, write_executor: WriteExecutor, digests: DigestReader) -> None:
         self._write_executor = write_executor
+        self._digests = digests
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
         """Apply the write, and respond as the Graph Store does. The forwarder hides what its client may not learn."""
@@ -81,6 +94,8 @@ class RestrictedWriteGate:
         write: Any = decode_restricted_write(await request.read_text())
         if (key := read_idempotency_key(request)) is not None:
             write = key.attach_to_write_request(write, access, "")
+        if isinstance(write, GraphStoreWrite):
+            await self._digests.prepare_write(write)
         result = await self._write_executor.submit(write, bulk=request.is_low_priority)
         assert result is not None
         headers = build_replayed_response_headers(result)

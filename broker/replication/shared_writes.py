@@ -73,8 +73,10 @@ class ElectedWriterRouter:
         try:
             request = replace(request, idempotency_key=keys.next_key(), request_digest=BROKER_REQUEST_FINGERPRINT)
             result = await self._submit_with_key(request, bulk=bulk)
-            # The client sent its request only once, however often this broker retried.
-            return result and replace(result, was_already_applied=False)
+            if result is None or not result.was_already_applied:
+                return result
+            # The client sent its request only once. What this broker's first attempt changed is no longer known.
+            return replace(result, was_already_applied=False, delta=None)
         finally:
             self._idle_key_generators.append(keys)
 

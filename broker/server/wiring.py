@@ -24,6 +24,7 @@ from triplewire.broker.rights import Scope
 from triplewire.broker.runtime.extras import describe_missing_extra
 from triplewire.broker.security.authority import AllowAllAuthority
 from triplewire.broker.store.embedded import EmbeddedStore
+from triplewire.broker.store.preconditions import check_precondition
 from triplewire.gates import journal_feed
 from triplewire.gates.connectors.connectors import Connectors
 from triplewire.gates.http import echo
@@ -34,6 +35,7 @@ from triplewire.gates.journal_feed import JournalReplicationGate
 from triplewire.gates.origins import create_origin_policy, describe_exposure_to_web_pages
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.sparql import endpoint, explain, graph_store, query, update
+from triplewire.gates.sparql.conditional import DigestReader
 from triplewire.gates.sse import gate as sse
 from triplewire.gates.web.assets import public_paths
 from triplewire.gates.web.monitor import OperationsMonitor
@@ -127,6 +129,10 @@ class Broker:
                 store, self.subscriptions, _MAX_REMOTE_ENDPOINT_OUTAGE_S, max_concurrent
             )
         core = Core(store, self.subscriptions, background)
+        self._digests: DigestReader | None = None
+        if isinstance(store, EmbeddedStore):
+            core.add_write_check(partial(check_precondition, store.dataset))
+            self._digests = DigestReader(store.dataset.graph_digests)
         self.automation: Automation | None = None
         if isinstance(store, EmbeddedStore) and _needs_automation(config):
             from triplewire.broker.automation.automation import Automation
@@ -251,6 +257,7 @@ class Broker:
             self.write_executor,
             query_gate,
             paths.graph_store,
+            digests=self._digests,
             has_union_default_graph=union_default_graph,
         )
         events_gate = sse.ServerSentEventsGate(
@@ -270,10 +277,10 @@ class Broker:
             router.add_route(
                 f"{paths.journal}/snapshot", self.journal_replication_gate, journal_feed.METHODS, Scope.ADMIN
             )
-        if config.store.data or config.journal.kafka:
+        if self._digests is not None and (config.store.data or config.journal.kafka):
             router.add_route(
                 f"{paths.journal}{restricted_writes.SUBPATH}",
-                wrap(restricted_writes.RestrictedWriteGate(self.scheduler)),
+                wrap(restricted_writes.RestrictedWriteGate(self.scheduler, self._digests)),
                 restricted_writes.METHODS,
                 Scope.ADMIN,
             )

@@ -372,7 +372,7 @@ class HttpRequest:
         await asyncio.shield(self._disconnect_watcher)
 
     def stop_watching_connection(self) -> None:
-        """End the task behind `wait_for_disconnect`. The router calls this when the request has been served or aborted."""
+        """End the task behind `wait_for_disconnect`. The router calls this when the request is over."""
         if self._disconnect_watcher is not None:
             self._disconnect_watcher.cancel()
             self._disconnect_watcher = None

@@ -20,16 +20,17 @@ from pyoxigraph import NamedNode, RdfFormat
 
 from triplewire.broker.engine.result_stream import QueryResultStream
 from triplewire.broker.engine.scheduler import Scheduler
-from triplewire.broker.errors import Forbidden, GraphNotFound, MalformedRequest, MethodNotAllowed
-from triplewire.broker.model import GraphStoreOperation, GraphStoreWrite, Query
+from triplewire.broker.errors import Forbidden, GraphNotFound, MalformedRequest, MethodNotAllowed, UnsupportedOperation
+from triplewire.broker.model import GraphPrecondition, GraphStoreOperation, GraphStoreWrite, Query
 from triplewire.broker.rights import DEFAULT_GRAPH, Scope
 from triplewire.broker.wire.documents import RdfDocument, extract_rdf_documents, to_asserted_nquads, to_ntriples
-from triplewire.broker.wire.media import N_QUADS, TRIG, ResponseFormat, negotiate_response_format
+from triplewire.broker.wire.media import GRAPH_FORMATS, N_QUADS, TRIG, ResponseFormat, negotiate_response_format
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import HttpResponse
 
+from .conditional import ConditionalRead, DigestReader, read_write_precondition
 from .idempotency import compute_request_fingerprint, read_idempotency_key
-from .query import QueryGate
+from .query import QueryGate, QueryResponseBody
 from .update import WriteExecutor, build_write_response_headers, get_journal_sequence_if_permitted
 
 log = logging.getLogger("triplewire.gates.sparql")
@@ -56,9 +57,14 @@ class GraphStoreGate:
         query_gate: QueryGate,
         url_path: str,
         *,
+        digests: DigestReader | None = None,
         has_union_default_graph: bool = False,
     ) -> None:
-        """Serve `url_path`. With `has_union_default_graph`, the default graph is the union of all graphs."""
+        """Serve `url_path`. With `has_union_default_graph`, the default graph is the union of all graphs.
+
+        Without `digests`, graphs have no entity tags, and conditional writes are refused.
+        """
+        self._digests = digests
         self._has_union_default_graph = has_union_default_graph
         self._scheduler = scheduler
         self._write_executor = write_executor
@@ -86,9 +92,8 @@ class GraphStoreGate:
                     readable_graphs=request.client_access.rights.readable_graphs,
                 )
                 format_ = negotiate_response_format(request.header("accept"), _DATASET_FORMATS)
-                await self._query_gate.serve_query(
-                    request, response, query, partial(DatasetDumpResponseBody, response_format=format_)
-                )
+                convert = partial(DatasetDumpResponseBody, response_format=format_)
+                await self._send_if_modified(request, response, query, format_, graph=None, convert_tsv=convert)
         elif request.method == "DELETE":
             if not names_graph:
                 raise MalformedRequest("which graph? give ?graph=IRI or ?default")
@@ -122,20 +127,65 @@ class GraphStoreGate:
             if not await self._scheduler.check_graph_exists(graph):
                 raise GraphNotFound(f"there is no graph <{graph:.200}>")
             sparql = f"CONSTRUCT {{ ?s ?p ?o }} WHERE {{ GRAPH <{graph}> {{ ?s ?p ?o }} }}"
-        await self._query_gate.serve_query(request, response, Query(sparql, readable_graphs=rights.readable_graphs))
+        query = Query(sparql, readable_graphs=rights.readable_graphs)
+        format_ = negotiate_response_format(request.header("accept"), GRAPH_FORMATS)
+        await self._send_if_modified(request, response, query, format_, graph=self._choose_tagged_graph(graph))
+
+    def _choose_tagged_graph(self, graph: str | None) -> str | None:
+        """Return the name of the graph that the entity tag of `graph` covers, or None for all readable graphs."""
+        return None if graph is None and self._has_union_default_graph else graph or DEFAULT_GRAPH
+
+    async def _send_if_modified(
+        self,
+        request: HttpRequest,
+        response: HttpResponse,
+        query: Query,
+        response_format: ResponseFormat,
+        *,
+        graph: str | None,
+        convert_tsv: Callable[[QueryResultStream], QueryResponseBody] | None = None,
+    ) -> None:
+        """Send the results of `query` with the entity tag of `graph`, or 304. None stands for all readable graphs."""
+        reading = None
+        if self._digests is not None:
+            with request.reserve_client_quota("queries"):
+                reading = await self._digests.read(query.readable_graphs if graph is None else frozenset({graph}))
+        read = ConditionalRead(request, response_format, reading)
+        if (headers := read.find_not_modified_headers()) is not None:
+            await response.send(304, None, b"", headers)
+        else:
+            await self._query_gate.serve_query(request, response, query, convert_tsv, build_headers=read.build_headers)
+
+    def _read_precondition(
+        self, request: HttpRequest, graph: str | None, *, names_graph: bool
+    ) -> GraphPrecondition | None:
+        """Return the condition of a write. If the request names no graph, the condition is about the whole dataset."""
+        precondition = read_write_precondition(request, self._choose_tagged_graph(graph) if names_graph else None)
+        if precondition is None:
+            return None
+        if self._digests is None:
+            raise UnsupportedOperation(
+                "nothing was written, because a remote store cannot check If-Match or If-None-Match atomically"
+                " with a write; put the condition into the WHERE clause of an update"
+            )
+        # Otherwise the outcome would tell the client something about the graph.
+        if names_graph and not request.client_access.rights.may_read(graph or DEFAULT_GRAPH):
+            raise Forbidden(f"If-Match and If-None-Match need the right to read {_format_graph_for_error(graph)}")
+        return precondition
 
     async def _store_uploaded_rdf(
         self, request: HttpRequest, response: HttpResponse, graph: str | None, *, names_graph: bool
     ) -> None:
         edit = GraphStoreOperation(request.method)
         rights = request.client_access.rights
+        precondition = self._read_precondition(request, graph, names_graph=names_graph)
         target = f"graph {graph or ''}" if names_graph else "store"
         if not names_graph and request.media_type in _DATASET_MEDIA_TYPES:
             quads, fingerprint = await self._read_rdf_body_and_fingerprint(
                 request, target, request.url, to_asserted_nquads
             )
             await self._apply_write(
-                GraphStoreWrite(edit, None, quads, rights, is_whole_dataset=True),
+                GraphStoreWrite(edit, None, quads, rights, is_whole_dataset=True, precondition=precondition),
                 fingerprint,
                 request,
                 response,
@@ -151,15 +201,16 @@ class GraphStoreGate:
         triples, fingerprint = await self._read_rdf_body_and_fingerprint(
             request, target, graph or request.url, to_ntriples
         )
-        write = GraphStoreWrite(edit, graph, triples, rights)
+        write = GraphStoreWrite(edit, graph, triples, rights, precondition=precondition)
         await self._apply_write(write, fingerprint, request, response, location=None if names_graph else graph)
 
     async def _drop_graph(self, request: HttpRequest, response: HttpResponse, graph: str | None) -> None:
         rights = request.client_access.rights
         fingerprint = compute_request_fingerprint((request.method, graph or ""))
+        precondition = self._read_precondition(request, graph, names_graph=True)
         try:
             await self._apply_write(
-                GraphStoreWrite(GraphStoreOperation.DROP, graph, rights=rights),
+                GraphStoreWrite(GraphStoreOperation.DROP, graph, rights=rights, precondition=precondition),
                 fingerprint,
                 request,
                 response,
@@ -209,6 +260,8 @@ class GraphStoreGate:
         key = read_idempotency_key(request)
         if key is not None:
             write = key.attach_to_write_request(write, request.client_access, fingerprint)
+        if self._digests is not None:
+            await self._digests.prepare_write(write)
         started_at = time.perf_counter()
         updated = await self._write_executor.submit(write, bulk=request.is_low_priority)
         assert updated is not None

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Callable, Coroutine
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
 from functools import lru_cache
 from typing import Any, Protocol
 
@@ -135,17 +135,20 @@ class QueryGate:
         response: HttpResponse,
         query: Query,
         convert_tsv: Callable[[QueryResultStream], QueryResponseBody] | None = None,
+        *,
+        build_headers: Callable[[], Iterable[tuple[str, str]]] = tuple,
     ) -> None:
         """Evaluate a query and send its results: small ones with a Content-Length, large ones as a stream.
 
-        If `convert_tsv` is given, the results are produced as TSV, and its conversion of them is sent.
+        If `convert_tsv` is given, the results are produced as TSV, and its conversion of them is sent. `build_headers`
+        returns further headers, and is called when the query has taken its snapshot of the dataset.
 
         Raises:
             BrokerError: The query failed before the response started.
         """
         request.client_access.require_scope(Scope.QUERY)
         with request.reserve_client_quota("queries"):
-            await self._evaluate_and_send(request, response, query, convert_tsv)
+            await self._evaluate_and_send(request, response, query, convert_tsv, build_headers)
 
     async def _evaluate_and_send(
         self,
@@ -153,6 +156,7 @@ class QueryGate:
         response: HttpResponse,
         query: Query,
         convert_tsv: Callable[[QueryResultStream], QueryResponseBody] | None,
+        build_headers: Callable[[], Iterable[tuple[str, str]]],
     ) -> None:
         started_at = time.perf_counter()
 
@@ -168,19 +172,22 @@ class QueryGate:
             request, self._scheduler.query(query, choose_format, compress=compress)
         )
         try:
-            await self._send_results(request, response, results if convert_tsv is None else convert_tsv(results))
+            body = results if convert_tsv is None else convert_tsv(results)
+            await self._send_results(request, response, body, [*build_headers(), *_VARY_ACCEPT_HEADERS])
         finally:
             results.close()
         log_request(_SUCCESS_LOG_FORMAT, (time.perf_counter() - started_at) * 1e3)
 
-    async def _send_results(self, request: HttpRequest, response: HttpResponse, results: QueryResponseBody) -> None:
+    async def _send_results(
+        self, request: HttpRequest, response: HttpResponse, results: QueryResponseBody, headers: list[tuple[str, str]]
+    ) -> None:
         assert results.response_format is not None
         content_type = results.response_format.content_type
         complete_body = results.body_if_complete
         if complete_body is not None:
-            await response.send(200, content_type, complete_body, [("Vary", "Accept")])
+            await response.send(200, content_type, complete_body, headers)
             return
-        headers = [("Vary", "Accept, Accept-Encoding")]
+        headers.append(("Vary", "Accept-Encoding"))
         if results.is_compressed:
             headers.append(("Content-Encoding", "gzip"))
         await response.start_streaming(200, content_type, headers)

@@ -240,14 +240,15 @@ def _describe_graph_store() -> OpenApiObject:
         "201": _describe_status(HTTPStatus.CREATED),
         "204": _describe_status(HTTPStatus.NO_CONTENT),
     }
+    not_modified = {"304": _describe_status(HTTPStatus.NOT_MODIFIED)}
     operations: list[tuple[str, str, OpenApiObject]] = [
-        ("get", "Read a graph, or the whole dataset if none is named", {"ok": document}),
+        ("get", "Read a graph, or the whole dataset if none is named", {"ok": document, "others": not_modified}),
         ("put", "Replace a graph", {"body": document, "others": success_responses}),
         ("post", "Add to a graph", {"body": document, "others": success_responses}),
         ("delete", "Drop a graph", {"others": success_responses}),
     ]
     return {
-        method: _build_operation(summary, parameters=graph_parameters, refusals=(404, 406, 500, 502), **parts)
+        method: _build_operation(summary, parameters=graph_parameters, refusals=(404, 406, 412, 500, 502), **parts)
         for method, summary, parts in operations
     }
 

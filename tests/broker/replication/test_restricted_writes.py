@@ -5,7 +5,7 @@ from support.cluster_clients import PERMISSIONS, assert_rights_apply_to_updates,
 from support.running import RunningBroker
 
 from triplewire.broker.errors import MalformedRequest
-from triplewire.broker.model import GraphStoreOperation, GraphStoreWrite, Update
+from triplewire.broker.model import GraphPrecondition, GraphStoreOperation, GraphStoreWrite, Update
 from triplewire.broker.replication.restricted_writes import decode_restricted_write, encode_restricted_write
 from triplewire.broker.rights import NO_RIGHTS, Rights
 
@@ -15,6 +15,7 @@ def test_write_and_rights_survive_encoding(rights):
     for write in (
         Update("CLEAR\nALL", ("urn:a",), ("urn:b",), rights),
         GraphStoreWrite(GraphStoreOperation.MERGE, None, "<a:a> <a:a> <a:a> .\n", rights, True),
+        GraphStoreWrite(GraphStoreOperation.DROP, "urn:w", "", rights, precondition=GraphPrecondition("", ["a"], [])),
     ):
         assert decode_restricted_write(encode_restricted_write(write).decode()) == write
 
