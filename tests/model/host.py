@@ -12,6 +12,7 @@ import json
 import os
 import signal
 import sys
+from types import SimpleNamespace
 from unittest import mock
 
 import uvloop
@@ -127,5 +128,10 @@ async def _serve_commands():
 
 
 if __name__ == "__main__":
-    with mock.patch("triplewire.broker.replication.follower.MAX_RETRY_DELAY_S", 0.03):
+    # Otherwise an example would mostly wait: for uvicorn to shut down, and for the follower to reconnect.
+    _IMPATIENT_ASYNCIO = SimpleNamespace(**vars(asyncio) | {"sleep": lambda _: asyncio.sleep(0.002)})
+    with (
+        mock.patch("uvicorn.server.asyncio", _IMPATIENT_ASYNCIO),
+        mock.patch("triplewire.broker.replication.follower.MAX_RETRY_DELAY_S", 0.03),
+    ):
         uvloop.run(_serve_commands())
