@@ -138,7 +138,7 @@ class Access:
     def require_scope(self, scope: Scope) -> None:
         """Raise `Forbidden` if the token lacks `scope`."""
         if scope not in self.scopes:
-            raise Forbidden(f"the token has no scope {scope.value}", code="insufficient_scope")
+            raise Forbidden(f"this client has no scope {scope.value}", code="insufficient_scope")
 
 
 # The access of every client when authentication is off.
