@@ -1,0 +1,77 @@
+// The entries of tolerances.toml that correct Jena where it departs from the standard.
+
+import java.time.Duration;
+import org.apache.jena.datatypes.xsd.XSDDatatype;
+import org.apache.jena.graph.Node;
+import org.apache.jena.sparql.expr.ExprEvalException;
+import org.apache.jena.sparql.expr.NodeValue;
+import org.apache.jena.sparql.expr.aggregate.AggGroupConcatDistinct;
+import org.apache.jena.sparql.expr.aggregate.Aggregator;
+
+final class JenaFaults {
+    private static final String[] TIME_FUNCTIONS = {
+        "year", "month", "day", "hours", "minutes", "seconds", "timezone", "tz"};
+
+    static NodeValue startSubstringAtOne(Call call) {
+        boolean startsAtZero = call.is("substr") && call.arguments().size() == 2
+            && call.last().equals(NodeValue.nvZERO);
+        return (startsAtZero ? call.with(1, NodeValue.nvONE) : call).proceed();
+    }
+
+    static NodeValue reportTypeErrors(Call call) {
+        if (call.is(TIME_FUNCTIONS) && !call.first().isLiteral()) throw new ExprEvalException("not a literal");
+        return call.proceed();
+    }
+
+    static NodeValue widenFloat(Call call) {
+        if (!call.is("xsd:double") || !isFloat(call.first())) return call.proceed();
+        return NodeValue.makeDouble(call.first().getFloat());
+    }
+
+    static NodeValue keepSignOfZero(Call call) {
+        NodeValue result = call.proceed();
+        if (!call.is("round") || result.isDecimal() || result.getDouble() != 0) return result;
+        double zero = Math.copySign(0, call.first().getDouble());
+        return isFloat(result) ? NodeValue.makeFloat((float) zero) : NodeValue.makeDouble(zero);
+    }
+
+    static NodeValue addDurations(Call call) {
+        boolean isSum = call.is("+", "-") && call.arguments().size() == 2;
+        if (!isSum || !call.arguments().stream().allMatch(JenaFaults::hasOnlyDaysAndTime)) return call.proceed();
+        Duration left = Duration.parse(call.first().asString());
+        Duration right = Duration.parse(call.last().asString());
+        Duration sum = call.is("+") ? left.plus(right) : left.minus(right);
+        boolean isGeneral = !call.first().getDatatypeURI().equals(call.last().getDatatypeURI());
+        String datatype = isGeneral ? XSDDatatype.XSDduration.getURI() : call.first().getDatatypeURI();
+        return NodeValue.makeNode((sum.isNegative() ? "-" : "") + sum.abs(), null, datatype);
+    }
+
+    static NodeValue compareAsDateTimes(Call call) {
+        boolean areDates = call.first().isDate() && call.last().isDate();
+        boolean areTimes = call.first().isTime() && call.last().isTime();
+        return (call.isComparison() && (areDates || areTimes) ? call.map(JenaFaults::toDateTime) : call).proceed();
+    }
+
+    /** Returns the xsd:dateTime by which XPath compares a date or a time. Any other value stays as it is. */
+    static NodeValue toDateTime(NodeValue value) {
+        if (value.isDate()) return NodeValue.makeDateTime(value.asString().replaceFirst("^.{10}", "$0T00:00:00"));
+        return value.isTime() ? NodeValue.makeDateTime("1972-12-31T" + value.asString()) : value;
+    }
+
+    static Aggregator concatenateNothingToEmptyString(AggGroupConcatDistinct function) {
+        return new AggGroupConcatDistinct(function.getExprList().get(0), function.getSeparator()) {
+            @Override
+            public Node getValueEmpty() {
+                return NodeValue.nvEmptyString.asNode();
+            }
+        };
+    }
+
+    private static boolean isFloat(NodeValue value) {
+        return value.isFloat() && !value.isDecimal();
+    }
+
+    static boolean hasOnlyDaysAndTime(NodeValue value) {
+        return value.isDuration() && value.asString().matches("-?P(\\d+D)?(T.*)?");
+    }
+}

@@ -1,0 +1,92 @@
+"""The broker's results equal those of Apache Jena, which shares no code with Oxigraph."""
+
+from __future__ import annotations
+
+import os
+import secrets
+from contextlib import closing
+
+import pytest
+from hypothesis import settings
+from oracle.building import PROLOGUE
+from oracle.comparison import TOLERANCES, Comparison
+from oracle.operations import Query
+from support.examples import examples
+from support.running import RunningBroker
+
+pytestmark = pytest.mark.slow
+
+SEED_VARIABLE = "TRIPLEWIRE_ORACLE_SEED"
+MAX_REPORTED_DIFFERENCES = 20
+MEAN_IN_FAHRENHEIT = """SELECT ?room (AVG(?celsius) * 1.8 + 32 AS ?fahrenheit) { ?sensor :in ?room ; :celsius ?celsius }
+GROUP BY ?room HAVING(AVG(?celsius) * 1.8 + 32 > 86)"""
+CONVERT_TO_CELSIUS = """DELETE { ?sensor :fahrenheit ?fahrenheit } INSERT { ?sensor :celsius ?celsius }
+WHERE { ?sensor :fahrenheit ?fahrenheit BIND((?fahrenheit - 32) * (5 / 9) AS ?celsius) }"""
+RECORD_HOT_ROOMS = f"INSERT {{ ?room :wasHot ?fahrenheit }} WHERE {{ {MEAN_IN_FAHRENHEIT} }}"
+
+
+@pytest.fixture(scope="module")
+def broker():
+    # On a busy machine, the default would move ordinary subscriptions to the background.
+    running = RunningBroker.start("--set", "scheduler.evaluation_s=10")
+    yield running
+    assert running.stop() == 0
+
+
+@pytest.mark.hypothesis
+def test_generated_requests_give_jenas_results(broker, jena):
+    seed = int(os.environ.get(SEED_VARIABLE) or (0 if settings.default.derandomize else secrets.randbelow(10**9)))
+    reports = []
+
+    with closing(Comparison(broker, jena)) as comparison:
+        counts = comparison.counts
+        while (cases := counts["query"] + counts["update"] + counts["subscription"]) < examples(10_000):
+            comparison.run_scenario(seed)
+            reports += [f"{SEED_VARIABLE}={seed}: {text}" for text in comparison.differences[len(reports) :]]
+            seed += 1
+            if len(reports) >= MAX_REPORTED_DIFFERENCES:
+                break
+
+    print(dict(counts))
+    assert not reports, "\n\n".join(sorted(reports, key=len))
+    if cases >= 1000:  # the generator has not degenerated into requests that prove nothing
+        assert counts["undetermined"] < cases / 20
+        assert counts["results with rows"] > counts["results"] / 2
+
+
+def test_trigger_and_subscription_with_decimal_arithmetic_give_jenas_results(jena, tmp_path):
+    config = tmp_path / "broker.toml"
+    triggers = {"convert": CONVERT_TO_CELSIUS, "record": RECORD_HOT_ROOMS}
+    config.write_text(
+        "".join(f'[triggers.{name}]\nupdate = """{PROLOGUE}{text}"""\n' for name, text in triggers.items())
+    )
+    readings = [":celsius 35", ":celsius 35", ":celsius 36", ":fahrenheit 70.5", ":fahrenheit 32", ":fahrenheit 140.1"]
+    broker = RunningBroker.start("--config", str(config), "--set", "scheduler.evaluation_s=10")
+
+    try:
+        with closing(Comparison(broker, jena)) as comparison:
+            comparison.load("")
+            comparison.subscribe(Query(MEAN_IN_FAHRENHEIT))
+            for number, reading in enumerate(readings):
+                update = f"INSERT DATA {{ :sensor{number} :in :attic ; {reading} }}"
+                assert comparison.update(update, triggered=" ; ".join(triggers.values())), comparison.differences
+    finally:
+        broker.stop()
+
+    assert not comparison.differences
+    assert len(jena.query("SELECT * { :attic :wasHot ?fahrenheit }").rows) == 4
+
+
+@pytest.mark.parametrize("name", TOLERANCES)
+def test_each_tolerance_is_needed_for_its_example(broker, jena, name):
+    tolerance = TOLERANCES[name]
+
+    def find_differences(tolerances):
+        with closing(Comparison(broker, jena, tolerances)) as comparison:
+            comparison.load(tolerance.get("data", ""))
+            comparison.query(Query(tolerance["example"]))
+            return comparison.differences
+
+    assert len(tolerance.keys() & {"standard", "manual", "jena"}) == 1
+    assert not find_differences(TOLERANCES)
+    assert find_differences(TOLERANCES.keys() - {name})
