@@ -56,9 +56,10 @@ class OxigraphStoreHolder:
         Raises:
             StoreError: The store is closed, or has failed and could not be reopened.
         """
-        if self.store is None:
+        store = self.store  # read once, because another thread may close the store
+        if store is None:
             raise StoreError("the store is not open")
-        return self.store
+        return store
 
     def apply_delta(self, delta: QuadDelta) -> None:
         """Write a delta to the store atomically. The caller holds `write_lock`."""

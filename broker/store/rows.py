@@ -98,7 +98,7 @@ def _collect_triples(triples: Iterable[Triple | Quad], max_rows: int, max_cpu_s:
 def _enforce_row_and_cpu_limits(rows: Iterable[Row], max_rows: int, max_cpu_s: float | None) -> Iterable[Row]:
     for count, row in enumerate(rows if max_cpu_s is None else limit_cpu_time(rows, max_cpu_s), 1):
         if count > max_rows:
-            raise RequestTooLarge(f"the answer has more than {max_rows} rows (limits.result_rows)")
+            raise RequestTooLarge(f"the results have more than {max_rows} rows (limits.result_rows)")
         yield row
 
 
@@ -137,7 +137,7 @@ class ResultRowCollector:
         self._chunks.append(data)
         self._received_bytes += len(data)
         if self._received_bytes > self._max_bytes:
-            raise RequestTooLarge(f"the answer has more than {self._max_bytes} bytes ({self._setting_name})")
+            raise RequestTooLarge(f"the results have more than {self._max_bytes} bytes ({self._setting_name})")
         return len(data)
 
     def parse_dry_run_rows(self) -> list[Row]:

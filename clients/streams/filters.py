@@ -67,11 +67,11 @@ def make_triple_pattern_filter(pattern: str) -> EventPredicate:
     numbers = iter(range(3))
     terms = _TRIPLE_WILDCARD_PATTERN.sub(lambda _: f"?any{next(numbers, 0)}", pattern)
     if any(brace in terms for brace in "{}"):
-        raise ValueError(f"not a triple's pattern: {pattern!r}")
+        raise ValueError(f"not a triple pattern: {pattern!r}")
     try:
         return make_ask_query_filter(f"ASK {{ {terms} }}")
     except ValueError as error:
-        raise ValueError(f"not a triple's pattern, as `* <http://example.org/p> ?v`: {pattern!r}") from error
+        raise ValueError(f"not a triple pattern, such as `* <http://example.org/p> ?v`: {pattern!r}") from error
 
 
 def make_ask_query_filter(ask: str) -> EventPredicate:

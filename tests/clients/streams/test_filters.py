@@ -90,8 +90,8 @@ def test_rdf_filters_pass_matching_events_in_every_rdf_syntax(syntax, body):
     ("name", "value", "why"),
     [
         ("sources", "s", "source, application"),
-        ("triple", "a b", "not a triple's pattern"),
-        ("triple", "* * * } SELECT * {", "not a triple's pattern"),
+        ("triple", "a b", "not a triple pattern"),
+        ("triple", "* * * } SELECT * {", "not a triple pattern"),
         ("ask", "ASK {", "not SPARQL"),
         ("ask", "SELECT * {}", "must be an ASK"),
     ],
