@@ -177,10 +177,8 @@ class TriggerRunner:
         if not rows:
             return
         candidates = trigger.update.build_runs(trigger.to_solutions(rows), now_ns)
-        runs = choose_batch(trigger.update, candidates, store)
+        runs, deleted, inserted = choose_batch(trigger.update, candidates, store, now_ns)
         rows[:] = (tuple(run.solution.values()) for run in runs)
-        deleted = [quad for run in runs for quad in run.deleted]
-        inserted = [quad for run in runs for quad in run.inserted]
         with store.store_lock:
             chain = cause.chain.add_runs(trigger.name, rows, inserted, store.match_quads, now_ns)
         trigger.start_runs(rows, runs, len(candidates))

@@ -36,6 +36,8 @@ from .trigger_update import Run, TriggerUpdate
 log = logging.getLogger("triplewire.broker.automation")
 
 _MAX_BATCH_SIZE = 100
+_MAX_ACCUMULATING_BATCH_SIZE = 1000
+_ACCUMULATING_BATCHES_PER_BACKLOG = 4
 _MAX_REMEMBERED_NEW_VALUES = 1000
 _MAX_HEALTHY_BACKLOG_S = 60
 
@@ -166,7 +168,10 @@ class Trigger:
         if self.update.replaced_variables:
             self._new_values.extend(value for run in runs for value in run.new_values if value is not None)
         # The planning for the other candidates was wasted.
-        self._batch_size = min(2 * (len(rows) if len(rows) < candidate_count else self._batch_size), _MAX_BATCH_SIZE)
+        size = 2 * (len(rows) if len(rows) < candidate_count else self._batch_size)
+        # A change of an accumulator can replace all waiting solutions, which costs more than the runs of a few.
+        backlog_share = len(self._pending) // _ACCUMULATING_BATCHES_PER_BACKLOG if self.update.accumulators else 0
+        self._batch_size = min(size, max(_MAX_BATCH_SIZE, min(backlog_share, _MAX_ACCUMULATING_BATCH_SIZE)))
 
     def record_runs(self, rows: list[Row]) -> None:
         """Count a written batch, and warn once if a restart would repeat its effect."""

@@ -6,43 +6,34 @@ are therefore *deferred*: they are cut from the end of the WHERE clause, and eva
 
 from __future__ import annotations
 
-from bisect import bisect_left
-from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
-from itertools import takewhile
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
-import pyoxigraph
-from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad, Variable
+from pyoxigraph import DefaultGraph, NamedNode, Quad
 
 from triplewire.broker.config import Config, TriggerConfig
 from triplewire.broker.errors import InvalidSetting, ProfileError, RequestError, SparqlSyntaxError
 from triplewire.broker.model import Query, Term, Update
-from triplewire.broker.namespaces import XSD
-from triplewire.broker.sparql import placeholders, tree
+from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.diagnosis import syntax_error
-from triplewire.broker.sparql.now import format_now_literal
 from triplewire.broker.sparql.parser import (
     ParsedSparql,
     SparqlTextRewriter,
     parse_update,
-    unused_variable_names,
 )
 from triplewire.broker.sparql.prologue import Prologue
-from triplewire.broker.sparql.translation import translate_pattern_for_oxigraph
 from triplewire.broker.sparql.validation import check_syntax
 from triplewire.broker.update.canonical import check_term_lengths
 from triplewire.broker.update.operations import ModifyOperation, parse_operations
-from triplewire.broker.update.plan import Solution, evaluate_select_query
+from triplewire.broker.update.plan import Solution
 from triplewire.broker.update.templates import QuadTemplate, reject_quads_with_placeholders
 from triplewire.broker.update.validation import validate_update
 from triplewire.spu.analysis.analysis import analyze_query
 from triplewire.spu.deadlines import now_comparison_deadlines
 
-_GET_VALUE_FUNCTION = NamedNode(f"{placeholders.IRI_NAMESPACE}solution-value")
-_XSD_DATE_TIME = NamedNode(f"{XSD}dateTime")
-_DEFERRED_FUNCTIONS = tree.VOLATILE_FUNCTIONS | {"NOW"}
+from .binds import BindEvaluator, cut_bind, find_changing_binds
+from .variables import find_accumulators, find_replaced_variables, find_star_variables
 
 
 class Run(NamedTuple):
@@ -81,8 +72,7 @@ class TriggerUpdate:
         query: The query whose rows are those solutions.
         analysis: The analysis of that query.
         creates_new_values: Whether two runs for the same solution insert different quads.
-        replaced_variables: The variables that the WHERE clause binds only so that their values can be deleted.
-        star_variables: The variables that occur in only one block of triple patterns, and not in a property path.
+        replaced_variables, star_variables, accumulators: The variables with the roles that `variables.py` describes.
 
     Raises:
         RequestError: The update is invalid, or cannot be a trigger.
@@ -106,16 +96,11 @@ class TriggerUpdate:
                 )
         for name in sorted(set(operation.template_variables) - tree.variables_in_scope(where)):
             raise syntax_error(text, where.start_offset, f"?{name} has no value; bind it in the WHERE clause")
-        deferred = _find_deferred_binds(where)
+        deferred = find_changing_binds(where)
         _check_where_clause(parsed, where, deferred)
         rewriter = SparqlTextRewriter(parsed)
-        self._row_variable = next(unused_variable_names("row", parsed.variable_names()))
-        self._now_variable = next(unused_variable_names("now", parsed.variable_names()))
-        _replace_now_calls(rewriter, deferred, f"(?{self._now_variable})")
-        self._deferred_text = " ".join(_cut_bind(parsed, rewriter, bind) for bind in deferred)
-        self._deferred_outputs = [bind.variable for bind in deferred]
-        inputs = {name for bind in deferred for name in bind.expression.variables}
-        self._deferred_inputs = [*sorted(inputs.difference(self._deferred_outputs)), self._now_variable]
+        for bind in deferred:
+            cut_bind(parsed, rewriter, bind)
         self._leading_variables = _find_leading_variables(where)
         self._pattern = rewriter.text_between(where.start_offset + 1, where.end_offset - 1)
         default_graphs = update.using_graphs or tuple(graph.value for graph in operation.using_graphs)
@@ -134,8 +119,12 @@ class TriggerUpdate:
             union_default_graph=config.sparql.union_default_graph,
         )
         self._time_dependence = self.analysis.time_dependence
-        self.replaced_variables = _find_replaced_variables(parsed, where, operation)
-        self.star_variables = _find_star_variables(where)
+        self.replaced_variables = find_replaced_variables(parsed, where, operation)
+        self.star_variables = find_star_variables(where)
+        self.accumulators = find_accumulators(parsed, where, operation, self.analysis)
+        self._deferred_binds = BindEvaluator(parsed, deferred, operation.base_declaration, self._base_iri)
+        accumulating = find_changing_binds(where, self.accumulators)
+        self._accumulating_binds = BindEvaluator(parsed, accumulating, operation.base_declaration, self._base_iri)
         self.creates_new_values = bool(deferred) or any(
             template.blank_node_variables for template in operation.templates
         )
@@ -159,11 +148,13 @@ class TriggerUpdate:
 
     def build_runs(self, solutions: Sequence[Solution], now_ns: int) -> list[Run]:
         """Return the run for each solution, with `now_ns` as NOW(). Raise `RequestError` for an illegal term."""
-        if not self._deferred_text:
-            return [self._build_run(solution, solution) for solution in solutions]
-        now = {self._now_variable: _create_time_literal(now_ns)}
-        complete_solutions = self._evaluate_deferred_binds([{**solution, **now} for solution in solutions])
+        complete_solutions = self._deferred_binds.extend_solutions(solutions, now_ns)
         return [self._build_run(*pair) for pair in zip(solutions, complete_solutions, strict=True)]
+
+    def rebuild_run(self, solution: Solution, accumulator_values: Solution, now_ns: int) -> Run:
+        """Return the run for the solution that takes the place of `solution` when the accumulators have new values."""
+        (values,) = self._accumulating_binds.extend_solutions([{**solution, **accumulator_values}], now_ns)
+        return self._build_run(solution, values)
 
     def _build_run(self, solution: Solution, values: Solution) -> Run:
         operation = self._operation
@@ -175,7 +166,7 @@ class TriggerUpdate:
 
         inserted = list(reject_quads_with_placeholders(fill(operation.insert_template)))
         return Run(
-            solution, fill(operation.delete_template), inserted, [values[name] for name in self._deferred_outputs]
+            solution, fill(operation.delete_template), inserted, [values[name] for name in self._deferred_binds.outputs]
         )
 
     def has_deadline_between(self, quads: Iterable[Quad], start_ns: int, end_ns: int) -> bool:
@@ -188,52 +179,6 @@ class TriggerUpdate:
             if source.predicate in {None, quad.predicate}
             for deadline_ns in now_comparison_deadlines(quad.object, timing.offsets_from_timestamp_ns)
         )
-
-    def _evaluate_deferred_binds(self, solutions: Sequence[Solution]) -> list[Solution]:
-        """Extend each solution. Its values reach Oxigraph through a function, since text cannot name blank nodes."""
-        row = f"?{self._row_variable}"
-        outputs = self._deferred_outputs
-        numbers = " ".join(map(str, range(len(solutions))))
-        inputs = " ".join(f'BIND({_GET_VALUE_FUNCTION}({row}, "{name}") AS ?{name})' for name in self._deferred_inputs)
-        binds = translate_pattern_for_oxigraph(f"{{ {self._deferred_text} }}").strip().removeprefix("{")
-        columns = " ".join(f"?{name}" for name in outputs)
-        options: Mapping[str, Any] = {
-            "base_iri": self._base_iri,
-            "custom_functions": {
-                _GET_VALUE_FUNCTION: lambda number, name: solutions[int(number.value)].get(name.value)
-            },
-        }
-        rows: Any = evaluate_select_query(
-            pyoxigraph.Store(),
-            (
-                f"{self._operation.base_declaration} SELECT {row} {columns} {{ VALUES {row} {{ {numbers} }} "
-                f"{inputs} {binds}"
-            ),
-            options,
-        )
-        values_by_number = {int(number.value): dict(zip(outputs, values, strict=True)) for number, *values in rows}
-        return [{**solution, **values_by_number[number]} for number, solution in enumerate(solutions)]
-
-
-def _create_time_literal(time_ns: int) -> Literal:
-    return Literal(format_now_literal(time_ns).split('"')[1], datatype=_XSD_DATE_TIME)
-
-
-def _find_deferred_binds(where: tree.GroupGraphPattern) -> list[tree.Bind]:
-    """Return the BINDs after the last pattern whose values differ from one evaluation to the next."""
-    tail = list(takewhile(lambda element: isinstance(element, tree.Bind | tree.Filter), reversed(where.elements)))
-    deferred: list[tree.Bind] = []
-    for element in reversed(tail):
-        if (
-            isinstance(element, tree.Bind)
-            and not element.expression.exists_patterns
-            and (
-                element.expression.called_function_names & _DEFERRED_FUNCTIONS
-                or element.expression.variables & {bind.variable for bind in deferred}
-            )
-        ):
-            deferred.append(element)
-    return deferred
 
 
 def _check_where_clause(parsed: ParsedSparql[object], where: tree.GroupGraphPattern, deferred: list[tree.Bind]) -> None:
@@ -261,43 +206,6 @@ def _list_assigned_expressions(node: tree.TreeNode) -> list[tree.Expression]:
     if isinstance(node, tree.Select):
         return [column.expression for column in node.columns_and_named_group_keys if column.expression]
     return [node.expression] if isinstance(node, tree.Bind) else []
-
-
-def _cut_bind(parsed: ParsedSparql[object], rewriter: SparqlTextRewriter, bind: tree.Bind) -> str:
-    """Remove the tokens `BIND ( expression AS ?variable )` and the optional dot after them, and return their text."""
-    offsets = parsed.token_start_offsets
-    start = offsets[bisect_left(offsets, bind.expression.start_offset) - 2]
-    end = offsets[bisect_left(offsets, bind.expression.end_offset) + 3]
-    text = rewriter.text_between(start, end)
-    rewriter.replace(start, end + 1 if parsed.text[end] == "." else end, "")
-    return text
-
-
-def _replace_now_calls(rewriter: SparqlTextRewriter, binds: list[tree.Bind], text: str) -> None:
-    for bind in binds:
-        for part in bind.expression.subexpressions():
-            if isinstance(part, tree.FunctionCall) and part.name == "NOW":
-                rewriter.replace(part.start_offset, part.end_offset, text)
-
-
-def _find_replaced_variables(
-    parsed: ParsedSparql[object], where: tree.GroupGraphPattern, operation: ModifyOperation
-) -> set[str]:
-    if operation.delete_template is None or operation.insert_template is None:
-        return set()
-    counts = Counter(token.text[1:] for token in parsed.variable_tokens if token.start_offset > where.start_offset)
-    names = set(operation.delete_template.variables).difference(operation.insert_template.variables)
-    return {name for name in names if counts[name] == 1}
-
-
-def _find_star_variables(where: tree.GroupGraphPattern) -> set[Variable]:
-    blocks = [node for node in tree.walk(where) if isinstance(node, tree.TriplesBlock)]
-    counts = Counter(name for block in blocks for name in tree.variables_in_scope(block))
-    for block in blocks:
-        for triple in block.triple_patterns:
-            if not tree.is_plain_triple_pattern(triple):
-                counts.update(tree.variables_of_triple(triple))
-    return {Variable(name) for name, count in counts.items() if count == 1 and not name.startswith("_:")}
 
 
 def _find_leading_variables(group: tree.GroupGraphPattern) -> list[str]:

@@ -215,3 +215,23 @@ def test_memory_and_disk_under_steady_readings(tmp_path):
                         samples.append((client.get("/health").json()["dataset"]["quads"], memory / 2**20, disk / 2**20))
             table.add(first + 50, *map(max, zip(*samples, strict=True)))
     table.print()
+
+
+def test_lag_and_size_under_large_updates():
+    """One client sends updates of 3,000 observations for two minutes, as fast as the broker accepts them."""
+    table = BenchmarkTable("Maximum in each period of 20 s", "observations", "quads", "lag s", "update ms")
+    with (
+        serve(TIME_PROPERTY, "--set=retention.old.max_age=PT3S") as broker,
+        httpx.Client(base_url=broker.http, timeout=60) as client,
+        connect(broker) as send,
+    ):
+        started_at, firsts = time.time(), count(0, 3000)
+        for period in range(1, 7):
+            samples = []
+            while time.time() < started_at + 20 * period:
+                first = next(firsts)
+                duration_ms = send("update", observations(range(first, first + 3000), lambda _: time.time()))
+                health = client.get("/health").json()
+                samples.append((health["dataset"]["quads"], health["retention"]["lag_s"], duration_ms))
+            table.add(first + 3000, *map(max, zip(*samples, strict=True)))
+    table.print()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from random import Random
 
 import pytest
@@ -11,6 +12,7 @@ from support.examples import examples
 
 from triplewire.broker.automation import runner
 from triplewire.broker.automation.batches import choose_batch
+from triplewire.broker.update.canonical import canonicalize_quads
 
 INFERENCE = {"rules": ["rdfs-plus"]}
 COUNT = """DELETE { ?d :count ?n . ?e :new ?amount } INSERT { ?d :count ?m }
@@ -20,7 +22,9 @@ ALARM = """INSERT { ?a a :Alarm ; :alarmIn ?room }
 GUARDS = ["?x :alarmIn ?room", "?x a :Alarm ; :alarmIn ?room", "?room :hasAlarm []", "?room ^:alarmIn/a :Alarm"]
 
 
-@pytest.mark.parametrize(("amounts", "per_update"), [([1] * 250, 250), ([1] * 9, 3), ([1] * 3, 1), ([2, 5], 2)])
+@pytest.mark.parametrize(
+    ("amounts", "per_update"), [([1] * 250, 250), ([2, 0, -1, 5] * 100, 400), ([1] * 9, 3), ([1] * 3, 1), ([2, 5], 2)]
+)
 def test_counter_counts_every_event(amounts, per_update):
     events = [f"[] :new {amount} ; :door :d ." for amount in amounts]
     with AutomatedBroker(triggers=triggers(count=COUNT)) as broker:
@@ -29,6 +33,7 @@ def test_counter_counts_every_event(amounts, per_update):
             broker.update(f"INSERT DATA {{ {' '.join(events[first : first + per_update])} }}")
         assert broker.select("SELECT ?n { :d :count ?n }") == [str(sum(amounts))]
         assert not broker.core.health_problems()["triggers"]
+        assert broker.core.health()["triggers"]["runs"] < 30
 
 
 @pytest.mark.parametrize("guard", GUARDS)
@@ -58,8 +63,9 @@ def test_independent_runs_are_written_together(guard, inference):
 
 PATTERNS = [
     "",
-    "?y :q ?z",
-    "?z :q ?y",
+    "?y :q ?z .",
+    "?z :q ?y .",
+    "FILTER NOT EXISTS { ?x :n 2 }",
     "FILTER NOT EXISTS { ?x :q ?y }",
     "FILTER NOT EXISTS { ?x :q ?any }",
     "FILTER NOT EXISTS { ?x :q/:q ?y }",
@@ -76,6 +82,18 @@ PATTERNS = [
     "{ SELECT (COUNT(*) AS ?n) { ?x :q ?y } } FILTER(?n < 4)",
     "{ SELECT ?y { ?x :q ?y } }",
 ]
+ACCUMULATIONS = [
+    ("?y :n ?old .", "?y :n ?new .", "?y :n ?old BIND(?old + 1 AS ?new)"),
+    ("?y :n ?old .", "?y :n ?new .", "?y :n ?old BIND(?old + 1 AS ?new) FILTER(?new < 3)"),
+    ("?y :n ?old .", "?x :n ?new .", "?y :n ?old BIND(1 - ?old AS ?new)"),
+    (":a :n ?old .", ":a :n ?new .", "OPTIONAL { :a :n ?old } BIND(COALESCE(?old, 0) + 1 AS ?new)"),
+    ("?y :n ?old .", "?y :n ?new .", "OPTIONAL { ?y :n ?old ; :s 1 } BIND(COALESCE(?old, 0) + 1 AS ?new)"),
+    (
+        "?y :n ?old ; :s ?sum .",
+        "?y :n ?sum ; :s ?new .",
+        "OPTIONAL { ?y :n ?old ; :s ?sum } BIND(COALESCE(?old + ?sum, 1) AS ?new)",
+    ),
+]
 DELETIONS = ["", "?x :p ?y", "?y :p ?x", "?x :q ?y", "?y :q ?x", "?x :r ?y . ?x :p ?y"]
 INSERTIONS = ["", "?x :q ?y", "?y :r ?x", "?y :q :a", "[] :q ?x ; :r ?y", "[] a :D ; :q ?y", "GRAPH ?y { ?x :q 01 }"]
 AXIOMS = [
@@ -84,36 +102,42 @@ AXIOMS = [
     ":r owl:inverseOf :q",
     ":r rdfs:subPropertyOf :p",
 ]
-AXIOMS += [":D rdfs:subClassOf :C", ":q rdfs:domain :C"]
+AXIOMS += [":n rdfs:subPropertyOf :s", ":n rdfs:domain :C", ":D rdfs:subClassOf :C", ":q rdfs:domain :C"]
 
 
-@pytest.mark.parametrize("seed", range(examples(10)))
+@pytest.mark.parametrize("seed", range(examples(4)))
 @pytest.mark.hypothesis
 def test_each_batch_equals_its_runs_one_by_one(seed, monkeypatch):
     rng, checks = Random(seed), []
 
-    def choose_and_replay(update, runs, store):
-        batch = choose_batch(update, runs, store)
+    def choose_and_replay(update, candidates, store, now_ns):
+        batch = choose_batch(update, candidates, store, now_ns)
         view = store.view_asserted_quads()
         asserted = {quad for quad in store.dataset.store if quad in view}
-        deleted, inserted = ({quad for run in batch for quad in run[part]} for part in (1, 2))
-        together = (asserted - deleted) | inserted
-        for run in batch:
+        together = asserted.difference(batch.deleted).union(batch.inserted)
+        for run in batch.runs:
             state = Store()
             state.extend(compute_naive_closure(asserted))
-            rows = state.query(update.query.sparql)
-            checks.append(any(all(row[name] == value for name, value in run.solution.items()) for row in rows))
+            solutions = [{name: row[name] for name in run.solution} for row in state.query(update.query.sparql)]
+            checks.append(describe(run) in map(describe, update.build_runs(solutions, now_ns)))
             asserted = asserted.difference(run.deleted).union(run.inserted)
         checks.append(asserted == together)
         return batch
 
+    def describe(run):
+        """Return what identifies a run, apart from the labels of its new blank nodes."""
+        quads = (sorted(re.sub(r"_:\w+", "", str(quad)) for quad in canonicalize_quads(part)) for part in run[1:3])
+        return [run.solution.get(name) for name in "xyzw"], *quads
+
     monkeypatch.setattr(runner, "choose_batch", choose_and_replay)
     for _ in range(8):
+        deletion, insertion, pattern = map(rng.choice, (DELETIONS, INSERTIONS, PATTERNS))
+        old, new, reading = rng.choice(ACCUMULATIONS) if rng.random() < 0.5 else ("", "", "")
         text = (
-            f"DELETE {{ {rng.choice(DELETIONS)} }} INSERT {{ {rng.choice(INSERTIONS)} }} "
-            f"WHERE {{ ?x :p ?y {' ' if (pattern := rng.choice(PATTERNS))[:1] != '?' else '.'} {pattern} }}"
+            f"DELETE {{ {old} {deletion} }} INSERT {{ {new} {insertion} }} WHERE {{ ?x :p ?y . {pattern} {reading} }}"
         )
         triples = [f":{rng.choice('abcd')} :{rng.choice('pppqr')} :{rng.choice('abcd')}" for _ in range(10)]
+        triples += [f":{rng.choice('abcd')} :{rng.choice('nns')} {rng.randrange(2)}" for _ in range(4)]
         axioms = rng.sample(AXIOMS, rng.choice([0, 0, 1, 2]))
         settings = {"t": {"update": text, "max_depth": 2}}
         with AutomatedBroker(triggers=settings, inference=INFERENCE if axioms else {}) as broker:

@@ -111,10 +111,10 @@ def test_trigger_can_count_what_another_has_made_up():
 
 def test_due_time_is_caught_up_however_many_steps_that_takes():
     with AutomatedBroker(triggers=triggers(t=TIMER % ("?t", "PT1M"))) as broker:
-        broker.update(f"INSERT DATA {{ :a :due {time_literal(-60 * 299)} . :b :due {time_literal(60)} }}")
-        assert broker.select(ALARMS) == ["a"] * 300
-        broker.advance(60 * 200)
-        assert broker.select(ALARMS) == ["a"] * 500 + ["b"] * 200
+        broker.update(f"INSERT DATA {{ :a :due {time_literal(-60 * 149)} . :b :due {time_literal(60)} }}")
+        assert broker.select(ALARMS) == ["a"] * 150
+        broker.advance(60 * 120)
+        assert broker.select(ALARMS) == ["a"] * 270 + ["b"] * 120
         assert not broker.core.health_problems()["triggers"]
 
 

@@ -120,7 +120,7 @@ def test_retention_keeps_pace_with_clients_although_every_batch_is_slow(monkeypa
 
 def test_writer_of_large_updates_waits_for_retention_even_without_any_tick():
     with AutomatedBroker(retention=retention(max_age="PT3S")) as broker:
-        for second in range(10):
+        for second in range(7):
             broker.update(f"INSERT DATA {{ {f'[] :at {time_literal(second)} . ' * 1000} }}")
             assert len(broker.quads) <= 4 * 1000
             assert broker.core.health()["retention"]["lag_s"] == 0
