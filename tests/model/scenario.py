@@ -186,7 +186,8 @@ class Scenario:
         print(f"killed during the write of {client.name}: {write.http}")
         with contextlib.suppress(RefusedError):
             self._model.write(client, write, key)
-        self._start_leader()
+        # With other rules, the result would depend on how many triggers have run before the kill.
+        self._start_leader(may_change_rules=False)
         self.check()
         self._send(self._draw_broker(), client, write, key)
 
@@ -294,9 +295,11 @@ class Scenario:
         print(f"{stop.__name__} the leader")
         stop()
 
-    def _start_leader(self):
+    def _start_leader(self, *, may_change_rules=True):
         rng = self._rng
-        self._inference.is_enabled = rng.random() < 0.9
+        has_rules = rng.random() < 0.9
+        if may_change_rules:
+            self._inference.is_enabled = has_rules
         engine = rng.choice(["memory"] * 6 + ["disk"])
         settings = self._build_settings()
         settings["http"]["port"] = self._port
