@@ -47,6 +47,18 @@ def test_inserting_into_the_graph_of_inferred_triples_is_forbidden(broker, tripl
     assert broker.quads == before
 
 
+@pytest.mark.parametrize("is_trigger", [False, True])
+def test_template_with_a_graph_variable_leaves_out_the_graph_of_inferred_triples(is_trigger):
+    update = "INSERT { GRAPH ?g { ?s :checked true } } WHERE { GRAPH ?g { ?s a :D } }"
+    with AutomatedBroker(inference=RULES, triggers={"check": {"update": update}} if is_trigger else {}) as broker:
+        broker.update(f"{SCHEMA} ; INSERT DATA {{ :a a :C GRAPH :g {{ :b a :D }} }}")
+        if not is_trigger:
+            broker.update(update)
+        broker.advance()
+        assert broker.select("SELECT ?g ?s { GRAPH ?g { ?s :checked true } }") == ["g b"]
+        assert not any(broker.core.health_problems().values())
+
+
 @pytest.mark.parametrize("update", ["CREATE GRAPH %s", "INSERT DATA { GRAPH %s { :a :b :c } }"])
 def test_graph_of_inferred_triples_is_reserved_without_inference_too(update):
     with AutomatedBroker() as broker, pytest.raises(Forbidden):

@@ -50,6 +50,15 @@ def test_load_into_existing_data_directory_journals_only_new_quads(tmp_path):
     assert read_stored_quads(tmp_path / "data") == parse_quads(LINES)
 
 
+def test_imported_triple_that_was_only_inferred_becomes_asserted(tmp_path):
+    triple, marker = b"<a:s> <a:p> <a:o> .\n", b"<a:s> <a:p> <a:o> <urn:triplewire:inferred> .\n"
+    load_into_data_directory(write_parts(tmp_path / "a", [triple, marker], 1), tmp_path / "data")
+    assert read_stored_quads(tmp_path / "data") == parse_quads([triple, marker])
+    for lines in ([triple], [triple, marker]):
+        load_into_data_directory(write_parts(tmp_path / str(len(lines)), lines, 1), tmp_path / "data")
+        assert read_stored_quads(tmp_path / "data") == parse_quads([triple])
+
+
 def test_offline_load_puts_triples_into_the_given_graph(tmp_path):
     load_into_data_directory(write_parts(tmp_path / "a", LINES), tmp_path / "data", graph="g:1")
     assert {quad.graph_name.value for quad in read_stored_quads(tmp_path / "data")} == {"g:1"}
