@@ -20,7 +20,7 @@ _QUADS_PER_SERIALIZE_BATCH = 10_000
 # Matches a line whose terms can be counted without a parser. The group captures the graph name.
 _IRI_PATTERN = rb'<[^<>"\\\x00-\x20]*+>'
 _SIMPLE_NQUADS_LINE_PATTERN = re.compile(
-    rb'^%b %b (?:%b|"[^<>"\\\r\n]*+"(?:\^\^%b)?+)( %b)?+ \.$' % ((_IRI_PATTERN,) * 5), re.MULTILINE
+    rb'^%b %b (?:%b|"[^<>"\\\r\n]*+"(?>\^\^%b)?+)(?>( %b))?+ \.$' % ((_IRI_PATTERN,) * 5), re.MULTILINE
 )
 _MAX_BYTES_TO_VALIDATE_BY_REGEX = 2048
 

@@ -66,22 +66,23 @@ _STRING_CONTENT_REGEX_BY_QUOTES = {
     )
 }
 # Possessive, because otherwise a backtracking point would be stored for each character of a long literal.
+# The repeated group is atomic, because before Python 3.11.5 a possessive repeat keeps a part of its failed iteration.
 STRING_REGEX_BY_QUOTES = {
-    quotes: f"{quotes}(?:{inner})*+{quotes}" for quotes, inner in _STRING_CONTENT_REGEX_BY_QUOTES.items()
+    quotes: f"{quotes}(?>{inner})*+{quotes}" for quotes, inner in _STRING_CONTENT_REGEX_BY_QUOTES.items()
 }
 STRING_REGEX = "|".join(STRING_REGEX_BY_QUOTES.values())
 # A regular expression holds the GIL until it returns, so a long string is scanned in chunks.
 _STRING_CHUNK_PATTERNS = {
-    quotes: re.compile(f"(?:{inner}){{0,64}}+", re.DOTALL) for quotes, inner in _STRING_CONTENT_REGEX_BY_QUOTES.items()
+    quotes: re.compile(f"(?>{inner}){{0,64}}+", re.DOTALL) for quotes, inner in _STRING_CONTENT_REGEX_BY_QUOTES.items()
 }
 _SHORT_STRING_REGEX = "|".join(
     f"{quote}(?!{quote * 2}){_STRING_CHUNK_PATTERNS[quote].pattern}{quote}" for quote in "\"'"
 )
-IRI_REGEX = r'<[^<>"{}|^`\\\x00-\x20]*+(?:\\[uU][^<>"{}|^`\\\x00-\x20]*+)*+>'
+IRI_REGEX = r'<[^<>"{}|^`\\\x00-\x20]*+(?>\\[uU][^<>"{}|^`\\\x00-\x20]*+)*+>'
 
 # The longest match of a term that is neither a variable nor a blank node, as in VALUES.
 CONSTANT_TERM_REGEX = (
-    rf"(?>{IRI_REGEX}|(?:{STRING_REGEX})(?:@[A-Za-z]++(?:-{{1,2}}[A-Za-z0-9]++)*+|\^\^{IRI_REGEX})?+|[+-]?+(?:{_NUMBER_REGEX})"
+    rf"(?>{IRI_REGEX}|(?:{STRING_REGEX})(?>@[A-Za-z]++(?>-{{1,2}}[A-Za-z0-9]++)*+|\^\^{IRI_REGEX})?+|[+-]?+(?:{_NUMBER_REGEX})"
     r"|(?:(?ai:UNDEF)|true|false)(?![A-Za-z0-9_:\-])"
     rf"|(?:{_PN_PREFIX})?:(?:{_PN_LOCAL})?)"
 )

@@ -22,19 +22,19 @@ WELL_KNOWN_PREFIXES = {
     "sosa": "http://www.w3.org/ns/sosa/",
 }
 
-_SPACE_OR_COMMENTS = r"(?:[ \t\r\n]++|\#[^\r\n]*+)*+"
+_SPACE_OR_COMMENTS = r"(?>[ \t\r\n]++|\#[^\r\n]*+)*+"
 # The prefix is checked by `_is_valid_prefix_name`: the standard's character classes take long to compile.
 _DECLARATION_REGEX_TEMPLATE = (
     rf"(?ai:PREFIX){_SPACE_OR_COMMENTS}({{}}[^:<>{{{{}}}}()\"'#\\ \t\r\n]*+):{_SPACE_OR_COMMENTS}({{}}{{iri}})"
     rf"|(?ai:BASE){_SPACE_OR_COMMENTS}({{}}{{iri}})"
-    rf"""|(?ai:VERSION){_SPACE_OR_COMMENTS}(?:"(?:[^"\\\r\n]|\\.)*+"|'(?:[^'\\\r\n]|\\.)*+')"""
+    rf"""|(?ai:VERSION){_SPACE_OR_COMMENTS}(?:"(?>[^"\\\r\n]|\\.)*+"|'(?>[^'\\\r\n]|\\.)*+')"""
 )
 _DECLARATION_PATTERN = re.compile(
     f"{_SPACE_OR_COMMENTS}({_DECLARATION_REGEX_TEMPLATE.format('', '', '', iri=IRI_REGEX)})"
 )
 # A regular expression without groups for all declarations at the start of a text, and the space around them.
 LEADING_DECLARATIONS_REGEX = (
-    f"(?:{_SPACE_OR_COMMENTS}(?:{_DECLARATION_REGEX_TEMPLATE.format('?:', '?:', '?:', iri=IRI_REGEX)}))*+"
+    f"(?>{_SPACE_OR_COMMENTS}(?:{_DECLARATION_REGEX_TEMPLATE.format('?:', '?:', '?:', iri=IRI_REGEX)}))*+"
     f"{_SPACE_OR_COMMENTS}"
 )
 _ASCII_PREFIX_PATTERN = re.compile(r"(?:[A-Za-z][A-Za-z0-9_-]*)?")

@@ -42,7 +42,7 @@ _NONCANONICAL_LITERAL_REGEX = re.compile(
     (
         '> "(?!'
         + "|".join(rf'(?:{form})"\^\^<{re.escape(XSD)}{name}>' for name, form in _CANONICAL_LITERAL_PATTERNS.items())
-        + rf')[^"\\]*+(?:\\.[^"\\]*+)*+"\^\^<{re.escape(XSD)}'
+        + rf')[^"\\]*+(?>\\.[^"\\]*+)*+"\^\^<{re.escape(XSD)}'
     ).encode()
 )
 

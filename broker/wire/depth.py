@@ -18,7 +18,7 @@ from triplewire.broker.sparql.lexer import tokens
 
 # An unterminated string matches the rest of the input, even in the middle of an escape, so nothing is scanned
 # twice.
-_JSON_STRING_PATTERN = r'"[^"\\]*+(?:\\.[^"\\]*+)*+(?:"|\\?\Z)'
+_JSON_STRING_PATTERN = r'"[^"\\]*+(?>\\.[^"\\]*+)*+(?:"|\\?\Z)'
 _JSON_BRACKET_OR_STRING = re.compile(rf"{_JSON_STRING_PATTERN}|[\[{{]|[\]}}]".encode(), re.DOTALL)
 _JSON_TOKEN = re.compile(rf"{_JSON_STRING_PATTERN}|[\[{{]|[\]}}]|,", re.DOTALL)
 # Limits for messages and small documents. Real ones have a few dozen tokens.

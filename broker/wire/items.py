@@ -63,10 +63,10 @@ _HEADER_NAME_PATTERN: Final = re.compile(r"[^\s:\x00-\x20\x7f-\x9f\ud800-\udfff]
 # RFC 6838, 4.2, and parameters as in RFC 9110, 5.6.6
 _MEDIA_TYPE_NAME_PATTERN: Final = r"[A-Za-z0-9][A-Za-z0-9!#$&^_.+-]*+"
 _MEDIA_PARAMETER_WORD_PATTERN: Final = r"[A-Za-z0-9!#$%&'*+.^_`|~-]++"
-_QUOTED_STRING_PATTERN: Final = r'"[^"\\]*+(?:\\.[^"\\]*+)*+"'
+_QUOTED_STRING_PATTERN: Final = r'"[^"\\]*+(?>\\.[^"\\]*+)*+"'
 _MEDIA_TYPE_PATTERN: Final = re.compile(
     (
-        rf"{_MEDIA_TYPE_NAME_PATTERN}/{_MEDIA_TYPE_NAME_PATTERN}(?:[ \t]*+;[ \t]*+{_MEDIA_PARAMETER_WORD_PATTERN}=(?:"
+        rf"{_MEDIA_TYPE_NAME_PATTERN}/{_MEDIA_TYPE_NAME_PATTERN}(?>[ \t]*+;[ \t]*+{_MEDIA_PARAMETER_WORD_PATTERN}=(?:"
         rf"{_MEDIA_PARAMETER_WORD_PATTERN}|{_QUOTED_STRING_PATTERN}))*+"
     ),
     re.ASCII,

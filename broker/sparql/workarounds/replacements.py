@@ -21,7 +21,7 @@ REPLACEMENT_FUNCTION = NamedNode("urn:x-triplewire:replacement")
 _COPIES_OF_REPLACEMENT = 4
 _SPECIAL_SEQUENCE_PATTERN = re.compile(r"\\([\\$])|\$([0-9]*)")
 # An escaped character, a character class, or the start of a capturing group.
-_GROUP_START_PATTERN = re.compile(r"\\.|\[(?:\\.|[^\]\\])*+\]?|(\((?!\?))", re.DOTALL)
+_GROUP_START_PATTERN = re.compile(r"\\.|\[(?>\\.|[^\]\\])*+\]?|(\((?!\?))", re.DOTALL)
 
 
 def rewrite_replacement(expression: Expression, rewriter: SparqlTextRewriter, copies: CopyCounts) -> None:
