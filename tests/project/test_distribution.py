@@ -6,7 +6,6 @@ import json
 import os
 import re
 import shlex
-import shutil
 import subprocess
 import sys
 import tarfile
@@ -23,6 +22,7 @@ import pytest
 import yaml
 from click.testing import CliRunner
 from packaging.metadata import Metadata
+from support.checkout import copy_project
 from support.licences import APART, is_compatible, licence, render_third_party_page, runtime_dependencies
 from support.mounted import mounted_broker
 from support.requirements import program
@@ -48,9 +48,7 @@ packaging = pytest.mark.xdist_group("packaging")
 @pytest.fixture(scope="module")
 def dist_folder(tmp_path_factory):
     """Folder with the sdist of a copy of this tree, and the wheel built from that sdist."""
-    copy, out = tmp_path_factory.mktemp("source") / "triplewire", tmp_path_factory.mktemp("dist")
-    ignored = shutil.ignore_patterns(".*", "build", "dist", "*.egg-info", "__pycache__", "node_modules")
-    shutil.copytree(ROOT, copy, ignore=ignored)
+    copy, out = copy_project(tmp_path_factory.mktemp("source")), tmp_path_factory.mktemp("dist")
     result = subprocess.run(
         [sys.executable, "-m", "build", "--outdir", str(out), str(copy)],
         check=False,
@@ -166,6 +164,8 @@ def test_wheel_runs_broker_and_clients_in_an_empty_environment(wheel, tmp_path):
     run([*pip, "install", "--no-compile", "-c", str(ROOT / "requirements.lock"), str(wheel)])
     run([*pip, "check"])
     assert VERSION in run([triplewire, "--version"]).stdout
+    (java_wrapper,) = fresh.rglob("java_wrapper/bin/java")
+    assert os.access(java_wrapper, os.X_OK)
     command = [triplewire, "serve", "--http-port", "0", "--ws-port", "0", "--stream-port", "0"]
     with subprocess.Popen(
         command, cwd=folder, env=clean, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True

@@ -8,29 +8,14 @@ import shlex
 import subprocess
 import sys
 import sysconfig
-from pathlib import Path
 
 import httpx
-from support.book_blocks import check_shell_block, parse_fenced_blocks
+from support.book_blocks import check_shell_block
+from support.checkout import ROOT
+from support.readme import BLOCKS, README, find_block, output_after
 from support.waiting import wait_until
 
 from triplewire.clients import connect
-
-ROOT = Path(__file__).parents[2]
-README = (ROOT / "README.md").read_text(encoding="utf-8")
-BLOCKS = parse_fenced_blocks(README)
-
-
-def find_block(fragment: str) -> str:
-    """Return the only code block that contains `fragment`."""
-    (text,) = (candidate.text for candidate in BLOCKS if fragment in candidate.text)
-    return text
-
-
-def output_after(fragment: str) -> str:
-    """Return the output block after the code block that contains `fragment`."""
-    indexes = [index for index, candidate in enumerate(BLOCKS) if fragment in candidate.text]
-    return next(candidate.text for candidate in BLOCKS[indexes[0] :] if candidate.language == "text")
 
 
 def test_shell_example_prints_the_documented_output(fresh_broker, tmp_path):
