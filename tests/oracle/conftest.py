@@ -1,3 +1,5 @@
+import sys
+
 import pytest
 from oracle.jena import Jena
 
@@ -8,3 +10,12 @@ def jena(tmp_path_factory):
     running = Jena(tmp_path_factory.mktemp("jena"))
     yield running
     running.close()
+
+
+@pytest.fixture(autouse=True)
+def _allow_deep_recursion():
+    """Let `isomorphic` recurse once for each of the hundreds of alike blank nodes that a template can create."""
+    limit = sys.getrecursionlimit()
+    sys.setrecursionlimit(10_000)
+    yield
+    sys.setrecursionlimit(limit)

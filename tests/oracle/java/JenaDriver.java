@@ -58,8 +58,12 @@ public class JenaDriver {
             try {
                 reply.put("value", execute(command.get("do").getAsString(), command.getAsJsonObject("with")));
             } catch (RuntimeException error) {
-                reply.put("raised", error.getClass().getSimpleName());
-                reply.put("message", error.getMessage() + " at " + error.getStackTrace()[0]);
+                if (Tolerances.isUndetermined) {  // for example, Java's sort fails on values without an order
+                    reply.put("value", Map.of("undetermined", true));
+                } else {
+                    reply.put("raised", error.getClass().getSimpleName());
+                    reply.put("message", error.getMessage() + " at " + error.getStackTrace()[0]);
+                }
             }
             output.println(GSON.toJson(reply));
         }

@@ -3,6 +3,7 @@
 import java.time.Duration;
 import org.apache.jena.datatypes.xsd.XSDDatatype;
 import org.apache.jena.graph.Node;
+import org.apache.jena.sparql.algebra.Op;
 import org.apache.jena.sparql.expr.ExprEvalException;
 import org.apache.jena.sparql.expr.NodeValue;
 import org.apache.jena.sparql.expr.aggregate.AggGroupConcatDistinct;
@@ -35,6 +36,26 @@ final class JenaFaults {
         return isFloat(result) ? NodeValue.makeFloat((float) zero) : NodeValue.makeDouble(zero);
     }
 
+    static NodeValue compareZerosAsEqual(Call call) {
+        boolean areZeros = call.isComparison() && isZero(call.first()) && isZero(call.last());
+        return (areZeros ? call.map(zero -> NodeValue.nvZERO) : call).proceed();
+    }
+
+    static NodeValue checkFractionOfSecond(Call call) {
+        boolean shiftsTime = call.first().hasDateTime() && call.last().isDuration();
+        if (shiftsTime && call.last().asString().matches(".*\\.\\d{10,}S")) {
+            Tolerances.isUndetermined = true;
+        }
+        return call.proceed();
+    }
+
+    /** Notes whether the pattern of EXISTS has a sub-SELECT with LIMIT or OFFSET. */
+    static void checkLimitInExists(Op pattern) {
+        if (Tolerances.allows("jena-limit-in-exists") && pattern.toString().contains("(slice ")) {
+            Tolerances.isUndetermined = true;
+        }
+    }
+
     static NodeValue addDurations(Call call) {
         boolean isSum = call.is("+", "-") && call.arguments().size() == 2;
         if (!isSum || !call.arguments().stream().allMatch(JenaFaults::hasOnlyDaysAndTime)) return call.proceed();
@@ -65,6 +86,10 @@ final class JenaFaults {
                 return NodeValue.nvEmptyString.asNode();
             }
         };
+    }
+
+    static boolean isZero(NodeValue value) {
+        return value.isNumber() && value.getDouble() == 0;
     }
 
     private static boolean isFloat(NodeValue value) {

@@ -80,6 +80,18 @@ final class Rewriter {
         }
 
         @Override
+        public Op transform(OpGraph op, Op pattern) {
+            if (op.getNode().isVariable()) Tolerances.checkMinusInGraph(pattern);
+            return super.transform(op, pattern);
+        }
+
+        @Override
+        public Op transform(OpJoin op, Op left, Op right) {
+            List.of(left, right).forEach(Tolerances::checkLimitInOptional);
+            return super.transform(op, left, right);
+        }
+
+        @Override
         public Op transform(OpFilter op, Op input) {
             return OpFilter.filterDirect(watchConditions(op.getExprs()), input);
         }
@@ -144,6 +156,12 @@ final class Rewriter {
         @Override
         public Expr transform(ExprFunction3 function, Expr condition, Expr then, Expr otherwise) {
             return function.copy(watchCondition(condition), then, otherwise);  // only IF is of this class
+        }
+
+        @Override
+        public Expr transform(ExprFunctionOp exists, ExprList arguments, Op pattern) {
+            JenaFaults.checkLimitInExists(pattern);
+            return super.transform(exists, arguments, pattern);
         }
 
         @Override

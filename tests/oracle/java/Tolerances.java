@@ -2,13 +2,15 @@
 
 import java.math.BigDecimal;
 import java.math.RoundingMode;
+import java.util.Collections;
 import java.util.List;
 import java.util.Locale;
 import java.util.Set;
 import org.apache.jena.datatypes.xsd.XSDDatatype;
 import org.apache.jena.graph.Node;
 import org.apache.jena.sparql.SystemARQ;
-import org.apache.jena.sparql.algebra.Op;
+import org.apache.jena.sparql.algebra.*;
+import org.apache.jena.sparql.algebra.op.*;
 import org.apache.jena.sparql.expr.*;
 import org.apache.jena.sparql.expr.nodevalue.NodeValueOps;
 import org.apache.jena.sparql.path.*;
@@ -23,11 +25,14 @@ final class Tolerances {
         new Call.Rule("decimal-places", Tolerances::limitDecimalPlaces),
         new Call.Rule("decimal-to-double", Tolerances::convertLongDecimals),
         new Call.Rule("no-boolean-order", Tolerances::refuseBooleanOrder),
+        new Call.Rule("no-order-of-nan", Tolerances::refuseOrderOfNan),
         new Call.Rule("regex-classes", Tolerances::widenRegexClasses),
         new Call.Rule("jena-substring", JenaFaults::startSubstringAtOne),
         new Call.Rule("jena-type-errors", JenaFaults::reportTypeErrors),
         new Call.Rule("jena-float-casts", JenaFaults::widenFloat),
         new Call.Rule("jena-negative-zero", JenaFaults::keepSignOfZero),
+        new Call.Rule("jena-order-of-zeros", JenaFaults::compareZerosAsEqual),
+        new Call.Rule("jena-long-fractions", JenaFaults::checkFractionOfSecond),
         new Call.Rule("jena-duration-sums", JenaFaults::addDurations),
         new Call.Rule("jena-time-order", JenaFaults::compareAsDateTimes),
         new Call.Rule("no-implicit-timezone", Tolerances::distinguishLocalTimes),
@@ -75,7 +80,8 @@ final class Tolerances {
             try {
                 int order = NodeValue.compare(JenaFaults.toDateTime(first), JenaFaults.toDateTime(second));
                 boolean isStrict = Math.abs(order) == 1 && order == NodeValue.compare(first, second);
-                if (first.isLangString() || !isStrict) isUndetermined = true;
+                boolean areZeros = JenaFaults.isZero(first) && JenaFaults.isZero(second);
+                if (first.isLangString() || areZeros || !isStrict) isUndetermined = true;
             } catch (ExprEvalException error) {
                 isUndetermined = true;
             }
@@ -96,6 +102,29 @@ final class Tolerances {
     static void checkHiddenVariables(Op input) {
         String algebra = input.toString();
         if (allows("hidden-variables") && (algebra.contains("??") || algebra.contains("(seq "))) isUndetermined = true;
+    }
+
+    /** Notes whether the pattern of `GRAPH ?g` has a MINUS whose sides need not share a bound variable. */
+    static void checkMinusInGraph(Op pattern) {
+        if (!allows("minus-in-graph")) return;
+        OpWalker.walk(pattern, new OpVisitorBase() {
+            @Override
+            public void visit(OpMinus minus) {
+                var left = OpVars.fixedVars(minus.getLeft());
+                if (Collections.disjoint(left, OpVars.fixedVars(minus.getRight()))) isUndetermined = true;
+            }
+        });
+    }
+
+    /** Notes whether one side of a join has an OPTIONAL with LIMIT or OFFSET inside. */
+    static void checkLimitInOptional(Op side) {
+        if (!allows("limit-in-optional")) return;
+        OpWalker.walk(side, new OpVisitorBase() {
+            @Override
+            public void visit(OpLeftJoin optional) {
+                if (optional.getRight().toString().contains("(slice ")) isUndetermined = true;
+            }
+        });
     }
 
     private static NodeValue lowercaseLanguage(Call call) {
@@ -150,6 +179,14 @@ final class Tolerances {
     private static NodeValue refuseBooleanOrder(Call call) {
         if (call.is("<", "<=", ">", ">=") && call.first().isBoolean() && !call.first().equals(call.last())) {
             throw new ExprEvalException("booleans have no order");
+        }
+        return call.proceed();
+    }
+
+    private static NodeValue refuseOrderOfNan(Call call) {
+        boolean hasNan = call.arguments().stream().anyMatch(v -> v.isNumber() && Double.isNaN(v.getDouble()));
+        if (hasNan && call.is("<", "<=", ">", ">=") && !call.first().equals(call.last())) {
+            throw new ExprEvalException("NaN has no order");
         }
         return call.proceed();
     }
