@@ -53,7 +53,7 @@ _END_OF_HEADERS = b"\r\n\r\n"
 _HANDLER_CACHE_MISS = None, 0
 # The complete head of a POST with a Content-Length from 1 to 9999 and without an Expect header.
 _SHORT_POST_HEADERS_PATTERN = re.compile(
-    rb"POST (?=(?:[^\r]++\r\n)+?content-length: *+[1-9][0-9]{0,3}\r\n)(?:(?!expect:)[^\r]++\r\n)++\r\n",
+    rb"POST (?=(?:[^\r]++\r\n)+?content-length: *+[1-9][0-9]{0,3}\r\n)(?>(?!expect:)[^\r]++\r\n)++\r\n",
     re.IGNORECASE,
 )
 

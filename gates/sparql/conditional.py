@@ -23,7 +23,7 @@ from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import accepts_gzip
 
 _ENTITY_TAG = re.compile(r'(W/)?("[^\x00-\x20"\x7f]*")')
-_ENTITY_TAG_LIST = re.compile(rf"[ \t,]*+(?:{_ENTITY_TAG.pattern}[ \t]*+(?:,[ \t,]*+|$))++")
+_ENTITY_TAG_LIST = re.compile(rf"[ \t,]*+(?>{_ENTITY_TAG.pattern}[ \t]*+(?:,[ \t,]*+|$))++")
 _MAX_CONCURRENT_SCANS = 3  # leaves threads of the default executor for other work
 _VARY_HEADER = ("Vary", "Accept, Accept-Encoding")
 

@@ -28,9 +28,9 @@ MAX_KEY_CHARS = 255
 BROKER_REQUEST_FINGERPRINT = "0" * 32
 
 # The draft's value is an Item of RFC 8941, 3.3: a string with optional parameters, which mean nothing here.
-_STRING = r'"(?:[^"\\]|\\["\\])*+"'
+_STRING = r'"(?>[^"\\]|\\["\\])*+"'
 _PARAMETER_VALUE = rf"{_STRING}|-?[0-9]+(?:\.[0-9]+)?|[A-Za-z*][\w!#$%&'*+.^`|~:/-]*|:[A-Za-z0-9+/=]*:|\?[01]"
-_STRING_ITEM = re.compile(rf"({_STRING})(?:; *[a-z*][a-z0-9_.*-]*(?:=(?:{_PARAMETER_VALUE}))?)*+", re.ASCII)
+_STRING_ITEM = re.compile(rf"({_STRING})(?>; *[a-z*][a-z0-9_.*-]*(?:=(?:{_PARAMETER_VALUE}))?)*+", re.ASCII)
 _REPEATED_STRING_ITEM = re.compile(rf"{_STRING_ITEM.pattern}[ \t]*,", re.ASCII)  # as a proxy joins header lines
 _BACKSLASH_ESCAPE_PATTERN = re.compile(r"\\(.)")
 _FORWARDED_KEY_HEADER_PATTERN = re.compile(r"([0-9a-f]{32})?;([!-~]{0,2048})")
