@@ -92,6 +92,20 @@ def graph_name_for_rights(graph: NamedNode | BlankNode | DefaultGraph) -> str:
     return DEFAULT_GRAPH if isinstance(graph, DefaultGraph) else str(graph)
 
 
+def parse_graph_name(name: str) -> str:
+    """Return the entry of a `GraphSet` for a graph that permissions name by its IRI or as "default".
+
+    Raises:
+        ValueError: The name is invalid. The message also mentions "*", which the caller handles.
+    """
+    if name == "default":
+        return DEFAULT_GRAPH
+    try:
+        return NamedNode(name).value
+    except ValueError:
+        raise ValueError(f'{name!r:.200} is neither an absolute IRI nor "default" nor "*"') from None
+
+
 def resolve_readable_dataset(
     readable_graphs: frozenset[str],
     request_graphs: Sequence[Sequence[str]],

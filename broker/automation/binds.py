@@ -12,7 +12,7 @@ from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.namespaces import XSD
 from triplewire.broker.sparql import placeholders, tree
-from triplewire.broker.sparql.now import format_now_literal
+from triplewire.broker.sparql.now import format_date_time
 from triplewire.broker.sparql.parser import ParsedSparql, SparqlTextRewriter, unused_variable_names
 from triplewire.broker.sparql.translation import translate_pattern_for_oxigraph
 from triplewire.broker.update.plan import Solution, evaluate_select_query
@@ -74,7 +74,7 @@ class BindEvaluator:
         """Return the solutions with the values of the BINDs, for which NOW() is `now_ns`."""
         if not self.outputs:
             return solutions
-        now = Literal(format_now_literal(now_ns).split('"')[1], datatype=_XSD_DATE_TIME)
+        now = Literal(format_date_time(now_ns), datatype=_XSD_DATE_TIME)
 
         # The values reach Oxigraph through a function, since text cannot name blank nodes.
         def get_value(number: Literal, name: Literal) -> Any:

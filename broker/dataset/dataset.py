@@ -143,23 +143,7 @@ class Dataset:
             NotTheJournalWriter: Another broker is the writer. Nothing has changed.
             StoreError: The delta can't be written. Nothing has changed.
         """
-        with self.graph_digests.track_write(delta):
-            with self._store_holder.write_lock:
-                if self.shared_journal_queue is not None:
-                    change = self.shared_journal_queue.encode_write_as_record(
-                        add_implicitly_created_graphs(self.store, delta), self.last_sequence_number + 1, client
-                    )
-                    self._store_holder.apply_delta(delta)
-                    self.shared_journal_queue.add(change)
-                    self.last_sequence_number = change.sequence_number
-                elif self._durable_writer is not None:
-                    self.last_sequence_number = self._durable_writer.write(delta, client)
-                else:
-                    self._store_holder.apply_delta(delta)
-                if self._compactor.deltas_written_during_copy is not None:
-                    self._compactor.deltas_written_during_copy.append(delta)
-            for listener in self._write_listeners:
-                listener(delta)
+        self._write_and_notify(delta, lambda: self._write_to_store_and_journal(delta, client))
 
     def apply_replicated_delta(self, delta: QuadDelta, sequence: int, *, allow_gap: bool = False) -> None:
         """Apply the delta of another broker's journal record. The dataset must not have a journal of its own.
@@ -173,14 +157,31 @@ class Dataset:
         if sequence != self.last_sequence_number + 1 and not allow_gap:
             raise StoreError(f"record {sequence} does not follow record {self.last_sequence_number}")
         if delta:
-            with self.graph_digests.track_write(delta):
-                with self._store_holder.write_lock:
-                    self._store_holder.apply_delta(delta)
-                    if self._compactor.deltas_written_during_copy is not None:
-                        self._compactor.deltas_written_during_copy.append(delta)
-                for listener in self._write_listeners:
-                    listener(delta)
+            self._write_and_notify(delta, lambda: self._store_holder.apply_delta(delta))
         self.last_sequence_number = sequence
+
+    def _write_and_notify(self, delta: QuadDelta, write: Callable[[], None]) -> None:
+        """Call `write` to apply a delta, and pass the delta to the digests, a running compaction and the listeners."""
+        with self.graph_digests.track_write(delta):
+            with self._store_holder.write_lock:
+                write()
+                if self._compactor.deltas_written_during_copy is not None:
+                    self._compactor.deltas_written_during_copy.append(delta)
+            for listener in self._write_listeners:
+                listener(delta)
+
+    def _write_to_store_and_journal(self, delta: QuadDelta, client: str) -> None:
+        if self.shared_journal_queue is not None:
+            change = self.shared_journal_queue.encode_write_as_record(
+                add_implicitly_created_graphs(self.store, delta), self.last_sequence_number + 1, client
+            )
+            self._store_holder.apply_delta(delta)
+            self.shared_journal_queue.add(change)
+            self.last_sequence_number = change.sequence_number
+        elif self._durable_writer is not None:
+            self.last_sequence_number = self._durable_writer.write(delta, client)
+        else:
+            self._store_holder.apply_delta(delta)
 
     def give_up_writer_role(self) -> list[UncommittedWrite]:
         """Stop accepting writes. Return the writes that the shared journal may lack, newest first, to be undone."""

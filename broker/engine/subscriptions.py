@@ -34,7 +34,7 @@ from triplewire.broker.model import (
 from triplewire.broker.runtime.gc import GcFreezePolicy
 from triplewire.broker.sparql.guard import check_query_limits
 from triplewire.broker.sparql.long_texts import contains_any
-from triplewire.broker.sparql.now import format_now_literal
+from triplewire.broker.sparql.now import format_date_time
 from triplewire.spu.analysis.analysis import QueryAnalysis, ResultOrder
 from triplewire.spu.analysis.timing import QueryTimeDependence
 from triplewire.spu.explanation import describe_time_dependence
@@ -437,7 +437,7 @@ class SubscriptionRegistry:
         if group.query_clock is None:
             return group.describe_evaluation()
         due_at_ns = group.query_clock.scheduled_deadline_ns
-        next_change = "" if due_at_ns is None else f", next at {format_now_literal(due_at_ns)[1:20]}Z"
+        next_change = "" if due_at_ns is None else f", next at {format_date_time(due_at_ns)[:19]}Z"
         interval_s = self.query_deadline_schedule.reevaluation_interval_s
         time_dependence = describe_time_dependence(group.query_clock.time_dependence, interval_s)
         return f"{group.describe_evaluation()}{time_dependence}{next_change}"

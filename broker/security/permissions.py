@@ -13,10 +13,16 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, TypeAlias
 
-from pyoxigraph import NamedNode
-
 from triplewire.broker.errors import ConfigError
-from triplewire.broker.rights import ALL_RIGHTS, DEFAULT_GRAPH, NO_RIGHTS, GraphSet, Rights, Scope, StreamSet
+from triplewire.broker.rights import (
+    ALL_RIGHTS,
+    NO_RIGHTS,
+    GraphSet,
+    Rights,
+    Scope,
+    StreamSet,
+    parse_graph_name,
+)
 from triplewire.broker.text_files import parse_toml
 
 _log = logging.getLogger("triplewire.broker.security")
@@ -201,7 +207,10 @@ def _parse_permitted_graphs(table: dict[str, Any], key: str, path: str) -> Graph
         if len(names) > 1:
             raise ConfigError(f'{path}.{key}: "*" means all graphs, and must be the only entry')
         return None
-    return frozenset(_parse_graph_name(name, f"{path}.{key}") for name in names)
+    try:
+        return frozenset(map(parse_graph_name, names))
+    except ValueError as error:
+        raise ConfigError(f"{path}.{key}: {error}") from error
 
 
 def _parse_permitted_streams(table: dict[str, Any], key: str, path: str, *, has_scope: bool) -> StreamSet:
@@ -217,12 +226,3 @@ def _parse_permitted_streams(table: dict[str, Any], key: str, path: str, *, has_
             raise ConfigError(f'{path}.{key}: "*" means all streams, and must be the only entry')
         return None
     return frozenset(names)
-
-
-def _parse_graph_name(name: str, path: str) -> str:
-    if name == "default":
-        return DEFAULT_GRAPH
-    try:
-        return NamedNode(name).value
-    except ValueError as error:
-        raise ConfigError(f'{path}: {name!r} is neither an absolute IRI nor "default" nor "*"') from error

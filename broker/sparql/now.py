@@ -9,8 +9,13 @@ from triplewire.broker.namespaces import XSD
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
-def format_now_literal(timestamp_ns: int) -> str:
-    """Format nanoseconds since 1970 as an xsd:dateTime literal."""
+def format_date_time(timestamp_ns: int) -> str:
+    """Format nanoseconds since 1970 as the lexical form of an xsd:dateTime."""
     seconds, nanoseconds = divmod(timestamp_ns, 10**9)
     text = (_EPOCH + timedelta(seconds=seconds)).strftime("%Y-%m-%dT%H:%M:%S")
-    return f'"{text}.{nanoseconds:09}Z"^^<{XSD}dateTime>'
+    return f"{text}.{nanoseconds:09}Z"
+
+
+def format_now_literal(timestamp_ns: int) -> str:
+    """Format nanoseconds since 1970 as an xsd:dateTime literal."""
+    return f'"{format_date_time(timestamp_ns)}"^^<{XSD}dateTime>'

@@ -13,13 +13,12 @@ import logging
 from collections.abc import Awaitable, Callable, Iterable
 from typing import TypeAlias
 
-from pyoxigraph import NamedNode
 from starlette.concurrency import run_in_threadpool
 from starlette.exceptions import HTTPException, WebSocketException
 from starlette.requests import HTTPConnection
 
 from triplewire.broker.errors import BrokerError, EngineError, Forbidden
-from triplewire.broker.rights import DEFAULT_GRAPH, Access, GraphSet, Rights, Scope
+from triplewire.broker.rights import Access, GraphSet, Rights, Scope, parse_graph_name
 from triplewire.broker.security.authority import AllowAllAuthority
 
 from .asgi import GRANTED_AUTHORITY_SCOPE_KEY, AsgiApplication, AsgiScope, Receive, Send
@@ -79,12 +78,10 @@ def _parse_graphs(graphs: str | Iterable[str], argument: str) -> GraphSet:
     names = {graphs} if isinstance(graphs, str) else set(graphs)
     if "*" in names:
         return None
-    for name in names - {"default"}:
-        try:
-            NamedNode(name)
-        except ValueError:
-            raise ValueError(f'{argument}: {name!r:.200} is neither an absolute IRI nor "default" nor "*"') from None
-    return frozenset(DEFAULT_GRAPH if name == "default" else name for name in names)
+    try:
+        return frozenset(map(parse_graph_name, names))
+    except ValueError as error:
+        raise ValueError(f"{argument}: {error}") from None
 
 
 AuthorizeFunction: TypeAlias = Callable[[HTTPConnection], Grant | bool | Awaitable[Grant | bool | None] | None]
