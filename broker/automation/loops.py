@@ -40,7 +40,7 @@ class _Measure(NamedTuple):
 
 @dataclass(slots=True)
 class _Cycle:
-    """What a trigger has run for since it first caused itself. All branches of a chain share it."""
+    """The record of a trigger's runs since the trigger first caused itself, shared by all branches of a chain."""
 
     is_loop: bool = False
     made_up_terms: set[Term] = field(default_factory=set)

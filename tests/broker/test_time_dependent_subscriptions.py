@@ -191,7 +191,9 @@ def test_second_subscription_to_a_now_query_is_notified_without_rereading_stored
     clocked.subscribe(SILENT)
     clocked.pass_to(START + 400 * SECOND)
     assert [
-        names(one.delta.added) for subscription in clocked.views_by_spuid.values() for one in subscription.notifications
+        names(notification.delta.added)
+        for subscription in clocked.views_by_spuid.values()
+        for notification in subscription.notifications
     ] == [["a"], ["a"]]
 
 

@@ -110,7 +110,7 @@ class Host:
         self._connection_count = state.connection_count
 
     async def die_after(self, write_count):
-        """Kill this process when the dataset has had so many more writes, before any client hears of the last."""
+        """Kill this process after `write_count` further writes, before the last write is acknowledged."""
         remaining = iter(range(write_count - 1, -1, -1))
         self._broker.store.dataset.add_change_listener(
             lambda _: next(remaining) or os.kill(os.getpid(), signal.SIGKILL)

@@ -1,4 +1,4 @@
-"""The naive model of a broker: a set of asserted quads, from which all else is computed anew after each change."""
+"""The naive model of a broker: a set of asserted quads, from which all other state is recomputed after a change."""
 
 from __future__ import annotations
 

@@ -217,11 +217,11 @@ def _is_missing(value: Any, missing: tuple[str, ...]) -> bool:
     if not missing or isinstance(value, bool | dict | list):
         return False
     text = str(value).strip(" \t\r\n\u00a0").lower()
-    if value != value or text in [one.lower() for one in missing]:  # noqa: PLR0124 - NaN differs from itself
+    if value != value or text in [code.lower() for code in missing]:  # noqa: PLR0124 - NaN differs from itself
         return True
     try:
         number = Decimal(text.replace(",", "."))
-        return any(number == Decimal(one) for one in missing if re.fullmatch(r"[+-]?[0-9.]*[0-9][0-9.]*", one))
+        return any(number == Decimal(code) for code in missing if re.fullmatch(r"[+-]?[0-9.]*[0-9][0-9.]*", code))
     except InvalidOperation:
         return False
 

@@ -42,8 +42,9 @@ def matches_pattern(pattern, quad):
 def covers_delta(candidates, delta):
     """Return whether the estimated candidates include every quad of a delta."""
     if not all(
-        any(matches_pattern(one, quad) for one in candidates.quad_patterns) for quad in delta.inserted | delta.deleted
+        any(matches_pattern(pattern, quad) for pattern in candidates.quad_patterns)
+        for quad in delta.inserted | delta.deleted
     ):
         return False
-    named = {one.graph for one in candidates.quad_patterns if one[:3] == (None, None, None)}
+    named = {pattern.graph for pattern in candidates.quad_patterns if pattern[:3] == (None, None, None)}
     return None in named or delta.created_graphs | delta.dropped_graphs <= candidates.created_or_dropped_graphs | named

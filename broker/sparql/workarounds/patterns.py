@@ -1,4 +1,4 @@
-"""What the workarounds for graph patterns share: the surroundings of each group, and a writer of triple patterns."""
+"""Helpers for the workarounds that rewrite graph patterns: group contexts, and formatting of triple patterns."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ from triplewire.broker.sparql.tree import (
 
 
 class GroupContext(NamedTuple):
-    """The surroundings of a group.
+    """The context in which a group is evaluated.
 
     Attributes:
         graph_name: The name after the innermost enclosing GRAPH, or None in the default graph.

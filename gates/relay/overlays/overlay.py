@@ -270,7 +270,7 @@ class StreamOverlay:
         return bool(_get_open_links(self.members_by_node_id[node].last_reported_status))
 
     def is_awaiting_rtt_measurements(self, now: float) -> bool:
-        """Return whether so many nodes just had links swapped that more swaps should await new round-trip times."""
+        """Return whether link swaps should pause, because too many nodes have yet to measure their new links."""
         self._post_swap_cooldown_limiter.evict_idle_keys(now)
         return _MAX_NODES_AWAITING_RTT_DIVISOR * len(self._post_swap_cooldown_limiter) >= len(self.members_by_node_id)
 

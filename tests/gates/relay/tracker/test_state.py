@@ -815,10 +815,11 @@ def test_instructions_include_the_number_of_nodes_in_the_stream():
 def test_same_key_gives_a_different_publisher_id_for_each_node_and_stream():
     world = TrackerSimulation()
     keys = trusted_keys(world)
+    replies = [world.tracking.handle_node_status(*publisher_status(name, streams="ST"), world.now) for name in "ab"]
     chains = {
-        keys.verify_certificate(one.certificate, WALL_CLOCK_START + world.now).chain_id
-        for name in "ab"
-        for one in world.tracking.handle_node_status(*publisher_status(name, streams="ST"), world.now).streams.values()
+        keys.verify_certificate(instructions.certificate, WALL_CLOCK_START + world.now).chain_id
+        for reply in replies
+        for instructions in reply.streams.values()
     }
     assert len(chains) == 4
 
