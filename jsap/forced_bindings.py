@@ -369,7 +369,7 @@ class _MultiValueVariableBinder:
         if non_projecting_scopes and len(scopes) > 1:
             raise ProfileError(
                 join_dotted_path(self.path_for_error_messages, name),
-                f"?{name} can take only one value, because a subquery uses it without selecting it",
+                f"?{name} can take only one value, because a subselect uses it without selecting it",
             )
         return scope_indexes
 
