@@ -123,13 +123,14 @@ def test_failed_run_is_reported_and_retried():
 
 
 def test_solution_that_always_fails_does_not_block_the_others():
-    copy = "INSERT { GRAPH ?g { :a :b :c } } WHERE { :copy :to ?g }"
-    with AutomatedBroker(triggers=triggers(copy=copy), inference={"rules": ["rdfs-plus"]}) as broker:
-        broker.update("INSERT DATA { :copy :to :g, <urn:triplewire:inferred>, :h }")
+    """The run for :i would infer two triples, which is more than the limit."""
+    copy = "INSERT { GRAPH ?g { :a :b :c } :a a ?class } WHERE { :copy :to ?g OPTIONAL { ?g :class ?class } }"
+    with AutomatedBroker(triggers=triggers(copy=copy), inference={"rules": ["rdfs-plus"], "max_triples": 1}) as broker:
+        broker.update("INSERT DATA { :copy :to :g, :i, :h . :i :class :C . :C rdfs:subClassOf :A, :B }")
         broker.advance(1)
         assert broker.select("SELECT ?g { GRAPH ?g { :a :b :c } }") == ["g", "h"]
         assert broker.core.health_problems()["triggers"]
-        broker.update("DELETE DATA { :copy :to <urn:triplewire:inferred> }")
+        broker.update("DELETE DATA { :copy :to :i }")
         assert not broker.core.health_problems()["triggers"]
 
 
