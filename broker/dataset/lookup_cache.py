@@ -20,7 +20,7 @@ from itertools import islice
 from typing import Any, TypeAlias
 
 import pyoxigraph
-from pyoxigraph import Literal, NamedNode, Quad, Triple
+from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad, Triple
 
 from triplewire.broker.model import QuadDelta
 
@@ -31,6 +31,7 @@ _Pattern: TypeAlias = tuple[Any, Any, Any, Any]
 # Skipping this many dead quads takes about as long as the rest of a lookup.
 _MIN_DELETIONS_TO_CACHE = 128
 _MAX_QUADS_PER_PATTERN = 1000
+_MAX_FILTERED_QUADS = 8
 _MAX_CACHE_SIZE = 50_000  # patterns and quads together
 _ANY_IRI = NamedNode("urn:any")
 
@@ -60,6 +61,11 @@ class LookupCache:
         """Return the same quads as the store's `quads_for_pattern`, in any order."""
         deletions = self._count_deletions_of_leading_term(subject, predicate, object_)
         if deletions < _MIN_DELETIONS_TO_CACHE:
+            if type(graph) is DefaultGraph and (subject is not None or object_ is not None):
+                # pyoxigraph takes 5 µs to convert a `DefaultGraph` argument, and 1 µs for the rest of a short lookup.
+                quads = [*islice(self._store.quads_for_pattern(subject, predicate, object_), _MAX_FILTERED_QUADS + 1)]
+                if len(quads) <= _MAX_FILTERED_QUADS:
+                    return [quad for quad in quads if type(quad.graph_name) is DefaultGraph]
             return self._store.quads_for_pattern(subject, predicate, object_, graph)
         pattern = (subject, predicate, object_, graph)
         matches = self._matches.get(pattern)

@@ -62,6 +62,14 @@ def replace_value(number):
     return QuadDelta(frozenset({Quad(A, P, Literal(number))}), frozenset({Quad(A, P, Literal(number - 1))}))
 
 
+@pytest.mark.parametrize("quad_count", [10, 25, len(QUADS)])
+def test_lookups_of_unchanged_terms_equal_the_store_with_few_and_many_matches(quad_count):
+    dataset = embedded().dataset
+    dataset.write_delta(QuadDelta(frozenset(Random(1).sample(QUADS, quad_count)), frozenset()))
+
+    check_patterns(dataset, PATTERNS)
+
+
 @pytest.mark.usefixtures("eager_cache")
 @pytest.mark.parametrize("role", ["volatile", "journal", "follower"])
 @pytest.mark.parametrize("seed", range(3))
