@@ -34,6 +34,7 @@ GraphName: TypeAlias = NamedNode | BlankNode | DefaultGraph
 INFERRED_GRAPH = NamedNode("urn:triplewire:inferred")
 
 _MAX_SMALL_DELTA_QUADS = 5000
+_ROWS_COUNTED_AT_ONCE = 2000
 
 # Creates an empty bag of rows ten times faster than `Counter()`.
 new_row_counter: Callable[[], Counter[Row]] = partial(Counter.__new__, Counter)
@@ -271,7 +272,10 @@ class Bindings:
 
     def bag(self) -> Counter[Row]:
         """Return the rows with their multiplicities."""
-        return Counter(self.rows)
+        counts = new_row_counter()
+        for start in range(0, len(self.rows), _ROWS_COUNTED_AT_ONCE):  # one call for all rows would hold the GIL
+            counts.update(self.rows[start : start + _ROWS_COUNTED_AT_ONCE])
+        return counts
 
 
 @dataclass(slots=True)  # not frozen, like `Notification`

@@ -131,11 +131,14 @@ class InitialResultsTask(BackgroundQueryTask):
         self._spu = spu
         self._instance = instance
         self._loaded_result_state: Any = None
+        self._loaded_results: BindingsDelta | None = None
         self._changes_since_snapshot: CoalescedDelta | None = None
         self._last_deferred_change: BindingsDelta | None = None
 
     def _evaluate(self, snapshot: DatasetSnapshot) -> None:
         self._loaded_result_state = self._spu.load_initial_state(self._query, self._instance, snapshot)
+        if (results := self._spu.get_loaded_results(self._loaded_result_state)) is not None:
+            self._loaded_results = BindingsDelta.first(results)  # counting many rows would hold up the core
         if self._query_clock is not None:
             self._timestamps_compared_with_now = self._query_clock.read_dataset_timestamps(self._query, snapshot)
 
@@ -163,14 +166,12 @@ class InitialResultsTask(BackgroundQueryTask):
         if self._query_clock is not None:
             dataset.now_ns = self._query_clock.now_ns
             self._query_clock.add_deadlines_for_timestamps(self._timestamps_compared_with_now, dataset.now_ns)
-        results = BindingsDelta.first(
-            self._spu.install_initial_state(self._instance, self._loaded_result_state, dataset)
-        )
-        if self._changes_since_snapshot is None or self._spu.stores_current_results:
-            return results
-        return BindingsDelta(
-            results.vars, self._changes_since_snapshot.net_delta().apply(results.added), results.removed
-        )
+        results = self._spu.install_initial_state(self._instance, self._loaded_result_state, dataset)
+        if self._loaded_results is None:
+            return BindingsDelta.first(results)
+        if self._changes_since_snapshot is not None:
+            self._changes_since_snapshot.net_delta().apply_in_place(self._loaded_results.added)
+        return self._loaded_results
 
     def resume_query_clock(self) -> None:
         """Resume the clock that provides the query's NOW(), which was paused while the task ran."""

@@ -70,7 +70,6 @@ class DataflowSpu(Spu):
     def __init__(self, plan: Plan, network: Network, analyze: QueryAnalyzer) -> None:
         self.plan = plan
         self.evaluation_strategy = choose_label(plan)
-        self.stores_current_results = bool(plan.stages)
         self._network = network
         self._analyze = analyze
         self._is_ranking = has_operator_as_output(plan) and isinstance(plan.stages[-1], RankingStage)
@@ -207,6 +206,10 @@ class DataflowSpu(Spu):
         if reads_dataset and evaluated is not None:
             state.results.update(evaluated.bag().items())
         return _LoadedQuery(query, evaluated, state)
+
+    def get_loaded_results(self, state: _LoadedQuery) -> Bindings | None:
+        """Return the store's results, unless the plan has operators, which keep the results current."""
+        return None if self.plan.stages else state.evaluated
 
     def install_initial_state(
         self, instance: QueryTemplateInstance, state: _LoadedQuery, dataset: DatasetView

@@ -50,14 +50,11 @@ class Spu(ABC):
         evaluation_strategy: The way in which the SPU keeps results up to date.
         can_load_results_in_background: Whether the SPU can compute an instance's changes while `load_initial_state` is
             still running.
-        stores_current_results: Whether `install_initial_state` returns the current results, and not those of the
-            dataset that `load_initial_state` read.
         watched_patterns: The quads that can affect the current instances, or None if the query's analysis tells.
     """
 
     evaluation_strategy = EvaluationStrategy.FULL
     can_load_results_in_background = False
-    stores_current_results = False
     watched_patterns: frozenset[WildcardQuadPattern] | None = None
 
     # --- writes -------------------------------------------------------------------------------------------------
@@ -99,6 +96,10 @@ class Spu(ABC):
         """
         del instance
         return dataset.evaluate(query)
+
+    def get_loaded_results(self, state: Any) -> Bindings | None:
+        """Return the results in a loaded state, or None if `install_initial_state` brings them up to date itself."""
+        return state if isinstance(state, Bindings) else None
 
     def install_initial_state(self, instance: QueryTemplateInstance, state: Any, dataset: DatasetView) -> Bindings:
         """Store the data that `load_initial_state` has read for one query, and return that query's initial results."""
