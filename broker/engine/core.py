@@ -264,13 +264,16 @@ class Core:
         if trace is not None:
             trace.end_span("commit", **_delta_span_attributes(delta))
         messages: _AddressedMessages = []
-        with self._subscriptions.open_write(delta, self._store):
+        try:
+            self._subscriptions.begin_write(delta, self._store)
             for group in prepared.affected_groups:
                 group_messages = self._notify_after_write(group, delta)
                 messages += group_messages
                 if trace is not None:
                     strategy, form = group.metric_labels
                     trace.end_span("unit", followed=strategy, form=form, messages=len(group_messages))
+        finally:
+            self._subscriptions.end_write()
         sequence = None
         if delta:
             metrics.QUADS_INSERTED.inc(len(delta.inserted))

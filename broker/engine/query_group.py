@@ -93,6 +93,8 @@ class QueryGroup:
     def _attach_subscriptions(
         self, changes: Mapping[QueryTemplateInstance, BindingsDelta]
     ) -> ResultChangesWithSubscriptions:
+        if not changes:
+            return []
         return [(instance, change, self.subscriptions_of_instance(instance)) for instance, change in changes.items()]
 
     # --- subscriptions ------------------------------------------------------------------------------------------

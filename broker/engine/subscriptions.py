@@ -11,8 +11,7 @@ groups that it can affect.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Hashable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Hashable
 from functools import partial
 from heapq import nlargest
 from itertools import count
@@ -123,16 +122,15 @@ class SubscriptionRegistry:
             return list(self._query_groups_by_key.values())
         return sorted(self._query_index.find_affected_queries(delta, dataset), key=_BY_CREATION_ORDER)
 
-    @contextmanager
-    def open_write(self, delta: QuadDelta | None, dataset: DatasetView) -> Iterator[None]:
-        """Bring the shared caches up to date with a delta that the store has written, while the groups process it."""
-        try:
-            if delta is not None:
-                self._neighbor_cache.invalidate(delta)
-                self.network.begin_write(delta, dataset)
-            yield
-        finally:
-            self.network.end_write()
+    def begin_write(self, delta: QuadDelta | None, dataset: DatasetView) -> None:
+        """Bring the shared caches up to date with a delta that the store has written, and show it to the groups."""
+        if delta is not None:
+            self._neighbor_cache.invalidate(delta)
+            self.network.begin_write(delta, dataset)
+
+    def end_write(self) -> None:
+        """Forget the delta once the groups have processed it. Call this even if `begin_write` has failed."""
+        self.network.end_write()
 
     def find_or_create_query_group(
         self, query: Query, *, include_background: bool = True, include_dataflow: bool = True

@@ -120,7 +120,9 @@ class AlertEvaluator:
 
 def _load_bundled_rules() -> list[dict[str, Any]]:
     text = files("triplewire.conf.operations").joinpath("alerts.yml").read_text(encoding="utf-8")
-    return [rule for group in yaml.safe_load(text)["groups"] for rule in group["rules"]]
+    # The broker is already serving, and libyaml takes a tenth of the time.
+    document = yaml.load(text, yaml.CSafeLoader) if yaml.__with_libyaml__ else yaml.safe_load(text)
+    return [rule for group in document["groups"] for rule in group["rules"]]
 
 
 def _render_annotation(template: str, labels: dict[str, str], value: float) -> str:

@@ -3,10 +3,11 @@
 This is the function for a changed value in `SELECT ?s ?v { ?s a :Sensor ; :value ?v }`, with readable names:
 
     def join(run, rows, out):
+        instances = parameters.find(())
+        spend(len(rows))
         for (s, v), weight in rows:
-            spend()
             if sensor not in types[NEW][s]: continue
-            for instance in parameters.find(()):
+            for instance in instances:
                 key = (instance, s, v); out[key] = out.get(key, 0) + weight
 
 No text of a query reaches the code. Terms, tables and functions are objects in its namespace, with numbered names.
@@ -103,7 +104,8 @@ class Compiler:
     def compile_join(self, start: Sequence[Slot], steps: Iterable[Step], head: Sequence[Slot]) -> JoinFunction:
         """Return the function for a join that starts at rows with values for the slots `start`."""
         writer = _FunctionWriter(self, "run, rows, out")
-        writer.write_loop(start, "rows", suffix=", weight")
+        writer.write("spend(len(rows))")
+        writer.write_loop(start, "rows", is_free=True, suffix=", weight")
         writer.write_steps(steps, head)
         writer.write(f"key = {writer.format_row(head)}; out[key] = out.get(key, 0) + weight")
         return self._define(writer.finish("{}"))  # type: ignore[no-any-return]  # the code has this signature
@@ -338,7 +340,10 @@ class _FunctionWriter:
     def _write_parameter_lookup(self) -> None:
         varying = self._order.varying_positions
         known = {} if INSTANCE in self.names else {slot: at for slot, at in varying.items() if slot in self.names}
-        if INSTANCE not in self.names:
+        if INSTANCE not in self.names and not varying:
+            self._lines.insert(1, f" instances = {self._format_instances({})}")  # at most one, for all rows
+            self.write_loop([INSTANCE], "instances", is_bucket=True, is_free=True)
+        elif INSTANCE not in self.names:
             # Passing a row to the instances that an index has found is free, because their subscribers want it.
             is_indexed = bool(known) or self._find_threshold() is not None
             self.write_loop([INSTANCE], self._format_instances(known), is_bucket=True, is_free=is_indexed)

@@ -15,7 +15,6 @@ A term is compiled when it is first needed.
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
-from dataclasses import dataclass
 from functools import partial
 from typing import Any, TypeAlias
 
@@ -48,20 +47,11 @@ DUE_TIMESTAMPS = "due timestamps"  # their key in `Run.changes`
 _MAX_REMEMBERED_KEY_SETS = 16
 
 
-@dataclass(slots=True)
-class _Scope:
-    """A run, with the keys of the tables that have changed, and the instance if it is only for one."""
-
-    run: Run
-    changed_keys: tuple[Hashable, ...]
-    instance: ParameterRow | None
-
-
 class _Term:
     """A join that starts at the rows which `read_start` returns, with values for the slots `start`."""
 
     def __init__(
-        self, start: Sequence[Slot], read_start: Callable[[_Scope], WeightedRows], keys: Iterable[Hashable]
+        self, start: Sequence[Slot], read_start: Callable[[Run], WeightedRows], keys: Iterable[Hashable]
     ) -> None:
         self.start = start
         self.read_start = read_start
@@ -83,27 +73,26 @@ class _TermSum:
             for key in term.keys:
                 self.terms_by_key.setdefault(key, []).append(term)
 
-    def compute(self, scope: _Scope) -> RowChanges:
+    def compute(self, run: Run) -> RowChanges:
         """Run the terms whose tables have changed, and return the sum of their rows."""
         out: RowChanges = {}
-        terms = self._terms_by_changed_keys.get(scope.changed_keys)
+        terms = self._terms_by_changed_keys.get(run.changed_keys)
         if terms is None:
-            terms = list(dict.fromkeys(term for key in scope.changed_keys for term in self.terms_by_key.get(key, ())))
+            terms = list(dict.fromkeys(term for key in run.changed_keys for term in self.terms_by_key.get(key, ())))
             if len(self._terms_by_changed_keys) < _MAX_REMEMBERED_KEY_SETS:
-                self._terms_by_changed_keys[scope.changed_keys] = terms
+                self._terms_by_changed_keys[run.changed_keys] = terms
         for term in terms:
-            rows = term.read_start(scope)
+            rows = term.read_start(run)
             if not rows:
                 continue
-            if scope.instance is None:
+            if run.instance is None:
                 term.function = term.function or self._compiler.compile_join(term.start, term.steps, self._head)
-                term.function(scope.run, rows, out)
+                term.function(run, rows, out)
             else:
                 term.function_for_instance = term.function_for_instance or self._compiler.compile_join(
                     (INSTANCE, *term.start), term.steps, self._head
                 )
-                scope.run.budget.spend(len(rows))
-                term.function_for_instance(scope.run, [((scope.instance, *row), weight) for row, weight in rows], out)
+                term.function_for_instance(run, [((run.instance, *row), weight) for row, weight in rows], out)
         return out
 
     def _list_terms(self, body: Body, context: Sequence[Step]) -> Iterator[_Term]:
@@ -126,7 +115,7 @@ class _TermSum:
                 table = compiler.tables[source]
                 return _Term(slots, lambda _: table.read_changes(), [table])
             case Lookup(OperatorSource(number), slots):
-                return _Term((INSTANCE, *slots), lambda scope: scope.run.changes[number], [number])
+                return _Term((INSTANCE, *slots), lambda run: run.changes[number], [number])
             case TimeTest(target, timestamp):
                 return _Term((timestamp, target), partial(_find_time_changes, compiler, item), [DUE_TIMESTAMPS])
             case Exists() | Distinct():
@@ -144,17 +133,17 @@ class _TermSum:
 
 
 def _find_flips(
-    compiler: Compiler, item: Exists | Distinct, inputs: tuple[Slot, ...], candidates: _TermSum, scope: _Scope
+    compiler: Compiler, item: Exists | Distinct, inputs: tuple[Slot, ...], candidates: _TermSum, run: Run
 ) -> WeightedRows:
     """Return the changes of an item, for the inputs whose body has gained its first solution or lost its last."""
     changes: list[tuple[tuple[Any, ...], int]] = []
-    candidate_rows = candidates.compute(scope)
+    candidate_rows = candidates.compute(run)
     if not candidate_rows:
         return changes
     find_solutions = compiler.compile_body(item, inputs)
     for values in candidate_rows:
-        old = next(find_solutions(scope.run, OLD, *values), None) is not None
-        new = next(find_solutions(scope.run, NEW, *values), None) is not None
+        old = next(find_solutions(run, OLD, *values), None) is not None
+        new = next(find_solutions(run, NEW, *values), None) is not None
         if old != new and isinstance(item, Distinct):
             changes.append((values, new - old))
         elif old != new:
@@ -162,10 +151,10 @@ def _find_flips(
     return changes
 
 
-def _find_time_changes(compiler: Compiler, item: TimeTest, scope: _Scope) -> WeightedRows:
+def _find_time_changes(compiler: Compiler, item: TimeTest, run: Run) -> WeightedRows:
     test, changes = compiler.get_time_test(item), []
-    for (timestamp,), _ in scope.run.changes[DUE_TIMESTAMPS]:
-        old, new = test(scope.run, OLD, timestamp), test(scope.run, NEW, timestamp)
+    for (timestamp,), _ in run.changes[DUE_TIMESTAMPS]:
+        old, new = test(run, OLD, timestamp), test(run, NEW, timestamp)
         if old != new:
             changes += [((timestamp, old), -1), ((timestamp, new), 1)]
     return changes
@@ -189,10 +178,10 @@ class CompiledRule:
         `changed_keys` has the changed tables, and the keys of `run.changes`.
         """
         terms = self._terms = self._terms or _TermSum(self._compiler, self._body, (), self._head)
-        scope = _Scope(run, changed_keys, instance)
+        run.changed_keys, run.instance = changed_keys, instance
         run.missing_values.clear()
         while True:
-            changes = terms.compute(scope)
+            changes = terms.compute(run)
             if not run.missing_values:
                 return changes
             _fetch_missing_values(run)

@@ -49,6 +49,8 @@ class Run:
         changes: By their key, the changed rows of the operators and the timestamps that are due.
         values: The values that the store has computed for expressions during this run.
         missing_values: The arguments for which a value is still needed. Until then, rules see None.
+        changed_keys: The changed tables, and the keys of `changes`, for the rule whose changes are being computed.
+        instance: The only `ParameterRow` for which they are computed, or None for all.
     """
 
     dataset: DatasetView
@@ -57,3 +59,5 @@ class Run:
     changes: dict[Hashable, WeightedRows]
     values: dict[tuple[BatchedFunction, Row], Term | None]
     missing_values: dict[BatchedFunction, dict[Row, None]]
+    changed_keys: tuple[Hashable, ...] = ()
+    instance: Any = None
