@@ -89,12 +89,18 @@ class RuleReasoner:
         Raises:
             BrokerError: As `recompute_and_write` does.
         """
-        if self._stamp is not None and self._stamp.is_valid():
-            self._triple_count = self._count_inferred_triples()
-        else:
+        stamp = None if self._stamp is None else self._stamp.read()
+        if stamp is None:
             recompute_and_write()
+        else:
+            self._triple_count = self._count_inferred_triples() if stamp.triple_count is None else stamp.triple_count
         if self._stamp is not None and not self._index.stored_graph.generalized.facts:
-            self._stamp.write()
+            self._stamp.write(self._triple_count)
+
+    def close(self) -> None:
+        """Leave the number of inferred triples for the next start. No write may follow."""
+        if self._stamp is not None:
+            self._stamp.renew(self._triple_count)
 
     def view_asserted_quads(self) -> pyoxigraph.Store:
         """Return the store as the planners must see it."""

@@ -6,6 +6,9 @@ opening, and a program that writes without these rules invalidates it implicitly
 has an update together with its consequences. The file is in the journal's folder so that it leaves with the records
 when a backup replaces them.
 
+The stamp also has the number of inferred triples after its record, and a stop renews both. So only a start after a kill
+has to count them.
+
 Generalized triples exist only in memory, and only a recomputation finds them. A dataset with any has no stamp.
 """
 
@@ -16,6 +19,7 @@ import hashlib
 import json
 from collections.abc import Sequence
 from importlib.metadata import version
+from typing import NamedTuple
 
 import pyoxigraph
 
@@ -25,6 +29,12 @@ from triplewire.broker.journal.segment import SEGMENTS_FOLDER
 from triplewire.broker.runtime.files import fsync_folder, write_atomically
 
 from .rules import Rule
+
+
+class ValidStamp(NamedTuple):
+    """A stamp that holds. `triple_count` is None if the dataset has changed since it was written."""
+
+    triple_count: int | None
 
 
 class InferenceStamp:
@@ -38,27 +48,32 @@ class InferenceStamp:
         self._digest = hashlib.sha256("\n".join(parts).encode()).hexdigest()
         self._is_written = False
 
-    def is_valid(self) -> bool:
-        """Check whether the inferred triples of the newly opened dataset are known to agree with the rules."""
-        storage = self._storage
-        try:
+    def read(self) -> ValidStamp | None:
+        """Return the stamp if the inferred triples of the newly opened dataset are known to agree with the rules."""
+        last_sequence = self._storage.journal.last_sequence_number
+        with contextlib.suppress(OSError, ValueError, TypeError, KeyError):
             stamp = json.loads(self._path.read_bytes())
-            return bool(
-                stamp["epoch"] == storage.continued_epoch_id
-                and stamp["rules"] == self._digest
-                and stamp["sequence"] <= storage.journal.last_sequence_number
-            )
-        except (OSError, ValueError, TypeError, KeyError):
-            return False
+            is_own = stamp["epoch"] == self._storage.continued_epoch_id and stamp["rules"] == self._digest
+            if is_own and stamp["sequence"] <= last_sequence:
+                return ValidStamp(int(stamp["triples"]) if stamp["sequence"] == last_sequence else None)
+        return None
 
-    def write(self) -> None:
+    def write(self, triple_count: int) -> None:
         """Record that the inferred triples agree with the rules. After a failure, the next start recomputes them."""
-        journal = self._storage.journal
-        epoch = self._storage.journal_epochs.current_epoch_id
-        stamp = {"epoch": epoch, "sequence": journal.last_sequence_number, "rules": self._digest}
+        stamp = {
+            "epoch": self._storage.journal_epochs.current_epoch_id,
+            "sequence": self._storage.journal.last_sequence_number,
+            "rules": self._digest,
+            "triples": triple_count,
+        }
         self._is_written = True
         with contextlib.suppress(OSError):
             write_atomically(self._path, json.dumps(stamp).encode())
+
+    def renew(self, triple_count: int) -> None:
+        """Write the current number of inferred triples, if this start's stamp still holds."""
+        if self._is_written:
+            self.write(triple_count)
 
     def remove(self) -> None:
         """Durably make the next start recompute the inferred triples.

@@ -419,6 +419,8 @@ class EmbeddedStore:
         """Stop the reader processes and close the dataset. Raise `StoreError` if the disk fails."""
         for pool in self._reader_process_pools:
             pool.close()
+        if self.reasoner is not None:
+            self.reasoner.close()
         self.dataset.close()
 
     def _get_or_validate_query(self, query: Query) -> ValidatedQuery:

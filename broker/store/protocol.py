@@ -56,6 +56,9 @@ class Reasoner(Protocol):
     def health(self) -> dict[str, Any]:
         """Return the `inference` section of the health report."""
 
+    def close(self) -> None:
+        """Store what saves the next start work. No write may follow."""
+
 
 class Store(Protocol):
     """The database that holds the dataset, as the core and the reader threads use it."""

@@ -76,6 +76,15 @@ def test_only_the_first_start_with_the_same_rules_recomputes(engine, tmp_path, r
     assert recompute.call_count == 1
 
 
+def test_start_after_a_stop_does_not_count_the_inferred_triples(engine, tmp_path):
+    with start(tmp_path, engine) as broker:
+        broker.update(SCHEMA)
+
+    with mock.patch.object(RuleReasoner, "_count_inferred_triples") as count, start(tmp_path, engine) as broker:
+        assert broker.store.reasoner.health()["triples"] == 1
+    count.assert_not_called()
+
+
 def test_start_recomputes_after_a_writer_that_knows_nothing_of_the_stamp(engine, tmp_path):
     with start(tmp_path, engine) as broker:
         broker.update(SCHEMA)
