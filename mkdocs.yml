@@ -89,6 +89,7 @@ nav:
       - use/inference.md
       - use/triggers.md
       - use/retention.md
+      - use/history.md
       - use/geofences.md
       - use/rdf-1.2.md
       - use/query-cost.md

@@ -214,7 +214,8 @@ class JournalReplayRequest:
 
     A replay is accepted even if the queue is full. It is refused if it does not follow the last record, unless
     `allows_sequence_gap` says that the delta leads from any state to that record. `origin_client_id` is the origin of
-    the update. With `is_rollback`, the delta takes back the change of that record.
+    the update. With `is_rollback`, the delta takes back the change of that record. `time_ms` is the record's time, or 0
+    if that is unknown.
     """
 
     delta: QuadDelta
@@ -222,6 +223,7 @@ class JournalReplayRequest:
     allows_sequence_gap: bool = False
     origin_client_id: str = ""
     is_rollback: bool = False
+    time_ms: int = 0
 
 
 class OffloadedWork(Protocol):

@@ -16,6 +16,7 @@ from typing import Any
 from .automation import InferenceConfig, RetentionConfig, TriggerConfig
 from .checks import check_config
 from .connectors import InputConfig, OutputConfig
+from .history import HistoryConfig
 from .jpar import read_endpoint_jpar, read_engine_jpar
 from .overlay import RelayConfig, TrackerConfig
 from .schema import build_section
@@ -48,6 +49,7 @@ from .sources import (
 __all__ = [
     "Config",
     "FollowConfig",
+    "HistoryConfig",
     "HttpConfig",
     "IdempotencyConfig",
     "InferenceConfig",

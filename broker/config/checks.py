@@ -19,6 +19,7 @@ from .topic_address import TopicAddress
 _LOOPBACK_HOSTS = frozenset({"localhost", "127.0.0.1", "::1"})
 _WILDCARD_HOSTS = frozenset({"", "0.0.0.0", "::"})  # noqa: S104 - nothing is bound here
 _KAFKA_TOPIC_NAME_PATTERN = re.compile(r"[A-Za-z0-9_.-]{1,200}")
+_HISTORY_NAME_PATTERN = re.compile(r"[A-Za-z0-9_-]{1,100}")
 
 
 def check_config(config: Config) -> None:
@@ -42,6 +43,7 @@ def check_config(config: Config) -> None:
     check_streams(config)
     check_connectors(config)
     _check_automation(config)
+    _check_histories(config)
     if config.follow.url and (config.store.data or config.store.query_endpoint):
         raise ConfigError(
             "follow.url excludes store.data and store.query_endpoint: a follower copies its leader's dataset"
@@ -65,6 +67,32 @@ def _check_automation(config: Config) -> None:
         raise InvalidSetting(
             "inference.rules", "inference covers only the default graph; turn off sparql.union_default_graph"
         )
+
+
+def _check_histories(config: Config) -> None:
+    """Check that each history has complete settings, a journal to record from, and a directory for its file."""
+    is_copy = bool(config.follow.url or config.journal.kafka)
+    if config.store.history_directory and not is_copy:
+        raise InvalidSetting(
+            "store.history_directory", "is only for follow.url and journal.kafka; other brokers use store.data"
+        )
+    file_names = set()
+    for name, history in config.history.items():
+        if not history.is_enabled:
+            continue
+        path = f"history.{name}"
+        if not _HISTORY_NAME_PATTERN.fullmatch(name):
+            raise InvalidSetting(path, "the name must be up to 100 letters, digits, '_' and '-'")
+        if name.lower() in file_names:  # some file systems ignore case
+            raise InvalidSetting(path, "the name differs from another history's only in case")
+        file_names.add(name.lower())
+        if not (history.query and history.key and history.value):
+            raise InvalidSetting(path, "set query, key and value")
+        if config.store.query_endpoint:
+            raise InvalidSetting(path, "requires the embedded store; remove this setting or store.query_endpoint")
+        if not (config.store.data or config.store.history_directory):
+            setting = "store.history_directory" if is_copy else "store.data (--data DIR)"
+            raise InvalidSetting(path, f"needs a directory for its file; set {setting}")
 
 
 def _check_kafka_journal_settings(config: Config) -> None:

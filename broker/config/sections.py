@@ -7,6 +7,7 @@ from triplewire.broker.namespaces import STANDARD_PREFIXES
 
 from .automation import InferenceConfig, RetentionConfig, TriggerConfig
 from .connectors import InputConfig, OutputConfig, ServerLogin
+from .history import HistoryConfig
 from .overlay import RelayConfig, TrackerConfig
 from .schema import HttpUrl, PositiveInt, UrlPath, between, one_of
 
@@ -115,6 +116,7 @@ class StoreConfig:
     data: str = ""
     engine: Annotated[str, one_of("memory", "disk")] = "memory"
     flush_s: float = 30.0
+    history_directory: str = ""
     query_endpoint: str = ""
     update_endpoint: str = ""
     endpoint_timeout_s: float = 30.0
@@ -369,6 +371,7 @@ class Config:
     inference: InferenceConfig = field(default_factory=InferenceConfig)
     triggers: dict[str, TriggerConfig] = field(default_factory=lambda: {"alarm": TriggerConfig()})
     retention: dict[str, RetentionConfig] = field(default_factory=lambda: {"observations": RetentionConfig()})
+    history: dict[str, HistoryConfig] = field(default_factory=lambda: {"values": HistoryConfig()})
     tracker: TrackerConfig = field(default_factory=TrackerConfig)
     relay: RelayConfig = field(default_factory=RelayConfig)
     log: LogConfig = field(default_factory=LogConfig)

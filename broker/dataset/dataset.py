@@ -19,13 +19,13 @@ from collections.abc import Callable
 from dataclasses import asdict
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, Protocol
 
 import pyoxigraph
 
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.snapshot_writer import SnapshotDraft
-from triplewire.broker.model import QuadDelta, QuadMatcher
+from triplewire.broker.model import JournalReplayRequest, QuadDelta, QuadMatcher
 from triplewire.broker.readers.forking import acquire_lock_cancelably, run_job_in_forked_process
 from triplewire.broker.readers.query import CancelCheck
 
@@ -37,6 +37,19 @@ from .digests import GraphDigests
 from .maintenance import DatasetMaintenance
 from .persistence import DurableWriter, PersistentStorage
 from .shared_journal_queue import SharedJournalQueue, UncommittedWrite
+
+
+class RecordListener(Protocol):
+    """A consumer of every journal record, which can delay or refuse writes. Only the core thread calls it."""
+
+    def wait_for_room(self) -> None:
+        """Block until another record can be taken. Raise `BrokerError` to refuse the write."""
+
+    def record_write(self, delta: QuadDelta, sequence: int, time_ms: int) -> None:
+        """Take a record that this broker has just written. A shared journal may not have committed it yet."""
+
+    def record_replay(self, request: JournalReplayRequest) -> None:
+        """Take a change that replication has just applied."""
 
 
 class Dataset:
@@ -51,6 +64,7 @@ class Dataset:
             journal.
         last_sequence_number: The sequence number of the last record that the dataset has, in its own journal or the one
             it follows.
+        record_listener: The recorder of the histories, if there are any.
     """
 
     def __init__(
@@ -79,6 +93,7 @@ class Dataset:
         self.deleted_quad_tracker = deleted_quad_tracker
         self.graph_digests = GraphDigests(self._store_holder)
         self.shared_journal_queue = shared_journal_queue
+        self.record_listener: RecordListener | None = None
         self.maintenance_stats = self._maintenance_scheduler.stats
         self.last_sequence_number = 0 if persistent_storage is None else persistent_storage.journal.last_sequence_number
 
@@ -160,9 +175,17 @@ class Dataset:
         Raises:
             MalformedRequest: A term can't be written as N-Quads. Nothing has changed.
             NotTheJournalWriter: Another broker is the writer. Nothing has changed.
+            Overloaded: The record listener has no room. Nothing has changed.
             StoreError: The delta can't be written. Nothing has changed.
         """
+        listener = self.record_listener
+        if listener is not None:
+            listener.wait_for_room()
         self._write_and_notify(delta, lambda: self._write_to_store_and_journal(delta, client))
+        if listener is not None:
+            journal = self.shared_journal_queue if self.persistent_storage is None else self.persistent_storage.journal
+            assert journal is not None, "there are no records without a journal"
+            listener.record_write(delta, self.last_sequence_number, journal.last_record_time_ms)
 
     def apply_replicated_delta(self, delta: QuadDelta, sequence: int, *, allow_gap: bool = False) -> None:
         """Apply the delta of another broker's journal record. The dataset must not have a journal of its own.

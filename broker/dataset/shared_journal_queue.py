@@ -45,14 +45,16 @@ class SharedJournalQueue:
     """A queue of uncommitted writes. The core thread adds to it, and the event loop sends its content to the journal.
 
     The replication code sets `wait_for_commit` to a function that blocks until the journal has every queued write.
+    `on_commit` is called on the event loop with the sequence number of the last write that a commit has confirmed.
     """
 
     def __init__(self) -> None:
         self.wait_for_commit: Callable[[], object] = lambda: None
+        self.on_commit: Callable[[int], object] = lambda _: None
         self._writer_state = _WriterState.NOT_WRITER
         self._queued_writes: deque[UncommittedWrite] = deque()
         self._writes_in_flight: list[UncommittedWrite] = []
-        self._last_record_time_ms = 0
+        self.last_record_time_ms = 0
         self._needs_confirmation = self._is_committing = False
         self.max_record_bytes = MAX_RECORD_BYTES
 
@@ -83,14 +85,14 @@ class SharedJournalQueue:
             RequestTooLarge: The record is too large for the shared journal.
         """
         self.check_is_writer()
-        time_ms = max(int(time.time() * 1000), self._last_record_time_ms)
+        time_ms = max(int(time.time() * 1000), self.last_record_time_ms)
         data = encode_record(JournalRecord.from_delta(delta, sequence, time_ms, client))
         if len(data) > self.max_record_bytes:
             raise RequestTooLarge(
                 f"the change has {len(data)} bytes, but the shared journal's limit is {self.max_record_bytes}: "
                 "send it in parts"
             )
-        self._last_record_time_ms = time_ms
+        self.last_record_time_ms = time_ms
         return UncommittedWrite(sequence, delta, client, data)
 
     def add(self, write: UncommittedWrite) -> None:
@@ -112,7 +114,7 @@ class SharedJournalQueue:
         """Accept updates from now on. New records get a timestamp no earlier than that of the journal's last record."""
         assert self._writer_state is _WriterState.NOT_WRITER
         assert not self._queued_writes
-        self._last_record_time_ms = last_record_time_ms
+        self.last_record_time_ms = last_record_time_ms
         self._writer_state = _WriterState.IS_WRITER
 
     def take_uncommitted_writes(self) -> list[UncommittedWrite]:
@@ -125,6 +127,8 @@ class SharedJournalQueue:
 
     def confirm_commit(self) -> None:
         """Forget the writes in flight, because the journal has committed them."""
+        if self._writes_in_flight:
+            self.on_commit(self._writes_in_flight[-1].sequence_number)
         self._writes_in_flight = []
         self._is_committing = False
 

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import shutil
+from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import datetime
 from itertools import zip_longest
 from pathlib import Path
+from typing import TypeAlias
 
 from triplewire.broker.errors import JournalDamaged, StoreError
 from triplewire.broker.runtime.files import atomic_writer, fsync_folder_recursively, write_and_fsync
@@ -21,6 +23,9 @@ from .snapshot import Snapshot, list_snapshot_sequence_numbers, snapshot_path
 
 _MAX_COPY_ATTEMPTS = 5
 
+# Copies files that were computed from the records, and returns the oldest record that they need, if they need any.
+DerivedFileCopier: TypeAlias = Callable[[Path, Path], int | None]
+
 
 @dataclass(frozen=True, slots=True)
 class BackupResult:
@@ -30,11 +35,13 @@ class BackupResult:
     size_bytes: int
 
 
-def back_up(directory: Path, out: Path) -> BackupResult:
+def back_up(directory: Path, out: Path, copy_derived_files: DerivedFileCopier = lambda *_: None) -> BackupResult:
     """Copy the newest intact snapshot, the later records and the idempotency keys to the new data directory `out`.
 
     The broker can keep running, because snapshots never change and segments only grow. If the broker deletes a file
     during the copy, the copy starts again. The copy is verified before this function returns.
+
+    `copy_derived_files` is called first, so that the copied journal reaches at least as far as those files.
 
     Raises:
         StoreError: `out` is not empty or cannot be written, or there is nothing to copy.
@@ -46,7 +53,7 @@ def back_up(directory: Path, out: Path) -> BackupResult:
         raise StoreError(f"{directory} has neither a journal nor snapshots")
     for _ in range(_MAX_COPY_ATTEMPTS):
         try:
-            _copy_data_directory(directory, out)
+            _copy_data_directory(directory, out, copy_derived_files)
             break
         except FileNotFoundError:
             shutil.rmtree(out, ignore_errors=True)
@@ -66,9 +73,10 @@ def back_up(directory: Path, out: Path) -> BackupResult:
     return BackupResult(max(last_sequences), size)
 
 
-def _copy_data_directory(directory: Path, out: Path) -> None:
+def _copy_data_directory(directory: Path, out: Path, copy_derived_files: DerivedFileCopier) -> None:
     (out / SEGMENTS_FOLDER).mkdir(parents=True)
     (out / SNAPSHOTS).mkdir()
+    first_needed_sequence = copy_derived_files(directory, out)
     _copy_idempotency_checkpoint(directory, out)
     base_sequence = 0
     for sequence in reversed(list_snapshot_sequence_numbers(directory)):
@@ -82,6 +90,8 @@ def _copy_data_directory(directory: Path, out: Path) -> None:
     checkpoint = read_checkpoint_sequence_number(out)
     if checkpoint is not None:  # later receipts are in the records
         base_sequence = min(base_sequence, checkpoint)
+    if first_needed_sequence is not None:
+        base_sequence = min(base_sequence, first_needed_sequence - 1)
     segment_starts = list_segment_start_sequences(directory)
     for first, next_first in zip_longest(segment_starts, segment_starts[1:]):
         if next_first is None or next_first - 1 > base_sequence:

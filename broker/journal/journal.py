@@ -13,6 +13,7 @@ import fcntl
 import logging
 import os
 import time
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -45,10 +46,15 @@ _QUADS_PER_SNAPSHOT_INTERVAL = 1_000_000
 
 
 class Journal:
-    """Append-only log of the dataset's changes. While it is open, no other process can write to its directory."""
+    """Append-only log of the dataset's changes. While it is open, no other process can write to its directory.
+
+    Attributes:
+        get_first_needed_sequence: If set, returns the oldest record that retention must keep for another component.
+    """
 
     def __init__(self, directory: Path, config: JournalConfig, lock: DirectoryLock) -> None:
         self.directory = directory
+        self.get_first_needed_sequence: Callable[[], int] | None = None
         self._config = config
         self._lock = lock
         self._segment_files = SegmentFiles(directory, config)
@@ -292,6 +298,8 @@ class Journal:
         All snapshots contain the changes up to that record, and the idempotency checkpoint contains their receipts.
         """
         covered = min(list_snapshot_sequence_numbers(self.directory), default=0)
+        if self.get_first_needed_sequence is not None:
+            covered = min(covered, self.get_first_needed_sequence() - 1)
         checkpoint = read_checkpoint_sequence_number(self.directory)
         return covered if checkpoint is None else min(covered, checkpoint)
 

@@ -15,7 +15,7 @@ import logging
 import tempfile
 import time
 from collections import deque
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator
 from dataclasses import dataclass
 from typing import IO, Any
 
@@ -26,7 +26,7 @@ from triplewire.broker.config import FollowConfig, PathsConfig
 from triplewire.broker.dataset.copying import apply_deltas, diff_stores
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.engine.scheduler import Scheduler
-from triplewire.broker.errors import BrokerError, BrokerRefused, ClientError, StoreError
+from triplewire.broker.errors import BrokerError, BrokerRefused, ClientError, Gone, StoreError
 from triplewire.broker.journal.feed import (
     JournalFeedParser,
     JournalHeartbeat,
@@ -35,7 +35,7 @@ from triplewire.broker.journal.feed import (
     load_snapshot,
 )
 from triplewire.broker.journal.quad_lines import OXIGRAPH_VERSION
-from triplewire.broker.journal.record import RecordFrame
+from triplewire.broker.journal.record import JournalRecord, RecordFrame
 from triplewire.broker.model import JournalReplayRequest, UpdateResult
 from triplewire.broker.runtime.backoff import Backoff
 from triplewire.gates.journal_feed import JOURNAL_EPOCH_ID_HEADER, OXIGRAPH_VERSION_HEADER
@@ -99,6 +99,7 @@ class _FetchedDataset:
     quad_count: int
     last_sequence_number: int
     journal_epoch_id: str
+    last_record_time_ms: int = 0  # unknown if no record follows the snapshot
 
 
 class LeaderUnavailable(Exception):
@@ -151,6 +152,36 @@ class Follower:
             fetched.quad_count,
             fetched.last_sequence_number,
         )
+
+    async def read_past_records(
+        self, first: int, last: int, _not_before_ms: int
+    ) -> AsyncGenerator[JournalRecord, None]:
+        """Yield the leader's records `first` to `last`, which the dataset has. Wait for the leader if needed.
+
+        Raises:
+            Gone: The leader no longer has one of them.
+        """
+        backoff = Backoff(max_s=MAX_RETRY_DELAY_S)
+        while True:
+            try:
+                async with self._open_record_feed(self._leader_journal_epoch_id, first - 1) as response:
+                    parser = JournalFeedParser(self._config.record_bytes)
+                    oxigraph_version = response.headers.get(OXIGRAPH_VERSION_HEADER, OXIGRAPH_VERSION)
+                    async for data in response.aiter_raw():
+                        for message in parser.feed(data):
+                            if isinstance(message, JournalHeartbeat):
+                                if message.last_sequence_number < last:
+                                    raise Gone(f"the leader's journal ends before record {last}")
+                                continue
+                            yield decode_and_normalize_record(message, oxigraph_version)
+                            if message.sequence_number == last:
+                                return
+                            first = message.sequence_number + 1
+            except ResyncRequired as error:
+                raise Gone(f"the leader no longer has record {first}") from error
+            except LeaderUnavailable as error:
+                self._report_error(f"waiting for the leader: {error}")
+            await asyncio.sleep(backoff.next_delay_s())
 
     async def run(self, scheduler: Scheduler) -> None:
         """Replicate the leader's changes until canceled, reconnecting after errors."""
@@ -234,6 +265,7 @@ class Follower:
                     change = JournalReplayRequest(
                         decode_and_normalize_record(message, oxigraph_version).to_quad_delta(),
                         message.sequence_number,
+                        time_ms=message.time_ms,
                     )
                     self.replication_state.leader_sequence_number = max(
                         self.replication_state.leader_sequence_number, message.sequence_number
@@ -268,7 +300,9 @@ class Follower:
         fetched = await self._fetch_dataset()
         delta = await asyncio.to_thread(diff_stores, self._dataset.store, fetched.store)
         await scheduler.enqueue_replicated_delta(
-            JournalReplayRequest(delta, fetched.last_sequence_number, allows_sequence_gap=True)
+            JournalReplayRequest(
+                delta, fetched.last_sequence_number, allows_sequence_gap=True, time_ms=fetched.last_record_time_ms
+            )
         )
         self._reset_replication_position(fetched)
         log.info(
@@ -282,6 +316,7 @@ class Follower:
     def _reset_replication_position(self, fetched: _FetchedDataset) -> None:
         self._leader_journal_epoch_id = fetched.journal_epoch_id
         self.replication_state.snapshot_count += 1
+        self.replication_state.last_applied_record_time_ms = fetched.last_record_time_ms
         self.replication_state.applied_sequence_number = self.replication_state.leader_sequence_number = (
             fetched.last_sequence_number
         )
@@ -302,6 +337,7 @@ class Follower:
                 fetched.quad_count += await asyncio.to_thread(apply_deltas, store, deltas)
                 if frames:
                     fetched.last_sequence_number = frames[-1].sequence_number
+                    fetched.last_record_time_ms = frames[-1].time_ms
                 if len(frames) < len(messages):  # the first heartbeat follows the last existing record
                     return fetched
         raise LeaderUnavailable("the leader ended the connection")

@@ -50,7 +50,9 @@ class LocalCopy:
         """Take over the loaded content. Subscribers receive the difference as one change."""
         sequence = content.position.sequence
         delta = await asyncio.to_thread(diff_stores, self.store.dataset.store, content.store)
-        await self._enqueue(JournalReplayRequest(delta, sequence, allows_sequence_gap=True))
+        await self._enqueue(
+            JournalReplayRequest(delta, sequence, allows_sequence_gap=True, time_ms=content.last_record_time_ms)
+        )
         if content.position.generation != self.position.generation:
             # Requests whose records are lost count as not applied.
             _, receipts = await asyncio.to_thread(self.store.idempotency_tracker.export_receipts)
@@ -86,7 +88,9 @@ class LocalCopy:
                 if (record := read_next_record(message, position)) is not None:
                     sequence, client = record.sequence_number, record.receipt_and_client
                     future = self._enqueue(
-                        JournalReplayRequest(record.to_quad_delta(), sequence, origin_client_id=client)
+                        JournalReplayRequest(
+                            record.to_quad_delta(), sequence, origin_client_id=client, time_ms=record.time_ms
+                        )
                     )
                     self.progress.last_applied_record_time_ms = record.time_ms
                 position = position.advance(message.offset, message.value or b"", sequence)

@@ -20,6 +20,7 @@ import asyncio
 import contextlib
 import logging
 import time
+from collections.abc import AsyncGenerator
 from typing import Any
 
 import httpx
@@ -27,11 +28,12 @@ from aiokafka.errors import KafkaError, OffsetOutOfRangeError
 
 from triplewire.broker.config import Config
 from triplewire.broker.engine.scheduler import Scheduler
-from triplewire.broker.errors import BrokerError, Conflict, JournalTopicDamaged, Overloaded, StoreError
+from triplewire.broker.errors import BrokerError, Conflict, Gone, JournalTopicDamaged, Overloaded, StoreError
+from triplewire.broker.journal.record import JournalRecord
 from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.runtime.kafka import close_consumer, describe_error
 from triplewire.broker.store.embedded import EmbeddedStore
-from triplewire.clients.kafka.journal import KafkaJournalTopics
+from triplewire.clients.kafka.journal import KafkaJournalTopics, parse_journal_record_message, read_message_batches
 
 from .election import WriterElection, read_writer_progress
 from .follower import MAX_RETRY_DELAY_S
@@ -54,6 +56,7 @@ _POLL_INTERVAL_S = 0.1
 _CATCH_UP_POLL_INTERVAL_S = 0.01
 # A Kafka node can briefly give outdated answers, so damage counts only when it is found this often in a row.
 _CHECKS_TO_CONFIRM_DAMAGE = 3
+_MAX_CLOCK_DIFFERENCE_MS = 60_000  # between the time of a record and that of its message
 _RECOVERY_HINT = "run `triplewire journal republish` at a broker that still has the dataset"
 
 
@@ -137,6 +140,44 @@ class KafkaReplica:
         await content.load(self._topics, survey)
         self.replication_state.snapshot_count += survey.manifest is not None
         return content
+
+    async def read_past_records(self, first: int, last: int, not_before_ms: int) -> AsyncGenerator[JournalRecord, None]:
+        """Yield the records `first` to `last`, which the dataset has. Wait for Kafka if needed.
+
+        `not_before_ms` is a time at which the search for the first record can start.
+
+        Raises:
+            Gone: The topic no longer has one of them.
+        """
+        partition = self._topics.journal_records_partition
+        backoff = Backoff(max_s=MAX_RETRY_DELAY_S)
+        while True:
+            try:
+                async with contextlib.AsyncExitStack() as stack:
+                    consumer = await self._topics.open_consumer()
+                    stack.push_async_callback(close_consumer, consumer)
+                    times = {partition: max(0, not_before_ms - _MAX_CLOCK_DIFFERENCE_MS)}
+                    oldest = (await consumer.offsets_for_times(times))[partition]
+                    start = self._survey.journal_range.start if oldest is None else oldest.offset
+                    async for messages in read_message_batches(
+                        consumer, partition, start, self.copy.position.next_offset
+                    ):
+                        for record in (
+                            parse_journal_record_message(message) for message in messages if message.key is None
+                        ):
+                            if record.sequence_number > first:
+                                raise Gone(f"the topic no longer has record {first}")
+                            if record.sequence_number == first:
+                                yield record
+                                if first == last:
+                                    return
+                                first += 1
+                raise Gone(f"the topic no longer has record {first}")
+            except (OffsetOutOfRangeError, StoreError) as error:
+                raise Gone(f"record {first} can't be read: {describe_error(error)}") from error
+            except (KafkaError, OSError) as error:
+                self._report_error(f"waiting for Kafka: {describe_error(error)}")
+            await asyncio.sleep(backoff.next_delay_s())
 
     async def _reload(self) -> None:
         content = await self._load_topics()

@@ -188,7 +188,7 @@ async def serve_broker(
             access_control.reload_permissions()
 
         async with (
-            broker.follow_leader(),  # first, so that no port opens before the dataset is loaded
+            broker.run_dataset(),  # first, so that no port opens before the dataset is loaded
             broker.run_automation(),
             open_gates(broker, tls) as addresses,
         ):

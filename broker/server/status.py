@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from triplewire.gates.web.metrics import BrokerMetrics
 
     from .cluster import KafkaCluster
+    from .histories import BrokerHistories
 
 _MAX_STREAMS_IN_BANNER = 8
 _URL_CREDENTIALS_PATTERN = re.compile(r"//[^/?#]*@")
@@ -45,6 +46,7 @@ class BrokerParts(Protocol):
     streams: BrokerEventStreams
     connectors: Connectors
     automation: Automation | None
+    histories: BrokerHistories | None
     journal_replication_gate: JournalReplicationGate | None
     follower: Follower | KafkaReplica | None
     cluster: KafkaCluster | None
@@ -86,6 +88,8 @@ class BrokerStatus:
         health |= broker.store.health() | broker.connectors.health()
         if broker.automation is not None:
             health |= broker.automation.health()
+        if broker.histories is not None:
+            health |= broker.histories.recorder.health()
         if broker.journal_replication_gate is not None and "journal" in health:
             health["journal"]["followers"] = broker.journal_replication_gate.follower_count
             health["journal"]["followers_behind"] = broker.journal_replication_gate.max_follower_lag_records
@@ -144,6 +148,8 @@ class BrokerStatus:
         problems |= broker.connectors.describe_failing_connectors()
         if broker.automation is not None:
             problems |= broker.automation.health_problems()
+        if broker.histories is not None:
+            problems |= broker.histories.recorder.health_problems()
         return {part: reason for part, reason in problems.items() if reason}
 
 

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import time
 from collections.abc import AsyncIterator, Callable, Iterator
+from dataclasses import astuple
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -27,6 +28,7 @@ from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.store.preconditions import check_precondition
 from triplewire.gates import journal_feed
 from triplewire.gates.connectors.connectors import Connectors
+from triplewire.gates.history import paths as history_paths
 from triplewire.gates.http import echo
 from triplewire.gates.http.asgi import AsgiApplication
 from triplewire.gates.http.hosted import HostedGates
@@ -60,6 +62,7 @@ if TYPE_CHECKING:
     from triplewire.broker.telemetry.trace_export import Tracer
 
     from .cluster import KafkaCluster
+    from .histories import BrokerHistories
 
 
 _MAX_QUERIES_IN_WEB_INTERFACE = 100  # subscribed queries shown in the web interface
@@ -85,7 +88,7 @@ def open_access_control(config: Config) -> Iterator[AccessControl]:
 class Broker:
     """All parts of one broker, connected to each other. Create it on the event loop.
 
-    `clock` gives subscriptions, triggers and retention the time, in nanoseconds since 1970.
+    `clock` gives subscriptions, triggers, retention and histories the time, in nanoseconds since 1970.
     """
 
     def __init__(
@@ -139,6 +142,7 @@ class Broker:
             from triplewire.broker.automation.automation import Automation
 
             self.automation = Automation(core, store, config)
+        self.histories = self._create_histories(clock)
         self.scheduler = Scheduler(self.automation or core, store, config.scheduler, config.limits)
         self.status_reporter = BrokerStatus(self)
         self.operations_monitor = OperationsMonitor(self.status_reporter.create_metrics)
@@ -183,6 +187,16 @@ class Broker:
             return None
         return partial(analyze, base_iri=sparql.base_iri, prefixes=sparql.prefixes)
 
+    def _create_histories(self, clock: Callable[[], int]) -> BrokerHistories | None:
+        if not any(history.is_enabled for history in self.config.history.values()):
+            return None
+        from .histories import BrokerHistories
+
+        analyze_query = self._choose_query_analyzer()
+        assert isinstance(self.store, EmbeddedStore), "the settings exclude a remote store"
+        assert analyze_query is not None
+        return BrokerHistories(self.config, self.store, analyze_query, clock)
+
     @property
     def write_executor(self) -> update.WriteExecutor:
         """The component that applies writes: the local scheduler, or the forwarder to another broker."""
@@ -212,11 +226,12 @@ class Broker:
         )
 
     def create_in_process_gates(self) -> HostedGates:
-        """Create the query, update and subscribe gates for in-process use, at the default paths and without tokens."""
+        """Create the gates that clients in this process use, at the default paths and without tokens."""
         config = self.config
         paths = PathsConfig()
         authority = AllowAllAuthority()
         router = Router(config.http, config.limits, authority, LazyApplication(self._create_web_application))
+        self._add_history_route(router)
         router.add_route(paths.query, query.QueryGate(self.scheduler, config.limits), query.METHODS, None)
         update_gate = self._wrap_with_tracing(update.UpdateGate(self.write_executor))
         router.add_route(paths.update, update_gate, update.METHODS, None)
@@ -287,6 +302,7 @@ class Broker:
             )
         if self.cluster is not None:
             self.cluster.add_routes(router, query_gate)
+        self._add_history_route(router)
         explainer = QueryExplainer(config, self.scheduler, self._choose_query_analyzer())
         router.add_route(
             explain.EXPLAIN_URL_PATH, explain.ExplainGate(explainer.explain), explain.METHODS, Scope.SUBSCRIBE
@@ -304,6 +320,12 @@ class Broker:
         if paths.query == paths.update:
             router.add_route(paths.query, endpoint_gate, endpoint.METHODS, None)
         return router
+
+    def _add_history_route(self, router: Router) -> None:
+        if history_paths.HISTORY_URL_PATH in astuple(self.config.paths):  # the operator has given it another use
+            return
+        gate = history_paths.NoHistoriesGate() if self.histories is None else self.histories.gate
+        router.add_route(history_paths.HISTORY_URL_PATH, gate, history_paths.METHODS, Scope.QUERY, with_subpaths=True)
 
     def _create_web_application(self) -> AsgiApplication:
         """Create the FastAPI application.
@@ -354,29 +376,28 @@ class Broker:
         return self.writer_role.run_while_writer(self.connectors.running)
 
     @contextlib.asynccontextmanager
-    async def follow_leader(self) -> AsyncIterator[None]:
-        """Copy the dataset of the broker that this one replicates, then apply its updates while the block runs.
+    async def run_dataset(self) -> AsyncIterator[None]:
+        """Record the histories, and apply the updates of the broker that this one replicates, while the block runs.
 
-        Do nothing if this broker replicates no other.
+        First copy that broker's dataset, if there is one, and let the histories catch up.
 
         Raises:
-            StoreError: The leader cannot be followed.
+            StoreError: The leader cannot be followed, or the file of a history cannot be used.
         """
-        if self.follower is None:
+        async with contextlib.AsyncExitStack() as stack:
+            if self.follower is not None:
+                stack.push_async_callback(self.follower.close)
+                stack.push_async_callback(self.update_forwarder.close)
+                await self.follower.load_initial_dataset()
+            if self.histories is not None:
+                await stack.enter_async_context(self.histories.record(self.follower))
+            if self.follower is not None:
+                task = asyncio.create_task(self.follower.run(self.scheduler))
+                stack.push_async_callback(lambda: asyncio.gather(task, return_exceptions=True))
+                stack.callback(task.cancel)
+            if self.cluster is not None:
+                await stack.enter_async_context(self.cluster.share_security())
             yield
-            return
-        try:
-            await self.follower.load_initial_dataset()
-            task = asyncio.create_task(self.follower.run(self.scheduler))
-            try:
-                async with contextlib.nullcontext() if self.cluster is None else self.cluster.share_security():
-                    yield
-            finally:
-                task.cancel()
-                await asyncio.gather(task, return_exceptions=True)
-        finally:
-            await self.update_forwarder.close()
-            await self.follower.close()
 
 
 def _needs_automation(config: Config) -> bool:

@@ -15,10 +15,11 @@ from __future__ import annotations
 
 import contextlib
 import time
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import asdict, replace
 from functools import lru_cache, partial
+from itertools import islice
 from typing import Any, cast
 
 import pyoxigraph
@@ -67,6 +68,7 @@ from .rows import collect_bindings, evaluate_with_variable_values
 
 _MAX_CACHED_QUERY_CHARS = 4096
 _LARGE_DELTA_MIN_QUAD_COUNT = 20_000
+_ROWS_PER_SCANNED_BATCH = 20_000
 
 
 class EmbeddedStore:
@@ -165,6 +167,22 @@ class EmbeddedStore:
         solve = self.query_evaluator.make_where_clause_solver(validated.text)
         with self._measure_evaluation(), translate_query_errors(validated):
             return [tuple(row) for row in solve(validated.text, validated.build_oxigraph_options())]
+
+    def evaluate_without_time_limit(
+        self, query: Query, given: Sequence[VariableValues] | None, as_values: bool
+    ) -> Bindings:
+        """Evaluate a query like `evaluate`, but always on the calling thread, where nothing can stop it."""
+        validated = self._get_or_validate_query(query)
+        return evaluate_with_variable_values(validated, given, as_values, self._evaluate_on_this_thread)
+
+    def scan_query(self, query: Query, take_rows: Callable[[list[Row]], object]) -> None:
+        """Evaluate a SELECT on the calling thread without any limit, and pass its rows to `take_rows` in batches."""
+        validated = self._validate_query(query)
+        with translate_query_errors(validated):
+            solutions = run_translated_query(self.dataset.store, validated.text, validated.build_oxigraph_options())
+            assert isinstance(solutions, pyoxigraph.QuerySolutions)
+            while rows := list(map(tuple, islice(solutions, _ROWS_PER_SCANNED_BATCH))):
+                take_rows(rows)
 
     def _evaluate_on_this_thread(self, validated: ValidatedQuery) -> Bindings:
         with translate_query_errors(validated):
@@ -324,8 +342,13 @@ class EmbeddedStore:
         """Apply a delta from another broker's journal. Raise `StoreError` if it is out of order or can't be written."""
         # A record does not list the graphs that its first quads created.
         delta = add_implicitly_created_graphs(self.dataset.store, change.delta)
+        listener = self.dataset.record_listener
+        if listener is not None and delta and not change.is_rollback:
+            listener.wait_for_room()
         before_write(delta)
         self.dataset.apply_replicated_delta(delta, change.sequence_number, allow_gap=change.allows_sequence_gap)
+        if listener is not None:
+            listener.record_replay(change)
         if change.origin_client_id:
             self.idempotency_tracker.apply_replicated_receipt(change)
 

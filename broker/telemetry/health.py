@@ -36,6 +36,7 @@ HEALTH_COMPONENTS = (
     "inference",
     "triggers",
     "retention",
+    "history",
 )
 # Only restarting the process recovers from a failure of this component.
 _COMPONENT_REQUIRING_RESTART = "core"

@@ -51,7 +51,7 @@ groups:
           description: "The disk is full, or the disk or Kafka is failing. Updates are rejected until it recovers; /health shows the cause."
 
       - alert: TriplewirePartFailing
-        expr: triplewire_problem{part=~"queries|endpoint|files|trackers|outputs|inputs|inference|triggers|retention"} == 1
+        expr: triplewire_problem{part=~"queries|endpoint|files|trackers|outputs|inputs|inference|triggers|retention|history"} == 1
         for: 1m
         labels: {severity: page}
         annotations:
@@ -72,6 +72,13 @@ groups:
         annotations:
           summary: "An input of {{ $labels.instance }} has dropped MQTT messages"
           description: "Messages with QoS 0 arrived while in_flight messages were waiting. /health names the input."
+
+      - alert: TriplewireHistoryFailed
+        expr: increase(triplewire_history_failures_total[10m]) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "A history of {{ $labels.instance }} has failed to record points"
+          description: "Points that could not be stored are retried, and those that could not be computed are missing. The log says which."
 
       - alert: TriplewireRetentionBehind
         expr: triplewire_retention_lag_seconds > 60

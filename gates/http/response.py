@@ -22,10 +22,13 @@ NOSNIFF_HEADER = ("X-Content-Type-Options", "nosniff")
 JOURNAL_SEQUENCE_HEADER = "Triplewire-Sequence"  # the sequence number of an update's journal record
 EXPIRED_TIMES_HEADER = "Triplewire-Expired"  # the number of loaded times that are too old for a retention policy
 IDEMPOTENT_REPLAYED_HEADER = "Idempotent-Replayed"  # marks the response to a repeated request
+CURSOR_HEADER = "Triplewire-Cursor"  # where the next read of a history can continue
+NEXT_PAGE_HEADER = "Triplewire-Next-Page"  # where the further rows of a history start
+MISSING_PERIODS_HEADER = "Triplewire-Missing"  # the periods that a history lacks on this broker
 _JOURNAL_SEQUENCE_HEADER_FORMAT = f"{JOURNAL_SEQUENCE_HEADER.lower()}: %d\r\n".encode()
 _CORS_EXPOSED_HEADERS = (
     f"ETag, Location, Retry-After, Content-Encoding, WWW-Authenticate, {JOURNAL_SEQUENCE_HEADER}, "
-    f"{IDEMPOTENT_REPLAYED_HEADER}"
+    f"{IDEMPOTENT_REPLAYED_HEADER}, {CURSOR_HEADER}, {NEXT_PAGE_HEADER}, {MISSING_PERIODS_HEADER}"
 )
 JSON_CONTENT_TYPE = "application/json; charset=utf-8"
 _ACCEPT_ENCODING_GZIP_PATTERN = re.compile(

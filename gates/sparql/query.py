@@ -9,7 +9,7 @@ import asyncio
 import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
 from functools import lru_cache
-from typing import Any, Protocol
+from typing import Any, Protocol, TypeVar
 
 import pyoxigraph
 from pyoxigraph import BlankNode, NamedNode, RdfFormat, Triple
@@ -44,6 +44,8 @@ from triplewire.gates.http.request import FORM_MEDIA_TYPE, ClientDisconnected, H
 from triplewire.gates.http.response import HttpResponse, UnencodedHttpReply, accepts_gzip
 
 from .request_log import log_request
+
+_ResultT = TypeVar("_ResultT")
 
 SPARQL_QUERY_MEDIA_TYPE = "application/sparql-query"
 METHODS = ("GET", "HEAD", "POST", "OPTIONS")
@@ -168,7 +170,7 @@ class QueryGate:
             )
 
         compress = convert_tsv is None and accepts_gzip(request)
-        results = await _await_unless_disconnected(
+        results = await await_unless_disconnected(
             request, self._scheduler.query(query, choose_format, compress=compress)
         )
         try:
@@ -211,9 +213,7 @@ class QueryGate:
         await response.end_streaming()
 
 
-async def _await_unless_disconnected(
-    request: HttpRequest, query: Coroutine[Any, Any, QueryResultStream]
-) -> QueryResultStream:
+async def await_unless_disconnected(request: HttpRequest, query: Coroutine[Any, Any, _ResultT]) -> _ResultT:
     """Wait for the results of a query, and cancel the query if the client disconnects first.
 
     Raises:

@@ -158,6 +158,12 @@ _BROKER_METRIC_DEFINITIONS: tuple[tuple[str, str, str], ...] = (
     ("retention.quads", "retention_quads_total", "Quads deleted by retention"),
     ("retention.failures", "retention_failures_total", "Failed batches of retention"),
     ("retention.lag_s", "retention_lag_seconds", "Time by which the oldest subject is overdue"),
+    ("history.recorded", "history_points_total", "Points that histories have stored"),
+    ("history.waiting", "history_updates_waiting", "Updates whose points histories have yet to store"),
+    ("history.skipped", "history_rows_skipped_total", "Rows that histories skipped for lack of a key, time or value"),
+    ("history.deleted", "history_points_deleted_total", "Points that histories have deleted for their age"),
+    ("history.failures", "history_failures_total", "Failed attempts to compute or store points"),
+    ("history.size", "history_bytes", "Size of the files of histories"),
     *RELAY_METRIC_DEFINITIONS,
 )
 

@@ -18,8 +18,10 @@ from fastapi.routing import APIRoute
 
 from triplewire.broker.config import PathsConfig
 from triplewire.broker.wire.media import GRAPH_FORMATS, RESULTS_FORMATS
+from triplewire.gates.history.paths import HISTORY_URL_PATH
 from triplewire.gates.http.echo import ECHO_URL_PATH as ECHO
 from triplewire.gates.http.request import FORM_MEDIA_TYPE
+from triplewire.gates.http.response import CURSOR_HEADER, MISSING_PERIODS_HEADER, NEXT_PAGE_HEADER
 from triplewire.gates.sparql.explain import EXPLAIN_URL_PATH as EXPLAIN
 from triplewire.gates.sparql.explain import PATTERNS_URL_PATH, REMOVALS_URL_PATH
 from triplewire.gates.sparql.query import SPARQL_QUERY_MEDIA_TYPE
@@ -114,6 +116,7 @@ def _describe_sparql_paths(paths: PathsConfig) -> OpenApiObject:
         {paths.query: combined} if paths.query == paths.update else {paths.query: query, paths.update: update}
     )
     return {
+        **_describe_histories(),
         **query_and_update_paths,
         paths.sparql: combined,
         paths.graph_store: _describe_graph_store(),
@@ -226,6 +229,34 @@ def _describe_explain_endpoint() -> OpenApiObject:
             | _describe_content(_STRING_SCHEMA, SPARQL_QUERY_MEDIA_TYPE),
         ),
     }
+
+
+def _describe_histories() -> OpenApiObject:
+    key_parameter = _describe_parameter("key", {"type": "array", "items": _STRING_SCHEMA})
+    text_parameters = ("from", "to", "at", "every", "timezone", "page", "after")
+    list_schema = {"type": "object", "required": ["histories"], "properties": {"histories": {"type": "array"}}}
+    reading = _build_operation(
+        "Read points or aggregates from a history",
+        ok=_describe_content({}, *(format_.media_type for format_ in RESULTS_FORMATS)),
+        parameters=[
+            {"name": "name", "in": "path", "required": True, "schema": _STRING_SCHEMA},
+            key_parameter,
+            *(_describe_parameter(name, _STRING_SCHEMA) for name in text_parameters),
+            *(_describe_parameter(name, {"type": "integer", "minimum": 1}) for name in ("last", "limit")),
+            _describe_parameter("format", {"type": "string", "enum": ["json", "xml", "csv", "tsv"]}),
+        ],
+        refusals=(404, 406, 410, 500),
+    )
+    reading["responses"]["200"]["headers"] = {
+        name: {"schema": _STRING_SCHEMA} for name in (CURSOR_HEADER, NEXT_PAGE_HEADER, MISSING_PERIODS_HEADER)
+    }
+    listing = _build_operation(
+        "List the histories that the client may read",
+        ok=_describe_content(list_schema, _JSON_MEDIA_TYPE),
+        parameters=[key_parameter],
+        refusals=(500,),
+    )
+    return {HISTORY_URL_PATH: {"get": listing}, f"{HISTORY_URL_PATH}/{{name}}": {"get": reading}}
 
 
 def _describe_update_endpoint() -> OpenApiObject:

@@ -265,6 +265,21 @@ tests:
               description: "Messages with QoS 0 arrived while in_flight messages were waiting. /health names the input."
       - {alertname: TriplewireInputLosing, eval_time: 20m}
 
+  - name: a history fails once
+    interval: 1m
+    input_series:
+      - {series: 'triplewire_history_failures_total{instance="a"}', values: "0x4 1x30"}
+    alert_rule_test:
+      - {alertname: TriplewireHistoryFailed, eval_time: 3m}
+      - alertname: TriplewireHistoryFailed
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: ticket, instance: a}
+            exp_annotations:
+              summary: "A history of a has failed to record points"
+              description: "Points that could not be stored are retried, and those that could not be computed are missing. The log says which."
+      - {alertname: TriplewireHistoryFailed, eval_time: 20m}
+
   - name: retention stays behind; elsewhere it catches up after a load
     interval: 1m
     input_series:

@@ -14,6 +14,7 @@ from support.following import wait_until_caught_up
 from support.promtool import promtool
 from support.running import RunningBroker
 from support.subscriber import Subscriber
+from support.value_histories import VALUES
 
 OPERATIONS = files("triplewire.conf.operations")
 DASHBOARD = json.loads(OPERATIONS.joinpath("grafana.json").read_text(encoding="utf-8"))
@@ -37,7 +38,7 @@ def shown(tmp_path_factory):
     """Collect the sample names exported by a leader and its follower that have a subscriber."""
     directory = tmp_path_factory.mktemp("data")
     policy = ("--set=retention.old.time_property=urn:at", "--set=retention.old.max_age=P1D")
-    leader = RunningBroker.start("--data", str(directory), *policy, memory=False)
+    leader = RunningBroker.start("--data", str(directory), *policy, *VALUES, memory=False)
     follower = RunningBroker.start("--follow", leader.http, memory=False)
     try:
         with Subscriber(leader.ws) as subscriber:
@@ -87,6 +88,12 @@ def test_dashboard_shows_every_exported_metric_except_a_known_list_of_omissions(
         "triplewire_retention_quads_total",
         "triplewire_retention_failures_total",
         "triplewire_retention_lag_seconds",
+        "triplewire_history_points_total",
+        "triplewire_history_updates_waiting",
+        "triplewire_history_rows_skipped_total",
+        "triplewire_history_points_deleted_total",
+        "triplewire_history_failures_total",
+        "triplewire_history_bytes",
     }
 
 

@@ -43,9 +43,11 @@ ALLOWED_IMPORTS: dict[str, tuple[str, ...]] = {
     "broker.remote_store": ("broker.readers", "broker.store", "broker.update", "spu"),
     "broker.engine": ("broker.readers", "broker.store", "spu"),
     "broker.automation": ("broker.engine", "broker.journal", "broker.store", "broker.update", "jsap", "spu"),
+    "broker.history": ("broker.journal", "broker.store", "spu"),
     # Protocols and clients
     "gates": ("broker.engine", "broker.security", "clients", "jsap"),
     "gates.connectors.configured_update": ("broker.update", "jsap"),  # checks an update before any message arrives
+    "gates.history": ("broker.history", "gates", "spu.analysis.clock"),
     "gates.journal_feed": ("broker.dataset", "broker.journal", "broker.security", "gates"),
     "broker.replication": (
         "broker.dataset",

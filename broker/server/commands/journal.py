@@ -156,8 +156,9 @@ def _parse_time_or_sequence(text: str) -> PointInTime:
 @_directory_argument
 @click.argument("out", type=click.Path(path_type=Path))
 def backup(directory: Path, out: Path) -> None:
-    """Copy the dataset to a new directory, which `serve --data` can start on. The copy is verified."""
+    """Copy the dataset and its histories to a new directory for `serve --data`. The copy is verified."""
+    from triplewire.broker.history.backup import copy_histories
     from triplewire.broker.journal.backup import back_up
 
-    result = back_up(directory, out)
+    result = back_up(directory, out, copy_histories)
     print(f"{out}: up to record {result.last_sequence_number}, {result.size_bytes} bytes", file=sys.stderr)

@@ -108,6 +108,9 @@ OPTIONAL_FEATURES = (
     "--set=triggers.t.update=DELETE WHERE { ?s <urn:p> ?o }",
     "--set=retention.r.time_property=urn:at",
     "--set=retention.r.max_age=P1D",
+    "--set=history.h.query=SELECT * { ?s <urn:h> ?o }",
+    "--set=history.h.key=s",
+    "--set=history.h.value=o",
 )
 
 
@@ -223,6 +226,9 @@ def test_leader_metrics_report_that_a_stalled_replica_is_behind(persistent_broke
             "--set=triggers.a.update=INSERT { ?s <a:c> 1 } WHERE { ?s <a:b> ?o }",
             "--set=retention.a.time_property=urn:at",
             "--set=retention.a.max_age=P1D",
+            "--set=history.h.query=SELECT * { ?s <urn:h> ?o }",
+            "--set=history.h.key=s",
+            "--set=history.h.value=o",
         )
     ],
     indirect=True,

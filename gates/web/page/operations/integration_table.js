@@ -1,4 +1,4 @@
-// The table of a broker's inputs, outputs, triggers and retention policies, as /health reports them.
+// The table of a broker's inputs, outputs, triggers, retention policies and histories, as /health reports them.
 
 import { showDialog } from "../ui/dialog.js";
 import { button, el } from "../ui/dom.js";
@@ -21,6 +21,7 @@ const READERS = {
   }),
   triggers: entry => ({ type: "Trigger", processed: entry.runs, failed: entry.failures }),
   retention: entry => ({ type: "Retention", processed: entry.expired, failed: entry.failures }),
+  history: entry => ({ type: "History", processed: entry.recorded, failed: entry.failures }),
 };
 const COLUMNS = [
   ["Name", row => row.name, "name"],

@@ -1,0 +1,200 @@
+"""Bringing a history's file up to the dataset when the broker starts, before anything else may write."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import time
+from collections import Counter
+from collections.abc import AsyncGenerator, Callable
+from dataclasses import dataclass
+from functools import partial
+
+from triplewire.broker.errors import Gone, InvalidSetting, JournalDamaged, StoreError
+from triplewire.broker.journal.journal import Journal
+from triplewire.broker.journal.record import JournalRecord
+from triplewire.broker.model import Row
+from triplewire.broker.runtime.sqlite import translate_sqlite_errors
+from triplewire.broker.store.embedded import EmbeddedStore
+
+from .definition import HistoryDefinition
+from .file import HistoryFile
+from .points import NO_VALUE, Change, Period, Position, Value
+from .tracker import PointTracker
+from .views import PastView
+from .writer import BATCH_BYTES, estimate_bytes
+
+log = logging.getLogger("triplewire.broker.history")
+
+
+@dataclass(frozen=True, slots=True)
+class RecordSource:
+    """The journal from which the dataset was filled.
+
+    Attributes:
+        read_records: Yields the records from one sequence number up to and including another. The third argument is a
+            time in milliseconds that is not later than the first record's. It raises `Gone` if a record is unavailable.
+        last_record_time_ms: The time of the dataset's last record, or 0 if it is unknown.
+        is_shared: Whether other brokers write the journal, and so have the points from before this one's first start.
+    """
+
+    read_records: Callable[[int, int, int], AsyncGenerator[JournalRecord, None]]
+    last_record_time_ms: int
+    is_shared: bool
+
+    @classmethod
+    def from_own_journal(cls, journal: Journal) -> RecordSource:
+        """Create the source for a broker with a data directory."""
+        return cls(partial(_read_own_records, journal), journal.last_record_time_ms, is_shared=False)
+
+
+async def _read_own_records(journal: Journal, first: int, last: int, _: int) -> AsyncGenerator[JournalRecord, None]:
+    try:
+        with journal.read(first - 1) as reader:
+            for record in reader:
+                yield record
+                if record.sequence_number == last:
+                    return
+    except (StoreError, JournalDamaged) as error:  # the dataset has opened, so it needs no damaged record
+        raise Gone(str(error)) from error
+    raise Gone(f"the journal lacks record {last}")
+
+
+@dataclass(slots=True)
+class CatchUp:
+    """The start of one history."""
+
+    definition: HistoryDefinition
+    file: HistoryFile
+    tracker: PointTracker
+    store: EmbeddedStore
+    source: RecordSource
+
+    async def run(self) -> None:
+        """Give the file the points of all records up to the dataset's last one, or note which period is missing.
+
+        Raises:
+            InvalidSetting: The stored keys have another number of columns.
+            StoreError: The file cannot be written.
+        """
+        file, source = self.file, self.source
+        end = Position(self.store.dataset.last_sequence_number, source.last_record_time_ms)
+        now_ms = time.time_ns() // 1_000_000
+        # The local clock may differ from the one that stamps a shared journal's records.
+        present_ms = (end.time_ms or now_ms) if source.is_shared else now_ms
+        if file.fingerprint != self.definition.fingerprint:
+            self._adopt_definition()
+        missing_period = None
+        if file.position is None:
+            if source.is_shared and end.sequence:
+                missing_period = Period.between_records(0, present_ms)
+        else:
+            try:
+                await self._replay_records(file.position, end)
+            except Gone as error:
+                file.begin_reconciliation(self.definition.graphs)
+                last_ms = present_ms if source.is_shared else end.time_ms
+                if last_ms and last_ms >= file.position.time_ms:
+                    missing_period = Period.between_records(file.position.time_ms, last_ms)
+                log.warning("history %s continues with the present values: %s", self.definition.name, error)
+        if not file.fingerprint:
+            self._reconcile(Change(present_ms, missing_period=missing_period), end)
+
+    def _adopt_definition(self) -> None:
+        name, column_count = self.definition.name, self.file.count_key_columns()
+        if column_count not in {None, len(self.definition.key_indexes)}:
+            raise InvalidSetting(
+                f"history.{name}.key",
+                f"the keys in {self.file.path} have {column_count} columns; rename the history, or delete that file",
+            )
+        if self.file.fingerprint:
+            log.warning("history %s has a new query, key, value or time; its earlier points remain", name)
+        self.file.begin_reconciliation(self.definition.graphs)
+
+    # --- replaying ----------------------------------------------------------------------------------------------
+
+    async def _replay_records(self, start: Position, end: Position) -> None:
+        """Record the points of the records after `start`. Raise `Gone` if the journal does not have those."""
+        if not await self._is_in_journal(start, end):
+            raise Gone(f"the journal no longer has the record {start.sequence} that the history has reached")
+        quad_count = self.store.dataset.deleted_quad_tracker.current_quad_count
+        if start.sequence == end.sequence:
+            self._check_for_initial_load(start, quad_count)
+            return
+        read_records = partial(self.source.read_records, start.sequence + 1, end.sequence, start.time_ms)
+        with (
+            translate_sqlite_errors(StoreError, "a temporary file"),
+            contextlib.closing(PastView(self.store)) as view,
+        ):
+            async with contextlib.aclosing(read_records()) as records:
+                async for record in records:
+                    delta = record.to_quad_delta()
+                    quad_count += len(delta.deleted) - len(delta.inserted)
+                    view.apply(self.tracker.select_relevant_quads(delta).inverse())
+            self._check_for_initial_load(start, quad_count)
+            try:
+                async with contextlib.aclosing(read_records()) as records:
+                    await self._record_points(records, view, end.sequence)
+            finally:
+                self.tracker.reset()
+        log.info("history %s has caught up with %d records", self.definition.name, end.sequence - start.sequence)
+
+    async def _is_in_journal(self, start: Position, end: Position) -> bool:
+        """Check that the journal has not lost the record at `start`, or used its number again."""
+        if start.sequence > end.sequence:
+            return False
+        if not start.time_ms:
+            return True
+        if start.sequence == end.sequence and end.time_ms:
+            return start.time_ms == end.time_ms
+        try:
+            records = self.source.read_records(start.sequence, start.sequence, start.time_ms)
+            return [record.time_ms async for record in records] == [start.time_ms]
+        except Gone:  # deleted for its age, so there is no reason for doubt
+            return True
+
+    def _check_for_initial_load(self, start: Position, quad_count: int) -> None:
+        """Have the file reconciled if an offline load has filled the empty dataset, which leaves no record."""
+        if not start.sequence and quad_count and self.file.count_key_columns() is None:
+            self.file.begin_reconciliation(self.definition.graphs)
+
+    async def _record_points(self, records: AsyncGenerator[JournalRecord, None], view: PastView, last: int) -> None:
+        changes: list[Change] = []
+        size = 0
+        async for record in records:
+            delta = self.tracker.select_relevant_quads(record.to_quad_delta())
+            view.apply(delta)
+            if (change := self.tracker.compute_change(delta, view, record.time_ms)) is not None:
+                changes.append(change)
+                size += estimate_bytes(change)
+            if size >= BATCH_BYTES or record.sequence_number == last:
+                self.file.append(changes, Position(record.sequence_number, record.time_ms))
+                changes = []
+                size = 0
+
+    # --- reconciling --------------------------------------------------------------------------------------------
+
+    def _reconcile(self, change: Change, end: Position) -> None:
+        """Give the file the query's present rows, as far as it lacks them."""
+        row_counts: Counter[str] = Counter()
+        if self.definition.time_index is None:
+            row_counts = self._add_differing_values(change)
+        else:
+            self.store.scan_query(
+                self.definition.query, lambda rows: self.file.add_absent_points(self.tracker.convert_rows(rows))
+            )
+        self.file.finish_reconciliation(change, row_counts, end, self.definition.fingerprint)
+
+    def _add_differing_values(self, change: Change) -> Counter[str]:
+        """Add a point to `change` for each key whose newest point is outdated, and return the keys' numbers of rows."""
+        rows: list[Row] = []
+        self.store.scan_query(self.definition.query, rows.extend)
+        points = self.tracker.convert_rows(rows)
+        latest_values: dict[str, Value] = self.file.read_latest_values()
+        current_keys = {key for key, _, value in points if latest_values.get(key) == value}
+        row_counts = Counter(key for key, _, _ in points)
+        change.points += [point for point in points if point[0] not in current_keys]
+        change.points += [
+            (key, None, NO_VALUE) for key, value in latest_values.items() if value != NO_VALUE and key not in row_counts
+        ]
+        return row_counts

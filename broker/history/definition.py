@@ -1,0 +1,112 @@
+"""The settings of a history, checked and with the plan of its query."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+
+from triplewire.broker.config import Config
+from triplewire.broker.errors import InvalidSetting, RequestError, SparqlSyntaxError
+from triplewire.broker.model import Query, QueryForm
+from triplewire.broker.rights import DEFAULT_GRAPH, GraphSet
+from triplewire.broker.sparql.guard import check_query_limits
+from triplewire.spu.analysis.analysis import QueryAnalysis, ResultOrder
+from triplewire.spu.analysis.clock import parse_duration_ns
+from triplewire.spu.analysis.occurrence import UnsupportedQuery
+from triplewire.spu.dataflow.network import DataflowLimits
+from triplewire.spu.dataflow.planner.queries import plan_query
+
+_TRIGGER_ADVICE = "let a trigger write the result into the dataset, and record that"
+
+
+class HistoryDefinition:
+    """The parsed settings of the history `name`.
+
+    Attributes:
+        key_indexes: The positions of the key variables in a row of the query.
+        key_columns: The names of the key's columns in responses.
+        graphs: The graphs that the query reads.
+        fingerprint: A text that differs if other points would be recorded.
+
+    Raises:
+        InvalidSetting: The query cannot be recorded, or another setting does not fit it.
+    """
+
+    def __init__(self, name: str, config: Config, analyze_query: Callable[[Query], QueryAnalysis]) -> None:
+        self.name = name
+        self.settings = settings = config.history[name]
+        self.query = Query(settings.query)
+        self.analyze_query = analyze_query
+        self.limits = DataflowLimits.from_config(config.limits)
+        try:
+            check_query_limits(settings.query, config.limits)
+            analysis = analyze_query(self.query)
+            analysis.parse()
+        except SparqlSyntaxError as error:
+            raise InvalidSetting(f"history.{name}.query", error.reason or error.description, error.line or 1) from error
+        except RequestError as error:
+            raise self._invalid("query", error.description) from error
+        self._plan_query(analysis)
+        self.key_variables = tuple(variable.removeprefix("?") for variable in settings.key)
+        self.value_variable = settings.value.removeprefix("?")
+        self.time_variable = settings.time.removeprefix("?")
+        self.key_indexes = tuple(self._find_column("key", variable) for variable in self.key_variables)
+        if len(set(self.key_indexes)) < len(self.key_indexes):
+            raise self._invalid("key", "a variable is listed twice")
+        self.value_index = self._find_column("value", self.value_variable)
+        self.time_index = self._find_column("time", self.time_variable) if settings.time else None
+        is_composite = len(self.key_variables) > 1
+        self.key_columns = tuple(f"key_{variable}" for variable in self.key_variables) if is_composite else ("key",)
+        self.max_age_us = self._parse_max_age()
+        self.graphs = _list_graphs(analysis)
+        self.fingerprint = json.dumps([settings.query, self.key_variables, self.value_variable, self.time_variable])
+
+    def _plan_query(self, analysis: QueryAnalysis) -> None:
+        """Plan the query. Refuse it unless a record alone determines its changed rows, without any stored state."""
+        if analysis.form not in {QueryForm.SELECT, None}:
+            raise self._invalid("query", "it must be a SELECT")
+        if analysis.time_dependence is not None:
+            raise self._invalid("query", "it must not use NOW(); without `time`, a point has the time of its update")
+        try:
+            self.plan, self.instance = plan_query(analysis)[:2]
+        except UnsupportedQuery as error:
+            raise self._invalid("query", f"it needs full evaluation, which can skip values: {error}") from error
+        if self.plan.stages:
+            raise self._invalid(
+                "query", f"it must not use aggregates, DISTINCT or LIMIT; remove them, or {_TRIGGER_ADVICE}"
+            )
+        if analysis.result_order is not ResultOrder.UNORDERED:
+            raise self._invalid("query", "remove ORDER BY; points are ordered by key and time")
+
+    def _find_column(self, setting: str, variable: str) -> int:
+        columns = self.instance.column_names
+        if variable not in columns:
+            raise self._invalid(setting, f"{variable!r:.80} is not a column of the query; it has {', '.join(columns)}")
+        return columns.index(variable)
+
+    def _parse_max_age(self) -> int | None:
+        text = self.settings.max_age
+        if not text:
+            return None
+        max_age_us = (parse_duration_ns(text) or 0) // 1000
+        if max_age_us <= 0:
+            raise self._invalid(
+                "max_age",
+                f"{text!r:.80} is not a positive duration in days, hours, minutes and seconds; "
+                'write it like "P30D" or "PT12H", and a year as "P365D"',
+            )
+        return max_age_us
+
+    def _invalid(self, setting: str, reason: str) -> InvalidSetting:
+        return InvalidSetting(f"history.{self.name}.{setting}", reason)
+
+
+def _list_graphs(analysis: QueryAnalysis) -> GraphSet:
+    graphs: set[str] = set()
+    for pattern in analysis.triple_patterns:
+        if pattern.graphs.named_graphs is None:
+            return None
+        graphs.update(graph.value for graph in pattern.graphs.named_graphs)
+        if pattern.graphs.includes_default_graph:
+            graphs.add(DEFAULT_GRAPH)
+    return frozenset(graphs)

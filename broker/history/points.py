@@ -1,0 +1,155 @@
+"""The parts of a point as the file stores them, and their conversion from and to RDF terms.
+
+A time is a number of microseconds since 1970. A key is its terms in N-Triples, separated by tabs, and so already a part
+of a row of TSV results.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from dataclasses import dataclass, field
+from datetime import UTC, datetime, timedelta, tzinfo
+from typing import NamedTuple, TypeAlias
+
+import pyoxigraph
+from pyoxigraph import BlankNode, Literal, NamedNode, RdfFormat
+
+from triplewire.broker.model import Term
+from triplewire.broker.namespaces import XSD
+
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+_MICROSECOND = timedelta(microseconds=1)
+# A year short of Python's range at each end, so that the days of every time zone can be computed.
+MIN_TIME_US = (datetime(2, 1, 1, tzinfo=UTC) - _EPOCH) // _MICROSECOND
+MAX_TIME_US = (datetime(9999, 1, 1, tzinfo=UTC) - _EPOCH) // _MICROSECOND
+_TIME_PATTERN = re.compile(r"(\d{4}-\d\d-\d\d)(?:T(\d\d:\d\d(?::\d\d(?:\.\d+)?)?))?(Z|[+-]\d\d:\d\d)?", re.ASCII)
+_TIME_DATATYPES = frozenset(NamedNode(f"{XSD}{name}") for name in ("dateTime", "dateTimeStamp", "date"))
+
+# The values of the column `type`. They are part of the file format.
+NO_VALUE_TYPE, _TEXT_TYPE = 0, 1
+_NUMBER_DATATYPES = {2: f"{XSD}integer", 3: f"{XSD}decimal", 4: f"{XSD}double", 5: f"{XSD}float"}
+_NUMBER_TYPES = {NamedNode(datatype): code for code, datatype in _NUMBER_DATATYPES.items()}
+_NUMBER_PATTERN = re.compile(r"[+-]?(?:\d+(?:\.\d*)?|\.\d+)(?:[eE][+-]?\d+)?", re.ASCII)
+_SHORT_FORMS: dict[Term, str] = {Literal(True): "true", Literal(False): "false"}
+
+# The columns `type`, `number` and `text`.
+Value: TypeAlias = tuple[int, float | None, str | None]
+NO_VALUE: Value = (NO_VALUE_TYPE, None, None)
+
+
+class Position(NamedTuple):
+    """A journal record. Its time, which is 0 if unknown, tells it from another record with the same number."""
+
+    sequence: int
+    time_ms: int
+
+
+class Period(NamedTuple):
+    """The times from `start_us` up to but excluding `end_us`. None leaves that end open."""
+
+    start_us: int | None
+    end_us: int | None
+
+    @classmethod
+    def between_records(cls, first_ms: int, last_ms: int) -> Period:
+        """Return the period that includes two record times. If the first is unknown, the period has no start."""
+        return cls(first_ms * 1000 or None, (last_ms + 1) * 1000)
+
+
+@dataclass(slots=True)
+class Change:
+    """What one journal record adds to a history.
+
+    Attributes:
+        time_ms: The time for the points that have none of their own.
+        points: The key, the time if it is known, and the value of each point.
+        row_count_changes: By key, the change of its number of rows. A key that loses its last row gets a point without
+            a value.
+        missing_period: A period before the record whose points are unknown.
+    """
+
+    time_ms: int
+    points: list[tuple[str, int | None, Value]] = field(default_factory=list)
+    row_count_changes: dict[str, int] = field(default_factory=dict)
+    missing_period: Period | None = None
+
+
+def encode_value(term: Term | None) -> Value:
+    """Convert a term to the columns of a value. A number also keeps its text, unless that follows from the number."""
+    if term is None:
+        return NO_VALUE
+    if (
+        isinstance(term, Literal)
+        and (code := _NUMBER_TYPES.get(term.datatype))
+        and _NUMBER_PATTERN.fullmatch(term.value)
+    ):
+        text = term.value
+        number = float(text) + 0.0  # SQLite would drop the sign of -0.0
+        if math.isfinite(number):
+            return (code, number, None) if _format_number(number) == text else (_TEXT_TYPE, number, str(term))
+    return _TEXT_TYPE, None, _SHORT_FORMS.get(term) or str(term)
+
+
+def format_value(code: int, number: float | None, text: str | None) -> str:
+    """Return the term of a value as a cell of TSV results, which is empty if there is no value."""
+    if text is not None or number is None:
+        return text or ""
+    return f'"{_format_number(number)}"^^<{_NUMBER_DATATYPES[code]}>'
+
+
+def format_double(number: float | None) -> str:
+    """Return an aggregate as a cell of TSV results."""
+    if number is None:
+        return ""
+    return f'"{_format_number(number).replace("inf", "INF")}"^^<{XSD}double>'
+
+
+def _format_number(number: float) -> str:
+    return repr(number).removesuffix(".0")
+
+
+def parse_term(text: str) -> NamedNode | BlankNode | Literal:
+    """Parse one term in N-Triples. Raise `SyntaxError` if it is invalid."""
+    (quad,) = pyoxigraph.parse(f"<urn:s> <urn:p> {text} .", format=RdfFormat.N_TRIPLES, lenient=True)
+    term = quad.object
+    assert isinstance(term, NamedNode | BlankNode | Literal), "rows with triple terms are not recorded"
+    return term
+
+
+def parse_key(key: str) -> list[NamedNode | BlankNode | Literal]:
+    """Return the terms of a stored key."""
+    return list(map(parse_term, key.split("\t")))
+
+
+def read_time(term: Term | None) -> int | None:
+    """Return the time that a literal stands for, or None if it is no time. A time without a zone is in UTC."""
+    return parse_time(term.value) if isinstance(term, Literal) and term.datatype in _TIME_DATATYPES else None
+
+
+def parse_time(text: str, zone: tzinfo = UTC) -> int | None:
+    """Parse a date with an optional time and offset, or return None. Without an offset, the time is in `zone`."""
+    match = _TIME_PATTERN.fullmatch(text)
+    if match is None:
+        return None
+    try:
+        moment = datetime.fromisoformat(f"{match[1]}T{match[2] or '00:00'}{match[3] or ''}")
+    except ValueError:
+        return None
+    return to_microseconds(moment if match[3] else moment.replace(tzinfo=zone))
+
+
+def to_microseconds(moment: datetime) -> int:
+    """Convert an aware datetime to a time."""
+    return (moment - _EPOCH) // _MICROSECOND
+
+
+def to_datetime(time_us: int) -> datetime:
+    """Convert a time to a datetime in UTC."""
+    return _EPOCH + timedelta(microseconds=time_us)
+
+
+def format_time(time_us: int) -> str:
+    """Write a time in UTC, with no, three or six fractional digits."""
+    precision = "microseconds" if time_us % 1000 else "milliseconds" if time_us % 1_000_000 else "seconds"
+    return f"{to_datetime(time_us).isoformat(timespec=precision).removesuffix('+00:00')}Z"

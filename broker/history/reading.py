@@ -1,0 +1,288 @@
+"""Reading a history: ranges, last values and aggregates, as TSV results. All of this blocks, and needs a thread."""
+
+from __future__ import annotations
+
+import contextlib
+import sqlite3
+import time
+import zlib
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple, TypeAlias
+
+from pyoxigraph import Literal, NamedNode
+
+from triplewire.broker.errors import DeadlineExceeded, Gone, RequestTooLarge, StoreError
+from triplewire.broker.namespaces import XSD
+from triplewire.broker.runtime.sqlite import translate_sqlite_errors
+
+from .history import History
+from .intervals import Intervals, suggest_duration
+from .points import MAX_TIME_US, MIN_TIME_US, NO_VALUE_TYPE, Period, format_double, format_time, format_value
+from .schema import connect_for_reading
+
+MAX_ROWS = 100_000
+_MAX_RESPONSE_CHARS = 64 * 1024 * 1024
+_STEPS_PER_DEADLINE_CHECK = 200_000  # of SQLite's virtual machine; a few milliseconds
+_IN_RANGE = "FROM points WHERE series = :series AND time >= :start AND time < :end"
+
+# A term, or a text that stands for the IRI and for all literals with that text.
+KeyTerm: TypeAlias = NamedNode | Literal | str
+
+
+class Series(NamedTuple):
+    """The points of one key."""
+
+    key: str
+    id: int
+
+
+class PageStart(NamedTuple):
+    """The first row of a page. The checksum of the key shows whether the series' ID is from this file."""
+
+    series_id: int
+    key_checksum: int
+    time_us: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Selection:
+    """The rows that a client asks for.
+
+    Attributes:
+        key_terms: For each column of the key, the terms that it may have. No terms allow any.
+        last_count: The number of newest points to take from each key's range.
+        intervals: The intervals to aggregate over, or None for single points.
+        limit: The size of a page. Without it, too many rows are an error.
+        cursor: Take only the rows that have changed since the response with this cursor.
+    """
+
+    key_terms: tuple[tuple[KeyTerm, ...], ...]
+    start_us: int = MIN_TIME_US
+    end_us: int = MAX_TIME_US
+    last_count: int | None = None
+    intervals: Intervals | None = None
+    limit: int | None = None
+    page_start: PageStart | None = None
+    cursor: str | None = None
+
+
+class Page(NamedTuple):
+    """The response to a selection. `missing_periods` has only those that may affect the rows."""
+
+    tsv: str
+    cursor: str
+    next_page_start: PageStart | None
+    missing_periods: list[Period]
+
+
+class ReadDeadline:
+    """The time by which a read must have ended. Any thread may cancel the read."""
+
+    def __init__(self, timeout_s: float) -> None:
+        self._timeout_s = timeout_s
+        self._ends_at = time.monotonic() + timeout_s
+
+    @property
+    def remaining_s(self) -> float:
+        """The seconds that are left, which are negative afterwards."""
+        return self._ends_at - time.monotonic()
+
+    def cancel(self) -> None:
+        """End the read soon, because nobody waits for it."""
+        self._ends_at = 0.0
+
+    def check(self) -> None:
+        """Raise `DeadlineExceeded` if the time is over."""
+        if self.remaining_s < 0:
+            raise DeadlineExceeded(f"reading the history took longer than {self._timeout_s:g} s (limits.query_s)")
+
+
+@contextlib.contextmanager
+def open_snapshot(history: History, deadline: ReadDeadline) -> Iterator[HistorySnapshot]:
+    """Open a state of a history that has the points of all updates so far, or reports them as missing.
+
+    Raises:
+        DeadlineExceeded: The block takes too long.
+        StoreError: The file cannot be read.
+    """
+    is_complete = history.writer.flush(deadline.remaining_s)
+    deadline.check()
+    with (
+        translate_sqlite_errors(StoreError, f"the history {history.definition.name}"),
+        contextlib.closing(connect_for_reading(history.file.path)) as connection,
+    ):
+        connection.set_progress_handler(lambda: deadline.remaining_s < 0, _STEPS_PER_DEADLINE_CHECK)
+        try:
+            yield HistorySnapshot(history, connection, deadline.check, is_complete=is_complete)
+        except sqlite3.OperationalError:
+            deadline.check()
+            raise
+
+
+class HistorySnapshot:
+    """One state of a history's file."""
+
+    def __init__(
+        self, history: History, connection: sqlite3.Connection, check_deadline: Callable[[], None], *, is_complete: bool
+    ) -> None:
+        self._history = history
+        self._execute = connection.execute
+        self._check_deadline = check_deadline
+        self._commit_count, last_record_ms = self._execute("SELECT commit_count, record_time_ms FROM state").fetchone()
+        self.missing_periods = [Period(*row) for row in self._execute("SELECT * FROM missing ORDER BY start_time")]
+        if not is_complete:
+            self.missing_periods.append(Period(last_record_ms * 1000 or None, None))
+
+    # --- keys ---------------------------------------------------------------------------------------------------
+
+    def find_series(self, position: int, terms: Sequence[KeyTerm]) -> set[Series]:
+        """Return the series whose key has one of the terms in the column at `position`."""
+        matches = set()
+        for term in terms:
+            self._check_deadline()
+            for key, series_id in self._execute(
+                "SELECT key, id FROM key_terms CROSS JOIN series ON id = series WHERE text = ? AND position = ?",
+                (term if isinstance(term, str) else term.value, position),
+            ):
+                if isinstance(term, str) or key.split("\t")[position] == str(term):
+                    matches.add(Series(key, series_id))
+        return matches
+
+    def find_time_span(self, series: Series | None = None) -> tuple[int, int] | None:
+        """Return the times of the oldest and the newest point of a series, or of all. Return None if there is none."""
+        first_us, last_us = self._execute(
+            "SELECT min((SELECT min(time) FROM points WHERE series = id)), "  # noqa: S608 - only constants
+            "max((SELECT max(time) FROM points WHERE series = id)) FROM series"
+            + ("" if series is None else " WHERE id = ?"),
+            () if series is None else (series.id,),
+        ).fetchone()
+        return None if first_us is None else (first_us, last_us)
+
+    def _match_keys(self, selection: Selection) -> set[Series] | None:
+        """Return the selected series, or None for all."""
+        matches = [self.find_series(position, terms) for position, terms in enumerate(selection.key_terms) if terms]
+        return set.intersection(*matches) if matches else None
+
+    def _list_series(self, selection: Selection, first_key: str = "") -> Iterator[Series]:
+        matches = self._match_keys(selection)
+        if matches is None:
+            return map(
+                Series._make, self._execute("SELECT key, id FROM series WHERE key >= ? ORDER BY key", (first_key,))
+            )
+        return iter(sorted(series for series in matches if series.key >= first_key))
+
+    def _find_series_by_id(self, series_id: int) -> Series | None:
+        row = self._execute("SELECT key, id FROM series WHERE id = ?", (series_id,)).fetchone()
+        return None if row is None else Series(*row)
+
+    # --- rows ---------------------------------------------------------------------------------------------------
+
+    def read_page(self, selection: Selection) -> Page:
+        """Return the selected rows, ordered by key and time.
+
+        Raises:
+            RequestTooLarge: There are too many rows, and the selection has no limit.
+            Gone: The selection's cursor or page is not valid here.
+        """
+        value_columns = ("value",) if selection.intervals is None else ("count", "min", "max", "mean")
+        lines = ["\t".join(f"?{name}" for name in (*self._history.definition.key_columns, "time", *value_columns))]
+        size = 0
+        next_page_start = None
+        oldest_us = MAX_TIME_US
+        for series, time_us, cells in self._read_rows(selection):
+            if len(lines) > (selection.limit or MAX_ROWS) or size > _MAX_RESPONSE_CHARS:
+                if selection.limit is None:
+                    raise self._build_size_error(selection, has_too_many_rows=len(lines) > MAX_ROWS)
+                next_page_start = PageStart(series.id, zlib.crc32(series.key.encode()), time_us)
+                break
+            lines.append(f'{series.key}\t"{format_time(time_us)}"^^<{XSD}dateTime>\t{cells}')
+            size += len(lines[-1])
+            oldest_us = min(oldest_us, time_us)
+        # The last values of the keys do not depend on a period before all of them.
+        start_us = oldest_us if selection.last_count is not None and len(lines) > 1 else selection.start_us
+        missing_periods = [
+            period
+            for period in self.missing_periods
+            if (period.start_us or MIN_TIME_US) < selection.end_us and start_us < (period.end_us or MAX_TIME_US)
+        ]
+        cursor = self._history.file.recent_points.format_cursor(self._commit_count)
+        return Page("\n".join([*lines, ""]), cursor, next_page_start, missing_periods)
+
+    def _read_rows(self, selection: Selection) -> Iterator[tuple[Series, int, str]]:
+        """Yield the series, the time and the further cells of each row."""
+        intervals = selection.intervals
+        ranges = self._list_ranges(selection) if selection.cursor is None else self._list_changed_ranges(selection)
+        for series, start_us, end_us in ranges:
+            self._check_deadline()
+            bounds = {"series": series.id, "start": max(start_us, selection.start_us)}
+            bounds["end"] = min(end_us, selection.end_us)
+            rows = self._read_points(bounds) if intervals is None else self._aggregate_points(bounds, intervals)
+            for time_us, cells in rows:
+                yield series, time_us, cells
+
+    def _list_ranges(self, selection: Selection) -> Iterator[tuple[Series, int, int]]:
+        """Yield each selected series with the start and the end of the times to read."""
+        page_start, first_key = selection.page_start, ""
+        if page_start is not None:
+            first_series = self._find_series_by_id(page_start.series_id)
+            if first_series is None or zlib.crc32(first_series.key.encode()) != page_start.key_checksum:
+                raise Gone("`page` is from another broker, or its key has been deleted; start with the first page")
+            first_key = first_series.key
+        for series in self._list_series(selection, first_key):
+            start_us = selection.start_us
+            if page_start is not None and series.id == page_start.series_id:
+                start_us = page_start.time_us
+            elif selection.last_count is not None:
+                row = self._execute(
+                    f"SELECT time {_IN_RANGE} ORDER BY time DESC LIMIT 1 OFFSET :count - 1",
+                    {"series": series.id, "start": start_us, "end": selection.end_us, "count": selection.last_count},
+                ).fetchone()
+                start_us = start_us if row is None else row[0]
+            yield series, start_us, selection.end_us
+
+    def _list_changed_ranges(self, selection: Selection) -> list[tuple[Series, int, int]]:
+        """Return the range of each selected point or interval that has been written since the cursor."""
+        assert selection.cursor is not None
+        points = self._history.file.recent_points.list_points(selection.cursor, self._commit_count)
+        matches = self._match_keys(selection)
+        series_by_id: dict[int, Series | None] = {series.id: series for series in matches or ()}
+        ranges = set()
+        for series_id, time_us in points:
+            if matches is None and series_id not in series_by_id:
+                series_by_id[series_id] = self._find_series_by_id(series_id)
+            series = series_by_id.get(series_id)
+            if series is not None and selection.start_us <= time_us < selection.end_us:
+                intervals = selection.intervals
+                ranges.add(
+                    (series, *((time_us, time_us + 1) if intervals is None else intervals.find_interval(time_us)))
+                )
+        return sorted(ranges)
+
+    def _read_points(self, bounds: dict[str, int]) -> Iterator[tuple[int, str]]:
+        for time_us, *value in self._execute(f"SELECT time, type, number, text {_IN_RANGE} ORDER BY time", bounds):
+            yield time_us, format_value(*value)
+
+    def _aggregate_points(self, bounds: dict[str, int], intervals: Intervals) -> Iterator[tuple[int, str]]:
+        """Yield the intervals that have points. GROUP BY would sort all points first, and knows no time zones."""
+        (next_us,) = self._execute(f"SELECT min(time) {_IN_RANGE}", bounds).fetchone()
+        while next_us is not None:
+            self._check_deadline()
+            start_us, end_us = intervals.find_interval(next_us)
+            count, *numbers, next_us = self._execute(
+                f"SELECT sum(type != {NO_VALUE_TYPE}), min(number), max(number), avg(number), "  # noqa: S608 - only constants
+                "(SELECT min(time) FROM points WHERE series = :series AND time >= :stop AND time < :end) "
+                "FROM points WHERE series = :series AND time >= :start AND time < :stop",
+                bounds | {"start": next_us, "stop": min(end_us, bounds["end"])},
+            ).fetchone()
+            yield start_us, "\t".join([str(count), *map(format_double, numbers)])
+
+    def _build_size_error(self, selection: Selection, *, has_too_many_rows: bool) -> RequestTooLarge:
+        advice = f"read them in pages with limit={MAX_ROWS}"
+        if not has_too_many_rows:
+            return RequestTooLarge(f"the rows have more than {_MAX_RESPONSE_CHARS} characters; {advice}")
+        spans = list(filter(None, map(self.find_time_span, self._list_series(selection))))
+        if selection.last_count is None and (interval_count := MAX_ROWS // len(spans)) >= 3:
+            span_us = max(min(last, selection.end_us) - max(first, selection.start_us) for first, last in spans)
+            advice = f"aggregate them with every={suggest_duration(span_us, interval_count)}, or {advice}"
+        return RequestTooLarge(f"there are more than {MAX_ROWS} rows; {advice}")

@@ -1,0 +1,91 @@
+"""The format of a history's SQLite file, and connections to it. `docs/run/backup.md` describes the tables."""
+
+from __future__ import annotations
+
+import sqlite3
+from pathlib import Path
+
+from triplewire.broker.errors import StoreError
+
+HISTORY_FOLDER = "history"  # in the data directory
+FILE_SUFFIX = ".sqlite"
+FORMAT_VERSION = 1
+_APPLICATION_ID = int.from_bytes(b"TWHi")
+MAX_WAL_BYTES = 32 * 1024 * 1024
+_BUSY_TIMEOUT_S = 2.0
+
+_SCHEMA = f"""
+BEGIN;
+PRAGMA application_id = {_APPLICATION_ID};
+PRAGMA user_version = {FORMAT_VERSION};
+CREATE TABLE state (
+    definition TEXT NOT NULL,
+    graphs TEXT NOT NULL,
+    sequence INTEGER,
+    record_time_ms INTEGER NOT NULL,
+    stamp_ms INTEGER NOT NULL,
+    stamp_us INTEGER NOT NULL,
+    commit_count INTEGER NOT NULL
+);
+INSERT INTO state VALUES ('', '[]', NULL, 0, 0, 0, 0);
+CREATE TABLE series (id INTEGER PRIMARY KEY AUTOINCREMENT, key TEXT NOT NULL UNIQUE, row_count INTEGER NOT NULL);
+CREATE TABLE key_terms (
+    text TEXT,
+    position INTEGER,
+    series INTEGER,
+    PRIMARY KEY (text, position, series)
+) WITHOUT ROWID;
+CREATE TABLE points (
+    series INTEGER,
+    time INTEGER,
+    type INTEGER NOT NULL,
+    number REAL,
+    text TEXT,
+    PRIMARY KEY (series, time)
+) WITHOUT ROWID;
+CREATE TABLE missing (start_time INTEGER, end_time INTEGER NOT NULL);
+COMMIT;
+"""  # noqa: S608 - only constants are inserted
+
+
+def connect_for_writing(path: Path) -> sqlite3.Connection:
+    """Open or create a history's file, in autocommit mode.
+
+    Raises:
+        StoreError: The file is not a history, or has a newer format.
+        sqlite3.Error: The file cannot be used.
+    """
+    connection = sqlite3.connect(path, isolation_level=None, check_same_thread=False, timeout=_BUSY_TIMEOUT_S)
+    try:
+        is_new = connection.execute("SELECT 1 FROM sqlite_master").fetchone() is None
+        if not is_new:
+            _check_format(connection, path)
+        connection.execute("PRAGMA journal_mode = WAL")
+        connection.execute(f"PRAGMA journal_size_limit = {MAX_WAL_BYTES}")
+        # The journal may delete a record as soon as a commit covers it.
+        connection.execute("PRAGMA synchronous = FULL")
+        connection.execute("PRAGMA fullfsync = ON")  # affects only macOS
+        connection.execute("PRAGMA cache_size = -16384")  # in KiB; a commit changes a page for each key
+        if is_new:
+            connection.executescript(_SCHEMA)
+    except BaseException:
+        connection.close()
+        raise
+    return connection
+
+
+def connect_for_reading(path: Path) -> sqlite3.Connection:
+    """Open an existing file, and start a transaction that sees one state of it. Raises `sqlite3.Error`."""
+    connection = sqlite3.connect(
+        f"{path.absolute().as_uri()}?mode=ro", uri=True, isolation_level=None, timeout=_BUSY_TIMEOUT_S
+    )
+    connection.execute("BEGIN")
+    return connection
+
+
+def _check_format(connection: sqlite3.Connection, path: Path) -> None:
+    if connection.execute("PRAGMA application_id").fetchone()[0] != _APPLICATION_ID:
+        raise StoreError(f"{path} is not a history; move it away")
+    version = connection.execute("PRAGMA user_version").fetchone()[0]
+    if version != FORMAT_VERSION:
+        raise StoreError(f"{path} has format {version}, but this broker knows only {FORMAT_VERSION}; upgrade it")

@@ -1,0 +1,92 @@
+"""The views of the dataset that a history's dataflow reads: the present one, and that of an earlier record."""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Iterable, Iterator, Sequence
+
+from pyoxigraph import BlankNode, NamedNode, Quad
+
+from triplewire.broker.model import Bindings, GraphName, QuadDelta, QuadMatcher, Query, Term, VariableValues
+from triplewire.broker.store.embedded import EmbeddedStore
+
+
+class PresentView:
+    """A `DatasetView` of the store that, unlike the store itself, never gives up on an expression for lack of time."""
+
+    now_ns = 0
+
+    def __init__(self, store: EmbeddedStore) -> None:
+        self._store = store
+
+    @property
+    def match_quads(self) -> QuadMatcher:
+        """A function that finds quads by subject, predicate, object and graph."""
+        return self._store.match_quads
+
+    def evaluate(
+        self, query: Query, given: Sequence[VariableValues] | None = None, as_values: bool = False
+    ) -> Bindings:
+        """Evaluate an expression. A plan without operators asks for nothing that depends on the dataset."""
+        return self._store.evaluate_without_time_limit(query, given, as_values)
+
+
+class PastView(PresentView):
+    """The store with some deltas applied on top, which leave the store itself unchanged.
+
+    The quads of a large load can outgrow the memory, so those that the view hides are in a temporary SQLite database.
+    """
+
+    def __init__(self, store: EmbeddedStore) -> None:
+        super().__init__(store)
+        self._hidden = sqlite3.connect("")  # in one transaction, which is never committed
+        self._hidden.execute("CREATE TABLE quads (line TEXT PRIMARY KEY) WITHOUT ROWID")
+        self._added: set[Quad] = set()
+        self._added_by_term: dict[Term, set[Quad]] = {}  # by subject and by object
+
+    def apply(self, delta: QuadDelta) -> None:
+        """Apply an exact delta. The order of several deltas does not matter once all are applied."""
+        for quad in delta.deleted:
+            if quad in self._added:
+                self._remove_added(quad)
+            else:
+                self._hidden.execute("INSERT OR IGNORE INTO quads VALUES (?)", (str(quad),))
+        for quad in delta.inserted:
+            if not self._hidden.execute("DELETE FROM quads WHERE line = ?", (str(quad),)).rowcount:
+                self._added.add(quad)
+                for term in (quad.subject, quad.object):
+                    self._added_by_term.setdefault(term, set()).add(quad)
+
+    def _remove_added(self, quad: Quad) -> None:
+        self._added.remove(quad)
+        for term in {quad.subject, quad.object}:
+            self._added_by_term[term].remove(quad)
+            if not self._added_by_term[term]:
+                del self._added_by_term[term]
+
+    @property
+    def match_quads(self) -> QuadMatcher:
+        """A function that finds the view's quads by subject, predicate, object and graph."""
+        return self._match_quads
+
+    def _match_quads(
+        self,
+        subject: NamedNode | BlankNode | None,
+        predicate: NamedNode | None,
+        object_: Term | None,
+        graph: GraphName | None,
+    ) -> Iterator[Quad]:
+        for quad in self._store.match_quads(subject, predicate, object_, graph):
+            if self._hidden.execute("SELECT 1 FROM quads WHERE line = ?", (str(quad),)).fetchone() is None:
+                yield quad
+        known_term = object_ if subject is None else subject
+        candidates: Iterable[Quad] = self._added if known_term is None else self._added_by_term.get(known_term, ())
+        pattern = (subject, predicate, object_, graph)
+        for quad in candidates:
+            terms = (quad.subject, quad.predicate, quad.object, quad.graph_name)
+            if all(wanted is None or wanted == term for wanted, term in zip(pattern, terms, strict=True)):
+                yield quad
+
+    def close(self) -> None:
+        """Delete the temporary database."""
+        self._hidden.close()

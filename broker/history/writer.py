@@ -1,0 +1,187 @@
+"""The thread that commits a history's changes in batches and deletes its old points, and the queue in front of it."""
+
+from __future__ import annotations
+
+import logging
+import threading
+import time
+from collections.abc import Callable
+
+from triplewire.broker.errors import Overloaded, StoreError
+from triplewire.broker.runtime.backoff import Backoff
+
+from .definition import HistoryDefinition
+from .file import HistoryFile
+from .points import MIN_TIME_US, Change, Position
+
+log = logging.getLogger("triplewire.broker.history")
+
+_BYTES_PER_POINT = 300  # in the queue, besides its texts
+BATCH_BYTES = 2 * 1024 * 1024
+MAX_QUEUE_BYTES = 32 * 1024 * 1024
+_COMMIT_INTERVAL_S = 1.0
+_MAX_WRITE_DELAY_S = 10.0
+_MAX_RETRY_DELAY_S = 2.0
+_DELAY_REPORT_S = 5.0  # how long the health report mentions that a write was delayed
+_POINTS_PER_DELETION = 10_000
+# Old points are deleted this often within `max_age`, as far as that is within the two intervals.
+_DELETIONS_PER_MAX_AGE = 100
+_MIN_DELETION_INTERVAL_US, _MAX_DELETION_INTERVAL_US = 10**6, 3600 * 10**6
+
+
+def estimate_bytes(change: Change) -> int:
+    """Estimate the memory that a change takes."""
+    size = _BYTES_PER_POINT
+    for key, _, value in change.points:
+        size += _BYTES_PER_POINT + len(key) + len(value[2] or "")
+    for key in change.row_count_changes:
+        size += _BYTES_PER_POINT + len(key)
+    return size
+
+
+class HistoryWriter:
+    """The only user of a history's file while the broker runs. Any thread may call its methods.
+
+    Attributes:
+        position: The last record whose change has been added.
+        deleted_point_count: The points that were deleted for their age.
+        failure_count: The transactions that have failed.
+    """
+
+    def __init__(self, definition: HistoryDefinition, file: HistoryFile, clock: Callable[[], int]) -> None:
+        assert file.position is not None, "the file has caught up"
+        self.position = file.position
+        self.deleted_point_count = self.failure_count = 0
+        self._definition = definition
+        self._file = file
+        self._clock = clock
+        self._condition = threading.Condition()
+        self._changes: list[Change] = []  # including those that are being committed
+        self._queued_bytes = 0
+        self._committed_change_count = 0
+        self._is_commit_requested = self._is_closing = False
+        self._error = ""
+        self._last_delay_at: float | None = None
+        self._last_deletion_at_us = 0
+        self._series_to_clean: int | None = None  # where a deletion in progress continues
+        self._thread = threading.Thread(target=self._run, name=f"history-{definition.name}", daemon=True)
+        self._thread.start()
+
+    def add(self, change: Change | None, position: Position) -> None:
+        """Queue the change of the next record. This never blocks; `wait_for_room` bounds the queue."""
+        size = 0 if change is None else estimate_bytes(change)
+        with self._condition:
+            self.position = position
+            if change is not None:
+                self._changes.append(change)
+                self._queued_bytes += size
+                if self._queued_bytes >= BATCH_BYTES:
+                    self._request_commit()
+
+    def wait_for_room(self) -> None:
+        """Block while the queue is full. Raise `Overloaded` if it stays full, or the file cannot be written."""
+        if self._queued_bytes < MAX_QUEUE_BYTES:
+            return
+        with self._condition:
+            self._condition.wait_for(lambda: self._queued_bytes < MAX_QUEUE_BYTES or self._error, _MAX_WRITE_DELAY_S)
+            self._last_delay_at = time.monotonic()
+            if self._queued_bytes >= MAX_QUEUE_BYTES:
+                reason = "cannot be written" if self._error else "is too far behind"
+                raise Overloaded(f"a history {reason} (see /health); nothing has changed")
+
+    def flush(self, timeout_s: float) -> bool:
+        """Wait until the changes so far are committed. Return False after the timeout, or if the commit fails."""
+        with self._condition:
+            count = self._committed_change_count + len(self._changes)
+            if self._changes:
+                self._request_commit()
+            self._condition.wait_for(lambda: self._committed_change_count >= count or self._error, timeout_s)
+            return self._committed_change_count >= count
+
+    def _request_commit(self) -> None:
+        if not self._is_commit_requested:
+            self._is_commit_requested = True
+            self._condition.notify_all()
+
+    @property
+    def waiting_change_count(self) -> int:
+        """The number of records whose points are not committed yet."""
+        return len(self._changes)
+
+    def describe_problem(self) -> str:
+        """Say why the points are not being stored as fast as they arrive, or return an empty string."""
+        is_full = self._queued_bytes >= MAX_QUEUE_BYTES
+        if self._error:
+            return f"{self._error}; updates {'are' if is_full else 'will soon be'} refused"
+        was_delayed = self._last_delay_at is not None and time.monotonic() - self._last_delay_at < _DELAY_REPORT_S
+        return "recording cannot keep up, so updates are delayed" if was_delayed else ""
+
+    def close(self) -> None:
+        """Commit the queue and end the thread. If that commit fails, the next start reads the records again."""
+        with self._condition:
+            self._is_closing = True
+            self._request_commit()
+            self._condition.notify_all()
+        self._thread.join()
+
+    # --- on the thread ------------------------------------------------------------------------------------------
+
+    def _run(self) -> None:
+        backoff = Backoff(max_s=_MAX_RETRY_DELAY_S)
+        while True:
+            with self._condition:
+                if self._error:
+                    self._condition.wait_for(lambda: self._is_closing, backoff.next_delay_s())
+                elif self._series_to_clean is None:
+                    self._condition.wait_for(lambda: self._is_commit_requested, _COMMIT_INTERVAL_S)
+                is_last_round = self._is_closing
+            try:
+                point_count = self._commit_changes()
+                if not is_last_round:
+                    self._delete_old_points(_POINTS_PER_DELETION + point_count)
+                    self._file.limit_write_ahead_log()
+            except Exception as error:  # noqa: BLE001 - not even a bug may end the thread
+                self._report_failure(error)
+            else:
+                self._error = ""
+                backoff.reset()
+            if is_last_round:
+                return
+
+    def _commit_changes(self) -> int:
+        """Commit the queue, and return the number of its points."""
+        with self._condition:
+            changes, position, size = self._changes.copy(), self.position, self._queued_bytes
+            self._is_commit_requested = self._is_closing
+        if changes or position != self._file.position:
+            self._file.append(changes, position)
+        with self._condition:
+            del self._changes[: len(changes)]
+            self._queued_bytes -= size
+            self._committed_change_count += len(changes)
+            self._condition.notify_all()
+        return sum(len(change.points) for change in changes)
+
+    def _delete_old_points(self, max_count: int) -> None:
+        """Take one step of a deletion, if one is in progress or due."""
+        max_age_us = self._definition.max_age_us
+        if max_age_us is None:
+            return
+        now_us = self._clock() // 1000
+        if self._series_to_clean is None:
+            interval_us = max(max_age_us // _DELETIONS_PER_MAX_AGE, _MIN_DELETION_INTERVAL_US)
+            if abs(now_us - self._last_deletion_at_us) < min(interval_us, _MAX_DELETION_INTERVAL_US):
+                return
+            self._last_deletion_at_us = now_us
+            self._series_to_clean = 0
+        cutoff_us = max(now_us - max_age_us, MIN_TIME_US)
+        count, self._series_to_clean = self._file.delete_old_points(cutoff_us, self._series_to_clean, max_count)
+        self.deleted_point_count += count
+
+    def _report_failure(self, error: Exception) -> None:
+        if str(error) != self._error:
+            log.error("history %s: %s", self._definition.name, error, exc_info=not isinstance(error, StoreError))
+        with self._condition:
+            self._error = str(error) or repr(error)
+            self.failure_count += 1
+            self._condition.notify_all()

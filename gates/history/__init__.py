@@ -1,0 +1,1 @@
+"""The HTTP interface of histories. A broker without any imports only `paths`."""

@@ -1,0 +1,118 @@
+"""`GET /history`, which lists the histories, and `GET /history/NAME`, which reads one as SPARQL results."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+
+from pyoxigraph import QueryResultsFormat, QuerySolutions, parse_query_results
+
+from triplewire.broker.config import LimitsConfig, SchedulerConfig
+from triplewire.broker.errors import TooManyRequests
+from triplewire.broker.history.history import History
+from triplewire.broker.history.listing import describe_history
+from triplewire.broker.history.points import Period, format_time
+from triplewire.broker.history.reading import KeyTerm, ReadDeadline, Selection, open_snapshot
+from triplewire.broker.wire.media import ResponseFormat
+from triplewire.gates.http.request import HttpRequest
+from triplewire.gates.http.response import (
+    CURSOR_HEADER,
+    JSON_CONTENT_TYPE,
+    MISSING_PERIODS_HEADER,
+    NEXT_PAGE_HEADER,
+    HttpResponse,
+    UnencodedHttpReply,
+)
+from triplewire.gates.sparql.query import await_unless_disconnected
+
+from .parameters import choose_format, format_page_start, parse_key_terms, parse_selection
+from .paths import read_history_name
+
+_MAX_PERIODS_IN_HEADER = 20  # proxies limit the size of headers
+_NO_STORE_HEADER = ("Cache-Control", "no-store")
+
+
+class HistoryGate:
+    """The HTTP handler of /history and the paths below it. It reads on threads of its own, so call `close`."""
+
+    def __init__(self, histories: Mapping[str, History], scheduler: SchedulerConfig, limits: LimitsConfig) -> None:
+        self._histories = histories
+        self._timeout_s = limits.query_s
+        self._threads = ThreadPoolExecutor(scheduler.readers, "history-reader")
+        self._max_pending_reads = scheduler.readers + scheduler.reader_queue_size
+        self._pending_reads: set[ReadDeadline] = set()
+
+    async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
+        """Respond with the list of histories, or with the selected rows of one.
+
+        Raises:
+            BrokerError: The request is invalid or exceeds a limit, or the file cannot be read.
+        """
+        rights = request.client_access.rights
+        histories = {name: history for name, history in self._histories.items() if history.is_readable_with(rights)}
+        name = read_history_name(request, histories)
+        parameters = request.url_parameters()
+        if name is None:
+            read = partial(_list_histories, histories.values(), parse_key_terms("key", parameters.get_all("key")))
+        else:
+            selection = parse_selection(parameters, histories[name].definition.key_variables)
+            read = partial(_read_rows, histories[name], selection, choose_format(parameters, request.header("accept")))
+        with request.reserve_client_quota("queries"):
+            reply = await await_unless_disconnected(request, self._run_on_thread(read))
+            await response.send(*reply)
+
+    async def _run_on_thread(self, read: Callable[[ReadDeadline], UnencodedHttpReply]) -> UnencodedHttpReply:
+        if len(self._pending_reads) >= self._max_pending_reads:
+            raise TooManyRequests("too many reads of histories are waiting (scheduler.reader_queue_size)")
+        deadline = ReadDeadline(self._timeout_s)
+        self._pending_reads.add(deadline)
+        try:
+            return await asyncio.get_running_loop().run_in_executor(self._threads, read, deadline)
+        finally:
+            deadline.cancel()
+            self._pending_reads.remove(deadline)
+
+    def close(self) -> None:
+        """Cancel the reads in progress, and wait for the threads."""
+        for deadline in self._pending_reads:
+            deadline.cancel()
+        self._threads.shutdown()
+
+
+def _list_histories(
+    histories: Iterable[History], terms: Sequence[KeyTerm], deadline: ReadDeadline
+) -> UnencodedHttpReply:
+    descriptions = [describe_history(history, terms, deadline) for history in histories]
+    body = json.dumps({"histories": list(filter(None, descriptions))}, ensure_ascii=False).encode()
+    return UnencodedHttpReply(200, JSON_CONTENT_TYPE, body, [_NO_STORE_HEADER])
+
+
+def _read_rows(
+    history: History, selection: Selection, format_: ResponseFormat, deadline: ReadDeadline
+) -> UnencodedHttpReply:
+    with open_snapshot(history, deadline) as snapshot:
+        page = snapshot.read_page(selection)
+    headers = [("Vary", "Accept"), _NO_STORE_HEADER, (CURSOR_HEADER, page.cursor)]
+    if page.next_page_start is not None:
+        headers.append((NEXT_PAGE_HEADER, format_page_start(page.next_page_start)))
+    if page.missing_periods:
+        headers.append((MISSING_PERIODS_HEADER, _format_periods(page.missing_periods)))
+    # Oxigraph's writers make each format the same as that of a query.
+    solutions = parse_query_results(page.tsv, format=QueryResultsFormat.TSV)
+    assert isinstance(solutions, QuerySolutions)
+    assert isinstance(format_.oxigraph_format, QueryResultsFormat)
+    body = solutions.serialize(format=format_.oxigraph_format)
+    return UnencodedHttpReply(200, format_.content_type, body or b"", headers)
+
+
+def _format_periods(periods: list[Period]) -> str:
+    """Write periods as ISO 8601 intervals. If there are too many, one interval covers the oldest ones."""
+    if len(periods) > _MAX_PERIODS_IN_HEADER:
+        oldest, periods = periods[: 1 - _MAX_PERIODS_IN_HEADER], periods[1 - _MAX_PERIODS_IN_HEADER :]
+        periods.insert(0, Period(oldest[0].start_us, max(period.end_us or 0 for period in oldest)))
+    return ", ".join(
+        "/".join(".." if time_us is None else format_time(time_us) for time_us in period) for period in periods
+    )

@@ -1,0 +1,148 @@
+"""The parameters of a request for a history. Each function raises `MalformedRequest`, which names the parameter."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Sequence
+from datetime import UTC, tzinfo
+from itertools import product
+from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
+
+from pyoxigraph import BlankNode
+
+from triplewire.broker.errors import MalformedRequest
+from triplewire.broker.history.intervals import Intervals
+from triplewire.broker.history.points import MAX_TIME_US, MIN_TIME_US, parse_term, parse_time
+from triplewire.broker.history.reading import MAX_ROWS, KeyTerm, PageStart, Selection
+from triplewire.broker.wire.media import RESULTS_FORMATS, ResponseFormat, negotiate_response_format
+from triplewire.gates.http.parameters import UrlParameters
+from triplewire.spu.analysis.clock import parse_duration_ns
+
+_CONFLICTS = (
+    *product(["at"], ["from", "to", "last", "every"]),
+    ("last", "every"),
+    *product(["after"], ["at", "last", "limit", "page"]),
+)
+_FORMATS_BY_NAME = {format_.oxigraph_format.name.rpartition(" ")[2].lower(): format_ for format_ in RESULTS_FORMATS}
+_TERM_PATTERN = re.compile(r'<[^<>\s]*>|"(?>[^"\\]|\\.)*+"(?:@[\w-]+|\^\^<[^<>\s]*>)?')
+_WEEKS_PATTERN = re.compile(r"P([0-9]+)W")
+_PAGE_PATTERN = re.compile(r"([0-9]{1,18})\.([0-9]{1,10})\.(-?[0-9]{1,18})")
+_MAX_DURATION_CHARS = 40
+_MAX_LAST_COUNT = 10**9
+
+
+def choose_format(parameters: UrlParameters, accept: str | None) -> ResponseFormat:
+    """Return the format that `format` names, or else the one that the Accept header selects."""
+    name = parameters.get_single("format")
+    if name is None:
+        return negotiate_response_format(accept, RESULTS_FORMATS)
+    if name not in _FORMATS_BY_NAME:
+        raise _invalid("format", name, f"one of {', '.join(_FORMATS_BY_NAME)}")
+    return _FORMATS_BY_NAME[name]
+
+
+def parse_selection(parameters: UrlParameters, key_variables: Sequence[str]) -> Selection:
+    """Return the rows that the parameters select from a history whose key has these variables."""
+    for first, second in _CONFLICTS:
+        if first in parameters and second in parameters:
+            raise MalformedRequest(f"the parameters {first} and {second} exclude each other")
+    zone = _parse_zone(parameters.get_single("timezone"))
+    start_us = _parse_time(parameters, "from", zone, MIN_TIME_US)
+    end_us = _parse_time(parameters, "to", zone, MAX_TIME_US)
+    if start_us > end_us:
+        raise MalformedRequest("the parameter from is later than to")
+    last_count = _parse_count(parameters, "last", _MAX_LAST_COUNT)
+    if "at" in parameters:
+        end_us = _parse_time(parameters, "at", zone, MAX_TIME_US) + 1
+        last_count = 1
+    every = parameters.get_single("every")
+    return Selection(
+        key_terms=_parse_keys(parameters, key_variables),
+        start_us=start_us,
+        end_us=end_us,
+        last_count=last_count,
+        intervals=None if every is None else Intervals(_parse_interval_length(every), zone),
+        limit=_parse_count(parameters, "limit", MAX_ROWS),
+        page_start=_parse_page_start(parameters.get_single("page")),
+        cursor=parameters.get_single("after"),
+    )
+
+
+def _parse_keys(parameters: UrlParameters, key_variables: Sequence[str]) -> tuple[tuple[KeyTerm, ...], ...]:
+    names = [f"key_{variable}" for variable in key_variables]
+    for name, _ in parameters.pairs:
+        if name.startswith("key_") and name not in names:  # to ignore it would select all keys
+            raise MalformedRequest(
+                f"the parameter {name:.100} is not a column of the key; there are {', '.join(names)}"
+            )
+    first_terms, *other_terms = [parse_key_terms(name, parameters.get_all(name)) for name in names]
+    return (*parse_key_terms("key", parameters.get_all("key")), *first_terms), *other_terms
+
+
+def parse_key_terms(name: str, texts: Iterable[str]) -> tuple[KeyTerm, ...]:
+    """Parse the values of the parameter `name`. Those that start with `<` or `"` are terms in N-Triples."""
+    return tuple(_parse_term(name, text) if text.startswith(("<", '"')) else text for text in texts)
+
+
+def _parse_term(name: str, text: str) -> KeyTerm:
+    try:
+        term = parse_term(text) if _TERM_PATTERN.fullmatch(text) else None
+    except SyntaxError:
+        term = None
+    if term is None or isinstance(term, BlankNode):
+        raise _invalid(name, text, "an IRI or a literal in N-Triples, or plain text")
+    return term
+
+
+def _parse_zone(name: str | None) -> tzinfo:
+    try:
+        return UTC if name in {None, "UTC"} else ZoneInfo(name or "")
+    except (ZoneInfoNotFoundError, ValueError, OSError) as error:
+        raise _invalid("timezone", name, "the name of a time zone, such as Europe/Rome") from error
+
+
+def _parse_time(parameters: UrlParameters, name: str, zone: tzinfo, default_us: int) -> int:
+    text = parameters.get_single(name)
+    if text is None:
+        return default_us
+    time_us = parse_time(text.replace(" ", "+"), zone)  # in a URL, the + of an offset stands for a space
+    if time_us is None:
+        raise _invalid(name, text, "a time such as 2026-05-04T10:00:00Z, or a date")
+    return min(max(time_us, MIN_TIME_US), MAX_TIME_US)
+
+
+def _parse_count(parameters: UrlParameters, name: str, maximum: int) -> int | None:
+    text = parameters.get_single(name)
+    if text is None:
+        return None
+    if not (text.isascii() and text.isdigit() and len(text) < 20 and 1 <= int(text) <= maximum):
+        raise _invalid(name, text, f"a number from 1 to {maximum}")
+    return int(text)
+
+
+def _parse_interval_length(text: str) -> int:
+    length_ns = None
+    if len(text) <= _MAX_DURATION_CHARS:
+        weeks = _WEEKS_PATTERN.fullmatch(text)
+        length_ns = parse_duration_ns(f"P{7 * int(weeks[1])}D" if weeks else text)
+    if length_ns is None or length_ns < 10**6:
+        raise _invalid("every", text, "a duration of at least 1 ms without months or years, such as PT15M or P1D")
+    return length_ns // 1000
+
+
+def _parse_page_start(token: str | None) -> PageStart | None:
+    if token is None:
+        return None
+    match = _PAGE_PATTERN.fullmatch(token)
+    if match is None:
+        raise _invalid("page", token, "the Triplewire-Next-Page header of a response")
+    return PageStart(*map(int, match.groups()))
+
+
+def format_page_start(page_start: PageStart) -> str:
+    """Return the value of `page` that leads to a page."""
+    return ".".join(map(str, page_start))
+
+
+def _invalid(name: str, text: str | None, requirement: str) -> MalformedRequest:
+    return MalformedRequest(f"the parameter {name} must be {requirement}, not {text!r:.100}")

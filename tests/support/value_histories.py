@@ -1,0 +1,74 @@
+"""Settings, updates and reads for brokers that record histories."""
+
+from __future__ import annotations
+
+import csv
+import io
+
+import httpx
+
+from .following import PREFIX, update
+
+EX = "http://example.org/"
+HTTP = httpx.Client(timeout=60, limits=httpx.Limits(max_keepalive_connections=0))
+
+
+def history_arguments(name, query, key="s", value="v", **settings):
+    """Return the command-line arguments that configure a history."""
+    settings = {"query": PREFIX + query, "key": key, "value": value, **settings}
+    return [f"--set=history.{name}.{setting}={text}" for setting, text in settings.items()]
+
+
+# The present value of each sensor, and observations with a time of their own.
+VALUES = history_arguments("values", "SELECT ?s ?v { ?s :value ?v }")
+OBSERVATIONS_QUERY = "SELECT * { ?o :of ?s ; :result ?v ; :at ?t }"
+OBSERVATIONS = history_arguments("observations", OBSERVATIONS_QUERY, time="t")
+
+
+def replace_value(sensor, value):
+    return f"DELETE WHERE {{ :{sensor} :value ?v }} ; INSERT DATA {{ :{sensor} :value {value} }}"
+
+
+def set_value(broker, sensor, value):
+    update(broker, replace_value(sensor, value))
+
+
+def format_observations(*observations):
+    """Return the Turtle for observations, each of which is a sensor, a time and a value."""
+    return " ".join(
+        f'[] :of :{sensor} ; :at "{time}"^^<http://www.w3.org/2001/XMLSchema#dateTime> ; :result {value} .'
+        for sensor, time, value in observations
+    )
+
+
+def observe(broker, *observations):
+    update(broker, f"INSERT DATA {{ {format_observations(*observations)} }}")
+
+
+def get_history(broker, name, **parameters):
+    """Request a history as CSV. Write the parameter `from` as `from_`."""
+    parameters = {key.removesuffix("_"): value for key, value in parameters.items()}
+    return HTTP.get(f"{broker.http}/history/{name}", params=parameters, headers={"Accept": "text/csv"})
+
+
+def parse_rows(response):
+    """Return the rows of a CSV response as tuples of texts, without the namespace of the sensors."""
+    assert response.status_code == 200, response.text
+    _, *rows = csv.reader(io.StringIO(response.text, newline=""))
+    return [tuple(cell.removeprefix(EX) for cell in row) for row in rows]
+
+
+def read_points(broker, name="values", **parameters):
+    """Return the rows of a history, which must lack no period."""
+    response = get_history(broker, name, **parameters)
+    assert "Triplewire-Missing" not in response.headers
+    return parse_rows(response)
+
+
+def read_values(broker, name="values", **parameters):
+    """Return the keys and values of a history's points."""
+    return [(*row[:-2], row[-1]) for row in read_points(broker, name, **parameters)]
+
+
+def read_health(broker):
+    return HTTP.get(f"{broker.http}/health").json()
