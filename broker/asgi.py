@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Unpack
 
 from triplewire.broker.config import Config, load_with_keywords
+from triplewire.broker.config.derived import select_source_graphs
 from triplewire.broker.config.origins import ANY_ORIGIN
 from triplewire.broker.errors import (
     BrokerError,
@@ -175,7 +176,7 @@ class BrokerApplication:
         """Wrap the gates in the checks of a request's origin, of its cookies, and of `authorize`, in that order."""
         config = self._config
         if self._authorize is not None:
-            gates = AdmissionMiddleware(gates, self._authorize)
+            gates = AdmissionMiddleware(gates, self._authorize, select_source_graphs(config))
             gates = CookieCheckMiddleware(gates, create_cookie_policy(config), checks_http_logins=True)
         elif ANY_ORIGIN in config.http.allowed_origins and not config.security.enabled:
             # The host's middleware may have admitted the client by a cookie.

@@ -30,9 +30,6 @@ Row: TypeAlias = tuple[Term | None, ...]
 SubscriberId: TypeAlias = int | str  # the number of a connection, or the name of a trigger
 GraphName: TypeAlias = NamedNode | BlankNode | DefaultGraph
 
-# With inference, this graph repeats the triples of the default graph that are inferred and not asserted.
-INFERRED_GRAPH = NamedNode("urn:triplewire:inferred")
-
 _MAX_SMALL_DELTA_QUADS = 5000
 _ROWS_COUNTED_AT_ONCE = 2000
 

@@ -21,6 +21,7 @@ from typing import Any
 from pyoxigraph import Quad
 
 from triplewire.broker.config import Config
+from triplewire.broker.derived_graphs import DerivedKind
 from triplewire.broker.engine.core import Core
 from triplewire.broker.engine.core_thread import call_core_catching_errors
 from triplewire.broker.errors import BrokerError, NotTheJournalWriter
@@ -45,6 +46,7 @@ from .retention import RetentionPolicy
 from .retry import RetrySchedule, find_earliest, is_due
 from .runner import TriggerRunner
 
+_DERIVING_COMPONENTS = {DerivedKind.INFERRED: "inference", DerivedKind.REPORT: "validation"}
 _TRIGGER_TOTALS = ("runs", "solutions", "waiting", "remaining", "failures", "stopped")
 _RETENTION_TOTALS = ("watched", "expired", "quads", "invalid", "failures")
 
@@ -52,7 +54,7 @@ _RETENTION_TOTALS = ("watched", "expired", "quads", "invalid", "failures")
 class Automation:
     """A `RequestExecutor` that adds triggers and retention to a core.
 
-    It also checks the inferred triples when the broker takes over as the writer.
+    It also checks the derived graphs when the broker takes over as the writer.
 
     Raises:
         InvalidSetting: A trigger or a retention policy is invalid.
@@ -73,9 +75,9 @@ class Automation:
             core.add_write_check(AppendGuard(policy).check_write)
         # By policy, the runs that have written expired times which it has yet to delete.
         self._chains_of_expired_times: dict[str, TriggerChain] = {}
-        # Whether the inferred triples come from another writer, which may have had other rules.
-        self._must_recompute = store.reasoner is not None and store.dataset.shared_journal_queue is not None
-        self._recompute_retry = RetrySchedule("recomputing the inferred triples")
+        # The derived graphs that come from another writer, which may have had other settings. None: not listed yet.
+        self._stale_kinds: list[DerivedKind] | None = [] if store.dataset.shared_journal_queue is None else None
+        self._recompute_retry = RetrySchedule("recomputing the derived graphs")
         # The event loop sets the first, and the core thread copies it to the second.
         self._announced_term: object | None = None
         self._term: object | None = None
@@ -105,8 +107,12 @@ class Automation:
     def execute_request(self, request: CoreRequest, trace: Trace | None = None) -> CoreRequestOutcome:
         """Execute one request, and then the broker's own updates. A failure of those does not fail the request."""
         if isinstance(request, JournalReplayRequest):
-            self._must_recompute = self._store.reasoner is not None
-        elif self._must_recompute and not self._recompute_retry.error and isinstance(request, Update | GraphStoreWrite):
+            self._stale_kinds = None
+        elif (
+            isinstance(request, Update | GraphStoreWrite)
+            and self._list_stale_kinds()
+            and not self._recompute_retry.error
+        ):
             raise NotTheJournalWriter("this broker is not the writer at the moment; nothing has changed")
         outcome = self._core.execute_request(request, trace)
         messages = self._runner.receive_request_outcome(outcome)
@@ -145,26 +151,33 @@ class Automation:
         times = [trigger.next_work_at_ns for trigger in self._runner.triggers.values()]
         for policy in self._policies:
             times += (policy.next_work_at_ns, policy.next_scan_work_at_ns)
-        if self._must_recompute:
+        if self._term is not None and self._list_stale_kinds():
             times.append(self._recompute_retry.retry_at_ns)
         self._next_work_at_ns = None if self._term is None else find_earliest(times)
 
     def _do_scheduled_work(self) -> None:
         now_ns = self.clock()
-        if self._must_recompute and self._recompute_retry.retry_at_ns <= now_ns:
-            self._recompute_inferred_triples()
+        if self._list_stale_kinds() and self._recompute_retry.retry_at_ns <= now_ns:
+            self._recompute_derived_graphs()
         self._runner.retry_due_work(now_ns)
         for policy in self._policies:
             policy.advance_scan(now_ns)
             if is_due(policy.next_work_at_ns, now_ns):
                 self._expire_batch(policy)
 
-    def _recompute_inferred_triples(self) -> None:
-        recompute = partial(self._runner.write, self._store.recompute_inferred_triples)
-        if isinstance(error := call_core_catching_errors("recomputing the inferred triples", recompute), BrokerError):
-            self._recompute_retry.record_failure(error, self.clock())
-        else:
-            self._must_recompute = False
+    def _list_stale_kinds(self) -> list[DerivedKind]:
+        if self._stale_kinds is None:
+            with self._store.store_lock:
+                self._stale_kinds = self._store.list_derived_kinds()
+        return self._stale_kinds
+
+    def _recompute_derived_graphs(self) -> None:
+        while kinds := self._list_stale_kinds():
+            recompute = partial(self._runner.write, partial(self._store.recompute_derived_graphs, kinds[0]))
+            if isinstance(error := call_core_catching_errors("recomputing the derived graphs", recompute), BrokerError):
+                self._recompute_retry.record_failure(error, self.clock())
+                return
+            self._stale_kinds = kinds[1:]
             self._recompute_retry.reset()
 
     # --- retention ----------------------------------------------------------------------------------------------
@@ -216,7 +229,10 @@ class Automation:
         """
         if self._announced_term is None:
             return {}
-        return {"inference": self._recompute_retry.error} | {
+        problems = dict.fromkeys(_DERIVING_COMPONENTS.values(), "")
+        for kind in (self._stale_kinds or [])[:1]:
+            problems[_DERIVING_COMPONENTS[kind]] = self._recompute_retry.error
+        return problems | {
             component: "; ".join(
                 f"{name}: {state['trouble']}" for name, state in section["of"].items() if state["trouble"]
             )

@@ -5,8 +5,9 @@ from __future__ import annotations
 from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad
 
 from triplewire.broker.config import RetentionConfig
+from triplewire.broker.derived_graphs import is_derived_graph
 from triplewire.broker.errors import InvalidSetting, MalformedRequest
-from triplewire.broker.model import INFERRED_GRAPH, GraphName, QuadMatcher
+from triplewire.broker.model import GraphName, QuadMatcher
 from triplewire.broker.namespaces import XSD
 from triplewire.broker.sparql.prologue import WELL_KNOWN_PREFIXES, Prologue
 from triplewire.broker.update.validation import parse_absolute_iri
@@ -46,7 +47,7 @@ class ExpiryRule:
 
     def covers_graph(self, graph: GraphName) -> bool:
         """Check whether the policy deletes from a graph."""
-        return graph in self.graphs if self.graphs else graph != INFERRED_GRAPH
+        return graph in self.graphs if self.graphs else not is_derived_graph(graph)
 
     def is_time_quad(self, quad: Quad) -> bool:
         """Check whether a quad has the time property, in a graph that the policy covers."""

@@ -24,10 +24,10 @@ from itertools import islice
 import pyoxigraph
 from pyoxigraph import Quad, QueryResultsFormat, QuerySolutions
 
+from triplewire.broker.derived_graphs import is_derived_graph
 from triplewire.broker.engine.core_thread import call_core_catching_errors
 from triplewire.broker.errors import BrokerError, StoreError
 from triplewire.broker.journal.quad_lines import parse_quads, serialize_quads
-from triplewire.broker.model import INFERRED_GRAPH
 from triplewire.broker.namespaces import XSD
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.spu.deadlines import NS_PER_SECOND
@@ -128,18 +128,20 @@ class TimeScan:
             return self._open_snapshot(self._dataset.store, self._raise_if_canceled)()
 
     def _open_snapshot(self, store: pyoxigraph.Store, check_canceled: Callable[[], None]) -> Callable[[], bytes]:
-        solutions = store.query(_build_query(self.request))
+        solutions = store.query(_build_query(self.request, store))
         assert isinstance(solutions, QuerySolutions)
         return partial(_TimeCollector(self.request, store, check_canceled).read_solutions, solutions)
 
 
-def _build_query(request: ScanRequest) -> str:
+def _build_query(request: ScanRequest, store: pyoxigraph.Store) -> str:
     rule = request.rule
     pattern = f"{{ ?s {rule.time_property} ?t }}"
+    derived_graphs = " ".join(str(graph) for graph in store.named_graphs() if is_derived_graph(graph))
+    exclusion = f"MINUS {{ VALUES ?g {{ {derived_graphs} }} }}" if derived_graphs else ""
     branches = [
         f"{{ GRAPH {graph} {pattern} BIND({graph} AS ?g) }}" if isinstance(graph, pyoxigraph.NamedNode) else pattern
         for graph in rule.graphs
-    ] or [pattern, f"{{ GRAPH ?g {pattern} FILTER(!sameTerm(?g, {INFERRED_GRAPH})) }}"]
+    ] or [pattern, f"{{ GRAPH ?g {pattern} {exclusion} }}"]
     cutoff_s = max(request.limit_s - rule.max_age_ns // NS_PER_SECOND, _EARLIEST_CUTOFF_S)
     cutoff = _EPOCH + timedelta(seconds=cutoff_s)
     # A comparison with another datatype is an error. Years after 9999 are valid only for Oxigraph.

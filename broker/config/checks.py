@@ -9,6 +9,7 @@ from ipaddress import ip_network
 from triplewire.broker.errors import ConfigError, InvalidSetting
 
 from .connector_checks import check_connectors, check_server_login_settings
+from .derived import select_source_graphs
 from .origins import check_allowed_origins
 from .overlay import RelayConfig, TrackerConfig
 from .schema import check_setting_constraints
@@ -60,6 +61,7 @@ def _check_automation(config: Config) -> None:
     for path, policy in policies.items():
         if not (policy.time_property and policy.max_age):
             raise InvalidSetting(path, "set both time_property and max_age")
+    select_source_graphs(config)
     paths = [*triggers, *policies, *(["inference.rules"] if config.inference.rules else [])]
     if paths and config.store.query_endpoint:
         raise InvalidSetting(paths[0], "requires the embedded store; remove this setting or store.query_endpoint")

@@ -6,7 +6,7 @@ that the journal has the complete history. Either way, a file that can't be pars
 
 The loader does not know the rules of inference. It keeps the inferred triples of a dump with their markers
 (`broker/wire/dumps.py`), and the broker's next start corrects them. They then do not count toward its limit on newly
-inferred triples.
+inferred triples. That start also corrects or removes any other derived graph that the bulk loader has copied.
 """
 
 from __future__ import annotations
@@ -14,18 +14,19 @@ from __future__ import annotations
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
-from itertools import filterfalse, islice
+from itertools import islice
 from pathlib import Path
 from typing import IO, Self
 
 import pyoxigraph
-from pyoxigraph import BlankNode, NamedNode, Quad, RdfFormat
+from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad, RdfFormat
 
 from triplewire.broker.config import JournalConfig, StoreConfig
+from triplewire.broker.derived_graphs import INFERRED_GRAPH, DerivedKind, is_derived_graph
 from triplewire.broker.errors import Forbidden
 from triplewire.broker.journal.snapshot import list_snapshot_sequence_numbers
-from triplewire.broker.model import INFERRED_GRAPH, QuadDelta
-from triplewire.broker.wire.dumps import build_marker, is_marker
+from triplewire.broker.model import QuadDelta
+from triplewire.broker.wire.dumps import build_marker
 
 from .delta_writer import write_delta
 from .epochs import forget_epochs
@@ -63,7 +64,7 @@ class OfflineRdfLoader:
     ) -> None:
         """Load one RDF file. Triples without a graph go into `graph`, or into the default graph if that is None.
 
-        Loading can be faster if the caller knows that the file marks no triples as inferred, and says so with
+        Loading can be faster if the caller knows that the file has no derived graphs, and says so with
         `may_have_markers`.
 
         Raises:
@@ -72,8 +73,8 @@ class OfflineRdfLoader:
             StoreError, OSError: The data can't be written.
         """
         to_graph = NamedNode(graph) if graph is not None else None
-        if to_graph == INFERRED_GRAPH:
-            raise Forbidden(f"only the broker writes the graph {INFERRED_GRAPH}; load into the default graph")
+        if is_derived_graph(to_graph):
+            raise Forbidden(f"only the broker writes the graph {to_graph}; load into another graph")
         store = self._dataset.store
         if self._is_initial_load:
             forget_epochs(self._directory)
@@ -94,6 +95,8 @@ class OfflineRdfLoader:
         quads: Iterator[Quad] = staging.quads_for_pattern(None, None, None)
         if to_graph is not None:
             quads = _move_asserted_triples(staging, to_graph)
+        if any(map(is_derived_graph, staging.named_graphs())):
+            quads = (quad for quad in quads if not is_derived_graph(quad.graph_name))
         while chunk := list(islice(quads, _QUADS_PER_JOURNAL_RECORD)):
             if has_markers:
                 self._write(_build_delta_with_markers(chunk, staging, store))
@@ -102,7 +105,7 @@ class OfflineRdfLoader:
         graphs = frozenset(
             graph
             for graph in staging.named_graphs()
-            if not isinstance(graph, BlankNode) and graph != INFERRED_GRAPH and not store.contains_named_graph(graph)
+            if not (isinstance(graph, BlankNode) or is_derived_graph(graph) or store.contains_named_graph(graph))
         )
         self._write(QuadDelta(frozenset(), frozenset(), graphs))
 
@@ -137,16 +140,19 @@ class OfflineRdfLoader:
 
 
 def _has_markers(store: pyoxigraph.Store) -> bool:
-    return next(store.quads_for_pattern(None, None, None, INFERRED_GRAPH), None) is not None
+    return bool(DerivedKind.INFERRED.list_graphs(store))
 
 
 def _move_asserted_triples(staging: pyoxigraph.Store, to_graph: NamedNode) -> Iterator[Quad]:
     """Yield the staged quads, with the asserted triples of the default graph in `to_graph` and no inferred ones."""
+    target_markers = DerivedKind.INFERRED.name_graph(to_graph)
+    has_target_markers = staging.contains_named_graph(target_markers)
     for quad in staging.quads_for_pattern(None, None, None):
-        marker = build_marker(quad)
-        if marker is None:
+        if not isinstance(quad.graph_name, DefaultGraph):
             yield quad
-        elif marker not in staging:
+        elif Quad(quad.subject, quad.predicate, quad.object, INFERRED_GRAPH) not in staging:
+            if has_target_markers:  # the file asserts the triple, even if its own `to_graph` only infers it
+                staging.remove(Quad(quad.subject, quad.predicate, quad.object, target_markers))
             yield Quad(quad.subject, quad.predicate, quad.object, to_graph)
 
 
@@ -156,7 +162,7 @@ def _build_delta_with_markers(quads: list[Quad], staging: pyoxigraph.Store, stor
     A triple and its marker are in the same delta, so an interrupted load does not leave the triple asserted.
     """
     inserted, deleted = set(), set()
-    for quad in filterfalse(is_marker, quads):
+    for quad in quads:
         is_new = quad not in store
         if is_new:
             inserted.add(quad)

@@ -19,8 +19,9 @@ from typing import NamedTuple
 
 from pyoxigraph import Quad
 
+from triplewire.broker.derived_graphs import INFERRED_GRAPH
 from triplewire.broker.errors import RequestTooLarge
-from triplewire.broker.model import INFERRED_GRAPH, QuadDelta, Term
+from triplewire.broker.model import QuadDelta, Term
 
 from .graphs import DEFAULT_GRAPH, Fact, PendingGraph, encode_generalized, is_generalized, to_fact
 from .joins import PredicateJoins, RuleIndex, RuleJoin

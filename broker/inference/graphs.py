@@ -16,7 +16,8 @@ from typing import Any, TypeAlias
 import pyoxigraph
 from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad
 
-from triplewire.broker.model import INFERRED_GRAPH, Term
+from triplewire.broker.derived_graphs import INFERRED_GRAPH
+from triplewire.broker.model import Term
 
 # A subject, a predicate and an object. In a lookup, None matches any term.
 Fact: TypeAlias = tuple[Any, Any, Any]

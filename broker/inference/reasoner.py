@@ -21,11 +21,12 @@ from pyoxigraph import Quad
 
 from triplewire.broker.config import Config
 from triplewire.broker.dataset.dataset import Dataset
-from triplewire.broker.errors import DeadlineExceeded, Forbidden, RequestTooLarge
-from triplewire.broker.model import INFERRED_GRAPH, QuadDelta
+from triplewire.broker.derived_graphs import INFERRED_GRAPH
+from triplewire.broker.errors import DeadlineExceeded, RequestTooLarge
+from triplewire.broker.model import QuadDelta
+from triplewire.broker.update.derived import add_graph_drops
 from triplewire.broker.update.general_planner import WhereClauseEvaluator
 from triplewire.broker.update.quad_sets import amend_quad_set
-from triplewire.broker.update.staged import PendingQuadChanges
 
 from .closure import ClosureComputation, DeltaCorrection
 from .graphs import DEFAULT_GRAPH, decode_generalized, encode_generalized, to_fact
@@ -52,7 +53,7 @@ class AssertedQuads:
         graph = quad.graph_name
         index = self._index
         if graph != DEFAULT_GRAPH:
-            return graph != INFERRED_GRAPH
+            return True
         return not (index.find_joins(quad.predicate).backward and index.stored_graph.is_inferred(to_fact(quad)))
 
     def __getattr__(self, name: str) -> Any:
@@ -80,8 +81,7 @@ class RuleReasoner:
         self._unwritten_correction: DeltaCorrection | None = None
         storage = dataset.persistent_storage
         self._stamp = InferenceStamp(storage, rules) if storage is not None and rules else None
-        if config.inference.rules:
-            dataset.add_change_listener(self._record_write)
+        dataset.add_change_listener(self._record_write)
 
     def start(self, recompute_and_write: Callable[[], None]) -> None:
         """Make the inferred triples of a newly opened dataset agree with the rules, unless they are known to.
@@ -110,15 +110,14 @@ class RuleReasoner:
         """Turn a change of the asserted quads into the change of the store.
 
         Raises:
-            Forbidden: The change inserts into the graph of inferred triples.
             BrokerError, CannotRunInline: As `ComputationRunner.run` does.
         """
         self._unwritten_growth = 0
         self._unwritten_correction = None
-        if not self._concerns_rules(delta):
-            return delta
         if DEFAULT_GRAPH in delta.emptied_graphs and not delta.inserted:
             return self._delete_all_inferred(delta)
+        if not self._concerns_rules(delta):
+            return delta
         correction = self._run(
             lambda check: ClosureComputation(self._index, self._max_triples, check).apply_change(delta),
             self._timeout_s,
@@ -158,20 +157,13 @@ class RuleReasoner:
         return sum(int(solution[0].value) for solution in solutions)
 
     def _concerns_rules(self, delta: QuadDelta) -> bool:
-        """Return whether a rule can use or produce a changed quad, or the graph of inferred triples is changed."""
-        is_concerned = False
-        inserted_count = len(delta.inserted)
+        """Return whether a rule can use or produce a changed quad."""
         for number, quad in enumerate(chain(delta.inserted, delta.deleted), 1):
-            graph = quad.graph_name
-            if graph == DEFAULT_GRAPH:
-                is_concerned = is_concerned or any(self._index.find_joins(quad.predicate))
-            elif graph == INFERRED_GRAPH:
-                if number <= inserted_count:
-                    raise Forbidden(f"only the broker writes the graph {INFERRED_GRAPH}; insert into the default graph")
-                is_concerned = True
+            if quad.graph_name == DEFAULT_GRAPH and any(self._index.find_joins(quad.predicate)):
+                return True
             if not number % _QUADS_PER_PAUSE and self._pause is not None:
                 self._pause()
-        return is_concerned
+        return False
 
     def _run(self, compute: Computation, timeout_s: float) -> DeltaCorrection:
         started_at = time.perf_counter()
@@ -185,14 +177,7 @@ class RuleReasoner:
 
     def _delete_all_inferred(self, delta: QuadDelta) -> QuadDelta:
         """Complete a delta that empties the default graph. Nothing follows from an empty graph."""
-        if INFERRED_GRAPH not in delta.emptied_graphs:
-            staged = PendingQuadChanges(self._dataset.store, yield_gil=self._pause)
-            staged.clear_graph(INFERRED_GRAPH)
-            delta = replace(
-                delta,
-                deleted=amend_quad_set(delta.deleted, frozenset(), staged.build_delta().deleted),
-                emptied_graphs=delta.emptied_graphs | _ONLY_INFERRED_GRAPH,
-            )
+        delta = add_graph_drops(self._dataset.store, delta, [INFERRED_GRAPH], self._pause)
         self._unwritten_growth = -self._triple_count
         generalized = set(map(encode_generalized, self._index.stored_graph.generalized.facts))
         self._unwritten_correction = DeltaCorrection.create_empty()._replace(generalized_deleted=generalized)
@@ -205,15 +190,15 @@ class RuleReasoner:
             sum(quad.graph_name == INFERRED_GRAPH for quad in quads)
             for quads in (correction.also_inserted, correction.also_deleted)
         )
-        new_graphs = delta.implicitly_created_graphs - _ONLY_INFERRED_GRAPH
+        new_graphs = delta.implicitly_created_graphs
         if added_count and not self._dataset.store.contains_named_graph(INFERRED_GRAPH):
             new_graphs |= _ONLY_INFERRED_GRAPH
         result = QuadDelta(
             inserted=amend_quad_set(delta.inserted, correction.not_inserted, correction.also_inserted),
             deleted=amend_quad_set(delta.deleted, correction.not_deleted, correction.also_deleted),
-            created_graphs=delta.created_graphs - _ONLY_INFERRED_GRAPH,
-            dropped_graphs=delta.dropped_graphs - _ONLY_INFERRED_GRAPH,
-            emptied_graphs=delta.emptied_graphs - _ONLY_INFERRED_GRAPH,
+            created_graphs=delta.created_graphs,
+            dropped_graphs=delta.dropped_graphs,
+            emptied_graphs=delta.emptied_graphs,
             implicitly_created_graphs=new_graphs,
         )
         self._unwritten_growth = added_count - removed_count

@@ -9,10 +9,11 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, TypeAlias
 
+from triplewire.broker.derived_graphs import SourceSelections, extend_rights
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.rights import (
     ALL_RIGHTS,
@@ -52,25 +53,43 @@ class _PermissionTable:
     entries_by_client_id: Mapping[str, _ClientPermissionEntry] = field(default_factory=dict)
     merged_permissions_cache: dict[tuple[str | None, frozenset[str]], ScopesAndRights] = field(default_factory=dict)
 
+    def extend_rights(self, source_graphs: SourceSelections) -> _PermissionTable:
+        """Return a table in which the right to read a derived graph follows from that for its source."""
+
+        def extend(permissions: ScopesAndRights) -> ScopesAndRights:
+            return permissions[0], extend_rights(permissions[1], source_graphs)
+
+        return _PermissionTable(
+            extend(self.default_permissions),
+            {name: extend(permissions) for name, permissions in self.permissions_by_group.items()},
+            {
+                name: replace(entry, own_permissions=extend(entry.own_permissions))
+                for name, entry in self.entries_by_client_id.items()
+            },
+        )
+
 
 class Permissions:
     """The operations (scopes), graphs and streams that the permissions file allows each client."""
 
-    def __init__(self, path: Path | None = None) -> None:
+    def __init__(self, path: Path | None = None, source_graphs: SourceSelections | None = None) -> None:
         """Load the permissions file, or use the built-in default if `path` is None.
+
+        The right to read one of the `source_graphs` extends to the graphs that the broker derives from it.
 
         Raises:
             ConfigError: The file is unreadable or invalid. The message names the offending key.
         """
         self._path = path
-        self._parsed_permissions = _PermissionTable() if path is None else _load_file(path)
+        self._source_graphs = source_graphs or {}
+        self._parsed_permissions = _PermissionTable() if path is None else _load_file(path, self._source_graphs)
 
     def reload(self) -> bool:
         """Reload the file and return whether that succeeded. On an error, log it and keep the old permissions."""
         if self._path is None:
             return True
         try:
-            self._parsed_permissions = _load_file(self._path)
+            self._parsed_permissions = _load_file(self._path, self._source_graphs)
         except ConfigError as error:
             _log.error("cannot reload the permissions; the previous ones stay in force: %s", error)
             return False
@@ -125,13 +144,13 @@ def _merge_permissions(parts: list[ScopesAndRights]) -> ScopesAndRights:
     return scopes, rights
 
 
-def _load_file(path: Path) -> _PermissionTable:
+def _load_file(path: Path, source_graphs: SourceSelections) -> _PermissionTable:
     try:
         document = parse_toml(path.read_bytes())
     except (OSError, ValueError) as error:
         raise ConfigError(f"{path}: {error}") from error
     try:
-        return _parse_permissions_document(document)
+        return _parse_permissions_document(document).extend_rights(source_graphs)
     except ConfigError as error:
         raise ConfigError(f"{path}: {error}") from error
 

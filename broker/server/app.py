@@ -9,15 +9,16 @@ import time
 from collections.abc import AsyncIterator, Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias
 
 from triplewire.broker.config import Config, LimitsConfig, SchedulerConfig
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.opening import open_dataset
+from triplewire.broker.derived_graphs import DerivedKind
 from triplewire.broker.errors import InvalidSetting, RequestTooLarge, StoreError
 from triplewire.broker.journal.repair import repair as repair_journal
-from triplewire.broker.model import INFERRED_GRAPH
 from triplewire.broker.readers.launchers import DiskStoreReaderProcessLauncher, ForkedReaderProcessLauncher
 from triplewire.broker.readers.pool import ReaderProcessPool
 from triplewire.broker.store.embedded import EmbeddedStore
@@ -67,33 +68,37 @@ def open_store(config: Config) -> EmbeddedStore | EndpointStore:
         pool = _create_query_process_pool(dataset, 1, scheduler, limits)
         evaluators = TimeLimitedQueryEvaluator(dataset, pool, limits, scheduler.evaluation_s)
     store = EmbeddedStore(dataset, config.sparql, limits, readers, evaluators, idempotency=config.idempotency)
-    if config.inference.rules or dataset.store.contains_named_graph(INFERRED_GRAPH):
-        try:
-            _start_inference(store, config)
-        except BaseException:
-            store.close()
-            raise
+    try:
+        _start_derivers(store, config)
+    except BaseException:
+        store.close()
+        raise
     return store
 
 
-def _start_inference(store: EmbeddedStore, config: Config) -> None:
-    """Make the stored inferred triples agree with the rules, which removes them all if there are no rules any more."""
-    from triplewire.broker.inference.reasoner import RuleReasoner
-    from triplewire.broker.inference.rules import load_rules
+def _start_derivers(store: EmbeddedStore, config: Config) -> None:
+    """Give the store what maintains its derived graphs, and make the stored ones agree with the settings."""
+    reasoner = None
+    if config.inference.rules:
+        from triplewire.broker.inference.reasoner import RuleReasoner
+        from triplewire.broker.inference.rules import load_rules
 
-    rules = load_rules(config.inference.rules, config.sparql, config.limits)
-    if config.follow.url:  # the leader's records include the inferred triples
+        rules = load_rules(config.inference.rules, config.sparql, config.limits)
+        if not config.follow.url:
+            reasoner = RuleReasoner(rules, store.dataset, config, store.query_evaluator)
+            store.reasoner = store.derivers[DerivedKind.INFERRED] = reasoner
+    # A leader's records include the derived graphs. On Kafka, each new writer recomputes them (`Automation`).
+    if config.follow.url or config.journal.kafka:
         return
-    store.reasoner = reasoner = RuleReasoner(rules, store.dataset, config, store.query_evaluator)
-    if config.journal.kafka:  # the core recomputes them whenever this broker becomes the writer
-        return
-    try:
-        with store.store_lock:
-            reasoner.start(store.recompute_inferred_triples)
-    except RequestTooLarge as error:
-        raise InvalidSetting("inference.rules", f"{error}; correct the rule, or raise the limit") from error
-    if not config.inference.rules:
-        store.reasoner = None
+    with store.store_lock:
+        for kind in store.list_derived_kinds():
+            if kind not in store.derivers:
+                store.recompute_derived_graphs(kind)
+        if reasoner is not None:
+            try:
+                reasoner.start(partial(store.recompute_derived_graphs, DerivedKind.INFERRED))
+            except RequestTooLarge as error:
+                raise InvalidSetting("inference.rules", f"{error}; correct the rule, or raise the limit") from error
 
 
 def open_query_process_pool(

@@ -11,6 +11,7 @@ from pathlib import Path
 from fastapi import APIRouter
 
 from triplewire.broker.config import Config
+from triplewire.broker.config.derived import select_source_graphs
 from triplewire.broker.security.clients import ClientRegistry, OAuthClientDatabase
 from triplewire.broker.security.cluster import ClusterAuthority, ClusterSecurity
 from triplewire.broker.security.keys import SigningKeys, SigningKeyStore
@@ -55,7 +56,9 @@ def _open_local_clients_and_keys(config: Config, stack: contextlib.ExitStack) ->
 
 def _build_access_control(config: Config, stack: contextlib.ExitStack) -> AccessControl:
     security = config.security
-    permissions = Permissions(Path(security.permissions) if security.permissions else None)
+    permissions = Permissions(
+        Path(security.permissions) if security.permissions else None, select_source_graphs(config)
+    )
     cluster = ClusterSecurity(security, config.journal.topic) if security.cluster_key else None
     if cluster is None:
         clients, keys = _open_local_clients_and_keys(config, stack)

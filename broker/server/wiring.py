@@ -404,7 +404,7 @@ def _needs_automation(config: Config) -> bool:
     return (
         any(trigger.is_enabled for trigger in config.triggers.values())
         or any(policy.is_enabled for policy in config.retention.values())
-        or bool(config.inference.rules and config.journal.kafka)
+        or bool(config.journal.kafka)  # a new writer checks the derived graphs
     )
 
 

@@ -6,6 +6,7 @@ from typing import Any
 
 import pyoxigraph
 
+from triplewire.broker.derived_graphs import is_derived_graph
 from triplewire.broker.model import QuadMatcher
 
 
@@ -27,3 +28,15 @@ class CachedStoreView:
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._store, name)
+
+
+class ProtectedStoreView(CachedStoreView):
+    """A `CachedStoreView` for which `in` is false of the quads of derived graphs.
+
+    An insertion into such a graph is then always part of the delta, and so is refused even if the graph has the quad.
+    """
+
+    __slots__ = ()
+
+    def __contains__(self, quad: pyoxigraph.Quad) -> bool:
+        return quad in self._store and not is_derived_graph(quad.graph_name)

@@ -28,9 +28,9 @@ from pyoxigraph import DefaultGraph, NamedNode, Quad
 from triplewire.broker.config import IdempotencyConfig, LimitsConfig, SparqlConfig
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.delta_writer import add_implicitly_created_graphs
-from triplewire.broker.errors import Forbidden, StoreError
+from triplewire.broker.derived_graphs import DerivedKind
+from triplewire.broker.errors import StoreError
 from triplewire.broker.model import (
-    INFERRED_GRAPH,
     Bindings,
     GraphStoreWrite,
     JournalReplayRequest,
@@ -54,16 +54,24 @@ from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.texts import read_dataset_clauses
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
 from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
+from triplewire.broker.update.derived import compute_removal_delta, protect_derived_graphs, refuse_derived_graphs
 from triplewire.broker.update.graph_writes import compute_graph_write_delta
 from triplewire.broker.update.planners import build_update_planners
 from triplewire.broker.update.staged import PendingQuadChanges
 from triplewire.broker.update.validation import parse_absolute_iri
 
-from .cached_view import CachedStoreView
+from .cached_view import CachedStoreView, ProtectedStoreView
 from .evaluator import PointInTimeDatasetView, TimeLimitedQueryEvaluator
 from .idempotency import IdempotencyTracker
 from .prepared_queries import PreparedQueryCache
-from .protocol import BeforeWriteCallback, CancelableResultSink, Reasoner, ignore_before_write, never_cancel
+from .protocol import (
+    BeforeWriteCallback,
+    CancelableResultSink,
+    GraphDeriver,
+    Reasoner,
+    ignore_before_write,
+    never_cancel,
+)
 from .rows import collect_bindings, evaluate_with_variable_values
 
 _MAX_CACHED_QUERY_CHARS = 4096
@@ -99,6 +107,8 @@ class EmbeddedStore:
         self.reader_pool = reader_pool
         self.query_evaluator = query_evaluator
         self.reasoner: Reasoner | None = None  # set before the first update, if inference is on
+        self.derivers: dict[DerivedKind, GraphDeriver] = {}  # likewise; the reasoner is one of them
+        self._pause = None if query_evaluator is None else query_evaluator.release_store_lock_briefly
         self.now_ns = 0
         self._sparql_config = sparql_config
         self._limits = limits
@@ -255,7 +265,9 @@ class EmbeddedStore:
         if not self.store_lock.acquire(timeout=0):
             return None
         try:
-            return self._prepared_queries.try_answer_query(query.sparql, self._view_with_cache(self.dataset.store))
+            return self._prepared_queries.try_answer_query(
+                query.sparql, cast("pyoxigraph.Store", CachedStoreView(self.dataset.store, self.match_quads))
+            )
         finally:
             self.store_lock.release()
 
@@ -284,19 +296,22 @@ class EmbeddedStore:
         return self._add_consequences(delta)
 
     def _add_consequences(self, delta: QuadDelta) -> QuadDelta:
+        """Turn the change that a client, a trigger or retention asks for into the change of the store."""
+        if not self.derivers:  # no derived graph exists, and the next start would delete one
+            if delta.created_graphs or delta.implicitly_created_graphs:
+                refuse_derived_graphs(delta.created_graphs | delta.implicitly_created_graphs)
+            return delta
+        delta = protect_derived_graphs(delta, self._pause)
         if self.reasoner is None:
             return delta
         with self._measure_evaluation():
             return self.reasoner.add_consequences(delta)
 
     def view_asserted_quads(self) -> pyoxigraph.Store:
-        """Return a view of the Oxigraph store for which `in` is false of inferred quads."""
-        return self._view_with_cache(
-            self.dataset.store if self.reasoner is None else self.reasoner.view_asserted_quads()
-        )
-
-    def _view_with_cache(self, store: pyoxigraph.Store) -> pyoxigraph.Store:
-        return cast("pyoxigraph.Store", CachedStoreView(store, self.dataset.match_quads))
+        """Return a view of the Oxigraph store for which `in` is false of inferred quads and of derived graphs."""
+        store = self.dataset.store if self.reasoner is None else self.reasoner.view_asserted_quads()
+        view_class = ProtectedStoreView if self.derivers else CachedStoreView
+        return cast("pyoxigraph.Store", view_class(store, self.dataset.match_quads))
 
     def write_quads(self, deleted: Iterable[Quad], inserted: Iterable[Quad], before_write: BeforeWriteCallback) -> None:
         """Delete and then insert quads, as one update of the broker itself.
@@ -309,11 +324,21 @@ class EmbeddedStore:
         staged.insert(inserted)
         self._write_delta(self._add_consequences(staged.build_delta()), before_write)
 
-    def recompute_inferred_triples(self, before_write: BeforeWriteCallback = ignore_before_write) -> None:
-        """Make the inferred triples agree with the rules, as one update. After a `BrokerError`, nothing has changed."""
-        assert self.reasoner is not None
+    def list_derived_kinds(self) -> list[DerivedKind]:
+        """Return the kinds of derived graphs that the store maintains or contains, in the order of recomputation."""
+        return [kind for kind in DerivedKind if kind in self.derivers or kind.list_graphs(self.dataset.store)]
+
+    def recompute_derived_graphs(
+        self, kind: DerivedKind, before_write: BeforeWriteCallback = ignore_before_write
+    ) -> None:
+        """Make the derived graphs of a kind agree with their sources, or remove them if the kind has no deriver.
+
+        This is one update. After a `BrokerError`, nothing has changed.
+        """
         self.dataset.ensure_writable()
-        self._write_delta(self.reasoner.recompute(), before_write)
+        deriver = self.derivers.get(kind)
+        delta = compute_removal_delta(self.dataset.store, kind, self._pause) if deriver is None else deriver.recompute()
+        self._write_delta(delta, before_write)
 
     def write_graph(self, write: GraphStoreWrite, before_write: BeforeWriteCallback = ignore_before_write) -> bool:
         """Apply a Graph Store write and return whether it created its graph.
@@ -331,8 +356,7 @@ class EmbeddedStore:
             and write.rights.may_read(write.graph)
             and not self._contains_named_graph(write.graph)
         )
-        pause = None if self.query_evaluator is None else self.query_evaluator.release_store_lock_briefly
-        delta = compute_graph_write_delta(self.view_asserted_quads(), write, self._sparql_config.base_iri, pause)
+        delta = compute_graph_write_delta(self.view_asserted_quads(), write, self._sparql_config.base_iri, self._pause)
         self._write_delta(self._add_consequences(delta), before_write, write, write.graph if creates_graph else None)
         return creates_graph
 
@@ -369,13 +393,6 @@ class EmbeddedStore:
         request: Update | GraphStoreWrite | None = None,
         created_graph: str | None = None,
     ) -> None:
-        # The next start would take the content of that graph for outdated inferences, and delete it.
-        if (
-            (delta.created_graphs or delta.implicitly_created_graphs)
-            and self.reasoner is None
-            and INFERRED_GRAPH in delta.created_graphs | delta.implicitly_created_graphs
-        ):
-            raise Forbidden(f"the graph {INFERRED_GRAPH} is reserved; leave it out, or set inference.rules")
         before_write(delta)
         if self.reader_pool is not None and len(delta.inserted) + len(delta.deleted) > _LARGE_DELTA_MIN_QUAD_COUNT:
             with contextlib.suppress(StoreError):

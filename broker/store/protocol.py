@@ -41,7 +41,14 @@ def ignore_before_write(_: QuadDelta | PossibleDatasetChanges | None) -> None:
     """Do nothing. This is the default for the callback that precedes a write."""
 
 
-class Reasoner(Protocol):
+class GraphDeriver(Protocol):
+    """The part of an embedded store that maintains one kind of derived graph (`broker/derived_graphs.py`)."""
+
+    def recompute(self) -> QuadDelta:
+        """Return the delta that makes the derived graphs agree with their sources, whatever they contain now."""
+
+
+class Reasoner(GraphDeriver, Protocol):
     """The part of an embedded store that maintains inferred triples. `broker.inference` implements it."""
 
     def view_asserted_quads(self) -> pyoxigraph.Store:
@@ -49,9 +56,6 @@ class Reasoner(Protocol):
 
     def add_consequences(self, delta: QuadDelta) -> QuadDelta:
         """Turn a change of the asserted quads into the change of the store."""
-
-    def recompute(self) -> QuadDelta:
-        """Return the delta that makes the inferred triples agree with the rules."""
 
     def health(self) -> dict[str, Any]:
         """Return the `inference` section of the health report."""

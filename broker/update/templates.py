@@ -18,8 +18,9 @@ from typing import Any, TypeAlias
 import pyoxigraph
 from pyoxigraph import BaseDirection, BlankNode, DefaultGraph, Literal, NamedNode, Quad, RdfFormat, Triple
 
+from triplewire.broker.derived_graphs import is_derived_graph
 from triplewire.broker.errors import EngineError
-from triplewire.broker.model import INFERRED_GRAPH, GraphName, Term
+from triplewire.broker.model import GraphName, Term
 from triplewire.broker.namespaces import XSD
 from triplewire.broker.sparql import placeholders, tree
 from triplewire.broker.sparql.long_texts import CHUNK_CHARS, Utf8TextStream
@@ -196,8 +197,8 @@ class QuadTemplate:
     def instantiate_quads(self, solution: Mapping[str, Term | None], default_graph: GraphName) -> Iterator[Quad]:
         """Yield the quads for one solution, omitting those with an unbound or illegal term (SPARQL 1.1 Update, 3.1.3).
 
-        Blank nodes are created fresh, unless `solution` has values for them. The graph of inferred triples is an
-        illegal value of a variable, because `GRAPH ?g` matches it although no update may write it.
+        Blank nodes are created fresh, unless `solution` has values for them. A derived graph is an illegal value of
+        a variable, because `GRAPH ?g` matches it although no update may write it.
         """
         if self.blank_node_variables:
             solution = {
@@ -212,7 +213,7 @@ class QuadTemplate:
             if isinstance(s, _SUBJECT_TYPES) and isinstance(p, NamedNode) and isinstance(o, _OBJECT_TYPES):
                 if isinstance(g, DefaultGraph):
                     yield Quad(s, p, o)  # passing the default graph explicitly doubles the time
-                elif isinstance(g, _SUBJECT_TYPES) and (g is graph or g != INFERRED_GRAPH):
+                elif isinstance(g, _SUBJECT_TYPES) and (g is graph or not is_derived_graph(g)):
                     yield Quad(s, p, o, g)
 
     def to_sparql(self, blank_prefix: str) -> str:

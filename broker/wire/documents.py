@@ -12,8 +12,8 @@ from itertools import chain, islice, pairwise
 import pyoxigraph
 from pyoxigraph import BlankNode, DefaultGraph, Quad, RdfFormat, Triple
 
+from triplewire.broker.derived_graphs import DERIVED_NAME_PREFIXES
 from triplewire.broker.errors import MalformedRequest, RequestError, RequestTooLarge, TermTooLong
-from triplewire.broker.model import INFERRED_GRAPH
 from triplewire.broker.sparql.long_texts import join_in_chunks
 from triplewire.broker.text_files import transcode_to_utf8
 
@@ -107,9 +107,9 @@ def to_nquads(documents: list[RdfDocument], base: str, max_depth: int) -> str:
 
 
 def to_asserted_nquads(documents: list[RdfDocument], base: str, max_depth: int) -> str:
-    """Convert RDF documents like `to_nquads`, but leave out the inferred triples of a dump, and their markers."""
+    """Convert RDF documents like `to_nquads`, but leave out the inferred triples and the derived graphs of a dump."""
     text = to_nquads(documents, base, max_depth)
-    if str(INFERRED_GRAPH) not in text:
+    if not any(prefix in text for prefix in DERIVED_NAME_PREFIXES):
         return text
     markers = DumpMarkers(pyoxigraph.parse(text, format=RdfFormat.N_QUADS))
     asserted = markers.select_asserted(pyoxigraph.parse(text, format=RdfFormat.N_QUADS))

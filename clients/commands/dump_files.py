@@ -1,4 +1,4 @@
-"""Reading RDF files that may be dumps of a broker with inference."""
+"""Reading RDF files that may be dumps of a broker with derived graphs."""
 
 from __future__ import annotations
 
@@ -9,8 +9,9 @@ from pathlib import Path
 
 from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad, RdfFormat, parse
 
+from triplewire.broker.derived_graphs import is_derived_graph
 from triplewire.broker.namespaces import STANDARD_PREFIXES
-from triplewire.broker.wire.dumps import DumpMarkers, is_marker
+from triplewire.broker.wire.dumps import DumpMarkers
 
 from .rdf_files import open_rdf_file
 
@@ -26,7 +27,7 @@ _SCHEMA_CLASSES = frozenset(NamedNode(_OWL + name) for name in ("SymmetricProper
 
 
 def may_be_dump(file: Path, format_: RdfFormat) -> bool:
-    """Return False if a quick search shows that a file marks no triples as inferred."""
+    """Return False if a quick search shows that a file has no derived graphs."""
     if not format_.supports_datasets:
         return False
     with open_rdf_file(file) as source:
@@ -39,7 +40,7 @@ def may_be_dump(file: Path, format_: RdfFormat) -> bool:
 
 
 def read_asserted_quads(file: Path, format_: RdfFormat, advance: Callable[[int], None]) -> Generator[Quad, None, None]:
-    """Yield the quads of a file, without those that it marks as inferred. `advance` gets the size of each read.
+    """Yield the quads of a file, without those that a broker has derived. `advance` gets the size of each read.
 
     A file in a format for datasets is read twice, because a marker can come after its triple. The schema of a dump is
     yielded first: sent after the data, one of its triples could infer more than a broker allows for one update.
@@ -52,14 +53,14 @@ def read_asserted_quads(file: Path, format_: RdfFormat, advance: Callable[[int],
     if format_.supports_datasets:
         markers = DumpMarkers(_collect_schema(_read_quads(file, format_, lambda _: None), schema))
     quads = _read_quads(file, format_, advance)
-    if not markers:
+    if not markers.has_derived_graphs:
         yield from quads
         return
     inferred_count = 0
     for quad in chain(schema, (quad for quad in quads if not _is_schema(quad))):
         if markers.is_inferred(quad):
             inferred_count += 1
-        elif not is_marker(quad):
+        elif not is_derived_graph(quad.graph_name):
             yield quad
     if inferred_count < len(markers):
         print(

@@ -11,12 +11,14 @@ from __future__ import annotations
 import inspect
 import logging
 from collections.abc import Awaitable, Callable, Iterable
+from dataclasses import replace
 from typing import TypeAlias
 
 from starlette.concurrency import run_in_threadpool
 from starlette.exceptions import HTTPException, WebSocketException
 from starlette.requests import HTTPConnection
 
+from triplewire.broker.derived_graphs import SourceSelections, extend_rights
 from triplewire.broker.errors import BrokerError, EngineError, Forbidden
 from triplewire.broker.rights import Access, GraphSet, Rights, Scope, parse_graph_name
 from triplewire.broker.security.authority import AllowAllAuthority
@@ -90,8 +92,8 @@ AuthorizeFunction: TypeAlias = Callable[[HTTPConnection], Grant | bool | Awaitab
 class _GrantedAuthority(AllowAllAuthority):
     """The authority of one admitted request or connection, which ignores tokens."""
 
-    def __init__(self, grant: Grant) -> None:
-        self._access = grant.access
+    def __init__(self, grant: Grant, source_graphs: SourceSelections) -> None:
+        self._access = replace(grant.access, rights=extend_rights(grant.access.rights, source_graphs))
 
     def get_cached_token_access(self, token: str) -> Access | None:
         return self._access
@@ -103,7 +105,10 @@ class _GrantedAuthority(AllowAllAuthority):
 class AdmissionMiddleware:
     """ASGI middleware that passes on only the requests and WebSocket connections that `authorize` admits."""
 
-    def __init__(self, application: AsgiApplication, authorize: AuthorizeFunction) -> None:
+    def __init__(
+        self, application: AsgiApplication, authorize: AuthorizeFunction, source_graphs: SourceSelections
+    ) -> None:
+        self._source_graphs = source_graphs
         self._application = application
         self._authorize = authorize
 
@@ -124,7 +129,7 @@ class AdmissionMiddleware:
             await refuse_request(scope, send, EngineError("the application failed to check the request; see its log"))
         else:
             if isinstance(verdict, Grant):
-                scope = {**scope, GRANTED_AUTHORITY_SCOPE_KEY: _GrantedAuthority(verdict)}
+                scope = {**scope, GRANTED_AUTHORITY_SCOPE_KEY: _GrantedAuthority(verdict, self._source_graphs)}
             if verdict:
                 await self._application(scope, receive, send)
             else:

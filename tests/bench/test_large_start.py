@@ -24,7 +24,8 @@ from support.waiting import wait_until
 
 from triplewire.broker.config import JournalConfig, StoreConfig
 from triplewire.broker.dataset.opening import open_dataset
-from triplewire.broker.model import INFERRED_GRAPH, QuadDelta
+from triplewire.broker.derived_graphs import INFERRED_GRAPH
+from triplewire.broker.model import QuadDelta
 
 TRIPLES = int(os.environ.get("TRIPLEWIRE_BENCH_TRIPLES", "500000"))
 CURRENT = str(Path(sysconfig.get_path("scripts"), "triplewire"))  # a preloaded fork would not pay for its imports

@@ -16,6 +16,7 @@ FOLDERS = ("broker", "clients", "conf", "gates", "jsap", "spu")
 COMMON_MODULES = (
     "broker.coalescing",
     "broker.config",
+    "broker.derived_graphs",
     "broker.errors",
     "broker.model",
     "broker.namespaces",

@@ -12,12 +12,13 @@ from pyoxigraph import DefaultGraph, Quad, Store
 from triplewire.broker.automation.automation import Automation
 from triplewire.broker.config import Config, build_section
 from triplewire.broker.config.checks import check_config
+from triplewire.broker.derived_graphs import INFERRED_GRAPH
 from triplewire.broker.engine.background import BackgroundQueryCoordinator
 from triplewire.broker.engine.core import Core
 from triplewire.broker.engine.subscriptions import SubscriptionRegistry
 from triplewire.broker.engine.timetable import QueryDeadlineSchedule
 from triplewire.broker.errors import StoreError
-from triplewire.broker.model import INFERRED_GRAPH, ClockTick, OffloadedTaskDone
+from triplewire.broker.model import ClockTick, OffloadedTaskDone
 from triplewire.broker.namespaces import STANDARD_PREFIXES
 from triplewire.broker.server.app import open_store
 

@@ -13,8 +13,8 @@ from support.examples import examples
 from triplewire.broker.config import JournalConfig, StoreConfig
 from triplewire.broker.dataset.offline import OfflineRdfLoader
 from triplewire.broker.dataset.opening import open_dataset
+from triplewire.broker.derived_graphs import INFERRED_GRAPH
 from triplewire.broker.errors import Forbidden
-from triplewire.broker.model import INFERRED_GRAPH
 
 RULES = {"rules": ["rdfs-plus"]}
 THERMOMETER = ":Thermo rdfs:subClassOf :Sensor . :t a :Thermo"

@@ -11,8 +11,8 @@ from pyoxigraph import BlankNode, NamedNode, Quad, RdfFormat, Store, parse
 from support.automation import PREFIXES, RDFS_PLUS, AutomatedBroker, compute_naive_closure, random_triple, random_update
 from support.examples import examples
 
+from triplewire.broker.derived_graphs import INFERRED_GRAPH
 from triplewire.broker.errors import StoreError
-from triplewire.broker.model import INFERRED_GRAPH
 from triplewire.broker.store.protocol import ignore_before_write
 
 QUERIES = (

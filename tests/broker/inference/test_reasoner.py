@@ -5,8 +5,9 @@ from __future__ import annotations
 import pytest
 from support.automation import READER_PROCESSES, AutomatedBroker, compute_naive_closure
 
+from triplewire.broker.derived_graphs import INFERRED_GRAPH
 from triplewire.broker.errors import ConfigError, DeadlineExceeded, Forbidden, RequestTooLarge
-from triplewire.broker.model import INFERRED_GRAPH, Update
+from triplewire.broker.model import Update
 
 RULES = {"rules": ["rdfs-plus"]}
 SCHEMA = "INSERT DATA { :C rdfs:subClassOf :D . :D rdfs:subClassOf :E }"

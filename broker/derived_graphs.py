@@ -1,0 +1,145 @@
+"""The graphs that the broker derives from other graphs: their names, their sources, and who may read them.
+
+| kind | of the default graph | of the named graph G | content |
+|---|---|---|---|
+| inferred | `urn:triplewire:inferred` | `urn:triplewire:inferred:G` | The source's triples that are only inferred. |
+| report | `urn:triplewire:report` | `urn:triplewire:report:G` | The results of validating the source. |
+
+They are part of the dataset, so queries, the journal, followers and backups treat them like any graph. Only the broker
+writes them (`broker/update/derived.py`), and loading a dump leaves them out (`broker/wire/dumps.py`). All other names
+under `urn:triplewire:` are ordinary graphs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+from enum import Enum
+from functools import lru_cache
+from typing import NamedTuple, TypeAlias
+from urllib.parse import quote, unquote
+
+from pyoxigraph import DefaultGraph, NamedNode, Store
+
+from .errors import InvalidSetting
+from .rights import DEFAULT_GRAPH, Rights
+
+SourceGraph: TypeAlias = NamedNode | DefaultGraph
+
+_NAMESPACE = "urn:triplewire:"
+_MAX_CACHED_NAMES = 4096
+
+
+class DerivedKind(Enum):
+    """A kind of derived graph. A kind can depend on those before it."""
+
+    INFERRED = f"{_NAMESPACE}inferred"
+    REPORT = f"{_NAMESPACE}report"
+
+    def name_graph(self, source: SourceGraph) -> NamedNode:
+        """Return the name of the graph of this kind that is derived from `source`."""
+        if isinstance(source, DefaultGraph):
+            return NamedNode(self.value)
+        # An IRI can have the brackets of an IPv6 address only in its authority (RFC 3987, 2.2).
+        return NamedNode(f"{self.value}:{quote(source.value, safe='') if '[' in source.value else source.value}")
+
+    def list_graphs(self, store: Store) -> dict[SourceGraph, NamedNode]:
+        """Return the graphs of this kind that a store has, by their source."""
+        derived_graphs = filter(None, map(parse_derived_graph, store.named_graphs()))
+        return {source: self.name_graph(source) for kind, source in derived_graphs if kind is self}
+
+
+INFERRED_GRAPH = DerivedKind.INFERRED.name_graph(DefaultGraph())
+REPORT_GRAPH = DerivedKind.REPORT.name_graph(DefaultGraph())
+DERIVED_NAME_PREFIXES = tuple(kind.value for kind in DerivedKind)
+
+
+class DerivedGraph(NamedTuple):
+    """The meaning of a derived graph's name."""
+
+    kind: DerivedKind
+    source: SourceGraph
+
+
+def parse_derived_graph(graph: object) -> DerivedGraph | None:
+    """Return the kind and the source of a derived graph, or None for any other graph."""
+    if type(graph) is NamedNode and (name := graph.value).startswith(DERIVED_NAME_PREFIXES):
+        return _parse_name(name)
+    return None
+
+
+def is_derived_graph(graph: object) -> bool:
+    """Return whether only the broker may write a graph."""
+    return parse_derived_graph(graph) is not None
+
+
+@lru_cache(_MAX_CACHED_NAMES)
+def _parse_name(name: str) -> DerivedGraph | None:
+    kind = next(kind for kind in DerivedKind if name.startswith(kind.value))
+    suffix = name[len(kind.value) + 1 :]
+    try:
+        source = NamedNode(suffix if ":" in suffix else unquote(suffix)) if suffix else DefaultGraph()
+        return DerivedGraph(kind, source) if kind.name_graph(source).value == name else None
+    except ValueError:
+        return None
+
+
+class GraphSelection:
+    """The source graphs that a setting lists. The broker's own names and blank nodes are never among them.
+
+    Args:
+        entries: IRIs, prefixes of IRIs that end in `*`, "default" for the default graph, and "*" for all graphs.
+        setting: The name of the setting, for errors.
+
+    Raises:
+        InvalidSetting: An entry is invalid.
+    """
+
+    def __init__(self, entries: Iterable[str], setting: str) -> None:
+        entries = set(entries)
+        self._has_default_graph = not entries.isdisjoint({"default", "*"})
+        entries.discard("default")
+        for entry in sorted(entries - {"*"}):
+            _check_entry(entry, setting)
+        self._iris = frozenset(entry for entry in entries if not entry.endswith("*"))
+        self._prefixes = tuple(entry[:-1] for entry in entries - self._iris)
+
+    def __contains__(self, graph: object) -> bool:
+        if type(graph) is not NamedNode:
+            return self._has_default_graph and type(graph) is DefaultGraph
+        iri = graph.value
+        return iri in self._iris or (iri.startswith(self._prefixes) and not iri.startswith(_NAMESPACE))
+
+
+def _check_entry(entry: str, setting: str) -> None:
+    iri = entry.removesuffix("*")
+    if iri.startswith(_NAMESPACE):
+        raise InvalidSetting(setting, f"{entry!r:.200} is under {_NAMESPACE}, which is the broker's own; remove it")
+    if "*" in iri:
+        raise InvalidSetting(setting, f"{entry!r:.200} has a * that is not at its end; only prefixes can be matched")
+    try:
+        NamedNode(iri)
+    except ValueError:
+        raise InvalidSetting(
+            setting, f'{entry!r:.200} is neither an absolute IRI nor a prefix such as "http://example.org/site/*"'
+        ) from None
+
+
+SourceSelections: TypeAlias = Mapping[DerivedKind, GraphSelection]
+
+
+def extend_rights(rights: Rights, selections: SourceSelections) -> Rights:
+    """Return rights in which a derived graph is readable exactly if its source is readable and selected.
+
+    `urn:triplewire:inferred` is the exception: permissions list it like an ordinary graph.
+    """
+    if rights.readable_graphs is None:
+        return rights
+    readable = set()
+    for name in rights.readable_graphs:
+        graph = DefaultGraph() if name == DEFAULT_GRAPH else NamedNode(name)
+        if graph == INFERRED_GRAPH or not is_derived_graph(graph):
+            readable.add(name)
+        derived_graphs = {kind.name_graph(graph) for kind, selection in selections.items() if graph in selection}
+        readable.update(derived.value for derived in derived_graphs - {INFERRED_GRAPH})
+    return replace(rights, readable_graphs=frozenset(readable))

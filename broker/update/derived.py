@@ -1,0 +1,89 @@
+"""The parts of a delta that concern derived graphs (`broker/derived_graphs.py`), which only the broker writes."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from collections.abc import Set as AbstractSet
+from dataclasses import replace
+from itertools import chain, filterfalse
+from typing import TypeAlias, TypeVar
+
+import pyoxigraph
+from pyoxigraph import NamedNode, Quad
+
+from triplewire.broker.derived_graphs import DerivedKind, is_derived_graph, parse_derived_graph
+from triplewire.broker.errors import Forbidden
+from triplewire.broker.model import QuadDelta
+
+from .quad_sets import ShardedQuadSet, amend_quad_set
+from .staged import PendingQuadChanges
+
+# Called between batches of quads, to let other threads use the store.
+Pause: TypeAlias = Callable[[], None] | None
+
+_Graph = TypeVar("_Graph")
+_QUADS_PER_PAUSE = 1024
+
+
+def refuse_derived_graphs(graphs: Iterable[object]) -> None:
+    """Raise `Forbidden` if a derived graph is among the graphs that a client creates or inserts into."""
+    for graph in graphs:
+        if (derived := parse_derived_graph(graph)) is not None:
+            source = f"the graph {derived.source}" if isinstance(derived.source, NamedNode) else "the default graph"
+            raise Forbidden(f"only the broker writes the graph {graph}; write to {source} instead")
+
+
+def protect_derived_graphs(delta: QuadDelta, pause: Pause) -> QuadDelta:
+    """Return a client's delta without its deletions from derived graphs, which follow only their sources.
+
+    Raises:
+        Forbidden: The delta creates a derived graph, or inserts into one.
+    """
+    inserted_count = len(delta.inserted)
+    protected: set[Quad] | ShardedQuadSet = ShardedQuadSet() if delta.is_large else set()
+    for number, quad in enumerate(chain(delta.inserted, delta.deleted), 1):
+        if parse_derived_graph(quad.graph_name) is not None:
+            if number <= inserted_count:
+                refuse_derived_graphs([quad.graph_name])
+            protected.update([quad])
+        if not number % _QUADS_PER_PAUSE and pause is not None:
+            pause()
+    if not (protected or delta.created_graphs or delta.dropped_graphs or delta.emptied_graphs):
+        return delta
+    refuse_derived_graphs(delta.created_graphs)
+    return replace(
+        delta,
+        deleted=amend_quad_set(delta.deleted, protected, frozenset()),
+        dropped_graphs=_exclude_derived_graphs(delta.dropped_graphs),
+        emptied_graphs=_exclude_derived_graphs(delta.emptied_graphs),
+    )
+
+
+def _exclude_derived_graphs(graphs: AbstractSet[_Graph]) -> frozenset[_Graph]:
+    return frozenset(filterfalse(is_derived_graph, graphs))
+
+
+def add_graph_drops(store: pyoxigraph.Store, delta: QuadDelta, graphs: Iterable[NamedNode], pause: Pause) -> QuadDelta:
+    """Return a delta that also drops those of `graphs` that exist. `delta` must not change them."""
+    staged = PendingQuadChanges(store, yield_gil=pause)
+    for graph in filter(store.contains_named_graph, graphs):
+        staged.drop_graph(graph)
+    if not (drops := staged.build_delta()):
+        return delta
+    return replace(
+        delta,
+        deleted=amend_quad_set(delta.deleted, frozenset(), drops.deleted),
+        dropped_graphs=delta.dropped_graphs | drops.dropped_graphs,
+        emptied_graphs=delta.emptied_graphs | drops.emptied_graphs,
+    )
+
+
+def compute_removal_delta(store: pyoxigraph.Store, kind: DerivedKind, pause: Pause) -> QuadDelta:
+    """Return the delta that drops all derived graphs of a kind, and deletes the triples that they mark as inferred."""
+    staged = PendingQuadChanges(store, yield_gil=pause)
+    for source, graph in kind.list_graphs(store).items():
+        if kind is DerivedKind.INFERRED:
+            markers = store.quads_for_pattern(None, None, None, graph)
+            staged.delete(Quad(marker.subject, marker.predicate, marker.object, source) for marker in markers)
+        staged.drop_graph(graph)
+    return staged.build_delta()
