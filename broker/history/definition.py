@@ -73,7 +73,9 @@ class HistoryDefinition:
             raise self._invalid("query", f"it needs full evaluation, which can skip values: {error}") from error
         if self.plan.stages:
             raise self._invalid(
-                "query", f"it must not use aggregates, DISTINCT or LIMIT; remove them, or {_TRIGGER_ADVICE}"
+                "query",
+                f"it must not use aggregates, LIMIT, or a DISTINCT without a subject among its columns; "
+                f"remove that, or {_TRIGGER_ADVICE}",
             )
         if analysis.result_order is not ResultOrder.UNORDERED:
             raise self._invalid("query", "remove ORDER BY; points are ordered by key and time")

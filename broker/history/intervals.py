@@ -37,7 +37,7 @@ class Intervals:
         return self._find_midnight(first_day), end_us
 
     def _find_midnight(self, day: int) -> int:
-        if not MIN_TIME_US < day * DAY_US < MAX_TIME_US:
+        if not MIN_TIME_US - DAY_US <= day * DAY_US <= MAX_TIME_US + DAY_US:
             return MIN_TIME_US if day < 0 else MAX_TIME_US
         return to_microseconds(datetime.fromordinal(_EPOCH_ORDINAL + day).replace(tzinfo=self.zone))
 

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple, TypeAlias
 
-from pyoxigraph import Literal, NamedNode
+from pyoxigraph import BlankNode, Literal, NamedNode
 
 from triplewire.broker.errors import DeadlineExceeded, Gone, RequestTooLarge, StoreError
 from triplewire.broker.namespaces import XSD
@@ -27,7 +27,7 @@ _STEPS_PER_DEADLINE_CHECK = 200_000  # of SQLite's virtual machine; a few millis
 _IN_RANGE = "FROM points WHERE series = :series AND time >= :start AND time < :end"
 
 # A term, or a text that stands for the IRI and for all literals with that text.
-KeyTerm: TypeAlias = NamedNode | Literal | str
+KeyTerm: TypeAlias = NamedNode | BlankNode | Literal | str
 
 
 class Series(NamedTuple):

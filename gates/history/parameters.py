@@ -8,8 +8,6 @@ from datetime import UTC, tzinfo
 from itertools import product
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
-from pyoxigraph import BlankNode
-
 from triplewire.broker.errors import MalformedRequest
 from triplewire.broker.history.intervals import Intervals
 from triplewire.broker.history.points import MAX_TIME_US, MIN_TIME_US, parse_term, parse_time
@@ -24,7 +22,7 @@ _CONFLICTS = (
     *product(["after"], ["at", "last", "limit", "page"]),
 )
 _FORMATS_BY_NAME = {format_.oxigraph_format.name.rpartition(" ")[2].lower(): format_ for format_ in RESULTS_FORMATS}
-_TERM_PATTERN = re.compile(r'<[^<>\s]*>|"(?>[^"\\]|\\.)*+"(?:@[\w-]+|\^\^<[^<>\s]*>)?')
+_TERM_PATTERN = re.compile(r'<[^<>\s]*>|_:[\w.-]+|"(?>[^"\\]|\\.)*+"(?:@[\w-]+|\^\^<[^<>\s]*>)?')
 _WEEKS_PATTERN = re.compile(r"P([0-9]+)W")
 _PAGE_PATTERN = re.compile(r"([0-9]{1,18})\.([0-9]{1,10})\.(-?[0-9]{1,18})")
 _MAX_DURATION_CHARS = 40
@@ -80,8 +78,8 @@ def _parse_keys(parameters: UrlParameters, key_variables: Sequence[str]) -> tupl
 
 
 def parse_key_terms(name: str, texts: Iterable[str]) -> tuple[KeyTerm, ...]:
-    """Parse the values of the parameter `name`. Those that start with `<` or `"` are terms in N-Triples."""
-    return tuple(_parse_term(name, text) if text.startswith(("<", '"')) else text for text in texts)
+    """Parse the values of the parameter `name`. Those that start with `<`, `"` or `_:` are terms in N-Triples."""
+    return tuple(_parse_term(name, text) if text.startswith(("<", '"', "_:")) else text for text in texts)
 
 
 def _parse_term(name: str, text: str) -> KeyTerm:
@@ -89,8 +87,8 @@ def _parse_term(name: str, text: str) -> KeyTerm:
         term = parse_term(text) if _TERM_PATTERN.fullmatch(text) else None
     except SyntaxError:
         term = None
-    if term is None or isinstance(term, BlankNode):
-        raise _invalid(name, text, "an IRI or a literal in N-Triples, or plain text")
+    if term is None:
+        raise _invalid(name, text, "one term in N-Triples, or plain text")
     return term
 
 

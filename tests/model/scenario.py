@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from triplewire.clients import cli
 
+from .histories import Histories
 from .inference import Inference
 from .naive import CLIENTS, OPERATOR, Change, Model, RefusedError
 from .queries import QUERIES
@@ -64,6 +65,7 @@ class Scenario:
         self._numbers = count(1)
         self._inference = Inference()
         self._model = Model([self._inference, Triggers(rng), Retention()])
+        self._histories = Histories(is_enabled=rng.random() < 0.4)
         self._data = self._name_path("data")
         self._has_leader_restarted = False
         self._keyed_writes = []
@@ -75,9 +77,9 @@ class Scenario:
         self._start_leader()
         if self._rng.random() < 0.25:
             print("start a follower")
-            self._follower.start(
-                self._build_settings() | {"follow": {"url": self._url(self._leader)}}, self._model.now_s
-            )
+            settings = self._build_settings() | {"follow": {"url": self._url(self._leader)}}
+            settings["store"] = {"history_directory": str(self._name_path("histories"))}
+            self._follower.start(settings, self._model.now_s)
             self.subscribe()
         self._send(self._leader, OPERATOR, draw_insertion(self._rng, self._model, 6))
         self.check()
@@ -95,13 +97,16 @@ class Scenario:
         self._asserted_by_sequence[sequence] = model.asserted
         if self._follower.port:
             self._follower.call("catch_up", sequence, self._has_leader_restarted)
-            self._follower.call("settle", model.now_s)
+            snapshot_count = self._follower.call("settle", model.now_s)["following"]["snapshots"]
         self._has_leader_restarted = False
         for broker in self._running_brokers:
             _assert_same(parse_nquads(broker.download()), model.view.quads, self._name(broker))
             for subscription in broker.update_subscriptions():
                 expected = QUERIES[subscription.query](model.view_as(subscription.client), model.now_s)
                 _assert_same(subscription.rows, expected, f"{subscription.query} at {self._name(broker)}")
+        self._histories.check_leader(self._leader, self._data)
+        if self._follower.port:
+            self._histories.check_follower(self._follower, snapshot_count)
         assert not health["problems"]
         assert health["dataset"]["quads"] == len(model.view.quads)
         for feature in model.features:
@@ -208,11 +213,12 @@ class Scenario:
             path = self._name_path("backup")
             if max(self._asserted_by_sequence) > 0:
                 _run_command("journal", "backup", self._data, path)
-                self._backups.append((path, model.asserted, dict(model.requests_by_key)))
+                self._backups.append((path, model.asserted, dict(model.requests_by_key), self._histories.state))
             return
-        path, asserted, requests_by_key = self._backups.pop()
+        path, asserted, requests_by_key, history_state = self._backups.pop()
         self._stop_leader()
         self._switch_directory(asserted, requests_by_key)
+        self._histories.state = history_state
         shutil.copytree(path, self._data)
         self._start_leader()
 
@@ -278,6 +284,7 @@ class Scenario:
     def _switch_directory(self, asserted, requests_by_key):
         self._data = self._name_path("data")
         self._asserted_by_sequence = {}
+        self._histories.state = None
         self._model.apply(Change(self._model.asserted, asserted))
         self._model.requests_by_key = requests_by_key
 
@@ -286,6 +293,7 @@ class Scenario:
             "http": {"host": "127.0.0.1", "port": 0, "keep_alive_s": 600.0},
             "websocket": {"host": "127.0.0.1", "port": 0},
             "sparql": {"prefixes": PREFIXES},
+            "history": self._histories.build_settings(),
             # On a busy machine, queries must not move to the background, where nothing says when they are done.
             "scheduler": {"reader_isolation": "thread", "evaluation_s": 100.0},
         }

@@ -7,7 +7,7 @@ import io
 
 import httpx
 
-from .following import PREFIX, update
+from .following import PREFIX
 
 EX = "http://example.org/"
 HTTP = httpx.Client(timeout=60, limits=httpx.Limits(max_keepalive_connections=0))
@@ -23,6 +23,11 @@ def history_arguments(name, query, key="s", value="v", **settings):
 VALUES = history_arguments("values", "SELECT ?s ?v { ?s :value ?v }")
 OBSERVATIONS_QUERY = "SELECT * { ?o :of ?s ; :result ?v ; :at ?t }"
 OBSERVATIONS = history_arguments("observations", OBSERVATIONS_QUERY, time="t")
+
+
+def update(broker, text):
+    """Apply an update. Creating a client for each request would take most of a test's time."""
+    HTTP.post(f"{broker.http}/update", data={"update": PREFIX + text}).raise_for_status()
 
 
 def replace_value(sensor, value):

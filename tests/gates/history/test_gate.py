@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+import re
+from types import SimpleNamespace
+
 import pytest
 from pyoxigraph import QueryResultsFormat, parse_query_results
-from support.following import PREFIX, update
+from support.following import PREFIX
+from support.mounted import mounted_broker
 from support.running import RunningBroker
+from support.secured import PERMISSIONS, SecuredBroker
 from support.value_histories import (
     EX,
     HTTP,
@@ -19,6 +24,7 @@ from support.value_histories import (
     read_points,
     read_values,
     set_value,
+    update,
 )
 
 PAIRS = history_arguments("pairs", "SELECT * { ?s :has [ :code ?code ; :level ?v ] }", key="s,code")
@@ -134,6 +140,12 @@ def test_key_of_several_columns_is_selected_by_any_of_them(broker):
     assert [[term["value"] for term in match["key"]] for match in history["matches"]] == [[f"{EX}p", "a b"]]
 
 
+def test_blank_node_is_selected_by_the_label_in_its_rows(broker):
+    update(broker, 'INSERT DATA { [] :has [ :code "anonymous" ; :level 5 ] }')
+    (row,) = read_points(broker, "pairs", key_code="anonymous")
+    assert read_points(broker, "pairs", key=row[0]) == [row]
+
+
 def test_list_describes_every_history(broker):
     observe(broker, ("listed", "2999-01-01T00:00:00Z", 1))
     histories = {history["name"]: history for history in HTTP.get(f"{broker.http}/history").json()["histories"]}
@@ -232,5 +244,78 @@ def test_broker_without_histories_lists_none():
     try:
         assert HTTP.get(f"{broker.http}/history").json() == {"histories": []}
         assert get_history(broker, "values").status_code == 404
+    finally:
+        broker.stop()
+
+
+def test_client_reads_only_the_histories_of_whose_graphs_it_may_read_all(tmp_path):
+    patterns = {
+        "permitted": "GRAPH <g> { ?s :value ?v }",
+        "default": "?s :value ?v",
+        "any": "GRAPH ?g { ?s :value ?v }",
+        "filtered": "GRAPH <g> { ?s :value ?v } FILTER NOT EXISTS { GRAPH <hidden> { ?s :secret+ ?x } }",
+    }
+    settings = [
+        argument.removeprefix("--set=")
+        for name, pattern in patterns.items()
+        for argument in history_arguments(name, f"SELECT ?s ?v {{ {pattern} }}")
+    ]
+    permissions = PERMISSIONS + '[clients.device]\nscopes = ["update"]\nread = ["*"]'
+    with SecuredBroker(tmp_path, f"store.data={tmp_path / 'data'}", *settings, permissions=permissions) as secured:
+
+        def get(path, identity):
+            return secured.http.get(f"/history{path}", headers=secured.headers(identity))
+
+        assert [history["name"] for history in get("", "reader").json()["histories"]] == list(patterns)
+        assert [history["name"] for history in get("", "some").json()["histories"]] == ["permitted"]
+        assert [get(f"/{name}", "some").status_code for name in patterns] == [200, 404, 404, 404]
+        assert get("/default", "some").text.replace("default", "x") == get("/x", "some").text
+        assert get("/permitted", "device").status_code == 403
+        assert secured.http.get("/history").status_code == 401
+
+
+def test_mounted_broker_serves_its_histories(tmp_path):
+    source = f"""
+from fastapi import FastAPI
+from triplewire.broker.asgi import create_app
+
+broker = create_app(
+    store__data="data",
+    history__values__query="SELECT * {{ ?s <{EX}value> ?v }}",
+    history__values__key=["s"],
+    history__values__value="v",
+)
+app = FastAPI(lifespan=broker.lifespan)
+app.mount("/history/tw", broker)
+app.mount("/tw", broker)
+"""
+    with mounted_broker(tmp_path, source=source) as url:
+        set_value(SimpleNamespace(http=url), "a", 1)
+        for http in (url, url.replace("/tw", "/history/tw")):
+            assert read_values(SimpleNamespace(http=http)) == [("a", "1")]
+
+
+def test_read_that_takes_too_long_gets_504(tmp_path):
+    broker = RunningBroker.start("--data", str(tmp_path), "--set=limits.query_s=1e-9", *VALUES, memory=False)
+    try:
+        assert get_history(broker, "values").status_code == 504
+    finally:
+        broker.stop()
+
+
+@pytest.mark.slow
+def test_too_many_rows_get_413_with_an_interval_that_fits_and_outdate_a_cursor(tmp_path):
+    query = "SELECT * { ?s :at ?t ; :copy ?copy BIND(1 AS ?v) }"
+    arguments = history_arguments("many", query, key="copy", time="t")
+    broker = RunningBroker.start("--data", str(tmp_path), *arguments, memory=False)
+    try:
+        cursor = get_history(broker, "many").headers["Triplewire-Cursor"]
+        times = [f'"2020-01-01T{minute // 60:02}:{minute % 60:02}:00Z"^^xsd:dateTime' for minute in range(1001)]
+        update(broker, f"INSERT DATA {{ :a :at {', '.join(times)} ; :copy {', '.join(map(str, range(100)))} }}")
+        response = get_history(broker, "many")
+        assert response.status_code == 413
+        every = re.search(r"every=(\w+)", response.text)[1]
+        assert sum(int(row[2]) for row in read_points(broker, "many", every=every)) == 100_100
+        assert get_history(broker, "many", after=cursor).status_code == 410
     finally:
         broker.stop()

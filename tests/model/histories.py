@@ -1,0 +1,202 @@
+"""Naive histories: each query is evaluated before and after each record that `triplewire journal dump` prints.
+
+The model cannot predict the points by itself, because the broker chooses the order of its own updates.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import io
+import json
+from collections import Counter
+from collections.abc import Callable
+from datetime import datetime
+from typing import NamedTuple
+
+from triplewire.clients import cli
+
+from .naive import CLIENTS, OPERATOR
+from .queries import UNBOUND
+from .rdf import DEFAULT, TYPE, View, parse_json_term, parse_nquads, parse_time
+from .writes import HttpWrite
+
+
+class History(NamedTuple):
+    """The pattern of a history, its graph, and a function of a view that returns its rows as key, time and value."""
+
+    pattern: str
+    graph: str
+    find_rows: Callable
+
+    @property
+    def has_time(self):
+        return "?time" in self.pattern
+
+
+def _find_readings(view):
+    return [
+        (sensor, time, value)
+        for observation, sensor in view.pairs("sosa:madeBySensor", ":m")
+        for time in view.objects(observation, "sosa:resultTime", ":m")
+        for result in view.objects(observation, "sosa:hasResult", ":m")
+        for value in view.objects(result, "qudt:value", ":m")
+    ]
+
+
+HISTORIES = {
+    # Inference adds and removes sensors, a trigger counts, and retention deletes the observations.
+    "temperatures": History(
+        "?key a :Sensor ; :temperature ?value",
+        DEFAULT,
+        lambda view: [(s, None, t) for s, t in view.pairs(":temperature") if s in view.subjects(TYPE, ":Sensor")],
+    ),
+    "counts": History("?key :count ?value", DEFAULT, lambda view: [(s, None, n) for s, n in view.pairs(":count")]),
+    "readings": History(
+        "GRAPH :m { ?o sosa:madeBySensor ?key ; sosa:resultTime ?time ; sosa:hasResult/qudt:value ?value }",
+        ":m",
+        _find_readings,
+    ),
+}
+
+
+class Point(NamedTuple):
+    """A point. Its time is None if it is that of the broker's first start."""
+
+    history: str
+    key: str
+    time_ms: int | None
+    value: str
+
+
+class State(NamedTuple):
+    """The points that the leader had after a record, in the order of time."""
+
+    sequence: int
+    points: tuple[Point, ...]
+
+
+class Histories:
+    """The checks of all histories, which do nothing unless they are enabled.
+
+    Attributes:
+        state: The leader's state at the last check, or None if its directory is new.
+    """
+
+    def __init__(self, *, is_enabled):
+        self._is_enabled = is_enabled
+        self.state = None
+        self._new_points = []  # of the last check
+        self._follower_points = ()
+        self._snapshot_count = None
+
+    def build_settings(self):
+        return {
+            name: {
+                "query": f"SELECT ?key ?value {'?time' * history.has_time} {{ {history.pattern} }}",
+                "key": "key",
+                "value": "value",
+                "time": "time" * history.has_time,
+            }
+            for name, history in HISTORIES.items()
+            if self._is_enabled
+        }
+
+    def check_leader(self, leader, directory):
+        """Assert that the leader has gained exactly the points of the records since the last check."""
+        if not self._is_enabled:
+            return
+        state = self.state or State(0, ())
+        records = _read_records(directory, state.sequence)
+        views = [View(parse_nquads(leader.download()))]
+        for record in reversed(records):
+            added, removed = (parse_nquads("\n".join(record[side])) for side in ("added", "removed"))
+            views.insert(0, View(views[0].quads.difference(added).union(removed)))
+        times_ms = [round(datetime.fromisoformat(record["time"]).timestamp() * 1000) for record in records]
+        candidates = [_list_points(views, times_ms)]
+        if self.state is None:  # the history starts after the record of the start's inference, if there is one
+            candidates = [_list_points([View(()), *views[n:]], [None, *times_ms[n:]]) for n in (0, 1)]
+        points, has_missing_period = _read_points(leader)
+        assert not has_missing_period
+        matches = [new_points for new_points in candidates if _is_same(points, _merge(state.points, new_points))]
+        assert matches, f"the leader has {points}, instead of {_merge(state.points, candidates[0])}"
+        self._new_points = matches[0]
+        self.state = State(state.sequence + len(records), points)
+        for client in CLIENTS:
+            names = [history["name"] for history in json.loads(_get(leader, client, "/history").text)["histories"]]
+            assert names == [name for name, history in HISTORIES.items() if client.may_read(history.graph)]
+
+    def check_follower(self, follower, snapshot_count):
+        """Assert that the follower has gained the same points as the leader, or else reports a missing period."""
+        if not self._is_enabled:
+            return
+        points, has_missing_period = _read_points(follower)
+        if self._snapshot_count is None:
+            assert points == self.state.points
+        elif snapshot_count == self._snapshot_count:
+            assert points == _merge(self._follower_points, self._new_points)
+        else:
+            assert has_missing_period or points == self._follower_points
+        self._follower_points = points
+        self._snapshot_count = snapshot_count
+
+
+def _list_points(views, times_ms):
+    """Return the points for a series of states of the dataset, in their order."""
+    points = []
+    for before, after, time_ms in zip(views, views[1:], times_ms, strict=False):
+        for name, history in HISTORIES.items():
+            old_rows, new_rows = Counter(history.find_rows(before)), Counter(history.find_rows(after))
+            values = {}
+            for key, time, value in sorted(new_rows - old_rows, key=lambda row: int(row[2])):
+                if time is None or parse_time(time) is not None:
+                    values[key, time_ms if time is None else round(parse_time(time) * 1000)] = value
+            if not history.has_time:
+                gone_keys = {row[0] for row in old_rows} - {row[0] for row in new_rows}
+                values |= {(key, time_ms): UNBOUND for key in gone_keys}
+            points += [Point(name, *key_and_time, value) for key_and_time, value in values.items()]
+    return points
+
+
+def _merge(points, new_points):
+    """Add points to a history. One with a time of its own replaces an earlier one."""
+    merged = {
+        point[:3] if HISTORIES[point.history].has_time else number: point
+        for number, point in enumerate([*points, *new_points])
+    }
+    return _sort(merged.values())
+
+
+def _sort(points):
+    return tuple(sorted(points, key=lambda p: (p.history, p.key, p.time_ms if HISTORIES[p.history].has_time else 0)))
+
+
+def _is_same(points, expected_points):
+    return len(points) == len(expected_points) and all(
+        point == expected._replace(time_ms=expected.time_ms or point.time_ms)
+        for point, expected in zip(points, expected_points, strict=True)
+    )
+
+
+def _read_records(directory, after):
+    with contextlib.redirect_stdout(io.StringIO()) as output:
+        assert cli.run(["journal", "dump", str(directory), "--after", str(after), "--format", "json"]) == 0
+    return list(map(json.loads, output.getvalue().splitlines()))
+
+
+def _get(broker, client, path):
+    response = broker.send(client, HttpWrite("GET", path, "text/plain", ""))
+    assert response.status == 200, response.text
+    return response
+
+
+def _read_points(broker):
+    """Return all points of a broker, and whether it lacks a period."""
+    points, has_missing_period = [], False
+    for name in HISTORIES:
+        response = _get(broker, OPERATOR, f"/history/{name}")
+        has_missing_period |= response.getheader("Triplewire-Missing") is not None
+        for row in json.loads(response.text)["results"]["bindings"]:
+            time_ms = round(datetime.fromisoformat(row["time"]["value"]).timestamp() * 10**6) // 1000
+            value = parse_json_term(row["value"]) if "value" in row else UNBOUND
+            points.append(Point(name, parse_json_term(row["key"]), time_ms, value))
+    return _sort(points), has_missing_period
