@@ -12,6 +12,7 @@ import atexit
 import gzip
 import os
 import tempfile
+import warnings
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import ExitStack, nullcontext, suppress
 from functools import cached_property
@@ -25,7 +26,7 @@ from pyspark.sql import functions as F
 from triplewire.clients.historic.execution.compiled import CompiledMapping
 from triplewire.clients.historic.execution.records import QUADS_COLUMN, SUBJECT_COLUMN
 from triplewire.clients.historic.loading.loading import load_into_broker
-from triplewire.clients.historic.loading.online import BULK_LOAD_HTTP_URGENCY, OnlineLoadSettings
+from triplewire.clients.historic.loading.online import BULK_LOAD_HTTP_URGENCY, RETENTION_RAN_WARNING, OnlineLoadSettings
 from triplewire.clients.historic.parts.parts import PartsManifest
 from triplewire.clients.historic.parts.quarantine import locate_rejected_rows, merge_rejections
 from triplewire.clients.historic.sources.unpacked import unpack_sources
@@ -172,7 +173,7 @@ def load_quads(
     columns = quads.columns
     if missing := [name for name in _TERM_COLUMNS[:3] if name not in columns]:
         raise SourceError(f"the quads have no column {', '.join(missing)}")
-    # In this order, subscribers usually get all quads of a subject in one update.
+    # In this order, the broker gets all quads of a subject in one update.
     rows = quads.select(*[name for name in _TERM_COLUMNS if name in columns]).orderBy("subject").toLocalIterator()
     with (
         tempfile.TemporaryDirectory(prefix="triplewire-") as folder,
@@ -181,9 +182,10 @@ def load_quads(
         else nullcontext(broker) as client,
     ):
         _write_local_part(rows, Path(folder))
-        return load_into_broker(
-            NQuadsPartFiles(folder), client, "broker", OnlineLoadSettings(target_graph=graph)
-        ).sent_line_count
+        summary = load_into_broker(NQuadsPartFiles(folder), client, "broker", OnlineLoadSettings(target_graph=graph))
+    if summary.retention_may_have_run:
+        warnings.warn(RETENTION_RAN_WARNING, stacklevel=2)
+    return summary.sent_line_count
 
 
 def _write_local_part(rows: Iterable[Sequence[object]], folder: Path) -> None:

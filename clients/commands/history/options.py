@@ -32,6 +32,7 @@ from triplewire.clients.historic.loading.loading import (
 )
 from triplewire.clients.historic.loading.online import (
     BULK_LOAD_HTTP_URGENCY,
+    RETENTION_RAN_WARNING,
     OnlineLoadSettings,
     UploadChunkSettings,
 )
@@ -204,7 +205,7 @@ class LoadDestination:
                 on_progress=on_progress,
             )
         if summary.restarted_after_data_loss:
-            _print_status("the broker had lost acknowledged data, so everything was sent again")
+            _print_status("the broker no longer had the data that it had acknowledged, so everything was sent again")
         resumed_note = (
             f"; {summary.previously_loaded_line_count:,} were loaded before"
             if summary.previously_loaded_line_count
@@ -216,6 +217,8 @@ class LoadDestination:
             f"{resumed_note}"
         )
         warn_of_expired_times(client.expired_time_count)
+        if summary.retention_may_have_run:
+            _print_status(f"warning: {RETENTION_RAN_WARNING}")
 
     def _load_into_data_directory(self, files: NQuadsPartFiles, data: Path) -> None:
         with progress_bar("loading", files.total_bytes, "bytes") as on_progress:

@@ -6,13 +6,14 @@ progress file records what the broker has acknowledged. An unavailable broker is
 
 A broker without a journal loses acknowledged updates when it restarts. So before a load continues, it asks
 whether any of the last acknowledged lines is in the store. If none is, the load starts from the beginning.
+`retention_watch.py` explains why a load also goes back if it has expired times.
 """
 
 from __future__ import annotations
 
 import time
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from itertools import islice
@@ -22,8 +23,10 @@ from triplewire.broker.runtime.backoff import Backoff
 from triplewire.clients.historic.part_files import NQuadsPartFiles, PartFileManifestEntry, PartFilesError
 from triplewire.clients.sparql import SparqlClient
 
+from .chunks import ChunkReader, find_split_index
 from .insert_data import UnloadableLineError, build_insert_updates
 from .resume import START_POSITION, LoadPosition, LoadProgressFile
+from .retention_watch import RetentionWatch
 
 # Response times are smoothed, because a snapshot or a compaction can delay a single response.
 _RESPONSE_TIME_SMOOTHING_WEIGHT = 0.25
@@ -37,6 +40,10 @@ _DATA_LOSS_CHECK_LINE_COUNT = 8
 _SUSPECT_BROKER_RESTART_AFTER_S = 1.0
 _MAX_LOAD_ATTEMPTS = 5
 BULK_LOAD_HTTP_URGENCY = 6  # A low priority, so that other clients' updates go first.
+RETENTION_RAN_WARNING = (
+    "retention may have deleted observations before their results arrived, which then stay in the dataset; "
+    "load the same data again in smaller portions"
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -117,6 +124,7 @@ class LoadSummary:
     request_count: int = 0
     duration_s: float = 0.0
     restarted_after_data_loss: bool = False  # The broker had lost acknowledged lines.
+    retention_may_have_run: bool = False  # See `RETENTION_RAN_WARNING`.
 
 
 @dataclass(slots=True)
@@ -129,6 +137,10 @@ class _PreparedChunk:
 
 class _AcknowledgedDataLost(Exception):
     """A signal that the broker has lost the quads that it last acknowledged, so the load must start again."""
+
+
+class _RetentionMayHaveRun(Exception):
+    """A signal that the load must go back to its first expired times."""
 
 
 class OnlineLoader:
@@ -158,6 +170,7 @@ class OnlineLoader:
         self._broker_may_have_restarted = False
         self._progress_saved_at = self._last_response_at = 0.0
         self._acknowledged_position = START_POSITION
+        self._retention = RetentionWatch(START_POSITION)
         self._loaded_line_count = 0
         self._chunk_sizer = UploadChunkSizer(settings.chunk_settings)
         self.summary = LoadSummary()
@@ -175,35 +188,47 @@ class OnlineLoader:
         started_at = time.monotonic()
         self._chunk_sizer = UploadChunkSizer(self._settings.chunk_settings, self._measure_request_overhead_s())
         self._last_response_at = time.monotonic()
-        self._acknowledged_position = self._progress_file.read()
-        self._broker_may_have_restarted = self._acknowledged_position != START_POSITION
-        finished_parts = self._part_files.manifest_entries[: self._acknowledged_position.part]
-        self.summary.previously_loaded_line_count = self._loaded_line_count = (
-            sum(part.lines for part in finished_parts) + self._acknowledged_position.lines
-        )
-        self._on_progress(self._loaded_line_count)
+        self._continue_from(self._progress_file.read())
+        self._retention = RetentionWatch(self._acknowledged_position)
+        self.summary.previously_loaded_line_count = self._loaded_line_count
         try:
-            for _ in range(_MAX_LOAD_ATTEMPTS):
-                try:
-                    self._load_remaining_part_files()
-                    break
-                except _AcknowledgedDataLost:
-                    self._restart_from_beginning()
-            else:
-                raise LoadInterrupted("the broker keeps losing acknowledged updates: does it run without --data?")
-        finally:
-            self._progress_file.save(self._acknowledged_position)
+            self._load_until_nothing_is_lost()
+        except BaseException:
+            self._save_progress()
+            raise
+        self._progress_file.save(self._acknowledged_position)
+        self.summary.retention_may_have_run = self._retention.has_given_up
         self.summary.duration_s = time.monotonic() - started_at
         return self.summary
+
+    def _load_until_nothing_is_lost(self) -> None:
+        for _ in range(_MAX_LOAD_ATTEMPTS):
+            try:
+                self._load_without_break()
+            except _AcknowledgedDataLost:
+                self._restart_from_beginning()
+            else:
+                return
+        raise LoadInterrupted("the broker keeps losing acknowledged updates: does it run without --data?")
 
     def _restart_from_beginning(self) -> None:
         self.summary.restarted_after_data_loss = True
         self.summary.previously_loaded_line_count = 0
-        self._acknowledged_position = START_POSITION
-        self._loaded_line_count = 0
-        self._broker_may_have_restarted = False
+        if self._retention.resend_from is not None:
+            self._retention.record_expired_times(START_POSITION)
+        self._continue_from(START_POSITION)
+
+    def _continue_from(self, position: LoadPosition) -> None:
+        self._acknowledged_position = position
+        finished_parts = self._part_files.manifest_entries[: position.part]
+        self._loaded_line_count = sum(part.lines for part in finished_parts) + position.lines
+        self._broker_may_have_restarted = self._loaded_line_count > 0
         self._last_acknowledged_lines.clear()
-        self._on_progress(0)
+        self._on_progress(self._loaded_line_count)
+
+    def _save_progress(self) -> None:
+        self._progress_file.save(self._retention.resend_from or self._acknowledged_position)
+        self._progress_saved_at = time.monotonic()
 
     def _measure_request_overhead_s(self) -> float:
         """Measure the duration of an empty update. This is the first contact with the broker, and is not retried."""
@@ -213,6 +238,19 @@ class OnlineLoader:
             self._client.update("INSERT DATA { }")
             fastest_s = min(fastest_s, time.perf_counter() - started_at)
         return fastest_s
+
+    def _load_without_break(self) -> None:
+        """Send the remaining lines, and go back whenever retention may have deleted some of those that were sent."""
+        while True:
+            try:
+                self._load_remaining_part_files()
+            except _RetentionMayHaveRun:
+                assert self._retention.resend_from is not None
+                self.summary.sent_line_count -= self._loaded_line_count
+                self._continue_from(self._retention.resend_from)
+                self.summary.sent_line_count += self._loaded_line_count
+            else:
+                return
 
     def _load_remaining_part_files(self) -> None:
         parts = self._part_files.manifest_entries
@@ -233,10 +271,11 @@ class OnlineLoader:
         with self._part_files.open(part) as file:
             lines = iter(file)
             self._last_acknowledged_lines.extend(islice(lines, self._acknowledged_position.lines))
-            next_chunk = executor.submit(self._prepare_next_chunk, lines)
+            chunks = ChunkReader(lines)
+            next_chunk = executor.submit(self._prepare_next_chunk, chunks)
             line_index = self._acknowledged_position.lines
             while chunk := self._wait_for_prepared_chunk(next_chunk.result, part, line_index):
-                next_chunk = executor.submit(self._prepare_next_chunk, lines)
+                next_chunk = executor.submit(self._prepare_next_chunk, chunks)
                 try:
                     self._send_chunk(chunk)
                 except BaseException:
@@ -259,20 +298,13 @@ class OnlineLoader:
             location = f"{self._part_files.directory}/{part.name}, line {line_index + error.line_index + 1}"
             raise PartFilesError(f"{location}: {error}; {self._describe_progress()}") from error
 
-    def _prepare_next_chunk(self, lines: Iterator[bytes]) -> _PreparedChunk | None:
+    def _prepare_next_chunk(self, chunks: ChunkReader) -> _PreparedChunk | None:
         """Read the next chunk of N-Quads lines and build its INSERT DATA updates, or return None at the end.
 
         This runs in a worker thread while the main thread waits for a response.
         """
-        max_lines = self._chunk_sizer.next_chunk_line_count
-        size = 0
-        chunk: list[bytes] = []
-        for line in islice(lines, max_lines):
-            chunk.append(line)
-            size += len(line)
-            if size >= self._settings.chunk_settings.max_bytes:
-                break
-        return self._build_chunk(chunk) if chunk else None
+        lines = chunks.read_chunk(self._chunk_sizer.next_chunk_line_count, self._settings.chunk_settings.max_bytes)
+        return self._build_chunk(lines) if lines else None
 
     def _build_chunk(self, lines: list[bytes]) -> _PreparedChunk:
         return _PreparedChunk(
@@ -285,10 +317,8 @@ class OnlineLoader:
         self.summary.sent_line_count += len(chunk.nquads_lines)
         self._last_acknowledged_lines.extend(chunk.nquads_lines[-_DATA_LOSS_CHECK_LINE_COUNT:])
         self._on_progress(self._loaded_line_count)
-        now = time.monotonic()
-        if now >= self._progress_saved_at + self._settings.progress_save_interval_s:
-            self._progress_file.save(position)
-            self._progress_saved_at = now
+        if time.monotonic() >= self._progress_saved_at + self._settings.progress_save_interval_s:
+            self._save_progress()
 
     def _send_chunk(self, chunk: _PreparedChunk) -> None:
         """Send a chunk, and split it in halves if the broker rejects it as too large."""
@@ -299,7 +329,7 @@ class OnlineLoader:
         except BrokerRefused as error:
             if error.status != STATUS_TOO_LARGE or len(chunk.nquads_lines) == 1:
                 raise
-            middle = len(chunk.nquads_lines) // 2
+            middle = find_split_index(chunk.nquads_lines)
             self._chunk_sizer.record_chunk_too_large(len(chunk.nquads_lines))
             self._send_chunk(self._build_chunk(chunk.nquads_lines[:middle]))
             self._send_chunk(self._build_chunk(chunk.nquads_lines[middle:]))
@@ -309,6 +339,7 @@ class OnlineLoader:
     def _send_with_retries(self, update: str) -> None:
         backoff = Backoff()
         first_attempt_at = time.monotonic()
+        expired_time_count = self._client.expired_time_count
         while True:
             try:
                 if (
@@ -317,17 +348,30 @@ class OnlineLoader:
                 ):
                     self._verify_acknowledged_data()
                 self.summary.request_count += 1
+                self._retention.record_request()
                 self._client.update(update)
             except (ConnectionLost, BrokerRefused) as error:
                 if isinstance(error, BrokerRefused) and not _is_retryable_status(error.status):
                     raise
                 self._broker_may_have_restarted = True
+                if isinstance(error, ConnectionLost) or error.status != STATUS_TOO_MANY_REQUESTS:
+                    self._retention.record_break()
                 if time.monotonic() - first_attempt_at >= self._settings.retry_timeout_s:
                     raise LoadInterrupted(f"{error}; {self._describe_progress()}") from error
                 self._sleep(backoff.next_delay_s())
             else:
                 self._last_response_at = time.monotonic()
+                self._watch_retention(has_expired_times=self._client.expired_time_count > expired_time_count)
                 return
+
+    def _watch_retention(self, *, has_expired_times: bool) -> None:
+        """Record an acknowledged update, and raise `_RetentionMayHaveRun` if the load must go back."""
+        self._retention.record_response()
+        if has_expired_times and self._retention.resend_from is None:
+            self._retention.record_expired_times(self._acknowledged_position)
+            self._save_progress()
+        if self._retention.claim_repeat():
+            raise _RetentionMayHaveRun
 
     def _verify_acknowledged_data(self) -> None:
         """Check that the broker still has at least one of the lines that it last acknowledged.
@@ -349,7 +393,10 @@ class OnlineLoader:
             except ClientError:
                 is_present = True  # The endpoint accepts updates but no queries.
             if not is_present:
-                raise _AcknowledgedDataLost
+                resend_from = self._retention.resend_from
+                if resend_from is None or not resend_from.is_before(self._acknowledged_position):
+                    raise _AcknowledgedDataLost
+                self._retention.record_break()  # Retention may have deleted the lines.
         self._broker_may_have_restarted = False
 
     def _describe_progress(self) -> str:

@@ -26,11 +26,17 @@ _MAX_STATE_FILE_BYTES = 64 * 1024
 class LoadPosition:
     """Progress of a load: the number of finished N-Quads files, and of loaded lines in the next file.
 
-    Both field names are JSON keys.
+    `expired` says that later lines have expired times, so the saved position must stay here until the load has ended
+    (see `retention_watch.py`). The field names are JSON keys.
     """
 
     part: int = 0
     lines: int = 0
+    expired: bool = False
+
+    def is_before(self, other: LoadPosition) -> bool:
+        """Return whether fewer lines are loaded at this position than at `other`."""
+        return (self.part, self.lines) < (other.part, other.lines)
 
 
 START_POSITION = LoadPosition()
@@ -72,7 +78,9 @@ class LoadProgressFile:
             lines = -1
         if destination != self._destination or not _is_non_negative_int(part) or not _is_non_negative_int(lines):
             raise HistoryError(f"{self.path} is not a valid progress file for this load: remove it to start again")
-        return LoadPosition(part, lines) if manifest == self._manifest_hash else START_POSITION
+        if manifest != self._manifest_hash:
+            return START_POSITION
+        return LoadPosition(part, lines, document.get("expired") is True)
 
     def save(self, position: LoadPosition) -> None:
         """Replace the saved position.

@@ -24,7 +24,7 @@ from triplewire.clients.sparql import SparqlClient
 
 pytestmark = pytest.mark.slow
 
-LINES = observations(400)
+LINES = observations(240, lines_each=5)  # so that the chunks below end between subjects
 FIXED_CHUNKS = UploadChunkSettings(initial_lines=100, min_lines=100, max_lines=100)
 SAVE_EVERY_CHUNK = OnlineLoadSettings(chunk_settings=FIXED_CHUNKS, progress_save_interval_s=0.0)
 
@@ -71,6 +71,14 @@ def test_loader_uploads_all_files_in_chunks_and_reports_progress_after_each(fake
     )
     assert progress == [0, *(part * 400 + chunk for part in range(3) for chunk in (100, 200, 300, 400))]
     assert progress_file_for(files).read() == LoadPosition(3)
+
+
+def test_no_subject_is_split_over_requests_even_if_a_chunk_is_halved(fake, client, tmp_path):
+    files = write_parts(tmp_path, observations(100, lines_each=7), 1)
+    create_loader(client, files, on_progress=reply_after_lines(fake, 0, [(413, {}, b"too much")] * 2)).run()
+
+    assert len(fake.store) == 700
+    assert {request["body"].count(" .\n") % 7 for request in fake.requests} == {0}
 
 
 def test_every_load_request_carries_the_clients_priority_header(fake, tmp_path):
