@@ -50,14 +50,16 @@ A `BrokerError` has the code, the HTTP status and the description that the clien
       ConnectionLost
       BrokerRefused                        code, status and description as the broker sent them
       BrokerMisbehaved                     the broker's response violates the protocol
+      HistoryIncomplete                    the broker lacks a part of the requested period
       OutboxFull                           too many updates wait for an unreachable broker
 """
 
 from __future__ import annotations
 
 import traceback
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from concurrent.futures import Future
+from datetime import datetime
 from typing import Any
 
 
@@ -418,6 +420,23 @@ class BrokerRefused(ClientError):
 
 class BrokerMisbehaved(ClientError):
     """The broker's response violates the protocol."""
+
+
+class HistoryIncomplete(ClientError):
+    """The broker lacks the points of a part of the requested period. Another broker may have them.
+
+    Attributes:
+        name: The name of the history.
+        periods: The periods that the broker lacks, each as a `Period`.
+    """
+
+    def __init__(self, name: str, periods: Sequence[tuple[datetime | None, datetime | None]]) -> None:
+        super().__init__(name, periods)
+        self.name = name
+        self.periods = periods
+
+    def __str__(self) -> str:
+        return f"this broker lacks the points of {self.name} for {', '.join(map(str, self.periods))}"
 
 
 class OutboxFull(ClientError):

@@ -20,12 +20,20 @@ Each name is imported on first use, so that a program loads only what it needs.
 from importlib import import_module
 from typing import TYPE_CHECKING
 
-from triplewire.broker.errors import BrokerMisbehaved, BrokerRefused, ClientError, ConnectionLost, OutboxFull
+from triplewire.broker.errors import (
+    BrokerMisbehaved,
+    BrokerRefused,
+    ClientError,
+    ConnectionLost,
+    HistoryIncomplete,
+    OutboxFull,
+)
 
 if TYPE_CHECKING:
     from triplewire.clients.connections.asynchronous import AsyncConnection
     from triplewire.clients.connections.blocking import Connection, connect
     from triplewire.clients.protocol.flows import Method
+    from triplewire.clients.protocol.histories import History, Period
     from triplewire.jsap.values import Iri
 
     from .aggregator import Aggregator, AsyncAggregator
@@ -63,10 +71,13 @@ __all__ = [
     "ConnectionLost",
     "Consumer",
     "GenericClient",
+    "History",
+    "HistoryIncomplete",
     "Iri",
     "LiveQuery",
     "Method",
     "OutboxFull",
+    "Period",
     "Producer",
     "Row",
     "Solution",
@@ -87,6 +98,7 @@ _LAZY_EXPORTS_BY_MODULE = {
     ".client_credentials": ("ClientCredentials",),
     ".consumer": ("AsyncConsumer", "Consumer"),
     ".protocol.flows": ("Method",),
+    ".protocol.histories": ("History", "Period"),
     ".generic": ("AsyncGenericClient", "GenericClient"),
     ".live_query": ("LiveQuery",),
     ".producer": ("AsyncProducer", "Producer"),

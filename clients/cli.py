@@ -54,6 +54,7 @@ COMMANDS_BY_HELP_SECTION = {
         "mirror": LazyCommand(".streams.mirror", "Copy a stream to another server"),
     },
     "History commands": {
+        "points": LazyCommand(".points", "Read the past values that a broker records"),
         "journal": LazyCommand(f"{_SERVER_COMMANDS_PACKAGE}.journal", "Verify, print, restore and back up a journal"),
         "history": LazyCommand(".history.history", "Archive and query changes, and prepare imports"),
     },

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import replace
-from typing import TypeAlias
+from typing import TypeAlias, Unpack
 
 import httpx
 from pyoxigraph import Literal, Triple
@@ -16,6 +16,14 @@ from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.closing import AsyncClosing, Closing
 from triplewire.clients.protocol.flows import Method, QueryResults, SparqlRequestFlows
+from triplewire.clients.protocol.histories import (
+    ROWS_PER_DOWNLOADED_PAGE,
+    History,
+    PointOptions,
+    PointPager,
+    list_histories,
+    read_points,
+)
 from triplewire.clients.protocol.http_drivers import AsyncHttpDriver, HttpDriver
 from triplewire.jsap.forced_bindings import bind, check_variable_names
 from triplewire.jsap.terms import ForcedBinding
@@ -147,6 +155,48 @@ class SparqlClient(Closing):
         """Add N-Triples to a graph, or to the default graph, with the Graph Store Protocol. Raises like `query`."""
         self._driver.run_flow(self._flows.add_to_graph(self._endpoint_urls.graph_store, graph, triples))
 
+    def histories(self) -> list[History]:
+        """Return the histories that the broker records and the client may read. Raises like `query`."""
+        return self._driver.run_flow(list_histories(self._flows, self._endpoint_urls.query))
+
+    def points(self, name: str, **options: Unpack[PointOptions]) -> list[Row]:
+        """Read points of a history, ordered by key and then by time. Long results take several requests.
+
+        Args:
+            name: The name of the history.
+            **options: Any of the following. Without any, all points are read.
+
+        Keyword Args:
+            key (object): A key, or a list of keys. A plain string matches an IRI or a literal's text. If the key has
+                several variables, pass a dict with a key or a list for any of them.
+            start (datetime | date | str): The start of the period, inclusive.
+            end (datetime | date | str): The end of the period, exclusive.
+            last (int): Read only this many of each key's newest points.
+            at (datetime | date | str): Read only each key's last point at or before this time.
+            every (timedelta | str): Aggregate the points of each interval of this length, such as `"PT1H"`.
+            timezone (ZoneInfo | str): The zone in which days start, and of times that have none. The default is UTC.
+            on_missing (Callable): Called with a list of `Period` if the broker lacks points, instead of raising
+                `HistoryIncomplete`. The other points are then returned.
+
+        Returns:
+            Rows with `key`, `time` and `value`, or with `every`: `key`, `time`, `count`, `min`, `max` and `mean`. A key
+                of several variables has a column `key_VARIABLE` for each.
+
+        Raises:
+            HistoryIncomplete: The broker lacks a part of the period.
+            BrokerRefused: The history does not exist, or the options are invalid or contradict each other.
+            ConnectionLost: The broker is unreachable, or did not respond in time.
+        """
+        return results_to_rows(
+            self._driver.run_flow(read_points(self._flows, self._endpoint_urls.query, name, options))
+        )
+
+    def download_points(self, name: str, accept: str, **options: Unpack[PointOptions]) -> Iterator[bytes]:
+        """Read points as `points` does, but yield them in pages, each a complete document of the type `accept`."""
+        pager = PointPager(self._flows, self._endpoint_urls.query, name, options, accept, ROWS_PER_DOWNLOADED_PAGE)
+        while pager.has_next_page:
+            yield self._driver.run_flow(pager.fetch_next_page()).body
+
     @property
     def expired_time_count(self) -> int:
         """The number of times in this client's low-priority writes that were too old for a retention policy."""
@@ -233,6 +283,21 @@ class AsyncSparqlClient(AsyncClosing):
     async def add_to_graph(self, triples: bytes, graph: str | None = None) -> None:
         """Add N-Triples to a graph, or to the default graph, with the Graph Store Protocol."""
         await self._driver.run_flow(self._flows.add_to_graph(self._endpoint_urls.graph_store, graph, triples))
+
+    async def histories(self) -> list[History]:
+        """Return the histories that the broker records and the client may read."""
+        return await self._driver.run_flow(list_histories(self._flows, self._endpoint_urls.query))
+
+    async def points(self, name: str, **options: Unpack[PointOptions]) -> list[Row]:
+        """Read points of a history. See `SparqlClient.points`."""
+        flow = read_points(self._flows, self._endpoint_urls.query, name, options)
+        return results_to_rows(await self._driver.run_flow(flow))
+
+    async def download_points(self, name: str, accept: str, **options: Unpack[PointOptions]) -> AsyncIterator[bytes]:
+        """Read points of a history, and yield them in serialized pages. See `SparqlClient.download_points`."""
+        pager = PointPager(self._flows, self._endpoint_urls.query, name, options, accept, ROWS_PER_DOWNLOADED_PAGE)
+        while pager.has_next_page:
+            yield (await self._driver.run_flow(pager.fetch_next_page())).body
 
     async def close(self) -> None:
         """Close the connections. The client cannot be used afterwards."""

@@ -11,6 +11,7 @@ import sys
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from datetime import timedelta
 from pathlib import Path
 from typing import IO, Any, TypeVar
 
@@ -29,7 +30,27 @@ C = TypeVar("C", bound="Callable[..., object]")
 
 DEFAULT_BROKER_URL = "http://localhost:8000"
 _SPARQL_FILE_NAME_PATTERN = re.compile(r"[\w./~-]+\.(?:rq|ru|sparql)")
+_DURATION_PATTERN = re.compile(r"(\d+(?:\.\d+)?)\s*(ms|s|m|h|d)", re.ASCII)
+_DURATION_UNITS = {"ms": "milliseconds", "s": "seconds", "m": "minutes", "h": "hours", "d": "days"}
 _access_option = functools.partial(click.option, cls=SectionOption, section="Authentication and TLS")
+
+
+class DurationParam(click.ParamType):  # type: ignore[type-arg]  # generic from click 8.2 on
+    """Click type for durations such as `500ms`, `10s`, `5m`, `1h` and `2d`."""
+
+    name = "duration"
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> timedelta:
+        """Parse a non-negative duration. A `timedelta` is returned unchanged."""
+        if isinstance(value, timedelta):
+            return value
+        match = _DURATION_PATTERN.fullmatch(str(value).strip())
+        if match is None:
+            self.fail(f"{value!r} is not a duration such as 500ms, 10s, 5m, 1h or 2d", param, ctx)
+        try:
+            return timedelta(**{_DURATION_UNITS[match[2]]: float(match[1])})
+        except OverflowError:
+            self.fail(f"{value!r} is too long", param, ctx)
 
 
 def make_click_validation_callback(

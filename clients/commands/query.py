@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import shutil
 import sys
+from collections.abc import Sequence
 from contextlib import closing
 from dataclasses import replace
 from functools import partial
@@ -78,7 +79,7 @@ def query(  # noqa: PLR0917 - one for each option
     with SparqlClient(request.url, **source.resolve_client_options(url, access)) as client:
         if format_ is None and is_terminal():
             results = client.query(operation, request.http_method, endpoint=request.url)
-            _print_table(results, TermFormatter.from_query(operation.sparql))
+            _print_results(results, TermFormatter.from_query(operation.sparql))
             return
         accept = RESULT_FORMATS[format_].media_type if format_ is not None else PIPED_OUTPUT_ACCEPT_HEADER
         last_chunk = b""
@@ -90,11 +91,7 @@ def query(  # noqa: PLR0917 - one for each option
             sys.stdout.buffer.write(b"\n")  # The result of ASK has no newline.
 
 
-def _print_table(results: QueryResults, prefixes: TermFormatter) -> None:
-    from rich.console import Console
-    from rich.table import Table
-    from rich.text import Text
-
+def _print_results(results: QueryResults, prefixes: TermFormatter) -> None:
     if isinstance(results, Bindings):
         names, rows = results.vars, results.rows
     else:
@@ -103,9 +100,18 @@ def _print_table(results: QueryResults, prefixes: TermFormatter) -> None:
     if names == ("boolean",):
         print("true" if "true" in str(rows[0][0]) else "false")
         return
+    print_table(names, [[prefixes.format(term) if term is not None else "" for term in row] for row in rows])
+
+
+def print_table(names: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
+    """Print rows of text as a table that fits the terminal, and their number."""
+    from rich.console import Console
+    from rich.table import Table
+    from rich.text import Text
+
     table = Table(*names)
     for row in rows:
-        table.add_row(*(Text(prefixes.format(term) if term is not None else "") for term in row))
+        table.add_row(*map(Text, row))
     console = Console(width=max(shutil.get_terminal_size().columns, 40))
     console.print(table)
     console.print(f"{len(rows)} row{'' if len(rows) == 1 else 's'}")

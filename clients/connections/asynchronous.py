@@ -10,7 +10,7 @@ from contextlib import asynccontextmanager, suppress
 from functools import partial
 from os import PathLike
 from pathlib import Path
-from typing import Any, Self, TypedDict
+from typing import Any, Self, TypedDict, TypeVar, Unpack
 from urllib.parse import urlsplit
 
 from triplewire.broker.errors import ClientError, ConnectionLost, ProfileError
@@ -22,7 +22,8 @@ from triplewire.clients.client_credentials import resolve_authorization
 from triplewire.clients.protocol.addresses import BrokerFailover, EndpointUrls
 from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.closing import AsyncClosing
-from triplewire.clients.protocol.flows import QueryResults, SparqlRequestFlows
+from triplewire.clients.protocol.flows import HttpFlow, SparqlRequestFlows
+from triplewire.clients.protocol.histories import History, PointOptions, list_histories, read_points
 from triplewire.clients.protocol.http_drivers import AsyncHttpDriver
 from triplewire.clients.protocol.in_process import InProcessTransport
 from triplewire.clients.protocol.websocket import MessageSocket
@@ -32,6 +33,8 @@ from triplewire.jsap.profile import Profile
 
 from .outbox import UpdateOutbox
 from .sender import UpdateOutboxSender
+
+T = TypeVar("T")
 
 
 class Batch:
@@ -165,7 +168,21 @@ class AsyncConnection(AsyncClosing):
         """Run a query, and return its rows with Python values. See `Connection.query`."""
         self.check_process()
         request = self._request_builder.build_query(query, {**(values or {}), **bindings})
-        return results_to_rows(await self._query_with_retries(request))
+        results = await self._read_with_retries(
+            request.url, lambda url: self._flows.query(url, request.operation, request.http_method)
+        )
+        return results_to_rows(results)
+
+    async def histories(self) -> list[History]:
+        """Return the histories that the broker records. See `Connection.histories`."""
+        self.check_process()
+        return await self._read_with_retries(self._require_query_url(), partial(list_histories, self._flows))
+
+    async def points(self, name: str, **options: Unpack[PointOptions]) -> list[Row]:
+        """Read points of a history. See `Connection.points`."""
+        self.check_process()
+        create_flow = partial(read_points, self._flows, name=name, options=options)
+        return results_to_rows(await self._read_with_retries(self._require_query_url(), create_flow))
 
     def follow(
         self,
@@ -255,18 +272,20 @@ class AsyncConnection(AsyncClosing):
     def _find_query_url(self) -> str:
         """Return the default URL of the query endpoint, or an empty string if the application profile has none."""
         try:
-            return self._request_builder.build_query("ASK {}", {}).url
+            return self._require_query_url()
         except ProfileError:
             return ""
 
-    async def _query_with_retries(self, request: OperationWithEndpoint[Query]) -> QueryResults:
-        """Run a query. While the broker is unreachable, retry for up to `timeout_s`."""
+    def _require_query_url(self) -> str:
+        return self._request_builder.build_query("ASK {}", {}).url
+
+    async def _read_with_retries(self, url: str, create_flow: Callable[[str], HttpFlow[T]]) -> T:
+        """Run a flow that changes nothing. While the broker is unreachable, start it again for up to `timeout_s`."""
         deadline = time.monotonic() + self._settings.timeout_s
         backoff = create_reconnect_backoff(self._settings)
         while True:
             try:
-                url = self._failover.url_at_current_broker(request.url)
-                return await self._driver.run_flow(self._flows.query(url, request.operation, request.http_method))
+                return await self._driver.run_flow(create_flow(self._failover.url_at_current_broker(url)))
             except ConnectionLost:
                 self._failover.switch_to_next_broker()
                 delay_s = backoff.next_delay_s()

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, NoReturn, Self, Unpack
 
 from triplewire.clients.changes import Change
 from triplewire.clients.protocol.closing import Closing
+from triplewire.clients.protocol.histories import History, Period, PointOptions
 from triplewire.clients.protocol.loop_thread import SHARED_EVENT_LOOP_THREAD
 from triplewire.clients.rows import Row
 from triplewire.jsap.profile import Profile
@@ -64,6 +65,23 @@ class Connection(Closing):
             ConnectionLost: The broker was unreachable for longer than `timeout_s`.
         """
         return SHARED_EVENT_LOOP_THREAD.run(self._async_connection.query(query, values, **bindings))
+
+    def histories(self) -> list[History]:
+        """Return the histories that the broker records and the client may read. Raises like `query`."""
+        return SHARED_EVENT_LOOP_THREAD.run(self._async_connection.histories())
+
+    def points(self, name: str, **options: Unpack[PointOptions]) -> list[Row]:
+        """Read points of a history. The arguments, rows and exceptions are those of `SparqlClient.points`.
+
+        While the broker is unreachable, the read is retried like a query.
+        """
+        missing_periods: list[Period] = []
+        if on_missing := options.get("on_missing"):
+            options["on_missing"] = missing_periods.extend  # The caller's function must not run on the event loop.
+        rows = SHARED_EVENT_LOOP_THREAD.run(self._async_connection.points(name, **options))
+        if on_missing and missing_periods:
+            on_missing(missing_periods)
+        return rows
 
     def follow(
         self,

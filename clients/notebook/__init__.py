@@ -1,7 +1,7 @@
 """Query results and subscriptions as pandas DataFrames, with charts that update. For notebooks and for scripts.
 
-`query` runs a query once, `Live` stays up to date, and `chart` redraws a `Live` when it changes. `frame`
-converts the results of the other clients to a DataFrame. Requires the `notebook` extra.
+`query` runs a query once, `Live` stays up to date, and `chart` redraws a `Live` when it changes. `points`
+reads a history, and `frame` converts the results of the other clients to a DataFrame. Requires the `notebook` extra.
 """
 
 from triplewire.broker.runtime.extras import describe_missing_extra
@@ -17,6 +17,7 @@ except ModuleNotFoundError as error:
 
 from .charts import Chart, chart
 from .frames import frame, query
+from .histories import points
 from .live import Live
 
-__all__ = ["Chart", "Live", "chart", "frame", "query"]
+__all__ = ["Chart", "Live", "chart", "frame", "points", "query"]

@@ -44,6 +44,7 @@ NAMES_BY_SECTION = {
         "clients.solutions.Solution",
         "clients.solutions_of",
     ),
+    "Histories": ("clients.History", "clients.Period"),
     "Application profiles": (
         "clients.Producer",
         "clients.Consumer",
@@ -73,6 +74,7 @@ NAMES_BY_SECTION = {
         "clients.ConnectionLost",
         "clients.BrokerRefused",
         "clients.BrokerMisbehaved",
+        "clients.HistoryIncomplete",
         "clients.OutboxFull",
         "broker.errors.ProfileError",
     ),

@@ -15,6 +15,7 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 from pyoxigraph import Literal, QueryBoolean, QueryResultsFormat, QueryTriples, RdfFormat, Store
 from support.quiet_server import QuietServer
+from support.recorded_readings import run_recording_brokers
 from websockets.exceptions import ConnectionClosed
 from websockets.sync.server import serve
 
@@ -33,6 +34,20 @@ def configuration(tmp_path, monkeypatch):
     folder = tmp_path / "configuration"
     monkeypatch.setenv("XDG_CONFIG_HOME", str(folder))
     return folder
+
+
+@pytest.fixture(scope="module")
+def recording(tmp_path_factory):
+    """A leader and a follower with known histories, which tests only read."""
+    with run_recording_brokers(tmp_path_factory.mktemp("recording")) as brokers:
+        yield brokers
+
+
+@pytest.fixture
+def small_pages(monkeypatch):
+    """Make the clients read a history in pages of 50 rows."""
+    monkeypatch.setattr("triplewire.clients.protocol.histories.ROWS_PER_PARSED_PAGE", 50)
+    monkeypatch.setattr("triplewire.clients.sparql.ROWS_PER_DOWNLOADED_PAGE", 50)
 
 
 class FakeBroker:

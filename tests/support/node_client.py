@@ -12,7 +12,8 @@ from .requirements import program
 MODULE = Path(__file__).parents[2] / "gates" / "web" / "client" / "triplewire.js"
 _PRELUDE = f"""
 import assert from "node:assert/strict";
-import {{ Iri, Literal, TokenError, Triplewire, sparql, termsOf }} from {json.dumps(MODULE.as_uri())};
+import {{ HistoryIncomplete, Iri, Literal, TokenError, Triplewire, sparql, termsOf }}
+  from {json.dumps(MODULE.as_uri())};
 async function until(condition) {{
   for (const deadline = Date.now() + 30_000; !condition(); ) {{
     assert(Date.now() < deadline, `timed out waiting for ${{condition}}`);

@@ -15,13 +15,17 @@ from typing import Any
 import click
 
 from triplewire.broker.config.connectors import SASL_MECHANISMS
-from triplewire.clients.commands.common import CredentialAndTlsOptions, credential_and_tls_options, url_option
+from triplewire.clients.commands.common import (
+    CredentialAndTlsOptions,
+    DurationParam,
+    credential_and_tls_options,
+    url_option,
+)
 from triplewire.clients.commands.help import SectionedCommand, format_examples
 from triplewire.clients.historic.part_files import is_local_path
 
 from .archive_rows import OUTPUT_FORMATS, write_rows
 from .options import (
-    DurationParam,
     LoadDestination,
     LoadPacingOptions,
     SparkOptions,

@@ -35,6 +35,8 @@ def history() -> None:
     """Archive the changes of a broker, query the archive, and prepare imports.
 
     These commands need the extra `spark`, except `draft`, `generate`, and `parts` with a local folder.
+
+    To read the histories that a running broker records, use `triplewire points`.
     """
 
 

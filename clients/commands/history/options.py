@@ -6,11 +6,10 @@ import functools
 import inspect
 import math
 import os
-import re
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
@@ -46,31 +45,11 @@ from .progress import progress_bar
 if TYPE_CHECKING:
     from triplewire.clients.historic.spark.session import Session
 
-_DURATION_PATTERN = re.compile(r"(\d+(?:\.\d+)?)\s*(ms|s|m|h|d)", re.ASCII)
-_DURATION_UNITS = {"ms": "milliseconds", "s": "seconds", "m": "minutes", "h": "hours", "d": "days"}
 CommandT = TypeVar("CommandT", bound="Callable[..., object]")
 
 _DEFAULT_CHUNK_SETTINGS = UploadChunkSettings()
 # spark-submit sets this variable, and also chooses the master.
 _SPARK_SUBMIT_ENV_VARIABLE = "PYSPARK_GATEWAY_PORT"
-
-
-class DurationParam(click.ParamType):  # type: ignore[type-arg]  # generic from click 8.2 on
-    """Click type for durations such as `500ms`, `10s`, `5m`, `1h` and `2d`."""
-
-    name = "duration"
-
-    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> timedelta:
-        """Parse a non-negative duration. A `timedelta` is returned unchanged."""
-        if isinstance(value, timedelta):
-            return value
-        match = _DURATION_PATTERN.fullmatch(str(value).strip())
-        if match is None:
-            self.fail(f"{value!r} is not a duration such as 500ms, 10s, 5m, 1h or 2d", param, ctx)
-        try:
-            return timedelta(**{_DURATION_UNITS[match[2]]: float(match[1])})
-        except OverflowError:
-            self.fail(f"{value!r} is too long", param, ctx)
 
 
 class TimeParam(click.ParamType):  # type: ignore[type-arg]  # generic from click 8.2 on

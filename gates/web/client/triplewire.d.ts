@@ -41,6 +41,54 @@ export class TokenError extends BrokerError {
   readonly cause: unknown;
 }
 
+/** A period of time. `from` is null if it has no beginning, and `to` is null if it still lasts. */
+export interface Period {
+  from: Date | null;
+  to: Date | null;
+}
+
+/** The broker lacks the points of a part of the requested period. Its `status` is 0. */
+export class HistoryIncomplete extends BrokerError {
+  readonly periods: Period[];
+}
+
+/** The description of a history that a broker records. */
+export interface History {
+  name: string;
+  query: string;
+  /** The variables that identify a series of points. */
+  key: string[];
+  /** For each of those variables, the name of its column in the points. */
+  keyColumns: string[];
+  value: string;
+  /** The times of the oldest and the newest point, or null if there are no points. */
+  first: Date | null;
+  last: Date | null;
+  missing: Period[];
+}
+
+/** One key or several. A string matches an IRI or a literal's text. */
+export type Keys = Value | Term | readonly (Value | Term)[] | ReadonlySet<Value | Term>;
+
+export interface PointOptions {
+  /** If the key has several variables, an object with the keys for any of them. */
+  key?: Keys | Record<string, Keys>;
+  /** The start of the period, inclusive. */
+  from?: Date | string;
+  /** The end of the period, exclusive. */
+  to?: Date | string;
+  /** Read only this many of each key's newest points. */
+  last?: number;
+  /** Read only each key's last point at or before this time. */
+  at?: Date | string;
+  /** Aggregate the points of each interval of this length: milliseconds, or a duration such as "PT1H". */
+  every?: number | string;
+  /** The zone in which days start, and of times that have none. The default is UTC. */
+  timezone?: string;
+  /** Called if the broker lacks points, instead of rejecting with `HistoryIncomplete`. */
+  onMissing?: (periods: Period[]) => void;
+}
+
 export class Iri {
   constructor(value: string);
   readonly value: string;
@@ -77,6 +125,10 @@ export class Triplewire {
   /** Return the rows of a query. The rows of CONSTRUCT and DESCRIBE have `subject`, `predicate` and `object`. */
   query<R = Row>(text: string): Promise<R[]>;
   update(text: string): Promise<void>;
+  /** Return the histories that the broker records and the client may read. */
+  histories(): Promise<History[]>;
+  /** Return points of a history, with `key`, `time` and `value`, or with `every`: `count`, `min`, `max` and `mean`. */
+  points<R = Row>(name: string, options?: PointOptions): Promise<R[]>;
   /** Subscribe to a query, and return a function that unsubscribes. The subscription resumes after a lost connection. */
   subscribe<R = Row>(
     query: string,

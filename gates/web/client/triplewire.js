@@ -16,6 +16,8 @@ const PING = JSON.stringify({ unsubscribe: { spuid: "urn:triplewire:ping" } });
 const EMPTY_LIST = "<urn:triplewire:empty-list>";
 const CLOSE_RESUMABLE = 4000; // after the close code 1000, the broker would forget the subscriptions
 const RESULT_FORMATS = "application/sparql-results+json, application/n-triples;q=0.9";
+const POINTS_PER_PAGE = 10_000;
+const POINT_OPTIONS = ["key", "from", "to", "last", "at", "every", "timezone", "onMissing"];
 const INVALID_IRI_CHARACTER = /[<>"{}|^`\\\x00-\x20]/;
 const BINDING = Symbol("binding"); // the hidden property of a row that holds its terms
 // Statuses and error codes. The codes are needed because the broker may send them with SEPA's status 500.
@@ -35,6 +37,16 @@ export class TokenError extends BrokerError {
     const description = `the token function failed: ${cause?.message ?? cause}`;
     super({ error: "token_failed", status_code: 0, error_description: description });
     this.cause = cause;
+  }
+}
+
+// The broker lacks the points of a part of the requested period.
+export class HistoryIncomplete extends BrokerError {
+  constructor(name, periods) {
+    const texts = periods.map(({ from, to }) => `${from?.toISOString() ?? ".."}/${to?.toISOString() ?? ".."}`);
+    const description = `this broker lacks the points of ${name} for ${texts.join(", ")}`;
+    super({ error: "history_incomplete", status_code: 0, error_description: description });
+    this.periods = periods;
   }
 }
 
@@ -258,6 +270,32 @@ function parseTriples(text) {
   return triples;
 }
 
+const parseTime = text => (text && text !== ".." ? new Date(text) : null);
+const parsePeriod = (from, to) => ({ from: parseTime(from), to: parseTime(to) });
+
+// Write one key of a history, or several. A string is bare text, which matches an IRI or a literal.
+function serializeKeys(keys) {
+  const list = Array.isArray(keys) || keys instanceof Set ? [...keys] : [keys];
+  if (list.length === 0) return [EMPTY_LIST]; // a request without a key would select all keys
+  return list.map(key => (typeof key === "string" && /^[^<"]/.test(key) ? key : serializeTerm(key)));
+}
+
+// Convert an option of `points` to pairs of a parameter's name and its value.
+function serializePointOption([name, value]) {
+  // The broker ignores unknown parameters, and would return other points than the caller wants.
+  if (!POINT_OPTIONS.includes(name)) throw new TypeError(`${name} is not one of ${POINT_OPTIONS.join(", ")}`);
+  if (value === undefined || value === null || name === "onMissing") return [];
+  if (name === "key") {
+    if (Object.getPrototypeOf(value) !== Object.prototype) return serializeKeys(value).map(key => [name, key]);
+    return Object.entries(value).flatMap(([variable, keys]) =>
+      serializeKeys(keys).map(key => [`key_${variable}`, key]),
+    );
+  }
+  if (name === "every" && typeof value === "number") return [[name, `PT${value / 1000}S`]];
+  // The term of a point's time has the microseconds that its Date lacks.
+  return [[name, value instanceof Date ? serializeTerm(value).split('"')[1] : value]];
+}
+
 // The state of one subscription. Its results are a bag, in which a row can occur more than once.
 class SubscriptionState {
   constructor(query, listener, onError) {
@@ -359,6 +397,44 @@ export class Triplewire {
     await response.json(); // rejects if a proxy answered with a page of its own
   }
 
+  // Return the descriptions of the histories that the client may read.
+  async histories() {
+    const { histories } = await (await this.#fetch("history", { Accept: "application/json" })).json();
+    return histories.map(({ name, query, key, key_columns: keyColumns, value, first, last, missing }) => ({
+      name,
+      query,
+      key,
+      keyColumns,
+      value,
+      first: parseTime(first),
+      last: parseTime(last),
+      missing: missing.map(({ from, to }) => parsePeriod(from, to)),
+    }));
+  }
+
+  // Return points of a history as rows, ordered by key and then by time.
+  async points(name, options = {}) {
+    if (!/^[\w-]+$/.test(name)) throw new TypeError(`${JSON.stringify(name)} is not the name of a history`);
+    const parameters = new URLSearchParams(Object.entries(options).flatMap(serializePointOption));
+    parameters.set("limit", POINTS_PER_PAGE);
+    const rows = [];
+    const missing = new Set();
+    for (;;) {
+      const response = await this.#fetch(`history/${name}?${parameters}`, { Accept: RESULT_FORMATS });
+      for (const binding of (await response.json()).results.bindings) rows.push(bindingToRow(binding));
+      for (const period of response.headers.get("Triplewire-Missing")?.split(",") ?? []) missing.add(period.trim());
+      const page = response.headers.get("Triplewire-Next-Page");
+      if (!page || (missing.size > 0 && !options.onMissing)) break;
+      parameters.set("page", page);
+    }
+    if (missing.size > 0) {
+      const periods = [...missing].map(period => parsePeriod(...period.split("/")));
+      if (!options.onMissing) throw new HistoryIncomplete(name, periods);
+      options.onMissing(periods);
+    }
+    return rows;
+  }
+
   // Call the listener with the initial results and with each change. Return a function that unsubscribes.
   subscribe(query, listener, failed = error => console.error(error)) {
     const alias = `js${++this.#aliasCounter}`;
@@ -400,16 +476,16 @@ export class Triplewire {
     this.#disconnect(1000);
   }
 
-  async #post(operation, text, accept) {
+  #post(operation, text, accept) {
+    const headers = { "Content-Type": `application/sparql-${operation}`, Accept: accept };
+    return this.#fetch(operation, headers, { method: "POST", body: text });
+  }
+
+  async #fetch(path, headers, request) {
     const token = await this.#getAuthorization();
-    const response = await fetch(`${this.#baseUrl}/${operation}`, {
-      method: "POST",
-      headers: {
-        "Content-Type": `application/sparql-${operation}`,
-        Accept: accept,
-        ...(token && { Authorization: token }),
-      },
-      body: text,
+    const response = await fetch(`${this.#baseUrl}/${path}`, {
+      ...request,
+      headers: { ...headers, ...(token && { Authorization: token }) },
     });
     if (response.ok) return response;
     const body = await response.text();

@@ -7,7 +7,8 @@ from datetime import UTC, datetime, timedelta
 import click
 import pytest
 
-from triplewire.clients.commands.history.options import DurationParam, TimeParam
+from triplewire.clients.commands.common import DurationParam
+from triplewire.clients.commands.history.options import TimeParam
 
 
 @pytest.mark.parametrize(

@@ -20,7 +20,9 @@ max_age = "PT1H"
 """
 # These never expire, and are sent first.
 BUILDINGS = [f"<http://example.org/building/{number:03}> <urn:p> <urn:o> .\n".encode() for number in range(100)]
-LINES = BUILDINGS + sosa_observations(100)
+FUTURE_LINES = sosa_observations(50, year=2999)
+LINES = sorted(BUILDINGS + sosa_observations(100) + FUTURE_LINES)
+RETAINED_COUNT = len(BUILDINGS) + len(FUTURE_LINES)
 SETTINGS = OnlineLoadSettings(
     chunk_settings=UploadChunkSettings(initial_lines=50, min_lines=50, max_lines=50), progress_save_interval_s=0.0
 )
@@ -87,7 +89,9 @@ class RestartableBroker:
     def restart_and_let_retention_finish(self):
         self.process.kill()
         self.process = RunningBroker.start(*self._arguments, memory=False)
-        wait_until(lambda: not self.client.ask("ASK { ?o <http://www.w3.org/ns/sosa/resultTime> ?time }"))
+        wait_until(
+            lambda: not self.client.ask("ASK { ?o <http://www.w3.org/ns/sosa/resultTime> ?t FILTER(?t < NOW()) }")
+        )
 
     def count_triples(self):
         return self.client.rows("SELECT (COUNT(*) AS ?n) { ?s ?p ?o }")[0].n
@@ -117,7 +121,7 @@ def interrupt_at(line_count):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("line_count", [300, 550], ids=["among the observations", "among the results"])
+@pytest.mark.parametrize("line_count", [300, 600, 800], ids=["old observations", "future observations", "old results"])
 def test_load_that_is_interrupted_twice_leaves_no_results_behind(tmp_path, line_count):
     files = write_parts(tmp_path / "parts", LINES, 1)
     with run_broker(tmp_path) as broker:
@@ -129,7 +133,7 @@ def test_load_that_is_interrupted_twice_leaves_no_results_behind(tmp_path, line_
         summary = load(broker, files)
         broker.restart_and_let_retention_finish()
 
-        assert broker.count_triples() == len(BUILDINGS)
+        assert broker.count_triples() == RETAINED_COUNT
         assert summary.previously_loaded_line_count == len(BUILDINGS)
         assert not summary.restarted_after_data_loss
 
@@ -137,7 +141,7 @@ def test_load_that_is_interrupted_twice_leaves_no_results_behind(tmp_path, line_
 @pytest.mark.slow
 def test_load_during_which_the_broker_restarts_leaves_no_results_behind(tmp_path):
     files = write_parts(tmp_path / "parts", LINES, 1)
-    kill_after = [300]
+    kill_after = [600]
 
     def kill_once(loaded_line_count):
         if kill_after and loaded_line_count >= kill_after[0]:
@@ -148,6 +152,6 @@ def test_load_during_which_the_broker_restarts_leaves_no_results_behind(tmp_path
         summary = load(broker, files, on_progress=kill_once, sleep=lambda _: broker.restart_and_let_retention_finish())
         broker.restart_and_let_retention_finish()
 
-        assert broker.count_triples() == len(BUILDINGS)
+        assert broker.count_triples() == RETAINED_COUNT
         assert summary.sent_line_count == len(LINES)
         assert not summary.retention_may_have_run

@@ -1,0 +1,183 @@
+"""The command `triplewire points`, which lists a broker's histories and reads their points."""
+
+from __future__ import annotations
+
+import io
+import re
+import sys
+from collections.abc import Iterable, Sequence
+from datetime import UTC, datetime, timedelta
+from typing import IO, Any, cast
+
+import click
+from pyoxigraph import Literal, QueryResultsFormat, QuerySolutions, RdfFormat, parse, parse_query_results
+
+from triplewire.broker.errors import HistoryIncomplete
+from triplewire.broker.wire.media import TSV_RESULTS_FORMAT
+from triplewire.broker.wire.results import encode_rows
+from triplewire.clients.prefixes import TermFormatter
+from triplewire.clients.protocol.addresses import EndpointUrls
+from triplewire.clients.protocol.histories import History, Period, PointOptions
+from triplewire.clients.rows import Row
+from triplewire.clients.sparql import SparqlClient
+from triplewire.jsap.lexical import to_lexical_form
+
+from .common import CredentialAndTlsOptions, DurationParam, broker_url_option, credential_and_tls_options, is_terminal
+from .help import SectionedCommand, format_examples
+from .query import print_table
+
+_FORMATS = {
+    "json": QueryResultsFormat.JSON,
+    "xml": QueryResultsFormat.XML,
+    "csv": QueryResultsFormat.CSV,
+    "tsv": QueryResultsFormat.TSV,
+}
+_HISTORY_COLUMNS = ("name", "key", "value", "first", "last", "missing")
+# An absolute IRI has a colon before any equals sign, so it never matches.
+_KEY_WITH_VARIABLE_PATTERN = re.compile(r"(\w+)=(.*)", re.DOTALL)
+
+
+def _parse_keys(_: click.Context, __: click.Parameter, texts: tuple[str, ...]) -> object:
+    """Convert the values of --key to a list of keys, or to lists by variable."""
+    keys_by_variable: dict[str, list[object]] = {}
+    for text in texts:
+        match = _KEY_WITH_VARIABLE_PATTERN.fullmatch(text)
+        variable, key = match.groups() if match else ("", text)
+        keys_by_variable.setdefault(variable, []).append(_parse_term(key) if key.startswith(("<", '"')) else key)
+    if "" in keys_by_variable and len(keys_by_variable) > 1:
+        raise click.BadParameter("name the variable in each --key, or in none")
+    return keys_by_variable.get("") or keys_by_variable or None
+
+
+def _parse_term(text: str) -> object:
+    try:
+        (quad,) = parse(f"<urn:s> <urn:p> {text} .", RdfFormat.N_TRIPLES)
+    except (SyntaxError, ValueError) as error:
+        raise click.BadParameter(f"{text!r:.200} is not an IRI or a literal in N-Triples") from error
+    return quad.object
+
+
+def _parse_time(_: click.Context, __: click.Parameter, text: str | None) -> datetime | str | None:
+    return datetime.now(UTC) if text == "now" else text
+
+
+def _parse_interval(context: click.Context, parameter: click.Parameter, text: str | None) -> timedelta | str | None:
+    return text if text is None or text.startswith("P") else DurationParam().convert(text, parameter, context)
+
+
+@click.command(
+    cls=SectionedCommand,
+    epilog=format_examples(
+        "triplewire points temperatures --key http://example.org/kitchen --last 10",
+        "triplewire points temperatures --from 2026-05-01 --every 1d --timezone Europe/Rome",
+    ),
+)
+@broker_url_option("The broker.")
+@credential_and_tls_options
+@click.option(
+    "--key",
+    metavar="[VARIABLE=]KEY",
+    multiple=True,
+    callback=_parse_keys,
+    help="Select this key: an IRI, a literal's text, or a term in N-Triples. Can be repeated.  [all keys]",
+)
+@click.option("--from", "start", metavar="TIME", callback=_parse_time, help="Start, inclusive.")
+@click.option("--to", "end", metavar="TIME", callback=_parse_time, help="End, exclusive.")
+@click.option("--last", metavar="N", type=click.IntRange(min=1), help="Print the last N points of each key.")
+@click.option("--at", metavar="TIME", callback=_parse_time, help="Print each key's last point at or before this time.")
+@click.option(
+    "--every",
+    metavar="DURATION",
+    callback=_parse_interval,
+    help="Print count, min, max and mean of each interval, such as 15m, 1d or PT1H.",
+)
+@click.option("--timezone", metavar="NAME", help="The zone in which days start, and of times without an offset.  [UTC]")
+@click.option("--format", "format_", type=click.Choice(list(_FORMATS)), help="Format of the results.")
+@click.argument("name", required=False)
+def points(url: str, name: str | None, format_: str | None, access: CredentialAndTlsOptions, **selection: Any) -> None:
+    """Print points of the history NAME, which a running broker records. Without NAME, list the histories.
+
+    A TIME is a date, a time such as 2026-05-04T10:00:00Z, or `now`. A terminal shows a table, and a pipe or file gets
+    TSV; --format chooses another format. If the broker lacks a part of the period, the command prints the other
+    points, names that part, and exits with 1.
+
+    To read a Parquet archive with Spark instead, use `triplewire history query`.
+    """
+    if name is None and any(value is not None for value in selection.values()):
+        raise click.UsageError("give the NAME of a history; `triplewire points` lists them")
+    if format_ is None and not is_terminal():
+        format_ = "tsv"
+    tokens = access.create_token_source(EndpointUrls.from_url(url))
+    with SparqlClient(url, settings=access.apply_tls_options(), authorization=tokens) as client:
+        if name is None:
+            _print_histories(client.histories(), format_)
+            return
+        missing_periods: list[Period] = []
+        try:
+            _print_points(
+                client, name, cast("PointOptions", selection | {"on_missing": missing_periods.extend}), format_
+            )
+        except ValueError as error:
+            raise click.UsageError(str(error)) from error
+    if missing_periods:
+        sys.stdout.flush()
+        raise HistoryIncomplete(name, missing_periods)
+
+
+def _print_histories(histories: list[History], format_: str | None) -> None:
+    rows = [
+        (
+            history.name,
+            ", ".join(history.key),
+            history.value,
+            *(to_lexical_form(time, None)[0] if time else "" for time in (history.first, history.last)),
+            ", ".join(map(str, history.missing)),
+        )
+        for history in histories
+    ]
+    if format_ is None:
+        print_table(_HISTORY_COLUMNS, rows)
+        return
+    document = encode_rows(_HISTORY_COLUMNS, [tuple(Literal(text) if text else None for text in row) for row in rows])
+    _convert_results(io.BytesIO(document.encode()), "json", format_)
+
+
+def _print_points(client: SparqlClient, name: str, options: PointOptions, format_: str | None) -> None:
+    if format_ is None:
+        _print_point_table(client.points(name, **options))
+        return
+    pages = client.download_points(name, TSV_RESULTS_FORMAT.media_type, **options)
+    _convert_results(cast("IO[bytes]", _JoinedTsvPages(pages)), "tsv", format_)
+
+
+def _print_point_table(rows: Sequence[Row]) -> None:
+    if not rows:
+        print("0 rows")
+        return
+    formatter = TermFormatter({})
+    names = tuple(rows[0])
+
+    def format_cell(name: str, term: Any) -> str:
+        return "" if term is None else term.value if name == "time" else formatter.format(term)
+
+    print_table(names, [[format_cell(name, row.terms.get(name)) for name in names] for row in rows])
+
+
+def _convert_results(source: IO[bytes], source_format: str, output_format: str) -> None:
+    solutions = parse_query_results(source, _FORMATS[source_format])
+    assert isinstance(solutions, QuerySolutions)
+    solutions.serialize(sys.stdout.buffer, _FORMATS[output_format])
+
+
+class _JoinedTsvPages:
+    """A binary file with the rows of all pages, and only the first page's header. It holds one page at a time."""
+
+    def __init__(self, pages: Iterable[bytes]) -> None:
+        self._chunks = filter(None, (page.partition(b"\n")[2] if number else page for number, page in enumerate(pages)))
+        self._chunk = io.BytesIO()
+
+    def read(self, size: int = -1) -> bytes:
+        if data := self._chunk.read(size):
+            return data
+        self._chunk = io.BytesIO(next(self._chunks, b""))
+        return self._chunk.read(size)
