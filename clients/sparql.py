@@ -179,8 +179,8 @@ class SparqlClient(Closing):
                 `HistoryIncomplete`. The other points are then returned.
 
         Returns:
-            Rows with `key`, `time` and `value`, or with `every`: `key`, `time`, `count`, `min`, `max` and `mean`. A key
-                of several variables has a column `key_VARIABLE` for each.
+            Rows with `key`, `time` and `value`. With `every`, they have `count`, `min`, `max` and `mean` in place of
+            `value`. A key of several variables has a column `key_VARIABLE` for each.
 
         Raises:
             HistoryIncomplete: The broker lacks a part of the period.
