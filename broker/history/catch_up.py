@@ -7,10 +7,10 @@ import logging
 import time
 from collections import Counter
 from collections.abc import AsyncGenerator, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 
-from triplewire.broker.errors import Gone, InvalidSetting, JournalDamaged, StoreError
+from triplewire.broker.errors import Gone, InvalidSetting, JournalDamaged, RequestError, StoreError
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.record import JournalRecord
 from triplewire.broker.model import Row
@@ -74,7 +74,7 @@ class CatchUp:
         """Give the file the points of all records up to the dataset's last one, or note which period is missing.
 
         Raises:
-            InvalidSetting: The stored keys have another number of columns.
+            InvalidSetting: The query cannot be evaluated, or the stored keys have another number of columns.
             StoreError: The file cannot be written.
         """
         file, source = self.file, self.source
@@ -102,6 +102,10 @@ class CatchUp:
 
     def _adopt_definition(self) -> None:
         name, column_count = self.definition.name, self.file.count_key_columns()
+        try:  # on no graph at all, Oxigraph only checks the query, as for functions that it lacks
+            self.store.scan_query(replace(self.definition.query, readable_graphs=frozenset()), lambda _: None)
+        except RequestError as error:
+            raise InvalidSetting(f"history.{name}.query", error.description) from error
         if column_count not in {None, len(self.definition.key_indexes)}:
             raise InvalidSetting(
                 f"history.{name}.key",
@@ -121,6 +125,7 @@ class CatchUp:
         if start.sequence == end.sequence:
             self._check_for_initial_load(start, quad_count)
             return
+        log.info("history %s is catching up with %d records", self.definition.name, end.sequence - start.sequence)
         read_records = partial(self.source.read_records, start.sequence + 1, end.sequence, start.time_ms)
         with (
             translate_sqlite_errors(StoreError, "a temporary file"),
@@ -137,7 +142,6 @@ class CatchUp:
                     await self._record_points(records, view, end.sequence)
             finally:
                 self.tracker.reset()
-        log.info("history %s has caught up with %d records", self.definition.name, end.sequence - start.sequence)
 
     async def _is_in_journal(self, start: Position, end: Position) -> bool:
         """Check that the journal has not lost the record at `start`, or used its number again."""

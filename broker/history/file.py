@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import sys
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain
@@ -185,8 +186,14 @@ class HistoryFile:
         execute = self._connection.execute
         count = 0
         with self._transaction():
+            (next_series,) = execute(
+                "SELECT (SELECT id FROM series WHERE id >= ? ORDER BY id LIMIT 1 OFFSET ?)",
+                (first_series, _SERIES_PER_DELETION),
+            ).fetchone()
             for series, key in execute(
-                "SELECT id, key FROM series WHERE id >= ? ORDER BY id LIMIT ?", (first_series, _SERIES_PER_DELETION)
+                "SELECT id, key FROM series WHERE id >= ? AND id < ? "
+                "AND coalesce((SELECT min(time) FROM points WHERE series = id) < ?, NOT row_count) ORDER BY id",
+                (first_series, next_series or sys.maxsize, cutoff_us),
             ).fetchall():
                 count += execute(
                     "DELETE FROM points WHERE series = :series AND time < coalesce((SELECT time FROM points "
@@ -196,11 +203,8 @@ class HistoryFile:
                 if count == max_count:
                     return count, series
                 self._delete_series_if_unused(series, key)
-                first_series = series + 1
-            if execute("SELECT 1 FROM series WHERE id >= ?", (first_series,)).fetchone() is not None:
-                return count, first_series
             execute("DELETE FROM missing WHERE end_time <= ?", (cutoff_us,))
-            return count, None
+            return count, next_series
 
     def _delete_series_if_unused(self, series: int, key: str) -> None:
         if self._connection.execute(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, tzinfo
+from functools import lru_cache
 
 from .points import MAX_TIME_US, MIN_TIME_US, to_datetime, to_microseconds
 
@@ -32,14 +33,16 @@ class Intervals:
         day = to_datetime(time_us).astimezone(self.zone).toordinal() - _EPOCH_ORDINAL
         first_day = day - day % day_count
         # Where clocks go back just after midnight, a date returns for an hour. That hour belongs to the later day.
-        while (end_us := self._find_midnight(first_day + day_count)) <= time_us:
+        while (end_us := _find_midnight(first_day + day_count, self.zone)) <= time_us:
             first_day += day_count
-        return self._find_midnight(first_day), end_us
+        return _find_midnight(first_day, self.zone), end_us
 
-    def _find_midnight(self, day: int) -> int:
-        if not MIN_TIME_US - DAY_US <= day * DAY_US <= MAX_TIME_US + DAY_US:
-            return MIN_TIME_US if day < 0 else MAX_TIME_US
-        return to_microseconds(datetime.fromordinal(_EPOCH_ORDINAL + day).replace(tzinfo=self.zone))
+
+@lru_cache(maxsize=4096)  # each midnight ends one interval and starts another, for every key
+def _find_midnight(day: int, zone: tzinfo) -> int:
+    if not MIN_TIME_US - DAY_US <= day * DAY_US <= MAX_TIME_US + DAY_US:
+        return MIN_TIME_US if day < 0 else MAX_TIME_US
+    return to_microseconds(datetime.fromordinal(_EPOCH_ORDINAL + day).replace(tzinfo=zone))
 
 
 def suggest_duration(span_us: int, max_interval_count: int) -> str:

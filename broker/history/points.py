@@ -19,6 +19,7 @@ from triplewire.broker.model import Term
 from triplewire.broker.namespaces import XSD
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+_EPOCH_WITHOUT_ZONE = _EPOCH.replace(tzinfo=None)
 _MICROSECOND = timedelta(microseconds=1)
 # A year short of Python's range at each end, so that the days of every time zone can be computed.
 MIN_TIME_US = (datetime(2, 1, 1, tzinfo=UTC) - _EPOCH) // _MICROSECOND
@@ -146,10 +147,10 @@ def to_microseconds(moment: datetime) -> int:
 
 def to_datetime(time_us: int) -> datetime:
     """Convert a time to a datetime in UTC."""
-    return _EPOCH + timedelta(microseconds=time_us)
+    return _EPOCH + _MICROSECOND * time_us
 
 
 def format_time(time_us: int) -> str:
     """Write a time in UTC, with no, three or six fractional digits."""
-    precision = "microseconds" if time_us % 1000 else "milliseconds" if time_us % 1_000_000 else "seconds"
-    return f"{to_datetime(time_us).isoformat(timespec=precision).removesuffix('+00:00')}Z"
+    text = (_EPOCH_WITHOUT_ZONE + _MICROSECOND * time_us).isoformat()  # a zone would double the cost
+    return f"{text.removesuffix('000')}Z"

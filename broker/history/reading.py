@@ -23,8 +23,16 @@ from .schema import connect_for_reading
 
 MAX_ROWS = 100_000
 _MAX_RESPONSE_CHARS = 64 * 1024 * 1024
+_SERIES_PER_BATCH = 1000
 _STEPS_PER_DEADLINE_CHECK = 200_000  # of SQLite's virtual machine; a few milliseconds
-_IN_RANGE = "FROM points WHERE series = :series AND time >= :start AND time < :end"
+_IN_RANGE = "FROM points WHERE series = ? AND time >= ? AND time < ?"
+_POINTS_SQL = f"SELECT time, type, number, text {_IN_RANGE} ORDER BY time"
+_FIRST_TIME_SQL = f"SELECT min(time) {_IN_RANGE}"
+_NTH_LAST_TIME_SQL = f"SELECT time {_IN_RANGE} ORDER BY time DESC LIMIT 1 OFFSET ? - 1"
+# The first range is that of the later intervals, whose first time is the last column.
+_AGGREGATES_SQL = (
+    f"SELECT sum(type != {NO_VALUE_TYPE}), min(number), max(number), avg(number), ({_FIRST_TIME_SQL}) {_IN_RANGE}"
+)
 
 # A term, or a text that stands for the IRI and for all literals with that text.
 KeyTerm: TypeAlias = NamedNode | BlankNode | Literal | str
@@ -94,7 +102,7 @@ class ReadDeadline:
 
     def check(self) -> None:
         """Raise `DeadlineExceeded` if the time is over."""
-        if self.remaining_s < 0:
+        if time.monotonic() > self._ends_at:
             raise DeadlineExceeded(f"reading the history took longer than {self._timeout_s:g} s (limits.query_s)")
 
 
@@ -131,8 +139,9 @@ class HistorySnapshot:
         self._check_deadline = check_deadline
         self._commit_count, last_record_ms = self._execute("SELECT commit_count, record_time_ms FROM state").fetchone()
         self.missing_periods = [Period(*row) for row in self._execute("SELECT * FROM missing ORDER BY start_time")]
-        if not is_complete:
-            self.missing_periods.append(Period(last_record_ms * 1000 or None, None))
+        if not is_complete:  # with times of their own, the waiting points can belong anywhere
+            is_after_last_record = last_record_ms and history.definition.time_index is None
+            self.missing_periods.append(Period(last_record_ms * 1000 if is_after_last_record else None, None))
 
     # --- keys ---------------------------------------------------------------------------------------------------
 
@@ -166,11 +175,14 @@ class HistorySnapshot:
 
     def _list_series(self, selection: Selection, first_key: str = "") -> Iterator[Series]:
         matches = self._match_keys(selection)
-        if matches is None:
-            return map(
-                Series._make, self._execute("SELECT key, id FROM series WHERE key >= ? ORDER BY key", (first_key,))
-            )
-        return iter(sorted(series for series in matches if series.key >= first_key))
+        if matches is not None:
+            yield from sorted(series for series in matches if series.key >= first_key)
+            return
+        # In batches, because an unfinished statement would keep the snapshot open after an error.
+        sql = "SELECT key, id FROM series WHERE key >= ? ORDER BY key LIMIT ?"
+        while rows := self._execute(sql, (first_key, _SERIES_PER_BATCH)).fetchall():
+            yield from map(Series._make, rows)
+            first_key = f"{rows[-1][0]}\x01"  # N-Triples escapes control characters, so no key comes between
 
     def _find_series_by_id(self, series_id: int) -> Series | None:
         row = self._execute("SELECT key, id FROM series WHERE id = ?", (series_id,)).fetchone()
@@ -189,8 +201,8 @@ class HistorySnapshot:
         lines = ["\t".join(f"?{name}" for name in (*self._history.definition.key_columns, "time", *value_columns))]
         size = 0
         next_page_start = None
-        oldest_us = MAX_TIME_US
-        for series, time_us, cells in self._read_rows(selection):
+        range_starts: set[int] = set()
+        for series, time_us, cells in self._read_rows(selection, range_starts.add):
             if len(lines) > (selection.limit or MAX_ROWS) or size > _MAX_RESPONSE_CHARS:
                 if selection.limit is None:
                     raise self._build_size_error(selection, has_too_many_rows=len(lines) > MAX_ROWS)
@@ -198,9 +210,8 @@ class HistorySnapshot:
                 break
             lines.append(f'{series.key}\t"{format_time(time_us)}"^^<{XSD}dateTime>\t{cells}')
             size += len(lines[-1])
-            oldest_us = min(oldest_us, time_us)
-        # The last values of the keys do not depend on a period before all of them.
-        start_us = oldest_us if selection.last_count is not None and len(lines) > 1 else selection.start_us
+        # If each key has enough points after a missing period, its last ones do not depend on that period.
+        start_us = min(range_starts) if selection.last_count is not None and range_starts else selection.start_us
         missing_periods = [
             period
             for period in self.missing_periods
@@ -209,15 +220,17 @@ class HistorySnapshot:
         cursor = self._history.file.recent_points.format_cursor(self._commit_count)
         return Page("\n".join([*lines, ""]), cursor, next_page_start, missing_periods)
 
-    def _read_rows(self, selection: Selection) -> Iterator[tuple[Series, int, str]]:
-        """Yield the series, the time and the further cells of each row."""
+    def _read_rows(
+        self, selection: Selection, note_start: Callable[[int], object]
+    ) -> Iterator[tuple[Series, int, str]]:
+        """Yield the series, the time and the further cells of each row. `note_start` gets the start of each range."""
         intervals = selection.intervals
         ranges = self._list_ranges(selection) if selection.cursor is None else self._list_changed_ranges(selection)
         for series, start_us, end_us in ranges:
             self._check_deadline()
-            bounds = {"series": series.id, "start": max(start_us, selection.start_us)}
-            bounds["end"] = min(end_us, selection.end_us)
-            rows = self._read_points(bounds) if intervals is None else self._aggregate_points(bounds, intervals)
+            note_start(start_us)
+            bounds = (series.id, max(start_us, selection.start_us), min(end_us, selection.end_us))
+            rows = self._read_points(*bounds) if intervals is None else self._aggregate_points(*bounds, intervals)
             for time_us, cells in rows:
                 yield series, time_us, cells
 
@@ -234,10 +247,8 @@ class HistorySnapshot:
             if page_start is not None and series.id == page_start.series_id:
                 start_us = page_start.time_us
             elif selection.last_count is not None:
-                row = self._execute(
-                    f"SELECT time {_IN_RANGE} ORDER BY time DESC LIMIT 1 OFFSET :count - 1",
-                    {"series": series.id, "start": start_us, "end": selection.end_us, "count": selection.last_count},
-                ).fetchone()
+                parameters = (series.id, start_us, selection.end_us, selection.last_count)
+                row = self._execute(_NTH_LAST_TIME_SQL, parameters).fetchone()
                 start_us = start_us if row is None else row[0]
             yield series, start_us, selection.end_us
 
@@ -247,35 +258,34 @@ class HistorySnapshot:
         points = self._history.file.recent_points.list_points(selection.cursor, self._commit_count)
         matches = self._match_keys(selection)
         series_by_id: dict[int, Series | None] = {series.id: series for series in matches or ()}
+        intervals = selection.intervals or Intervals(1)  # a microsecond has at most one point
         ranges = set()
         for series_id, time_us in points:
             if matches is None and series_id not in series_by_id:
                 series_by_id[series_id] = self._find_series_by_id(series_id)
             series = series_by_id.get(series_id)
             if series is not None and selection.start_us <= time_us < selection.end_us:
-                intervals = selection.intervals
-                ranges.add(
-                    (series, *((time_us, time_us + 1) if intervals is None else intervals.find_interval(time_us)))
-                )
+                ranges.add((series, *intervals.find_interval(time_us)))
         return sorted(ranges)
 
-    def _read_points(self, bounds: dict[str, int]) -> Iterator[tuple[int, str]]:
-        for time_us, *value in self._execute(f"SELECT time, type, number, text {_IN_RANGE} ORDER BY time", bounds):
-            yield time_us, format_value(*value)
+    def _read_points(self, series_id: int, start_us: int, end_us: int) -> Iterator[tuple[int, str]]:
+        for time_us, code, number, text in self._execute(_POINTS_SQL, (series_id, start_us, end_us)):
+            yield time_us, format_value(code, number, text)
 
-    def _aggregate_points(self, bounds: dict[str, int], intervals: Intervals) -> Iterator[tuple[int, str]]:
+    def _aggregate_points(
+        self, series_id: int, start_us: int, end_us: int, intervals: Intervals
+    ) -> Iterator[tuple[int, str]]:
         """Yield the intervals that have points. GROUP BY would sort all points first, and knows no time zones."""
-        (next_us,) = self._execute(f"SELECT min(time) {_IN_RANGE}", bounds).fetchone()
+        cursor = self._execute(_FIRST_TIME_SQL, (series_id, start_us, end_us))
+        (next_us,) = cursor.fetchone()
         while next_us is not None:
             self._check_deadline()
-            start_us, end_us = intervals.find_interval(next_us)
-            count, *numbers, next_us = self._execute(
-                f"SELECT sum(type != {NO_VALUE_TYPE}), min(number), max(number), avg(number), "  # noqa: S608 - only constants
-                "(SELECT min(time) FROM points WHERE series = :series AND time >= :stop AND time < :end) "
-                "FROM points WHERE series = :series AND time >= :start AND time < :stop",
-                bounds | {"start": next_us, "stop": min(end_us, bounds["end"])},
+            interval_start_us, interval_end_us = intervals.find_interval(next_us)
+            count, minimum, maximum, mean, next_us = cursor.execute(
+                _AGGREGATES_SQL, (series_id, interval_end_us, end_us, series_id, next_us, min(interval_end_us, end_us))
             ).fetchone()
-            yield start_us, "\t".join([str(count), *map(format_double, numbers)])
+            cells = f"{count}\t{format_double(minimum)}\t{format_double(maximum)}\t{format_double(mean)}"
+            yield interval_start_us, cells
 
     def _build_size_error(self, selection: Selection, *, has_too_many_rows: bool) -> RequestTooLarge:
         advice = f"read them in pages with limit={MAX_ROWS}"

@@ -67,9 +67,7 @@ def back_up(directory: Path, out: Path, copy_derived_files: DerivedFileCopier = 
     last_sequences = [segment.last_sequence_number for segment in report.segment_reports] + [
         entry.sequence_number for entry in report.snapshot_reports
     ]
-    size = sum(entry.size_bytes for entry in report.segment_reports) + sum(
-        entry.size_bytes for entry in report.snapshot_reports
-    )
+    size = sum(path.stat().st_size for path in out.rglob("*") if path.is_file())
     return BackupResult(max(last_sequences), size)
 
 

@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import json
 import math
-from contextlib import closing
+from contextlib import ExitStack, closing
+from itertools import repeat
 from random import Random
 from statistics import median
 
@@ -49,7 +50,8 @@ def write_year(directory, sensor_count):
             points = []
             for hour in range(first_hour, first_hour + HOURS_PER_COMMIT):
                 tenths = 150 - round(100 * math.cos(2 * math.pi * hour / HOURS))
-                points += [(key, start_us + hour * 3600 * 10**6, values[tenths + rng.randrange(50)]) for key in keys]
+                readings = rng.choices(values[tenths : tenths + 50], k=sensor_count)
+                points += zip(keys, repeat(start_us + hour * 3600 * 10**6), readings)
             file.append([Change(0, points)], Position(0, 0))
     return path.stat().st_size / (sensor_count * HOURS)
 
@@ -62,18 +64,27 @@ def measure_ms(broker, action, count):
     return (broker.read_cpu_ms_when_idle() - before_ms) / count
 
 
+def measure_read_ms(broker, parameters, row_count):
+    path = f"/history/observations?{parameters}"
+    assert len(json.loads(broker.get(path))["results"]["bindings"]) == row_count
+    return measure_ms(broker, lambda _: broker.get(path), 10)
+
+
 @pytest.mark.timeout(1800)
 def test_size_and_cost_of_reading(tmp_path):
-    figures = {}
-    for sensor_count in (115, 1150):
-        directory = tmp_path / str(sensor_count)
-        figures.setdefault("bytes for a point", []).append(write_year(directory, sensor_count))
-        with closing(MeasuredBroker("history", store_arguments=["--data", str(directory), *OBSERVATIONS])) as broker:
-            for name, (parameters, row_count) in READS.items():
-                path = f"/history/observations?{parameters}"
-                assert len(json.loads(broker.get(path))["results"]["bindings"]) == row_count
-                times_ms = [measure_ms(broker, lambda _, path=path: broker.get(path), 10) for _ in range(7)]
-                figures.setdefault(f"{name}, ms", []).append(median(times_ms))
+    directories = {sensor_count: tmp_path / str(sensor_count) for sensor_count in (115, 1150)}
+    figures = {"bytes for a point": [write_year(directory, count) for count, directory in directories.items()]}
+    with ExitStack() as stack:
+        brokers = [
+            stack.enter_context(
+                closing(MeasuredBroker("history", store_arguments=["--data", str(path), *OBSERVATIONS]))
+            )
+            for path in directories.values()
+        ]
+        for name, (parameters, row_count) in READS.items():
+            # The brokers take turns, so that other work on the machine affects both alike.
+            rounds = [[measure_read_ms(broker, parameters, row_count) for broker in brokers] for _ in range(7)]
+            figures[f"{name}, ms"] = list(map(median, zip(*rounds, strict=True)))
     table = BenchmarkTable("A history", "", "1 million points", "10 million")
     for name, cells in figures.items():
         table.add(name, *cells)

@@ -204,6 +204,16 @@ def test_changed_query_keeps_the_points_but_another_number_of_key_columns_is_ref
         start("--data", tmp_path, *history_arguments("values", "SELECT * { ?s ?p ?v }", key="s,p"))
 
 
+def test_query_that_cannot_be_evaluated_stops_the_start_and_changes_nothing(start, tmp_path):
+    broker = start("--data", tmp_path, *VALUES)
+    set_value(broker, "a", 1)
+    set_value(broker, "a", 2)
+    broker.kill()
+    with pytest.raises(RuntimeError, match=r"history\.values\.query"):
+        start("--data", tmp_path, *history_arguments("values", "SELECT * { ?s :value ?x BIND(:unknown(?x) AS ?v) }"))
+    assert read_values(start("--data", tmp_path, *VALUES)) == [("a", "1"), ("a", "2")]
+
+
 @pytest.mark.parametrize("statement", ["PRAGMA user_version = 2", "PRAGMA application_id = 1", "DROP TABLE state"])
 def test_file_in_an_unknown_format_stops_the_start(start, tmp_path, statement):
     start("--data", tmp_path, *VALUES).stop()

@@ -13,6 +13,7 @@ from support.following import journal, rows, update, wait_until_caught_up
 from support.running import RunningBroker, free_port
 from support.sharing import CountingClient, SharedDatasetCluster, wait_for_same_dataset, wait_for_updates
 from support.value_histories import (
+    EX,
     VALUES,
     get_history,
     history_arguments,
@@ -57,6 +58,8 @@ def test_late_follower_reports_the_past_as_missing_unless_it_gets_a_copy(start, 
     set_value(follower, "a", 3)
     assert read_points(follower, from_=missing_to) == read_points(leader, from_=missing_to)
     assert read_points(follower, last=1) == read_points(leader, last=1)
+    set_value(follower, "b", 1)
+    assert "Triplewire-Missing" in get_history(follower, "values", key=f"{EX}b", last=2).headers
     follower.stop()
     leader.stop()
     shutil.copy(tmp_path / "data/history/values.sqlite", tmp_path / "own")

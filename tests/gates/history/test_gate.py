@@ -146,6 +146,13 @@ def test_blank_node_is_selected_by_the_label_in_its_rows(broker):
     assert read_points(broker, "pairs", key=row[0]) == [row]
 
 
+def test_all_keys_are_read_in_order_also_if_one_starts_with_another(broker):
+    codes = [f'"{number}"{suffix}' for number in range(700) for suffix in ("", "@en", "@en-us")]
+    update(broker, f"INSERT DATA {{ :many :has [ :level 6 ; :code {', '.join(codes)} ] }}")
+    rows = [row for row in read_points(broker, "pairs") if row[0] == "many"]
+    assert [row[1] for row in rows] == sorted(str(number) for number in range(700) for _ in range(3))
+
+
 def test_list_describes_every_history(broker):
     observe(broker, ("listed", "2999-01-01T00:00:00Z", 1))
     histories = {history["name"]: history for history in HTTP.get(f"{broker.http}/history").json()["histories"]}
