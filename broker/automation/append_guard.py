@@ -43,9 +43,12 @@ class AppendGuard:
                 continue
             node = self._find_endangered_node(quad, parts)
             if node is not None and (load_rights is None or self._loaded_subjects.get(node) != load_rights):
+                name = graph_name_for_rights(graph)
+                # A change of the default graph can have consequences in a graph of which the client knows nothing.
+                subject_text = node[0] if rights.may_append(name) or rights.may_read(name) else "a subject"
                 raise Forbidden(
                     f"this client may only append, and retention.{self._policy.name} would delete the triples that "
-                    f"{node[0]} already has; send a new subject and its time in one request"
+                    f"{subject_text} already has; send a new subject and its time in one request"
                 )
             if load_rights is not None and not parts.has_quads(subject := (quad.subject, graph)):
                 self._loaded_subjects[subject] = load_rights

@@ -178,9 +178,12 @@ class _BatchChooser:
         probe = self._build_delta(deleted.intersection(matching), inserted.intersection(matching))
         if reasoner.add_consequences(probe) is not probe:  # the rules use or produce such quads
             return set(range(len(self._runs)))
-        lost = reasoner.add_consequences(self._build_delta(deleted, ())).deleted
-        gained = reasoner.add_consequences(self._build_delta((), inserted)).inserted
-        return self._find_affected_by_quads({*lost, *gained} - deleted - inserted, patterns)
+        changed: set[Quad] = set()
+        for change in (self._build_delta(deleted, ()), self._build_delta((), inserted)):
+            # A named graph gains an inferred triple that the default graph loses, and the reverse.
+            delta = reasoner.add_consequences(change)
+            changed.update(delta.deleted, delta.inserted)
+        return self._find_affected_by_quads(changed - deleted - inserted, patterns)
 
     def _build_delta(self, deleted: Iterable[Quad], inserted: Iterable[Quad]) -> QuadDelta:
         staged = PendingQuadChanges(self._store.view_asserted_quads())

@@ -13,6 +13,7 @@ class InferenceConfig:
     """Settings of inference. Without `rules`, nothing is inferred."""
 
     rules: tuple[str, ...] = ()
+    graphs: tuple[str, ...] = ()
     max_triples: PositiveInt = 250_000
 
 

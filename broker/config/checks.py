@@ -66,9 +66,7 @@ def _check_automation(config: Config) -> None:
     if paths and config.store.query_endpoint:
         raise InvalidSetting(paths[0], "requires the embedded store; remove this setting or store.query_endpoint")
     if config.inference.rules and config.sparql.union_default_graph:
-        raise InvalidSetting(
-            "inference.rules", "inference covers only the default graph; turn off sparql.union_default_graph"
-        )
+        raise InvalidSetting("inference.rules", "inference keeps graphs apart; turn off sparql.union_default_graph")
 
 
 def _check_histories(config: Config) -> None:

@@ -10,6 +10,6 @@ from .sections import Config
 def select_source_graphs(config: Config) -> SourceSelections:
     """Return the listed source graphs for each kind of derived graph. Raise `InvalidSetting` for an invalid list."""
     selections = {}
-    if config.inference.rules:
-        selections[DerivedKind.INFERRED] = GraphSelection(["default"], "inference.rules")
+    if config.inference.rules or config.inference.graphs:  # a follower needs no rules
+        selections[DerivedKind.INFERRED] = GraphSelection(["default", *config.inference.graphs], "inference.graphs")
     return selections

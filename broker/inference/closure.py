@@ -1,4 +1,4 @@
-"""Computing how the inferred triples change when the asserted triples change.
+"""Computing how the inferred triples of one graph change when its asserted triples change.
 
 Theory of operation. The method is delete and rederive:
 
@@ -8,197 +8,186 @@ Theory of operation. The method is delete and rederive:
 3. Add the consequences of all triples of step 2, until nothing new follows.
 
 Rules create no terms, so step 3 ends. The computation only reads the store, and needs no counters. Its only state
-besides the dataset are the generalized triples (graphs.py), which `recompute` finds again. There is therefore nothing
-else to repair after a failed write, a crash, or a change of the writer.
+besides the dataset are the generalized triples (graphs.py), which a recomputation finds again. There is therefore
+nothing else to repair after a failed write, a crash, or a change of the writer.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from collections.abc import Set as AbstractSet
 from typing import NamedTuple
 
-from pyoxigraph import Quad
-
-from triplewire.broker.derived_graphs import INFERRED_GRAPH
 from triplewire.broker.errors import RequestTooLarge
-from triplewire.broker.model import QuadDelta, Term
+from triplewire.broker.model import Term
 
-from .graphs import DEFAULT_GRAPH, Fact, PendingGraph, encode_generalized, is_generalized, to_fact
+from .graphs import STEPS_PER_CHECKPOINT, Fact, FactSource, PendingGraph, is_generalized
 from .joins import PredicateJoins, RuleIndex, RuleJoin
 
 
-class DeltaCorrection(NamedTuple):
-    """The difference between a change of the asserted quads and the resulting change of the store.
+class FactChange(NamedTuple):
+    """The triples that a set of triples gains and loses."""
 
-    The last two sets are the change of the generalized triples, as `encode_generalized` returns them.
+    inserted: set[Fact]
+    deleted: set[Fact]
+
+
+class Budget:
+    """The limits that the computations for one update share.
+
+    Args:
+        max_triples: The number of newly inferred triples above which `RequestTooLarge` is raised.
+        checkpoint: Called at intervals with the current location. It may raise to end the computation.
+
+    Attributes:
+        rule_location: The file and line of the rule that is being applied.
+        graph_location: Text that follows `rule_location` in errors, to name the graph.
+        counts_generalized: Whether generalized triples count toward `max_triples`.
     """
 
-    also_inserted: set[Quad]
-    not_inserted: set[Quad]
-    also_deleted: set[Quad]
-    not_deleted: set[Quad]
-    generalized_inserted: set[Quad]
-    generalized_deleted: set[Quad]
+    def __init__(self, max_triples: int, checkpoint: Callable[[str], None]) -> None:
+        self.rule_location = self.graph_location = ""
+        self.counts_generalized = True
+        self.step_count = 0
+        self._max_triples = max_triples
+        self._checkpoint = checkpoint
+        self._triple_count = 0
 
-    @classmethod
-    def create_empty(cls) -> DeltaCorrection:
-        """Return a correction that changes nothing."""
-        return cls(*(set() for _ in cls._fields))
+    def count_step(self) -> None:
+        """Count one unit of work."""
+        self.step_count += 1
+        if not self.step_count % STEPS_PER_CHECKPOINT:
+            self._checkpoint(self.rule_location and self.rule_location + self.graph_location)
+
+    def count_triple(self, fact: Fact) -> None:
+        """Count a newly inferred triple."""
+        self._triple_count += self.counts_generalized or not is_generalized(fact)
+        if self._triple_count > self._max_triples:
+            raise RequestTooLarge(
+                f"more than {self._max_triples} triples would be inferred (inference.max_triples), "
+                f"the last by the rule at {self.rule_location}{self.graph_location}: nothing has changed"
+            )
+
+
+class PendingIndex:
+    """A `RuleIndex` that also knows the schema which the computations for one update have added so far."""
+
+    def __init__(self, index: RuleIndex) -> None:
+        self.stored = index
+        self._newly_described: dict[Term, PredicateJoins | None] = {}
+
+    def add(self, fact: Fact) -> None:
+        """Note a new triple, which may be part of the schema."""
+        if fact[1] in self.stored.named_predicates:
+            self._newly_described.setdefault(fact[0])
+            self._newly_described.setdefault(fact[2])
+
+    def find_joins(self, predicate: Term) -> PredicateJoins:
+        """Return the joins that can start from a predicate."""
+        if predicate not in self._newly_described:
+            return self.stored.find_joins(predicate)
+        joins = self._newly_described[predicate]
+        if joins is None:
+            joins = self._newly_described[predicate] = self.stored.select_joins(predicate)
+        return joins
 
 
 class ClosureComputation:
-    """One computation of inferred triples. Call one of its public methods, once.
+    """One computation on the triples in `base`. Call one of its methods, once; each returns how the inferred change.
 
-    Args:
-        index: The rules and the stored graph.
-        max_triples: The number of newly inferred triples above which `RequestTooLarge` is raised.
-        checkpoint: Called at intervals with the location of the current rule. It may raise to end the computation.
+    Attributes:
+        graph: The asserted and inferred triples after the computation.
     """
 
-    def __init__(self, index: RuleIndex, max_triples: int, checkpoint: Callable[[str], None]) -> None:
+    def __init__(self, base: FactSource, index: PendingIndex, budget: Budget) -> None:
+        self.graph = PendingGraph(base, budget.count_step)
         self._index = index
-        self._stored = index.stored_graph
-        self._max_triples = max_triples
-        # A list that the callback shares, because a reference to `self` would leave large sets to the cycle collector.
-        location = self._current_rule_location = [""]
-        self._graph = PendingGraph(self._stored, lambda: checkpoint(location[0]))
-        self._correction = DeltaCorrection.create_empty()
-        self._newly_inferred: list[Fact] = []
-        self._counted_triple_count = 0
-        self._is_recomputing = False
+        self._budget = budget
+        self._inferred_before: AbstractSet[Fact] = frozenset()
+        self._newly_inferred: set[Fact] = set()
         self._unprocessed: list[Fact] = []
-        # The index knows only the stored schema. For these terms, the schema may have grown.
-        self._newly_described: dict[Term, PredicateJoins | None] = {}
 
-    def apply_change(self, delta: QuadDelta) -> DeltaCorrection:
-        """Compute the consequences of a change of the asserted triples."""
-        graph, correction = self._graph, self._correction
-        asserted = self._read_insertions(delta.inserted)
-        retracted = self._read_deletions(delta.deleted)
-        doubtful = self._find_dependents(retracted, asserted)
+    def apply_change(self, change: FactChange, is_inferred: Callable[[Fact], bool]) -> FactChange:
+        """Compute the consequences of a change of the asserted triples. `base` has all earlier consequences."""
+        graph, count_step = self.graph, self._budget.count_step
+        asserted, retracted = change
+        doubtful = self._inferred_before = self._find_dependents(change, is_inferred)
         graph.removed = set(doubtful)
+        no_longer_inferred = set()
         for fact in asserted:
-            graph.count_step()
-            if fact in self._stored:  # it was inferred until now
-                correction.not_inserted.add(Quad(*fact))
-                correction.also_deleted.add(Quad(*fact, INFERRED_GRAPH))
+            count_step()
+            if is_inferred(fact):
+                no_longer_inferred.add(fact)
             else:
                 self._add(fact)
         for fact in doubtful:
-            graph.count_step()
-            if any(any(join.derive(fact, graph)) for join in self._find_joins(fact[1]).backward):
+            count_step()
+            if any(any(join.derive(fact, graph)) for join in self._index.find_joins(fact[1]).backward):
                 self._add(fact)
         self._add_consequences()
-        for fact in retracted - graph.removed:
-            correction.not_deleted.add(Quad(*fact))
-            correction.also_inserted.add(Quad(*fact, INFERRED_GRAPH))
-        return self._finish(graph.removed - retracted)
+        self._newly_inferred |= retracted - graph.removed
+        return FactChange(self._newly_inferred, no_longer_inferred | (graph.removed - retracted))
 
-    def recompute(self) -> DeltaCorrection:
-        """Compute all inferred triples from the asserted ones, and return how they differ from the stored ones."""
-        self._is_recomputing = True
-        for fact in self._stored.read_inferred():
-            self._graph.count_step()
-            if fact in self._stored:
-                self._graph.removed.add(fact)
-            else:  # it was deleted by a program without the rules
-                self._correction.also_deleted.add(Quad(*fact, INFERRED_GRAPH))
-        for join in self._index.full_joins:
+    def recompute(self, inferred: set[Fact]) -> FactChange:
+        """Compute all consequences of `base` without its triples in `inferred`, whichever rules have produced those."""
+        self._inferred_before = inferred
+        self.graph.removed = set(inferred)
+        for join in self._index.stored.full_joins:
             self._apply_join(join, None)
         self._add_consequences()
-        correction = self._finish(self._graph.removed)
-        unchanged = correction.also_inserted & correction.also_deleted
-        correction.also_inserted.difference_update(unchanged)
-        correction.also_deleted.difference_update(unchanged)
-        return correction
+        return FactChange(self._newly_inferred, self.graph.removed)
 
-    def _read_insertions(self, quads: Iterable[Quad]) -> set[Fact]:
-        """Return the triples that become asserted."""
-        asserted = set()
-        for quad in quads:
-            self._graph.count_step()
-            if quad.graph_name == DEFAULT_GRAPH:
-                asserted.add(to_fact(quad))
-        return asserted
+    def extend(self, asserted: AbstractSet[Fact], inferred: Iterable[Fact]) -> FactChange:
+        """Compute what follows from `asserted` in addition to `base`, to replace the triples in `inferred`.
 
-    def _read_deletions(self, quads: Iterable[Quad]) -> set[Fact]:
-        """Return the triples that are no longer asserted. Clearing a graph also lists inferred triples as deleted."""
-        retracted = set()
-        for quad in quads:
-            self._graph.count_step()
-            if quad.graph_name == DEFAULT_GRAPH and not self._stored.is_inferred(fact := to_fact(quad)):
-                retracted.add(fact)
-            elif quad.graph_name in {DEFAULT_GRAPH, INFERRED_GRAPH}:
-                self._correction.not_deleted.add(quad)
-        return retracted
+        `base` has all its own consequences, so each new derivation starts from one of the other triples.
+        """
+        stale = self._inferred_before = set(inferred)
+        for fact in asserted:
+            self._budget.count_step()
+            if fact not in self.graph:
+                self._add(fact)
+        self._add_consequences()
+        return FactChange(self._newly_inferred, (stale - self.graph.added.facts) | (stale & asserted))
 
-    def _find_dependents(self, retracted: set[Fact], asserted: set[Fact]) -> set[Fact]:
+    def _find_dependents(self, change: FactChange, is_inferred: Callable[[Fact], bool]) -> set[Fact]:
         """Return the retracted triples, and the inferred triples that have a derivation from them."""
+        asserted, retracted = change
         doubtful = set(retracted)
         unprocessed = list(retracted)
         while unprocessed:
-            self._graph.count_step()
+            self._budget.count_step()
             fact = unprocessed.pop()
-            for join in self._index.find_joins(fact[1]).forward:
-                self._current_rule_location[0] = join.rule.location
-                for derived in join.derive(fact, self._graph):
-                    if derived not in doubtful and derived not in asserted and self._stored.is_inferred(derived):
+            for join in self._index.stored.find_joins(fact[1]).forward:
+                self._budget.rule_location = join.rule.location
+                for derived in join.derive(fact, self.graph):
+                    if derived not in doubtful and derived not in asserted and is_inferred(derived):
                         doubtful.add(derived)
                         unprocessed.append(derived)
         return doubtful
 
     def _add(self, fact: Fact) -> None:
-        self._graph.add(fact)
+        self.graph.add(fact)
+        self._index.add(fact)
         self._unprocessed.append(fact)
-        if fact[1] in self._index.named_predicates:
-            self._newly_described.setdefault(fact[0])
-            self._newly_described.setdefault(fact[2])
-
-    def _find_joins(self, predicate: Term) -> PredicateJoins:
-        if predicate not in self._newly_described:
-            return self._index.find_joins(predicate)
-        joins = self._newly_described[predicate]
-        if joins is None:
-            joins = self._newly_described[predicate] = self._index.select_joins(predicate)
-        return joins
 
     def _add_consequences(self) -> None:
         while self._unprocessed:
-            self._graph.count_step()
+            self._budget.count_step()
             fact = self._unprocessed.pop()
-            for join in self._find_joins(fact[1]).forward:
+            for join in self._index.find_joins(fact[1]).forward:
                 self._apply_join(join, fact)
 
     def _apply_join(self, join: RuleJoin, fact: Fact | None) -> None:
-        self._current_rule_location[0] = join.rule.location
-        graph = self._graph
+        self._budget.rule_location = join.rule.location
+        graph = self.graph
         missing = set()
         for derived in join.derive(fact, graph):
             if derived in graph or derived in missing:
                 continue
             missing.add(derived)
-            if derived not in graph.removed:
-                self._newly_inferred.append(derived)
-                # Generalized triples are found again by a start, where they must not count toward the limit.
-                self._counted_triple_count += not (self._is_recomputing and is_generalized(derived))
-                if self._counted_triple_count > self._max_triples:
-                    raise RequestTooLarge(
-                        f"more than {self._max_triples} triples would be inferred (inference.max_triples), "
-                        f"the last by the rule at {join.rule.location}: nothing has changed"
-                    )
+            if derived not in self._inferred_before:
+                self._newly_inferred.add(derived)
+                self._budget.count_triple(derived)
         for derived in missing:
             self._add(derived)
-
-    def _finish(self, no_longer_inferred: Iterable[Fact]) -> DeltaCorrection:
-        correction = self._correction
-        for quads, generalized_quads, facts in (
-            (correction.also_inserted, correction.generalized_inserted, self._newly_inferred),
-            (correction.also_deleted, correction.generalized_deleted, no_longer_inferred),
-        ):
-            for fact in facts:
-                self._graph.count_step()
-                if is_generalized(fact):
-                    generalized_quads.add(encode_generalized(fact))
-                else:
-                    quads.update((Quad(*fact), Quad(*fact, INFERRED_GRAPH)))
-        return correction

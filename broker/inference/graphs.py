@@ -1,4 +1,4 @@
-"""The default graph as rules see it: as it is stored, and as it will be after an update.
+"""Graphs as rules see them: as they are stored, and as they will be after an update.
 
 Triples are plain tuples here, because pyoxigraph's classes copy their terms on each access.
 
@@ -11,12 +11,12 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from collections.abc import Set as AbstractSet
 from itertools import chain, islice
-from typing import Any, TypeAlias
+from typing import Any, Protocol, TypeAlias
 
 import pyoxigraph
 from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad
 
-from triplewire.broker.derived_graphs import INFERRED_GRAPH
+from triplewire.broker.derived_graphs import DerivedKind, GraphSelection, SourceGraph
 from triplewire.broker.model import Term
 
 # A subject, a predicate and an object. In a lookup, None matches any term.
@@ -25,10 +25,11 @@ Fact: TypeAlias = tuple[Any, Any, Any]
 DEFAULT_GRAPH = DefaultGraph()
 STEPS_PER_CHECKPOINT = 500
 _NODE_TYPES = frozenset({NamedNode, BlankNode, type(None)})
-_PLACEHOLDER_PREDICATE = NamedNode("urn:triplewire:generalized")
+_PLACEHOLDER_PREDICATE = NamedNode("urn:triplewire:generalized")  # stands for the default graph
 _FIRST_PAGE_FACTS = 64
 _PAGE_GROWTH_FACTOR = 8
 _MAX_CACHED_FACTS = 30_000
+_MAX_CACHED_GRAPHS = 10_000
 
 
 def to_fact(quad: Quad) -> Fact:
@@ -46,14 +47,24 @@ def is_generalized(fact: Fact) -> bool:
     return type(fact[1]) is BlankNode
 
 
-def encode_generalized(fact: Fact) -> Quad:
-    """Return a quad that stands for a generalized triple, and can be serialized. Its graph is the predicate."""
-    return Quad(fact[0], _PLACEHOLDER_PREDICATE, fact[2], fact[1])
+def encode_generalized(fact: Fact, graph: SourceGraph) -> Quad:
+    """Return a quad that stands for a generalized triple, and can be serialized. Predicate and graph change places."""
+    return Quad(fact[0], graph if isinstance(graph, NamedNode) else _PLACEHOLDER_PREDICATE, fact[2], fact[1])
 
 
-def decode_generalized(quad: Quad) -> Fact:
-    """Return the generalized triple that `encode_generalized` has encoded."""
-    return quad.subject, quad.graph_name, quad.object
+def decode_generalized(quad: Quad) -> tuple[Fact, SourceGraph]:
+    """Return the generalized triple and the graph that `encode_generalized` has encoded."""
+    graph = DEFAULT_GRAPH if quad.predicate == _PLACEHOLDER_PREDICATE else quad.predicate
+    return (quad.subject, quad.graph_name, quad.object), graph
+
+
+class FactSource(Protocol):
+    """A set of triples that rules can be applied to."""
+
+    def __contains__(self, fact: Fact) -> bool: ...
+
+    def find(self, lookup: Fact) -> Iterable[Fact]:
+        """Return the triples that match a lookup."""
 
 
 class FactSet:
@@ -62,6 +73,9 @@ class FactSet:
     def __init__(self) -> None:
         self.facts: set[Fact] = set()  # use `add` and `discard` to change it
         self._indexes: dict[tuple[bool, bool, bool], dict[Fact, set[Fact]]] = {}
+
+    def __contains__(self, fact: Fact) -> bool:
+        return fact in self.facts
 
     def add(self, fact: Fact) -> None:
         """Add a triple. No lookup may be in progress."""
@@ -95,127 +109,226 @@ class FactSet:
         return index.get(lookup, ())
 
 
-class StoredGraph:
-    """The stored default graph, with a cache for the short lookups of `cached_predicates`.
+class _LookupCache:
+    """The results of short lookups, up to a total size. A key is a lookup, followed by its graph if that is named."""
 
-    Rules look up the same few schema triples again and again. Without the cache, Oxigraph would scan all
-    instances of a class to find the properties that have the class as their domain.
+    def __init__(self) -> None:
+        self.facts_by_key: dict[tuple[Any, ...], list[Fact]] = {}
+        self._size = 0
+
+    def add(self, key: tuple[Any, ...], facts: list[Fact]) -> None:
+        if self._size > _MAX_CACHED_FACTS:
+            self.clear()
+        self.facts_by_key[key] = facts
+        self._size += len(facts) + 1
+
+    def clear(self) -> None:
+        self.facts_by_key.clear()
+        self._size = 0
+
+
+class StoredGraphs:
+    """The stored graphs to which rules apply: the default graph, and the named graphs in `selection`.
+
+    Short lookups of `cached_predicates` are cached, because rules look up the same few schema triples again and again.
+    Without that, Oxigraph would scan all instances of a class to find the properties that have the class as their
+    domain. All named graphs share one cache.
 
     Attributes:
-        generalized: The generalized triples that follow from the stored graph.
+        generalized: The generalized triples of each graph that has any.
     """
 
-    def __init__(self, get_store: Callable[[], pyoxigraph.Store], cached_predicates: AbstractSet[Term]) -> None:
-        self.generalized = FactSet()
-        self._get_store = get_store
-        self._cached_predicates = cached_predicates
-        self._cache: dict[Fact, list[Fact]] = {}
-        self._cached_fact_count = 0
+    def __init__(
+        self,
+        get_store: Callable[[], pyoxigraph.Store],
+        selection: GraphSelection,
+        cached_predicates: AbstractSet[Term],
+    ) -> None:
+        self.get_store = get_store
+        self.cached_predicates = cached_predicates
+        self.generalized: dict[SourceGraph, FactSet] = {}
+        self._selection = selection
+        self._default_cache = _LookupCache()
+        self._named_cache = _LookupCache()
+        self.default = StoredGraph(DEFAULT_GRAPH, self, self._default_cache)
+        self._named_graphs: dict[NamedNode, StoredGraph] = {}
+
+    def get(self, name: object) -> StoredGraph | None:
+        """Return the graph with a name, or None if rules do not apply to it."""
+        if type(name) is not NamedNode:
+            return self.default if type(name) is DefaultGraph else None
+        graph = self._named_graphs.get(name)
+        if graph is None and name in self._selection:
+            graph = self._named_graphs[name] = StoredGraph(name, self, self._named_cache)
+            if len(self._named_graphs) > _MAX_CACHED_GRAPHS:
+                self._named_graphs.clear()
+        return graph
+
+    def has_match(self, lookup: Fact) -> bool:
+        """Return whether any of the graphs has a triple that matches a lookup, whose predicate is an IRI."""
+        if not is_legal(lookup):
+            return False
+        for quad in self.get_store().quads_for_pattern(*lookup, None):  # noqa: SIM110 - no generator may hold the iterator
+            if quad.graph_name in self._selection:
+                return True
+        return False
+
+    def change_generalized(self, deleted: Iterable[Quad], inserted: Iterable[Quad]) -> None:
+        """Delete and insert generalized triples, as `encode_generalized` returns them."""
+        for fact, name in map(decode_generalized, deleted):
+            self.generalized[name].discard(fact)
+            if not self.generalized[name].facts:
+                del self.generalized[name]
+        for fact, name in map(decode_generalized, inserted):
+            self.generalized.setdefault(name, FactSet()).add(fact)
+
+    def clear_caches(self) -> None:
+        """Drop all cached lookups."""
+        self._default_cache.clear()
+        self._named_cache.clear()
+
+
+class StoredGraph:
+    """One stored graph, with its generalized triples.
+
+    Attributes:
+        marker_graph: The derived graph that repeats the triples which are only inferred.
+    """
+
+    def __init__(self, name: SourceGraph, graphs: StoredGraphs, cache: _LookupCache) -> None:
+        self.name = name
+        self.marker_graph = DerivedKind.INFERRED.name_graph(name)
+        self._get_store = graphs.get_store
+        self._cached_predicates = graphs.cached_predicates
+        self._generalized_by_graph = graphs.generalized
+        self._cache = cache
+        # Passing the default graph explicitly doubles the time that it takes to build a quad.
+        self._name_if_any = (name,) if isinstance(name, NamedNode) else ()
 
     def __contains__(self, fact: Fact) -> bool:
-        return fact in self.generalized.facts if is_generalized(fact) else Quad(*fact) in self._get_store()
+        return fact in self.generalized if is_generalized(fact) else self.build_quad(fact) in self._get_store()
+
+    @property
+    def generalized(self) -> FactSet:
+        """The generalized triples that follow in this graph. Do not change them."""
+        return self._generalized_by_graph.get(self.name) or FactSet()
+
+    def build_quad(self, fact: Fact) -> Quad:
+        """Return a triple as a quad of this graph."""
+        return Quad(*fact, *self._name_if_any)
 
     def is_inferred(self, fact: Fact) -> bool:
         """Return whether a triple is stored only because rules imply it."""
         if is_generalized(fact):
-            return fact in self.generalized.facts
-        return Quad(*fact, INFERRED_GRAPH) in self._get_store()
+            return fact in self.generalized
+        return Quad(*fact, self.marker_graph) in self._get_store()
 
-    def read_inferred(self) -> set[Fact]:
-        """Return all triples that are stored only because rules imply them."""
-        markers = self._get_store().quads_for_pattern(None, None, None, INFERRED_GRAPH)
-        return {to_fact(quad) for quad in markers} | self.generalized.facts
+    def read_facts(self, count_step: Callable[[], None]) -> set[Fact]:
+        """Return the asserted and the inferred triples, without generalized ones."""
+        return _read_graph(self._get_store(), self.name, count_step)
+
+    def read_markers(self, count_step: Callable[[], None]) -> set[Fact]:
+        """Return the triples of `marker_graph`."""
+        return _read_graph(self._get_store(), self.marker_graph, count_step)
+
+    def is_smaller_than(self, size: int) -> bool:
+        """Return whether the graph has fewer than `size` triples, without counting any further."""
+        return len(list(islice(self._get_store().quads_for_pattern(None, None, None, self.name), size))) < size
 
     def find(self, lookup: Fact) -> Iterable[Fact]:
-        """Return the triples that match a lookup, without generalized ones. The result is false if there are none."""
-        facts = self._cache.get(lookup)
+        """Return the triples that match a lookup."""
+        key = lookup + self._name_if_any
+        facts: Iterable[Fact] | None = self._cache.facts_by_key.get(key)
         if facts is not None:
             return facts
-        if not is_legal(lookup) or is_generalized(lookup):
+        if not is_legal(lookup):
             return ()
-        store = self._get_store()
-        facts = _read_page(store, lookup, 0, _FIRST_PAGE_FACTS)
-        if len(facts) == _FIRST_PAGE_FACTS:
-            return _iter_pages(store, lookup, facts)
-        if lookup[1] in self._cached_predicates:
-            if self._cached_fact_count > _MAX_CACHED_FACTS:
-                self.clear_cache()
-            self._cache[lookup] = facts
-            self._cached_fact_count += len(facts) + 1
-        return facts
+        if is_generalized(lookup):
+            return self.generalized.find(lookup)
+        facts = page = self._read_page(lookup, 0, _FIRST_PAGE_FACTS)
+        if len(page) == _FIRST_PAGE_FACTS:
+            facts = self._iter_pages(lookup, page)
+        elif lookup[1] in self._cached_predicates:
+            self._cache.add(key, page)
+        # Building an index is not counted, because a computation that moves to a fork would never finish it here.
+        return facts if lookup[1] is not None else chain(facts, self.generalized.find(lookup))
 
     def invalidate(self, fact: Fact) -> None:
         """Drop the cached lookups that match a triple which was inserted or deleted."""
         subject, predicate, object_ = fact
         for lookup in (fact, (subject, predicate, None), (None, predicate, object_), (None, predicate, None)):
-            self._cache.pop(lookup, None)
+            self._cache.facts_by_key.pop(lookup + self._name_if_any, None)
 
-    def clear_cache(self) -> None:
-        """Drop all cached lookups."""
-        self._cache.clear()
-        self._cached_fact_count = 0
+    def _read_page(self, lookup: Fact, start: int, end: int) -> list[Fact]:
+        if None not in lookup:
+            return [lookup] if lookup in self else []
+        return [to_fact(quad) for quad in islice(self._get_store().quads_for_pattern(*lookup, self.name), start, end)]
+
+    def _iter_pages(self, lookup: Fact, page: list[Fact]) -> Iterator[Fact]:
+        """Yield all matches in growing pages. A suspended generator must not hold one of pyoxigraph's iterators."""
+        count = 0
+        while page:
+            yield from page
+            count += len(page)
+            page = self._read_page(lookup, count, count * _PAGE_GROWTH_FACTOR)
 
 
-def _read_page(store: pyoxigraph.Store, lookup: Fact, start: int, end: int) -> list[Fact]:
-    if None not in lookup:
-        return [lookup] if Quad(*lookup) in store else []
-    return [to_fact(quad) for quad in islice(store.quads_for_pattern(*lookup, DEFAULT_GRAPH), start, end)]
+def _read_graph(store: pyoxigraph.Store, name: SourceGraph, count_step: Callable[[], None]) -> set[Fact]:
+    facts = set()
+    for quad in store.quads_for_pattern(None, None, None, name):
+        count_step()
+        facts.add(to_fact(quad))
+    return facts
 
 
-def _iter_pages(store: pyoxigraph.Store, lookup: Fact, page: list[Fact]) -> Iterator[Fact]:
-    """Yield all matches in growing pages. A suspended generator must not hold one of pyoxigraph's iterators."""
-    count = 0
-    while page:
-        yield from page
-        count += len(page)
-        page = _read_page(store, lookup, count, count * _PAGE_GROWTH_FACTOR)
+class UnionGraph:
+    """A named graph together with the default graph. A lookup finds a triple twice if both graphs assert it."""
+
+    def __init__(self, named: FactSource, default: FactSource) -> None:
+        self._named = named
+        self._default = default
+
+    def __contains__(self, fact: Fact) -> bool:
+        return fact in self._named or fact in self._default
+
+    def find(self, lookup: Fact) -> Iterable[Fact]:
+        """Return the triples that match a lookup."""
+        return chain(self._named.find(lookup), self._default.find(lookup))
 
 
 class PendingGraph:
-    """The stored default graph with changes that are not written yet.
-
-    It also counts the steps of a computation, and calls `checkpoint` at intervals, which may raise to end it.
+    """A graph with changes that are not written yet. It calls `count_step` for each triple that a lookup reads.
 
     Attributes:
-        removed: Stored triples that are hidden.
+        added: Triples that `base` does not have.
+        removed: Triples of `base` that are hidden.
     """
 
-    def __init__(self, stored: StoredGraph, checkpoint: Callable[[], None]) -> None:
-        self._added = FactSet()
+    def __init__(self, base: FactSource, count_step: Callable[[], None]) -> None:
+        self.added = FactSet()
         self.removed: set[Fact] = set()
-        self._stored = stored
-        self._checkpoint = checkpoint
-        self._step_count = 0
+        self._base = base
+        self._count_step = count_step
 
     def __contains__(self, fact: Fact) -> bool:
-        return fact in self._added.facts or (fact not in self.removed and fact in self._stored)
-
-    def count_step(self) -> None:
-        """Count one unit of work."""
-        self._step_count += 1
-        if not self._step_count % STEPS_PER_CHECKPOINT:
-            self._checkpoint()
+        return fact in self.added.facts or (fact not in self.removed and fact in self._base)
 
     def add(self, fact: Fact) -> None:
         """Add a triple that the graph does not contain. No lookup may be in progress."""
         if fact in self.removed:
             self.removed.remove(fact)
         else:
-            self._added.add(fact)
+            self.added.add(fact)
 
     def find(self, lookup: Fact) -> Iterator[Fact]:
         """Yield the triples that match a lookup."""
-        removed = self.removed
-        stored = self._stored.find(lookup)
-        if self._stored.generalized.facts and type(lookup[1]) is not NamedNode:
-            # Building an index is not counted, because a computation that moves to a fork would never finish it here.
-            stored = chain(stored, self._stored.generalized.find(lookup))
-        for fact in stored:
-            self.count_step()
+        removed, count_step = self.removed, self._count_step
+        for fact in self._base.find(lookup):
+            count_step()
             if not removed or fact not in removed:
                 yield fact
-        for fact in self._added.find(lookup, self.count_step):
-            self.count_step()
+        for fact in self.added.find(lookup, count_step):
+            count_step()
             yield fact
 
 

@@ -3,7 +3,7 @@
 Each pattern of a rule is compiled to a join that starts from a triple which matches that pattern. A pattern such as
 `?x ?p ?y` matches every triple, but its rule usually has a *guard* such as `?p rdfs:domain ?c`. The index leaves
 out the joins whose guards have no match for a predicate. So a reading whose predicate the schema does not mention
-costs one dictionary lookup.
+costs one dictionary lookup. All graphs share the index, so a guard counts as matched if any of them has a match.
 """
 
 from __future__ import annotations
@@ -15,9 +15,10 @@ from typing import Any, NamedTuple
 
 import pyoxigraph
 
+from triplewire.broker.derived_graphs import GraphSelection
 from triplewire.broker.model import QuadDelta, Term
 
-from .graphs import DEFAULT_GRAPH, Fact, PendingGraph, StoredGraph, is_legal, to_fact
+from .graphs import Fact, PendingGraph, StoredGraphs, is_legal, to_fact
 from .rules import Pattern, Rule
 
 _MAX_CACHED_PREDICATES = 10_000
@@ -73,16 +74,16 @@ class RuleJoin:
                 comparisons.append((position, self._slots[term]))
         return _Step(itemgetter(*lookup_slots), tuple(assignments), tuple(comparisons))
 
-    def can_start_from(self, predicate: Term, graph: StoredGraph | None) -> bool:
-        """Return whether a triple with this predicate can have solutions: in `graph`, or else in any graph."""
+    def can_start_from(self, predicate: Term, graphs: StoredGraphs | None) -> bool:
+        """Return whether a triple with this predicate can have solutions: in `graphs`, or else with any schema."""
         if not isinstance(self._predicate, str):
             return self._predicate == predicate
 
         def resolve(term: Term | str) -> Term | None:
             return predicate if term == self._predicate else None if isinstance(term, str) else term
 
-        return graph is None or all(
-            graph.find((resolve(guard[0]), guard[1], resolve(guard[2]))) for guard in self._guards
+        return graphs is None or all(
+            graphs.has_match((resolve(guard[0]), guard[1], resolve(guard[2]))) for guard in self._guards
         )
 
     def derive(self, fact: Fact | None, graph: PendingGraph) -> Iterator[Fact]:
@@ -126,16 +127,18 @@ class RuleIndex:
     """The joins of all rules, by predicate. Call `invalidate` after every write of the store.
 
     Attributes:
-        stored_graph: The default graph of the store.
+        stored_graphs: The graphs in `selection`.
         named_predicates: The predicates that the bodies of rules name.
         full_joins: For each rule, the join that finds all its solutions.
     """
 
-    def __init__(self, rules: Sequence[Rule], get_store: Callable[[], pyoxigraph.Store]) -> None:
+    def __init__(
+        self, rules: Sequence[Rule], get_store: Callable[[], pyoxigraph.Store], selection: GraphSelection
+    ) -> None:
         self.named_predicates = frozenset(
             predicate for rule in rules for _, predicate, _ in rule.body if not isinstance(predicate, str)
         )
-        self.stored_graph = StoredGraph(get_store, self.named_predicates)
+        self.stored_graphs = StoredGraphs(get_store, selection, self.named_predicates)
         self.full_joins = [RuleJoin(rule, None, rule.body) for rule in rules]
         self._all_joins = PredicateJoins(
             [
@@ -153,24 +156,24 @@ class RuleIndex:
         if joins is None:
             if len(self._joins_by_predicate) >= _MAX_CACHED_PREDICATES:
                 self._joins_by_predicate.clear()
-            joins = self._joins_by_predicate[predicate] = self.select_joins(predicate, self.stored_graph)
+            joins = self._joins_by_predicate[predicate] = self.select_joins(predicate, self.stored_graphs)
         return joins
 
-    def select_joins(self, predicate: Term, graph: StoredGraph | None = None) -> PredicateJoins:
-        """Return the joins that can start from a predicate: in `graph`, or else with any schema."""
+    def select_joins(self, predicate: Term, graphs: StoredGraphs | None = None) -> PredicateJoins:
+        """Return the joins that can start from a predicate: in `graphs`, or else with any schema."""
         return PredicateJoins(
-            *([join for join in joins if join.can_start_from(predicate, graph)] for joins in self._all_joins)
+            *([join for join in joins if join.can_start_from(predicate, graphs)] for joins in self._all_joins)
         )
 
     def invalidate(self, delta: QuadDelta) -> None:
         """Drop whatever is cached about the triples that a write has changed."""
         if len(delta.inserted) + len(delta.deleted) > _MAX_QUADS_INVALIDATED_ONE_BY_ONE:
-            self.stored_graph.clear_cache()
+            self.stored_graphs.clear_caches()
             self._joins_by_predicate.clear()
             return
         for quad in chain(delta.inserted, delta.deleted):
-            if quad.predicate in self.named_predicates and quad.graph_name == DEFAULT_GRAPH:
+            if quad.predicate in self.named_predicates and (graph := self.stored_graphs.get(quad.graph_name)):
                 fact = to_fact(quad)
-                self.stored_graph.invalidate(fact)
+                graph.invalidate(fact)
                 self._joins_by_predicate.pop(fact[0], None)
                 self._joins_by_predicate.pop(fact[2], None)

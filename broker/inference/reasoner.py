@@ -1,7 +1,8 @@
 """The reasoner, which extends the delta of each update by its consequences before the delta is written.
 
-Inferred triples are stored in the default graph, so queries, subscriptions, the journal and followers need to know
-nothing about rules. The graph `urn:triplewire:inferred` repeats those that are not also asserted.
+Inferred triples are stored in the graph that they follow from, so queries, subscriptions, the journal and followers
+need to know nothing about rules. That graph's *marker graph*, such as `urn:triplewire:inferred`, repeats those that are
+not also asserted.
 
 The planners see the store through `AssertedQuads`, so their delta is the change of the *asserted* quads. The reasoner
 turns that into the change of the store.
@@ -11,32 +12,34 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
-from itertools import chain
+from itertools import chain, filterfalse
 from typing import Any, cast
 
 import pyoxigraph
-from pyoxigraph import Quad
+from pyoxigraph import NamedNode, Quad
 
 from triplewire.broker.config import Config
+from triplewire.broker.config.derived import select_source_graphs
 from triplewire.broker.dataset.dataset import Dataset
-from triplewire.broker.derived_graphs import INFERRED_GRAPH
+from triplewire.broker.derived_graphs import DerivedKind, is_derived_graph
 from triplewire.broker.errors import DeadlineExceeded, RequestTooLarge
 from triplewire.broker.model import QuadDelta
-from triplewire.broker.update.derived import add_graph_drops
+from triplewire.broker.rights import ALL_RIGHTS, NO_RIGHTS, Rights
+from triplewire.broker.update.derived import add_graph_drops, compute_removal_delta
 from triplewire.broker.update.general_planner import WhereClauseEvaluator
 from triplewire.broker.update.quad_sets import amend_quad_set
 
-from .closure import ClosureComputation, DeltaCorrection
-from .graphs import DEFAULT_GRAPH, decode_generalized, encode_generalized, to_fact
+from .closure import Budget
+from .correction import CorrectionBuilder, DeltaCorrection
+from .graphs import DEFAULT_GRAPH, StoredGraph, encode_generalized, to_fact
 from .joins import RuleIndex
 from .rules import Rule
 from .runner import Computation, ComputationRunner
 from .stamp import InferenceStamp
 
 _QUADS_PER_PAUSE = 1024
-_ONLY_INFERRED_GRAPH = frozenset({INFERRED_GRAPH})
 
 
 class AssertedQuads:
@@ -50,11 +53,8 @@ class AssertedQuads:
     def __contains__(self, quad: Quad) -> bool:
         if quad not in self._store:
             return False
-        graph = quad.graph_name
-        index = self._index
-        if graph != DEFAULT_GRAPH:
-            return True
-        return not (index.find_joins(quad.predicate).backward and index.stored_graph.is_inferred(to_fact(quad)))
+        graph = self._index.stored_graphs.get(quad.graph_name)
+        return not (graph and self._index.find_joins(quad.predicate).backward and graph.is_inferred(to_fact(quad)))
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._store, name)
@@ -70,17 +70,20 @@ class RuleReasoner:
         self._rule_count = len(rules)
         self._max_triples = config.inference.max_triples
         self._timeout_s = config.limits.update_s
-        self._index = RuleIndex(rules, lambda: dataset.store)
+        selection = select_source_graphs(config)[DerivedKind.INFERRED]
+        self._index = RuleIndex(rules, lambda: dataset.store, selection)
+        self._graphs = self._index.stored_graphs
+        self._named_graphs: set[object] = set()  # those of the selection that exist
         self._runner = ComputationRunner(dataset, evaluator)
         self._pause = None if evaluator is None else evaluator.release_store_lock_briefly
         self._triple_count = self._refused_count = 0
         self._busy_s = 0.0
         # By how much the last computed delta changes the count, once it is written.
         self._unwritten_growth = 0
-        # The correction of that delta, if it changes the triples of properties without a name.
-        self._unwritten_correction: DeltaCorrection | None = None
+        # The generalized triples that the same delta deletes and inserts, if any.
+        self._unwritten_generalized: tuple[set[Quad], set[Quad]] | None = None
         storage = dataset.persistent_storage
-        self._stamp = InferenceStamp(storage, rules) if storage is not None and rules else None
+        self._stamp = InferenceStamp(storage, rules, config.inference.graphs) if storage is not None and rules else None
         dataset.add_change_listener(self._record_write)
 
     def start(self, recompute_and_write: Callable[[], None]) -> None:
@@ -93,8 +96,9 @@ class RuleReasoner:
         if stamp is None:
             recompute_and_write()
         else:
+            self._list_named_graphs()
             self._triple_count = self._count_inferred_triples() if stamp.triple_count is None else stamp.triple_count
-        if self._stamp is not None and not self._index.stored_graph.generalized.facts:
+        if self._stamp is not None and not self._graphs.generalized:
             self._stamp.write(self._triple_count)
 
     def close(self) -> None:
@@ -106,64 +110,92 @@ class RuleReasoner:
         """Return the store as the planners must see it."""
         return cast("pyoxigraph.Store", AssertedQuads(self._dataset.store, self._index))
 
-    def add_consequences(self, delta: QuadDelta) -> QuadDelta:
-        """Turn a change of the asserted quads into the change of the store.
+    def add_consequences(self, delta: QuadDelta, rights: Rights = NO_RIGHTS) -> QuadDelta:
+        """Turn a change of the asserted quads into the change of the store. Errors name only graphs in `rights`.
 
         Raises:
             BrokerError, CannotRunInline: As `ComputationRunner.run` does.
         """
         self._unwritten_growth = 0
-        self._unwritten_correction = None
-        if DEFAULT_GRAPH in delta.emptied_graphs and not delta.inserted:
-            return self._delete_all_inferred(delta)
-        if not self._concerns_rules(delta):
-            return delta
-        correction = self._run(
-            lambda check: ClosureComputation(self._index, self._max_triples, check).apply_change(delta),
-            self._timeout_s,
-        )
-        return self._apply_correction(delta, correction)
+        self._unwritten_generalized = None
+        result = delta
+        if concerned_names := self._find_concerned_graphs(delta):
+            if DEFAULT_GRAPH in concerned_names:  # its triples take part in every graph
+                concerned_names |= self._named_graphs | delta.implicitly_created_graphs
+            named_graphs = self._get_graphs(concerned_names - {DEFAULT_GRAPH} - delta.emptied_graphs)
+            if named_graphs or DEFAULT_GRAPH not in delta.emptied_graphs:
+                correction = self._run(
+                    lambda check: self._create_builder(check, rights).apply_change(delta, named_graphs), self._timeout_s
+                )
+                result = self._apply_correction(delta, correction)
+        # Nothing follows in an empty graph, and the delta lists its inferred triples as deleted.
+        return self._drop_markers(result, self._get_graphs(delta.emptied_graphs)) if delta.emptied_graphs else result
 
     def recompute(self) -> QuadDelta:
-        """Return the delta that makes the inferred triples agree with the rules, whichever rules have produced them.
+        """Return the delta that makes the inferred triples agree with the settings, whichever have produced them.
 
         Raises:
             BrokerError: As `ComputationRunner.run` does. There is no time limit.
         """
-        correction = self._run(
-            lambda check: ClosureComputation(self._index, self._max_triples, check).recompute(), math.inf
-        )
         store = self._dataset.store
+        self._list_named_graphs()
+        self._unwritten_growth = 0
+        self._unwritten_generalized = None
+        if not self._rule_count:
+            self._triple_count = 0
+            return compute_removal_delta(store, DerivedKind.INFERRED, self._pause)
+        for name in self._graphs.generalized.keys() - self._named_graphs - {DEFAULT_GRAPH}:
+            del self._graphs.generalized[name]
+        named_graphs = self._get_graphs(self._named_graphs)
+        correction = self._run(lambda check: self._create_builder(check, ALL_RIGHTS).recompute(named_graphs), math.inf)
+        removal = compute_removal_delta(store, DerivedKind.INFERRED, self._pause, {DEFAULT_GRAPH, *self._named_graphs})
         self._triple_count = self._count_inferred_triples()
-        delta = self._apply_correction(QuadDelta(frozenset(), frozenset()), correction)
+        delta = self._apply_correction(removal, correction)
         self._update_generalized_triples()  # they can change although the delta is empty, and so is never written
-        if not self._rule_count and store.contains_named_graph(INFERRED_GRAPH):
-            return replace(delta, dropped_graphs=_ONLY_INFERRED_GRAPH)
         return delta
 
     def health(self) -> dict[str, Any]:
         """Return the `inference` section of the health report."""
         return {
             "rules": self._rule_count,
+            "graphs": len(self._named_graphs),
             "triples": self._triple_count,
             "busy_s": round(self._busy_s, 3),
             "background": self._runner.fork_count,
             "refused": self._refused_count,
         }
 
-    def _count_inferred_triples(self) -> int:
-        solutions = self._dataset.store.query(f"SELECT (COUNT(*) AS ?n) {{ GRAPH {INFERRED_GRAPH} {{ ?s ?p ?o }} }}")
-        assert isinstance(solutions, pyoxigraph.QuerySolutions)
-        return sum(int(solution[0].value) for solution in solutions)
+    def _list_named_graphs(self) -> None:
+        self._named_graphs = set(filter(self._graphs.get, self._dataset.store.named_graphs()))
 
-    def _concerns_rules(self, delta: QuadDelta) -> bool:
-        """Return whether a rule can use or produce a changed quad."""
+    def _get_graphs(self, names: Iterable[object]) -> list[StoredGraph]:
+        """Return the graphs with some names, as far as rules apply to them."""
+        return list(filter(None, map(self._graphs.get, names)))
+
+    def _count_inferred_triples(self) -> int:
+        count = 0
+        for graph in self._get_graphs([DEFAULT_GRAPH, *self._named_graphs]):
+            query = "SELECT (COUNT(*) AS ?n) { ?s ?p ?o }"
+            solutions = self._dataset.store.query(query, default_graph=graph.marker_graph)
+            assert isinstance(solutions, pyoxigraph.QuerySolutions)
+            count += sum(int(solution[0].value) for solution in solutions)
+        return count
+
+    def _find_concerned_graphs(self, delta: QuadDelta) -> set[object]:
+        """Return graphs in which a rule can use or produce a changed quad: all of them, or at least the default one."""
+        names: set[object] = set()
         for number, quad in enumerate(chain(delta.inserted, delta.deleted), 1):
-            if quad.graph_name == DEFAULT_GRAPH and any(self._index.find_joins(quad.predicate)):
-                return True
+            name = quad.graph_name
+            if name not in names and self._graphs.get(name) and any(self._index.find_joins(quad.predicate)):
+                names.add(name)
+                if name == DEFAULT_GRAPH:
+                    break
             if not number % _QUADS_PER_PAUSE and self._pause is not None:
                 self._pause()
-        return False
+        return names
+
+    def _create_builder(self, checkpoint: Callable[[str], None], rights: Rights) -> CorrectionBuilder:
+        return CorrectionBuilder(self._index, Budget(self._max_triples, checkpoint), rights)
 
     def _run(self, compute: Computation, timeout_s: float) -> DeltaCorrection:
         started_at = time.perf_counter()
@@ -175,49 +207,48 @@ class RuleReasoner:
         finally:
             self._busy_s += time.perf_counter() - started_at
 
-    def _delete_all_inferred(self, delta: QuadDelta) -> QuadDelta:
-        """Complete a delta that empties the default graph. Nothing follows from an empty graph."""
-        delta = add_graph_drops(self._dataset.store, delta, [INFERRED_GRAPH], self._pause)
-        self._unwritten_growth = -self._triple_count
-        generalized = set(map(encode_generalized, self._index.stored_graph.generalized.facts))
-        self._unwritten_correction = DeltaCorrection.create_empty()._replace(generalized_deleted=generalized)
-        return delta
+    def _drop_markers(self, delta: QuadDelta, graphs: list[StoredGraph]) -> QuadDelta:
+        """Complete a delta that empties some graphs by dropping their markers and their generalized triples."""
+        result = add_graph_drops(self._dataset.store, delta, [graph.marker_graph for graph in graphs], self._pause)
+        self._unwritten_growth -= len(result.deleted) - len(delta.deleted)
+        deleted, inserted = self._unwritten_generalized or (set(), set())
+        deleted.update(encode_generalized(fact, graph.name) for graph in graphs for fact in graph.generalized.facts)
+        self._unwritten_generalized = deleted, inserted
+        return result
 
     def _apply_correction(self, delta: QuadDelta, correction: DeltaCorrection) -> QuadDelta:
         if correction.generalized_inserted and self._stamp is not None:
             self._stamp.remove()
-        added_count, removed_count = (
-            sum(quad.graph_name == INFERRED_GRAPH for quad in quads)
-            for quads in (correction.also_inserted, correction.also_deleted)
-        )
-        new_graphs = delta.implicitly_created_graphs
-        if added_count and not self._dataset.store.contains_named_graph(INFERRED_GRAPH):
-            new_graphs |= _ONLY_INFERRED_GRAPH
-        result = QuadDelta(
+        if correction.generalized_inserted or correction.generalized_deleted:
+            self._unwritten_generalized = correction.generalized_deleted, correction.generalized_inserted
+        added_counts, removed_counts = map(_count_markers, (correction.also_inserted, correction.also_deleted))
+        self._unwritten_growth = sum(added_counts.values()) - sum(removed_counts.values())
+        new_graphs = filterfalse(self._dataset.store.contains_named_graph, added_counts)
+        return replace(
+            delta,
             inserted=amend_quad_set(delta.inserted, correction.not_inserted, correction.also_inserted),
             deleted=amend_quad_set(delta.deleted, correction.not_deleted, correction.also_deleted),
-            created_graphs=delta.created_graphs,
-            dropped_graphs=delta.dropped_graphs,
-            emptied_graphs=delta.emptied_graphs,
-            implicitly_created_graphs=new_graphs,
+            implicitly_created_graphs=delta.implicitly_created_graphs.union(new_graphs),
         )
-        self._unwritten_growth = added_count - removed_count
-        if correction.generalized_inserted or correction.generalized_deleted:
-            self._unwritten_correction = correction
-        return result
 
     def _record_write(self, delta: QuadDelta) -> None:
         self._index.invalidate(delta)
+        if delta.created_graphs or delta.implicitly_created_graphs or delta.dropped_graphs:
+            self._named_graphs -= delta.dropped_graphs
+            self._named_graphs.update(filter(self._graphs.get, delta.created_graphs | delta.implicitly_created_graphs))
         self._triple_count += self._unwritten_growth
         self._unwritten_growth = 0
         self._update_generalized_triples()
 
     def _update_generalized_triples(self) -> None:
-        correction = self._unwritten_correction
-        self._unwritten_correction = None
-        if correction is not None:
-            generalized = self._index.stored_graph.generalized
-            for quad in correction.generalized_deleted:
-                generalized.discard(decode_generalized(quad))
-            for quad in correction.generalized_inserted:
-                generalized.add(decode_generalized(quad))
+        if self._unwritten_generalized is not None:
+            self._graphs.change_generalized(*self._unwritten_generalized)
+            self._unwritten_generalized = None
+
+
+def _count_markers(quads: Iterable[Quad]) -> dict[NamedNode, int]:
+    counts: dict[Any, int] = {}
+    for quad in quads:
+        graph = quad.graph_name
+        counts[graph] = counts.get(graph, 0) + 1
+    return {graph: count for graph, count in counts.items() if is_derived_graph(graph)}

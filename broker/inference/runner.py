@@ -22,7 +22,7 @@ from triplewire.broker.journal.quad_lines import parse_quads, serialize_quads
 from triplewire.broker.readers.forking import run_job_in_forked_process
 from triplewire.broker.update.general_planner import WhereClauseEvaluator
 
-from .closure import DeltaCorrection
+from .correction import DeltaCorrection
 from .graphs import STEPS_PER_CHECKPOINT
 
 # A function that takes the `checkpoint` of a `ClosureComputation`, and runs that computation.

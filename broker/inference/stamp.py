@@ -1,10 +1,10 @@
 """The file `journal/inference.json`, which lets a start skip the recomputation of the inferred triples.
 
-The stamp says that, from one record on, every write of one *epoch* was made with certain rules. Each opening of a data
-directory starts a new epoch, in every version and also for an offline load. So the stamp holds only for the very next
-opening, and a program that writes without these rules invalidates it implicitly. A kill does not, because a record
-has an update together with its consequences. The file is in the journal's folder so that it leaves with the records
-when a backup replaces them.
+The stamp says that, from one record on, every write of one *epoch* was made with certain rules and graphs. Each opening
+of a data directory starts a new epoch, in every version and also for an offline load. So the stamp holds only for the
+very next opening, and a program that writes without these rules invalidates it implicitly. A kill does not, because a
+record has an update together with its consequences. The file is in the journal's folder so that it leaves with the
+records when a backup replaces them.
 
 The stamp also has the number of inferred triples after its record, and a stop renews both. So only a start after a kill
 has to count them.
@@ -38,13 +38,14 @@ class ValidStamp(NamedTuple):
 
 
 class InferenceStamp:
-    """The stamp of a data directory, for the rules of this start."""
+    """The stamp of a data directory, for the rules and the listed graphs of this start."""
 
-    def __init__(self, storage: PersistentStorage, rules: Sequence[Rule]) -> None:
+    def __init__(self, storage: PersistentStorage, rules: Sequence[Rule], graphs: Sequence[str]) -> None:
         self._storage = storage
         self._path = storage.directory / SEGMENTS_FOLDER / "inference.json"
         # Another version may infer other triples from the same rules.
         parts = [version("triplewire"), pyoxigraph.__version__, *sorted(repr((rule.head, rule.body)) for rule in rules)]
+        parts += sorted(set(graphs))
         self._digest = hashlib.sha256("\n".join(parts).encode()).hexdigest()
         self._is_written = False
 

@@ -19,6 +19,7 @@ from triplewire.broker.model import (
     VariableValues,
 )
 from triplewire.broker.readers.query import CancelCheck, ResultFormatChooser, SerializedResultSink
+from triplewire.broker.rights import Rights
 from triplewire.broker.runtime.threads import FairLock
 
 # Called just before a write with its delta, with an upper bound of the delta, or with None if nothing is known about
@@ -54,8 +55,8 @@ class Reasoner(GraphDeriver, Protocol):
     def view_asserted_quads(self) -> pyoxigraph.Store:
         """Return a view of the store for which `in` is false of inferred quads."""
 
-    def add_consequences(self, delta: QuadDelta) -> QuadDelta:
-        """Turn a change of the asserted quads into the change of the store."""
+    def add_consequences(self, delta: QuadDelta, rights: Rights = ...) -> QuadDelta:
+        """Turn a change of the asserted quads into the change of the store. Errors name only graphs in `rights`."""
 
     def health(self) -> dict[str, Any]:
         """Return the `inference` section of the health report."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Container, Iterable
 from collections.abc import Set as AbstractSet
 from dataclasses import replace
 from itertools import chain, filterfalse
@@ -78,10 +78,17 @@ def add_graph_drops(store: pyoxigraph.Store, delta: QuadDelta, graphs: Iterable[
     )
 
 
-def compute_removal_delta(store: pyoxigraph.Store, kind: DerivedKind, pause: Pause) -> QuadDelta:
-    """Return the delta that drops all derived graphs of a kind, and deletes the triples that they mark as inferred."""
+def compute_removal_delta(
+    store: pyoxigraph.Store, kind: DerivedKind, pause: Pause, kept_sources: Container[object] = ()
+) -> QuadDelta:
+    """Return the delta that drops the derived graphs of a kind, except those of `kept_sources`.
+
+    It also deletes the triples that those graphs mark as inferred.
+    """
     staged = PendingQuadChanges(store, yield_gil=pause)
     for source, graph in kind.list_graphs(store).items():
+        if source in kept_sources:
+            continue
         if kind is DerivedKind.INFERRED:
             markers = store.quads_for_pattern(None, None, None, graph)
             staged.delete(Quad(marker.subject, marker.predicate, marker.object, source) for marker in markers)

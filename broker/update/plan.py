@@ -25,6 +25,7 @@ from typing import Any, NamedTuple, TypeAlias
 import pyoxigraph
 from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad, QuerySolutions
 
+from triplewire.broker.derived_graphs import DerivedKind
 from triplewire.broker.errors import RequestError, RequestTooLarge
 from triplewire.broker.model import QuadDelta, Term
 from triplewire.broker.readers.dry_run import (
@@ -40,6 +41,7 @@ from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 
 from .authorization import UNREADABLE_GRAPH_PLACEHOLDER, restrict_named_graphs
 from .canonical import check_term_lengths
+from .inferred_transfers import serialize_with_markers
 from .operations import (
     ClearOperation,
     CreateOperation,
@@ -144,7 +146,14 @@ class UpdateDeltaBuilder:
 
     def _record_solutions_by_dry_run(self) -> dict[int, list[Solution]]:
         """Run the update, roll it back, and return the WHERE solutions of each operation by the operation's index."""
-        operation_texts = [_serialize_for_dry_run(index, operation) for index, operation in enumerate(self._operations)]
+        transfers = [operation for operation in self._operations if isinstance(operation, GraphTransferOperation)]
+        sources = {transfer.source for transfer in transfers if self._has_inferred_triples(transfer.source)}
+        operation_texts = [
+            serialize_with_markers(operation, partial(_serialize_for_dry_run, index), sources)
+            if sources
+            else _serialize_for_dry_run(index, operation)
+            for index, operation in enumerate(self._operations)
+        ]
         base = next(
             (
                 operation.base_declaration
@@ -277,13 +286,15 @@ class UpdateDeltaBuilder:
     def _simulate_add_copy_or_move(self, operation: GraphTransferOperation) -> None:
         """Add the effect of an ADD, COPY or MOVE to the pending changes (SPARQL 1.1 Update, 3.2.3 to 3.2.5).
 
-        Nothing happens if both graphs are the same.
+        Nothing happens if both graphs are the same. The inferred triples of a named graph are left out.
         """
         source, target = operation.source, operation.target
         if source == target:
             return
+        is_asserted_only = self._has_inferred_triples(source)
         quads = [
-            Quad(quad.subject, quad.predicate, quad.object, target) for quad in self._pending_changes.list_quads(source)
+            Quad(quad.subject, quad.predicate, quad.object, target)
+            for quad in self._pending_changes.list_quads(source, is_asserted_only=is_asserted_only)
         ]
         if operation.sparql_keyword != "ADD":
             self._pending_changes.drop_graph(target)
@@ -292,6 +303,10 @@ class UpdateDeltaBuilder:
             if not operation.silent:
                 self._require_graph_exists(source)
             self._pending_changes.drop_graph(source)
+
+    def _has_inferred_triples(self, graph: GraphRef) -> bool:
+        """Return whether a graph is a named one that can have inferred triples in the store."""
+        return isinstance(graph, NamedNode) and self._store.contains_named_graph(DerivedKind.INFERRED.name_graph(graph))
 
     def _require_graph_exists(self, graph: GraphRef) -> None:
         if not self._pending_changes.has_graph(graph):

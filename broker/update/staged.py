@@ -98,11 +98,12 @@ class PendingQuadChanges:
             self._deleted_quads = ShardedQuadSet()
             self._deleted_quads.update(plain_set)
 
-    def list_quads(self, graph: GraphName) -> list[Quad]:
-        """Return the quads that a graph has after the staged changes."""
+    def list_quads(self, graph: GraphName, *, is_asserted_only: bool = False) -> list[Quad]:
+        """Return the quads that a graph has after the staged changes, with or without the inferred ones."""
         matches: list[Quad] = []
         for batch in self._split_into_batches(self._store.quads_for_pattern(None, None, None, graph)):
-            matches += [quad for quad in batch if quad not in self._deleted_quads] if self._deleted_quads else batch
+            stored = [quad for quad in batch if quad in self._store] if is_asserted_only else batch
+            matches += [quad for quad in stored if quad not in self._deleted_quads] if self._deleted_quads else stored
         return matches + [quad for quad in self._inserted_quads if quad.graph_name == graph]
 
     def find_quads(

@@ -142,6 +142,7 @@ _BROKER_METRIC_DEFINITIONS: tuple[tuple[str, str, str], ...] = (
     ("inputs.waiting", "input_messages_waiting", "Messages that inputs have yet to process"),
     ("inputs.lag_s", "input_lag_seconds", "Time for which the oldest message of any input has been waiting"),
     ("inference.rules", "inference_rules", "Rules that infer triples"),
+    ("inference.graphs", "inference_graphs", "Named graphs in which triples are inferred"),
     ("inference.triples", "inferred_triples", "Triples that are inferred and not asserted"),
     ("inference.busy_s", "inference_seconds_total", "Time spent on computing inferred triples"),
     ("inference.background", "inference_background_total", "Inferences computed in a separate process"),

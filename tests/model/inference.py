@@ -5,24 +5,27 @@ from __future__ import annotations
 from functools import lru_cache
 
 from .naive import Feature
-from .rdf import DEFAULT, PROLOGUE, TYPE, View, is_blank, is_literal
+from .rdf import DEFAULT, PROLOGUE, TYPE, View, expand, is_blank, is_literal
 
 INFERRED = "tw:inferred"
 SENSORS = (":s1", ":s2", ":s3")
 ROOMS = (":kitchen", ":floor", ":house")
+GRAPH_LISTS = ((":m", ":mCopy", ":loaded"), (":m", ":defaultCopy"), ())
 _SUBCLASS, _SUBPROPERTY = "rdfs:subClassOf", "rdfs:subPropertyOf"
 _OWN_RULE = "CONSTRUCT { ?thing :in ?whole } WHERE { ?thing :in ?part . ?part :partOf ?whole }"
 
 
 class Inference(Feature):
-    """The rule set `rdfs-plus`, and one rule from a file."""
+    """The rule set `rdfs-plus`, and one rule from a file, for the default graph and usually for some named graphs."""
 
     def __init__(self):
         self.is_enabled = True  # this takes effect with a restart
+        self.graphs = GRAPH_LISTS[0]  # likewise
 
     def build_settings(self, directory):
         (directory / "site.rq").write_text(PROLOGUE + _OWN_RULE)
-        return {"inference": {"rules": ["rdfs-plus", str(directory / "site.rq")] if self.is_enabled else []}}
+        rules = ["rdfs-plus", str(directory / "site.rq")] if self.is_enabled else []
+        return {"inference": {"rules": rules, "graphs": list(map(expand, self.graphs))}}
 
     def draw_quads(self, rng, model):
         c, d = rng.sample([":Thermometer", ":Probe", ":Sensor"], 2)
@@ -38,22 +41,39 @@ class Inference(Feature):
                 [(rng.choice([p, ":temperature"]), rng.choice(["rdfs:domain", "rdfs:range"]), c)],
             ]
         )
-        return [(*triple, DEFAULT) for triple in triples]
+        graph = rng.choice([DEFAULT, DEFAULT, DEFAULT, ":m"])
+        return [(*triple, graph) for triple in triples]
 
     def derive(self, asserted):
-        return _infer(frozenset(quad for quad in asserted if quad[3] == DEFAULT)) if self.is_enabled else ()
+        if not self.is_enabled:
+            return ()
+        default = _select_triples(asserted, DEFAULT)
+        known = _infer(default)
+        quads = {(*triple, name) for triple in known - default for name in (DEFAULT, INFERRED)}
+        for graph in self.graphs:
+            own = _select_triples(asserted, graph)
+            marker_graph = f"{INFERRED}:{expand(graph)}"
+            quads |= {
+                (*triple, name) for triple in _infer(default | own) - known - own for name in (graph, marker_graph)
+            }
+        return quads
 
     def check_health(self, model, report):
         if self.is_enabled:
-            assert report["inference"]["triples"] == sum(quad[3] == INFERRED for quad in model.view.quads)
+            assert report["inference"]["triples"] == sum(quad[3].startswith(INFERRED) for quad in model.view.quads)
 
 
-@lru_cache(maxsize=16)
-def _infer(asserted):
-    quads = set(asserted)
+def _select_triples(quads, graph):
+    return frozenset(quad[:3] for quad in quads if quad[3] == graph)
+
+
+@lru_cache(maxsize=64)
+def _infer(triples):
+    """Return some triples together with their consequences."""
+    quads = {(*triple, DEFAULT) for triple in triples}
     while new := {(*triple, DEFAULT) for triple in _apply_rules(View(quads)) if not is_literal(triple[0])} - quads:
         quads |= new
-    return {(s, p, o, graph) for s, p, o, _ in quads - asserted if not is_blank(p) for graph in (DEFAULT, INFERRED)}
+    return {(s, p, o) for s, p, o, _ in quads if not is_blank(p)}
 
 
 def _apply_rules(view):

@@ -80,7 +80,7 @@ def expand(name):
 
 def format_quads(quads):
     """Return quads as the content of INSERT DATA or of a TriG file."""
-    return " ".join(f"GRAPH {g} {{ {s} {p} {o} }}" if g else f"{s} {p} {o} ." for s, p, o, g in quads)
+    return " ".join(f"GRAPH <{expand(g)}> {{ {s} {p} {o} }}" if g else f"{s} {p} {o} ." for s, p, o, g in quads)
 
 
 @cache

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from triplewire.clients import cli
 
 from .histories import Histories
-from .inference import Inference
+from .inference import GRAPH_LISTS, Inference
 from .naive import CLIENTS, OPERATOR, Change, Model, RefusedError
 from .queries import QUERIES
 from .rdf import (
@@ -308,6 +308,7 @@ class Scenario:
         has_rules = rng.random() < 0.9
         if may_change_rules:
             self._inference.is_enabled = has_rules
+            (self._inference.graphs,) = rng.choices(GRAPH_LISTS, [4, 1, 1])
         engine = rng.choice(["memory"] * 6 + ["disk"])
         settings = self._build_settings()
         settings["http"]["port"] = self._port

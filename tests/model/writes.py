@@ -78,7 +78,8 @@ def _draw_deletion(rng, model):
 
 def _draw_assertion(rng, model):
     """Insert triples that are only inferred."""
-    quads = _sample_ground_quads(rng, _select_graph(model.view.quads - model.asserted, DEFAULT), 2)
+    inferred = model.view.quads - model.asserted
+    quads = _sample_ground_quads(rng, _select_graph(inferred, rng.choice([DEFAULT, DEFAULT, ":m"])), 2)
     return _update(f"INSERT DATA {{ {format_quads(quads)} }}", lambda *_: Change(inserted=quads))
 
 
@@ -137,7 +138,8 @@ def _draw_transfer(rng, _):
         emptied = {"ADD": [], "COPY": [target], "MOVE": [source, target]}[verb]
         require(all(map(client.may_write, emptied)))
         deleted = [quad for quad in model.asserted if quad[3] in emptied]
-        return Change(deleted, [(*quad[:3], target) for quad in _select_graph(model.view.quads, source)])
+        quads = model.view.quads if source == DEFAULT else model.asserted
+        return Change(deleted, [(*quad[:3], target) for quad in _select_graph(quads, source)])
 
     return _update(f"{verb} SILENT {source or 'DEFAULT'} TO {target or 'DEFAULT'}", plan)
 

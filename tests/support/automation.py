@@ -7,7 +7,7 @@ import re
 from importlib.resources import files
 from unittest import mock
 
-from pyoxigraph import DefaultGraph, Quad, Store
+from pyoxigraph import DefaultGraph, NamedNode, Quad, Store
 
 from triplewire.broker.automation.automation import Automation
 from triplewire.broker.config import Config, build_section
@@ -143,6 +143,33 @@ def compute_naive_closure(asserted, rules=RDFS_PLUS):
         store.update(update, prefixes=PREFIXES)
     inferred = set(store.quads_for_pattern(None, None, None, DefaultGraph())) - asserted
     return asserted | inferred | {Quad(*quad.triple, INFERRED_GRAPH) for quad in inferred}
+
+
+def compute_naive_closures(asserted, graphs, rules=RDFS_PLUS):
+    """Return the dataset that a broker must have if it also infers in the named `graphs`."""
+    asserted = set(asserted)
+    quads = compute_naive_closure(asserted, rules)
+    default = {quad for quad in asserted if quad.graph_name == DefaultGraph()}
+    for graph in graphs:
+        own = {Quad(*quad.triple) for quad in asserted if quad.graph_name == graph}
+        for quad in compute_naive_closure(default | own, rules) - quads - own:
+            if quad.graph_name == DefaultGraph():
+                quads |= {
+                    Quad(*quad.triple, name) for name in (graph, NamedNode(f"{INFERRED_GRAPH.value}:{graph.value}"))
+                }
+    return quads
+
+
+def random_rule(rng):
+    def patterns(count, variables):
+        nodes, predicates = [*variables * 3, ":a"], [":p", ":q", ":r", "a", *variables[-1:]]
+        return " . ".join(
+            f"{rng.choice(nodes)} {rng.choice(predicates)} {rng.choice([*nodes, '01'])}" for _ in range(count)
+        )
+
+    body = patterns(rng.randint(1, 3), ["?x", "?y", "?z"])
+    head = patterns(rng.randint(1, 2), [name for name in ("?x", "?y", "?z") if name in body])
+    return f"CONSTRUCT {{ {head} }} WHERE {{ {body} }}\n"
 
 
 def random_triple(rng):

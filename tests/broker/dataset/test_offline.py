@@ -7,16 +7,17 @@ from random import Random
 
 import pytest
 from pyoxigraph import DefaultGraph, NamedNode, Quad, RdfFormat, Store, serialize
-from support.automation import PREFIXES, AutomatedBroker, compute_naive_closure, random_triple
+from support.automation import PREFIXES, AutomatedBroker, compute_naive_closure, compute_naive_closures, random_triple
 from support.examples import examples
 
 from triplewire.broker.config import JournalConfig, StoreConfig
 from triplewire.broker.dataset.offline import OfflineRdfLoader
 from triplewire.broker.dataset.opening import open_dataset
-from triplewire.broker.derived_graphs import INFERRED_GRAPH
+from triplewire.broker.derived_graphs import INFERRED_GRAPH, is_derived_graph
 from triplewire.broker.errors import Forbidden
 
-RULES = {"rules": ["rdfs-plus"]}
+GRAPH = NamedNode("urn:g")
+RULES = {"rules": ["rdfs-plus"], "graphs": [GRAPH.value]}
 THERMOMETER = ":Thermo rdfs:subClassOf :Sensor . :t a :Thermo"
 
 
@@ -30,7 +31,7 @@ def load(directory, *files, engine=None, graph=None):
     with OfflineRdfLoader(directory, engine) as loader:
         for quads in files:
             source = io.BytesIO(serialize(quads, format=RdfFormat.N_QUADS))
-            has_markers = any(quad.graph_name == INFERRED_GRAPH for quad in quads)
+            has_markers = any(is_derived_graph(quad.graph_name) for quad in quads)
             loader.load(source, RdfFormat.N_QUADS, "urn:base", graph, may_have_markers=has_markers)
 
 
@@ -81,16 +82,21 @@ def test_loads_assert_exactly_what_one_of_their_files_asserts(seed, tmp_path, mo
     monkeypatch.setattr("triplewire.broker.dataset.offline._QUADS_PER_JOURNAL_RECORD", 3)
     rng, asserted = Random(seed), set()
     for _ in range(3):
-        graph = rng.choice([None, None, "urn:g"])
+        graph = rng.choice([None, None, GRAPH.value])
         files = []
         for _ in range(rng.randint(1, 3)):
             quads = parse_triples(" . ".join(random_triple(rng) for _ in range(rng.choice([0, 6, 12]))))
             asserted |= {Quad(*quad.triple, NamedNode(graph) if graph else DefaultGraph()) for quad in quads}
-            lines = sorted(compute_naive_closure(quads) if rng.random() < 0.6 else quads, key=str)
+            own = parse_triples(
+                f"GRAPH {GRAPH} {{ {' . '.join(random_triple(rng) for _ in range(rng.choice([0, 6])))} }}"
+            )
+            asserted |= own
+            quads |= own
+            lines = sorted(compute_naive_closures(quads, [GRAPH]) if rng.random() < 0.6 else quads, key=str)
             files.append(rng.sample(lines, len(lines)))
         load(tmp_path, *files, graph=graph)
         with start(tmp_path) as broker:
-            assert broker.quads == compute_naive_closure(asserted)
+            assert broker.quads == compute_naive_closures(asserted, [GRAPH])
 
 
 @pytest.mark.parametrize("update", ["", ":later :p :o"])

@@ -8,7 +8,15 @@ from random import Random
 
 import pytest
 from pyoxigraph import BlankNode, NamedNode, Quad, RdfFormat, Store, parse
-from support.automation import PREFIXES, RDFS_PLUS, AutomatedBroker, compute_naive_closure, random_triple, random_update
+from support.automation import (
+    PREFIXES,
+    RDFS_PLUS,
+    AutomatedBroker,
+    compute_naive_closure,
+    random_rule,
+    random_triple,
+    random_update,
+)
 from support.examples import examples
 
 from triplewire.broker.derived_graphs import INFERRED_GRAPH
@@ -21,18 +29,6 @@ QUERIES = (
     "SELECT ?g (COUNT(*) AS ?n) { GRAPH ?g { ?s ?p ?o } } GROUP BY ?g",
     "SELECT ?g { GRAPH ?g {} }",
 )
-
-
-def random_rule(rng):
-    def patterns(count, variables):
-        nodes, predicates = [*variables * 3, ":a"], [":p", ":q", ":r", "a", *variables[-1:]]
-        return " . ".join(
-            f"{rng.choice(nodes)} {rng.choice(predicates)} {rng.choice([*nodes, '01'])}" for _ in range(count)
-        )
-
-    body = patterns(rng.randint(1, 3), ["?x", "?y", "?z"])
-    head = patterns(rng.randint(1, 2), [name for name in ("?x", "?y", "?z") if name in body])
-    return f"CONSTRUCT {{ {head} }} WHERE {{ {body} }}\n"
 
 
 @pytest.mark.parametrize("seed", range(examples(60)))
