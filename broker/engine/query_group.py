@@ -25,7 +25,7 @@ from triplewire.spu.units.unit import EvaluationStrategy, Spu
 ResultChangesWithSubscriptions: TypeAlias = list[tuple[QueryTemplateInstance, BindingsDelta, Collection[Subscription]]]
 
 
-@dataclass(slots=True, eq=False)
+@dataclass(slots=True, weakref_slot=True, eq=False)
 class QueryGroup:
     """Subscriptions with equivalent queries, and the one evaluator (SPU) that computes their result changes.
 

@@ -10,6 +10,7 @@ groups that it can affect.
 
 from __future__ import annotations
 
+import weakref
 from collections import Counter
 from collections.abc import Callable, Hashable
 from functools import partial
@@ -215,7 +216,8 @@ class SubscriptionRegistry:
                 )
             elif isinstance(group.spu, DataflowSpu):
                 timing = timing.with_any_subject()
-            schedule = partial(self._schedule_group_deadline, group)
+            # A reference cycle would keep an ended group and its timestamps until the next full garbage collection.
+            schedule = partial(self._schedule_group_deadline, weakref.ref(group))
             group.query_clock = QueryClock(
                 timing, self._analyze_query, self.query_deadline_schedule.reevaluation_interval_s, schedule
             )
@@ -224,8 +226,9 @@ class SubscriptionRegistry:
                 group.query_clock.watch_links_of(group.query_analysis)
         return group
 
-    def _schedule_group_deadline(self, group: QueryGroup, due_at_ns: int) -> None:
-        if group.subscriptions_by_instance:  # an empty group is scheduled when it gets its first subscription
+    def _schedule_group_deadline(self, reference: weakref.ref[QueryGroup], due_at_ns: int) -> None:
+        # An empty group is scheduled when it gets its first subscription.
+        if (group := reference()) is not None and group.subscriptions_by_instance:
             self.query_deadline_schedule.schedule(group, due_at_ns)
 
     # --- starting and moving subscriptions ----------------------------------------------------------------------

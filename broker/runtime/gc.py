@@ -4,18 +4,25 @@ A full collection visits every object that can be part of a cycle, which takes m
 subscriptions. So whenever many subscriptions have been added, the heap is collected once and then frozen, which
 excludes its objects from later collections. Reference counting still frees frozen objects; only cycles remain. When
 half of the subscriptions have ended, the heap is unfrozen again.
+
+Python starts a full collection only after millions of allocations that were not freed. In a steady state that may never
+happen, although each closed connection leaves a reference cycle. So a full collection also runs every few minutes.
 """
 
 from __future__ import annotations
 
+import asyncio
 import ctypes
 import gc
+import time
 
 # Collecting this many new subscriptions takes about 15 ms.
 _NEW_SUBSCRIPTIONS_PER_GC_FREEZE = 20_000
 # With Python's defaults (700, 10, 10), the objects of one bulk update would be visited over and over. The first two
 # numbers bound the middle generation, and so its pause while a large delta is computed: 60,000 quads take 30 ms.
 _GC_THRESHOLDS = (20_000, 2, 150)
+_MIN_FULL_COLLECTION_INTERVAL_S = 300.0
+_MAX_SHARE_OF_TIME_IN_FULL_COLLECTIONS = 1 / 10_000
 # Parameters of mallopt(3). Setting them stops glibc from raising the thresholds whenever a large block is freed.
 _M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD = -1, -3
 _MALLOC_LARGE_BLOCK_BYTES = 128 * 1024
@@ -50,6 +57,16 @@ def tune_garbage_collector() -> None:
     gc.collect()
     gc.freeze()
     gc.set_threshold(*_GC_THRESHOLDS)
+
+
+async def collect_garbage_periodically(min_interval_s: float = _MIN_FULL_COLLECTION_INTERVAL_S) -> None:
+    """Free the reference cycles among long-lived objects until canceled. A larger heap is collected less often."""
+    interval_s = min_interval_s
+    while True:
+        await asyncio.sleep(interval_s)
+        started_at = time.thread_time()
+        gc.collect()
+        interval_s = max(min_interval_s, (time.thread_time() - started_at) / _MAX_SHARE_OF_TIME_IN_FULL_COLLECTIONS)
 
 
 def tune_allocator() -> None:

@@ -12,7 +12,7 @@ from contextlib import AbstractAsyncContextManager
 from typing import Any, Protocol, TypeVar
 
 from triplewire.broker.config import LogConfig
-from triplewire.broker.runtime.gc import tune_allocator, tune_garbage_collector
+from triplewire.broker.runtime.gc import collect_garbage_periodically, tune_allocator, tune_garbage_collector
 from triplewire.broker.runtime.system import (
     raise_open_file_limit,
 )
@@ -81,10 +81,12 @@ async def _run_until_stopped(
     async with program as running:  # if the start fails, the runner cancels `cancel_task`
         cancel_task.cancel()
         tune_garbage_collector()
+        collection_task = asyncio.create_task(collect_garbage_periodically())
         loop.add_signal_handler(signal.SIGHUP, running.reload_certificate_and_permissions)
         for line in format_banner(running):
             print(line, flush=True)  # noqa: T201 - other programs read these lines
         await stop.wait()
+        collection_task.cancel()
         log.info("draining")
     log.info("ended")
 

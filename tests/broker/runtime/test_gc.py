@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
 import gc
 import subprocess
 import sys
+import weakref
 from itertools import accumulate
 from operator import mul
 
 import pytest
 
-from triplewire.broker.runtime.gc import GcFreezePolicy, tune_garbage_collector
+from triplewire.broker.runtime.gc import GcFreezePolicy, collect_garbage_periodically, tune_garbage_collector
 
 
 @pytest.fixture(autouse=True)
@@ -116,3 +118,17 @@ def test_allocator_tuning_returns_large_freed_blocks_to_the_system():
         )
         kept[tuned] = int(done.stdout)
     assert kept["yes"] < 1_000_000 < kept["no"]
+
+
+async def test_periodic_collection_frees_a_cycle_of_long_lived_objects():
+    connection, is_freed = asyncio.Event(), asyncio.Event()
+    connection.owner = connection
+    weakref.finalize(connection, is_freed.set)
+    gc.collect()  # the cycle is now in the oldest generation
+    del connection
+
+    task = asyncio.create_task(collect_garbage_periodically(0.01))
+    try:
+        await asyncio.wait_for(is_freed.wait(), 30)
+    finally:
+        task.cancel()
