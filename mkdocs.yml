@@ -87,6 +87,7 @@ nav:
       - use/state-or-events.md
       - use/time.md
       - use/inference.md
+      - use/validation.md
       - use/triggers.md
       - use/retention.md
       - use/history.md

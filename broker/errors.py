@@ -24,6 +24,7 @@ A `BrokerError` has the code, the HTTP status and the description that the clien
           TermTooLong
         UnsupportedMediaType          415
         IdempotencyKeyReused          422  the idempotency key belongs to a different request
+        ValidationFailed              422  the update would add violations of the shapes; nothing has changed
         UnknownSubscription           500  the status that SEPA uses
       Overloaded                           the client should retry after Retry-After
         TooManyRequests               429
@@ -57,7 +58,7 @@ A `BrokerError` has the code, the HTTP status and the description that the clien
 from __future__ import annotations
 
 import traceback
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future
 from datetime import datetime
 from typing import Any
@@ -188,6 +189,17 @@ class IdempotencyKeyReused(RequestError):
 
     code = "idempotency_key_reused"
     status = 422
+
+
+class ValidationFailed(RequestError):
+    """The update would add violations of the shapes. Each of `results` has the RDF terms of one, by their names."""
+
+    code = "validation_failed"
+    status = 422
+
+    def __init__(self, description: str, results: Sequence[Mapping[str, Any]] = ()) -> None:
+        super().__init__(description)
+        self.results = results
 
 
 class PreconditionFailed(RequestError):
@@ -409,13 +421,16 @@ class BrokerRefused(ClientError):
         code: The broker's error code, such as `parsing failed`.
         status: The HTTP status.
         description: The broker's explanation.
+        results: With the code `validation_failed`, the first violations that the update would add. Each maps names
+            such as `focusNode`, `resultPath`, `value` and `resultMessage` to RDF terms.
     """
 
-    def __init__(self, code: str, status: int, description: str) -> None:
+    def __init__(self, code: str, status: int, description: str, results: Sequence[Mapping[str, Any]] = ()) -> None:
         super().__init__(f"{description} ({code}, {status})")
         self.code = code
         self.status = status
         self.description = description
+        self.results = results
 
 
 class BrokerMisbehaved(ClientError):

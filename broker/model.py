@@ -473,6 +473,7 @@ class Failure:
     description: str
     alias: str | None = None
     spuid: str | None = None
+    results: Sequence[Mapping[str, Term]] = ()  # as in `ValidationFailed`
 
     @classmethod
     def for_subscription(cls, subscription: Subscription, error: BrokerError) -> Failure:

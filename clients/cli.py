@@ -41,6 +41,7 @@ COMMANDS_BY_HELP_SECTION = {
         "subscribe": LazyCommand(".subscribe", "Print changes in the results of a query"),
         "load": LazyCommand(".load", "Load RDF files"),
         "import": LazyCommand(".history.load", "Map CSV, JSON or Parquet files to RDF, and load them", "load"),
+        "validate": LazyCommand(".validate", "Print the violations of SHACL shapes"),
         "explain": LazyCommand(".query", "Show what a subscription to a query costs"),
     },
     "Server commands": {

@@ -31,6 +31,12 @@ jobs:
           repository: w3c/rdf-tests
           path: rdf-tests
           sparse-checkout: sparql
+      - name: Fetch the W3C's SHACL tests
+        uses: actions/checkout@v4
+        with:
+          repository: w3c/data-shapes
+          path: data-shapes
+          sparse-checkout: data-shapes-test-suite/tests/core
       - name: Check
         env:
           # The JSAP files must be collected by hand, so their tests are reported as not run.
@@ -38,4 +44,5 @@ jobs:
         run: |
           mkdir test-data
           ln -s "$PWD/rdf-tests/sparql" test-data/w3c
+          ln -s "$PWD/data-shapes/data-shapes-test-suite/tests" test-data/shacl
           TRIPLEWIRE_TEST_DATA="$PWD/test-data" triplewire/.ci/run

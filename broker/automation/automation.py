@@ -195,7 +195,7 @@ class Automation:
     def _expire_batch(self, policy: RetentionPolicy) -> None:
         def delete(quads: set[Quad]) -> None:
             chain = self._chains_of_expired_times.get(policy.name, NO_CHAIN)
-            self._runner.write(partial(self._store.write_quads, quads, ()), chain)
+            self._runner.write(partial(self._store.write_quads, quads, (), is_refusable=False), chain)
 
         now_ns = self.clock()
         expire = partial(policy.expire_batch, now_ns, delete)

@@ -45,6 +45,7 @@ from .sources import (
     read_settings_from_environment,
     read_settings_from_file,
 )
+from .validation import ValidationConfig
 
 __all__ = [
     "Config",
@@ -71,6 +72,7 @@ __all__ = [
     "TracingConfig",
     "TrackerConfig",
     "TriggerConfig",
+    "ValidationConfig",
     "WebSocketConfig",
     "build_section",
     "load",

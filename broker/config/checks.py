@@ -44,6 +44,7 @@ def check_config(config: Config) -> None:
     check_streams(config)
     check_connectors(config)
     _check_automation(config)
+    _check_validation(config)
     _check_histories(config)
     if config.follow.url and (config.store.data or config.store.query_endpoint):
         raise ConfigError(
@@ -52,7 +53,7 @@ def check_config(config: Config) -> None:
 
 
 def _check_automation(config: Config) -> None:
-    """Check that inference, triggers and retention have complete settings and a store that supports them."""
+    """Check that inference, validation, triggers and retention have complete settings and a suitable store."""
     triggers = {f"triggers.{name}": trigger for name, trigger in config.triggers.items() if trigger.is_enabled}
     policies = {f"retention.{name}": policy for name, policy in config.retention.items() if policy.is_enabled}
     for path, trigger in triggers.items():
@@ -63,10 +64,19 @@ def _check_automation(config: Config) -> None:
             raise InvalidSetting(path, "set both time_property and max_age")
     select_source_graphs(config)
     paths = [*triggers, *policies, *(["inference.rules"] if config.inference.rules else [])]
+    paths += ["validation.shapes"] if config.validation.shapes else []
     if paths and config.store.query_endpoint:
         raise InvalidSetting(paths[0], "requires the embedded store; remove this setting or store.query_endpoint")
     if config.inference.rules and config.sparql.union_default_graph:
         raise InvalidSetting("inference.rules", "inference keeps graphs apart; turn off sparql.union_default_graph")
+
+
+def _check_validation(config: Config) -> None:
+    validation = config.validation
+    if validation.refuse and not validation.shapes:
+        raise InvalidSetting("validation.refuse", "there are no shapes to check updates against; set validation.shapes")
+    if validation.shapes and not validation.graphs:
+        raise InvalidSetting("validation.graphs", 'list at least one graph, such as "default"')
 
 
 def _check_histories(config: Config) -> None:

@@ -12,4 +12,6 @@ def select_source_graphs(config: Config) -> SourceSelections:
     selections = {}
     if config.inference.rules or config.inference.graphs:  # a follower needs no rules
         selections[DerivedKind.INFERRED] = GraphSelection(["default", *config.inference.graphs], "inference.graphs")
+    if config.validation.shapes:
+        selections[DerivedKind.REPORT] = GraphSelection(config.validation.graphs, "validation.graphs")
     return selections

@@ -10,6 +10,7 @@ from .connectors import InputConfig, OutputConfig, ServerLogin
 from .history import HistoryConfig
 from .overlay import RelayConfig, TrackerConfig
 from .schema import HttpUrl, PositiveInt, UrlPath, between, one_of
+from .validation import ValidationConfig
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -369,6 +370,7 @@ class Config:
     outputs: dict[str, OutputConfig] = field(default_factory=lambda: {"changes": OutputConfig()})
     inputs: dict[str, InputConfig] = field(default_factory=lambda: {"updates": InputConfig()})
     inference: InferenceConfig = field(default_factory=InferenceConfig)
+    validation: ValidationConfig = field(default_factory=ValidationConfig)
     triggers: dict[str, TriggerConfig] = field(default_factory=lambda: {"alarm": TriggerConfig()})
     retention: dict[str, RetentionConfig] = field(default_factory=lambda: {"observations": RetentionConfig()})
     history: dict[str, HistoryConfig] = field(default_factory=lambda: {"values": HistoryConfig()})

@@ -20,8 +20,9 @@ from typing import NamedTuple
 
 from triplewire.broker.errors import RequestTooLarge
 from triplewire.broker.model import Term
+from triplewire.broker.store.computation import STEPS_PER_CHECKPOINT
 
-from .graphs import STEPS_PER_CHECKPOINT, Fact, FactSource, PendingGraph, is_generalized
+from .graphs import Fact, FactSource, PendingGraph, is_generalized
 from .joins import PredicateJoins, RuleIndex, RuleJoin
 
 

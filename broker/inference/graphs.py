@@ -23,7 +23,6 @@ from triplewire.broker.model import Term
 Fact: TypeAlias = tuple[Any, Any, Any]
 
 DEFAULT_GRAPH = DefaultGraph()
-STEPS_PER_CHECKPOINT = 500
 _NODE_TYPES = frozenset({NamedNode, BlankNode, type(None)})
 _PLACEHOLDER_PREDICATE = NamedNode("urn:triplewire:generalized")  # stands for the default graph
 _FIRST_PAGE_FACTS = 64

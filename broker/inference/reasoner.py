@@ -27,6 +27,7 @@ from triplewire.broker.derived_graphs import DerivedKind, is_derived_graph
 from triplewire.broker.errors import DeadlineExceeded, RequestTooLarge
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.rights import ALL_RIGHTS, NO_RIGHTS, Rights
+from triplewire.broker.store.computation import Computation, ComputationRunner
 from triplewire.broker.update.derived import add_graph_drops, compute_removal_delta
 from triplewire.broker.update.general_planner import WhereClauseEvaluator
 from triplewire.broker.update.quad_sets import amend_quad_set
@@ -36,7 +37,6 @@ from .correction import CorrectionBuilder, DeltaCorrection
 from .graphs import DEFAULT_GRAPH, StoredGraph, encode_generalized, to_fact
 from .joins import RuleIndex
 from .rules import Rule
-from .runner import Computation, ComputationRunner
 from .stamp import InferenceStamp
 
 _QUADS_PER_PAUSE = 1024
@@ -74,7 +74,7 @@ class RuleReasoner:
         self._index = RuleIndex(rules, lambda: dataset.store, selection)
         self._graphs = self._index.stored_graphs
         self._named_graphs: set[object] = set()  # those of the selection that exist
-        self._runner = ComputationRunner(dataset, evaluator)
+        self._runner = ComputationRunner(dataset, evaluator, "the inference", "the rule at")
         self._pause = None if evaluator is None else evaluator.release_store_lock_briefly
         self._triple_count = self._refused_count = 0
         self._busy_s = 0.0
@@ -200,7 +200,7 @@ class RuleReasoner:
     def _run(self, compute: Computation, timeout_s: float) -> DeltaCorrection:
         started_at = time.perf_counter()
         try:
-            return self._runner.run(compute, timeout_s)
+            return DeltaCorrection(*self._runner.run(compute, timeout_s))
         except (RequestTooLarge, DeadlineExceeded):
             self._refused_count += 1
             raise

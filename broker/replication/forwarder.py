@@ -19,6 +19,7 @@ from triplewire.broker.errors import (
     Overloaded,
     RequestError,
     UnsupportedOperation,
+    ValidationFailed,
 )
 from triplewire.broker.model import (
     CoreRequest,
@@ -30,6 +31,7 @@ from triplewire.broker.model import (
 )
 from triplewire.broker.runtime.shared_state import StateChanges
 from triplewire.broker.telemetry.tracing import CURRENT_TRACE, build_traceparent_headers
+from triplewire.broker.wire.results import decode_named_terms
 from triplewire.clients.protocol.delivery import is_update_confirmation
 from triplewire.gates.http.response import EXPIRED_TIMES_HEADER, IDEMPOTENT_REPLAYED_HEADER, JOURNAL_SEQUENCE_HEADER
 from triplewire.gates.sparql.idempotency import build_forwarding_headers
@@ -240,6 +242,8 @@ def _error_from_response(response: httpx.Response) -> BrokerError:
         return EndpointError(f"the leader answered {response.status_code} {response.text[:200]}")
     if code == GraphNotFound.code:  # the Graph Store hides this error from clients that may not read the graph
         return GraphNotFound(description)
+    if code == ValidationFailed.code:
+        return ValidationFailed(description, decode_named_terms(document.get("results")))
     if response.status_code == httpx.codes.UNAUTHORIZED:
         description = f"the leader refuses this broker (follow.identity, security.cluster_key): {description}"
     error_class: type[BrokerError] = Overloaded if response.status_code in {429, 503, 504} else RequestError

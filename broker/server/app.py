@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import logging
 import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from functools import partial
@@ -51,7 +51,7 @@ def open_store(config: Config) -> EmbeddedStore | EndpointStore:
     """Open the embedded or remote store that the settings specify.
 
     Raises:
-        ConfigError: The rules of inference are invalid.
+        ConfigError: The rules of inference or the shapes are invalid.
         StoreError: The store cannot be opened.
     """
     if config.store.query_endpoint:
@@ -87,6 +87,11 @@ def _start_derivers(store: EmbeddedStore, config: Config) -> None:
         if not config.follow.url:
             reasoner = RuleReasoner(rules, store.dataset, config, store.query_evaluator)
             store.reasoner = store.derivers[DerivedKind.INFERRED] = reasoner
+    if config.validation.shapes:
+        from triplewire.broker.validation.validator import ShapeValidator
+
+        store.validator = ShapeValidator(store.dataset, config, store.query_evaluator)
+        store.derivers[DerivedKind.REPORT] = store.validator
     # A leader's records include the derived graphs. On Kafka, each new writer recomputes them (`Automation`).
     if config.follow.url or config.journal.kafka:
         return
@@ -95,10 +100,19 @@ def _start_derivers(store: EmbeddedStore, config: Config) -> None:
             if kind not in store.derivers:
                 store.recompute_derived_graphs(kind)
         if reasoner is not None:
-            try:
+            with _explain_limit("inference.rules", "the rule"):
                 reasoner.start(partial(store.recompute_derived_graphs, DerivedKind.INFERRED))
-            except RequestTooLarge as error:
-                raise InvalidSetting("inference.rules", f"{error}; correct the rule, or raise the limit") from error
+        if store.validator is not None:
+            with _explain_limit("validation.shapes", "the shapes"):
+                store.recompute_derived_graphs(DerivedKind.REPORT)
+
+
+@contextlib.contextmanager
+def _explain_limit(setting: str, culprit: str) -> Iterator[None]:
+    try:
+        yield
+    except RequestTooLarge as error:
+        raise InvalidSetting(setting, f"{error}; correct {culprit}, or raise the limit") from error
 
 
 def open_query_process_pool(

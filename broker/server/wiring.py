@@ -389,6 +389,8 @@ class Broker:
                 stack.push_async_callback(self.follower.close)
                 stack.push_async_callback(self.update_forwarder.close)
                 await self.follower.load_initial_dataset()
+                if isinstance(self.store, EmbeddedStore) and self.store.validator is not None:
+                    self.store.validator.count_stored_results()
             if self.histories is not None:
                 await stack.enter_async_context(self.histories.record(self.follower))
             if self.follower is not None:

@@ -45,7 +45,7 @@ from triplewire.broker.readers.child import detect_query_form
 from triplewire.broker.readers.engine_errors import translate_query_errors
 from triplewire.broker.readers.pool import ReaderProcessPool
 from triplewire.broker.readers.query import CancelCheck, ResultFormatChooser, ValidatedQuery
-from triplewire.broker.rights import DEFAULT_GRAPH, resolve_readable_dataset
+from triplewire.broker.rights import ALL_RIGHTS, DEFAULT_GRAPH, resolve_readable_dataset
 from triplewire.broker.runtime.threads import FairLock
 from triplewire.broker.sparql.budget import query_fingerprint
 from triplewire.broker.sparql.guard import check_query_limits, reject_jena_extensions
@@ -69,6 +69,7 @@ from .protocol import (
     CancelableResultSink,
     GraphDeriver,
     Reasoner,
+    Validator,
     ignore_before_write,
     never_cancel,
 )
@@ -107,7 +108,8 @@ class EmbeddedStore:
         self.reader_pool = reader_pool
         self.query_evaluator = query_evaluator
         self.reasoner: Reasoner | None = None  # set before the first update, if inference is on
-        self.derivers: dict[DerivedKind, GraphDeriver] = {}  # likewise; the reasoner is one of them
+        self.validator: Validator | None = None  # likewise, if validation is on
+        self.derivers: dict[DerivedKind, GraphDeriver] = {}  # those two, by what they derive
         self._pause = None if query_evaluator is None else query_evaluator.release_store_lock_briefly
         self.now_ns = 0
         self._sparql_config = sparql_config
@@ -295,17 +297,17 @@ class EmbeddedStore:
         assert delta is not None, "the last planner handles every update"
         return self._add_consequences(delta)
 
-    def _add_consequences(self, delta: QuadDelta) -> QuadDelta:
+    def _add_consequences(self, delta: QuadDelta, *, is_refusable: bool = True) -> QuadDelta:
         """Turn the change that a client, a trigger or retention asks for into the change of the store."""
         if not self.derivers:  # no derived graph exists, and the next start would delete one
             if delta.created_graphs or delta.implicitly_created_graphs:
                 refuse_derived_graphs(delta.created_graphs | delta.implicitly_created_graphs)
             return delta
         delta = protect_derived_graphs(delta, self._pause)
-        if self.reasoner is None:
-            return delta
-        with self._measure_evaluation():
-            return self.reasoner.add_consequences(delta)
+        if self.reasoner is not None:
+            with self._measure_evaluation():
+                delta = self.reasoner.add_consequences(delta)
+        return delta if self.validator is None else self.validator.add_results(delta, is_refusable=is_refusable)
 
     def view_asserted_quads(self) -> pyoxigraph.Store:
         """Return a view of the Oxigraph store for which `in` is false of inferred quads and of derived graphs."""
@@ -313,16 +315,24 @@ class EmbeddedStore:
         view_class = ProtectedStoreView if self.derivers else CachedStoreView
         return cast("pyoxigraph.Store", view_class(store, self.dataset.match_quads))
 
-    def write_quads(self, deleted: Iterable[Quad], inserted: Iterable[Quad], before_write: BeforeWriteCallback) -> None:
+    def write_quads(
+        self,
+        deleted: Iterable[Quad],
+        inserted: Iterable[Quad],
+        before_write: BeforeWriteCallback,
+        *,
+        is_refusable: bool = True,
+    ) -> None:
         """Delete and then insert quads, as one update of the broker itself.
 
-        After a `BrokerError`, nothing has changed.
+        Validation can refuse it only if it `is_refusable`. After a `BrokerError`, nothing has changed.
         """
         self.dataset.ensure_writable()
         staged = PendingQuadChanges(self.view_asserted_quads())
         staged.delete(deleted)
         staged.insert(inserted)
-        self._write_delta(self._add_consequences(staged.build_delta()), before_write)
+        delta = self._add_consequences(staged.build_delta(), is_refusable=is_refusable)
+        self._write_delta(delta, before_write, is_refusable=is_refusable)
 
     def list_derived_kinds(self) -> list[DerivedKind]:
         """Return the kinds of derived graphs that the store maintains or contains, in the order of recomputation."""
@@ -338,7 +348,7 @@ class EmbeddedStore:
         self.dataset.ensure_writable()
         deriver = self.derivers.get(kind)
         delta = compute_removal_delta(self.dataset.store, kind, self._pause) if deriver is None else deriver.recompute()
-        self._write_delta(delta, before_write)
+        self._write_delta(delta, before_write, is_refusable=False)
 
     def write_graph(self, write: GraphStoreWrite, before_write: BeforeWriteCallback = ignore_before_write) -> bool:
         """Apply a Graph Store write and return whether it created its graph.
@@ -392,8 +402,12 @@ class EmbeddedStore:
         before_write: BeforeWriteCallback,
         request: Update | GraphStoreWrite | None = None,
         created_graph: str | None = None,
+        *,
+        is_refusable: bool = True,
     ) -> None:
-        before_write(delta)
+        before_write(delta)  # first, because a failed precondition or a missing right may be why the data is invalid
+        if self.validator is not None and is_refusable:
+            self.validator.check_violations(delta, ALL_RIGHTS if request is None else request.rights)
         if self.reader_pool is not None and len(delta.inserted) + len(delta.deleted) > _LARGE_DELTA_MIN_QUAD_COUNT:
             with contextlib.suppress(StoreError):
                 self.reader_pool.ensure_one_process()
@@ -425,6 +439,8 @@ class EmbeddedStore:
             report["readers"] = asdict(self.reader_pool.statistics())
         if self.reasoner is not None:
             report["inference"] = self.reasoner.health()
+        if self.validator is not None:
+            report["validation"] = self.validator.health()
         return report
 
     @property

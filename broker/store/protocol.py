@@ -65,6 +65,22 @@ class Reasoner(GraphDeriver, Protocol):
         """Store what saves the next start work. No write may follow."""
 
 
+class Validator(GraphDeriver, Protocol):
+    """The part of an embedded store that maintains the validation reports. `broker.validation` implements it."""
+
+    def add_results(self, delta: QuadDelta, *, is_refusable: bool) -> QuadDelta:
+        """Return a delta together with its change of the reports. Limits apply only if it `is_refusable`."""
+
+    def check_violations(self, delta: QuadDelta, rights: Rights) -> None:
+        """Raise `ValidationFailed` if a delta from `add_results` must be refused to a sender with these rights."""
+
+    def count_stored_results(self) -> None:
+        """Count the results again, because the dataset was filled without a write."""
+
+    def health(self) -> dict[str, Any]:
+        """Return the `validation` section of the health report."""
+
+
 class Store(Protocol):
     """The database that holds the dataset, as the core and the reader threads use it."""
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from functools import lru_cache
 from json.encoder import encode_basestring
 from reprlib import repr as shortened
@@ -226,6 +226,22 @@ def parse_results(data: bytes | str) -> Bindings:
         raise
     except (ValueError, RecursionError) as error:  # JSON and UTF-8 errors are both ValueErrors.
         raise ProtocolError(f"SPARQL results must be JSON: {error}") from error
+
+
+def encode_named_terms(solutions: Iterable[Mapping[str, Term]]) -> str:
+    """Encode mappings from names to terms as a JSON array, like the `bindings` of Results JSON."""
+    objects = (
+        ",".join(f"{_quote_json(name)}:{encode_term(term)}" for name, term in terms.items()) for terms in solutions
+    )
+    return f"[{','.join(f'{{{members}}}' for members in objects)}]"
+
+
+def decode_named_terms(value: Any) -> tuple[dict[str, Term], ...]:
+    """Decode the output of `encode_named_terms`. Anything else counts as empty, because it only explains an error."""
+    try:
+        return tuple({name: decode_term(term) for name, term in terms.items()} for terms in value)
+    except (AttributeError, TypeError, ProtocolError):
+        return ()
 
 
 def encode_quad_delta(delta: QuadDelta) -> str:

@@ -35,7 +35,12 @@ from triplewire.broker.errors import BrokerRefused, ProtocolError, QueryTooCompl
 from triplewire.broker.model import Failure, Notification, Query, SubscriptionResumePoint, Unsubscribed
 
 from .depth import parse_untrusted_json
-from .results import decode_added_and_removed_rows, encode_added_and_removed_rows
+from .results import (
+    decode_added_and_removed_rows,
+    decode_named_terms,
+    encode_added_and_removed_rows,
+    encode_named_terms,
+)
 
 _LONE_SURROGATE = re.compile("[\ud800-\udfff]")
 
@@ -245,7 +250,8 @@ def encode_failure(failure: Failure) -> str:
         document["alias"] = failure.alias
     if failure.spuid is not None:
         document["spuid"] = failure.spuid
-    return json.dumps(document, ensure_ascii=False)
+    text = json.dumps(document, ensure_ascii=False)
+    return f'{text[:-1]}, "results": {encode_named_terms(failure.results)}}}' if failure.results else text
 
 
 def encode_client_message(message: ClientMessage) -> str:
@@ -330,9 +336,10 @@ def decode_failure(document: dict[str, Any]) -> Failure:
         str(document.get("error_description", "")),
         _find_subscription_alias(document),
         document.get("spuid") if isinstance(document.get("spuid"), str) else None,
+        decode_named_terms(document.get("results")),
     )
 
 
 def failure_to_exception(failure: Failure) -> BrokerRefused:
     """Return the exception that the clients raise for an error message from the broker."""
-    return BrokerRefused(failure.code, failure.status, failure.description)
+    return BrokerRefused(failure.code, failure.status, failure.description, failure.results)

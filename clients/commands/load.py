@@ -86,10 +86,11 @@ def load(  # noqa: PLR0917 - one for each option
     --data is much faster, and loads each file completely or not at all. For CSV and other data that
     is not RDF, use `triplewire import`.
     """
-    formats = {file: _choose_rdf_format(file, format_) for file in files}
+    formats = {file: choose_rdf_format(file, format_) for file in files}
     with _progress_bar(files) as advance:
         if data is not None:
-            _load_into_directory(formats, data, engine, graph, advance)
+            load_into_directory(formats, data, engine, graph, advance)
+            print(f"loaded into {data}", file=sys.stderr)
         else:
             settings = access.apply_tls_options(ClientSettings(urgency=_BULK_LOAD_HTTP_URGENCY))
             authorization = access.create_token_source(EndpointUrls.from_url(url))
@@ -131,13 +132,14 @@ def _send_batch(client: SparqlClient, batch: LoadBatch) -> None:
         client.update(batch.to_insert_data())
 
 
-def _load_into_directory(
+def load_into_directory(
     formats: dict[Path, RdfFormat],
     data: Path,
-    engine: str | None,
-    graph: str | None,
-    advance: Callable[[int], None],
+    engine: str | None = None,
+    graph: str | None = None,
+    advance: Callable[[int], None] = lambda _: None,
 ) -> None:
+    """Load files, each in its format, into a data directory that no broker uses."""
     # Imported here, so that loading into a running broker does not import the store.
     from triplewire.broker.dataset.offline import OfflineRdfLoader
 
@@ -150,10 +152,10 @@ def _load_into_directory(
                     loader.load(source, format_, file.resolve().as_uri(), graph, may_have_markers=may_have_markers)
             except (SyntaxError, EOFError, gzip.BadGzipFile) as error:
                 raise click.ClickException(f"{file}: {_describe_parse_error(error)}") from error
-    print(f"loaded into {data}", file=sys.stderr)
 
 
-def _choose_rdf_format(file: Path, format_name: str | None) -> RdfFormat:
+def choose_rdf_format(file: Path, format_name: str | None) -> RdfFormat:
+    """Return the named format, or else the one that a file seems to have. Raise `click.UsageError` if it has none."""
     if format_name is None and file.name.lower().removesuffix(".gz").endswith(_TABLE_EXTENSIONS):
         raise click.UsageError(
             f"{file} is a table, not RDF: map it with `triplewire import`, or import a CSV file in the web interface"

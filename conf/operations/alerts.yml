@@ -51,7 +51,7 @@ groups:
           description: "The disk is full, or the disk or Kafka is failing. Updates are rejected until it recovers; /health shows the cause."
 
       - alert: TriplewirePartFailing
-        expr: triplewire_problem{part=~"queries|endpoint|files|trackers|outputs|inputs|inference|triggers|retention|history"} == 1
+        expr: triplewire_problem{part=~"queries|endpoint|files|trackers|outputs|inputs|inference|validation|triggers|retention|history"} == 1
         for: 1m
         labels: {severity: page}
         annotations:
@@ -79,6 +79,14 @@ groups:
         annotations:
           summary: "A history of {{ $labels.instance }} has failed to record points"
           description: "Points that could not be stored are retried, and those that could not be computed are missing. The log says which."
+
+      - alert: TriplewireViolationsRising
+        expr: triplewire_validation_violations > triplewire_validation_violations offset 1h
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The data of {{ $labels.instance }} has more violations than an hour ago: {{ $value }}"
+          description: "Updates have added violations of the SHACL shapes. `triplewire validate` lists them."
 
       - alert: TriplewireRetentionBehind
         expr: triplewire_retention_lag_seconds > 60

@@ -10,7 +10,14 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from triplewire.broker.config.origins import ANY_ORIGIN
-from triplewire.broker.errors import BrokerError, Forbidden, MethodNotAllowed, Overloaded, Unauthorized
+from triplewire.broker.errors import (
+    BrokerError,
+    Forbidden,
+    MethodNotAllowed,
+    Overloaded,
+    Unauthorized,
+    ValidationFailed,
+)
 from triplewire.broker.model import Failure
 from triplewire.broker.wire.subscribe import encode_failure, json_to_utf8
 
@@ -160,7 +167,8 @@ class HttpResponse:
 
 def build_error_reply(error: BrokerError) -> UnencodedHttpReply:
     """Build the reply for an error: SEPA's flat JSON error object, with the error's HTTP status."""
-    body = encode_failure(Failure(error.code, error.status, error.description))
+    results = error.results if isinstance(error, ValidationFailed) else ()
+    body = encode_failure(Failure(error.code, error.status, error.description, results=results))
     return UnencodedHttpReply(error.status, JSON_CONTENT_TYPE, json_to_utf8(body), build_error_headers(error))
 
 

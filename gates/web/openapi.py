@@ -43,6 +43,7 @@ _ERROR_SCHEMA: OpenApiObject = {
         "error": _STRING_SCHEMA,
         "status_code": {"type": "integer"},
         "error_description": _STRING_SCHEMA,
+        "results": {"type": "array", "items": {"type": "object"}},
     },
 }
 _UPDATE_RESPONSE_SCHEMA: OpenApiObject = {

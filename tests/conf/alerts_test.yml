@@ -280,6 +280,22 @@ tests:
               description: "Points that could not be stored are retried, and those that could not be computed are missing. The log says which."
       - {alertname: TriplewireHistoryFailed, eval_time: 20m}
 
+  - name: violations rise and stay; elsewhere they are corrected at once
+    interval: 1m
+    input_series:
+      - {series: 'triplewire_validation_violations{instance="a"}', values: "59x70 61x80"}
+      - {series: 'triplewire_validation_violations{instance="b"}', values: "59x70 61x3 59x76"}
+    alert_rule_test:
+      - {alertname: TriplewireViolationsRising, eval_time: 65m}
+      - alertname: TriplewireViolationsRising
+        eval_time: 85m
+        exp_alerts:
+          - exp_labels: {severity: ticket, instance: a}
+            exp_annotations:
+              summary: "The data of a has more violations than an hour ago: 61"
+              description: "Updates have added violations of the SHACL shapes. `triplewire validate` lists them."
+      - {alertname: TriplewireViolationsRising, eval_time: 140m}
+
   - name: retention stays behind; elsewhere it catches up after a load
     interval: 1m
     input_series:

@@ -14,6 +14,7 @@ from support.following import wait_until_caught_up
 from support.promtool import promtool
 from support.running import RunningBroker
 from support.subscriber import Subscriber
+from support.validation import SENSOR_SHAPE, write_shapes
 from support.value_histories import VALUES
 
 OPERATIONS = files("triplewire.conf.operations")
@@ -38,7 +39,8 @@ def shown(tmp_path_factory):
     """Collect the sample names exported by a leader and its follower that have a subscriber."""
     directory = tmp_path_factory.mktemp("data")
     policy = ("--set=retention.old.time_property=urn:at", "--set=retention.old.max_age=P1D")
-    leader = RunningBroker.start("--data", str(directory), *policy, *VALUES, memory=False)
+    shapes = f"--set=validation.shapes={write_shapes(tmp_path_factory.mktemp('shapes'), SENSOR_SHAPE)}"
+    leader = RunningBroker.start("--data", str(directory), shapes, *policy, *VALUES, memory=False)
     follower = RunningBroker.start("--follow", leader.http, memory=False)
     try:
         with Subscriber(leader.ws) as subscriber:
@@ -94,6 +96,14 @@ def test_dashboard_shows_every_exported_metric_except_a_known_list_of_omissions(
         "triplewire_history_points_deleted_total",
         "triplewire_history_failures_total",
         "triplewire_history_bytes",
+        "triplewire_validation_results",
+        "triplewire_validation_violations",
+        "triplewire_validation_warnings",
+        "triplewire_validation_skipped",
+        "triplewire_validation_refused_total",
+        "triplewire_validation_over_limit_total",
+        "triplewire_validation_seconds_total",
+        "triplewire_validation_background_total",
     }
 
 

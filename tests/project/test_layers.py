@@ -40,7 +40,8 @@ ALLOWED_IMPORTS: dict[str, tuple[str, ...]] = {
     # From SPARQL text to results or a delta
     "broker.update": ("broker.journal", "broker.readers"),
     "broker.store": ("broker.dataset", "broker.journal", "broker.readers", "broker.update"),
-    "broker.inference": ("broker.dataset", "broker.journal", "broker.readers", "broker.update"),
+    "broker.inference": ("broker.dataset", "broker.journal", "broker.store.computation", "broker.update"),
+    "broker.validation": ("broker.dataset", "broker.store.computation", "broker.update"),
     "broker.remote_store": ("broker.readers", "broker.store", "broker.update", "spu"),
     "broker.engine": ("broker.readers", "broker.store", "spu"),
     "broker.automation": ("broker.engine", "broker.journal", "broker.store", "broker.update", "jsap", "spu"),

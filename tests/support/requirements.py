@@ -20,8 +20,10 @@ _DATA_ROOT = Path(os.environ.get(DATA_VARIABLE) or os.devnull).resolve()
 W3C_DATA = _DATA_ROOT / "w3c"
 JSAP_DATA = _DATA_ROOT / "jsap"
 BRICK_DATA = _DATA_ROOT / "brick"
+SHACL_DATA = _DATA_ROOT / "shacl"
 
 _DATA_SETS = {
+    "shacl": (SHACL_DATA / "core" / "manifest.ttl", f"the W3C SHACL suite (${DATA_VARIABLE}/shacl)"),
     "brick": (BRICK_DATA / "soda_brick.ttl", f"the building Soda Hall (${DATA_VARIABLE}/brick)"),
     "w3c": (W3C_DATA / "sparql11" / "manifest-all.ttl", f"the W3C SPARQL suites (${DATA_VARIABLE}/w3c)"),
     "jsap": (JSAP_DATA / "chat.jsap", f"SEPA's JSAP files (${DATA_VARIABLE}/jsap)"),

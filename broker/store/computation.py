@@ -1,4 +1,4 @@
-"""Running a computation of inferred triples where it holds up no query.
+"""Running a computation of derived quads, by inference or validation, where it holds up no query.
 
 Its cost is not known in advance: one schema triple can change a million types. So it starts on the calling thread, and
 is abandoned if it proves too long for that thread. From the event loop it moves to the core thread, and from there to a
@@ -11,10 +11,12 @@ from __future__ import annotations
 import contextlib
 import pickle
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import count, islice
 from typing import TypeAlias
+
+from pyoxigraph import Quad
 
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.errors import CannotRunInline, DeadlineExceeded, RequestTooLarge, TimeBudgetExceeded
@@ -22,48 +24,54 @@ from triplewire.broker.journal.quad_lines import parse_quads, serialize_quads
 from triplewire.broker.readers.forking import run_job_in_forked_process
 from triplewire.broker.update.general_planner import WhereClauseEvaluator
 
-from .correction import DeltaCorrection
-from .graphs import STEPS_PER_CHECKPOINT
+# A function that only reads the store, and returns some sets of quads. After each `STEPS_PER_CHECKPOINT` units of work
+# it calls its argument, which may raise, with the location of its current rule or shape.
+Computation: TypeAlias = Callable[[Callable[[str], None]], Sequence[set[Quad]]]
 
-# A function that takes the `checkpoint` of a `ClosureComputation`, and runs that computation.
-Computation: TypeAlias = Callable[[Callable[[str], None]], DeltaCorrection]
-
+STEPS_PER_CHECKPOINT = 500
 _MAX_CORE_THREAD_STEPS = 10_000
 _QUADS_PER_CHUNK = 1000
-# A fork reports its own timeout, because it knows the current rule. It is killed if it fails to.
+# A fork reports its own timeout, because it knows the current location. It is killed if it fails to.
 _KILL_DELAY_S = 1.0
 
 
 class ComputationRunner:
-    """The choice of the thread or process for a computation. Without an `evaluator`, it is the calling thread."""
+    """The choice of the thread or process for a computation. Without an `evaluator`, it is the calling thread.
 
-    def __init__(self, dataset: Dataset, evaluator: WhereClauseEvaluator | None) -> None:
+    Errors call the computation `name`, and put `location_words` before its location.
+    """
+
+    def __init__(
+        self, dataset: Dataset, evaluator: WhereClauseEvaluator | None, name: str, location_words: str
+    ) -> None:
         self.fork_count = 0
         self._dataset = dataset
         self._evaluator = evaluator
+        self._name = name
+        self._location_words = location_words
 
-    def run(self, compute: Computation, timeout_s: float) -> DeltaCorrection:
+    def run(self, compute: Computation, timeout_s: float) -> Sequence[set[Quad]]:
         """Run a computation and return its result. The caller holds the store lock.
 
         Raises:
             CannotRunInline: The computation is too long for the event loop.
             DeadlineExceeded: It takes longer than `timeout_s`.
-            RequestTooLarge: It infers too many triples.
+            RequestTooLarge: Its result is too large.
             StoreError: The fork failed.
         """
         evaluator = self._evaluator
         deadline = time.monotonic() + timeout_s
-        check_deadline = partial(_check_deadline, deadline, timeout_s)
+        check_deadline = partial(self._check_deadline, deadline, timeout_s)
         if evaluator is None:
             return compute(check_deadline)
         step_counts = count(STEPS_PER_CHECKPOINT, STEPS_PER_CHECKPOINT)
 
-        def checkpoint(rule_location: str) -> None:
+        def checkpoint(location: str) -> None:
             if evaluator.is_on_event_loop:
                 raise CannotRunInline
             if next(step_counts) > _MAX_CORE_THREAD_STEPS and self._dataset.has_forked_reader_processes:
-                raise TimeBudgetExceeded("the inference takes too long for the core thread")
-            check_deadline(rule_location)
+                raise TimeBudgetExceeded(f"{self._name} takes too long for the core thread")
+            check_deadline(location)
             evaluator.release_store_lock_briefly()
 
         with contextlib.suppress(TimeBudgetExceeded):
@@ -74,37 +82,38 @@ class ComputationRunner:
                 run_job_in_forked_process(
                     self._dataset.store_lock,
                     partial(_compute_and_encode, compute, check_deadline),
-                    partial(_check_deadline, deadline + _KILL_DELAY_S, timeout_s, ""),
+                    partial(self._check_deadline, deadline + _KILL_DELAY_S, timeout_s, ""),
                 )
             )
 
-
-def _check_deadline(deadline: float, timeout_s: float, rule_location: str) -> None:
-    if time.monotonic() > deadline:
-        rule = f", last in the rule at {rule_location}" if rule_location else ""
-        raise DeadlineExceeded(
-            f"the inference took longer than {timeout_s:g} s (limits.update_s){rule}: nothing has changed"
-        )
+    def _check_deadline(self, deadline: float, timeout_s: float, location: str) -> None:
+        if time.monotonic() > deadline:
+            place = f", last in {self._location_words} {location}" if location else ""
+            raise DeadlineExceeded(
+                f"{self._name} took longer than {timeout_s:g} s (limits.update_s){place}: nothing has changed"
+            )
 
 
 def _compute_and_encode(compute: Computation, checkpoint: Callable[[str], None]) -> bytes:
     """Return the pickled error, or the result in chunks of N-Quads, between which the parent releases the GIL."""
     try:
-        correction = compute(checkpoint)
+        quad_sets = compute(checkpoint)
     except (RequestTooLarge, DeadlineExceeded) as error:
         return pickle.dumps(error)
-    chunks = []
-    for number, quads in enumerate(map(iter, correction)):
-        while batch := list(islice(quads, _QUADS_PER_CHUNK)):
-            chunks.append((number, serialize_quads(batch)))
-    return pickle.dumps(chunks)
+    return pickle.dumps([_encode_quads(quads) for quads in quad_sets])
 
 
-def _decode_result(data: bytes) -> DeltaCorrection:
+def _encode_quads(quads: set[Quad]) -> list[bytes]:
+    remaining = iter(quads)
+    return list(iter(lambda: serialize_quads(list(islice(remaining, _QUADS_PER_CHUNK))), b""))
+
+
+def _decode_result(data: bytes) -> list[set[Quad]]:
     result = pickle.loads(data)  # noqa: S301 - from our own fork
     if isinstance(result, Exception):
         raise result
-    correction = DeltaCorrection.create_empty()
-    for number, chunk in result:
-        correction[number].update(parse_quads(chunk))
-    return correction
+    quad_sets: list[set[Quad]] = [set() for _ in result]
+    for quads, chunks in zip(quad_sets, result, strict=True):
+        for chunk in chunks:
+            quads.update(parse_quads(chunk))
+    return quad_sets

@@ -1,0 +1,59 @@
+"""The references between shapes: their cycles and their depth.
+
+SHACL leaves recursion undefined (3.4.3). Here a node conforms to a recursive shape unless a finite chain of references
+leads to a failure. That has one answer, whichever node is checked first, only if no cycle passes through a negation.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from .reachability import find_reachable
+from .shapes import Constraint, Shape
+
+MAX_SHAPE_DEPTH = 50  # the interpreter uses Python's stack for references outside a cycle
+
+
+def _list_references(shape: Shape) -> Iterator[Shape]:
+    for constraint in shape.constraints:
+        yield from constraint.condition.required_shapes
+        yield from constraint.condition.negated_shapes
+
+
+def _find_descendants(shapes: Sequence[Shape]) -> dict[Shape, set[Shape]]:
+    return {shape: find_reachable(_list_references(shape), _list_references) for shape in shapes}
+
+
+def remove_negated_recursion(shapes: Sequence[Shape]) -> list[Constraint]:
+    """Remove the constraints that negate a shape which leads back to their own, and return them."""
+    removed = [
+        constraint
+        for shape in shapes
+        for constraint in shape.constraints
+        if shape in find_reachable(constraint.condition.negated_shapes, _list_references)
+    ]
+    for constraint in removed:
+        constraint.shape.constraints.remove(constraint)
+    return removed
+
+
+def mark_cycles(shapes: Sequence[Shape]) -> None:
+    """Set `Shape.cycle` of each shape that refers to itself."""
+    descendants = _find_descendants(shapes)
+    for shape in shapes:
+        if not shape.cycle:
+            cycle = frozenset(other for other in descendants[shape] if shape in descendants[other])
+            for member in cycle:
+                member.cycle = cycle
+
+
+def find_too_deep_shape(shapes: Sequence[Shape]) -> Shape | None:
+    """Return a shape below which references are nested too deep, if there is one. A marked cycle is one level."""
+    descendants = _find_descendants(shapes)
+    depths: dict[Shape, int] = {}
+    # A shape reaches more shapes than any below it does.
+    for shape in sorted(shapes, key=lambda shape: len(descendants[shape] | {shape})):
+        depths[shape] = 1 + max((depths[other] for other in descendants[shape] - shape.cycle), default=0)
+        if depths[shape] > MAX_SHAPE_DEPTH:
+            return shape
+    return None

@@ -1,0 +1,71 @@
+"""The error for an update that would add violations."""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Mapping
+
+from pyoxigraph import Literal, NamedNode
+
+from triplewire.broker.errors import ValidationFailed
+from triplewire.broker.model import QuadDelta, Term
+from triplewire.broker.namespaces import SHACL
+from triplewire.broker.rights import Rights, graph_name_for_rights
+
+from .counts import find_report_source
+from .vocabulary import sh
+
+_MAX_RETURNED_RESULTS = 20
+_MAX_DESCRIBED_RESULTS = 3
+_SEVERITY, _VIOLATION = sh("resultSeverity"), sh("Violation")
+_RETURNED_PROPERTIES = frozenset(
+    map(sh, ("focusNode", "resultPath", "value", "resultMessage", "sourceShape", "sourceConstraintComponent"))
+)
+
+
+def find_refusal(delta: QuadDelta, rights: Rights) -> ValidationFailed | None:
+    """Return the error for a delta that adds violations to a report, or None if it adds none.
+
+    The error neither lists nor counts the violations in graphs that `rights` do not allow reading.
+    """
+    violations = [
+        (quad.subject, quad.graph_name, source)
+        for quad in delta.inserted
+        if quad.predicate == _SEVERITY
+        and quad.object == _VIOLATION
+        and (source := find_report_source(quad.graph_name)) is not None
+    ]
+    if not violations:
+        return None
+    readable = [violation for violation in violations if rights.may_read(graph_name_for_rights(violation[2]))]
+    if not readable:
+        return ValidationFailed("the update would violate the shapes, so nothing has changed")
+    results: dict[object, dict[str, Term]] = {
+        (result, report): {"graph": source} if isinstance(source, NamedNode) else {}
+        for result, report, source in heapq.nsmallest(_MAX_RETURNED_RESULTS, readable, key=str)
+    }
+    for quad in delta.inserted:
+        if (
+            quad.predicate in _RETURNED_PROPERTIES
+            and (terms := results.get((quad.subject, quad.graph_name))) is not None
+        ):
+            name = quad.predicate.value.removeprefix(SHACL)
+            terms[name] = min(terms.get(name, quad.object), quad.object, key=_rank_message)
+    ordered = sorted(results.values(), key=_describe_result)
+    examples = "; ".join(map(_describe_result, ordered[:_MAX_DESCRIBED_RESULTS]))
+    count = "a violation" if len(readable) == 1 else f"{len(readable)} violations"
+    ellipsis = "; …" if len(readable) > _MAX_DESCRIBED_RESULTS else ""
+    return ValidationFailed(f"the update would add {count}, so nothing has changed: {examples}{ellipsis}", ordered)
+
+
+def _rank_message(message: Term) -> tuple[bool, str]:
+    """Put a message without a language, or in English, before its translations."""
+    language = (message.language or "en") if isinstance(message, Literal) else ""
+    return language.partition("-")[0] != "en", str(message)
+
+
+def _describe_result(terms: Mapping[str, Term]) -> str:
+    message = terms["resultMessage"]
+    assert isinstance(message, Literal)
+    value = f", found {terms['value']!s:.200}" if terms.get("value", terms["focusNode"]) != terms["focusNode"] else ""
+    return f"{terms['focusNode']!s:.200}: {message.value:.300}{value}"

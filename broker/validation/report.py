@@ -1,0 +1,119 @@
+"""Validation results as the quads of a report graph (3.6).
+
+The IRI of a result is a digest of its check and its content, so a result that stays has the same quads after every
+update and every start. Each result also names its check, by which the check's earlier results are found in the store.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from hashlib import blake2b
+
+from pyoxigraph import BlankNode, Literal, NamedNode, Quad
+
+from triplewire.broker.model import Term
+
+from .data_graph import StoreReader
+from .interpreter import Result
+from .reachability import find_reachable
+from .shapes import Check, Constraint
+from .vocabulary import FIRST, REST, TYPE, sh
+
+_CHECK_PROPERTY = NamedNode("urn:triplewire:check")
+_PATH_PROPERTIES = frozenset(
+    {FIRST, REST, sh("resultPath")}
+    | {sh(f"{name}Path") for name in ("inverse", "alternative", "zeroOrMore", "oneOrMore", "zeroOrOne")}
+)
+
+
+class ReportGraph:
+    """One report graph: the quads that it has, and those that it should have."""
+
+    def __init__(self, name: NamedNode, reader: StoreReader) -> None:
+        self._name = name
+        self._reader = reader
+
+    def build_header(self, result_count: int) -> set[Quad]:
+        """Return the quads that describe the report itself."""
+        name = self._name
+        conforms = Literal(result_count == 0)
+        return {Quad(name, TYPE, sh("ValidationReport"), name), Quad(name, sh("conforms"), conforms, name)}
+
+    def build_results(self, check: Check, results: Sequence[Result]) -> set[Quad]:
+        """Return the quads for the results of a check."""
+        quads: set[Quad] = set()
+        if not results:
+            return quads
+        check_name = _name_check(check)
+        repeats: Counter[Result] = Counter()  # SHACL reports a failure again for each way that leads to it
+        for result in results:
+            repeats[result] += 1
+            digest = _hash(check_name, result.focus, result.constraint.key, *result.failure, repeats[result])
+            quads.update(Quad(*triple, self._name) for triple in self._describe(result, digest, check_name))
+            self._reader.count_steps(10)
+        return quads
+
+    def _describe(
+        self, result: Result, digest: str, check_name: NamedNode
+    ) -> Iterator[tuple[NamedNode | BlankNode, NamedNode, Term]]:
+        node = NamedNode(f"urn:triplewire:result:{digest}")
+        focus, constraint, failure = result
+        shape = constraint.shape
+        yield self._name, sh("result"), node
+        yield node, TYPE, sh("ValidationResult")
+        yield node, _CHECK_PROPERTY, check_name
+        yield node, sh("focusNode"), focus
+        yield node, sh("resultSeverity"), shape.severity
+        yield node, sh("sourceShape"), shape.name
+        yield node, sh("sourceConstraintComponent"), sh(f"{constraint.condition.component}ConstraintComponent")
+        for message in shape.messages or [_build_default_message(constraint)]:
+            yield node, sh("resultMessage"), message
+        if failure.value is not None:
+            yield node, sh("value"), failure.value
+        if failure.predicate is not None:
+            yield node, sh("resultPath"), failure.predicate
+        elif shape.path is not None:
+            path, triples = shape.path.to_rdf(f"p{digest}x")
+            yield node, sh("resultPath"), path
+            yield from triples
+
+    def read_all(self) -> set[Quad]:
+        """Return all stored quads."""
+        return set(self._reader.match(None, None, None, self._name))
+
+    def read_results(self, check: Check) -> set[Quad]:
+        """Return the stored quads for the results of a check."""
+        name = self._name
+        results = [quad.subject for quad in self._reader.match(None, _CHECK_PROPERTY, _name_check(check), name)]
+        quads = {Quad(name, sh("result"), result, name) for result in results}
+
+        def read_node(node: Term) -> list[Term]:
+            found = self._reader.match(node, None, None, name)
+            quads.update(found)
+            parts = (quad.object for quad in found if quad.predicate in _PATH_PROPERTIES)
+            return [part for part in parts if isinstance(part, BlankNode)]
+
+        starts: list[Term] = [*results]
+        find_reachable(starts, read_node)
+        return quads
+
+
+def count_results(quads: Iterable[Quad]) -> int:
+    """Return the number of results that some quads of a report describe."""
+    severity = sh("resultSeverity")
+    return sum(quad.predicate == severity for quad in quads)
+
+
+def _name_check(check: Check) -> NamedNode:
+    return NamedNode(f"{_CHECK_PROPERTY.value}:{_hash(check.node, check.constraint.key)}")
+
+
+def _hash(*parts: object) -> str:
+    return blake2b("\n".join(map(str, parts)).encode(), digest_size=16).hexdigest()
+
+
+def _build_default_message(constraint: Constraint) -> Literal:
+    """Describe what a constraint expects. The text names no node, so that results can be grouped by their message."""
+    path, expectation = constraint.shape.path, constraint.condition.expectation
+    return Literal(f"Expected {expectation}" if path is None else f"{path.text}: expected {expectation}")

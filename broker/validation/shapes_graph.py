@@ -1,0 +1,157 @@
+"""The triples of the shapes files, with checked access to their values and lists."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from hashlib import blake2b
+from pathlib import Path
+
+import pyoxigraph
+from pyoxigraph import BlankNode, Literal, NamedNode, Quad, RdfFormat
+
+from triplewire.broker.errors import InvalidSetting, RequestError
+from triplewire.broker.model import Term
+from triplewire.broker.namespaces import SHACL, STANDARD_PREFIXES, XSD
+from triplewire.broker.text_files import transcode_to_utf8
+from triplewire.broker.update.canonical import canonicalize_quads
+from triplewire.broker.wire.depth import check_rdf_nesting_depth
+
+from .reachability import find_reachable
+from .vocabulary import FIRST, NIL, REST, SUBCLASS_OF, TYPE
+
+SHAPES_SETTING = "validation.shapes"
+_IRI_PARTS_PATTERN = re.compile(r"(.*[/#:])([\w.-]+)")
+_BARE_DATATYPES = frozenset(NamedNode(XSD + name) for name in ("integer", "decimal", "double", "float", "boolean"))
+
+
+class MalformedValue(Exception):
+    """A value in a shape is not what its property requires. The message says what is expected."""
+
+
+class ShapesGraph:
+    """The union of the shapes files. Nodes and values keep the order of the files, so that every start sees the same.
+
+    Raises:
+        InvalidSetting: A file cannot be read, or is not RDF.
+    """
+
+    def __init__(self, files: Iterable[str], max_depth: int) -> None:
+        self._properties: dict[Term, dict[NamedNode, list[Term]]] = {}
+        self._references: dict[Term, list[tuple[Term, NamedNode]]] = {}
+        self._files: dict[Term, str] = {}
+        self._digests: dict[Term, str] = {}
+        self._prefixes = {iri: name for name, iri in {**STANDARD_PREFIXES, "sh": SHACL}.items()}
+        triples = {quad.triple: file for file in dict.fromkeys(files) for quad in self._parse_file(file, max_depth)}
+        for (subject, predicate, object_), file in triples.items():
+            assert isinstance(predicate, NamedNode)
+            self._properties.setdefault(subject, {}).setdefault(predicate, []).append(object_)
+            self._references.setdefault(object_, []).append((subject, predicate))
+            self._files[subject] = file
+
+    def _parse_file(self, file: str, max_depth: int) -> list[Quad]:
+        path = Path(file)
+        format_ = RdfFormat.from_extension(path.suffix.removeprefix(".")) or RdfFormat.TURTLE
+        try:
+            data = transcode_to_utf8(path.read_bytes())
+            check_rdf_nesting_depth(data, format_, max_depth)
+            # The base is the same wherever the file is, so that brokers on different machines agree.
+            base = Path("/", path.name).as_uri()
+            parser = pyoxigraph.parse(data, format=format_, base_iri=base, rename_blank_nodes=True)
+            quads = list(parser)
+        except SyntaxError as error:
+            raise InvalidSetting(SHAPES_SETTING, f"{file} is not {format_.name}: {error.msg:.300}") from error
+        except (OSError, ValueError, MemoryError, RequestError) as error:
+            raise InvalidSetting(SHAPES_SETTING, f"cannot read {file}: {error}") from error
+        self._prefixes = {iri: name for name, iri in parser.prefixes.items()} | self._prefixes
+        return quads
+
+    @property
+    def subjects(self) -> Iterable[Term]:
+        """All nodes that have a property."""
+        return self._properties.keys()
+
+    def get_properties(self, node: Term) -> Mapping[NamedNode, Sequence[Term]]:
+        """Return the values of a node, by property."""
+        return self._properties.get(node, {})
+
+    def get_values(self, node: Term, predicate: NamedNode) -> Sequence[Term]:
+        """Return the values of one property of a node."""
+        return self.get_properties(node).get(predicate, ())
+
+    def get_value(self, node: Term, predicate: NamedNode) -> Term | None:
+        """Return the only value of a property, or None. Raise `MalformedValue` if there are several."""
+        values = self.get_values(node, predicate)
+        if len(values) > 1:
+            raise MalformedValue(f"expected one value of {self.format_term(predicate)}, not {len(values)}")
+        return values[0] if values else None
+
+    def find_subjects(self, predicate: NamedNode, value: Term) -> list[Term]:
+        """Return the nodes that have a value for a property."""
+        return [subject for subject, link in self._references.get(value, ()) if link == predicate]
+
+    def find_instances(self, *classes: NamedNode) -> set[Term]:
+        """Return the instances of some classes and of their subclasses."""
+        roots: Iterable[Term] = classes
+        subclasses = find_reachable(roots, lambda node: self.find_subjects(SUBCLASS_OF, node))
+        return {instance for subclass in subclasses for instance in self.find_subjects(TYPE, subclass)}
+
+    def read_list(self, head: Term) -> list[Term]:
+        """Return the members of an RDF list. Raise `MalformedValue` if it is incomplete or has a cycle."""
+        members: dict[Term, Term] = {}
+        cell = head
+        while cell != NIL:
+            first, rest = self.get_value(cell, FIRST), self.get_value(cell, REST)
+            if first is None or rest is None or cell in members:
+                raise MalformedValue("expected a list that ends, such as ( ex:a ex:b )")
+            members[cell] = first
+            cell = rest
+        return list(members.values())
+
+    def to_stored_term(self, term: Term) -> Term:
+        """Return a term as the dataset has it: a literal in canonical form, or a blank node with a stable label.
+
+        The label is a digest of the node's properties, so it survives a restart and changes of other shapes.
+        """
+        if isinstance(term, BlankNode):
+            return BlankNode(f"s{self._compute_digest(term)}")
+        return canonicalize_quads([Quad(TYPE, TYPE, term)])[0].object
+
+    def _compute_digest(self, root: BlankNode) -> str:
+        """Hash a blank node after the blank nodes below it. A reference that closes a cycle counts as empty."""
+        digests = self._digests
+        pending: list[tuple[Term, bool]] = [(root, False)]
+        while pending:
+            node, has_digests_below = pending.pop()
+            pairs = [(name, value) for name, values in self.get_properties(node).items() for value in values]
+            if has_digests_below:
+                lines = sorted(f"{name} {digests.get(value, value)}" for name, value in pairs)
+                digests[node] = blake2b("\n".join(lines).encode(), digest_size=12).hexdigest()
+            elif node not in digests:
+                digests[node] = ""
+                pending.append((node, True))
+                pending += [(value, False) for _, value in pairs if isinstance(value, BlankNode)]
+        return digests[root]
+
+    def format_term(self, term: Term) -> str:
+        """Format a term for a message, with the prefixes of the files."""
+        if isinstance(term, BlankNode):
+            return "[]"
+        if isinstance(term, Literal) and term.datatype in _BARE_DATATYPES:
+            return term.value
+        if isinstance(term, Literal) and term.language is None and str(term).endswith(">"):
+            return f"{Literal(term.value)}^^{self.format_term(term.datatype)}"
+        parts = _IRI_PARTS_PATTERN.fullmatch(term.value) if isinstance(term, NamedNode) else None
+        return f"{self._prefixes[parts[1]]}:{parts[2]}" if parts and parts[1] in self._prefixes else str(term)
+
+    def locate(self, node: Term) -> str:
+        """Name the file of a node, and the node itself or else the nearest node with an IRI that contains it."""
+        owner = node
+        visited = {node}
+        while isinstance(owner, BlankNode) and (references := self._references.get(owner)):
+            owner = references[0][0]
+            if owner in visited:
+                break
+            visited.add(owner)
+        name = self.format_term(owner) if owner == node else f"a shape in {self.format_term(owner)}"
+        return f"{self._files[node]}, {name}" if node in self._files else name

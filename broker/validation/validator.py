@@ -1,0 +1,159 @@
+"""The validator, which extends the delta of each update by the change of the reports before the delta is written.
+
+The reports are graphs of the dataset (`broker/derived_graphs.py`), so queries, subscriptions, the journal and followers
+need to know nothing about shapes. They are also all that validation remembers: the checks to repeat are found in the
+data (dependencies.py), and their earlier results in the report (report.py). An update that is refused, fails or is
+rolled back therefore leaves nothing behind.
+"""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Callable, Iterable
+from dataclasses import replace
+from itertools import chain
+from typing import Any
+
+from pyoxigraph import DefaultGraph, NamedNode
+
+from triplewire.broker.config import Config
+from triplewire.broker.config.derived import select_source_graphs
+from triplewire.broker.dataset.dataset import Dataset
+from triplewire.broker.derived_graphs import DerivedKind, SourceGraph
+from triplewire.broker.errors import DeadlineExceeded, RequestTooLarge
+from triplewire.broker.model import QuadDelta
+from triplewire.broker.rights import Rights
+from triplewire.broker.store.computation import ComputationRunner
+from triplewire.broker.update.derived import add_graph_drops
+from triplewire.broker.update.general_planner import WhereClauseEvaluator
+from triplewire.broker.update.quad_sets import amend_quad_set
+
+from .counts import ResultCounts
+from .dependencies import DependencyIndex
+from .reader import load_shapes
+from .refusal import find_refusal
+from .revision import ReportChange, ReportRevision, ValidationSetup
+from .vocabulary import SUBCLASS_OF, sh
+
+_QUADS_PER_PAUSE = 1024
+_MAX_UNSUPPORTED_IN_HEALTH = 100
+
+
+class ShapeValidator:
+    """The `Validator` for the shapes that the settings name. Only the core uses it, with the store lock held.
+
+    Raises:
+        InvalidSetting: The shapes cannot be used.
+    """
+
+    def __init__(self, dataset: Dataset, config: Config, evaluator: WhereClauseEvaluator | None) -> None:
+        shapes, self._unsupported = load_shapes(config.validation, config.limits)
+        self._shape_count = len(shapes)
+        self._config = config.validation
+        self._timeout_s = config.limits.update_s
+        self._dataset = dataset
+        self._counts = ResultCounts(dataset)
+        self._index = DependencyIndex(shapes)
+        self._selection = select_source_graphs(config)[DerivedKind.REPORT]
+        self._setup = ValidationSetup(dataset, self._index, self._selection, self._counts)
+        self._runner = ComputationRunner(dataset, evaluator, "the validation", "the shape")
+        self._pause = None if evaluator is None else evaluator.release_store_lock_briefly
+        self._refused_count = self._over_limit_count = 0
+        self._busy_s = 0.0
+
+    def count_stored_results(self) -> None:
+        """Count the results again, because the dataset was filled without a write."""
+        self._counts.recount()
+
+    def recompute(self) -> QuadDelta:
+        """Return the delta that makes the reports agree with the data and the shapes, whatever they contain now.
+
+        Raises:
+            BrokerError: As `ComputationRunner.run` does. There is no time limit.
+        """
+        self._counts.recount()
+        change = self._run(ReportRevision.validate_everything, self._config.max_results, math.inf)
+        outdated_sources = DerivedKind.REPORT.list_graphs(self._dataset.store).keys() - self._setup.list_sources()
+        return self._amend_delta(QuadDelta(frozenset(), frozenset()), change, outdated_sources)
+
+    def add_results(self, delta: QuadDelta, *, is_refusable: bool) -> QuadDelta:
+        """Return a delta together with its change of the reports. The limits apply only if it `is_refusable`.
+
+        Raises:
+            BrokerError, CannotRunInline: As `ComputationRunner.run` does.
+        """
+        if not self._concerns_reports(delta):
+            return delta
+        limits = (self._config.max_results, self._timeout_s) if is_refusable else (math.inf, math.inf)
+        change = self._run(lambda revision: revision.validate_delta(delta), *limits)
+        return self._amend_delta(delta, change, [graph for graph in delta.dropped_graphs if graph in self._selection])
+
+    def check_violations(self, delta: QuadDelta, rights: Rights) -> None:
+        """Raise `ValidationFailed` if the settings refuse new violations, and a delta from `add_results` has any."""
+        if self._config.refuse and (refusal := find_refusal(delta, rights)) is not None:
+            self._refused_count += 1
+            raise refusal
+
+    def health(self) -> dict[str, Any]:
+        """Return the `validation` section of the health report. Any thread may call this."""
+        counts = self._counts
+        return {
+            "shapes": self._shape_count,
+            "graphs": len(counts.by_source),
+            "results": counts.total,
+            "violations": counts.by_severity[sh("Violation")],
+            "warnings": counts.by_severity[sh("Warning")],
+            "refuse": self._config.refuse,
+            "refused": self._refused_count,
+            "over_limit": self._over_limit_count,
+            "busy_s": round(self._busy_s, 3),
+            "background": self._runner.fork_count,
+            "skipped": len(self._unsupported),
+            "unsupported": self._unsupported[:_MAX_UNSUPPORTED_IN_HEALTH],
+        }
+
+    def _concerns_reports(self, delta: QuadDelta) -> bool:
+        """Return whether a delta may change a report. Most sensor readings cost no more than this."""
+        if delta.created_graphs or delta.dropped_graphs:
+            return True
+        reported_graphs = self._counts.by_source
+        for number, quad in enumerate(chain(delta.inserted, delta.deleted), 1):
+            graph = quad.graph_name
+            if graph in reported_graphs:
+                if self._index.can_notice(quad.predicate):
+                    return True
+            elif graph in self._selection or (type(graph) is DefaultGraph and quad.predicate == SUBCLASS_OF):
+                return True
+            if not number % _QUADS_PER_PAUSE and self._pause is not None:
+                self._pause()
+        return False
+
+    def _run(
+        self, revise: Callable[[ReportRevision], ReportChange], max_results: float, timeout_s: float
+    ) -> ReportChange:
+        started_at = time.perf_counter()
+        try:
+            return ReportChange(
+                *self._runner.run(lambda check: revise(ReportRevision(self._setup, max_results, check)), timeout_s)
+            )
+        except (RequestTooLarge, DeadlineExceeded):
+            self._over_limit_count += 1
+            raise
+        finally:
+            self._busy_s += time.perf_counter() - started_at
+
+    def _amend_delta(self, delta: QuadDelta, change: ReportChange, ended_sources: Iterable[SourceGraph]) -> QuadDelta:
+        """Add a change of the reports to a delta, and drop the reports of `ended_sources`."""
+        store = self._dataset.store
+        if change.inserted or change.deleted:
+            reports = {graph for quad in change.inserted if type(graph := quad.graph_name) is NamedNode}
+            new_reports = {report for report in reports if not store.contains_named_graph(report)}
+            delta = replace(
+                delta,
+                inserted=amend_quad_set(delta.inserted, frozenset(), change.inserted),
+                deleted=amend_quad_set(delta.deleted, frozenset(), change.deleted),
+                implicitly_created_graphs=delta.implicitly_created_graphs | new_reports,
+            )
+        ended_reports = [DerivedKind.REPORT.name_graph(source) for source in ended_sources]
+        return add_graph_drops(store, delta, ended_reports, self._pause) if ended_reports else delta

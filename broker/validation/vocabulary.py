@@ -1,0 +1,21 @@
+"""The terms of RDF and SHACL that several modules of this package use."""
+
+from __future__ import annotations
+
+from functools import cache
+
+from pyoxigraph import NamedNode
+
+from triplewire.broker.namespaces import RDF, RDFS, SHACL
+
+TYPE = NamedNode(f"{RDF}type")
+FIRST = NamedNode(f"{RDF}first")
+REST = NamedNode(f"{RDF}rest")
+NIL = NamedNode(f"{RDF}nil")
+SUBCLASS_OF = NamedNode(f"{RDFS}subClassOf")
+
+
+@cache
+def sh(name: str) -> NamedNode:
+    """Return the term of the SHACL vocabulary that has this local name."""
+    return NamedNode(SHACL + name)

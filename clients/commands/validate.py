@@ -1,0 +1,186 @@
+"""The command `triplewire validate`, which prints the validation reports of a broker, or validates files."""
+
+from __future__ import annotations
+
+import sys
+import tempfile
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+from typing import TypeAlias
+
+import click
+import pyoxigraph
+from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Triple
+
+from triplewire.broker.config import Config, build_section
+from triplewire.broker.derived_graphs import REPORT_GRAPH, DerivedKind, SourceGraph, parse_derived_graph
+from triplewire.broker.errors import ConfigError
+from triplewire.broker.model import Term
+from triplewire.broker.namespaces import SHACL
+from triplewire.broker.rights import parse_graph_name
+from triplewire.clients.prefixes import TermFormatter, escape_control_characters
+from triplewire.clients.protocol.addresses import EndpointUrls
+from triplewire.clients.sparql import SparqlClient
+
+from .common import CredentialAndTlsOptions, credential_and_tls_options, url_option
+from .help import SectionedCommand, format_examples
+from .load import choose_rdf_format, load_into_directory
+from .rdf_files import RDF_FORMATS
+
+# For each node of the reports, its values by the local name of their property.
+_Nodes: TypeAlias = dict[Term, dict[str, list[Term]]]
+
+_EXIT_VIOLATIONS = 1
+_VIOLATION = NamedNode(f"{SHACL}Violation")
+_EXISTING_FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
+
+
+@click.command(
+    cls=SectionedCommand,
+    epilog=format_examples("triplewire validate", "triplewire validate --shapes shapes.ttl rooms.ttl"),
+)
+@url_option
+@credential_and_tls_options
+@click.option(
+    "--graph",
+    "graphs",
+    metavar="IRI",
+    multiple=True,
+    help='Report only on this graph, which can be "default". Can be repeated.  [all]',
+)
+@click.option(
+    "--format",
+    "format_",
+    type=click.Choice(["text", "turtle", "ntriples"]),
+    default="text",
+    show_default=True,
+    help="Format of the report.",
+)
+@click.option("--shapes", multiple=True, type=_EXISTING_FILE, help="With FILES: a file of shapes. Can be repeated.")
+@click.option("--skip-unsupported", is_flag=True, help="With FILES: leave out the constraints that are not supported.")
+@click.argument("files", nargs=-1, type=_EXISTING_FILE)
+def validate(
+    *,
+    url: str,
+    graphs: tuple[str, ...],
+    format_: str,
+    shapes: tuple[Path, ...],
+    skip_unsupported: bool,
+    files: tuple[Path, ...],
+    access: CredentialAndTlsOptions,
+) -> int:
+    """Print the violations of SHACL shapes, and exit with 1 if there are any. Warnings do not change the exit code.
+
+    Without FILES, this prints the current report of a broker that has validation.shapes. With FILES, it validates
+    those RDF files together against --shapes, and needs no broker.
+    """
+    if bool(files) != bool(shapes) or (skip_unsupported and not files):
+        raise click.UsageError("give both FILES and --shapes, or neither to print the report of a running broker")
+    sources = [_parse_source(graph) for graph in graphs]
+    query = _build_report_query(sources)
+    if files:
+        settings = {
+            "shapes": list(map(str, shapes)),
+            "graphs": list(graphs or ["*"]),
+            "skip_unsupported": skip_unsupported,
+        }
+        triples = _validate_files(files, settings, query)
+    else:
+        authorization = access.create_token_source(EndpointUrls.from_url(url))
+        with SparqlClient(url, settings=access.apply_tls_options(), authorization=authorization) as client:
+            triples = client.construct(query)
+    nodes = _index_triples(triples)
+    results_by_source = {
+        report.source: [nodes[result] for result in values["result"]]
+        for node, values in nodes.copy().items()
+        if values["conforms"] and (report := parse_derived_graph(node)) is not None
+    }
+    _require_reports(sources, results_by_source, is_from_broker=not files)
+    if format_ == "text":
+        _print_results(results_by_source)
+    else:
+        pyoxigraph.serialize(sorted(triples, key=str), sys.stdout.buffer, RDF_FORMATS[format_], prefixes={"sh": SHACL})
+    severities = Counter(result["resultSeverity"][0] for results in results_by_source.values() for result in results)
+    violation_count = severities[_VIOLATION]
+    sys.stdout.flush()
+    print(f"violations: {violation_count}, other results: {severities.total() - violation_count}", file=sys.stderr)
+    return _EXIT_VIOLATIONS if violation_count else 0
+
+
+def _parse_source(name: str) -> SourceGraph:
+    try:
+        iri = parse_graph_name(name)
+    except ValueError:
+        raise click.BadParameter(f'{name!r} is neither an absolute IRI nor "default"', param_hint="--graph") from None
+    return NamedNode(iri) if iri else DefaultGraph()
+
+
+def _build_report_query(sources: Sequence[SourceGraph]) -> str:
+    """Build the query for the triples of some reports, or of all. One query sees all of them at the same moment."""
+    reports = " ".join(str(DerivedKind.REPORT.name_graph(source)) for source in sources)
+    all_reports = f"""GRAPH ?report {{ ?report <{SHACL}conforms> ?conforms }}
+        FILTER(STRSTARTS(STR(?report), "{REPORT_GRAPH.value}"))"""
+    selection = f"VALUES ?report {{ {reports} }}" if sources else all_reports
+    return f"CONSTRUCT {{ ?s ?p ?o }} {{ {{ {selection} }} GRAPH ?report {{ ?s ?p ?o }} }}"
+
+
+def _validate_files(files: Iterable[Path], validation_settings: dict[str, object], query: str) -> list[Triple]:
+    """Load files into a temporary data directory, open it as a broker would, and return the results of a query."""
+    from triplewire.broker.server.app import open_store
+
+    with tempfile.TemporaryDirectory(prefix="triplewire-") as directory:
+        settings = {
+            "validation": validation_settings,
+            "store": {"data": directory},
+            "scheduler": {"reader_isolation": "thread"},
+        }
+        load_into_directory({file: choose_rdf_format(file, None) for file in files}, Path(directory))
+        store = open_store(build_section(Config, settings))
+        try:
+            return list(store.dataset.store.query(query))  # type: ignore[arg-type, union-attr]  # embedded; triples
+        finally:
+            store.close()
+
+
+def _index_triples(triples: Iterable[Triple]) -> _Nodes:
+    nodes: _Nodes = defaultdict(lambda: defaultdict(list))
+    for triple in triples:
+        nodes[triple.subject][triple.predicate.value.removeprefix(SHACL)].append(triple.object)
+    return nodes
+
+
+def _require_reports(
+    requested: Sequence[SourceGraph], reported: Iterable[SourceGraph], *, is_from_broker: bool
+) -> None:
+    """Raise `ConfigError` if a report is missing, so that data which was never validated does not pass as valid."""
+    found = set(reported)
+    missing = [_describe_graph(source) for source in requested if source not in found]
+    if missing or not found:
+        reason = "check validation.shapes and validation.graphs, and that the graph exists and this client may read it"
+        raise ConfigError(
+            f"there is no report on {', '.join(missing) or 'any graph'}: "
+            + (reason if is_from_broker else "the files have no such graph")
+        )
+
+
+def _describe_graph(source: SourceGraph) -> str:
+    return "the default graph" if isinstance(source, DefaultGraph) else f"the graph {source}"
+
+
+def _print_results(results_by_source: dict[SourceGraph, list[dict[str, list[Term]]]]) -> None:
+    """Print the results in groups with the same graph, severity and message. Violations come first."""
+    formatter = TermFormatter({})
+    groups: dict[tuple[bool, str], list[str]] = defaultdict(list)
+    for source, results in results_by_source.items():
+        place = "" if isinstance(source, DefaultGraph) else f" in {source}"
+        for result in results:
+            (severity,), (focus,) = result["resultSeverity"], result["focusNode"]
+            messages = sorted(message.value for message in result["resultMessage"] if isinstance(message, Literal))
+            label = severity.value.removeprefix(SHACL) if isinstance(severity, NamedNode) else severity
+            path = [path for path in result["resultPath"] if not isinstance(path, BlankNode)]
+            value = [value for value in result["value"] if result["resultPath"] or value != focus]
+            heading = escape_control_characters(f"{label}{place}: {' / '.join(messages)}")
+            groups[severity != _VIOLATION, heading].append(" ".join(map(formatter.format, [focus, *path, *value])))
+    for (_, heading), lines in sorted(groups.items()):
+        print(heading, *sorted(lines), sep="\n  ")
