@@ -13,7 +13,7 @@ import { createErrorsPanel } from "./errors_panel.js";
 import { MetricHistory } from "./metric_history.js";
 import { createMetricsPanel } from "./metrics_panel.js";
 import { createOverviewPanel } from "./overview_panel.js";
-import { Poller } from "./poller.js";
+import { Poller } from "../ui/poller.js";
 import { createSubscriptionsPanel } from "./subscriptions_panel.js";
 
 const POLL_INTERVAL_MS = 2000;

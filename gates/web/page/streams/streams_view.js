@@ -5,7 +5,7 @@ import { session } from "../api/session.js";
 import { paths } from "../api/settings.js";
 import { badge, formatRate, renderTime } from "../operations/figures.js";
 import { PolledTable } from "../operations/polled_table.js";
-import { Poller } from "../operations/poller.js";
+import { Poller } from "../ui/poller.js";
 import { emptyState } from "../ui/controls.js";
 import { button, el } from "../ui/dom.js";
 import { labeledButton } from "../ui/icons.js";
