@@ -104,7 +104,13 @@ export async function getJson(path, accept = "application/json") {
 }
 
 export async function getText(path, accept) {
-  return (await readResponse(await fetch(path, { headers: { ...authorizationHeader(), Accept: accept } }))).text;
+  return (await get(path, accept)).text;
+}
+
+/** Send a GET request, and return { text, type, headers }. `parameters` maps names to lists of values. */
+export async function get(path, accept, parameters = {}, signal = undefined) {
+  const headers = { ...authorizationHeader(), Accept: accept };
+  return readResponse(await fetch(buildUrl(path, parameters), { headers, signal }));
 }
 
 export async function sendDelete(path) {
@@ -112,18 +118,21 @@ export async function sendDelete(path) {
 }
 
 async function post(path, contentType, body, accept, parameters, signal = undefined) {
-  const pairs = Object.entries(parameters).flatMap(([name, values]) => values.map(value => [name, value]));
-  const url = pairs.length ? `${path}?${new URLSearchParams(pairs)}` : path;
   const headers = { ...authorizationHeader(), "Content-Type": contentType, Accept: accept };
-  return readResponse(await fetch(url, { method: "POST", headers, body, signal }));
+  return readResponse(await fetch(buildUrl(path, parameters), { method: "POST", headers, body, signal }));
 }
 
-/** Return the body and media type of a response, or throw if its status is an error. */
+function buildUrl(path, parameters) {
+  const pairs = Object.entries(parameters).flatMap(([name, values]) => values.map(value => [name, value]));
+  return pairs.length ? `${path}?${new URLSearchParams(pairs)}` : path;
+}
+
+/** Return the body, media type and headers of a response, or throw if its status is an error. */
 async function readResponse(response) {
   const text = await readLimitedBody(response);
   if (response.status === 401) session.dispatchEvent(new Event("unauthorized"));
   if (!response.ok) throw Object.assign(new Error(errorMessage(text, response.status)), { status: response.status });
-  return { text, type: response.headers.get("Content-Type") ?? "" };
+  return { text, type: response.headers.get("Content-Type") ?? "", headers: response.headers };
 }
 
 async function readLimitedBody(response) {

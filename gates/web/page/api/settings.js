@@ -13,6 +13,7 @@ export const paths = Object.freeze({
   token: resolve(settings.token),
   graphs: resolve(settings.graphs),
   health: resolve("/health"),
+  history: resolve("/history"),
   explain: resolve("/explain"),
   filePreview: resolve("/import/preview"),
   metrics: resolve("/metrics"),

@@ -1,9 +1,10 @@
 // The axes of a time chart, as options for uPlot.
 
 import { resolveColor } from "./colors.js";
-import { LABEL_FONT, measureText } from "./text.js";
+import { LABEL_FONT, measureText, shortenText } from "./text.js";
 
 const DAY_MS = 86_400_000;
+const MAX_LEVEL_CHARACTERS = 20;
 const DATE = "\n{YYYY}-{MM}-{DD}";
 // Each row has the smallest tick interval, the usual format, and what is appended when the year, month or day changes.
 const TIME_FORMATS = [
@@ -17,8 +18,8 @@ const TIME_FORMATS = [
 const PLAIN_TICKS = new Intl.NumberFormat("en-US", { maximumSignificantDigits: 12 });
 const LARGE_TICKS = new Intl.NumberFormat("en-US", { maximumSignificantDigits: 12, notation: "compact" });
 
-/** Return the x axis, which shows local times, and the y axis. */
-export function createAxes(unit) {
+/** Return the x axis, which shows local times, and the y axis. `levels` are texts for its values 0, 1, 2... */
+export function createAxes(unit, levels) {
   const style = {
     font: LABEL_FONT,
     labelFont: LABEL_FONT,
@@ -36,6 +37,10 @@ export function createAxes(unit) {
       size: measureTicks,
       space: (_plot, _axis, _min, _max, height) => Math.max(18, height / 9),
       ...(unit && { label: unit }),
+      ...(levels && {
+        splits: () => [...levels.keys()],
+        values: () => levels.map(text => shortenText(text.replace(/\s+/g, " "), MAX_LEVEL_CHARACTERS)),
+      }),
     },
   ];
 }

@@ -19,6 +19,8 @@ export function seriesColor(index) {
   return `light-dark(${PALETTE[index] ?? `oklch(${lightness}% .15 ${hue}), oklch(${lightness + 16}% .14 ${hue})`})`;
 }
 
+export const fadeColor = (color, percent) => `color-mix(in srgb, ${color} ${percent}%, transparent)`;
+
 export function createSwatch(color) {
   const swatch = el("span", { class: "swatch" });
   swatch.style.setProperty("--color", color);

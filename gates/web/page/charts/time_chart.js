@@ -5,15 +5,21 @@ import { formatDateTime, formatNumber } from "../ui/format.js";
 import { iconButton } from "../ui/icons.js";
 import { uPlot } from "../vendor/uplot.js";
 import { createAxes } from "./axes.js";
-import { createSwatch, onThemeChange, resolveColor } from "./colors.js";
+import { createSwatch, fadeColor, onThemeChange, resolveColor } from "./colors.js";
 import { Legend } from "./legend.js";
+import { buildPaths, shadePeriods } from "./paths.js";
 import { downloadChartAsPng } from "./png_export.js";
-import { alignSeries, findExtent, findNearestPoint, formatQuantity } from "./values.js";
+import { alignSeries, findExtent, findNearestPoint, findValueExtent, formatQuantity } from "./values.js";
 
 const MAX_READOUT_SERIES = 8;
 const MAX_POINTS_WITH_DOTS = 40;
 const MIN_TIME_SPAN_MS = 10;
 const SINGLE_TIME_MARGIN_MS = 30_000;
+const BAND_OPACITY_PERCENT = 35;
+const HATCH_OPACITY_PERCENT = 60;
+const buildPlainPaths = uPlot.paths.linear(); // much faster than `buildPaths` for more points than pixels
+
+const isGap = ([, value]) => value === null;
 
 /** Chart whose element fills its parent, which must have a height. */
 export class TimeChart {
@@ -21,10 +27,13 @@ export class TimeChart {
    * @param label Accessible name.
    * @param settings With `isCompact`, the buttons appear only on hover or focus, and a single series has no legend.
    *   With `isScatter`, no lines join the points. The time axis covers at least `minSpanMs` until the user zooms.
+   *   `onZoom` is called with the [start, end] to which the user zooms, or with null.
    */
-  constructor(label, { isCompact = false, startAtZero = false, unit = "", isScatter = false, minSpanMs = 0 } = {}) {
-    Object.assign(this, { label, isCompact, startAtZero, unit, isScatter, minSpanMs });
+  constructor(label, settings = {}) {
+    const { isCompact = false, startAtZero = false, unit = "", isScatter = false, minSpanMs = 0, onZoom } = settings;
+    Object.assign(this, { label, isCompact, startAtZero, unit, isScatter, minSpanMs, onZoom });
     this.series = [];
+    this.details = {};
     this.visibleSeries = [];
     this.zoomRange = null;
     this.plot = null;
@@ -60,12 +69,25 @@ export class TimeChart {
     this.stopWatchingTheme = onThemeChange(() => this.draw());
   }
 
-  /** Replace the data with [{ id, name, points: [[milliseconds, value], ...] }, ...]. Points may be in any order. */
-  show(series) {
-    this.series = series.map(({ name, id = name, points }) => ({
+  /**
+   * Replace the data with [{ id, name, points, isStepped }, ...]. Points may be in any order.
+   *
+   * A point is [milliseconds, value], or [milliseconds, mean, min, max]. The value null interrupts the line. With
+   * `isStepped`, a value holds until the next point.
+   *
+   * @param details All are optional. `timeRange` is the [start, end] of the time axis, if the points are only those of
+   *   the visible part. `levels` are the texts for the values 0, 1, 2... `shadedPeriods`, each [start, end], are
+   *   hatched. `emptyText` is shown if there are no points.
+   */
+  show(series, details = {}) {
+    this.details = details;
+    this.series = series.map(({ name, id = name, points, isStepped = false }) => ({
       id,
       name,
-      points: points.filter(point => point.every(Number.isFinite)).sort((a, b) => a[0] - b[0]),
+      isStepped,
+      points: points
+        .filter(point => Number.isFinite(point[0]) && (isGap(point) || point.every(Number.isFinite)))
+        .sort((a, b) => a[0] - b[0]),
     }));
     this.legend.show(this.series);
     this.legend.element.hidden = series.length < (this.isCompact ? 2 : 1);
@@ -73,14 +95,26 @@ export class TimeChart {
   }
 
   draw() {
+    const { timeRange, levels, emptyText = "No data" } = this.details;
     this.visibleSeries = this.series
       .filter(({ id }) => !this.legend.isHidden(id))
-      .map(series => ({ ...series, color: this.legend.colorOf(series.id) }));
+      .map(series => ({
+        ...series,
+        color: this.legend.colorOf(series.id),
+        points: series.points.filter(point => !isGap(point)),
+        pointsAndGaps: series.points,
+      }));
     const points = [].concat(...this.visibleSeries.map(series => series.points));
-    this.dataRange = points.length ? findExtent(points.map(([x]) => x)) : [0, 0];
-    if (this.zoomRange && (this.zoomRange[1] < this.dataRange[0] || this.zoomRange[0] > this.dataRange[1]))
+    this.dataRange = timeRange ?? (points.length ? findExtent(points.map(([x]) => x)) : [0, 0]);
+    this.valueRange = findValueExtent(points);
+    if (
+      !timeRange &&
+      this.zoomRange &&
+      (this.zoomRange[1] < this.dataRange[0] || this.zoomRange[0] > this.dataRange[1])
+    )
       this.zoomRange = null;
-    this.plotArea.setAttribute("aria-label", `${this.label}: ${this.describe(points)}`);
+    this.plotArea.ariaLabel = `${this.label}: ${points.length ? this.describe(points) : emptyText}`;
+    this.plotArea.dataset.emptyText = emptyText;
     this.plotArea.classList.toggle("no-data", points.length === 0);
     this.element.classList.toggle("zoomed", this.zoomRange !== null);
     const { clientWidth: width, clientHeight: height } = this.plotArea;
@@ -88,10 +122,11 @@ export class TimeChart {
       this.removePlot();
       return;
     }
-    // The plot is reused while its colors stay the same, so that new data does not interrupt a drag.
-    const colorKey = [getComputedStyle(this.element).color, ...this.visibleSeries.map(({ color }) => color)].join();
-    if (colorKey !== this.colorKey) this.removePlot();
-    this.colorKey = colorKey;
+    // The plot is reused while its colors and axes stay the same, so that new data does not interrupt a drag.
+    const colors = [getComputedStyle(this.element).color, ...this.visibleSeries.map(({ color }) => color)];
+    const styleKey = JSON.stringify([colors, this.unit, levels]);
+    if (styleKey !== this.styleKey) this.removePlot();
+    this.styleKey = styleKey;
     const data = alignSeries(this.visibleSeries);
     if (this.plot) this.plot.setData(data);
     else this.plot = new uPlot({ width, height, ...this.createPlotOptions() }, data, this.plotArea);
@@ -99,12 +134,12 @@ export class TimeChart {
   }
 
   describe(points) {
-    if (!points.length) return "no data";
-    const [min, max] = findExtent(points.map(([, value]) => value));
+    const [min, max] = this.valueRange;
+    const values = this.details.levels?.join(" or ") ?? `${formatNumber(min)} to ${formatQuantity(max, this.unit)}`;
     const formatRange = range => range.map(formatDateTime).join(" to ");
     return (
       `${this.visibleSeries.length} series, ${pluralize(points.length, "point")}, ` +
-      `${formatNumber(min)} to ${formatQuantity(max, this.unit)}, from ${formatRange(this.dataRange)}` +
+      `${values}, from ${formatRange(this.dataRange)}` +
       (this.zoomRange ? `, zoomed to ${formatRange(this.zoomRange)}` : "")
     );
   }
@@ -112,29 +147,46 @@ export class TimeChart {
   createPlotOptions() {
     const maxPointsWithDots = this.isCompact ? 1 : MAX_POINTS_WITH_DOTS;
     const hasDots = (_, index) => this.isScatter || this.visibleSeries[index - 1]?.points.length <= maxPointsWithDots;
-    const series = this.visibleSeries
-      .map(({ color }) => resolveColor(color))
-      .map(stroke => ({
+    const series = this.visibleSeries.map(({ color }) => {
+      const [stroke, bandColor] = [color, fadeColor(color, BAND_OPACITY_PERCENT)].map(resolveColor);
+      return {
         stroke,
+        fill: (_, index) => (this.visibleSeries[index - 1].points[0]?.length > 2 ? bandColor : null),
         width: 1.5,
         spanGaps: true,
         points: { show: hasDots, size: this.isScatter ? 6 : 4, fill: stroke },
-        ...(this.isScatter && { paths: () => null }),
-      }));
-    const findValueRange = (_, min, max) => {
+        paths: (...args) => this.buildSeriesPaths(...args),
+      };
+    });
+    const shadeColor = resolveColor(fadeColor("var(--edge)", HATCH_OPACITY_PERCENT));
+    const findValueRange = (_, ...visibleRange) => {
+      const { timeRange, levels } = this.details;
+      if (levels) return [-0.5, levels.length - 0.5];
+      const [min, max] = timeRange ? this.valueRange : visibleRange;
       if (!min && !max) return [0, 1];
       return uPlot.rangeNum(this.startAtZero ? Math.min(0, min) : min, max, 0.1, true);
     };
     return {
       ms: 1,
       series: [{}, ...series],
-      axes: createAxes(this.unit),
+      axes: createAxes(this.unit, this.details.levels),
       padding: [10, 26, 0, 0],
       legend: { show: false },
       scales: { x: { range: () => this.visibleRange() }, y: { range: findValueRange } },
       cursor: { points: { show: false }, drag: { setScale: false, dist: 5 }, bind: { dblclick: () => null } },
-      hooks: { setCursor: [plot => this.showReadout(plot)], setSelect: [plot => this.zoomToSelection(plot)] },
+      hooks: {
+        drawAxes: [plot => this.details.shadedPeriods && shadePeriods(plot, this.details.shadedPeriods, shadeColor)],
+        setCursor: [plot => this.showReadout(plot)],
+        setSelect: [plot => this.zoomToSelection(plot)],
+      },
     };
+  }
+
+  buildSeriesPaths(plot, index, ...indexRange) {
+    if (this.isScatter) return null;
+    const { pointsAndGaps, isStepped } = this.visibleSeries[index - 1];
+    const isPlain = !isStepped && pointsAndGaps.every(point => point.length === 2 && !isGap(point));
+    return isPlain ? buildPlainPaths(plot, index, ...indexRange) : buildPaths(plot, pointsAndGaps, isStepped);
   }
 
   visibleRange() {
@@ -146,8 +198,10 @@ export class TimeChart {
 
   zoomTo(range) {
     if (range && range[1] - range[0] < MIN_TIME_SPAN_MS) return;
+    if (range === this.zoomRange) return;
     this.zoomRange = range;
     this.draw();
+    this.onZoom?.(range);
   }
 
   zoomToSelection(plot) {
@@ -200,7 +254,7 @@ export class TimeChart {
             { class: entry === nearest && "nearest" },
             createSwatch(entry.color),
             el("span", { class: "name" }, entry.name),
-            formatQuantity(entry.point[1], this.unit),
+            this.formatPoint(entry.point),
           ),
         ),
     );
@@ -208,6 +262,11 @@ export class TimeChart {
     const { offsetWidth, offsetHeight, style } = this.readout;
     style.left = `${x + 12 + offsetWidth < plot.width ? x + 12 : Math.max(0, x - 12 - offsetWidth)}px`;
     style.top = `${Math.max(0, Math.min(top + 20, plot.height - offsetHeight))}px`;
+  }
+
+  formatPoint([, value, min, max]) {
+    const range = min < max ? ` (${formatNumber(min)} to ${formatNumber(max)})` : "";
+    return this.details.levels?.[value] ?? formatQuantity(value, this.unit) + range;
   }
 
   removePlot() {

@@ -9,6 +9,14 @@ export function findExtent(numbers) {
   return [numbers.reduce((a, b) => Math.min(a, b), Infinity), numbers.reduce((a, b) => Math.max(a, b), -Infinity)];
 }
 
+/** Return the [min, max] of the values of points, each [x, y] or [x, mean, min, max]. */
+export function findValueExtent(points) {
+  return [
+    points.reduce((min, point) => Math.min(min, point[2] ?? point[1]), Infinity),
+    points.reduce((max, point) => Math.max(max, point.at(-1)), -Infinity),
+  ];
+}
+
 /** Convert series to uPlot's columns, [x values, ...y values]. Unlike uPlot.join, this keeps points that share an x. */
 export function alignSeries(series) {
   const allXValues = new Float64Array([].concat(...series.map(({ points }) => points.map(point => point[0])))).sort();

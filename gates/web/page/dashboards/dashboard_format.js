@@ -2,8 +2,12 @@
 //
 //   { "version": 1, "title": "Office", "tiles": [{ "title", "sparql", "view", "options", "width", "height" }, ...] }
 //
+// In place of "sparql", a chart can have "history": { "name", "keys": { variable: [term, ...] }, "range" },
+// with terms in N-Triples, and a range as in history/time_ranges.js.
+//
 // Tiles flow in their order through a grid of GRID_COLUMNS columns. A link holds the JSON, compressed and in base64url.
 
+import { ALL_TIME, measureRange } from "../history/time_ranges.js";
 import { VIEWS } from "../results/results_display.js";
 import { decodeText } from "../ui/text_decoding.js";
 
@@ -36,12 +40,14 @@ function validateTile(tile, index) {
   const {
     title = `Tile ${index + 1}`,
     sparql,
-    view = "table",
+    history = null,
+    view = history ? "chart" : "table",
     options = {},
     width,
     height,
   } = { ...defaultSize(tile?.view), ...tile };
-  check(isText(sparql), '"sparql" must be the text of a query');
+  if (history === null) check(isText(sparql), '"sparql" must be the text of a query');
+  else check(sparql === undefined && view === "chart", 'a tile with "history" is a chart, and has no "sparql"');
   check(isText(title), '"title" must be a text');
   check(
     VIEWS.some(({ id }) => id === view),
@@ -58,7 +64,19 @@ function validateTile(tile, index) {
       `"${name}" must be a whole number from ${min} to ${max}`,
     );
   }
-  return { title, sparql, view, options, width, height };
+  const source = history === null ? { sparql } : { history: validateHistory(history, check) };
+  return { title, ...source, view, options, width, height };
+}
+
+function validateHistory(history, check) {
+  const { name, keys = {}, range = ALL_TIME } = { ...history };
+  check(isText(name), '"history" must be an object with a "name"');
+  check(
+    keys?.constructor === Object && Object.values(keys).every(terms => Array.isArray(terms) && terms.every(isText)),
+    '"keys" must be an object with a list of terms for each variable, such as {"sensor": ["<urn:sensor1>"]}',
+  );
+  check(measureRange(range) !== null, `"range" must be "${ALL_TIME}", or a duration such as "P7D" or "PT12H"`);
+  return { name, keys, range };
 }
 
 const isText = value => typeof value === "string" && value.trim() !== "";

@@ -1,4 +1,4 @@
-// The dialog that adds a query to a dashboard.
+// The dialog that adds a query or a history to a dashboard.
 
 import { VIEWS } from "../results/results_display.js";
 import { dropdown, field } from "../ui/controls.js";
@@ -11,9 +11,9 @@ import { SAMPLE_DASHBOARD_ID, lastUsedId, listDashboards, loadDashboard, saveDas
 
 const NEW_DASHBOARD = "";
 
-/** Ask where and how to pin a tile, { title, sparql, view, options }. Its current `results` determine the views on offer. */
-export function pinToDashboard(tile, results) {
-  const sampleRows = results.bag.sampleRows();
+/** Ask where and how to pin a tile's definition. The current `results` of a query determine the views on offer. */
+export function pinToDashboard(tile, results = null) {
+  const sampleRows = results?.bag.sampleRows() ?? [];
   const views = VIEWS.filter(({ accepts }) => sampleRows.length === 0 || accepts(results.variables, sampleRows));
   const title = el("input", { value: tile.title, required: true, autocomplete: "off" });
   const view = dropdown(
@@ -34,7 +34,7 @@ export function pinToDashboard(tile, results) {
     title: "Pin to a dashboard",
     action: "Pin",
     content: [
-      el("div", { class: "field-row" }, field("Title", title), field("Show as", view)),
+      el("div", { class: "field-row" }, field("Title", title), results && field("Show as", view)),
       el("div", { class: "field-row" }, field("Dashboard", target), nameField),
     ],
     onSubmit: () => {

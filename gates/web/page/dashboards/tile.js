@@ -1,5 +1,7 @@
-// A tile of a dashboard: a title, and the live results of one query.
+// A tile of a dashboard: a title, and the live results of one query or the chart of a history.
 
+import { HistoryDisplay } from "../history/history_display.js";
+import { HistoryResults } from "../history/history_results.js";
 import { QueryResults } from "../results/query_results.js";
 import { ResultsDisplay } from "../results/results_display.js";
 import { el, setText } from "../ui/dom.js";
@@ -9,10 +11,9 @@ import { menuButton } from "../ui/menu.js";
 export class Tile {
   /** @param getMenuItems Returns the items of the tile's menu, as for `menuButton`. */
   constructor(definition, getMenuItems) {
-    const { title, view, options } = (this.definition = definition);
-    this.results = new QueryResults();
-    this.display = new ResultsDisplay(this.results, title, { isCompact: true });
-    this.display.setView(view, options);
+    const { title, view, history } = (this.definition = definition);
+    const { results, display, run } = history ? createHistoryContent(definition) : createQueryContent(definition);
+    Object.assign(this, { results, display, run });
     this.header = el(
       "div",
       { class: "tile-header" },
@@ -34,7 +35,7 @@ export class Tile {
 
   /** Subscribe, unless the tile is live already. */
   start() {
-    if (!this.results.isLive) this.results.run(this.definition.sparql, { isLive: true });
+    if (!this.results.isLive) this.run();
   }
 
   setSize({ width, height }) {
@@ -56,4 +57,16 @@ export class Tile {
     this.display.destroy();
     this.element.remove();
   }
+}
+
+function createQueryContent({ title, sparql, view, options }) {
+  const results = new QueryResults();
+  const display = new ResultsDisplay(results, title, { isCompact: true });
+  display.setView(view, options);
+  return { results, display, run: () => results.run(sparql, { isLive: true }) };
+}
+
+function createHistoryContent({ title, history }) {
+  const results = new HistoryResults(history);
+  return { results, display: new HistoryDisplay(results, title), run: () => results.start() };
 }

@@ -8,7 +8,8 @@ import { Tile } from "./tile.js";
 import { editTile } from "./tile_dialog.js";
 import { enableMoving, enableResizing } from "./tile_dragging.js";
 
-const contentKey = ({ title, sparql, view, options }) => JSON.stringify([title, sparql, view, options]);
+const contentKey = ({ title, sparql, history, view, options }) =>
+  JSON.stringify([title, sparql, history, view, options]);
 
 /** Grid of live tiles. */
 export class TileGrid {
@@ -63,7 +64,7 @@ export class TileGrid {
     const index = this.tiles.indexOf(tile);
     const viewerActions = [
       tile.results.error && ["RefreshCw", "Try again", () => tile.start()],
-      [
+      tile.definition.sparql && [
         "SquareTerminal",
         "Open in Query",
         () => navigate("query", queryParameters({ ...tile.definition, isLive: true })),

@@ -1,6 +1,7 @@
-// The live chart of one of a resource's series. A period with too many readings is shown as averages.
+// The live chart of one of a resource's series of observations. A period with too many readings is shown as averages.
 
 import { pinToDashboard } from "../dashboards/pin_dialog.js";
+import { ALL_TIME, TIME_RANGES, measureRange } from "../history/time_ranges.js";
 import { queryParameters } from "../query/query_route.js";
 import { QueryResults } from "../results/query_results.js";
 import { ResultsDisplay } from "../results/results_display.js";
@@ -12,13 +13,12 @@ import { navigate } from "../ui/router.js";
 import { MAX_POINTS, buildSeriesQuery } from "./resource_queries.js";
 
 const HOUR_MS = 3_600_000;
-const PERIODS = [
-  { id: "all", title: "All", ms: Infinity },
-  { id: "month", title: "30 days", duration: "P30D", ms: 720 * HOUR_MS },
-  { id: "week", title: "7 days", duration: "P7D", ms: 168 * HOUR_MS },
-  { id: "day", title: "24 hours", duration: "PT24H", ms: 24 * HOUR_MS },
-  { id: "hour", title: "1 hour", duration: "PT1H", ms: HOUR_MS },
-];
+const PERIODS = TIME_RANGES.map(({ id, title }) => ({
+  id,
+  title,
+  duration: id === ALL_TIME ? undefined : id,
+  ms: measureRange(id),
+}));
 const BUCKETS = [
   { name: "second", ms: 1000, length: 19, suffix: "" },
   { name: "minute", ms: 60_000, length: 16, suffix: ":00" },
@@ -45,6 +45,7 @@ export class ResourceHistory {
       this.update();
     });
     this.summary = el("span", { class: "muted spacer history-summary" });
+    this.heading = el("h3", {}, "History");
     const openQuery = () => navigate("query", queryParameters({ ...this.describeTile(), isLive: true }));
     this.element = el(
       "section",
@@ -52,7 +53,7 @@ export class ResourceHistory {
       el(
         "div",
         { class: "tools" },
-        el("h3", {}, "History"),
+        this.heading,
         this.seriesSelect,
         this.summary,
         periodSwitch.element,
@@ -63,6 +64,11 @@ export class ResourceHistory {
       this.display.element,
     );
     this.results.addEventListener("rows", () => this.handleRows());
+  }
+
+  setTitle(title) {
+    setText(this.heading, title);
+    this.element.ariaLabel = title;
   }
 
   /** Offer these series. The chart stays as it is if its series is among them. */

@@ -1,4 +1,4 @@
-// The page of one resource: its present values, history, properties, references and a diagram. All update live.
+// The page of one resource: its present values, histories, properties, references and a diagram. All update live.
 //
 // The page first inspects the resource with ordinary queries, to choose subscriptions of a bounded size. It inspects the
 // resource again when its links change, for example because the first observation has arrived.
@@ -16,6 +16,7 @@ import { icon } from "../ui/icons.js";
 import { routeHref } from "../ui/router.js";
 import { LinkedSensors, findLinkedSensorsQuery } from "./linked_sensors.js";
 import { Neighborhood } from "./neighborhood.js";
+import { RecordedHistories } from "./recorded_histories.js";
 import { ResourceHistory } from "./resource_history.js";
 import { fetchLinks } from "./resource_queries.js";
 import { classBadge } from "./resource_search.js";
@@ -26,7 +27,8 @@ import { MAX_SERIES, discoverSeries, isUnitRow } from "./series_discovery.js";
 // The pause between inspections doubles, because the shape of a busy sensor's data rarely changes.
 const [MIN_PAUSE_MS, MAX_PAUSE_MS] = [1000, 60_000];
 const NO_HISTORY =
-  "No history is stored for this resource. A chart appears when it has several observations, each with a time and a number.";
+  "No history is stored for this resource. To record its values, add a [history.NAME] to the broker’s settings. " +
+  "A chart also appears when it has several observations, each with a time and a number.";
 
 /** Live page of one resource. Its queries and subscriptions end with `destroy()`. */
 export class ResourceView {
@@ -46,6 +48,10 @@ export class ResourceView {
     this.note = el("p", { class: "card muted resource-note", hidden: true });
     this.values = new ResourceValues(iri, () => this.heading.textContent);
     this.history = new ResourceHistory(() => this.heading.textContent);
+    this.recordedHistories = new RecordedHistories(iri, {
+      getResourceName: () => this.heading.textContent,
+      onChange: () => this.render(),
+    });
     this.properties = new ResourceTriples(iri, "Properties", false);
     this.references = new ResourceTriples(iri, "References", true);
     this.sensors = new LinkedSensors();
@@ -66,6 +72,7 @@ export class ResourceView {
       this.problem,
       this.values.element,
       this.sensors.element,
+      this.recordedHistories.element,
       this.history.element,
       this.note,
       el("div", { class: "data-columns" }, this.properties.element, this.references.element),
@@ -116,6 +123,7 @@ export class ResourceView {
     const { signal } = this.controller;
     this.isInspectionBlocked = true;
     this.needsInspection = false;
+    this.recordedHistories.search();
     try {
       const [outgoing, incoming] = await Promise.all(
         [false, true].map(isIncoming => fetchLinks(this.iri, isIncoming, signal)),
@@ -168,6 +176,8 @@ export class ResourceView {
     const allSeries = describeSeries(this.series?.slice(0, MAX_SERIES) ?? [], findOwnUnit(rows));
     this.values.show(rows, allSeries);
     this.history.show(allSeries.filter(({ count }) => count > 1));
+    this.history.setTitle(this.recordedHistories.element.hidden ? "History" : "Observations in the dataset");
+    this.recordedHistories.setUnit(termText(findOwnUnit(rows)));
     this.diagram.show(this.iri, rows, this.references.results.rows());
     const isSensor =
       allSeries.length > 0 ||
@@ -180,14 +190,22 @@ export class ResourceView {
 
   describeHistory(isSensor) {
     if (this.series?.length > MAX_SERIES) return `Only the first ${MAX_SERIES} series are shown.`;
-    if (!isSensor || this.error || !this.history.element.hidden) return "";
-    return this.series === null ? "Looking for history…" : NO_HISTORY;
+    if (!isSensor || this.error || !this.history.element.hidden || !this.recordedHistories.element.hidden) return "";
+    return this.series === null || !this.recordedHistories.hasSearched ? "Looking for history…" : NO_HISTORY;
   }
 
   destroy() {
     this.controller.abort();
     clearTimeout(this.pauseTimer);
-    for (const part of [this.values, this.sensors, this.history, this.properties, this.references]) part.destroy();
+    for (const part of [
+      this.values,
+      this.sensors,
+      this.recordedHistories,
+      this.history,
+      this.properties,
+      this.references,
+    ])
+      part.destroy();
     this.element.remove();
   }
 }

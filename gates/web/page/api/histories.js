@@ -1,0 +1,46 @@
+// Requests for the histories that the broker records. Errors are thrown as in broker.js.
+
+import { get } from "./broker.js";
+import { paths } from "./settings.js";
+
+const TIMEOUT_MS = 90_000; // a connection can die without closing
+
+const withTimeout = signal => AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)]);
+
+/** Fetch the descriptions of the histories. With `key`, a term in N-Triples, fetch only those that have that key. */
+export async function fetchHistories(signal, key = null) {
+  const { text } = await get(paths.history, "application/json", key ? { key: [key] } : {}, withTimeout(signal));
+  return JSON.parse(text).histories;
+}
+
+/**
+ * Fetch rows of a history. Each member of `parameters` is a value or a list of values, and is left out if it is null.
+ *
+ * @returns The `rows`, the `cursor` for the parameter `after`, whether `limit` has cut off rows (`hasMore`), and the
+ *   `missingPeriods` that the broker lacks, each [start, end] in milliseconds, where either can be infinite.
+ */
+export async function fetchHistoryRows(name, parameters, signal) {
+  const { text, headers } = await get(
+    `${paths.history}/${encodeURIComponent(name)}`,
+    "application/sparql-results+json",
+    Object.fromEntries(Object.entries(parameters).map(([parameter, value]) => [parameter, [value ?? []].flat()])),
+    withTimeout(signal),
+  );
+  return {
+    rows: JSON.parse(text).results.bindings,
+    cursor: headers.get("Triplewire-Cursor"),
+    hasMore: headers.has("Triplewire-Next-Page"),
+    missingPeriods: headers.get("Triplewire-Missing")?.split(",").map(parsePeriod) ?? [],
+  };
+}
+
+/** Convert a time from a history to milliseconds since 1970. The fraction keeps the microseconds. */
+export function parseTime(text) {
+  const [, microseconds = 0] = /\.\d{3}(\d{3})Z$/.exec(text) ?? [];
+  return Date.parse(text) + microseconds / 1000;
+}
+
+function parsePeriod(text) {
+  const [start, end] = text.trim().split("/");
+  return [start === ".." ? -Infinity : parseTime(start), end === ".." ? Infinity : parseTime(end)];
+}

@@ -1,0 +1,143 @@
+// The fields of the tile dialog that choose what a tile draws from a history: its time range and its keys.
+
+import { fetchHistoryRows } from "../api/histories.js";
+import { shortenText } from "../charts/text.js";
+import { MAX_KEYS } from "../history/excerpt.js";
+import { ALL_TIME, TIME_RANGES } from "../history/time_ranges.js";
+import { requestLabel } from "../rdf/labels.js";
+import { termText } from "../rdf/term_view.js";
+import { serializeTerm } from "../rdf/terms.js";
+import { dropdown, field } from "../ui/controls.js";
+import { el, setText, statusLine } from "../ui/dom.js";
+import { formatNumber } from "../ui/format.js";
+
+const MAX_LISTED_KEYS = 2000;
+const MAX_KEYS_WITHOUT_SEARCH = 10;
+const MAX_NAME_CHARACTERS = 60;
+const NAME_ORDER = new Intl.Collator("en", { numeric: true });
+
+/** Fields for the member `history` of a tile. `rangeField` and `keysElement` are placed separately. */
+export class HistoryFields {
+  /** @param selection The tile's present { name, keys, range }, if it draws from a history. */
+  constructor(selection) {
+    this.initialSelection = selection;
+    const range = selection?.range ?? ALL_TIME;
+    const ranges = new Map(TIME_RANGES.map(({ id, title }) => [id, title]));
+    if (!ranges.has(range)) ranges.set(range, range);
+    this.range = dropdown([...ranges], range);
+    this.rangeField = field("Time range", this.range);
+    this.keysElement = el("div");
+    this.keyChoices = null; // until the keys have arrived
+  }
+
+  /** Offer the keys of a history, given its description. A description with only `name` has no keys to offer. */
+  async showHistory({ name, key: variables, key_columns: columns }) {
+    this.cancelLoading();
+    const { signal } = (this.controller = new AbortController());
+    const status = statusLine();
+    this.name = name;
+    this.keyChoices = null;
+    this.keysElement.replaceChildren(status.element);
+    if (!variables) return;
+    status.show("Loading the keys…");
+    try {
+      const { rows, hasMore } = await fetchHistoryRows(name, { last: 1, limit: MAX_LISTED_KEYS }, signal);
+      signal.throwIfAborted();
+      const selectedKeys = new Map(Object.entries(this.readKeys()));
+      this.keyChoices = variables.map(
+        (variable, index) =>
+          new KeyChoice(
+            variable,
+            rows.map(row => row[columns[index]]),
+            selectedKeys.get(variable) ?? [],
+          ),
+      );
+      this.keysElement.prepend(...this.keyChoices.map(({ element }) => element));
+      status.show(
+        hasMore
+          ? `These are the first ${formatNumber(MAX_LISTED_KEYS)} keys. For another, click Pin on its page in Data.`
+          : "",
+      );
+    } catch (error) {
+      if (!signal.aborted) status.show(`Cannot list the keys: ${error.message}`, true);
+    }
+  }
+
+  cancelLoading() {
+    this.controller?.abort();
+  }
+
+  /** Return the tile's { name, keys, range }. Throw if too many keys are selected. */
+  readSelection() {
+    const keys = this.readKeys();
+    if (Object.values(keys).some(terms => terms.length > MAX_KEYS))
+      throw new Error(`A tile draws at most ${MAX_KEYS} keys.`);
+    return { name: this.name, keys, range: this.range.value };
+  }
+
+  readKeys() {
+    if (!this.keyChoices) return this.name === this.initialSelection?.name ? this.initialSelection.keys : {};
+    return Object.fromEntries(
+      this.keyChoices.map(choice => [choice.variable, choice.readTerms()]).filter(([, terms]) => terms.length > 0),
+    );
+  }
+}
+
+/** List of checkboxes for the terms of one key column. */
+class KeyChoice {
+  /** @param selectedTerms Terms in N-Triples. They are listed first, also if the history does not have them. */
+  constructor(variable, terms, selectedTerms) {
+    this.variable = variable;
+    const nameableTerms = terms.filter(({ type }) => type !== "bnode");
+    const termsByText = new Map(nameableTerms.map(term => [serializeTerm(term), term]));
+    const otherTexts = [...termsByText.keys()].sort(NAME_ORDER.compare);
+    this.list = el(
+      "div",
+      { class: "key-list", on: { change: () => this.showCount() } },
+      ...[...new Set([...selectedTerms, ...otherTexts])].map(text =>
+        renderKey(text, termsByText.get(text), selectedTerms.includes(text)),
+      ),
+    );
+    const search = el("input", {
+      type: "search",
+      placeholder: "Search",
+      "aria-label": `Search ${variable}`,
+      hidden: this.list.children.length <= MAX_KEYS_WITHOUT_SEARCH,
+      on: {
+        input: () => this.filter(search.value.toLowerCase()),
+        keydown: event => event.key === "Enter" && event.preventDefault(),
+      },
+    });
+    this.count = el("span", { class: "muted" });
+    this.element = el(
+      "fieldset",
+      { class: "key-choice" },
+      el("legend", {}, `?${variable} `, this.count),
+      search,
+      this.list,
+    );
+    this.showCount();
+  }
+
+  readTerms() {
+    return [...this.list.querySelectorAll(":checked")].map(({ value }) => value);
+  }
+
+  showCount() {
+    const { length } = this.readTerms();
+    setText(this.count, length ? `· ${formatNumber(length)} selected` : "· all, unless you select some");
+  }
+
+  filter(text) {
+    for (const label of this.list.children)
+      label.hidden = !`${label.textContent} ${label.title}`.toLowerCase().includes(text);
+  }
+}
+
+function renderKey(text, term, isSelected) {
+  const name = el("span");
+  const setName = fullName => setText(name, shortenText(fullName, MAX_NAME_CHARACTERS));
+  setName(term ? termText(term) : text);
+  if (term?.type === "uri") requestLabel(term.value, setName);
+  return el("label", { title: text }, el("input", { type: "checkbox", value: text, checked: isSelected }), name);
+}

@@ -1,0 +1,225 @@
+// The part of a history that one chart needs: for each key, about as many points as the chart has pixels.
+//
+// Loading asks for aggregates first, because their counts say how many points there are. For the keys that have few,
+// such as a setpoint beside a temperature, it then asks for the points themselves. Values that are not numbers have no
+// aggregates, so of those it loads the latest.
+//
+// An update repeats these requests with the cursors of their responses. The broker then sends exactly what it has
+// recorded since. Points are stored by their time, so a recomputed interval or a corrected reading replaces the old.
+
+import { fetchHistories, fetchHistoryRows, parseTime } from "../api/histories.js";
+import { findExtent } from "../charts/values.js";
+import { rowKey, serializeTerm, termToNumber } from "../rdf/terms.js";
+import { DAY_MS, chooseInterval } from "./time_ranges.js";
+
+export const MAX_KEYS = 20;
+const MAX_GROWTH = 2; // an excerpt that has grown by this factor is loaded again, with longer intervals
+
+/** Points or aggregates of some keys of a history, in one period. */
+export class Excerpt {
+  /**
+   * Load an excerpt. Errors are thrown as in api/broker.js.
+   *
+   * @param selection The history's `name`, and its `keys`, which maps variables to lists of terms in N-Triples.
+   * @param period `bounds` is the [start, end] to load, and `spanMs` the length of the part that is drawn on `pixels`.
+   *   Both are infinite for the whole history.
+   */
+  static async load({ name, keys }, period, signal) {
+    const histories = await fetchHistories(signal);
+    const history = histories.find(candidate => candidate.name === name);
+    if (!history) throw createNotFoundError(`The broker has no history “${name}” that you may read.`);
+    const excerpt = new Excerpt(history, period);
+    await excerpt.selectKeys(keys, signal);
+    await excerpt.loadAggregates(signal);
+    await excerpt.loadPoints(signal);
+    excerpt.initialLength = excerpt.measureLongestSeries();
+    return excerpt;
+  }
+
+  constructor(history, { bounds, spanMs, pixels }) {
+    const [from, to] = bounds.map(time => (Number.isFinite(time) ? new Date(time).toISOString() : null));
+    Object.assign(this, { history, spanMs, pixels });
+    this.parameters = { from, to }; // and those that select the keys
+    this.seriesById = new Map(); // each is { id, row, isAggregated, pointsByTime }, where `row` has the key's columns
+    this.liveRequests = []; // each is { parameters, cursor }
+    this.interval = null; // of the aggregates, or null if no series is aggregated
+    this.hasMoreKeys = false;
+    this.latestTime = -Infinity; // of the keys' points, also outside the period
+    this.omittedPeriod = null; // the [start, end] in which there are too many values that are not numbers
+    this.missingPeriods = [];
+  }
+
+  /** Whether the excerpt has become too large for its chart. */
+  get isOutgrown() {
+    return this.measureLongestSeries() > MAX_GROWTH * Math.max(this.pixels, this.initialLength);
+  }
+
+  get allSeries() {
+    return [...this.seriesById.values()];
+  }
+
+  /**
+   * Return { id, row, isAggregated, points } for each key, with the points in rising time.
+   *
+   * A point is { time, count, value, term }, and an aggregate { time, count, value, min, max }, where `value` is the
+   * mean. `value` is null if there is no number, and `count` is 0 for a removed value.
+   */
+  listSeries() {
+    return this.allSeries.map(({ pointsByTime, ...series }) => ({
+      ...series,
+      points: [...pointsByTime.values()].sort((a, b) => a.time - b.time),
+    }));
+  }
+
+  /** Return the [start, end] that the points and the omitted period cover, or null if there are no points. */
+  findTimeExtent() {
+    const times = this.allSeries.flatMap(({ pointsByTime, isAggregated }) => {
+      const [start, end] = findExtent([...pointsByTime.keys()]);
+      return pointsByTime.size ? [start, end + (isAggregated ? this.interval.ms : 0)] : [];
+    });
+    return times.length ? findExtent([...times, ...(this.omittedPeriod ?? [])]) : null;
+  }
+
+  /** Fetch what the broker has recorded since the last responses, and return whether that changed the excerpt. */
+  async update(signal) {
+    const previousPeriods = this.missingPeriods.join();
+    let rowCount = 0;
+    for (const request of this.liveRequests) rowCount += await this.follow(request, { after: request.cursor }, signal);
+    return rowCount > 0 || this.missingPeriods.join() !== previousPeriods;
+  }
+
+  /** Find the selected keys and their latest time. If there are too many keys, select only the first. */
+  async selectKeys(keys, signal) {
+    const { name, key: variables, key_columns: columns } = this.history;
+    const keyParameters = {};
+    for (const [variable, terms] of Object.entries(keys)) {
+      if (!variables.includes(variable)) throw createNotFoundError(`The history “${name}” has no key ?${variable}.`);
+      keyParameters[columns[variables.indexOf(variable)]] = terms;
+    }
+    const { rows, hasMore } = await fetchHistoryRows(name, { ...keyParameters, last: 1, limit: MAX_KEYS }, signal);
+    for (const row of rows) this.findSeries(row);
+    this.latestTime = Math.max(...rows.map(({ time }) => parseTime(time.value)));
+    this.hasMoreKeys = hasMore;
+    Object.assign(this.parameters, keyParameters, hasMore && this.buildKeyParameters(this.allSeries));
+  }
+
+  /** Load aggregates of all series. The span of a whole history is a guess at first, which the aggregates correct. */
+  async loadAggregates(signal) {
+    const isWholeHistory = this.spanMs === Infinity;
+    const guessedSpanMs = this.latestTime - Date.parse(this.history.first) || 0;
+    let interval = chooseInterval(isWholeHistory ? guessedSpanMs : this.spanMs, this.pixels);
+    do {
+      await this.replaceAggregates(interval, signal);
+      if (!isWholeHistory || this.allSeries.every(series => this.hasFewValues(series))) return;
+      const [start, end] = this.findTimeExtent();
+      interval = chooseInterval(end - start, this.pixels);
+    } while (interval.ms < this.interval.ms);
+  }
+
+  async replaceAggregates(interval, signal) {
+    const timezone = interval.ms >= DAY_MS ? Intl.DateTimeFormat().resolvedOptions().timeZone : null;
+    const request = { parameters: { ...this.parameters, every: interval.duration, timezone } };
+    this.interval = interval;
+    this.liveRequests = [request];
+    for (const series of this.allSeries) Object.assign(series, { isAggregated: true, pointsByTime: new Map() });
+    try {
+      await this.follow(request, {}, signal);
+    } catch (error) {
+      if (!timezone || error.status !== 400) throw error;
+      request.parameters.timezone = null; // the broker does not know the browser's zone
+      await this.follow(request, {}, signal);
+    }
+  }
+
+  /** Replace the aggregates by the points themselves, for each series that has few values or no numbers. */
+  async loadPoints(signal) {
+    const [startTime] = this.findTimeExtent() ?? [];
+    const plainSeries = this.allSeries.filter(series => this.hasFewValues(series) || !hasNumbers(series));
+    const request = { parameters: { ...this.parameters } };
+    if (plainSeries.length === this.seriesById.size) Object.assign(this, { interval: null, liveRequests: [] });
+    else if (plainSeries.length) Object.assign(request.parameters, this.buildKeyParameters(plainSeries));
+    else return;
+    for (const series of plainSeries) Object.assign(series, { isAggregated: false, pointsByTime: new Map() });
+    this.liveRequests.push(request);
+    const maxCount = 2 * (this.pixels + 1); // more than any series with few values has, counting its removals
+    await this.follow(request, { last: maxCount }, signal);
+    const fullSeries = this.listSeries().filter(({ points }) => points.length === maxCount);
+    if (fullSeries.length && !this.interval) {
+      const endTime = Math.max(...fullSeries.map(({ points }) => points[0].time));
+      this.omittedPeriod = [startTime ?? endTime, endTime];
+    } else if (this.parameters.from && !this.history.time) {
+      // Without a time column, a value holds until the next one. So the value at the start is that of an earlier point.
+      const parameters = { ...request.parameters, from: null, to: null, at: this.parameters.from };
+      this.addRows((await fetchHistoryRows(this.history.name, parameters, signal)).rows, false);
+    }
+  }
+
+  /** Send one of `liveRequests`, store its rows and its cursor, and return the number of rows. */
+  async follow(request, extraParameters, signal) {
+    const parameters = { ...request.parameters, ...extraParameters };
+    const { rows, cursor, missingPeriods } = await fetchHistoryRows(this.history.name, parameters, signal);
+    request.cursor = cursor;
+    this.missingPeriods = missingPeriods;
+    this.addRows(rows, "every" in parameters);
+    return rows.length;
+  }
+
+  addRows(rows, areAggregates) {
+    for (const row of rows) {
+      const series = this.findSeries(row);
+      if (series?.isAggregated !== areAggregates) continue;
+      const point = areAggregates ? readAggregate(row) : readPoint(row);
+      series.pointsByTime.set(point.time, point);
+      this.latestTime = Math.max(this.latestTime, point.time);
+    }
+  }
+
+  /** Return the series for a row's key. Add it if it is new, unless there are too many. */
+  findSeries(row) {
+    const id = rowKey(row, this.history.key_columns);
+    if (!this.seriesById.has(id)) {
+      if (this.seriesById.size === MAX_KEYS) this.hasMoreKeys = true;
+      else this.seriesById.set(id, { id, row, isAggregated: this.interval !== null, pointsByTime: new Map() });
+    }
+    return this.seriesById.get(id);
+  }
+
+  /** Build parameters that select at least these series. A request cannot name a blank node. */
+  buildKeyParameters(series) {
+    return Object.fromEntries(
+      this.history.key_columns
+        .filter(column => series.every(({ row }) => row[column].type !== "bnode"))
+        .map(column => [column, [...new Set(series.map(({ row }) => serializeTerm(row[column])))]]),
+    );
+  }
+
+  hasFewValues({ pointsByTime }) {
+    return countValues([...pointsByTime.values()]) <= this.pixels;
+  }
+
+  measureLongestSeries() {
+    return Math.max(0, ...this.allSeries.map(({ pointsByTime }) => pointsByTime.size));
+  }
+}
+
+/** Return how many recorded values some points or aggregates stand for. */
+export const countValues = points => points.reduce((sum, { count }) => sum + count, 0);
+
+const hasNumbers = ({ pointsByTime }) => [...pointsByTime.values()].some(({ value }) => value !== null);
+
+const readPoint = ({ time, value }) => ({
+  time: parseTime(time.value),
+  count: value ? 1 : 0,
+  value: termToNumber(value),
+  term: value,
+});
+
+const readAggregate = ({ time, count, mean, min, max }) => ({
+  time: parseTime(time.value),
+  count: Number(count.value),
+  value: termToNumber(mean),
+  min: termToNumber(min),
+  max: termToNumber(max),
+});
+
+const createNotFoundError = message => Object.assign(new Error(message), { status: 404 });

@@ -1,0 +1,145 @@
+// The chart of a history, or a table if its values are texts that a chart cannot show.
+
+import { DrawingView } from "../charts/drawing_view.js";
+import { patchChildren } from "../charts/patch.js";
+import { nameRows } from "../charts/row_names.js";
+import { TimeChart } from "../charts/time_chart.js";
+import { el, pluralize } from "../ui/dom.js";
+import { formatDateTime } from "../ui/format.js";
+import { labeledButton } from "../ui/icons.js";
+import { MAX_KEYS } from "./excerpt.js";
+import { planHistory } from "./history_model.js";
+
+const MAX_TABLE_ROWS = 100;
+const MAX_DESCRIBED_PERIODS = 2;
+
+/** View of a HistoryResults, which it tells how wide the chart is and where the user zooms. It fills its parent. */
+export class HistoryDisplay extends DrawingView {
+  /** @param onDraw Called with a summary of what is drawn, such as "12 values". */
+  constructor(history, label, onDraw = () => {}) {
+    super(label, { isCompact: true });
+    Object.assign(this, { history, onDraw });
+    this.unit = "";
+    const onZoom = zoomRange => {
+      history.zoomTo(zoomRange);
+      this.redraw();
+    };
+    this.chart = new TimeChart(label, { isCompact: true, onZoom });
+    this.table = el("table", { "aria-label": label });
+    this.tableArea = el("div", { class: "wide", role: "group", "aria-label": label, tabindex: 0 }, this.table);
+    this.element.classList.add("results-display", "history-display");
+    this.resetButton = labeledButton("Maximize", "Reset zoom", () => onZoom(null), { class: "quiet", hidden: true });
+    this.body.append(this.chart.element, this.tableArea, this.resetButton);
+    history.addEventListener("points", () => this.redraw());
+    this.resizeObserver = new ResizeObserver(
+      ([{ contentRect }]) => contentRect.width && history.setWidth(contentRect.width),
+    );
+    this.resizeObserver.observe(this.element);
+    this.redraw();
+  }
+
+  setUnit(unit) {
+    if (unit === this.unit) return;
+    this.unit = unit;
+    this.redraw();
+  }
+
+  /** Draw again, as a ResultsDisplay does. */
+  refresh() {
+    this.redraw();
+  }
+
+  redraw() {
+    const { excerpt, timeRange, zoomRange } = this.history;
+    if (!excerpt || !timeRange) return this.drawNothing(excerpt);
+    const period = zoomRange ?? timeRange;
+    const plan = planHistory(excerpt, period, this.textOf);
+    const names = nameRows(
+      plan.series.map(({ row }) => row),
+      { keys: excerpt.history.key_columns },
+      this.textOf,
+    );
+    const series = plan.series.map((item, index) => ({ ...item, name: names[index].name }));
+    const overlaps = ([start, end]) => start < period[1] && end > period[0];
+    // The axis of a whole history starts at its first point, so it may not show a missing period.
+    const missingPeriods = excerpt.missingPeriods.filter(missing => excerpt.spanMs === Infinity || overlaps(missing));
+    const { omittedPeriod, interval } = excerpt;
+    const isCut = omittedPeriod !== null && overlaps(omittedPeriod);
+    this.showTable(Boolean(plan.isTable));
+    if (plan.isTable) this.drawTable(series);
+    else this.drawChart(series, plan.levels, isCut ? [...missingPeriods, omittedPeriod] : missingPeriods);
+    this.showNotes(
+      describeMissingPeriods(missingPeriods),
+      excerpt.hasMoreKeys && `Showing the first ${MAX_KEYS} keys.`,
+      plan.omittedCount && `Not drawn: ${pluralize(plan.omittedCount, "value")} without a number.`,
+      plan.isTable
+        ? plan.valueCount > MAX_TABLE_ROWS && `Showing the latest ${MAX_TABLE_ROWS} values.`
+        : isCut &&
+            `There are too many values to draw those before ${formatDateTime(omittedPeriod[1])}. Zoom in to see them.`,
+    );
+    const summary = `${isCut ? "The latest " : ""}${pluralize(plan.valueCount, "value")}`;
+    this.onDraw(interval ? `${summary}, mean and range per ${interval.name}` : summary);
+  }
+
+  drawNothing(excerpt) {
+    this.showTable(false);
+    this.chart.show([], { emptyText: excerpt ? "No values are recorded yet." : "Loading…" });
+    this.showNotes(describeMissingPeriods(excerpt?.missingPeriods ?? []));
+    this.onDraw("");
+  }
+
+  drawChart(series, levels, shadedPeriods) {
+    const {
+      excerpt: { latestTime },
+      timeRange,
+      zoomRange,
+    } = this.history;
+    const hasOnlyOlderPoints = Number.isFinite(latestTime) && latestTime < timeRange[0];
+    const hint = hasOnlyOlderPoints ? ` The history ends at ${formatDateTime(latestTime)}.` : "";
+    this.chart.unit = levels ? "" : this.unit;
+    this.chart.zoomRange = zoomRange;
+    this.chart.show(series, { timeRange, levels, shadedPeriods, emptyText: `No values in this period.${hint}` });
+  }
+
+  drawTable(series) {
+    const hasKeys = series.length > 1;
+    const renderRow = (tag, time, key, value) =>
+      el("tr", {}, el(tag, {}, time), hasKeys && el(tag, {}, key), el(tag, {}, value));
+    const rows = series
+      .flatMap(({ name, points }) => points.slice(-MAX_TABLE_ROWS).map(point => ({ ...point, name })))
+      .sort((a, b) => b.time - a.time)
+      .slice(0, MAX_TABLE_ROWS)
+      .map(({ time, name, term }) =>
+        renderRow(
+          "td",
+          el("time", {}, formatDateTime(time)),
+          name,
+          term ? this.textOf(term) : el("span", { class: "muted" }, "Removed"),
+        ),
+      );
+    patchChildren(this.table, [el("thead", {}, renderRow("th", "Time", "Key", "Value")), el("tbody", {}, ...rows)]);
+  }
+
+  showTable(isShown) {
+    this.tableArea.hidden = !isShown;
+    this.chart.element.hidden = isShown;
+    this.resetButton.hidden = !isShown || !this.history.zoomRange;
+  }
+
+  destroy() {
+    this.resizeObserver.disconnect();
+    this.chart.destroy();
+    super.destroy();
+  }
+}
+
+function describeMissingPeriods(periods) {
+  const texts = periods.slice(0, MAX_DESCRIBED_PERIODS).map(([start, end]) => {
+    if (start === -Infinity) return end === Infinity ? "of any time" : `before ${formatDateTime(end)}`;
+    return end === Infinity
+      ? `since ${formatDateTime(start)}`
+      : `from ${formatDateTime(start)} to ${formatDateTime(end)}`;
+  });
+  if (periods.length > texts.length) texts.push(`in ${pluralize(periods.length - texts.length, "more period")}`);
+  return texts.length ? `This broker lacks the values ${texts.join(", and ")}.` : "";
+}
