@@ -103,7 +103,7 @@ def load_files(broker, paths):
 @pytest.mark.parametrize("storage", ["memory", "persistent"])
 def test_inference_and_triggers_in_soda_hall(storage, tmp_path):
     paths, settings = find_soda_hall_files(), tmp_path / "broker.toml"
-    settings.write_text(re.sub(r"(?s)\[(in|out)puts.*?\n\n", "", read_tutorial_file("broker.toml")))
+    settings.write_text(re.sub(r"(?s)\[(inputs|outputs|history).*?\n\n", "", read_tutorial_file("broker.toml")))
     variants = {
         "plain": [],
         "inference": ["--set=inference.rules=rdfs-plus"],

@@ -261,3 +261,6 @@ def test_tutorial_settings_monitor_soda_hall_across_kills(start, mosquitto, tmp_
     texts = [body.replace(f"{SODA}temp_sensor_hvac_zone_", "") for body in bodies]
     assert texts == ["too warm: C180", "too warm: C300B", "back to normal: C180"]
     assert len(rows(broker, "SELECT * { ?a a b:Alarm }")) == 2
+    parameters = {"key": f"{SODA}temp_sensor_hvac_zone_C180", "last": 2}
+    points = httpx.get(f"{broker.http}/history/temperatures", params=parameters, timeout=30).json()
+    assert [float(row["value"]["value"]) for row in points["results"]["bindings"]] == [25, 21]
