@@ -94,7 +94,7 @@ class PendingIndex:
 
 
 class ClosureComputation:
-    """One computation on the triples in `base`. Call one of its methods, once; each returns how the inferred change.
+    """One computation on the triples in `base`. Call one of its methods, once, for the change of the inferred triples.
 
     Attributes:
         graph: The asserted and inferred triples after the computation.

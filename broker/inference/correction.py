@@ -14,14 +14,14 @@ A change of the default graph concerns every listed graph, in one of two ways th
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator
 from itertools import chain
 from typing import NamedTuple
 
-from pyoxigraph import NamedNode, Quad
+from pyoxigraph import Quad
 
 from triplewire.broker.model import GraphName, QuadDelta
-from triplewire.broker.rights import Rights
+from triplewire.broker.rights import Rights, graph_name_for_rights
 
 from .closure import Budget, ClosureComputation, FactChange, PendingIndex
 from .graphs import (
@@ -75,38 +75,45 @@ class CorrectionBuilder:
         self._correction = DeltaCorrection.create_empty()
         self._changes: defaultdict[GraphName, FactChange] = defaultdict(lambda: FactChange(set(), set()))
 
-    def apply_change(self, delta: QuadDelta, named_graphs: Collection[StoredGraph]) -> DeltaCorrection:
-        """Compute the consequences of a delta in the default graph, unless the delta empties it, and in others."""
-        self._read_changes(delta, {DEFAULT_GRAPH, *(graph.name for graph in named_graphs)} - delta.emptied_graphs)
+    def apply_change(self, delta: QuadDelta, graph_names: Collection[object]) -> DeltaCorrection:
+        """Compute the consequences of a delta in the default graph, unless it is emptied, and in some named graphs."""
+        self._read_changes(delta, {DEFAULT_GRAPH, *graph_names} - delta.emptied_graphs)
         if DEFAULT_GRAPH in delta.emptied_graphs:
-            for graph in named_graphs:
+            for graph in self._visit_graphs(graph_names):
                 self._recompute_named_graph(graph, FactSet())
             return self._correction
         steps_before = self._budget.step_count
         new_default = self._update_default_graph()
         size_limit = (self._budget.step_count - steps_before) // _STEPS_PER_RECOMPUTED_TRIPLE
-        for graph in named_graphs:
-            self._budget.count_step()
+        for graph in self._visit_graphs(graph_names):
             if size_limit and graph.is_smaller_than(size_limit):
                 self._recompute_named_graph(graph, new_default)
             else:
                 self._update_named_graph(graph, new_default)
         return self._correction
 
-    def recompute(self, named_graphs: Iterable[StoredGraph]) -> DeltaCorrection:
+    def recompute(self, graph_names: Iterable[object]) -> DeltaCorrection:
         """Compute all inferred triples from the asserted ones, and return how they differ from the stored ones."""
         self._budget.counts_generalized = False  # every start finds them again
         default, correction = self._graphs.default, self._correction
         computation = ClosureComputation(default, self._index, self._budget)
         self._record(default, computation.recompute(self._read_inferred(default)))
-        for graph in named_graphs:
+        for graph in self._visit_graphs(graph_names):
             self._recompute_named_graph(graph, computation.graph)
         unchanged = correction.also_inserted & correction.also_deleted
         correction.also_inserted.difference_update(unchanged)
         correction.also_deleted.difference_update(unchanged)
         return correction
 
-    def _read_changes(self, delta: QuadDelta, graph_names: Collection[GraphName]) -> None:
+    def _visit_graphs(self, names: Iterable[object]) -> Iterator[StoredGraph]:
+        """Yield named graphs, and make each the one that errors refer to."""
+        for graph in filter(None, map(self._graphs.get, names)):
+            is_readable = self._rights.may_read(graph_name_for_rights(graph.name))
+            self._budget.graph_location = f", in the graph {graph.name}" if is_readable else ", in a named graph"
+            self._budget.count_step()
+            yield graph
+
+    def _read_changes(self, delta: QuadDelta, graph_names: Collection[object]) -> None:
         changes, count_step = self._changes, self._budget.count_step
         for position, quads in enumerate((delta.inserted, delta.deleted)):
             for quad in quads:
@@ -147,7 +154,6 @@ class CorrectionBuilder:
 
     def _update_named_graph(self, graph: StoredGraph, new_default: PendingGraph) -> None:
         """Apply the changes of a named graph and of the default graph as one change of their asserted triples."""
-        self._locate(graph)
         old_default, count_step = self._graphs.default, self._budget.count_step
         inserted, retracted = self._changes[graph.name].inserted, self._find_retracted(graph)
         change = FactChange(set(), set())
@@ -167,15 +173,10 @@ class CorrectionBuilder:
         self._record(graph, computation.apply_change(change, graph.is_inferred))
 
     def _recompute_named_graph(self, graph: StoredGraph, new_default: FactSource) -> None:
-        self._locate(graph)
         inferred = self._read_inferred(graph)
         asserted = graph.read_facts(self._budget.count_step) - inferred - self._find_retracted(graph)
         asserted |= self._changes[graph.name].inserted
         self._record(graph, ClosureComputation(new_default, self._index, self._budget).extend(asserted, inferred))
-
-    def _locate(self, graph: StoredGraph) -> None:
-        is_readable = isinstance(graph.name, NamedNode) and self._rights.may_read(graph.name.value)
-        self._budget.graph_location = f", in the graph {graph.name}" if is_readable else ", in a named graph"
 
     def _record(self, graph: StoredGraph, inferred: FactChange) -> None:
         """Add a change of a graph's inferred triples to the correction."""

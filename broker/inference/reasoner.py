@@ -121,11 +121,11 @@ class RuleReasoner:
         result = delta
         if concerned_names := self._find_concerned_graphs(delta):
             if DEFAULT_GRAPH in concerned_names:  # its triples take part in every graph
-                concerned_names |= self._named_graphs | delta.implicitly_created_graphs
-            named_graphs = self._get_graphs(concerned_names - {DEFAULT_GRAPH} - delta.emptied_graphs)
-            if named_graphs or DEFAULT_GRAPH not in delta.emptied_graphs:
+                concerned_names |= self._named_graphs.union(filter(self._graphs.get, delta.implicitly_created_graphs))
+            names = concerned_names - {DEFAULT_GRAPH} - delta.emptied_graphs
+            if names or DEFAULT_GRAPH not in delta.emptied_graphs:
                 correction = self._run(
-                    lambda check: self._create_builder(check, rights).apply_change(delta, named_graphs), self._timeout_s
+                    lambda check: self._create_builder(check, rights).apply_change(delta, names), self._timeout_s
                 )
                 result = self._apply_correction(delta, correction)
         # Nothing follows in an empty graph, and the delta lists its inferred triples as deleted.
@@ -146,8 +146,9 @@ class RuleReasoner:
             return compute_removal_delta(store, DerivedKind.INFERRED, self._pause)
         for name in self._graphs.generalized.keys() - self._named_graphs - {DEFAULT_GRAPH}:
             del self._graphs.generalized[name]
-        named_graphs = self._get_graphs(self._named_graphs)
-        correction = self._run(lambda check: self._create_builder(check, ALL_RIGHTS).recompute(named_graphs), math.inf)
+        correction = self._run(
+            lambda check: self._create_builder(check, ALL_RIGHTS).recompute(self._named_graphs), math.inf
+        )
         removal = compute_removal_delta(store, DerivedKind.INFERRED, self._pause, {DEFAULT_GRAPH, *self._named_graphs})
         self._triple_count = self._count_inferred_triples()
         delta = self._apply_correction(removal, correction)

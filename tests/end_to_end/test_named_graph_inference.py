@@ -61,12 +61,12 @@ def test_grant_reads_a_graph_of_inferred_triples_exactly_if_it_reads_the_source(
 @pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_each_new_writer_applies_its_own_list_of_graphs(kafka):
-    cluster = SharedDatasetCluster(kafka, "--set=inference.rules=rdfs-plus", "--set=inference.graphs=urn:g:secret")
+    cluster = SharedDatasetCluster(kafka, "inference.rules=rdfs-plus", "inference.graphs=urn:g:secret")
     try:
         writer = cluster.start()
         update(cluster.writer(), DATA)
-        for settings, graphs in ((["inference.graphs=urn:g:open"], READABLE), (["inference.rules="], [])):
-            cluster.settings += [f"--set={setting}" for setting in settings]
+        for setting, graphs in (("inference.graphs=urn:g:open", READABLE), ("inference.rules=", [])):
+            cluster.settings.append(f"--set={setting}")
             successor = cluster.start()
             cluster.kill(writer)
             writer = successor
