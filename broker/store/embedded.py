@@ -45,7 +45,7 @@ from triplewire.broker.readers.child import detect_query_form
 from triplewire.broker.readers.engine_errors import translate_query_errors
 from triplewire.broker.readers.pool import ReaderProcessPool
 from triplewire.broker.readers.query import CancelCheck, ResultFormatChooser, ValidatedQuery
-from triplewire.broker.rights import ALL_RIGHTS, DEFAULT_GRAPH, resolve_readable_dataset
+from triplewire.broker.rights import ALL_RIGHTS, DEFAULT_GRAPH, Rights, resolve_readable_dataset
 from triplewire.broker.runtime.threads import FairLock
 from triplewire.broker.sparql.budget import query_fingerprint
 from triplewire.broker.sparql.guard import check_query_limits, reject_jena_extensions
@@ -291,13 +291,13 @@ class EmbeddedStore:
         for planner in self._fast_update_planners:
             delta = planner.compute_delta(store, update)
             if delta is not None:
-                return self._add_consequences(delta)
+                return self._add_consequences(delta, update.rights)
         with self._measure_evaluation():
             delta = self._general_update_planner.compute_delta(store, update)
         assert delta is not None, "the last planner handles every update"
-        return self._add_consequences(delta)
+        return self._add_consequences(delta, update.rights)
 
-    def _add_consequences(self, delta: QuadDelta, *, is_refusable: bool = True) -> QuadDelta:
+    def _add_consequences(self, delta: QuadDelta, rights: Rights, *, is_refusable: bool = True) -> QuadDelta:
         """Turn the change that a client, a trigger or retention asks for into the change of the store."""
         if not self.derivers:  # no derived graph exists, and the next start would delete one
             if delta.created_graphs or delta.implicitly_created_graphs:
@@ -306,7 +306,7 @@ class EmbeddedStore:
         delta = protect_derived_graphs(delta, self._pause)
         if self.reasoner is not None:
             with self._measure_evaluation():
-                delta = self.reasoner.add_consequences(delta)
+                delta = self.reasoner.add_consequences(delta, rights)
         return delta if self.validator is None else self.validator.add_results(delta, is_refusable=is_refusable)
 
     def view_asserted_quads(self) -> pyoxigraph.Store:
@@ -331,7 +331,7 @@ class EmbeddedStore:
         staged = PendingQuadChanges(self.view_asserted_quads())
         staged.delete(deleted)
         staged.insert(inserted)
-        delta = self._add_consequences(staged.build_delta(), is_refusable=is_refusable)
+        delta = self._add_consequences(staged.build_delta(), ALL_RIGHTS, is_refusable=is_refusable)
         self._write_delta(delta, before_write, is_refusable=is_refusable)
 
     def list_derived_kinds(self) -> list[DerivedKind]:
@@ -367,7 +367,8 @@ class EmbeddedStore:
             and not self._contains_named_graph(write.graph)
         )
         delta = compute_graph_write_delta(self.view_asserted_quads(), write, self._sparql_config.base_iri, self._pause)
-        self._write_delta(self._add_consequences(delta), before_write, write, write.graph if creates_graph else None)
+        delta = self._add_consequences(delta, write.rights)
+        self._write_delta(delta, before_write, write, write.graph if creates_graph else None)
         return creates_graph
 
     def apply_replicated_delta(

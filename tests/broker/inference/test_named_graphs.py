@@ -29,10 +29,9 @@ from triplewire.broker.model import (
     GraphStoreOperation,
     GraphStoreWrite,
     JournalReplayRequest,
-    QuadDelta,
     Update,
 )
-from triplewire.broker.rights import ALL_RIGHTS, Rights
+from triplewire.broker.rights import Rights
 from triplewire.broker.store.protocol import ignore_before_write
 
 G1, G2, OTHER = (NamedNode(EX + name) for name in ("g1", "g2", "other"))
@@ -284,10 +283,9 @@ def test_limits_apply_to_all_graphs_together_and_the_error_names_a_readable_one(
     with AutomatedBroker(**settings) as broker:
         for count in range(10, 101, 10):
             fill_graphs(broker, count)
-        schema = set(parse(f"{PROLOGUE} :C rdfs:subClassOf :D, :E .", RdfFormat.TURTLE))
-        update = partial(Update, f"INSERT DATA {{ {format_quads(schema)} }}")
+        update = partial(Update, "INSERT DATA { :C rdfs:subClassOf :D, :E }")
         with pytest.raises(error, match=rf"<{EX}g\d+>"):
-            broker.store.reasoner.add_consequences(QuadDelta(schema, frozenset()), ALL_RIGHTS)
+            broker.execute(update())
         with pytest.raises(error) as refusal:
             broker.execute(update(rights=Rights(frozenset({""}))))
         assert EX not in str(refusal.value)
