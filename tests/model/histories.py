@@ -83,7 +83,7 @@ class Histories:
     """
 
     def __init__(self, *, is_enabled):
-        self._is_enabled = is_enabled
+        self.is_enabled = is_enabled
         self.state = None
         self._new_points = []  # of the last check
         self._follower_points = ()
@@ -98,12 +98,12 @@ class Histories:
                 "time": "time" * history.has_time,
             }
             for name, history in HISTORIES.items()
-            if self._is_enabled
+            if self.is_enabled
         }
 
     def check_leader(self, leader, directory):
         """Assert that the leader has gained exactly the points of the records since the last check."""
-        if not self._is_enabled:
+        if not self.is_enabled:
             return
         state = self.state or State(0, ())
         records = _read_records(directory, state.sequence)
@@ -127,7 +127,7 @@ class Histories:
 
     def check_follower(self, follower, snapshot_count):
         """Assert that the follower has gained the same points as the leader, or else reports a missing period."""
-        if not self._is_enabled:
+        if not self.is_enabled:
             return
         points, has_missing_period = _read_points(follower)
         if self._snapshot_count is None:

@@ -27,7 +27,7 @@ from .rdf import (
 )
 from .retention import MAX_AGE_S, PAUSE_AFTER_LOAD_S, Retention
 from .triggers import ALARM_IN, Triggers
-from .writes import build_dataset_write, draw_insertion, draw_quads, draw_write
+from .writes import build_count_write, build_dataset_write, draw_insertion, draw_quads, draw_write
 
 STEP_WEIGHTS = {}
 
@@ -183,6 +183,7 @@ class Scenario:
     @step(1.5)
     def kill_during_write(self):
         """Kill the leader after the record of a write or of one of its consequences, and then retry the write."""
+        self._outrun_histories()
         client, write, key = self._draw_client(), draw_write(self._rng, self._model), f"key-{next(self._numbers)}"
         self._leader.call("die_after", self._rng.randint(1, 3))
         with contextlib.suppress(OSError, HTTPException):
@@ -212,6 +213,7 @@ class Scenario:
         if not self._backups:
             path = self._name_path("backup")
             if max(self._asserted_by_sequence) > 0:
+                self._outrun_histories()
                 _run_command("journal", "backup", self._data, path)
                 self._backups.append((path, model.asserted, dict(model.requests_by_key), self._histories.state))
             return
@@ -298,7 +300,13 @@ class Scenario:
             "scheduler": {"reader_isolation": "thread", "evaluation_s": 100.0},
         }
 
+    def _outrun_histories(self):
+        """Make updates whose points are usually not in the files yet, because no check has read them."""
+        for _ in range(2 if self._histories.is_enabled else 0):
+            self._send(self._leader, OPERATOR, build_count_write(next(self._numbers)))
+
     def _stop_leader(self):
+        self._outrun_histories()
         stop = self._rng.choice([self._leader.stop] * 4 + [self._leader.kill])
         print(f"{stop.__name__} the leader")
         stop()

@@ -43,6 +43,15 @@ def draw_insertion(rng, model, part_count=None):
     return _update(f"INSERT DATA {{ {format_quads(quads)} }}", lambda *_: Change(inserted=rename_blank_nodes(quads)))
 
 
+def build_count_write(number):
+    """Return an update that replaces a count on which no trigger depends."""
+    quad = (":probe", ":count", str(number), DEFAULT)
+    return _update(
+        f"DELETE WHERE {{ :probe :count ?old }} ; INSERT DATA {{ {format_quads([quad])} }}",
+        lambda model, _: Change([old for old in model.asserted if old[:2] == quad[:2] and old[3] == DEFAULT], [quad]),
+    )
+
+
 def build_dataset_write(method, text, asserted):
     """Return the PUT or POST of a dump, whose meaning is the `asserted` quads of the model at the time."""
 
