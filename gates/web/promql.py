@@ -111,8 +111,7 @@ class _PromqlParser:
             return self._parse_aggregation(name)
         if self.lookahead == "(":
             return self._parse_function_call(name)
-        series = self._parse_instant_selector(name, LOOKBACK_S)
-        return lambda source, now: {labels: points[-1][1] for labels, points in series(source, now).items()}
+        return self._parse_instant_selector(name)
 
     def _parse_aggregation(self, name: str) -> PromqlExpression:
         modifier = "by"
@@ -173,13 +172,24 @@ class _PromqlParser:
         name = self.consume()
         matchers = self._parse_label_matchers()
         self.consume("[")
-        duration = self.consume()
+        span_s = self._parse_duration()
         self.consume("]")
-        span_s = float(duration[:-1]) * _SECONDS_BY_DURATION_UNIT[duration[-1]]
         return self._build_selector(name, matchers, span_s), span_s
 
-    def _parse_instant_selector(self, name: str, span_s: float) -> RangeSelector:
-        return self._build_selector(name, self._parse_label_matchers(), span_s)
+    def _parse_instant_selector(self, name: str) -> PromqlExpression:
+        select = self._build_selector(name, self._parse_label_matchers(), LOOKBACK_S)
+        offset_s = 0.0
+        if self.lookahead == "offset":
+            self.consume()
+            offset_s = self._parse_duration()
+            self.lookback_s_by_metric[name] = max(offset_s + LOOKBACK_S, self.lookback_s_by_metric[name])
+        return lambda source, now: {labels: points[-1][1] for labels, points in select(source, now - offset_s).items()}
+
+    def _parse_duration(self) -> float:
+        duration = self.consume()
+        if not (duration[:1].isdigit() and duration[-1] in _SECONDS_BY_DURATION_UNIT):
+            raise UnsupportedPromqlError(f"expected a duration, found {duration!r}")
+        return float(duration[:-1]) * _SECONDS_BY_DURATION_UNIT[duration[-1]]
 
     def _build_selector(self, name: str, matchers: list[tuple[str, re.Pattern[str]]], span_s: float) -> RangeSelector:
         self.lookback_s_by_metric[name] = max(span_s, self.lookback_s_by_metric.get(name, 0.0))
