@@ -30,6 +30,7 @@ from triplewire.clients.historic.short_mapping.mapping_file import parse_toml_ma
 from triplewire.clients.historic.short_mapping.units import SYMBOL_BY_UNIT_IRI
 
 from .errors import HistoryError
+from .lexical import SOSA
 from .reading_table import build_reading_table, describe_reading_count
 
 MAX_IMPORTED_READINGS: Final = 50_000
@@ -121,15 +122,26 @@ def _describe_result(preview: ImportPreview, base_iri: str) -> dict[str, Any]:
 
 
 def _build_updates(quads: Sequence[Quad]) -> Iterator[str]:
-    """Yield INSERT DATA requests for the triples of a draft, which names no graph."""
+    """Yield INSERT DATA requests for the triples of a draft, which names no graph.
+
+    An observation and its result are in the same request, because retention may delete the observation at once.
+    """
     properties_by_subject: dict[str, list[str]] = {}
     for subject, predicate, value in quads:
         properties_by_subject.setdefault(subject, []).append(
             f"{'a' if predicate == f'<{RDF}type>' else predicate} {value}"
         )
-    statements = [f"{subject} {' ; '.join(pairs)} .\n" for subject, pairs in properties_by_subject.items()]
-    for start in range(0, len(statements), _SUBJECTS_PER_UPDATE):
-        yield f"INSERT DATA {{\n{''.join(statements[start : start + _SUBJECTS_PER_UPDATE])}}}"
+    observation_by_result = {value: subject for subject, predicate, value in quads if predicate == f"<{SOSA}hasResult>"}
+    statements_by_owner: dict[str, list[str]] = {}
+    for subject, pairs in properties_by_subject.items():
+        owner = observation_by_result.get(subject, subject)
+        statements_by_owner.setdefault(owner, []).append(f"{subject} {' ; '.join(pairs)} .\n")
+    batch: list[str] = []
+    for number, statements in enumerate(statements_by_owner.values(), 1):
+        batch += statements
+        if len(batch) >= _SUBJECTS_PER_UPDATE or number == len(statements_by_owner):
+            yield f"INSERT DATA {{\n{''.join(batch)}}}"
+            batch = []
 
 
 def _limit_resources() -> None:
