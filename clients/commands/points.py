@@ -5,8 +5,9 @@ from __future__ import annotations
 import io
 import re
 import sys
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta
+from itertools import islice
 from typing import IO, Any, cast
 
 import click
@@ -15,10 +16,9 @@ from pyoxigraph import Literal, QueryResultsFormat, QuerySolutions, RdfFormat, p
 from triplewire.broker.errors import HistoryIncomplete
 from triplewire.broker.wire.media import TSV_RESULTS_FORMAT
 from triplewire.broker.wire.results import encode_rows
-from triplewire.clients.prefixes import TermFormatter
+from triplewire.clients.prefixes import TermFormatter, escape_control_characters
 from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.protocol.histories import History, Period, PointOptions
-from triplewire.clients.rows import Row
 from triplewire.clients.sparql import SparqlClient
 from triplewire.jsap.lexical import to_lexical_form
 
@@ -32,6 +32,7 @@ _FORMATS = {
     "csv": QueryResultsFormat.CSV,
     "tsv": QueryResultsFormat.TSV,
 }
+_MAX_TABLE_ROWS = 1000  # A history can have millions of points, and a table must be complete before it is printed.
 _HISTORY_COLUMNS = ("name", "key", "value", "first", "last", "missing")
 # An absolute IRI has a colon before any equals sign, so it never matches.
 _KEY_WITH_VARIABLE_PATTERN = re.compile(r"(\w+)=(.*)", re.DOTALL)
@@ -97,11 +98,11 @@ def _parse_interval(context: click.Context, parameter: click.Parameter, text: st
 def points(url: str, name: str | None, format_: str | None, access: CredentialAndTlsOptions, **selection: Any) -> None:
     """Print points of the history NAME, which a running broker records. Without NAME, list the histories.
 
-    A TIME is a date, a time such as 2026-05-04T10:00:00Z, or `now`. A terminal shows a table, and a pipe or file gets
-    TSV; --format chooses another format. If the broker lacks a part of the period, the command prints the other
-    points, names that part, and exits with 1.
+    A TIME is a date, a time such as 2026-05-04T10:00:00Z, or `now`. A terminal shows a table of up to 1,000 rows. A
+    pipe or file gets all rows as TSV; --format chooses another format. If the broker lacks a part of the period, the
+    command prints the other points, names that part, and exits with 1.
 
-    To read a Parquet archive with Spark instead, use `triplewire history query`.
+    For the Parquet archive, see `triplewire history query`.
     """
     if name is None and any(value is not None for value in selection.values()):
         raise click.UsageError("give the NAME of a history; `triplewire points` lists them")
@@ -139,34 +140,37 @@ def _print_histories(histories: list[History], format_: str | None) -> None:
         print_table(_HISTORY_COLUMNS, rows)
         return
     document = encode_rows(_HISTORY_COLUMNS, [tuple(Literal(text) if text else None for text in row) for row in rows])
-    _convert_results(io.BytesIO(document.encode()), "json", format_)
+    _parse_solutions(io.BytesIO(document.encode()), "json").serialize(sys.stdout.buffer, _FORMATS[format_])
 
 
 def _print_points(client: SparqlClient, name: str, options: PointOptions, format_: str | None) -> None:
-    if format_ is None:
-        _print_point_table(client.points(name, **options))
-        return
     pages = client.download_points(name, TSV_RESULTS_FORMAT.media_type, **options)
-    _convert_results(cast("IO[bytes]", _JoinedTsvPages(pages)), "tsv", format_)
+    solutions = _parse_solutions(cast("IO[bytes]", _JoinedTsvPages(pages)), "tsv")
+    if format_ is None:
+        _print_point_table(solutions)
+    else:
+        solutions.serialize(sys.stdout.buffer, _FORMATS[format_])
 
 
-def _print_point_table(rows: Sequence[Row]) -> None:
-    if not rows:
-        print("0 rows")
-        return
+def _print_point_table(solutions: QuerySolutions) -> None:
     formatter = TermFormatter({})
-    names = tuple(rows[0])
+    names = [variable.value for variable in solutions.variables]
 
     def format_cell(name: str, term: Any) -> str:
-        return "" if term is None else term.value if name == "time" else formatter.format(term)
+        if term is None:
+            return ""
+        return escape_control_characters(term.value) if name == "time" else formatter.format(term)
 
-    print_table(names, [[format_cell(name, row.terms.get(name)) for name in names] for row in rows])
+    rows = [[format_cell(name, row[name]) for name in names] for row in islice(solutions, _MAX_TABLE_ROWS)]
+    print_table(names, rows)
+    if next(solutions, None) is not None:
+        print("There are more. Select fewer with --key, --from, --last or --every, or print all with --format.")
 
 
-def _convert_results(source: IO[bytes], source_format: str, output_format: str) -> None:
-    solutions = parse_query_results(source, _FORMATS[source_format])
+def _parse_solutions(source: IO[bytes], format_: str) -> QuerySolutions:
+    solutions = parse_query_results(source, _FORMATS[format_])
     assert isinstance(solutions, QuerySolutions)
-    solutions.serialize(sys.stdout.buffer, _FORMATS[output_format])
+    return solutions
 
 
 class _JoinedTsvPages:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import json
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -111,7 +112,7 @@ class PointPager:
     """The state of one read of a history, which takes a request for each page.
 
     Raises:
-        TypeError: An option is unknown.
+        TypeError: An option is unknown, or `on_missing` is a coroutine function.
         ValueError: `name` cannot be the name of a history.
     """
 
@@ -130,6 +131,8 @@ class PointPager:
                 raise TypeError(f"unknown argument {option!r}{format_similar_or_all_names_hint(option, known_options)}")
         if not _NAME_PATTERN.fullmatch(name):
             raise ValueError(f"the name of a history has only letters, digits, _ and -, unlike {name!r:.100}")
+        if inspect.iscoroutinefunction(options.get("on_missing")):
+            raise TypeError("on_missing is not awaited, so it must be a plain function")
         self.has_next_page = True
         self._requests = requests
         self._url = f"{_locate_histories(query_url)}/{name}"

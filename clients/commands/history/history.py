@@ -36,7 +36,7 @@ def history() -> None:
 
     These commands need the extra `spark`, except `draft`, `generate`, and `parts` with a local folder.
 
-    To read the histories that a running broker records, use `triplewire points`.
+    For the histories that a running broker records, see `triplewire points`.
     """
 
 

@@ -85,6 +85,16 @@ def test_terminal_shows_tables(run):
     assert "3 rows" in run()[1]
 
 
+@pytest.mark.usefixtures("terminal")
+def test_long_table_is_cut_off_with_a_hint(run, monkeypatch):
+    monkeypatch.setattr(points_command, "_MAX_TABLE_ROWS", 72)
+    table = run("observations")[1]
+
+    assert "72 rows" in table
+    assert "--format" in table
+    assert "--format" not in run("observations", "--key", f"{EX}a")[1]
+
+
 def test_missing_period_is_named_after_the_points_and_fails_the_command(recording, run):
     code, output, errors = run("values", url=recording.follower)
 

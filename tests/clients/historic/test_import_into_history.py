@@ -136,6 +136,14 @@ def test_dataframe_that_is_loaded_just_before_a_kill_is_recorded(spark, tmp_path
         assert_all_readings_are_only_in_the_history(client)
 
 
+def test_parts_that_are_loaded_as_plain_rdf_files_are_recorded(tmp_path, parts):
+    files = [f"{parts}/{entry.name}" for entry in open_part_files(parts).manifest_entries]
+    with run_broker(tmp_path) as (url, _):
+        assert cli.run(["load", *files, "--url", url]) == 0
+    with run_broker(tmp_path) as (_, client):
+        assert_all_readings_are_only_in_the_history(client)
+
+
 def test_import_that_is_resumed_after_retention_has_run_loses_nothing(tmp_path, parts):
     files = open_part_files(parts)
 

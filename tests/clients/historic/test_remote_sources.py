@@ -41,7 +41,7 @@ for version in (rows.withColumn("t", rows.t + 1), rows):
 CONNECT_PROGRAM = """
 import json, os, sys
 from pyspark.sql.connect.session import SparkSession
-from triplewire.clients.historic import load_quads, map_to_quads
+from triplewire.clients.historic import load_quads, map_to_quads, read_points
 from triplewire.clients.historic.sources import files
 from triplewire.clients.historic.spark.session import spark_session
 
@@ -49,7 +49,7 @@ settings, broker = json.loads(sys.argv[1]), sys.argv[2]
 server = spark_session("local[1]", "server", settings, is_short=True)
 expected = set(map_to_quads(server, "m.toml").quads.collect())
 os.environ["SPARK_CONNECT_MODE_ENABLED"] = "1"
-spark = SparkSession("sc://127.0.0.1:" + settings["spark.connect.grpc.binding.port"])
+spark = SparkSession.builder.remote("sc://127.0.0.1:" + settings["spark.connect.grpc.binding.port"]).create()
 spark.conf.set("spark.sql.session.timeZone", "Europe/Berlin")
 before = spark.conf.getAll
 frame = spark.read.csv("a.csv", "at timestamp_ntz, t double, u int", header=True)
@@ -60,6 +60,8 @@ assert set(map_to_quads(spark, "m.toml").quads.collect()) == expected
 (uri,) = files.list_files(spark, "a.csv")
 assert dict(files.read_file_heads(spark, {uri: 10**9})) == {uri: open("a.csv", "rb").read()}
 load_quads(result.quads, broker)
+points = read_points(spark, "observations", sys.argv[3], key="http://example.org/a")
+assert tuple(points.selectExpr("count(value)", "unix_seconds(min(time))").first()) == (72, 1585353600)
 assert spark.conf.getAll == before
 """
 
@@ -98,7 +100,7 @@ def test_parts_of_a_remote_source_are_reused_only_while_its_files_are_unchanged(
 
 
 @pytest.mark.interop
-def test_dataframe_and_file_over_spark_connect_give_the_quads_of_a_classic_session(folder, fake):
+def test_dataframe_and_file_over_spark_connect_give_the_quads_of_a_classic_session(folder, fake, recording):
     packages = ["grpcio", "grpcio-status", "zstandard"]
     libraries = install(
         "spark-connect",
@@ -112,7 +114,7 @@ def test_dataframe_and_file_over_spark_connect_give_the_quads_of_a_classic_sessi
         "spark.connect.grpc.binding.port": str(*find_free_ports(1)),
     }
     process = subprocess.run(
-        [sys.executable, "-c", CONNECT_PROGRAM, json.dumps(settings), fake.http],
+        [sys.executable, "-c", CONNECT_PROGRAM, json.dumps(settings), fake.http, recording.leader],
         cwd=folder,
         env=os.environ | {"PYTHONPATH": str(libraries)},
         capture_output=True,

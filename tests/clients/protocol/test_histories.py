@@ -1,5 +1,6 @@
 """Tests of reading histories with each of the Python clients."""
 
+import asyncio
 import pickle
 from datetime import UTC, date, datetime, timedelta
 from zoneinfo import ZoneInfo
@@ -136,6 +137,7 @@ def test_missing_period_raises_unless_the_caller_handles_it(recording, open_clie
         ("../query", {}, ValueError, "name"),
         ("pairs", {"key": {"sensor": A}}, BrokerRefused, "key_code"),
         ("pairs", {"evry": "PT1H"}, TypeError, "every"),
+        ("pairs", {"on_missing": asyncio.sleep}, TypeError, "on_missing"),
         ("pairs", {"every": "P1M"}, BrokerRefused, "every"),
         ("pairs", {"last": 0}, BrokerRefused, "last"),
         ("pairs", {"last": 1, "at": START}, BrokerRefused, "exclude"),
