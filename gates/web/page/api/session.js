@@ -6,6 +6,7 @@ let token = null;
 let expiresAt = null;
 let expiryTimer = null;
 let tokenOwner = "";
+let scopes = null; // null if they are unknown
 
 /**
  * Source of these events:
@@ -24,6 +25,11 @@ export const authorizationHeader = () => (token === null ? {} : { Authorization:
 export const authorizationMember = () => (token === null ? {} : { authorization: `Bearer ${token}` });
 export const secondsUntilExpiry = () =>
   expiresAt === null ? null : Math.max(0, Math.round((expiresAt - Date.now()) / 1000));
+
+/** Return whether the client has a scope, such as "update". If that is unknown, return true: the broker decides. */
+export const may = scope => scopes === null || scopes.includes(scope);
+/** Return whether the client may change a graph, in the same way. The default graph is "". */
+export const mayWriteGraph = _iri => may("update");
 
 /** Obtain a token with client credentials (RFC 6749, 4.4). The secret is not retained. */
 export async function logIn(clientId, secret) {
@@ -46,6 +52,7 @@ export function setToken(newToken, lifetimeSeconds = null, owner = readTokenOwne
   clearTimeout(expiryTimer);
   token = newToken;
   tokenOwner = owner;
+  scopes = readScopes(newToken);
   expiresAt = lifetimeSeconds === null ? null : Date.now() + lifetimeSeconds * 1000;
   if (lifetimeSeconds !== null) {
     expiryTimer = setTimeout(() => clearToken("expire"), Math.min(lifetimeSeconds * 1000, 2 ** 31 - 1));
@@ -57,7 +64,7 @@ export const logOut = () => clearToken("logout");
 
 function clearToken(eventType) {
   clearTimeout(expiryTimer);
-  token = expiresAt = null;
+  token = expiresAt = scopes = null;
   tokenOwner = "";
   session.dispatchEvent(new Event(eventType));
   session.dispatchEvent(new Event("change"));
@@ -72,6 +79,15 @@ function readTokenOwner(jwt) {
     return String(clientId ?? username ?? azp ?? sub ?? "");
   } catch {
     return "";
+  }
+}
+
+function readScopes(jwt) {
+  try {
+    const { scope } = JSON.parse(atob(jwt.split(".")[1].replaceAll("-", "+").replaceAll("_", "/")));
+    return /\b(query|subscribe|update|publish|admin)\b/.test(scope) ? scope.split(" ") : null;
+  } catch {
+    return null;
   }
 }
 

@@ -2,7 +2,7 @@
 
 import { button, el } from "../ui/dom.js";
 import { currentRoute, navigate } from "../ui/router.js";
-import { clientName, hasToken, logOut, session } from "../api/session.js";
+import { clientName, hasToken, logOut, may, session } from "../api/session.js";
 
 /** Show the Login tab when a request needs a token, and return to the previous route after the login. */
 export function installLoginRedirect(tabs) {
@@ -23,6 +23,7 @@ export function installLoginRedirect(tabs) {
   );
   document.getElementById("theme").before(userInfo);
   session.addEventListener("change", () => {
+    for (const scope of ["update", "admin"]) document.body.classList.toggle(`lacks-${scope}`, !may(scope));
     userInfo.hidden = !hasToken();
     nameLabel.textContent = clientName() ? `Logged in as ${clientName()}` : "Logged in";
     if (!hasToken() || returnRoute === null) return;
