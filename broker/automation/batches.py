@@ -24,7 +24,9 @@ from typing import Any, NamedTuple, TypeAlias
 
 from pyoxigraph import BlankNode, NamedNode, Quad, Variable
 
+from triplewire.broker.derived_graphs import DerivedKind, parse_derived_graph
 from triplewire.broker.model import QuadDelta, Term
+from triplewire.broker.namespaces import SHACL
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.store.protocol import Reasoner
 from triplewire.broker.update.canonical import canonicalize_quads
@@ -57,10 +59,21 @@ def choose_batch(update: TriggerUpdate, runs: Sequence[Run], store: EmbeddedStor
         len(runs) == 1
         or analysis.is_affected_by_every_write
         or any(pattern.depends_on_graph_existence and not pattern.key_variables for pattern in analysis.triple_patterns)
+        or (store.validator is not None and any(map(_can_match_report, analysis.triple_patterns)))
     ):
         return Batch([runs[0]], runs[0].deleted, runs[0].inserted)
     with store.store_lock:
         return _BatchChooser(update, runs, store, now_ns).choose()
+
+
+def _can_match_report(pattern: AnalyzedTriplePattern) -> bool:
+    """Return whether a pattern is meant for a validation report, which any run can change."""
+    graphs = pattern.graphs.named_graphs
+    if graphs is not None:
+        return any(derived.kind is DerivedKind.REPORT for derived in filter(None, map(parse_derived_graph, graphs)))
+    return not isinstance(pattern.predicate, NamedNode) or any(
+        isinstance(term, NamedNode) and term.value.startswith(SHACL) for term in (pattern.predicate, pattern.object)
+    )
 
 
 class _BatchChooser:

@@ -42,6 +42,9 @@ class ValidatingBroker(automation.AutomatedBroker):
     def read_graph(self, graph=DefaultGraph()):  # noqa: B008 - immutable
         return [quad.triple for quad in self.store.dataset.store.quads_for_pattern(None, None, None, graph)]
 
+    def select(self, query):
+        return super().select(PROLOGUE + query)
+
     def list_results(self, report=REPORT_GRAPH):
         """Return the focus node, the component and the value of each result, as short sorted texts."""
         texts = (
