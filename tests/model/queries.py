@@ -11,8 +11,13 @@ UNBOUND = ""
 
 QUERIES = {
     "SELECT ?s ?p ?o { ?s ?p ?o }": lambda view, _: [quad[:3] for quad in view.quads if quad[3] == DEFAULT],
-    "SELECT ?g (COUNT(*) AS ?n) { GRAPH ?g { ?s ?p ?o } } GROUP BY ?g": lambda view, _: [
-        (graph, str(n)) for graph, n in Counter(quad[3] for quad in view.quads if quad[3] != DEFAULT).items()
+    "SELECT ?g (COUNT(*) AS ?n) { GRAPH ?g { ?s ?p ?o } FILTER(?s != ?g) } GROUP BY ?g": lambda view, _: [
+        (graph, str(n)) for graph, n in Counter(g for s, _, _, g in view.quads if g not in {DEFAULT, s}).items()
+    ],
+    "SELECT ?node ?shape { GRAPH tw:report { ?r sh:focusNode ?node ; sh:sourceShape ?shape } }": lambda view, _: [
+        (node, shape)
+        for result, node in view.pairs("sh:focusNode", "tw:report")
+        for shape in view.objects(result, "sh:sourceShape", "tw:report")
     ],
     "SELECT ?s ?room ?t { ?s a :Sensor ; :in ?room ; :temperature ?t FILTER(?t > 30) }": lambda view, _: (
         find_hot_sensors(view)

@@ -15,6 +15,7 @@ PREFIXES = {
     "xsd": "http://www.w3.org/2001/XMLSchema#",
     "sosa": "http://www.w3.org/ns/sosa/",
     "qudt": "http://qudt.org/schema/qudt/",
+    "sh": "http://www.w3.org/ns/shacl#",
     "tw": "urn:triplewire:",
 }
 PROLOGUE = "".join(f"PREFIX {prefix}: <{iri}>\n" for prefix, iri in PREFIXES.items())
@@ -86,6 +87,8 @@ def format_quads(quads):
 @cache
 def parse_term(text):
     """Convert a term of N-Quads."""
+    if text.startswith(("<urn:triplewire:result:", "<urn:triplewire:check:")):
+        return f"_:{text[1:-1]}"
     if text.startswith("<"):
         return next(f"{name}:{text[len(iri) + 1 : -1]}" for name, iri in PREFIXES.items() if text[1:].startswith(iri))
     value, _, datatype = text.partition("^^")

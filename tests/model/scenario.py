@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import shutil
 from http.client import HTTPException
-from itertools import count
+from itertools import count, filterfalse
 from typing import NamedTuple
 
 from triplewire.clients import cli
@@ -27,6 +27,7 @@ from .rdf import (
 )
 from .retention import MAX_AGE_S, PAUSE_AFTER_LOAD_S, Retention
 from .triggers import ALARM_IN, Triggers
+from .validation import Validation, is_header_of_named_report
 from .writes import build_count_write, build_dataset_write, draw_insertion, draw_quads, draw_write
 
 STEP_WEIGHTS = {}
@@ -64,7 +65,8 @@ class Scenario:
         self._port = port
         self._numbers = count(1)
         self._inference = Inference()
-        self._model = Model([self._inference, Triggers(rng), Retention()])
+        self._validation = Validation(rng)
+        self._model = Model([self._inference, Triggers(rng), Retention(), self._validation])
         self._histories = Histories(is_enabled=rng.random() < 0.4)
         self._data = self._name_path("data")
         self._has_leader_restarted = False
@@ -100,7 +102,8 @@ class Scenario:
             snapshot_count = self._follower.call("settle", model.now_s)["following"]["snapshots"]
         self._has_leader_restarted = False
         for broker in self._running_brokers:
-            _assert_same(parse_nquads(broker.download()), model.view.quads, self._name(broker))
+            quads = parse_nquads(broker.download())
+            _assert_same(list(filterfalse(is_header_of_named_report, quads)), model.view.quads, self._name(broker))
             for subscription in broker.update_subscriptions():
                 expected = QUERIES[subscription.query](model.view_as(subscription.client), model.now_s)
                 _assert_same(subscription.rows, expected, f"{subscription.query} at {self._name(broker)}")
@@ -108,7 +111,7 @@ class Scenario:
         if self._follower.port:
             self._histories.check_follower(self._follower, snapshot_count)
         assert not health["problems"]
-        assert health["dataset"]["quads"] == len(model.view.quads)
+        assert health["dataset"]["quads"] == len(quads)
         for feature in model.features:
             feature.check_health(model, health)
 
@@ -162,6 +165,8 @@ class Scenario:
     @step(5)
     def load(self):
         """Run `triplewire load` against a running broker, in one request or in many."""
+        if self._validation.refuses:  # the model does not know where the command splits a file
+            return
         file = self._draw_file()
         options = ["--url", self._url(self._draw_broker()), "--token", OPERATOR.name]
         if self._rng.random() < 0.6:
@@ -316,6 +321,7 @@ class Scenario:
         has_rules = rng.random() < 0.9
         if may_change_rules:
             self._inference.is_enabled = has_rules
+            self._validation.is_enabled = rng.random() < 0.7
             (self._inference.graphs,) = rng.choices(GRAPH_LISTS, [4, 1, 1])
         engine = rng.choice(["memory"] * 6 + ["disk"])
         settings = self._build_settings()

@@ -1,0 +1,131 @@
+"""Naive validation: a function for each shape, which is applied to the whole graph after each change.
+
+The broker names results and checks by digests, which `parse_term` turns into blank nodes.
+"""
+
+from __future__ import annotations
+
+from http import HTTPStatus
+
+from .naive import Feature, RefusedError
+from .rdf import DEFAULT, PROLOGUE, TYPE, View, expand
+
+REPORTS = {DEFAULT: "tw:report", ":m": f"tw:report:{expand(':m')}"}
+# No trigger can add a violation, because the model does not know in which order refused runs are retried.
+_SHAPES = """
+:OneWhole sh:targetSubjectsOf :partOf ; sh:path :partOf ; sh:maxCount 1 ; sh:message "m" .
+:Shown sh:targetObjectsOf :shows ; sh:class qudt:QuantityValue ; sh:message "m" .
+:Placed sh:targetClass :Probe ; sh:path :in ; sh:in ( :kitchen :floor ) ; sh:message "m" .
+:Heard sh:targetClass :Sensor ; sh:path [ sh:inversePath sosa:madeBySensor ] ; sh:minCount 1 ;
+    sh:severity sh:Warning ; sh:message "m" .
+:Loud sh:targetNode :s1 ; sh:not [ sh:class :Silent ] ; sh:severity sh:Warning ; sh:message "m" .
+:Valued sh:targetObjectsOf sosa:hasResult ; sh:path qudt:value ; sh:minCount 1 ;
+    sh:severity sh:Warning ; sh:message "m" .
+"""
+_VIOLATED_SHAPES = (":OneWhole", ":Shown", ":Placed")
+
+
+class Validation(Feature):
+    """Shapes for the default graph and `:m`, on data that inference, triggers and retention change."""
+
+    def __init__(self, rng):
+        self.is_enabled = True  # this takes effect with a restart
+        self._is_refusing = rng.random() < 0.25
+
+    @property
+    def refuses(self):
+        return self.is_enabled and self._is_refusing
+
+    def build_settings(self, directory):
+        (directory / "shapes.ttl").write_text(PROLOGUE + _SHAPES)
+        shapes = [str(directory / "shapes.ttl")] if self.is_enabled else []
+        return {"validation": {"shapes": shapes, "graphs": ["default", expand(":m")], "refuse": self.refuses}}
+
+    def draw_quads(self, rng, model):
+        triple = rng.choice([(":s1", TYPE, ":Probe"), (":s1", ":in", ":house"), (":house", ":shows", ":result1")])
+        return [(*triple, rng.choice(list(REPORTS)))]
+
+    def derive(self, asserted):
+        if not self.is_enabled:
+            return ()
+        view = View(asserted)
+        quads = []
+        for graph, report in REPORTS.items():
+            results = _find_results(view, graph)
+            triples = [triple for result in results for triple in _describe_result(report, *result)]
+            if graph == DEFAULT:
+                conforms = f'"{"false" if results else "true"}"^^xsd:boolean'
+                triples += [(report, TYPE, "sh:ValidationReport"), (report, "sh:conforms", conforms)]
+            quads += [(*triple, report) for triple in triples]
+        return quads
+
+    def check_write(self, model, client, view_after):
+        if self.refuses and _find_violations(view_after) - _find_violations(model.view):
+            raise RefusedError(HTTPStatus.UNPROCESSABLE_ENTITY)
+
+    def check_health(self, model, report):
+        if self.is_enabled:
+            assert report["validation"]["violations"] == len(_find_violations(model.view))
+
+
+def is_header_of_named_report(quad):
+    """Return whether a quad depends on whether `:m` exists, which the model does not know of an empty graph."""
+    return quad[0] == quad[3] == REPORTS[":m"] and quad[1] != "sh:result"
+
+
+def _find_violations(view):
+    return {
+        (graph, result) for graph in REPORTS for result in _find_results(view, graph) if result[0] in _VIOLATED_SHAPES
+    }
+
+
+def _find_results(view, graph):
+    """Return the shape, the component, the focus node, the path and the value of each result."""
+
+    def find_instances(name):
+        classes, edges = {name}, [*view.pairs("rdfs:subClassOf"), *view.pairs("rdfs:subClassOf", graph)]
+        while new := {subclass for subclass, superclass in edges if superclass in classes} - classes:
+            classes |= new
+        return {node for node, type_ in view.pairs(TYPE, graph) if type_ in classes}
+
+    def find_objects(predicate):
+        return {object_ for _, object_ in view.pairs(predicate, graph)}
+
+    parts = {part for part, _ in view.pairs(":partOf", graph) if len(view.objects(part, ":partOf", graph)) > 1}
+    probes = find_instances(":Probe")
+    misplaced = [
+        (s, room) for s, room in view.pairs(":in", graph) if s in probes and room not in {":kitchen", ":floor"}
+    ]
+    unheard = find_instances(":Sensor") - find_objects("sosa:madeBySensor")
+    empty = [node for node in find_objects("sosa:hasResult") if not view.objects(node, "qudt:value", graph)]
+    return [
+        *((":OneWhole", "MaxCount", part, ":partOf", None) for part in parts),
+        *(
+            (":Shown", "Class", node, None, node)
+            for node in find_objects(":shows") - find_instances("qudt:QuantityValue")
+        ),
+        *((":Placed", "In", probe, ":in", room) for probe, room in misplaced),
+        *((":Heard", "MinCount", sensor, "^sosa:madeBySensor", None) for sensor in unheard),
+        *((":Loud", "Not", sensor, None, sensor) for sensor in find_instances(":Silent") & {":s1"}),
+        *((":Valued", "MinCount", node, "qudt:value", None) for node in empty),
+    ]
+
+
+def _describe_result(report, shape, component, focus, path, value):  # noqa: PLR0917 - the parts of a result
+    check = f"_:{report}{shape}{focus}"
+    result = f"{check}/{value}"
+    yield report, "sh:result", result
+    yield result, TYPE, "sh:ValidationResult"
+    yield result, "tw:check", check
+    yield result, "sh:focusNode", focus
+    yield result, "sh:sourceShape", shape
+    yield result, "sh:sourceConstraintComponent", f"sh:{component}ConstraintComponent"
+    yield result, "sh:resultSeverity", "sh:Violation" if shape in _VIOLATED_SHAPES else "sh:Warning"
+    yield result, "sh:resultMessage", '"m"'
+    if value is not None:
+        yield result, "sh:value", value
+    if path is not None and path.startswith("^"):
+        yield result, "sh:resultPath", f"{result}/path"
+        yield f"{result}/path", "sh:inversePath", path[1:]
+    elif path is not None:
+        yield result, "sh:resultPath", path
