@@ -60,14 +60,14 @@ def load_shapes(config: ValidationConfig, limits: LimitsConfig) -> LoadedShapes:
     """
     graph = ShapesGraph(config.shapes, limits.nesting)
     shapes, unsupported = _ShapeReader(graph).read()
-    listing = "".join(f"\n  {entry}" for entry in unsupported[:_MAX_LISTED_UNSUPPORTED])
+    listing = "; ".join(unsupported[:_MAX_LISTED_UNSUPPORTED])
     if len(unsupported) > _MAX_LISTED_UNSUPPORTED:
-        listing += f"\n  and {len(unsupported) - _MAX_LISTED_UNSUPPORTED} more"
+        listing += f"; and {len(unsupported) - _MAX_LISTED_UNSUPPORTED} more"
     if unsupported and not config.skip_unsupported:
         advice = "correct them, or set validation.skip_unsupported to validate without them"
-        raise InvalidSetting(SHAPES_SETTING, f"these parts of the shapes are not supported; {advice}:{listing}")
+        raise InvalidSetting(SHAPES_SETTING, f"these parts of the shapes are not supported; {advice}: {listing}")
     if unsupported:
-        log.warning("validation skips these parts of the shapes:%s", listing)
+        log.warning("validation skips these parts of the shapes: %s", listing)
     for predicate in _IGNORED_PROPERTIES:
         if count := sum(len(graph.get_values(node, predicate)) for node in graph.subjects):
             log.info("validation ignores %s, which the shapes have %d times", graph.format_term(predicate), count)

@@ -55,8 +55,7 @@ class ShapesGraph:
         try:
             data = transcode_to_utf8(path.read_bytes())
             check_rdf_nesting_depth(data, format_, max_depth)
-            # The base is the same wherever the file is, so that brokers on different machines agree.
-            base = Path("/", path.name).as_uri()
+            base = path.resolve().as_uri()  # as `triplewire load` has it, in case the file is also loaded as data
             parser = pyoxigraph.parse(data, format=format_, base_iri=base, rename_blank_nodes=True)
             quads = list(parser)
         except SyntaxError as error:

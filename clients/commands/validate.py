@@ -84,6 +84,7 @@ def validate(
             "shapes": list(map(str, shapes)),
             "graphs": list(graphs or ["*"]),
             "skip_unsupported": skip_unsupported,
+            "max_results": sys.maxsize,
         }
         triples = _validate_files(files, settings, query)
     else:

@@ -1,0 +1,59 @@
+"""`triplewire validate`. tests/end_to_end/test_validation.py runs it against a broker that validates."""
+
+from __future__ import annotations
+
+import pytest
+from pyoxigraph import RdfFormat, parse
+from support.validation import PROLOGUE, SENSOR_SHAPE, summarize_results, write_shapes
+
+from triplewire.clients import cli
+
+WARNING_SHAPE = ':Shape sh:targetClass :Sensor ; sh:class :Device ; sh:severity sh:Warning ; sh:message "a\\u001B[2J" .'
+
+
+def validate(directory, shapes, data, *options):
+    (directory / "data.trig").write_text(PROLOGUE + data)
+    return cli.run(["validate", "--shapes", write_shapes(directory, shapes), str(directory / "data.trig"), *options])
+
+
+@pytest.mark.parametrize(
+    ("shapes", "data", "options", "exit_code"),
+    [
+        (SENSOR_SHAPE, ":s a :Sensor ; :in [ a :Room ] .", [], 0),
+        (SENSOR_SHAPE, ":s a :Sensor .", [], 1),
+        (WARNING_SHAPE, ":s a :Sensor .", [], 0),
+        (SENSOR_SHAPE, ":g { :s a :Sensor }", [], 1),
+        (SENSOR_SHAPE, ":g { :s a :Sensor }", ["--graph", "default"], 0),
+        (SENSOR_SHAPE, ":g { :s a :Sensor }", ["--graph", "urn:missing"], 2),
+        (SENSOR_SHAPE, ":s a ", [], 1),
+        (SENSOR_SHAPE + ":Shape sh:js [] .", "", [], 2),
+        (SENSOR_SHAPE + ":Shape sh:js [] .", "", ["--skip-unsupported"], 0),
+    ],
+)
+def test_exit_code_is_0_only_for_validated_data_without_violations(
+    tmp_path, capsys, *, shapes, data, options, exit_code
+):
+    assert validate(tmp_path, shapes, data, *options) == exit_code
+    assert "\x1b" not in capsys.readouterr().out
+
+
+def test_results_are_grouped_by_message(tmp_path, capsys):
+    validate(tmp_path, SENSOR_SHAPE, ":s a :Sensor . :t a :Sensor . :u a :Sensor ; :in :hall .")
+    lines = capsys.readouterr().out.splitlines()
+    assert [line.split()[0] for line in lines] == [
+        *("Violation:", "<http://example.org/u>"),
+        *("Violation:", "<http://example.org/s>", "<http://example.org/t>"),
+    ]
+
+
+def test_report_can_be_printed_as_rdf(tmp_path, capsys):
+    assert validate(tmp_path, SENSOR_SHAPE, ":s a :Sensor .", "--format", "turtle") == 1
+    assert summarize_results(quad.triple for quad in parse(capsys.readouterr().out, RdfFormat.TURTLE)).total() == 1
+
+
+def test_broker_without_validation_does_not_pass_as_valid(broker):
+    assert cli.run(["validate", "--url", broker.http]) == 2
+
+
+def test_shapes_without_files_are_a_usage_error(tmp_path):
+    assert cli.run(["validate", "--shapes", write_shapes(tmp_path, SENSOR_SHAPE)]) == 2

@@ -1,0 +1,138 @@
+"""Validation in real brokers: with a follower, tokens and an input, after a takeover, and for a real building."""
+
+from __future__ import annotations
+
+import httpx
+import pytest
+from paho.mqtt import publish
+from pyoxigraph import NamedNode, RdfFormat, parse, serialize
+from support.building import find_soda_hall_files
+from support.cluster_clients import PERMISSIONS, log_in, register
+from support.following import PREFIX, rows, update
+from support.running import RunningBroker
+from support.sharing import SharedDatasetCluster
+from support.validation import SENSOR_SHAPE, summarize_results, to_rdflib, validate_with_pyshacl, write_shapes
+from support.waiting import wait_until
+
+from triplewire.broker.derived_graphs import REPORT_GRAPH
+from triplewire.broker.errors import BrokerRefused
+from triplewire.broker.namespaces import RDFS, SHACL
+from triplewire.clients import cli
+from triplewire.clients.sparql import SparqlClient
+
+FOCUS_NODES = f"SELECT (STRAFTER(STR(?s), 'org/') AS ?name) {{ GRAPH ?g {{ ?result <{SHACL}focusNode> ?s }} }}"
+
+
+@pytest.fixture
+def start(request):
+    def start_broker(*arguments):
+        broker = RunningBroker.start(*arguments, memory=False)
+        request.addfinalizer(broker.stop)
+        return broker
+
+    return start_broker
+
+
+def health(broker):
+    return httpx.get(f"{broker.http}/health", timeout=30).json()
+
+
+def test_follower_has_the_report_on_an_offline_load_and_passes_on_the_results_of_a_refusal(start, tmp_path, capsys):
+    (tmp_path / "old.ttl").write_text(PREFIX + ":old a :Sensor .")
+    assert cli.run(["load", "--data", str(tmp_path / "data"), str(tmp_path / "old.ttl")]) == 0
+    shapes = f"--set=validation.shapes={write_shapes(tmp_path, SENSOR_SHAPE)}"
+    leader = start("--data", str(tmp_path / "data"), shapes, "--set=validation.refuse=true")
+    follower = start("--follow", leader.http, shapes)
+    assert health(follower)["validation"]["violations"] == 1
+    assert cli.run(["validate", "--url", follower.http]) == 1
+    assert "<http://example.org/old>" in capsys.readouterr().out
+    for broker in leader, follower:
+        with SparqlClient(broker.http) as client, pytest.raises(BrokerRefused, match=r"example\.org/new") as refusal:
+            client.update(PREFIX + "INSERT DATA { :new a :Sensor }")
+        assert (refusal.value.status, refusal.value.code) == (422, "validation_failed")
+        assert [result["focusNode"] for result in refusal.value.results] == [NamedNode("http://example.org/new")]
+    turtle = {"Content-Type": "text/turtle"}
+    for headers, status in (turtle, 422), (turtle | {"If-Match": '"other"'}, 412):
+        url = f"{leader.http}/rdf-graph-store?default"
+        assert httpx.put(url, content=PREFIX + ":new a :Sensor .", headers=headers, timeout=30).status_code == status
+    update(follower, "INSERT DATA { :old :in [ a :Room ] }")
+    assert cli.run(["validate", "--url", follower.http]) == health(follower)["validation"]["violations"] == 0
+
+
+@pytest.mark.slow
+def test_client_sees_only_the_results_of_graphs_that_it_may_read_also_through_a_follower(start, tmp_path):
+    (tmp_path / "permissions.toml").write_text(PERMISSIONS)
+    common = "--secure", f"--set=security.permissions={tmp_path}/permissions.toml", "--set=validation.graphs=*"
+    common += (f"--set=validation.shapes={write_shapes(tmp_path, SENSOR_SHAPE)}", "--set=validation.refuse=true")
+    leader = start(*common, f"--data={tmp_path}/leader")
+    follower = start(
+        *common,
+        *(f"--follow={leader.http}", f"--set=security.directory={tmp_path}/follower"),
+        *("--set=follow.identity=peer", f"--set=follow.credentials={tmp_path}/credentials.json"),
+    )
+    both = "INSERT DATA { GRAPH <urn:own> { :mine a :%s } GRAPH <urn:unreadable> { :secret a :%s } }"
+    for broker in leader, follower:
+        with httpx.Client(base_url=broker.http, headers=log_in(broker, register(broker, "sensor")), timeout=60) as http:
+            response = http.post("/update", data={"update": PREFIX + both % ("Sensor", "Sensor")})
+            assert (response.status_code, "mine" in response.text, "secret" in response.text) == (422, True, False)
+            http.post("/update", data={"update": PREFIX + both % ("Room", "Room")}).raise_for_status()
+            query = {"query": f"SELECT ?g {{ GRAPH ?g {{ ?g <{SHACL}conforms> true }} }}"}
+            reports = http.post("/query", data=query, headers={"Accept": "text/csv"}).text.split()[1:]
+            assert reports == ["urn:triplewire:report:urn:own"]
+
+
+def test_input_counts_an_invalid_message_as_refused_and_continues(start, mosquitto, tmp_path):
+    shapes = write_shapes(tmp_path, ":Shape sh:targetObjectsOf :celsius ; sh:maxInclusive 100 .")
+    (tmp_path / "broker.toml").write_text(f"""
+        validation = {{shapes = ["{shapes}"], refuse = true}}
+        [inputs.sensors]
+        url = "mqtt://127.0.0.1:{mosquitto.port}/sensors"
+        update = "{PREFIX} INSERT DATA {{ :s :celsius ?t }}"
+        bindings = {{t = "celsius"}}""")
+    broker = start("--config", str(tmp_path / "broker.toml"), "--data", str(tmp_path / "data"))
+
+    def is_refused():
+        for celsius in 999, 21:
+            publish.single("sensors", f'{{"celsius": {celsius}}}', 1, hostname="127.0.0.1", port=mosquitto.port)
+        return health(broker)["inputs"]["refused"]
+
+    wait_until(is_refused)  # the input may not have subscribed yet
+    wait_until(lambda: rows(broker, "SELECT ?t { :s :celsius ?t }") == ["21"])
+    assert "999" in health(broker)["inputs"]["of"]["sensors"]["last_refusal"]
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(300)
+def test_next_writer_continues_the_report_after_a_takeover(kafka, tmp_path):
+    cluster = SharedDatasetCluster(kafka, f"validation.shapes={write_shapes(tmp_path, SENSOR_SHAPE)}")
+    try:
+        first = cluster.start()
+        update(cluster.writer(), "INSERT DATA { :a a :Sensor ; :in :hall }")
+        second = cluster.start()
+        update(second, "INSERT DATA { :b a :Sensor }")
+        assert health(second)["validation"]["violations"] == 2
+        cluster.kill(first)
+        cluster.writer()
+        update(second, "INSERT DATA { :hall a :Room . :c a :Sensor }")
+        assert rows(second, FOCUS_NODES) == ["b", "c"]
+        assert health(second)["validation"]["violations"] == 2
+    finally:
+        cluster.stop()
+
+
+@pytest.mark.interop
+@pytest.mark.timeout(900)
+def test_soda_hall_has_the_results_of_pyshacl(start):
+    """The data is the building with Brick's class hierarchy. Both validators leave out what is not SHACL Core."""
+    schema, building = find_soda_hall_files()
+    brick = [quad.triple for quad in parse(path=schema)]
+    data = [quad.triple for quad in parse(path=building)]
+    data += [triple for triple in brick if triple.predicate.value == f"{RDFS}subClassOf"]
+    broker = start("--memory", f"--set=validation.shapes={schema}", "--set=validation.skip_unsupported=true")
+    url, body = f"{broker.http}/rdf-graph-store", serialize(data, format=RdfFormat.N_TRIPLES)
+    httpx.put(f"{url}?default", content=body, headers={"Content-Type": "text/turtle"}, timeout=300).raise_for_status()
+    report = httpx.get(url, params={"graph": REPORT_GRAPH.value}, headers={"Accept": "text/turtle"}, timeout=60)
+    results = summarize_results(quad.triple for quad in parse(report.content, RdfFormat.TURTLE))
+    core = [triple for triple in brick if triple.predicate.value not in {f"{SHACL}sparql", f"{SHACL}target"}]
+    assert results == validate_with_pyshacl(data, to_rdflib(core))
+    assert results.total() == 59
