@@ -6,7 +6,6 @@ Exit codes: 0 success, 1 the broker refused or problems were found, 2 wrong usag
 
 from __future__ import annotations
 
-import os
 import sys
 from pathlib import Path
 
@@ -22,6 +21,7 @@ from triplewire.broker.errors import (
     ProfileError,
 )
 from triplewire.clients.commands.help import LazyCommand, LazyGroup
+from triplewire.clients.commands.output import discard_output
 
 EXIT_REFUSED = 1
 EXIT_USAGE = 2
@@ -122,9 +122,8 @@ def run(arguments: list[str]) -> int:
         return EXIT_USAGE
     except (click.Abort, KeyboardInterrupt):
         return EXIT_INTERRUPTED
-    except BrokenPipeError:
-        # The reader has closed the pipe, as `head` does. Keep Python from failing again when it flushes at exit.
-        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+    except BrokenPipeError:  # the reader has closed the pipe, as `head` does
+        discard_output()
         return 0
     except ConfigError as error:
         return _report_error(error, EXIT_USAGE)

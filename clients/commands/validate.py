@@ -26,6 +26,7 @@ from triplewire.clients.sparql import SparqlClient
 from .common import CredentialAndTlsOptions, credential_and_tls_options, url_option
 from .help import SectionedCommand, format_examples
 from .load import choose_rdf_format, load_into_directory
+from .output import discard_output
 from .rdf_files import RDF_FORMATS
 
 # For each node of the reports, its values by the local name of their property.
@@ -98,13 +99,17 @@ def validate(
         if values["conforms"] and (report := parse_derived_graph(node)) is not None
     }
     _require_reports(sources, results_by_source, is_from_broker=not files)
-    if format_ == "text":
-        _print_results(results_by_source)
-    else:
-        pyoxigraph.serialize(sorted(triples, key=str), sys.stdout.buffer, RDF_FORMATS[format_], prefixes={"sh": SHACL})
+    try:
+        if format_ == "text":
+            _print_results(results_by_source)
+        else:
+            ordered = sorted(triples, key=str)
+            pyoxigraph.serialize(ordered, sys.stdout.buffer, RDF_FORMATS[format_], prefixes={"sh": SHACL})
+        sys.stdout.flush()
+    except BrokenPipeError:  # the exit code must still tell of violations, as in `triplewire validate | head`
+        discard_output()
     severities = Counter(result["resultSeverity"][0] for results in results_by_source.values() for result in results)
     violation_count = severities[_VIOLATION]
-    sys.stdout.flush()
     print(f"violations: {violation_count}, other results: {severities.total() - violation_count}", file=sys.stderr)
     return _EXIT_VIOLATIONS if violation_count else 0
 

@@ -68,6 +68,7 @@ CODES = {
     "Gone": ("gone", 410),
     "IdempotencyKeyOutOfOrder": ("idempotency_key_out_of_order", 409),
     "IdempotencyKeyReused": ("idempotency_key_reused", 422),
+    "ValidationFailed": ("validation_failed", 422),
     "PreconditionFailed": ("precondition_failed", 412),
     "RequestTooLarge": ("too_large", 413),
     "UnsupportedMediaType": ("unsupported_media_type", 415),

@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import os
+import subprocess
+import sys
+
 import pytest
 from pyoxigraph import RdfFormat, parse
 from support.validation import PROLOGUE, SENSOR_SHAPE, summarize_results, write_shapes
@@ -49,6 +53,18 @@ def test_results_are_grouped_by_message(tmp_path, capsys):
 def test_report_can_be_printed_as_rdf(tmp_path, capsys):
     assert validate(tmp_path, SENSOR_SHAPE, ":s a :Sensor .", "--format", "turtle") == 1
     assert summarize_results(quad.triple for quad in parse(capsys.readouterr().out, RdfFormat.TURTLE)).total() == 1
+
+
+def test_closed_pipe_does_not_hide_a_violation(tmp_path):
+    shapes = write_shapes(tmp_path, SENSOR_SHAPE + ":s a :Sensor .")
+    reading_end, writing_end = os.pipe()
+    os.close(reading_end)
+    command = [sys.executable, "-c", "from triplewire.clients.cli import main; main()", "validate"]
+    with os.fdopen(writing_end, "wb") as pipe:
+        process = subprocess.run(
+            [*command, "--shapes", shapes, shapes], stdout=pipe, stderr=subprocess.PIPE, check=False
+        )
+    assert (process.returncode, b"violations: 1" in process.stderr) == (1, True)
 
 
 def test_broker_without_validation_does_not_pass_as_valid(broker):
