@@ -81,6 +81,7 @@ ASYNCIO_USERS = (
     "broker.engine.scheduler",
     "broker.engine.write_queue",
     "broker.replication",
+    "broker.runtime.gc",
     "broker.runtime.kafka",
     "broker.runtime.tasks",
     "broker.security",
