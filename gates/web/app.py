@@ -47,6 +47,7 @@ def create_application(
     streams: Callable[[str | None, str], str],
     routers: Iterable[APIRouter] = (),
     warning: str = "",
+    validates: bool = False,
 ) -> FastAPI:
     """Create the FastAPI application for the HTTP port.
 
@@ -61,10 +62,11 @@ def create_application(
         streams: Returns the stream port's URL for the host name and scheme of a request.
         routers: Additional routes.
         warning: A warning to show at the top of the web interface.
+        validates: Whether validation is on. Only then does the web interface look for reports.
     """
     # FastAPI's interactive documentation loads from a CDN, which a broker without internet access cannot use.
     app = FastAPI(title="Triplewire", version=version("triplewire"), docs_url=None, redoc_url=None)
-    _add_page_routes(app, paths, streams, warning)
+    _add_page_routes(app, streams, _render_index(paths, warning, validates=validates))
 
     @app.api_route("/health", methods=["GET", "HEAD"])
     async def get_health(request: Request) -> JSONResponse:
@@ -166,18 +168,16 @@ def create_monitoring_routes(
     return router
 
 
-def _add_page_routes(
-    app: FastAPI, paths: PathsConfig, get_stream_url: Callable[[str | None, str], str], warning: str
-) -> None:
+def _add_page_routes(app: FastAPI, get_stream_url: Callable[[str | None, str], str], html: str) -> None:
     def policy(request: Request) -> str:
         return _build_page_security_policy(get_stream_url(request.url.hostname, request.url.scheme))
 
-    add_html_page_routes(app.router, _render_index(paths, warning), load_page_assets(), policy)
+    add_html_page_routes(app.router, html, load_page_assets(), policy)
     add_static_file_route(app.router, JS_CLIENT_URL_PATH, load_javascript_client_asset())
 
 
-def _render_index(paths: PathsConfig, warning: str) -> str:
-    """Fill in the endpoint paths, the warning and the links to styles and modules in index.html."""
+def _render_index(paths: PathsConfig, warning: str, *, validates: bool) -> str:
+    """Fill in the settings, the warning and the links to styles and modules in index.html."""
     page = files(__package__).joinpath("index.html").read_text(encoding="utf-8")
     placeholders = {
         "QUERY": paths.query,
@@ -185,10 +185,11 @@ def _render_index(paths: PathsConfig, warning: str) -> str:
         "SUBSCRIBE": paths.subscribe,
         "TOKEN": paths.token,
         "GRAPHS": paths.graph_store,
+        "VALIDATION": "on" if validates else "off",
         "PAGE": _strip_leading_slash(load_page_assets().base_url_path),
     }
-    for name, path in placeholders.items():
-        page = page.replace(f"__{name}__", escape(path))
+    for name, value in placeholders.items():
+        page = page.replace(f"__{name}__", escape(value))
     notice = (
         f'<aside id="warning" class="notice warning" aria-label="Warning"><b>Warning:</b> {escape(warning)}</aside>\n'
     )

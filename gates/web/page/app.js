@@ -1,5 +1,6 @@
 // Entry point of the web interface: creates the tabs, the theme switch and the health indicator.
 
+import { isValidationEnabled } from "./api/settings.js";
 import { pollHealth } from "./shell/health.js";
 import { installLoginRedirect } from "./shell/login_redirect.js";
 import { navigate } from "./ui/router.js";
@@ -14,6 +15,7 @@ import { createOperationsView } from "./operations/operations_view.js";
 import { QueryView } from "./query/query_view.js";
 import { createStreamsView } from "./streams/streams_view.js";
 import { createUpdateView } from "./update/update_view.js";
+import { ValidationView } from "./validation/validation_view.js";
 
 document.querySelector("footer").append(createThemeSwitch());
 const [dashboardsView, updateView, jsapView] = [new DashboardsView(), createUpdateView(), createJsapView()];
@@ -34,6 +36,7 @@ const tabs = new Tabs(document.getElementById("tabs"), document.querySelector("m
   dashboardsView,
   updateView,
   jsapView,
+  ...(isValidationEnabled ? [new ValidationView()] : []),
   createStreamsView(),
   createOperationsView(),
   createLoginView(),

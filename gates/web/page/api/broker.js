@@ -2,10 +2,12 @@
 
 import { formatNumber } from "../ui/format.js";
 import { authorizationHeader, session } from "./session.js";
-import { paths } from "./settings.js";
+import { isValidationEnabled, paths } from "./settings.js";
 
 export const FULL_EVALUATION_PREFIX = "full: "; // precedes the reason why a subscription is not incremental
 const MAX_RESPONSE_BYTES = 64 * 1024 * 1024; // a browser tab cannot handle much more
+/** Remark on a number of changed triples. The broker counts those of its reports too. */
+export const COUNT_REMARK = isValidationEnabled ? " (including any changes of validation reports)" : "";
 const RESULT_FORMATS = "application/sparql-results+json, text/turtle;q=0.5";
 
 /**
@@ -41,7 +43,7 @@ export async function sendUpdate(sparql, parameters = {}) {
   const notified = /(\d+) notifications/.exec(response.body)?.[1];
   const hasChanged = quads.added + quads.removed > 0;
   const summary = hasChanged
-    ? `Done: ${formatNumber(quads.added)} added, ${formatNumber(quads.removed)} removed`
+    ? `Done: ${formatNumber(quads.added)} added, ${formatNumber(quads.removed)} removed${COUNT_REMARK}`
     : "Nothing changed: the triples to insert already exist, and those to delete do not";
   return {
     message: summary + (hasChanged && notified ? `, ${notified} notified` : ""),
@@ -131,7 +133,7 @@ function buildUrl(path, parameters) {
 async function readResponse(response) {
   const text = await readLimitedBody(response);
   if (response.status === 401) session.dispatchEvent(new Event("unauthorized"));
-  if (!response.ok) throw Object.assign(new Error(errorMessage(text, response.status)), { status: response.status });
+  if (!response.ok) throw createError(text, response.status);
   return { text, type: response.headers.get("Content-Type") ?? "", headers: response.headers };
 }
 
@@ -151,6 +153,17 @@ async function readLimitedBody(response) {
     }
     chunks.push(value);
   }
+}
+
+/** Create the Error for an error response. That of an update which would add violations also has their `results`. */
+function createError(body, status) {
+  const error = Object.assign(new Error(errorMessage(body, status)), { status });
+  try {
+    error.results = JSON.parse(body).results;
+  } catch {
+    /* a proxy's response need not be JSON */
+  }
+  return error;
 }
 
 /** Extract the description from the body of an error response. */

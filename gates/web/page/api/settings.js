@@ -1,10 +1,11 @@
-// The paths of the broker's endpoints, which the broker writes into a <meta> element of the page.
+// The paths of the broker's endpoints and other settings, which the broker writes into a <meta> element of the page.
 
 const settings = document.querySelector('meta[name="triplewire"]').dataset;
 const rootPath = settings.below || new URL(".", location.href).pathname.slice(0, -1); // set behind a reverse proxy
 const resolve = path => path && rootPath + path;
 
 export const brokerUrl = location.origin + rootPath;
+export const isValidationEnabled = settings.validation === "on";
 
 export const paths = Object.freeze({
   query: resolve(settings.query),

@@ -2,11 +2,14 @@
 // does not grow with the dataset.
 
 import { selectRows } from "../api/broker.js";
+import { isValidationEnabled } from "../api/settings.js";
+import { DATA_GRAPH_FILTER } from "../rdf/derived_graphs.js";
 
 const MAX_COUNTED_TRIPLES = 300_000;
 export const MAX_LISTED_IRIS = 200;
 
-export const inAnyGraph = pattern => `{ ${pattern} } UNION { GRAPH ?graph { ${pattern} } }`;
+/** Make a pattern match in all of the user's graphs, but not in those that the broker derives from them. */
+export const inAnyGraph = pattern => `{ ${pattern} } UNION { GRAPH ?graph { ${pattern} } ${DATA_GRAPH_FILTER} }`;
 const inGraph = (graph, pattern) => (graph ? `GRAPH <${graph}> { ${pattern} }` : pattern);
 
 /**
@@ -33,10 +36,14 @@ export async function fetchStatistics(graph = null) {
   };
 }
 
-/** Fetch the IRIs of the named graphs. The list may be incomplete for a large dataset. */
+/** Fetch the IRIs of the user's named graphs. The list may be incomplete for a large dataset. */
 export async function fetchGraphNames() {
+  // The first pattern skips a large report without reading it, but not every remote store supports an empty GRAPH.
+  const pattern = isValidationEnabled
+    ? `{ GRAPH ?graph {} ${DATA_GRAPH_FILTER} } FILTER EXISTS { GRAPH ?graph { ?s ?p ?o } }`
+    : `GRAPH ?graph { ?s ?p ?o } ${DATA_GRAPH_FILTER}`;
   const rows = await selectRows(`SELECT DISTINCT ?graph
-    { { SELECT ?graph { GRAPH ?graph { ?s ?p ?o } } LIMIT ${MAX_COUNTED_TRIPLES} } } ORDER BY ?graph LIMIT ${MAX_LISTED_IRIS}`);
+    { { SELECT ?graph { ${pattern} } LIMIT ${MAX_COUNTED_TRIPLES} } } ORDER BY ?graph LIMIT ${MAX_LISTED_IRIS}`);
   return rows.map(({ graph }) => graph.value);
 }
 

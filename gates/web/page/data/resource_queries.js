@@ -4,6 +4,7 @@
 // the resource `iri` as their subject, or as their object. series_discovery.js describes series.
 
 import { selectRows } from "../api/broker.js";
+import { DATA_GRAPH_FILTER } from "../rdf/derived_graphs.js";
 import { QueryWriter, group } from "../rdf/query_writer.js";
 import { XSD } from "../rdf/terms.js";
 import { inAnyGraph } from "./dataset_statistics.js";
@@ -63,7 +64,7 @@ export const pathPattern = (writer, path, object) =>
 /** Make patterns match in the kinds of graph that a link occurs in. */
 export function inGraphsOf({ inDefaultGraph, inNamedGraphs }, patterns) {
   if (!inNamedGraphs) return patterns;
-  const named = [`GRAPH ?graph ${group(patterns)}`];
+  const named = [`GRAPH ?graph ${group(patterns)}`, DATA_GRAPH_FILTER];
   return inDefaultGraph ? [`${group(patterns)} UNION ${group(named)}`] : named;
 }
 

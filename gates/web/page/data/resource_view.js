@@ -14,6 +14,7 @@ import { emptyState } from "../ui/controls.js";
 import { button, el, setText } from "../ui/dom.js";
 import { icon } from "../ui/icons.js";
 import { routeHref } from "../ui/router.js";
+import { ResourceValidation } from "../validation/resource_validation.js";
 import { LinkedSensors, findLinkedSensorsQuery } from "./linked_sensors.js";
 import { Neighborhood } from "./neighborhood.js";
 import { RecordedHistories } from "./recorded_histories.js";
@@ -56,6 +57,7 @@ export class ResourceView {
     this.references = new ResourceTriples(iri, "References", true);
     this.sensors = new LinkedSensors();
     this.diagram = new Neighborhood();
+    this.validation = new ResourceValidation(this.properties.display.table, this.references.display.table);
     this.element = el("article", { class: "view resource-view" }, this.createHeader());
     if (!isValidIri(iri)) {
       this.element.append(
@@ -70,6 +72,7 @@ export class ResourceView {
     }
     this.element.append(
       this.problem,
+      this.validation.element,
       this.values.element,
       this.sensors.element,
       this.recordedHistories.element,
@@ -78,6 +81,7 @@ export class ResourceView {
       el("div", { class: "data-columns" }, this.properties.element, this.references.element),
       this.diagram.element,
     );
+    this.validation.subscribe(iri);
     requestLabel(iri, label => setText(this.heading, label), this.heading);
     this.scheduleRender = throttle(() => this.render(), 100);
     for (const { results } of [this.properties, this.references]) {
@@ -196,6 +200,7 @@ export class ResourceView {
 
   destroy() {
     this.controller.abort();
+    this.validation.destroy();
     clearTimeout(this.pauseTimer);
     for (const part of [
       this.values,

@@ -1,7 +1,7 @@
 // The import of a CSV or XLSX file. The broker reads the file with the code of `triplewire history draft`. The user
 // checks the readings, corrects the draft, and imports them.
 
-import { previewFile, sendUpdate } from "../api/broker.js";
+import { COUNT_REMARK, previewFile, sendUpdate } from "../api/broker.js";
 import { brokerUrl } from "../api/settings.js";
 import { buildObservationQuery } from "../rdf/query_builder.js";
 import { copyButton } from "../ui/clipboard.js";
@@ -134,7 +134,7 @@ export class TableImport {
         this.status.show(`Importing… ${Math.round((100 * index) / preview.updates.length)}%`);
         addedCount += (await sendUpdate(update)).added ?? 0;
       }
-      const effect = addedCount ? pluralize(addedCount, "new triple") : "no new triples";
+      const effect = addedCount ? pluralize(addedCount, "new triple") + COUNT_REMARK : "no new triples";
       this.status.show(`${pluralize(preview.readings, "reading")} imported: ${effect}.`);
       this.setImported(true);
       this.viewButton.focus();

@@ -9,6 +9,7 @@ import { el, preventOverlap, statusLine } from "../ui/dom.js";
 import { icon, iconButton } from "../ui/icons.js";
 import { loadValue, saveValue } from "../ui/storage.js";
 import { CANCELED_MESSAGE, confirmRemovals } from "../update/removal_dialog.js";
+import { createRefusalList } from "../validation/refusal.js";
 import { bindVariables, buildPrologue, serializeTerm } from "./forced_bindings.js";
 import { bindValueLists } from "./value_lists.js";
 
@@ -83,13 +84,15 @@ export function createQueryCard(entry, namespaces) {
 /** Create a form that calls `onSubmit(sparql, status)` with its values bound, and shows any error. */
 function createForm(entry, namespaces, controls, onSubmit) {
   const status = statusLine(`status-${entry.kind}-${entry.name}`);
+  const refusal = createRefusalList(status);
   const fields = entry.forcedBindings.map(binding => createField(entry, binding));
   const submit = async event => {
     event.preventDefault();
+    refusal.clear();
     try {
       await onSubmit(buildSparql(entry, namespaces, fields), status);
     } catch (error) {
-      status.show(error.message, true);
+      refusal.showError(error);
     }
   };
   return el(
@@ -99,6 +102,7 @@ function createForm(entry, namespaces, controls, onSubmit) {
     ...fields.map(field => field.element),
     el("details", {}, el("summary", {}, "SPARQL"), el("pre", { tabindex: 0 }, entry.sparql)),
     el("div", { class: "tools" }, ...controls, status.element),
+    refusal.element,
   );
 }
 

@@ -1,4 +1,4 @@
-// The overview of the Operations view: alerts, key figures, charts, and the inputs, outputs and triggers.
+// The overview of the Operations view: alerts, key figures, charts, the inputs, outputs and triggers, and validation.
 
 import { el } from "../ui/dom.js";
 import { createAlertSummary } from "./alert_summary.js";
@@ -6,6 +6,7 @@ import { createChartCard } from "./chart_card.js";
 import { formatBytes, formatCount, formatRate, formatSeconds } from "./figures.js";
 import { createIntegrationTable } from "./integration_table.js";
 import { setContent } from "./polled_table.js";
+import { createValidationSummary } from "./validation_summary.js";
 
 const LATENCY_METRIC = "triplewire_update_seconds";
 const THROUGHPUT_METRICS = {
@@ -24,6 +25,7 @@ const KEY_FIGURES = [
 
 export function createOverviewPanel() {
   const [alertSummary, integrationTable] = [createAlertSummary(), createIntegrationTable()];
+  const validationSummary = createValidationSummary();
   const figures = KEY_FIGURES.map(([title]) => el("div", {}, el("dt", {}, title), el("dd")));
   const throughputChart = createChartCard("Throughput", "per second", "Measuring…");
   const latencyChart = createChartCard("Update latency", "ms", "No updates since you opened this view.");
@@ -37,11 +39,13 @@ export function createOverviewPanel() {
       el("dl", { class: "cards" }, ...figures),
       el("div", { class: "columns" }, throughputChart.element, latencyChart.element),
       integrationTable.element,
+      validationSummary.element,
     ),
     show(report) {
       const { metrics } = report;
       alertSummary.show(report);
       integrationTable.show(report.health);
+      validationSummary.show(report.health);
       KEY_FIGURES.forEach(([, format], index) => setContent(figures[index].lastChild, format(metrics)));
       throughputChart.show(
         Object.entries(THROUGHPUT_METRICS).map(([name, id]) => ({ id, name, points: metrics.ratePoints(id) })),

@@ -4,7 +4,7 @@ import { sendQuery } from "../api/broker.js";
 import { hasToken } from "../api/session.js";
 import { diagnose } from "../diagnosis/diagnose.js";
 import { renderDiagnosis } from "../diagnosis/diagnosis_view.js";
-import { inAnyGraph } from "../diagnosis/probe.js";
+import { inAnyGraph } from "../data/dataset_statistics.js";
 import { emptyState } from "../ui/controls.js";
 import { el, preventOverlap, statusLine } from "../ui/dom.js";
 import { labeledButton } from "../ui/icons.js";

@@ -126,7 +126,7 @@ export async function findByLabel(text) {
 }
 
 /** Rank a label by the user's language preferences. Lower is better. */
-function languageRank(label) {
+export function languageRank(label) {
   const index = PREFERRED_LANGUAGES.indexOf((label["xml:lang"] ?? "").split("-")[0].toLowerCase());
   return index < 0 ? PREFERRED_LANGUAGES.length : index;
 }

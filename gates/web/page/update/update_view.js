@@ -7,6 +7,7 @@ import { el, preventOverlap, statusLine } from "../ui/dom.js";
 import { formatTime } from "../ui/format.js";
 import { labeledButton } from "../ui/icons.js";
 import { loadValue, saveValue } from "../ui/storage.js";
+import { createRefusalList } from "../validation/refusal.js";
 import { CANCELED_MESSAGE, confirmRemovals } from "./removal_dialog.js";
 
 const MAX_HISTORY_ENTRIES = 20;
@@ -16,6 +17,7 @@ INSERT DATA { ex:kitchen ex:temperature 21.5 }`;
 
 export function createUpdateView() {
   const status = statusLine("update-status");
+  const refusal = createRefusalList(status);
   const setText = sparql => {
     editor.text = sparql;
   };
@@ -26,6 +28,7 @@ export function createUpdateView() {
   const sendButton = labeledButton("Play", "Send", () => send(), { class: "primary", title: "Ctrl+Enter" });
   const send = preventOverlap(sendButton, async () => {
     const sparql = editor.declareMissingPrefixes();
+    refusal.clear();
     try {
       status.show("Checking…");
       if (!(await confirmRemovals(sparql))) {
@@ -37,7 +40,7 @@ export function createUpdateView() {
       status.show(message, !hasChanged);
       history.add(sparql, message);
     } catch (error) {
-      status.show(error.message, true);
+      refusal.showError(error);
       if (editor.text === sparql) editor.markErrors(errorRanges(sparql, error.message));
     }
   });
@@ -57,7 +60,13 @@ export function createUpdateView() {
       el("h2", {}, "Update"),
       el("span", { class: "muted" }, "An update that removes triples shows them and asks first."),
     ),
-    el("div", { class: "card" }, editor.element, el("div", { class: "tools" }, sendButton, status.element)),
+    el(
+      "div",
+      { class: "card" },
+      editor.element,
+      el("div", { class: "tools" }, sendButton, status.element),
+      refusal.element,
+    ),
     history.element,
   );
   return { id: "update", title: "Update", icon: "Pencil", element, setText };

@@ -1,0 +1,85 @@
+// The queries of validation reports. The broker evaluates all live ones incrementally.
+//
+// A report can have 100,000 results, so each query either counts them or has a limit. An argument `report` is the IRI
+// of one report, or null for all that the client may read.
+
+import { REPORT_FILTER, findReportSource } from "../rdf/derived_graphs.js";
+import { group } from "../rdf/query_writer.js";
+import { serializeTerm } from "../rdf/terms.js";
+import { SHACL } from "./severities.js";
+
+const MAX_REPORTS = 500;
+export const MAX_RESULTS = 1000;
+export const MAX_BLANK_NODE_TRIPLES = 50;
+const PATH_AND_VALUE = [
+  "OPTIONAL { ?result sh:resultPath ?path OPTIONAL { ?path sh:inversePath ?inversePath } }",
+  "OPTIONAL { ?result sh:value ?value }",
+];
+
+function selectFromReports(report, projection, patterns, modifiers = "") {
+  const filter = report ? `FILTER(?report = <${report}>)` : REPORT_FILTER;
+  return `PREFIX sh: <${SHACL}>\nSELECT ${projection}\nWHERE ${group([`GRAPH ?report ${group(patterns)}`, filter])}\n${modifiers}`;
+}
+
+/** Build the query for the first reports. If `selectedReport` exists, it is always among them. */
+export const buildReportsQuery = selectedReport =>
+  selectFromReports(
+    null,
+    "?report",
+    ["?report a sh:ValidationReport"],
+    `ORDER BY ${selectedReport ? `DESC(?report = <${selectedReport}>) ` : ""}?report LIMIT ${MAX_REPORTS}`,
+  );
+
+export const buildTotalsQuery = report =>
+  selectFromReports(
+    report,
+    "?severity (COUNT(*) AS ?count)",
+    ["?result sh:resultSeverity ?severity"],
+    "GROUP BY ?severity",
+  );
+
+/** Build the query that counts the results of each message. Its rows grow with the shapes, not with the data. */
+export const buildMessagesQuery = report =>
+  selectFromReports(
+    report,
+    "?shape ?severity ?message (COUNT(*) AS ?count)",
+    ["?result sh:sourceShape ?shape ; sh:resultSeverity ?severity ; sh:resultMessage ?message"],
+    "GROUP BY ?shape ?severity ?message",
+  );
+
+const groupPattern = ({ severity, message }) =>
+  `?result sh:resultMessage ${serializeTerm(message)} ;\n  sh:resultSeverity ${serializeTerm(severity)} ;\n  sh:focusNode ?resource .`;
+
+/** Build the query for the first results with one severity and message. */
+export const buildGroupQuery = (report, messageGroup) =>
+  selectFromReports(
+    report,
+    "?result ?report ?resource ?path ?inversePath ?value",
+    [groupPattern(messageGroup), ...PATH_AND_VALUE],
+    `ORDER BY ?resource ?result LIMIT ${MAX_RESULTS}`,
+  );
+
+/** Build the query for all results with one severity and message, which the user can edit in the Query view. */
+export const buildEditableGroupQuery = (report, messageGroup) =>
+  `# Validation results\n${selectFromReports(report, "?resource ?value ?report", [
+    groupPattern(messageGroup),
+    "OPTIONAL { ?result sh:value ?value }",
+  ])}`;
+
+/** Build the query for the results about one resource, violations first. A result has a row for each message. */
+export const buildResourceQuery = iri =>
+  selectFromReports(
+    null,
+    "?result ?message ?report ?severity ?path ?inversePath ?value",
+    [`?result sh:focusNode <${iri}> ; sh:resultSeverity ?severity ; sh:resultMessage ?message .`, ...PATH_AND_VALUE],
+    `ORDER BY DESC(?severity = sh:Violation) ?result LIMIT ${MAX_RESULTS}`,
+  );
+
+/** Build the query for the triples around a blank focus node. SPARQL cannot name that node, but can name its result. */
+export function buildBlankNodeQuery({ report, result }) {
+  const source = findReportSource(report.value);
+  const branch = triple =>
+    `{ GRAPH <${report.value}> { <${result.value}> <${SHACL}focusNode> ?node } ${source ? `GRAPH <${source}> { ${triple} }` : triple} }`;
+  return `SELECT ?subject ?property ?object { ${branch("?subject ?property ?node")} UNION ${branch("?node ?property ?object")} }
+    ORDER BY DESC(?subject) ?property LIMIT ${MAX_BLANK_NODE_TRIPLES}`;
+}
