@@ -1,7 +1,7 @@
 """Validation results as the quads of a report graph (3.6).
 
-The IRI of a result is a digest of its check and its content, so a result that stays has the same quads after every
-update and every start. Each result also names its check, by which the check's earlier results are found in the store.
+The IRI of a result is a digest of its report, its check and its content, so a result that stays has the same quads
+after every update and every start. Each result also names its check, by which the next run of that check finds it.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ class ReportGraph:
         quads: set[Quad] = set()
         if not results:
             return quads
-        check_name = _name_check(check)
+        check_name = self._name_check(check)
         repeats: Counter[Result] = Counter()  # SHACL reports a failure again for each way that leads to it
         for result in results:
             repeats[result] += 1
@@ -53,6 +53,9 @@ class ReportGraph:
             quads.update(Quad(*triple, self._name) for triple in self._describe(result, digest, check_name))
             self._reader.count_steps(10)
         return quads
+
+    def _name_check(self, check: Check) -> NamedNode:
+        return NamedNode(f"{_CHECK_PROPERTY.value}:{_hash(self._name, check.node, check.constraint.key)}")
 
     def _describe(
         self, result: Result, digest: str, check_name: NamedNode
@@ -85,7 +88,7 @@ class ReportGraph:
     def read_results(self, check: Check) -> set[Quad]:
         """Return the stored quads for the results of a check."""
         name = self._name
-        results = [quad.subject for quad in self._reader.match(None, _CHECK_PROPERTY, _name_check(check), name)]
+        results = [quad.subject for quad in self._reader.match(None, _CHECK_PROPERTY, self._name_check(check), name)]
         quads = {Quad(name, sh("result"), result, name) for result in results}
 
         def read_node(node: Term) -> list[Term]:
@@ -103,10 +106,6 @@ def count_results(quads: Iterable[Quad]) -> int:
     """Return the number of results that some quads of a report describe."""
     severity = sh("resultSeverity")
     return sum(quad.predicate == severity for quad in quads)
-
-
-def _name_check(check: Check) -> NamedNode:
-    return NamedNode(f"{_CHECK_PROPERTY.value}:{_hash(check.node, check.constraint.key)}")
 
 
 def _hash(*parts: object) -> str:

@@ -84,6 +84,12 @@ def test_report_on_a_named_graph_exists_as_long_as_the_graph(tmp_path):
             assert broker.health["graphs"] == len(reports)
 
 
+def test_same_violation_in_two_graphs_has_two_names(tmp_path):
+    with ValidatingBroker(tmp_path, SENSOR_SHAPE, {"graphs": ["*"]}) as broker:
+        broker.update("INSERT DATA { :s a :Sensor . GRAPH :g { :s a :Sensor } }")
+        assert len(broker.select("SELECT DISTINCT ?result { GRAPH ?report { ?report sh:result ?result } }")) == 2
+
+
 def test_clients_cannot_change_a_report(tmp_path):
     with ValidatingBroker(tmp_path, SENSOR_SHAPE) as broker:
         broker.update(insert_sensors(1))
