@@ -18,6 +18,8 @@ _SHAPES = """
 :Placed sh:targetClass :Probe ; sh:path :in ; sh:in ( :kitchen :floor ) ; sh:message "m" .
 :Heard sh:targetClass :Sensor ; sh:path [ sh:inversePath sosa:madeBySensor ] ; sh:minCount 1 ;
     sh:severity sh:Warning ; sh:message "m" .
+:Housed sh:targetSubjectsOf :in ; sh:path :in ; sh:node [ sh:property [ sh:path :partOf ; sh:minCount 1 ] ] ;
+    sh:severity sh:Warning ; sh:message "m" .
 :Loud sh:targetNode :s1 ; sh:not [ sh:class :Silent ] ; sh:severity sh:Warning ; sh:message "m" .
 :Valued sh:targetObjectsOf sosa:hasResult ; sh:path qudt:value ; sh:minCount 1 ;
     sh:severity sh:Warning ; sh:message "m" .
@@ -96,6 +98,7 @@ def _find_results(view, graph):
     misplaced = [
         (s, room) for s, room in view.pairs(":in", graph) if s in probes and room not in {":kitchen", ":floor"}
     ]
+    unhoused = [(s, room) for s, room in view.pairs(":in", graph) if not view.objects(room, ":partOf", graph)]
     unheard = find_instances(":Sensor") - find_objects("sosa:madeBySensor")
     empty = [node for node in find_objects("sosa:hasResult") if not view.objects(node, "qudt:value", graph)]
     return [
@@ -106,6 +109,7 @@ def _find_results(view, graph):
         ),
         *((":Placed", "In", probe, ":in", room) for probe, room in misplaced),
         *((":Heard", "MinCount", sensor, "^sosa:madeBySensor", None) for sensor in unheard),
+        *((":Housed", "Node", thing, ":in", room) for thing, room in unhoused),
         *((":Loud", "Not", sensor, None, sensor) for sensor in find_instances(":Silent") & {":s1"}),
         *((":Valued", "MinCount", node, "qudt:value", None) for node in empty),
     ]
