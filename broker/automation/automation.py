@@ -222,6 +222,20 @@ class Automation:
             report["retention"] = {"lag_s": lag_s, **_add_totals(policies, _RETENTION_TOTALS)}
         return report
 
+    def describe_triggers(self, rights: Rights) -> list[dict[str, Any]]:
+        """Return the text and the latest runs of each trigger.
+
+        The runs are None unless `rights` cover all graphs, because even the time of a run depends on what it has read.
+        """
+        return [
+            {
+                "name": trigger.name,
+                "update": trigger.update.text,
+                "runs": trigger.run_log.describe() if rights.readable_graphs is None else None,
+            }
+            for trigger in self._runner.triggers.values()
+        ]
+
     def health_problems(self) -> dict[str, str]:
         """Return the names and errors of the failing triggers and policies, by component.
 

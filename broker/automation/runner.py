@@ -171,7 +171,7 @@ class TriggerRunner:
         with store.store_lock:
             looping = cause.chain.find_looping_rows(trigger.name, trigger.max_depth, rows, store.match_quads, now_ns)
         if looping:
-            trigger.stop_rows(looping, cause.chain.describe_loop(trigger.name, trigger.max_depth))
+            trigger.stop_rows(looping, cause.chain.describe_loop(trigger.name, trigger.max_depth), now_ns)
             return
         rows[:] = self._confirm_solutions(trigger, rows, cause)
         if not rows:
@@ -186,6 +186,7 @@ class TriggerRunner:
         applied_rows = rows.copy()
         rows.clear()  # a later error must not cause another run
         try:
+            trigger.run_log.record_run(now_ns, len(applied_rows), deleted, inserted, delta)
             self._record_written_times(delta, chain, now_ns)
             self._confirm_solutions(trigger, applied_rows, cause._replace(chain=chain))
         finally:

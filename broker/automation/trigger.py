@@ -31,6 +31,7 @@ from triplewire.spu.deadlines import NS_PER_SECOND
 
 from .loops import NO_CHAIN, TriggerChain
 from .retry import RetrySchedule
+from .run_log import RunLog
 from .trigger_update import Run, TriggerUpdate
 
 log = logging.getLogger("triplewire.broker.automation")
@@ -67,6 +68,7 @@ class Trigger:
         self.spuid = ""
         self.chain_of_unseen_write = NO_CHAIN
         self.imminent_chain = NO_CHAIN, 0
+        self.run_log = RunLog()
         self.variables: tuple[str, ...] = ()
         self.subscribe_retry = RetrySchedule(f"the subscription of the trigger {name}")
         self._run_retry = RetrySchedule(f"the trigger {name}")
@@ -125,6 +127,7 @@ class Trigger:
         self.is_subscribed = False
         self.spuid = ""
         self.subscribe_retry.record_failure(error, now_ns)
+        self.run_log.record_error(now_ns, 0, error.description)
 
     def reset(self) -> None:
         """Forget the subscription, its solutions and its errors."""
@@ -193,9 +196,10 @@ class Trigger:
         elif self._backlog_since_ns is None:
             self._backlog_since_ns = now_ns
 
-    def stop_rows(self, rows: list[Row], reason: str) -> None:
+    def stop_rows(self, rows: list[Row], reason: str, now_ns: int) -> None:
         """Never run for these pending solutions, because they are part of a loop."""
         self._stop_reason = reason
+        self.run_log.record_error(now_ns, len(rows), f"stopped, because {reason}")
         self._stopped.update(rows)
         for row in rows:
             del self._pending[row]
@@ -205,6 +209,7 @@ class Trigger:
         self._set_aside(rows, cause, self._failed)
         self._retries_singly = isinstance(error, RequestError)
         self._run_retry.record_failure(error, now_ns)
+        self.run_log.record_error(now_ns, len(rows), error.description)
 
     def record_unconfirmed(self, rows: Iterable[Row], cause: Cause, now_ns: int) -> None:
         """Schedule another check of solutions that the subscription lists, but that do not hold now."""

@@ -69,6 +69,7 @@ class TriggerUpdate:
     """One DELETE/INSERT operation that can be applied for chosen solutions of its WHERE clause.
 
     Attributes:
+        text: The update as it was written.
         query: The query whose rows are those solutions.
         analysis: The analysis of that query.
         creates_new_values: Whether two runs for the same solution insert different quads.
@@ -79,7 +80,7 @@ class TriggerUpdate:
     """
 
     def __init__(self, update: Update, config: Config) -> None:
-        text = update.sparql
+        text = self.text = update.sparql
         self._base_iri = config.sparql.base_iri
         prologue = Prologue.get_cached(self._base_iri, config.sparql.prefixes)
         validate_update(text, update, config.limits)

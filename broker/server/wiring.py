@@ -334,7 +334,11 @@ class Broker:
         """
         from triplewire.gates.web.app import create_application, create_monitoring_routes
 
-        operations = create_monitoring_routes(self.operations_monitor, self.subscriptions.count_for_subscriber)
+        operations = create_monitoring_routes(
+            self.operations_monitor,
+            self.subscriptions.count_for_subscriber,
+            None if self.automation is None else self.automation.describe_triggers,
+        )
         return create_application(
             self.config.paths,
             self.status_reporter.health,

@@ -250,7 +250,7 @@ def encode_quad_delta(delta: QuadDelta) -> str:
     The format is ``{"added":[{"graph":{..},"subject":{..},"predicate":{..},"object":{..}}],"removed":[..]}``.
     The default graph has the name that Jena uses for it.
     """
-    return f'{{"added":{_encode_quads(delta.inserted)},"removed":{_encode_quads(delta.deleted)}}}'
+    return f'{{"added":{encode_quads(delta.inserted)},"removed":{encode_quads(delta.deleted)}}}'
 
 
 def encode_changed_quad_counts(delta: QuadDelta) -> str:
@@ -258,7 +258,8 @@ def encode_changed_quad_counts(delta: QuadDelta) -> str:
     return f'{{"added":{len(delta.inserted)},"removed":{len(delta.deleted)}}}'
 
 
-def _encode_quads(quads: Iterable[Quad]) -> str:
+def encode_quads(quads: Iterable[Quad]) -> str:
+    """Encode quads as one of the JSON arrays of `encode_quad_delta`."""
     return f"[{','.join(map(_encode_quad, quads))}]"
 
 

@@ -18,7 +18,7 @@ from starlette.exceptions import HTTPException
 
 from triplewire.broker.config import PathsConfig
 from triplewire.broker.model import SubscriberId
-from triplewire.broker.rights import Access, Scope
+from triplewire.broker.rights import Access, Rights, Scope
 from triplewire.gates.http.router import CLIENT_ACCESS_ASGI_KEY
 from triplewire.gates.stream.requests import ALLOWED_METHODS_BY_ENDPOINT
 
@@ -132,9 +132,11 @@ def _explain_unknown_path(request: Request, paths: PathsConfig, streams: Callabl
 
 
 def create_monitoring_routes(
-    monitor: OperationsMonitor, count_subscriptions: Callable[[SubscriberId], int]
+    monitor: OperationsMonitor,
+    count_subscriptions: Callable[[SubscriberId], int],
+    describe_triggers: Callable[[Rights], list[dict[str, Any]]] | None = None,
 ) -> APIRouter:
-    """Create the routes /alerts, /errors and /connections, which require the scope admin."""
+    """Create the routes /alerts, /errors, /triggers and /connections, which require the scope admin."""
     router = APIRouter()
 
     @router.get("/alerts")
@@ -146,6 +148,12 @@ def create_monitoring_routes(
     async def list_errors() -> JSONResponse:
         """List the recent errors and rejected requests, newest first."""
         return JSONResponse({"errors": monitor.recent_errors.list_entries()})
+
+    @router.get("/triggers")
+    async def list_triggers(request: Request) -> JSONResponse:
+        """List the triggers with their updates. Clients that may read all graphs also get the latest runs."""
+        access: Access = request.scope[CLIENT_ACCESS_ASGI_KEY]
+        return JSONResponse({"triggers": describe_triggers(access.rights) if describe_triggers else []})
 
     @router.get("/connections")
     async def list_connections() -> JSONResponse:

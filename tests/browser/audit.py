@@ -38,3 +38,14 @@ def find_violations(page, axe):
             for violation in report["violations"]
         ]
     return violations
+
+
+def audit_on_desktop_and_phone(page, axe, name):
+    """Assert that axe-core finds nothing and that nothing sticks out, in both sizes, and save screenshots."""
+    desktop = page.viewport_size
+    for size, suffix in ((desktop, ""), ({"width": 375, "height": 720}, "-phone")):
+        page.set_viewport_size(size)
+        save_screenshots(page, name + suffix)
+        assert find_violations(page, axe) == []
+        assert page.locator("main > section:not([hidden])").evaluate("node => node.scrollWidth <= node.clientWidth")
+    page.set_viewport_size(desktop)

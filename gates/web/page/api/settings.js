@@ -21,6 +21,7 @@ export const paths = Object.freeze({
   streams: resolve("/streams"),
   alerts: resolve("/alerts"),
   errors: resolve("/errors"),
+  triggers: resolve("/triggers"),
   connections: resolve("/connections"),
   subscriptions: resolve("/subscriptions"),
 });

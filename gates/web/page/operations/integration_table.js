@@ -2,6 +2,7 @@
 
 import { showDialog } from "../ui/dialog.js";
 import { button, el } from "../ui/dom.js";
+import { routeHref } from "../ui/router.js";
 import { badge, formatCount, formatSeconds } from "./figures.js";
 import { PolledTable } from "./polled_table.js";
 
@@ -24,7 +25,7 @@ const READERS = {
   history: entry => ({ type: "History", processed: entry.recorded, failed: entry.failures }),
 };
 const COLUMNS = [
-  ["Name", row => row.name, "name"],
+  ["Name", renderName, "name"],
   ["Type", row => row.type],
   ["State", renderState],
   ["Processed", row => row.processed, "number"],
@@ -87,7 +88,13 @@ export function createIntegrationTable() {
   };
 }
 
-function renderState(row) {
+function renderName({ name, type }) {
+  if (type !== "Trigger") return name;
+  return el("a", { href: routeHref("operations", { panel: "triggers", trigger: name }) }, name);
+}
+
+/** Render the state of an entry of /health. */
+export function renderState(row) {
   if (!row.trouble) return badge("OK", "success");
   if (row.behind) return badge("Behind", "warning");
   return badge(row.stopped ? "Stopped" : "Failing", "error");

@@ -15,14 +15,17 @@ import { createMetricsPanel } from "./metrics_panel.js";
 import { createOverviewPanel } from "./overview_panel.js";
 import { Poller } from "../ui/poller.js";
 import { createSubscriptionsPanel } from "./subscriptions_panel.js";
+import { createTriggersPanel } from "./triggers_panel.js";
 
 const POLL_INTERVAL_MS = 2000;
 
 export function createOperationsView() {
   const metrics = new MetricHistory();
   const poller = new Poller(refresh, POLL_INTERVAL_MS);
+  const triggersPanel = createTriggersPanel();
   const panels = [
     createOverviewPanel(),
+    triggersPanel,
     createSubscriptionsPanel(),
     createConnectionsPanel(() => poller.refreshNow()),
     createErrorsPanel(),
@@ -32,6 +35,7 @@ export function createOperationsView() {
   const getRoute = () => ({ parameters: currentPanel === panels[0] ? {} : { panel: currentPanel.id } });
   const switcher = segmentedControl("Section", panels, id => {
     selectPanel(id);
+    if (currentPanel === triggersPanel) poller.refreshNow();
     recordRoute("operations", getRoute());
   });
   const problem = el("output", { id: "operations-state", class: "notice error", hidden: true });
@@ -55,7 +59,7 @@ export function createOperationsView() {
 
   async function refresh(signal) {
     try {
-      const { metricsText, scrapedAt, ...report } = await fetchReport();
+      const { metricsText, scrapedAt, ...report } = await fetchReport(currentPanel === triggersPanel);
       if (signal.aborted) return;
       metrics.add(metricsText, scrapedAt);
       setProblem("");
@@ -79,19 +83,25 @@ export function createOperationsView() {
     icon: "Activity",
     element: el("div", { class: "view operations" }, header, problem, content),
     getRoute,
-    onNavigate: parameters => selectPanel(parameters.get("panel")),
+    onNavigate: parameters => {
+      selectPanel(parameters.get("panel"));
+      triggersPanel.reveal(parameters.get("trigger"));
+      if (currentPanel === triggersPanel) poller.refreshNow();
+    },
     onShow: () => poller.start(),
     onHide: () => poller.stop(),
   };
 }
 
-async function fetchReport() {
+/** Fetch the responses of one poll. Those of /triggers can be large, so they are optional. */
+async function fetchReport(includesTriggers) {
   const metricsText = await getText(paths.metrics, "text/plain"); // first and alone, so that a denied poll is one request
   const scrapedAt = Date.now();
   const [health, ...lists] = await Promise.all([
     // Not getJson, because a stuck broker sends its health with status 503.
     fetch(paths.health, { headers: authorizationHeader() }).then(response => response.json()),
     ...[paths.alerts, paths.subscriptions, paths.connections, paths.errors].map(path => getJson(path)),
+    includesTriggers && getJson(paths.triggers),
   ]);
   return Object.assign({ metricsText, scrapedAt, health }, ...lists);
 }
