@@ -15,8 +15,11 @@ from browser.actions import (
     row_count,
     select_tab,
 )
+from browser.audit import audit_on_desktop_and_phone
 from browser.building import ALL_PREFIXES, PREFIXES, building_turtle
 from playwright.sync_api import expect
+from support.pages import open_page
+from support.running import RunningBroker
 
 pytestmark = pytest.mark.slow
 EXPECTED_CONSOLE_ERRORS = ("Failed to load resource",)
@@ -174,3 +177,43 @@ def test_exported_dataset_restores_what_was_deleted(page, broker):
     import_file(page, saved.value.suggested_filename, saved.value.path().read_bytes())
     expect(page.locator("#import-status .success")).to_be_visible()
     assert count_quads(broker) == 5
+
+
+def test_overview_and_search_put_own_things_before_the_schema(browser, axe):
+    running = RunningBroker.start("--set=inference.rules=rdfs-plus")
+    data = """brick:Room a owl:Class ; rdfs:subClassOf brick:Space ; rdfs:label "Room" ; sh:rule [ a sh:TripleRule ] .
+        <https://brickschema.org/schema/BrickTag#Room> a brick:Tag . hq:Lab a owl:Class ; rdfs:subClassOf brick:Room .
+        hq:room-1 a hq:Lab ; hq:area 20 . [] hq:of hq:room-1 . [] hq:of hq:room-1 . [] hq:of hq:room-1 .
+        [] hq:of hq:room-1 . GRAPH <urn:triplewire:dashboards> { <urn:d> rdfs:label "Room dashboard" }"""
+    prologue = f"{ALL_PREFIXES} PREFIX owl: <http://www.w3.org/2002/07/owl#> PREFIX sh: <http://www.w3.org/ns/shacl#>"
+    try:
+        post_update(running, f"{prologue} INSERT DATA {{ {data} }}")
+        with open_page(browser, running.http, "data") as page:
+            classes, properties = (page.get_by_role("table", name=name) for name in ("Classes", "Properties"))
+            expect(classes.locator(".term a")).to_have_text(["Lab"])
+            expect(properties.locator(".term a")).to_have_text(["type", "area"])
+            expect(page.get_by_label("Graph", exact=True)).to_be_hidden()
+            audit_on_desktop_and_phone(page, axe, "own-data")
+            page.get_by_role("switch", name="Show schema").check()
+            expect(classes.locator(".term a")).to_have_count(6)
+
+            page.get_by_label("Search data").fill("room")
+            results = page.get_by_role("table", name="Search results")
+            expect(results.locator("td:first-child")).to_have_text(["room-1", "Room", "Room"])
+            expect(results.locator("tbody tr").first.locator(".class-badge")).to_have_text(["Lab"])
+            results.get_by_role("link", name="room-1").click()
+            expect(page.get_by_text("4 references from blank nodes")).to_be_visible()
+            click_button(page, "Show")
+            expect(page.get_by_role("table", name="References").get_by_role("link")).to_have_count(4)
+    finally:
+        running.stop()
+
+
+def test_deleting_all_data_keeps_the_dashboards(page, broker):
+    import_file(page, "all.trig", f"{TURTLE} ex:g {{ ex:a ex:p 1 }} <urn:triplewire:dashboards> {{ ex:a ex:p 2 }}")
+    expect(page.locator("#import-status .success")).to_be_visible()
+    click_button(page, "Dataset actions")
+    click_button(page, "Delete all data")
+    click_button(page.get_by_role("dialog", name="Remove 5 triples?"), "Remove")
+    expect(page.locator(".welcome")).to_be_visible()
+    assert count_quads(broker) == 1

@@ -1,8 +1,10 @@
 // The Data view: an overview of the dataset with search and import, or the page of the resource that the URL names.
 
-import { getText, sendUpdate } from "../api/broker.js";
+import { getText, sendQuery, sendUpdate } from "../api/broker.js";
+import { may } from "../api/session.js";
 import { paths } from "../api/settings.js";
 import { clearVocabularyCache } from "../editor/dataset_vocabulary.js";
+import { DASHBOARDS_GRAPH, DATA_GRAPH_FILTER } from "../rdf/derived_graphs.js";
 import { clearLabelCache } from "../rdf/labels.js";
 import { fileButton } from "../ui/controls.js";
 import { showDialog } from "../ui/dialog.js";
@@ -18,7 +20,10 @@ import { ResourceView } from "./resource_view.js";
 import { TableImport } from "./table_import.js";
 import { createEndpointList, createWelcome } from "./welcome.js";
 
+const DELETE_ALL_BUT_DASHBOARDS = `CLEAR DEFAULT ;
+  DELETE { GRAPH ?graph { ?s ?p ?o } } WHERE { GRAPH ?graph { ?s ?p ?o } ${DATA_GRAPH_FILTER} }`;
 const FILE_OPTIONS = {
+  class: "needs-update",
   accept: ".ttl,.nt,.n3,.rdf,.owl,.xml,.jsonld,.trig,.nq,.csv,.tsv,.txt,.dat,.xlsx,.xlsm,.zip,.jsap,.json,.rq,.ru,.gz",
   multiple: true,
   title: "Choose RDF, CSV or XLSX files, or drop them anywhere on the page",
@@ -101,13 +106,15 @@ class DataBrowser {
     return [
       ["Info", "Endpoints", () => showDialog("Endpoints", createEndpointList())],
       !this.isEmpty && ["Download", "Export as TriG", () => exportDataset().catch(showError)],
-      !this.isEmpty && ["Trash2", "Delete all data", () => this.deleteAll().catch(showError)],
+      !this.isEmpty && may("update") && ["Trash2", "Delete all data", () => this.deleteAll().catch(showError)],
     ];
   }
 
   async deleteAll() {
-    if (!(await confirmRemovals("DROP ALL"))) return;
-    await sendUpdate("DROP ALL");
+    const { results } = await sendQuery(`ASK { GRAPH <${DASHBOARDS_GRAPH}> { ?s ?p ?o } }`);
+    const update = results.boolean ? DELETE_ALL_BUT_DASHBOARDS : "DROP ALL";
+    if (!(await confirmRemovals(update))) return;
+    await sendUpdate(update);
     this.messages.replaceChildren();
     this.handleDataChange();
   }

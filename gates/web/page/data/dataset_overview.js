@@ -1,6 +1,13 @@
 // Tables of the dataset's classes and properties, each with a button that opens a live query.
 
-import { MAX_LISTED_IRIS, fetchClassProperties, fetchGraphNames, fetchStatistics } from "./dataset_statistics.js";
+import {
+  MAX_LISTED_IRIS,
+  fetchClassProperties,
+  fetchGraphNames,
+  fetchOwnStatistics,
+  fetchStatistics,
+} from "./dataset_statistics.js";
+import { toggleSwitch } from "../ui/controls.js";
 import { button, el, pluralize, setText, statusLine } from "../ui/dom.js";
 import { prefixesByNamespace, splitIri } from "../rdf/prefixes.js";
 import { buildClassQuery, buildPropertyQuery } from "../rdf/query_builder.js";
@@ -38,10 +45,20 @@ export class DatasetOverview {
       el("label", { for: "graph" }, "Graph"),
       this.graphSelect,
     );
+    this.showsAll = toggleSwitch("Show schema, inferred triples and blank nodes", () => this.showTables(), {
+      hidden: true,
+    });
     this.element = el(
       "div",
       { class: "data-stack" },
-      el("div", { class: "tools" }, this.graphField, this.size, this.status.element),
+      el(
+        "div",
+        { class: "tools" },
+        this.graphField,
+        this.size,
+        el("span", { class: "spacer" }, this.status.element),
+        this.showsAll.element,
+      ),
       el("div", { class: "data-columns" }, this.classTable.element, this.propertyTable.element),
     );
     this.latestRefreshId = 0;
@@ -69,20 +86,27 @@ export class DatasetOverview {
     const refreshId = this.latestRefreshId;
     const startedAt = performance.now();
     try {
-      const [statistics, graphs] = await Promise.all([fetchStatistics(this.graph), fetchGraphNames()]);
+      const [statistics, ownStatistics, graphs] = await Promise.all([
+        fetchStatistics(this.graph),
+        fetchOwnStatistics(this.graph),
+        fetchGraphNames(),
+      ]);
       if (refreshId !== this.latestRefreshId) return;
-      const { classes, properties, tripleCount, isComplete } = statistics;
+      const { properties, tripleCount, isComplete } = statistics;
       const countedGraph = this.graph;
       this.setGraphOptions(graphs);
-      if (tripleCount === 0 && !countedGraph && graphs.length > 0 && !this.hasChosenGraph)
+      if (ownStatistics.properties.length === 0 && !countedGraph && graphs.length > 0 && !this.hasChosenGraph)
         this.graphSelect.value = graphs[0];
       if (this.graph !== countedGraph) return void (await this.refresh());
-      this.classTable.show(classes);
-      this.propertyTable.show(properties);
-      const isListCut = Math.max(classes.length, properties.length) >= MAX_LISTED_IRIS;
+      Object.assign(this, { statistics, ownStatistics });
+      this.showTables();
       const size = pluralize(tripleCount, "triple");
-      setText(this.size, isComplete ? `${isListCut ? "At least " : ""}${size}` : `Only the first ${size} are counted.`);
-      this.status.show(isListCut ? `Only the ${MAX_LISTED_IRIS} most used classes and properties are listed.` : "");
+      setText(
+        this.size,
+        isComplete
+          ? `${properties.length >= MAX_LISTED_IRIS ? "At least " : ""}${size}`
+          : `Only the first ${size} are counted.`,
+      );
       this.onRefresh(tripleCount === 0 && graphs.length === 0);
     } catch (error) {
       if (refreshId !== this.latestRefreshId) return;
@@ -93,6 +117,19 @@ export class DatasetOverview {
     }
     const intervalMs = Math.max(MIN_POLL_INTERVAL_MS, POLL_INTERVAL_FACTOR * (performance.now() - startedAt));
     if (this.isPolling) this.scheduleRefresh(intervalMs);
+  }
+
+  /** Show the user's own things, or everything if the user asks for that or the graph has nothing else. */
+  showTables() {
+    const { statistics, ownStatistics } = this;
+    const ownCount = ownStatistics.properties.reduce((sum, { count }) => sum + count, 0);
+    const hasChoice = ownCount > 0 && ownCount !== statistics.tripleCount;
+    const { classes, properties } = hasChoice && !this.showsAll.input.checked ? ownStatistics : statistics;
+    this.showsAll.element.hidden = !hasChoice;
+    this.classTable.show(classes);
+    this.propertyTable.show(properties);
+    const isListCut = Math.max(classes.length, properties.length) >= MAX_LISTED_IRIS;
+    this.status.show(isListCut ? `Only the ${MAX_LISTED_IRIS} most used classes and properties are listed.` : "");
   }
 
   /** Refresh after an interval, and postpone that while the browser tab is hidden. */
@@ -154,7 +191,8 @@ class CountTable {
     const rowsByIri = new Map();
     for (const { iri, count, example } of entries) {
       const row = this.rowsByIri.get(iri) ?? this.createRow(iri);
-      if (row.example?.value !== example?.value) row.exampleCell.replaceChildren(renderTerm(example));
+      if (row.example?.value !== example?.value)
+        row.exampleCell.replaceChildren(example?.type === "bnode" ? "blank node" : renderTerm(example));
       row.example = example;
       row.count = count;
       setText(row.countCell, count.toLocaleString("en"));
@@ -173,6 +211,7 @@ class CountTable {
     const prefix = prefixesByNamespace().get(splitIri(iri)[0]);
     const row = { count: 0, countCell: el("td", { class: "number" }), exampleCell: el("td", { class: "example" }) };
     const subscribeButton = button("View live", () => this.onSubscribe(iri, row.count), {
+      class: "quiet",
       "aria-label": `View live: ${shortName(iri)}`,
     });
     row.element = el(

@@ -3,7 +3,9 @@
 
 import { selectRows } from "../api/broker.js";
 import { isValidationEnabled } from "../api/settings.js";
-import { DATA_GRAPH_FILTER } from "../rdf/derived_graphs.js";
+import { DATA_GRAPH_FILTER, nameInferredGraph } from "../rdf/derived_graphs.js";
+import { RDF_TYPE } from "../rdf/query_writer.js";
+import { isSchemaTerm, writeVocabularyTest } from "./vocabularies.js";
 
 const MAX_COUNTED_TRIPLES = 300_000;
 export const MAX_LISTED_IRIS = 200;
@@ -24,10 +26,6 @@ export async function fetchStatistics(graph = null) {
     GROUP BY ?iri ORDER BY DESC(?count) ?iri LIMIT ${MAX_LISTED_IRIS}`);
   const [classes, properties] = await Promise.all([countByIri("?term a ?iri"), countByIri("?subject ?iri ?term")]);
   const tripleCount = properties.reduce((sum, { count }) => sum + Number(count?.value ?? 0), 0);
-  const toEntries = rows =>
-    rows
-      .filter(({ iri }) => iri?.type === "uri")
-      .map(({ iri, count, example }) => ({ iri: iri.value, count: Number(count.value), example }));
   return {
     classes: toEntries(classes),
     properties: toEntries(properties),
@@ -35,6 +33,33 @@ export async function fetchStatistics(graph = null) {
     isComplete: tripleCount < MAX_COUNTED_TRIPLES,
   };
 }
+
+/**
+ * Fetch { classes, properties } like `fetchStatistics`, but only for the asserted triples about the user's own things.
+ *
+ * That leaves out blank nodes, and the resources and terms of ontologies.
+ */
+export async function fetchOwnStatistics(graph) {
+  const countByIri = async (property, object, example) => {
+    const triple = `?subject ${property} ${object}`;
+    const rows = await selectRows(`SELECT ?iri (COUNT(*) AS ?count) (SAMPLE(${example}) AS ?example) {
+      { SELECT * { ${inGraph(graph, triple)} } LIMIT ${MAX_COUNTED_TRIPLES} }
+      FILTER(isIRI(?subject) && !${writeVocabularyTest("?subject")}
+        && NOT EXISTS { GRAPH <${nameInferredGraph(graph)}> { ${triple} } })
+    } GROUP BY ?iri ORDER BY DESC(?count) ?iri LIMIT ${MAX_LISTED_IRIS}`);
+    return toEntries(rows).filter(({ iri }) => !isSchemaTerm(iri));
+  };
+  const [classes, properties] = await Promise.all([
+    countByIri("a", "?iri", "?subject"),
+    countByIri("?iri", "?term", "?term"),
+  ]);
+  return { classes, properties: properties.filter(({ iri }) => iri !== RDF_TYPE || classes.length > 0) };
+}
+
+const toEntries = rows =>
+  rows
+    .filter(({ iri }) => iri?.type === "uri")
+    .map(({ iri, count, example }) => ({ iri: iri.value, count: Number(count.value), example }));
 
 /** Fetch the IRIs of the user's named graphs. The list may be incomplete for a large dataset. */
 export async function fetchGraphNames() {

@@ -1,69 +1,166 @@
-// The present values of the sensors that are linked to a resource, such as a room. A sensor has a value and a unit.
+// The present values of the sensors that belong to a resource, such as a room. Each sensor shows what its own page shows
+// first: its value, or else its latest readings.
 
-import { selectRows } from "../api/broker.js";
-import { RDF_TYPE } from "../rdf/query_writer.js";
+import { patchChildren } from "../charts/patch.js";
+import { requestLabel } from "../rdf/labels.js";
+import { readableName } from "../rdf/query_writer.js";
+import { renderResourceLink, termText } from "../rdf/term_view.js";
+import { termToTimestamp } from "../rdf/terms.js";
 import { QueryResults } from "../results/query_results.js";
-import { ResultsDisplay } from "../results/results_display.js";
-import { el } from "../ui/dom.js";
+import { el, setText } from "../ui/dom.js";
 import { inAnyGraph } from "./dataset_statistics.js";
+import { buildSeriesQuery, fetchLinks } from "./resource_queries.js";
+import { findOwnUnit, findOwnValues } from "./resource_values.js";
+import { VALUE_PROPERTY, discoverSensors } from "./sensor_discovery.js";
+import { UNIT_PROPERTY, describeSeries, discoverSeries } from "./series_discovery.js";
 
-const MAX_NEIGHBORS_PER_LINK = 200;
-const MAX_LINKS = 10;
+const MAX_SENSORS = 24;
+const MAX_VALUES_PER_SENSOR = 3;
+// A sensor that is added to a room's zone does not change the room, so no subscription reports it.
+const SEARCH_INTERVAL_MS = 30_000;
 
-/** Build the query for the sensors behind some results of `fetchLinks`. Return null if there are none. */
-export async function findLinkedSensorsQuery(links, signal) {
-  const linkPatterns = links
-    .filter(
-      ({ leadsToNodes, count, property }) => leadsToNodes && count <= MAX_NEIGHBORS_PER_LINK && property !== RDF_TYPE,
-    )
-    .slice(0, MAX_LINKS)
-    .map(({ iri, property, isIncoming }) =>
-      isIncoming ? `?sensor <${property}> <${iri}>` : `<${iri}> <${property}> ?sensor`,
-    );
-  const branches = [];
-  for (const linkPattern of linkPatterns) {
-    const buildPattern = (valueProperty, unitProperty) =>
-      inAnyGraph(`${linkPattern} . ?sensor ${valueProperty} ?value ; ${unitProperty} ?unit`);
-    const rows = await selectRows(
-      `SELECT DISTINCT ?valueProperty ?unitProperty { ${buildPattern("?valueProperty", "?unitProperty")}
-      FILTER(isNumeric(?value) && REGEX(STR(?valueProperty), "(value|reading)$", "i") && REGEX(STR(?unitProperty), "unit$", "i")) } LIMIT 3`,
-      signal,
-    );
-    branches.push(
-      ...rows.map(({ valueProperty, unitProperty }) =>
-        buildPattern(`<${valueProperty.value}>`, `<${unitProperty.value}>`),
-      ),
-    );
-  }
-  return branches.length ? `SELECT DISTINCT ?sensor ?value ?unit { ${branches.sort().join(" UNION ")} }` : null;
-}
-
-/** Section with a live number for each sensor. */
+/** Section with the live values of each sensor. */
 export class LinkedSensors {
-  constructor() {
-    this.sparql = null;
-    this.results = new QueryResults();
-    this.display = new ResultsDisplay(this.results, "Sensors", { isCompact: true });
-    this.display.setView("number");
+  constructor(iri) {
+    this.iri = iri;
+    this.cardsByIri = new Map();
+    this.note = el("span", { class: "muted" });
+    this.list = el("ul");
     this.element = el(
       "section",
-      { class: "card linked-sensors", hidden: true },
-      el("h3", {}, "Sensors"),
-      this.display.element,
+      { class: "linked-sensors", "aria-label": "Sensors", hidden: true },
+      el("div", { class: "tools" }, el("h3", {}, "Sensors"), this.note),
+      this.list,
     );
   }
 
-  /** Subscribe to a result of `findLinkedSensorsQuery`. */
-  show(sparql) {
-    if (sparql === this.sparql) return;
-    this.sparql = sparql;
-    this.element.hidden = sparql === null;
-    if (sparql) this.results.run(sparql, { isLive: true });
-    else this.results.stop();
+  /** Find the sensors behind some results of `fetchLinks`, now and at intervals, and subscribe to their values. */
+  async search(links) {
+    this.stopSearch();
+    const { signal } = (this.controller = new AbortController());
+    try {
+      const sensors = await discoverSensors(this.iri, links, signal);
+      signal.throwIfAborted();
+      this.show(sensors.slice(0, MAX_SENSORS));
+      setText(this.note, sensors.length > MAX_SENSORS ? `Only the first ${MAX_SENSORS} are shown.` : "");
+      for (const sensor of sensors.slice(0, MAX_SENSORS)) await this.cardsByIri.get(sensor.iri).inspect(sensor, signal);
+    } catch (error) {
+      if (signal.aborted) return;
+      setText(this.note, error.message);
+      this.element.hidden = false;
+      if (error.status) return; // do not repeat a request that the broker has rejected
+    }
+    if (links.length > 0 && !signal.aborted) this.scheduleSearch(links);
+  }
+
+  scheduleSearch(links) {
+    this.timer = setTimeout(
+      () => (document.hidden ? this.scheduleSearch(links) : this.search(links)),
+      SEARCH_INTERVAL_MS,
+    );
+  }
+
+  stopSearch() {
+    this.controller?.abort();
+    clearTimeout(this.timer);
+  }
+
+  show(sensors) {
+    const previous = this.cardsByIri;
+    this.cardsByIri = new Map(sensors.map(sensor => [sensor.iri, previous.get(sensor.iri) ?? new SensorCard(sensor)]));
+    for (const [iri, card] of previous) if (!this.cardsByIri.has(iri)) card.destroy();
+    [...this.cardsByIri.values()].forEach(({ element }, index) => {
+      if (this.list.children[index] !== element) this.list.insertBefore(element, this.list.children[index] ?? null);
+    });
+    this.element.hidden = sensors.length === 0;
   }
 
   destroy() {
-    this.results.stop();
-    this.display.destroy();
+    this.stopSearch();
+    this.show([]);
+  }
+}
+
+/** List item with the name and the values of one sensor. */
+class SensorCard {
+  constructor({ iri, holder }) {
+    this.iri = iri;
+    this.series = null; // until the sensor has been inspected
+    this.readings = []; // a QueryResults for each series
+    this.values = el("div");
+    this.element = el(
+      "li",
+      { class: "card" },
+      renderResourceLink(iri),
+      this.values,
+      holder && el("small", {}, "via ", renderResourceLink(holder)),
+    );
+    this.properties = this.subscribe(`SELECT DISTINCT ?property ?value { ${inAnyGraph(`<${iri}> ?property ?value`)}
+      FILTER(isLiteral(?value) || REGEX(STR(?property), "${UNIT_PROPERTY.source.replaceAll("\\", "")}", "i")) }`);
+    this.render();
+  }
+
+  subscribe(sparql) {
+    const results = new QueryResults();
+    for (const type of ["rows", "state"]) results.addEventListener(type, () => this.render());
+    results.run(sparql, { isLive: true });
+    return results;
+  }
+
+  /** Subscribe to the latest readings of a sensor without a value of its own, unless that has been done. */
+  async inspect({ hasValue, hasReadings }, signal) {
+    const hasNews = this.series === null || (hasReadings && !this.hadReadings);
+    if (hasValue || !hasNews) return;
+    const links = await Promise.all([true, false].map(isIncoming => fetchLinks(this.iri, isIncoming, signal)));
+    const allSeries = await discoverSeries(
+      links.flat().filter(({ leadsToNodes }) => leadsToNodes),
+      signal,
+    );
+    signal.throwIfAborted();
+    this.hadReadings = hasReadings;
+    this.series = allSeries.slice(0, MAX_VALUES_PER_SENSOR);
+    for (const results of this.readings) results.stop();
+    this.readings = this.series.map(series => this.subscribe(buildSeriesQuery("Latest reading", series, { limit: 1 })));
+    for (const { term } of this.series.flatMap(({ dimensions }) => dimensions))
+      if (term?.type === "uri") requestLabel(term.value, () => this.render());
+    this.render();
+  }
+
+  /** Return a { name, value, unit, time } for each value to show. */
+  listValues() {
+    const rows = this.properties.rows();
+    const unit = findOwnUnit(rows);
+    const numbers = findOwnValues(rows);
+    const mainValues = rows
+      .filter(({ property, value }) => value.type === "literal" && VALUE_PROPERTY.test(property.value))
+      .map(({ property, value }) => ({ name: readableName(property.value), value, unit, time: numbers[0]?.time }));
+    const readings = describeSeries(this.series ?? [], unit)
+      .map((series, index) => ({ name: series.name, unit: series.unit, ...this.readings[index]?.rows()[0] }))
+      .filter(({ value }) => value);
+    const values = [mainValues, readings].find(list => list.length > 0);
+    if (!values) return numbers;
+    return values.length === 1 ? [{ ...values[0], name: "" }] : values;
+  }
+
+  render() {
+    if (!this.properties) return;
+    const subscriptions = [this.properties, ...this.readings];
+    const problem = subscriptions.find(results => results.problem)?.problem;
+    const values = this.listValues().slice(0, MAX_VALUES_PER_SENSOR);
+    const [time] = values.map(value => value.time).sort((a, b) => termToTimestamp(b) - termToTimestamp(a));
+    const isLoading = this.series === null || subscriptions.some(({ hasResults }) => !hasResults);
+    this.element.classList.toggle("is-stale", Boolean(problem));
+    patchChildren(this.values, [
+      ...values.map(({ name, value, unit }) =>
+        el("p", {}, el("strong", {}, termText(value)), ` ${termText(unit)} `, name && el("small", {}, name)),
+      ),
+      ...(values.length === 0 && !problem ? [el("p", {}, isLoading ? "Loading…" : "No value")] : []),
+      el("small", {}, problem ?? termText(time)),
+    ]);
+  }
+
+  destroy() {
+    for (const results of [this.properties, ...this.readings]) results.stop();
+    this.element.remove();
   }
 }

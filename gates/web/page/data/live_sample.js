@@ -26,8 +26,8 @@ export class LiveSample {
   constructor(onDataChange) {
     this.onDataChange = onDataChange;
     this.simulatedUntil = 0;
-    this.startButton = actionButton("Play", "Start live sample", () => this.start(), "primary");
-    this.pauseButton = actionButton("Pause", "Pause", () => this.setRunning(!this.isRunning));
+    this.startButton = actionButton("Play", "Start live sample", () => this.start(), "primary needs-update");
+    this.pauseButton = actionButton("Pause", "Pause", () => this.setRunning(!this.isRunning), "needs-update");
     this.badge = el("span", { class: "badge" });
     this.element = el(
       "section",
@@ -40,7 +40,7 @@ export class LiveSample {
         { class: "tools" },
         actionButton("LayoutDashboard", "Open dashboard", openDashboard),
         this.pauseButton,
-        actionButton("Trash2", "Remove sample", () => this.remove()),
+        actionButton("Trash2", "Remove sample", () => this.remove(), "needs-update"),
       ),
     );
     const restore = () => this.setRunning(loadValue(RUNNING_KEY) === true);

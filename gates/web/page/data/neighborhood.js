@@ -46,7 +46,9 @@ export class Neighborhood {
       ),
     );
     const omittedCount = incoming.length + outgoing.length - left.length - right.length;
-    this.overflowNote.textContent = omittedCount ? `${omittedCount} more are in the tables above.` : "";
+    this.overflowNote.textContent = omittedCount
+      ? `${omittedCount} more ${omittedCount === 1 ? "is" : "are"} in the tables above.`
+      : "";
   }
 }
 

@@ -4,7 +4,7 @@
 // the resource `iri` as their subject, or as their object. series_discovery.js describes series.
 
 import { selectRows } from "../api/broker.js";
-import { DATA_GRAPH_FILTER } from "../rdf/derived_graphs.js";
+import { DATA_GRAPH_FILTER, filterInferredGraphs } from "../rdf/derived_graphs.js";
 import { QueryWriter, group } from "../rdf/query_writer.js";
 import { XSD } from "../rdf/terms.js";
 import { inAnyGraph } from "./dataset_statistics.js";
@@ -36,13 +36,20 @@ const triplePattern = (iri, isIncoming) => (isIncoming ? `?subject ?property <${
 
 /** Build the query for a resource's properties or references, without those of some links. */
 export function buildTriplesQuery(iri, isIncoming, omittedLinks, showsGraph) {
-  const filters = omittedLinks
-    .map(({ property }) => `FILTER(?property != <${property}>)`)
-    .sort()
-    .join(" ");
+  const filters = omitLinks(omittedLinks);
   return `SELECT ${isIncoming ? "?subject ?property" : "?property ?value"}${showsGraph ? " ?graph" : ""}
     { ${inAnyGraph(triplePattern(iri, isIncoming))} ${filters} } ORDER BY ?property ${isIncoming ? "?subject" : "?value"}`;
 }
+
+/** Build the query for those rows of `buildTriplesQuery` that are only inferred. ?graph is their inferred graph. */
+export const buildInferredTriplesQuery = (iri, isIncoming, omittedLinks) =>
+  `SELECT * { GRAPH ?graph { ${triplePattern(iri, isIncoming)} } ${filterInferredGraphs("?graph")} ${omitLinks(omittedLinks)} }`;
+
+const omitLinks = links =>
+  links
+    .map(({ property }) => `FILTER(?property != <${property}>)`)
+    .sort()
+    .join(" ");
 
 /** Build the query for the other ends of a link. */
 export function buildLinkQuery(title, link) {

@@ -1,11 +1,13 @@
 // Search for resources by their label or local name, in all graphs.
 
 import { selectRows } from "../api/broker.js";
+import { DASHBOARDS_GRAPH, filterInferredGraphs } from "../rdf/derived_graphs.js";
 import { LABEL_PATTERN } from "../rdf/labels.js";
 import { abbreviateIri, isValidIri, knownPrefixes } from "../rdf/prefixes.js";
 import { renderResourceLink } from "../rdf/term_view.js";
 import { el, pluralize, statusLine } from "../ui/dom.js";
 import { inAnyGraph } from "./dataset_statistics.js";
+import { isVocabularyIri, writeVocabularyTest } from "./vocabularies.js";
 
 const TYPING_DELAY_MS = 250;
 const MAX_RESULTS = 50;
@@ -67,10 +69,8 @@ export class ResourceSearch {
     const iris = new Set();
     this.body.replaceChildren();
     try {
-      for (const sparql of buildSearchQueries(text)) {
-        const newIris = (await selectRows(sparql, signal))
-          .map(({ resource }) => resource.value)
-          .filter(iri => iris.size < MAX_RESULTS && !iris.has(iri) && iris.add(iri));
+      for await (const matches of findMatches(text, signal)) {
+        const newIris = matches.filter(iri => iris.size < MAX_RESULTS && !iris.has(iri) && iris.add(iri));
         if (newIris.length) this.body.append(...(await createRows(newIris, signal)));
         this.table.hidden = iris.size === 0;
         if (iris.size === MAX_RESULTS)
@@ -85,6 +85,17 @@ export class ResourceSearch {
   }
 }
 
+/** Yield lists of the IRIs that match a text. The terms of ontologies come last. */
+async function* findMatches(text, signal) {
+  const vocabularyIris = [];
+  for (const sparql of buildSearchQueries(text)) {
+    const iris = (await selectRows(sparql, signal)).map(({ resource }) => resource.value);
+    vocabularyIris.push(...iris.filter(isVocabularyIri));
+    yield iris.filter(iri => !isVocabularyIri(iri));
+  }
+  yield vocabularyIris;
+}
+
 /** Build the queries for a whole IRI or prefixed name, for labels, and for local names, which is the slowest. */
 function buildSearchQueries(text) {
   const containsWords = variable =>
@@ -95,13 +106,13 @@ function buildSearchQueries(text) {
       .join(" && ");
   const rank = pattern => `SELECT ?resource {
     { SELECT DISTINCT ?resource ?label { ${pattern} FILTER(isIRI(?resource) && ${containsWords("?label")}) } LIMIT ${MAX_CANDIDATES} }
-  } ORDER BY STRLEN(STR(?label)) ?label LIMIT ${4 * MAX_RESULTS}`;
+  } ORDER BY ${writeVocabularyTest("?resource")} STRLEN(STR(?label)) ?label LIMIT ${4 * MAX_RESULTS}`;
   const iri = text.replace(/^([\w.-]+):/, (scheme, prefix) => knownPrefixes().get(prefix) ?? scheme);
   return [
     isValidIri(iri) &&
       URL.canParse(iri) &&
       `SELECT (<${iri}> AS ?resource) { ${inAnyGraph(`{ <${iri}> ?p ?o } UNION { ?s ?p <${iri}> }`)} } LIMIT 1`,
-    rank(LABEL_PATTERN),
+    rank(`${LABEL_PATTERN} FILTER(!BOUND(?graph) || ?graph != <${DASHBOARDS_GRAPH}>)`),
     rank(`{ SELECT DISTINCT ?resource { ${inAnyGraph("{ ?resource ?p ?o } UNION { ?s ?p ?resource }")} } }
       BIND(REPLACE(STR(?resource), "^.*[#/:](.)", "$1") AS ?label)`),
   ].filter(Boolean);
@@ -110,7 +121,8 @@ function buildSearchQueries(text) {
 async function createRows(iris, signal) {
   const rows = await selectRows(
     `SELECT DISTINCT ?resource ?type { VALUES ?resource { ${iris.map(iri => `<${iri}>`).join(" ")} }
-    ${inAnyGraph("?resource a ?type")} FILTER(isIRI(?type)) } ORDER BY DESC(STRLEN(STR(?type))) ?type`,
+    ${inAnyGraph("?resource a ?type")} FILTER(isIRI(?type))
+    FILTER NOT EXISTS { GRAPH ?inferred { ?resource a ?type } ${filterInferredGraphs("?inferred")} } } ORDER BY DESC(STRLEN(STR(?type))) ?type`,
     signal,
   );
   return iris.map(iri => {

@@ -1,23 +1,55 @@
 // The live table of a resource's properties or references.
+//
+// An inferred triple is in its source graph like any other, and also in that graph's inferred graph. The table shows the
+// former, and a second subscription to the latter says which rows to mark.
 
+import { findInferredSource } from "../rdf/derived_graphs.js";
 import { shortName, termText } from "../rdf/term_view.js";
+import { rowKey } from "../rdf/terms.js";
 import { QueryResults } from "../results/query_results.js";
 import { ResultsDisplay } from "../results/results_display.js";
-import { el } from "../ui/dom.js";
+import { button, el, pluralize, setText } from "../ui/dom.js";
+import { iconButton } from "../ui/icons.js";
 import { routeHref } from "../ui/router.js";
-import { buildLinkQuery, buildTriplesQuery } from "./resource_queries.js";
+import { buildInferredTriplesQuery, buildLinkQuery, buildTriplesQuery } from "./resource_queries.js";
+import { ValueEditor, isEditable } from "./value_editor.js";
 
 // A property with more triples gets a link to its own query, so that a room's observations do not bury its sensors.
 const MAX_TRIPLES_PER_PROPERTY = 200;
+const MAX_SHOWN_BLANK_SUBJECTS = 3;
+
+const tripleKey = row => rowKey(row, ["subject", "property", "value"]);
+const hasBlankSubject = row => row.subject?.type === "bnode";
 
 /** Section with the triples that have a resource as their subject, or as their object. */
 export class ResourceTriples {
   constructor(iri, title, isIncoming) {
     Object.assign(this, { iri, isIncoming });
     this.results = new QueryResults();
+    this.inferred = new QueryResults();
+    this.inferredKeys = new Set();
+    this.namedKeys = new Set(); // of the triples that are in a named graph
+    this.rowsByButton = new WeakMap();
+    this.decorateRow = null; // as in ResultsTable, for further marks
     this.placeholder = el("span");
     this.noun = title.toLowerCase();
-    this.display = new ResultsDisplay(this.results, title, { placeholder: this.placeholder });
+    this.blankNote = el("span", { class: "spacer" });
+    this.blankButton = button("Show", () => {
+      this.showsBlankNodes = !this.showsBlankNodes;
+      this.updateBlankNodeBar();
+      this.display.refresh();
+    });
+    this.blankBar = el("p", { class: "tools omitted-link", hidden: true }, this.blankNote, this.blankButton);
+    this.results.addEventListener("rows", () => this.handleRows()); // before the display's listener
+    this.inferred.addEventListener("rows", () => this.handleInferredRows());
+    this.display = new ResultsDisplay(this.results, title, {
+      placeholder: this.placeholder,
+      filterEntries: entries => (this.hidesBlankNodes ? entries.filter(({ row }) => !hasBlankSubject(row)) : entries),
+    });
+    this.display.table.decorateRow = (row, cells) => {
+      this.markRow(row, cells[1]);
+      this.decorateRow?.(row, cells);
+    };
     this.results.addEventListener("reset", () =>
       this.results.bag.sortBy(this.results.bag.order.map(([name]) => [name, false, true])),
     );
@@ -26,8 +58,31 @@ export class ResourceTriples {
       "section",
       { class: "resource-triples" },
       el("h3", {}, title),
-      el("div", { class: "wide" }, this.omitted, this.display.element),
+      el("div", { class: "wide" }, this.omitted, this.blankBar, this.display.element),
     );
+  }
+
+  /** Whether it is known which rows are inferred, or cannot be found out. */
+  get hasMarks() {
+    return this.inferred.hasResults || Boolean(this.inferred.error);
+  }
+
+  get hidesBlankNodes() {
+    return !this.blankBar.hidden && !this.showsBlankNodes;
+  }
+
+  isInferred(row) {
+    return this.inferredKeys.has(`${row.graph?.value ?? ""} ${tripleKey(row)}`);
+  }
+
+  canEdit(row) {
+    // With sparql.union_default_graph, the triples of named graphs only seem to be in the default graph.
+    const mayBeCopy = !row.graph && this.namedKeys.has(tripleKey(row));
+    return !this.isIncoming && this.hasMarks && !this.isInferred(row) && !mayBeCopy && isEditable(row);
+  }
+
+  edit(row) {
+    return new ValueEditor(this.iri, row, this.results.rows());
   }
 
   /** Subscribe to the triples, given the result of `fetchLinks`. */
@@ -41,8 +96,8 @@ export class ResourceTriples {
     );
     if (sparql === this.sparql) return;
     this.sparql = sparql;
+    this.inferred.run(buildInferredTriplesQuery(this.iri, this.isIncoming, largeLinks), { isLive: true });
     this.results.run(sparql, { isLive: true });
-    this.placeholder.textContent = `No ${largeLinks.length ? "other " : ""}${this.noun}`;
     this.omitted.replaceChildren(
       ...largeLinks.map(link => {
         const name = shortName(link.property);
@@ -60,8 +115,51 @@ export class ResourceTriples {
     );
   }
 
+  handleRows() {
+    const namedRows = this.results.rows().filter(({ graph }) => graph);
+    this.namedKeys = new Set(namedRows.map(tripleKey));
+    this.updateBlankNodeBar();
+  }
+
+  handleInferredRows() {
+    this.inferredKeys = new Set(
+      this.inferred.rows().map(row => `${findInferredSource(row.graph.value) ?? ""} ${tripleKey(row)}`),
+    );
+    this.display.refresh();
+  }
+
+  updateBlankNodeBar() {
+    const count = this.results.rows().filter(hasBlankSubject).length;
+    this.blankBar.hidden = count <= MAX_SHOWN_BLANK_SUBJECTS;
+    setText(this.blankNote, `${pluralize(count, "reference")} from blank nodes`);
+    setText(this.blankButton, this.showsBlankNodes ? "Hide" : "Show");
+    setText(this.placeholder, `No ${this.omitted.hasChildNodes() || this.hidesBlankNodes ? "other " : ""}${this.noun}`);
+  }
+
+  /** Put the mark of an inferred triple, or the button that edits a value, at the end of a cell. */
+  markRow(row, cell) {
+    const kind = this.isInferred(row) ? "inferred" : this.canEdit(row) ? "editable" : "";
+    let mark = cell.querySelector(".row-mark");
+    if (!mark || cell.dataset.mark !== kind) {
+      mark?.remove();
+      mark = kind && (kind === "inferred" ? createInferredBadge() : this.createEditButton(row));
+      cell.append(...(mark ? [mark] : []));
+      cell.dataset.mark = kind;
+    }
+    if (kind === "editable") this.rowsByButton.set(mark, row);
+  }
+
+  createEditButton({ property }) {
+    const onClick = ({ currentTarget }) => this.edit(this.rowsByButton.get(currentTarget));
+    return iconButton("Pencil", `Edit ${shortName(property.value)}`, onClick, { class: "quiet row-mark needs-update" });
+  }
+
   destroy() {
     this.results.stop();
+    this.inferred.stop();
     this.display.destroy();
   }
 }
+
+const createInferredBadge = () =>
+  el("span", { class: "badge row-mark", title: "The broker infers this from other triples." }, "inferred");

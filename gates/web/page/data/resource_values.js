@@ -7,6 +7,7 @@ import { termText } from "../rdf/term_view.js";
 import { termToTimestamp } from "../rdf/terms.js";
 import { QueryResults } from "../results/query_results.js";
 import { el } from "../ui/dom.js";
+import { iconButton } from "../ui/icons.js";
 import { routeHref } from "../ui/router.js";
 import { buildLatestReadingQuery, buildSeriesQuery, buildValueQuery } from "./resource_queries.js";
 import { MAX_SERIES, isNumberRow, isTimeRow, isUnitRow } from "./series_discovery.js";
@@ -19,16 +20,31 @@ export function findOwnUnit(rows) {
 
 /** Row of cards, each with a value, its unit and its time. */
 export class ResourceValues {
-  /** @param getName Returns the label of the resource. */
-  constructor(iri, getName) {
+  /**
+   * @param getName Returns the label of the resource.
+   * @param properties The ResourceTriples that edits the resource's values.
+   */
+  constructor(iri, getName, properties) {
+    this.properties = properties;
     this.iri = iri;
     this.getName = getName;
     this.resultsByQuery = new Map();
-    this.element = el("dl", { class: "cards resource-values", hidden: true });
+    const click = ({ target }) => {
+      const row = this.findEditableRow(target.closest("button")?.dataset.property);
+      if (row) properties.edit(row);
+    };
+    this.element = el("dl", { class: "cards resource-values", hidden: true, on: { click } });
+  }
+
+  /** Return the row of a property's value, if there is exactly one that the client can edit. */
+  findEditableRow(propertyIri) {
+    const rows = this.rows.filter(row => row.property.value === propertyIri && this.properties.canEdit(row));
+    return rows.length === 1 ? rows[0] : null;
   }
 
   /** Show the numbers among the rows of the resource's properties, and subscribe to the latest reading of each series. */
   show(rows, allSeries) {
+    this.rows = rows;
     this.ownValues = findOwnValues(rows);
     this.latest = allSeries.map(series => ({
       series,
@@ -74,10 +90,18 @@ export class ResourceValues {
     const title = `${this.getName()}: ${name}`;
     const sparql = series ? buildLatestReadingQuery(title, series) : buildValueQuery(title, this.iri, property, unit);
     const href = routeHref("query", queryParameters({ sparql, isLive: true, view: "number" }));
+    const attributes = { class: "quiet needs-update", "data-property": property }; // the list handles the click
+    const changeButton = this.findEditableRow(property) && iconButton("Pencil", `Change ${name}`, null, attributes);
     return el(
       "div",
       {},
-      el("dt", { class: "tools" }, el("span", { class: "spacer" }, name), el("a", { href }, "Pin or notify")),
+      el(
+        "dt",
+        { class: "tools" },
+        el("span", { class: "spacer" }, name),
+        el("a", { href }, "Pin or notify"),
+        changeButton,
+      ),
       el("dd", {}, el("strong", {}, termText(value)), ` ${termText(unit)} `, el("small", {}, error || termText(time))),
     );
   }
@@ -88,7 +112,7 @@ export class ResourceValues {
 }
 
 /** Return a resource's own numbers. Among several numbers, the unit belongs only to the one that is called a value. */
-function findOwnValues(rows) {
+export function findOwnValues(rows) {
   const numbers = [...Map.groupBy(rows.filter(isNumberRow), ({ property }) => property.value).values()]
     .filter(column => column.every(({ value }) => value.value === column[0].value.value))
     .map(([row]) => row);

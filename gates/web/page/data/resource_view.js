@@ -5,7 +5,7 @@
 
 import { requestLabel } from "../rdf/labels.js";
 import { isValidIri } from "../rdf/prefixes.js";
-import { RDF_TYPE, readableName } from "../rdf/query_writer.js";
+import { RDF_TYPE } from "../rdf/query_writer.js";
 import { shortName, termText } from "../rdf/term_view.js";
 import { createStateBadge } from "../results/results_status.js";
 import { throttle } from "../ui/batching.js";
@@ -15,7 +15,7 @@ import { button, el, setText } from "../ui/dom.js";
 import { icon } from "../ui/icons.js";
 import { routeHref } from "../ui/router.js";
 import { ResourceValidation } from "../validation/resource_validation.js";
-import { LinkedSensors, findLinkedSensorsQuery } from "./linked_sensors.js";
+import { LinkedSensors } from "./linked_sensors.js";
 import { Neighborhood } from "./neighborhood.js";
 import { RecordedHistories } from "./recorded_histories.js";
 import { ResourceHistory } from "./resource_history.js";
@@ -23,13 +23,15 @@ import { fetchLinks } from "./resource_queries.js";
 import { classBadge } from "./resource_search.js";
 import { ResourceTriples } from "./resource_triples.js";
 import { ResourceValues, findOwnUnit } from "./resource_values.js";
-import { MAX_SERIES, discoverSeries, isUnitRow } from "./series_discovery.js";
+import { MAX_SERIES, describeSeries, discoverSeries, isUnitRow } from "./series_discovery.js";
 
 // The pause between inspections doubles, because the shape of a busy sensor's data rarely changes.
 const [MIN_PAUSE_MS, MAX_PAUSE_MS] = [1000, 60_000];
 const NO_HISTORY =
   "No history is stored for this resource. To record its values, add a [history.NAME] to the broker’s settings. " +
   "A chart also appears when it has several observations, each with a time and a number.";
+
+const listValues = rows => [...new Set(rows.map(({ value }) => value.value))];
 
 /** Live page of one resource. Its queries and subscriptions end with `destroy()`. */
 export class ResourceView {
@@ -47,7 +49,6 @@ export class ResourceView {
     this.classes = el("span", { class: "tools" });
     this.problem = el("p", { class: "notice error", role: "alert", hidden: true });
     this.note = el("p", { class: "card muted resource-note", hidden: true });
-    this.values = new ResourceValues(iri, () => this.heading.textContent);
     this.history = new ResourceHistory(() => this.heading.textContent);
     this.recordedHistories = new RecordedHistories(iri, {
       getResourceName: () => this.heading.textContent,
@@ -55,9 +56,10 @@ export class ResourceView {
     });
     this.properties = new ResourceTriples(iri, "Properties", false);
     this.references = new ResourceTriples(iri, "References", true);
-    this.sensors = new LinkedSensors();
+    this.values = new ResourceValues(iri, () => this.heading.textContent, this.properties);
+    this.sensors = new LinkedSensors(iri);
     this.diagram = new Neighborhood();
-    this.validation = new ResourceValidation(this.properties.display.table, this.references.display.table);
+    this.validation = new ResourceValidation(this.properties, this.references);
     this.element = el("article", { class: "view resource-view" }, this.createHeader());
     if (!isValidIri(iri)) {
       this.element.append(
@@ -84,7 +86,8 @@ export class ResourceView {
     this.validation.subscribe(iri);
     requestLabel(iri, label => setText(this.heading, label), this.heading);
     this.scheduleRender = throttle(() => this.render(), 100);
-    for (const { results } of [this.properties, this.references]) {
+    for (const { results, inferred } of [this.properties, this.references]) {
+      for (const type of ["rows", "rejected"]) inferred.addEventListener(type, () => this.render());
       results.addEventListener("rows", () => this.render());
       results.addEventListener("state", this.scheduleRender);
       results.addEventListener("change", ({ detail: { added, removed, changed } }) => {
@@ -143,10 +146,10 @@ export class ResourceView {
       );
       for (const { term } of this.series.flatMap(({ dimensions }) => dimensions))
         if (term?.type === "uri") requestLabel(term.value, this.scheduleRender);
-      // The neighbors of a resource with a history are its observations.
-      const sensorsQuery = this.series.length ? null : await findLinkedSensorsQuery([...incoming, ...outgoing], signal);
       signal.throwIfAborted();
-      this.sensors.show(sensorsQuery);
+      // The neighbors that are the resource's own readings are no sensors.
+      const readingLinks = new Set(this.series.map(({ link }) => link));
+      this.sensors.search([...incoming, ...outgoing].filter(link => !readingLinks.has(link)));
       this.error = "";
     } catch (error) {
       this.error = error.message;
@@ -166,23 +169,24 @@ export class ResourceView {
     const { results } = this.properties;
     setText(this.problem, this.error || results.problem || this.references.results.problem);
     this.problem.hidden = !this.problem.textContent;
-    if (!results.hasResults) return;
+    if (!results.hasResults || !this.properties.hasMarks) return;
     const rows = results.rows();
-    const classes = [
-      ...new Set(
-        rows
-          .filter(({ property, value }) => property.value === RDF_TYPE && value.type === "uri")
-          .map(({ value }) => value.value),
-      ),
-    ];
-    if (classes.join() !== this.shownClasses) this.classes.replaceChildren(...classes.map(classBadge));
-    this.shownClasses = classes.join();
+    const typeRows = rows.filter(({ property, value }) => property.value === RDF_TYPE && value.type === "uri");
+    const classes = listValues(typeRows);
+    const inferredTypeRows = new Set(typeRows.filter(row => this.properties.isInferred(row)));
+    const assertedClasses = listValues(typeRows.filter(row => !inferredTypeRows.has(row)));
+    if (assertedClasses.join() !== this.shownClasses) this.classes.replaceChildren(...assertedClasses.map(classBadge));
+    this.shownClasses = assertedClasses.join();
     const allSeries = describeSeries(this.series?.slice(0, MAX_SERIES) ?? [], findOwnUnit(rows));
     this.values.show(rows, allSeries);
     this.history.show(allSeries.filter(({ count }) => count > 1));
     this.history.setTitle(this.recordedHistories.element.hidden ? "History" : "Observations in the dataset");
     this.recordedHistories.setUnit(termText(findOwnUnit(rows)));
-    this.diagram.show(this.iri, rows, this.references.results.rows());
+    this.diagram.show(
+      this.iri,
+      rows.filter(row => !inferredTypeRows.has(row)),
+      this.references.results.rows(),
+    );
     const isSensor =
       allSeries.length > 0 ||
       rows.some(isUnitRow) ||
@@ -213,30 +217,4 @@ export class ResourceView {
       part.destroy();
     this.element.remove();
   }
-}
-
-/** Give each series a name, which may be empty. The resource's own unit applies if all series measure the same thing. */
-function describeSeries(allSeries, ownUnit) {
-  const hasOneQuantity = new Set(allSeries.map(({ link }) => link)).size === allSeries.length;
-  return allSeries.map(series => {
-    const differs = ({ path, term }) =>
-      allSeries.some(({ dimensions }) =>
-        dimensions.some(other => other.path.join() === path.join() && other.term?.value !== term?.value),
-      );
-    const named = series.dimensions.filter(
-      dimension => !dimension.isUnit && (differs(dimension) || /property$/i.test(dimension.path[0])),
-    );
-    const words = [
-      ...(named.length ? named : series.dimensions.filter(differs)).map(({ term }) => termText(term)),
-      ...[series.nameIri, ...series.valuePath]
-        .filter(Boolean)
-        .map(readableName)
-        .filter(name => !["Value", "Result"].includes(name)),
-    ];
-    return {
-      ...series,
-      name: words.filter(Boolean).join(" · "),
-      unit: series.unit ?? (hasOneQuantity ? ownUnit : undefined),
-    };
-  });
 }

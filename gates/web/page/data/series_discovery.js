@@ -12,7 +12,8 @@
 
 import { selectRows } from "../api/broker.js";
 import { COORDINATE_PROPERTY } from "../rdf/query_builder.js";
-import { QueryWriter, RDF_TYPE, group } from "../rdf/query_writer.js";
+import { QueryWriter, RDF_TYPE, group, readableName } from "../rdf/query_writer.js";
+import { termText } from "../rdf/term_view.js";
 import { serializeTerm, termToNumber, termToTimestamp } from "../rdf/terms.js";
 import { unitSymbol } from "../rdf/units.js";
 import { inGraphsOf, linkPattern, pathPattern } from "./resource_queries.js";
@@ -25,7 +26,7 @@ const READING_NAME = /(observation|measurement|reading|value|result|madeBySensor
 const DEVICE_CLASS = /(sensor|device|meter|setpoint|station|equipment)$|brickschema\.org/i;
 const LABEL_PROPERTY = /[#/](label|prefLabel|name|title)$/;
 const DIMENSION_PROPERTY = /(property|parameter|metric|quantity|kind|sensor|madeBy|featureOfInterest)$/i;
-const UNIT_PROPERTY = /[#/:]((has)?units?(Code|Text|OfMeasure)?|uom|isMeasuredIn)$/i;
+export const UNIT_PROPERTY = /[#/:]((has)?units?(Code|Text|OfMeasure)?|uom|isMeasuredIn)$/i;
 const STATIC_TIME_PROPERTY = /(install|commission|calibrat|manufactur|built|birth|expir)[^#/]*$/i;
 
 // These take a row of { property, value }.
@@ -167,6 +168,32 @@ async function fetchSeries(link, { valuePath, timeRow, dimensionRows }, signal) 
       hasDates: !timeRow.value.value.includes("T"),
       count: Number(row.count.value),
       spanMs: termToTimestamp(row.last) - termToTimestamp(row.first),
+    };
+  });
+}
+
+/** Give each series a name, which may be empty. The resource's own unit applies if all series measure the same thing. */
+export function describeSeries(allSeries, ownUnit) {
+  const hasOneQuantity = new Set(allSeries.map(({ link }) => link)).size === allSeries.length;
+  return allSeries.map(series => {
+    const differs = ({ path, term }) =>
+      allSeries.some(({ dimensions }) =>
+        dimensions.some(other => other.path.join() === path.join() && other.term?.value !== term?.value),
+      );
+    const named = series.dimensions.filter(
+      dimension => !dimension.isUnit && (differs(dimension) || /property$/i.test(dimension.path[0])),
+    );
+    const words = [
+      ...(named.length ? named : series.dimensions.filter(differs)).map(({ term }) => termText(term)),
+      ...[series.nameIri, ...series.valuePath]
+        .filter(Boolean)
+        .map(readableName)
+        .filter(name => !["Value", "Result"].includes(name)),
+    ];
+    return {
+      ...series,
+      name: words.filter(Boolean).join(" · "),
+      unit: series.unit ?? (hasOneQuantity ? ownUnit : undefined),
     };
   });
 }

@@ -4,6 +4,7 @@ import { isValidIri } from "./prefixes.js";
 
 const INFERRED_GRAPH = "urn:triplewire:inferred";
 const REPORT_GRAPH = "urn:triplewire:report";
+export const DASHBOARDS_GRAPH = "urn:triplewire:dashboards"; // written by the page, and no part of the user's data
 
 // Matches `name` and `name:G`, but not `names`.
 const isOfKind = (variable, name) => `STRSTARTS(CONCAT(STR(${variable}), ":"), "${name}:")`;
@@ -12,13 +13,28 @@ const isOfKind = (variable, name) => `STRSTARTS(CONCAT(STR(${variable}), ":"), "
 export const REPORT_FILTER = `FILTER(${isOfKind("?report", REPORT_GRAPH)})`;
 
 /** Filter that keeps only the user's own graphs in ?graph. An inferred graph only repeats triples of its source. */
-export const DATA_GRAPH_FILTER = `FILTER(isBlank(?graph) || !(${isOfKind("?graph", REPORT_GRAPH)} || ${isOfKind("?graph", INFERRED_GRAPH)}))`;
+export const DATA_GRAPH_FILTER = `FILTER(isBlank(?graph) || !(${isOfKind("?graph", REPORT_GRAPH)} || ${isOfKind("?graph", INFERRED_GRAPH)} || ?graph = <${DASHBOARDS_GRAPH}>))`;
+
+/** Write a filter that keeps only inferred graphs in a variable. */
+export const filterInferredGraphs = variable => `FILTER(${isOfKind(variable, INFERRED_GRAPH)})`;
+
+/** Return the IRI of the inferred graph of a named graph, or of the default graph if `source` is null. */
+export function nameInferredGraph(source) {
+  if (!source) return INFERRED_GRAPH;
+  const encode = character => `%${character.charCodeAt(0).toString(16).toUpperCase()}`;
+  return `${INFERRED_GRAPH}:${source.includes("[") ? encodeURIComponent(source).replace(/[!'()*]/g, encode) : source}`;
+}
 
 export const isReport = name => `${name}:`.startsWith(`${REPORT_GRAPH}:`) && isValidIri(name);
 
 /** Return the IRI of the graph that a report is about, or null for the default graph. */
-export function findReportSource(report) {
-  const suffix = report.slice(REPORT_GRAPH.length + 1);
+export const findReportSource = report => findSource(report, REPORT_GRAPH);
+
+/** Return the IRI of the graph whose inferred triples a graph lists, or null for the default graph. */
+export const findInferredSource = graph => findSource(graph, INFERRED_GRAPH);
+
+function findSource(name, kind) {
+  const suffix = name.slice(kind.length + 1);
   if (suffix === "") return null;
   try {
     return suffix.includes(":") ? suffix : decodeURIComponent(suffix); // an IRI with an IPv6 address is encoded

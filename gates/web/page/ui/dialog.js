@@ -35,7 +35,8 @@ export function confirmDialog({ title, content, action, isDestructive = false, o
 
 const actionRow = (...buttons) => el("div", { class: "tools dialog-actions" }, ...buttons);
 
-function openDialog(title, ...content) {
+/** Show content in a dialog that has its own buttons. Return the dialog. */
+export function openDialog(title, ...content) {
   const dialog = el("dialog", { "aria-label": title }, el("h2", {}, title), ...content);
   const close = () => dialog.close();
   addEventListener("popstate", close); // the user follows a link in the dialog, or goes back

@@ -15,7 +15,7 @@ const SHOWN_TERMS = ["severity", "message", "report", "inversePath", "value"];
 
 /** Section with the live results whose focus node is a resource. It is hidden while there are none. */
 export class ResourceValidation {
-  /** @param propertiesTable, referencesTable The ResultsTables of the triples that have the resource as subject and as object. */
+  /** @param propertiesTable, referencesTable The ResourceTriples that have the resource as subject and as object. */
   constructor(propertiesTable, referencesTable) {
     this.tables = [propertiesTable, referencesTable];
     this.current = []; // the worst first
@@ -69,7 +69,7 @@ export class ResourceValidation {
     );
     this.list.hidden = distinct.length === 0;
     this.element.hidden = this.list.hidden && !this.results.error;
-    for (const { grid } of this.tables) grid.refresh();
+    for (const { display } of this.tables) display.table.grid.refresh();
   }
 
   /** Put the worst severity of a triple's results into a cell. A result without a value concerns all values. */

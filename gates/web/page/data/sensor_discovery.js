@@ -1,0 +1,100 @@
+// Discovery of the sensors that belong to a resource, such as a room or a device.
+//
+// Candidates are the resource's neighbors, and the points of its *holders*: the zones that it is part of, the equipment
+// that feeds it or those zones, and the devices and observable properties that it has. A candidate is a sensor if it has
+// a value or readings, or if its class says so. Every query starts from known resources, and has a limit.
+
+import { selectRows } from "../api/broker.js";
+import { RDF_TYPE } from "../rdf/query_writer.js";
+import { inAnyGraph } from "./dataset_statistics.js";
+
+export const VALUE_PROPERTY = /(value|reading)$/i;
+const MAX_CANDIDATES = 200;
+const MAX_LINKS = 10;
+const MAX_HOLDERS = 10;
+const PREFIXES = `PREFIX brick: <https://brickschema.org/schema/Brick#> PREFIX rec: <https://w3id.org/rec#>
+  PREFIX sosa: <http://www.w3.org/ns/sosa/> PREFIX ssn: <http://www.w3.org/ns/ssn/>
+  PREFIX saref: <https://saref.etsi.org/core/>`;
+const FEEDER_PATHS = ["brick:isFedBy", "^brick:feeds", "rec:isFedBy", "^rec:feeds"];
+const POINT_PATHS = [
+  "brick:hasPoint|^brick:isPointOf|rec:hasPoint|^rec:isPointOf",
+  "sosa:hosts|^sosa:isHostedBy|sosa:isObservedBy|^sosa:observes|ssn:hasSubSystem",
+  "saref:consistsOf|saref:isMeasuredByDevice|^saref:measuresProperty",
+];
+const READING_PATH = `sosa:madeObservation|^sosa:madeBySensor|brick:lastKnownValue
+  |saref:makesMeasurement|^saref:measurementMadeBy|saref:madeExecution|^saref:madeBy`;
+// The local names of links from a resource, in any vocabulary. ^ marks an incoming link.
+const TO_WHOLE = /^(isPartOf|\^hasPart)$/;
+const TO_FED = /^(feeds|\^isFedBy)$/;
+const TO_FEEDER = /^(isFedBy|\^feeds)$/;
+const TO_CONTENT =
+  /^(isLocationOf|contains|hosts|hasProperty|\^(hasLocation|locatedIn|isContainedIn|isHostedBy|isPropertyOf))$/;
+const TO_POINT = /^(hasPoint|\^isPointOf)$/;
+
+const nameLink = ({ property, isIncoming }) => (isIncoming ? "^" : "") + property.replace(/^.*[#/:]/, "");
+const writePath = ({ property, isIncoming }) => `${isIncoming ? "^" : ""}<${property}>`;
+const exists = pattern => `EXISTS { ${inAnyGraph(pattern)} }`;
+const hasClass = (variable, regex) => exists(`${variable} a ?class FILTER(REGEX(STR(?class), "${regex}", "i"))`);
+
+/**
+ * Fetch the sensors of a resource, given the results of `fetchLinks`. Those with values come first.
+ *
+ * Each is { iri, holder, hasValue, hasReadings }. `holder` is the IRI of the holder, or undefined for a neighbor.
+ */
+export async function discoverSensors(iri, allLinks, signal) {
+  const links = allLinks.filter(
+    ({ leadsToNodes, count, property }) => leadsToNodes && count <= MAX_CANDIDATES && property !== RDF_TYPE,
+  );
+  const findPaths = pattern => links.filter(link => pattern.test(nameLink(link))).map(writePath);
+  const findHolders = async (starts, paths, condition = "true") =>
+    (await follow(starts, paths, condition, MAX_HOLDERS, signal)).map(({ to }) => to.value);
+  const zones = await findHolders([iri], findPaths(TO_WHOLE), hasClass("?to", "zone$"));
+  // The air handler that feeds a VAV box is no part of that box.
+  const isFedSpace = findPaths(TO_FEEDER).length > 0 && findPaths(TO_FED).length === 0;
+  const feeders = await findHolders(isFedSpace ? [iri, ...zones] : zones, FEEDER_PATHS);
+  const holders = [...zones, ...feeders, ...(await findHolders([iri], findPaths(TO_CONTENT)))];
+  const neighborPaths = [...new Set([...findPaths(TO_POINT), ...links.map(writePath)])].slice(0, MAX_LINKS);
+  const candidates = [
+    ...(await follow(holders, POINT_PATHS, "true", MAX_CANDIDATES, signal)),
+    ...(await follow([iri], neighborPaths, "true", MAX_CANDIDATES, signal)),
+  ];
+  const holdersBySensor = new Map(
+    candidates.map(({ from, to }) => [to.value, from.value === iri ? undefined : from.value]),
+  );
+  holdersBySensor.delete(iri);
+  const sensors = await selectSensors([...holdersBySensor.keys()], signal);
+  return sensors.map(sensor => ({ ...sensor, holder: holdersBySensor.get(sensor.iri) }));
+}
+
+/** Fetch rows of { from, to } for the resources to which any of the property paths lead from any of some IRIs. */
+function follow(starts, paths, condition, limit, signal) {
+  if (starts.length === 0 || paths.length === 0) return [];
+  const branches = starts.map(iri => `{ ${inAnyGraph(`<${iri}> ${paths.join("|")} ?to`)} BIND(<${iri}> AS ?from) }`);
+  return selectRows(
+    `${PREFIXES} SELECT DISTINCT ?from ?to { ${branches.join(" UNION ")} FILTER(isIRI(?to) && ${condition}) } LIMIT ${limit}`,
+    signal,
+  );
+}
+
+async function selectSensors(iris, signal) {
+  if (iris.length === 0) return [];
+  const valuePattern = `?sensor ?property ?value
+    FILTER(isLiteral(?value) && REGEX(STR(?property), "${VALUE_PROPERTY.source}", "i"))`;
+  const rows = await selectRows(
+    `${PREFIXES} SELECT ?sensor ?hasValue ?hasReadings {
+      VALUES ?sensor { ${iris.map(iri => `<${iri}>`).join(" ")} }
+      BIND(${exists(`?sensor ${READING_PATH} ?reading`)} AS ?hasReadings)
+      BIND(${exists(valuePattern)} AS ?hasValue)
+      FILTER(?hasValue || ?hasReadings || ${hasClass("?sensor", "(sensor|setpoint|[^a]meter|Brick#Point)$")})
+      FILTER(!${hasClass("?sensor", "(observation|measurement)$")})
+    } ORDER BY DESC(?hasValue || ?hasReadings) ?sensor`,
+    signal,
+  );
+  return rows
+    .filter(({ sensor }) => sensor)
+    .map(({ sensor, hasValue, hasReadings }) => ({
+      iri: sensor.value,
+      hasValue: hasValue.value === "true",
+      hasReadings: hasReadings.value === "true",
+    }));
+}

@@ -1,0 +1,183 @@
+// The dialog that replaces one literal of a resource.
+//
+// The update has the old triple in its WHERE clause, so the broker changes nothing if that triple is gone. Only then
+// does the page read the property again, to tell the user what has taken its place.
+
+import { selectRows, sendUpdate } from "../api/broker.js";
+import { mayWriteGraph } from "../api/session.js";
+import { validateLexicalForm } from "../rdf/datatypes.js";
+import { nameInferredGraph } from "../rdf/derived_graphs.js";
+import { clearLabelCache } from "../rdf/labels.js";
+import { termText } from "../rdf/term_view.js";
+import { XSD, serializeTerm } from "../rdf/terms.js";
+import { dropdown, field } from "../ui/controls.js";
+import { openDialog } from "../ui/dialog.js";
+import { button, el, preventOverlap, setText, statusLine } from "../ui/dom.js";
+import { showToast } from "../ui/toast.js";
+import { createRefusalList } from "../validation/refusal.js";
+
+const MAX_SINGLE_LINE_CHARACTERS = 80;
+const DURATION = /^-?P(?=.)(\d+Y)?(\d+M)?(\d+D)?(T(?=.)(\d+H)?(\d+M)?(\d+(\.\d+)?S)?)?$/;
+// datatype: what the user must enter
+const EXPECTED_INPUTS = new Map(
+  [
+    [["integer", "int", "long"], "a whole number"],
+    [["decimal", "double", "float"], "a number such as 21.5"],
+    [["dateTime", "dateTimeStamp"], "a time such as 2026-05-01T17:30:00Z"],
+    [["date"], "a date such as 2026-05-01"],
+    [["time"], "a time of day such as 17:30:00"],
+    [["duration", "dayTimeDuration"], "a duration such as PT15M"],
+  ].flatMap(([names, text]) => names.map(name => [XSD + name, text])),
+);
+
+/** Return whether the client can replace the value of an asserted row of { property, value, graph }. */
+export const isEditable = ({ value, graph }) =>
+  value.type === "literal" && graph?.type !== "bnode" && mayWriteGraph(graph?.value ?? "");
+
+/** Dialog for one row of a resource's properties. It opens when it is created. */
+export class ValueEditor {
+  /** @param rows All rows of the resource, which tell a new value of the property from its other values. */
+  constructor(iri, row, rows) {
+    this.subject = { type: "uri", value: iri };
+    this.property = row.property;
+    this.graph = row.graph?.value ?? null;
+    this.expected = row.value;
+    this.knownValues = rows
+      .filter(({ property, graph }) => property.value === row.property.value && graph?.value === row.graph?.value)
+      .map(({ value }) => serializeTerm(value));
+    this.input = createInput(row.value);
+    this.hint = el("small", { id: "value-hint" });
+    this.status = statusLine();
+    this.refusal = createRefusalList(this.status);
+    const saveButton = el("button", { class: "primary" }, "Save");
+    const save = preventOverlap(saveButton, () => this.save());
+    const submit = event => {
+      event.preventDefault();
+      save();
+    };
+    const form = el(
+      "form",
+      { class: "value-editor", on: { submit } },
+      el("p", { class: "muted" }, termText(this.subject)),
+      field("New value", this.input),
+      this.hint,
+      this.status.element,
+      this.refusal.element,
+      el(
+        "div",
+        { class: "tools dialog-actions" },
+        button("Cancel", () => this.dialog.close()),
+        saveButton,
+      ),
+    );
+    this.dialog = openDialog(`Edit ${termText(row.property)}`, form);
+    this.input.select?.();
+    this.showHint();
+  }
+
+  showHint() {
+    const { datatype, "xml:lang": language } = this.expected;
+    const kind = EXPECTED_INPUTS.get(datatype) ?? (datatype && `a value of the type ${termText(toIri(datatype))}`);
+    const hint = `Enter ${kind ?? (language ? `a text in the language “${language}”` : "a text")}.`;
+    setText(this.hint, this.graph ? `${hint} It is stored in the graph ${this.graph}.` : hint);
+  }
+
+  async save() {
+    this.refusal.clear();
+    this.status.show("");
+    try {
+      const value = { ...this.expected, value: checkInput(this.input.value, this.expected.datatype) };
+      const { hasChanged, added } = await sendUpdate(this.buildUpdate(value));
+      // A remote store does not report what it has changed.
+      if (hasChanged && added !== undefined) this.finish("Saved.");
+      else await this.explainOutcome(value, hasChanged);
+    } catch (error) {
+      if (error.status === 403) this.status.show(`You may not change this value: ${error.message}`, true);
+      else this.refusal.showError(error);
+    }
+    this.input.focus();
+  }
+
+  finish(message) {
+    clearLabelCache();
+    this.dialog.close();
+    showToast(message);
+  }
+
+  writeTriple(object) {
+    return `${serializeTerm(this.subject)} ${serializeTerm(this.property)} ${object}`;
+  }
+
+  inGraph(pattern) {
+    return this.graph ? `GRAPH <${this.graph}> { ${pattern} }` : pattern;
+  }
+
+  /** Write the pattern for a value that is asserted, and not only inferred. */
+  matchAsserted(object) {
+    const triple = this.writeTriple(object);
+    return `${this.inGraph(triple)} FILTER NOT EXISTS { GRAPH <${nameInferredGraph(this.graph)}> { ${triple} } }`;
+  }
+
+  buildUpdate(value) {
+    const [oldObject, newObject] = [this.expected, value].map(serializeTerm);
+    return `DELETE { ${this.inGraph(this.writeTriple(oldObject))} }
+      INSERT { ${this.inGraph(this.writeTriple(newObject))} }
+      WHERE { ${this.matchAsserted(oldObject)} }`;
+  }
+
+  /** Close the dialog if the property has the wanted value. Otherwise show what someone else has written. */
+  async explainOutcome(wanted, mayHaveChanged) {
+    const rows = await selectRows(
+      `SELECT ?value (?value = ${serializeTerm(wanted)} AS ?isWanted) { ${this.matchAsserted("?value")} } LIMIT 1000`,
+    );
+    const isExpected = ({ value }) => serializeTerm(value) === serializeTerm(this.expected);
+    const newRows = rows.filter(row => isExpected(row) || !this.knownValues.includes(serializeTerm(row.value)));
+    if (newRows.some(({ isWanted }) => isWanted?.value === "true"))
+      return void this.finish(mayHaveChanged ? "Saved." : "It already has this value.");
+    if (newRows.length === 1 && newRows[0].value.type === "literal") {
+      this.expected = newRows[0].value;
+      this.showHint();
+      throw new Error(
+        `Not saved: someone else has changed this value to “${this.expected.value}”. Save again to replace it.`,
+      );
+    }
+    const values = newRows.slice(0, 5).map(({ value }) => `“${termText(value)}”`);
+    throw new Error(
+      `Not saved: someone else has ${values.length ? `replaced this value with ${values.join(", ")}` : "removed this value"}.`,
+    );
+  }
+}
+
+const toIri = value => ({ type: "uri", value });
+
+function createInput({ value, datatype }) {
+  const attributes = { autofocus: true, "aria-describedby": "value-hint" };
+  if (datatype === `${XSD}boolean`)
+    return dropdown(
+      ["true", "false"].map(text => [text, text]),
+      ["true", "1"].includes(value) ? "true" : "false",
+      attributes,
+    );
+  if (/[\r\n]/.test(value) || value.length > MAX_SINGLE_LINE_CHARACTERS)
+    return el("textarea", { ...attributes, rows: 5 }, value);
+  return el("input", { ...attributes, value, autocomplete: "off" });
+}
+
+/** Return the lexical form for what the user has typed, or throw if the datatype does not allow it. */
+function checkInput(text, datatype) {
+  const expectedInput = EXPECTED_INPUTS.get(datatype);
+  if (expectedInput === undefined) return validateLexicalForm(text, datatype);
+  const trimmed = text.trim();
+  try {
+    validateLexicalForm(trimmed, datatype);
+    if (/duration$/i.test(datatype) ? DURATION.test(trimmed) : hasNoImpossibleDay(trimmed)) return trimmed;
+  } catch {
+    /* the message below is clearer than the name of a datatype */
+  }
+  throw new Error(`Not saved: ${trimmed ? `“${trimmed}”` : "an empty value"} is not ${expectedInput}.`);
+}
+
+function hasNoImpossibleDay(text) {
+  const [date] = /^\d{4}-\d\d-\d\d/.exec(text) ?? [];
+  return date === undefined || new Date(date).toISOString().startsWith(date);
+}

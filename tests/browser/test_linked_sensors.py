@@ -1,0 +1,89 @@
+"""The present values of sensors on the page of a room or a device."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+from browser.actions import post_update
+from browser.audit import audit_on_desktop_and_phone
+from browser.test_resource import PROLOGUE, assert_incremental, open_resource, subscribed_queries
+from playwright.sync_api import expect
+from support.pages import until_handled
+
+pytestmark = pytest.mark.slow
+OWN_VALUE = "hq:s hq:value VALUE ; brick:hasUnit unit:DEG_C"
+OBSERVATION = """[] sosa:madeBySensor hq:s ; sosa:resultTime "2020-05-01T00:00:VALUEZ"^^xsd:dateTime ;
+    sosa:hasResult [ qudt:numericValue VALUE ; qudt:unit unit:DEG_C ]"""
+# name: how the sensor belongs to the room, and one of its readings
+MODELS = {
+    "brick, of the zone": ("hq:room brick:isPartOf hq:z . hq:z a brick:HVAC_Zone ; brick:hasPoint hq:s", OWN_VALUE),
+    "brick, of the zone's VAV": (
+        "hq:z a brick:HVAC_Zone ; brick:hasPart hq:room . hq:vav brick:feeds hq:z ; brick:hasPoint hq:s",
+        OBSERVATION,
+    ),
+    "brick, of the room's VAV": (
+        "hq:room brick:isFedBy hq:vav . hq:s brick:isPointOf hq:vav ; brick:hasUnit unit:DEG_C",
+        'hq:s brick:lastKnownValue [ brick:value VALUE ; brick:timestamp "2020-05-01T00:00:VALUEZ"^^xsd:dateTime ]',
+    ),
+    "sosa": ("hq:room sosa:hosts hq:s", OBSERVATION),
+    "saref": (
+        "hq:device hq:isContainedIn hq:room ; saref:consistsOf hq:s",
+        """hq:s saref:makesMeasurement [ saref:hasValue VALUE ; saref:isMeasuredIn unit:DEG_C ;
+            saref:hasTimestamp "2020-05-01T00:00:VALUEZ"^^xsd:dateTime ]""",
+    ),
+    "plain": ('hq:s a hq:Thermometer ; hq:in hq:room ; hq:unit "°C"', "hq:s hq:temperature VALUE"),
+    "named graph": ("GRAPH hq:model { hq:s brick:isPointOf hq:room }", f"GRAPH hq:values {{ {OWN_VALUE} }}"),
+}
+
+
+def sensors(page):
+    return page.get_by_role("region", name="Sensors").get_by_role("listitem")
+
+
+def insert(broker, triples):
+    post_update(broker, f"{PROLOGUE} INSERT DATA {{ {triples} }}")
+
+
+@pytest.mark.parametrize("model", MODELS)
+def test_room_shows_the_live_value_of_its_sensor(page, empty_broker, model):
+    links, reading = MODELS[model]
+    insert(empty_broker, f"{links} . {reading.replace('VALUE', '21')}")
+    open_resource(page, "room")
+    expect(sensors(page)).to_contain_text(["21 °C"])
+    post_update(
+        empty_broker,
+        f"""{PROLOGUE} DELETE WHERE {{ hq:s ?p 21 }} ; DELETE WHERE {{ GRAPH ?g {{ hq:s ?p 21 }} }} ;
+        INSERT DATA {{ {reading.replace("VALUE", "22")} }}""",
+    )
+    expect(sensors(page)).to_contain_text(["22 °C"])
+    expect(sensors(page)).to_have_count(1)
+    assert_incremental(empty_broker)
+
+
+def test_sensors_of_the_floor_and_of_the_air_handler_are_left_out(page, empty_broker, axe):
+    insert(
+        empty_broker,
+        """hq:room brick:isPartOf hq:floor, hq:zone . hq:zone a brick:HVAC_Zone .
+        hq:ahu brick:feeds hq:vav ; brick:hasPoint hq:supply . hq:supply hq:value 14 .
+        hq:floor a brick:Floor ; brick:hasPoint hq:power . hq:power hq:value 900 .
+        hq:vav brick:feeds hq:zone ; brick:hasPoint hq:flow, hq:temperature .
+        hq:flow a brick:Air_Flow_Sensor . hq:temperature hq:value "<b>warm</b>" """,
+    )
+    for name, suffix in (("vav", ""), ("room", "via vav")):
+        open_resource(page, name)
+        expect(sensors(page)).to_have_text(
+            [re.compile(rf"temperature<b>warm</b>\s*{suffix}$"), f"flowNo value{suffix}"]
+        )
+    insert(empty_broker, "hq:flow hq:value 120")
+    expect(sensors(page).last).to_contain_text("120")
+    audit_on_desktop_and_phone(page, axe, "sensors")
+
+
+def test_number_of_sensors_is_bounded_and_their_subscriptions_end_with_the_page(page, empty_broker):
+    insert(empty_broker, " ".join(f"hq:s{n} brick:isPointOf hq:room ; hq:value {n} ." for n in range(150)))
+    open_resource(page, "room")
+    expect(sensors(page).locator("strong")).to_have_count(24)
+    expect(page.get_by_role("region", name="Sensors")).to_contain_text("Only the first 24")
+    page.get_by_role("link", name="All data").click()
+    until_handled(page, lambda: not subscribed_queries(empty_broker))

@@ -1,0 +1,202 @@
+"""Editing a value on a resource's page."""
+
+from __future__ import annotations
+
+import json
+import re
+from urllib.parse import quote
+
+import httpx
+import pytest
+from browser.actions import click_button, post_update, select_tab
+from browser.audit import audit_on_desktop_and_phone
+from playwright.sync_api import expect
+from support.pages import open_page
+from support.running import RunningBroker
+from support.secured import SecuredBroker
+from support.stores import EX
+from support.validation import PROLOGUE, write_shapes
+
+from triplewire.gates.web.assets import load_page_assets
+
+pytestmark = pytest.mark.slow
+EXPECTED_CONSOLE_ERRORS = ("Failed to load resource",)
+XSD = "http://www.w3.org/2001/XMLSchema#"
+SHAPES = """:Shape sh:targetClass :Setpoint ;
+    sh:property [ sh:path :value ; sh:maxInclusive 30 ; sh:message "A setpoint is at most 30 °C" ] ."""
+SETPOINT = """:s a :Setpoint ; rdfs:label "Kitchen setpoint"@en ; :value 21.5 ;
+    :unit <http://qudt.org/vocab/unit/DEG_C> ."""
+
+
+@pytest.fixture(scope="module")
+def broker(tmp_path_factory):
+    """Start a broker that infers in all graphs, and refuses invalid setpoints."""
+    shapes = write_shapes(tmp_path_factory.mktemp("shapes"), SHAPES)
+    settings = f"validation.shapes={shapes} validation.refuse=true inference.rules=rdfs-plus inference.graphs=*"
+    running = RunningBroker.start(*(f"--set={setting}" for setting in settings.split()))
+    yield running
+    running.stop()
+
+
+@pytest.fixture
+def open_with(shared_page, broker):
+    """Return a function that replaces the dataset, and opens the page of :s."""
+
+    def open_resource(triples):
+        shared_page.keyboard.press("Escape")
+        select_tab(shared_page, "Query")
+        post_update(broker, f"{PROLOGUE} DROP ALL ; INSERT DATA {{ {triples} }}")
+        shared_page.evaluate("hash => { location.hash = hash }", f"data?thing={quote(EX)}s")
+        return shared_page
+
+    return open_resource
+
+
+def read_values(broker, pattern=":s :value ?value"):
+    response = httpx.get(f"{broker.http}/query", params={"query": f"{PROLOGUE} SELECT * {{ {pattern} }}"}, timeout=30)
+    return [row["value"] for row in response.json()["results"]["bindings"]]
+
+
+def decimal(text):
+    return {"type": "literal", "value": text, "datatype": f"{XSD}decimal"}
+
+
+def save(page, text):
+    page.get_by_label("New value").fill(text)
+    click_button(page, "Save")
+
+
+def message(page):
+    return page.get_by_role("dialog").locator("output")
+
+
+def test_setpoint_is_checked_validated_and_saved_with_its_datatype(open_with, broker, axe):
+    page = open_with(SETPOINT)
+    click_button(page, "Change Value")
+    expect(page.get_by_label("New value")).to_have_value("21.5")
+    save(page, "22,5")
+    expect(message(page)).to_contain_text("not a number")
+    save(page, "35")
+    expect(page.get_by_role("list", name="Violations")).to_contain_text("A setpoint is at most 30 °C")
+    audit_on_desktop_and_phone(page, axe, "edit-refused")
+    assert read_values(broker) == [decimal("21.5")]
+    save(page, " 23 ")
+    expect(page.get_by_role("dialog")).to_be_hidden()
+    expect(page.locator(".resource-values dd")).to_have_text("23 °C")
+    assert read_values(broker) == [decimal("23")]
+    click_button(page, "Edit value")
+    save(page, "23.0")
+    expect(page.locator("#toast")).to_contain_text("already")
+
+
+def test_change_by_someone_else_is_shown_and_replaced_only_by_a_second_save(open_with, broker, axe):
+    page = open_with(SETPOINT)
+    click_button(page, "Edit value")
+    post_update(broker, f"{PROLOGUE} DELETE DATA {{ :s :value 21.5 }} ; INSERT DATA {{ :s :value 19.5 }}")
+    save(page, "24")
+    expect(message(page)).to_contain_text("“19.5”")
+    audit_on_desktop_and_phone(page, axe, "edit")
+    assert read_values(broker) == [decimal("19.5")]
+    click_button(page, "Save")
+    expect(page.get_by_role("dialog")).to_be_hidden()
+    assert read_values(broker) == [decimal("24")]
+
+
+@pytest.mark.parametrize(
+    "change",
+    ["DELETE DATA { :s :value 1 }", "DELETE DATA { :s :value 1 } ; INSERT DATA { :s :exact 1 }"],
+    ids=["removed", "now only inferred"],
+)
+def test_value_that_is_no_longer_asserted_is_not_replaced(open_with, broker, change):
+    page = open_with(":exact rdfs:subPropertyOf :value . :s :value 1, 2")
+    page.get_by_role("button", name="Edit value", exact=True).first.click()
+    post_update(broker, PROLOGUE + change)
+    before = read_values(broker)
+    save(page, "3")
+    expect(message(page)).to_contain_text("removed this value")
+    assert read_values(broker) == before
+
+
+def test_text_keeps_its_language_and_graph_and_stays_text(open_with, broker):
+    page = open_with('GRAPH :g { :s :note "old"@de }')
+    for text in ('<img src=x> " } } ; DROP ALL # \\u0022 \\', "plain"):
+        click_button(page, "Edit note")
+        save(page, text)
+        expect(page.get_by_role("dialog")).to_be_hidden()
+        expect(page.get_by_role("table", name="Properties")).to_contain_text(text)
+        assert read_values(broker, "GRAPH :g { :s :note ?value }") == [
+            {"type": "literal", "value": text, "xml:lang": "de"}
+        ]
+    assert read_values(broker, ":s :note ?value") == []
+
+
+@pytest.mark.parametrize(
+    "case",
+    [
+        ("integer", "1", "1.5", "-2"),
+        ("date", "2026-01-01", "2026-02-30", "2026-02-28"),
+        ("duration", "PT1M", "5 minutes", "PT5M"),
+    ],
+)
+def test_input_must_fit_the_datatype(open_with, broker, case):
+    datatype, old, invalid, new = case
+    page = open_with(f":s :value {json.dumps(old)}^^<{XSD}{datatype}>")
+    click_button(page, "Edit value")
+    save(page, invalid)
+    expect(message(page)).to_contain_text(f"“{invalid}” is not")
+    save(page, new)
+    expect(page.get_by_role("dialog")).to_be_hidden()
+    assert read_values(broker) == [{"type": "literal", "value": new, "datatype": XSD + datatype}]
+
+
+@pytest.mark.parametrize("graph", ["", "GRAPH :g", "GRAPH <http://[::1]/g(1)>"])
+def test_inferred_fact_appears_once_with_a_mark_and_cannot_be_edited(open_with, broker, graph):
+    schema = ":Room rdfs:subClassOf :Space . :exact rdfs:subPropertyOf :value . :in owl:inverseOf :has ."
+    page = open_with(
+        f"{schema} {graph} {{ :s a :Room ; :exact 5 ; :in :house }}"
+        if graph
+        else f"{schema} :s a :Room ; :exact 5 ; :in :house"
+    )
+    table = page.get_by_role("table", name="Properties")
+    values = table.locator("tr:not(.gap):not(.removed) td:nth-child(2)")
+    expect(values).to_have_text(["5", "house", "Room", "Spaceinferred", "5inferred"])
+    expect(page.get_by_role("table", name="References").locator("td:nth-child(2)")).to_have_text(["hasinferred"])
+    expect(page.locator(".resource-view .view-header .class-badge")).to_have_text(["Room"])
+    expect(table.get_by_role("button", name="Edit")).to_have_count(1)
+    click_button(page, "Edit exact")
+    save(page, "6")
+    expect(values).to_have_text(["6", "house", "Room", "Spaceinferred", "6inferred"])
+    triple = f"{graph} {{ :s a :Space }}" if graph else ":s a :Space"
+    post_update(broker, f"{PROLOGUE} INSERT DATA {{ {triple} }}")
+    expect(values).to_have_text(["6", "house", "Room", "Space", "6inferred"])
+    expect(page.locator(".resource-view .view-header .class-badge")).to_have_text(["Room", "Space"])
+
+
+def test_viewer_has_no_button_and_the_broker_refuses_the_edit(browser, tmp_path):
+    permissions = """[clients.all]\nscopes = ["update", "query"]\nread = ["*"]\nwrite = ["*"]
+        [clients.viewer]\nscopes = ["query", "subscribe"]\nread = ["*"]"""
+    with SecuredBroker(tmp_path, permissions=permissions) as secured:
+        secured.update(f"{PROLOGUE} INSERT DATA {{ {SETPOINT} }}").raise_for_status()
+        url = secured.running.https
+        with open_page(browser, url, "login", expected=EXPECTED_CONSOLE_ERRORS, ignore_https_errors=True) as page:
+            page.get_by_label("Client ID").fill("viewer")
+            page.get_by_label("Secret", exact=True).fill(secured.secret("viewer"))
+            click_button(page, "Log in")
+            expect(page.locator("#user")).to_contain_text("viewer")
+            page.evaluate("hash => { location.hash = hash }", f"data?thing={quote(EX)}s")
+            expect(page.locator(".resource-values dd")).to_have_text("21.5 °C")
+            expect(page.locator(".resource-view").get_by_role("button", name=re.compile("Edit|Change"))).to_have_count(
+                0
+            )
+            page.evaluate(
+                "async ([module, iri, row]) => { new (await import(module)).ValueEditor(iri, row, [row]) }",
+                [
+                    f"{load_page_assets().base_url_path}/data/value_editor.js",
+                    f"{EX}s",
+                    {"property": {"type": "uri", "value": f"{EX}value"}, "value": decimal("21.5")},
+                ],
+            )
+            save(page, "25")
+            expect(message(page)).to_contain_text("You may not")
+        response = secured.http.get("/query", params={"query": "ASK { ?s ?p 21.5 }"}, headers=secured.headers())
+        assert response.json()["boolean"]
