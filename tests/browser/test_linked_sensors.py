@@ -26,7 +26,7 @@ MODELS = {
         "hq:room brick:isFedBy hq:vav . hq:s brick:isPointOf hq:vav ; brick:hasUnit unit:DEG_C",
         'hq:s brick:lastKnownValue [ brick:value VALUE ; brick:timestamp "2020-05-01T00:00:VALUEZ"^^xsd:dateTime ]',
     ),
-    "sosa": ("hq:room sosa:hosts hq:s", OBSERVATION),
+    "sosa": ("hq:room sosa:hosts hq:s . hq:s hq:maxValue 99", OBSERVATION),
     "saref": (
         "hq:device hq:isContainedIn hq:room ; saref:consistsOf hq:s",
         """hq:s saref:makesMeasurement [ saref:hasValue VALUE ; saref:isMeasuredIn unit:DEG_C ;

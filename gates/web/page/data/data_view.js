@@ -20,8 +20,8 @@ import { ResourceView } from "./resource_view.js";
 import { TableImport } from "./table_import.js";
 import { createEndpointList, createWelcome } from "./welcome.js";
 
-const DELETE_ALL_BUT_DASHBOARDS = `CLEAR DEFAULT ;
-  DELETE { GRAPH ?graph { ?s ?p ?o } } WHERE { GRAPH ?graph { ?s ?p ?o } ${DATA_GRAPH_FILTER} }`;
+const DELETE_ALL_BUT_DASHBOARDS = `DELETE { GRAPH ?graph { ?s ?p ?o } }
+  WHERE { GRAPH ?graph { ?s ?p ?o } ${DATA_GRAPH_FILTER} } ; CLEAR DEFAULT`;
 const FILE_OPTIONS = {
   class: "needs-update",
   accept: ".ttl,.nt,.n3,.rdf,.owl,.xml,.jsonld,.trig,.nq,.csv,.tsv,.txt,.dat,.xlsx,.xlsm,.zip,.jsap,.json,.rq,.ru,.gz",

@@ -14,6 +14,7 @@ import { buildClassQuery, buildPropertyQuery } from "../rdf/query_builder.js";
 import { navigate } from "../ui/router.js";
 import { renderResourceLink, renderTerm, shortName } from "../rdf/term_view.js";
 
+const MAX_TRIED_GRAPHS = 5; // in search of one that has more than an ontology
 const MIN_POLL_INTERVAL_MS = 5000;
 const POLL_INTERVAL_FACTOR = 50; // times the duration of a refresh, which limits the load on the broker
 
@@ -95,8 +96,9 @@ export class DatasetOverview {
       const { properties, tripleCount, isComplete } = statistics;
       const countedGraph = this.graph;
       this.setGraphOptions(graphs);
-      if (ownStatistics.properties.length === 0 && !countedGraph && graphs.length > 0 && !this.hasChosenGraph)
-        this.graphSelect.value = graphs[0];
+      const nextGraph = graphs.slice(0, MAX_TRIED_GRAPHS)[graphs.indexOf(countedGraph) + 1];
+      if (ownStatistics.properties.length === 0 && nextGraph && !this.hasChosenGraph)
+        this.graphSelect.value = nextGraph;
       if (this.graph !== countedGraph) return void (await this.refresh());
       Object.assign(this, { statistics, ownStatistics });
       this.showTables();

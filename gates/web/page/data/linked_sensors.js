@@ -11,7 +11,7 @@ import { el, setText } from "../ui/dom.js";
 import { inAnyGraph } from "./dataset_statistics.js";
 import { buildSeriesQuery, fetchLinks } from "./resource_queries.js";
 import { findOwnUnit, findOwnValues } from "./resource_values.js";
-import { VALUE_PROPERTY, discoverSensors } from "./sensor_discovery.js";
+import { discoverSensors, isValueProperty } from "./sensor_discovery.js";
 import { UNIT_PROPERTY, describeSeries, discoverSeries } from "./series_discovery.js";
 
 const MAX_SENSORS = 24;
@@ -96,7 +96,7 @@ class SensorCard {
       holder && el("small", {}, "via ", renderResourceLink(holder)),
     );
     this.properties = this.subscribe(`SELECT DISTINCT ?property ?value { ${inAnyGraph(`<${iri}> ?property ?value`)}
-      FILTER(isLiteral(?value) || REGEX(STR(?property), "${UNIT_PROPERTY.source.replaceAll("\\", "")}", "i")) }`);
+      FILTER(isLiteral(?value) || REGEX(STR(?property), "${UNIT_PROPERTY.source}", "i")) }`);
     this.render();
   }
 
@@ -132,7 +132,7 @@ class SensorCard {
     const unit = findOwnUnit(rows);
     const numbers = findOwnValues(rows);
     const mainValues = rows
-      .filter(({ property, value }) => value.type === "literal" && VALUE_PROPERTY.test(property.value))
+      .filter(({ property, value }) => value.type === "literal" && isValueProperty(property.value))
       .map(({ property, value }) => ({ name: readableName(property.value), value, unit, time: numbers[0]?.time }));
     const readings = describeSeries(this.series ?? [], unit)
       .map((series, index) => ({ name: series.name, unit: series.unit, ...this.readings[index]?.rows()[0] }))

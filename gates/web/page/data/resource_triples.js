@@ -150,7 +150,10 @@ export class ResourceTriples {
   }
 
   createEditButton({ property }) {
-    const onClick = ({ currentTarget }) => this.edit(this.rowsByButton.get(currentTarget));
+    const onClick = ({ currentTarget }) => {
+      this.display.table.element.focus(); // gets the focus back afterwards, because a new value replaces the button
+      this.edit(this.rowsByButton.get(currentTarget));
+    };
     return iconButton("Pencil", `Edit ${shortName(property.value)}`, onClick, { class: "quiet row-mark needs-update" });
   }
 

@@ -8,7 +8,10 @@ import { selectRows } from "../api/broker.js";
 import { RDF_TYPE } from "../rdf/query_writer.js";
 import { inAnyGraph } from "./dataset_statistics.js";
 
-export const VALUE_PROPERTY = /(value|reading)$/i;
+const VALUE_PROPERTY = /(value|reading)$/i;
+const LIMIT_PROPERTY = /(min|max|minimum|maximum|default|limit|threshold|nominal)_?(value|reading)$/i;
+const READING_LINK = /(observation|measurement|result|madeBy(Sensor)?)$/i;
+const SENSOR_CLASS = /(sensor|setpoint|[^a]meter|Brick#Point)$/i; // but not Parameter
 const MAX_CANDIDATES = 200;
 const MAX_LINKS = 10;
 const MAX_HOLDERS = 10;
@@ -31,10 +34,14 @@ const TO_CONTENT =
   /^(isLocationOf|contains|hosts|hasProperty|\^(hasLocation|locatedIn|isContainedIn|isHostedBy|isPropertyOf))$/;
 const TO_POINT = /^(hasPoint|\^isPointOf)$/;
 
+/** Return whether a property gives a sensor's present value. */
+export const isValueProperty = iri => VALUE_PROPERTY.test(iri) && !LIMIT_PROPERTY.test(iri);
+
 const nameLink = ({ property, isIncoming }) => (isIncoming ? "^" : "") + property.replace(/^.*[#/:]/, "");
 const writePath = ({ property, isIncoming }) => `${isIncoming ? "^" : ""}<${property}>`;
 const exists = pattern => `EXISTS { ${inAnyGraph(pattern)} }`;
-const hasClass = (variable, regex) => exists(`${variable} a ?class FILTER(REGEX(STR(?class), "${regex}", "i"))`);
+const matches = (variable, regex) => `REGEX(STR(${variable}), "${regex.source}", "i")`;
+const hasClass = (variable, regex) => exists(`${variable} a ?class FILTER(${matches("?class", regex)})`);
 
 /**
  * Fetch the sensors of a resource, given the results of `fetchLinks`. Those with values come first.
@@ -43,12 +50,13 @@ const hasClass = (variable, regex) => exists(`${variable} a ?class FILTER(REGEX(
  */
 export async function discoverSensors(iri, allLinks, signal) {
   const links = allLinks.filter(
-    ({ leadsToNodes, count, property }) => leadsToNodes && count <= MAX_CANDIDATES && property !== RDF_TYPE,
+    ({ leadsToNodes, count, property }) =>
+      leadsToNodes && count <= MAX_CANDIDATES && property !== RDF_TYPE && !READING_LINK.test(property),
   );
   const findPaths = pattern => links.filter(link => pattern.test(nameLink(link))).map(writePath);
   const findHolders = async (starts, paths, condition = "true") =>
     (await follow(starts, paths, condition, MAX_HOLDERS, signal)).map(({ to }) => to.value);
-  const zones = await findHolders([iri], findPaths(TO_WHOLE), hasClass("?to", "zone$"));
+  const zones = await findHolders([iri], findPaths(TO_WHOLE), hasClass("?to", /zone$/));
   // The air handler that feeds a VAV box is no part of that box.
   const isFedSpace = findPaths(TO_FEEDER).length > 0 && findPaths(TO_FED).length === 0;
   const feeders = await findHolders(isFedSpace ? [iri, ...zones] : zones, FEEDER_PATHS);
@@ -79,14 +87,14 @@ function follow(starts, paths, condition, limit, signal) {
 async function selectSensors(iris, signal) {
   if (iris.length === 0) return [];
   const valuePattern = `?sensor ?property ?value
-    FILTER(isLiteral(?value) && REGEX(STR(?property), "${VALUE_PROPERTY.source}", "i"))`;
+    FILTER(isLiteral(?value) && ${matches("?property", VALUE_PROPERTY)} && !${matches("?property", LIMIT_PROPERTY)})`;
   const rows = await selectRows(
     `${PREFIXES} SELECT ?sensor ?hasValue ?hasReadings {
       VALUES ?sensor { ${iris.map(iri => `<${iri}>`).join(" ")} }
       BIND(${exists(`?sensor ${READING_PATH} ?reading`)} AS ?hasReadings)
       BIND(${exists(valuePattern)} AS ?hasValue)
-      FILTER(?hasValue || ?hasReadings || ${hasClass("?sensor", "(sensor|setpoint|[^a]meter|Brick#Point)$")})
-      FILTER(!${hasClass("?sensor", "(observation|measurement)$")})
+      FILTER(?hasValue || ?hasReadings || ${hasClass("?sensor", SENSOR_CLASS)})
+      FILTER(!${hasClass("?sensor", /(observation|measurement)$/)})
     } ORDER BY DESC(?hasValue || ?hasReadings) ?sensor`,
     signal,
   );

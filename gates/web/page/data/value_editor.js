@@ -42,9 +42,10 @@ export class ValueEditor {
     this.property = row.property;
     this.graph = row.graph?.value ?? null;
     this.expected = row.value;
-    this.knownValues = rows
+    this.otherValues = rows
       .filter(({ property, graph }) => property.value === row.property.value && graph?.value === row.graph?.value)
-      .map(({ value }) => serializeTerm(value));
+      .map(({ value }) => serializeTerm(value))
+      .filter(value => value !== serializeTerm(row.value));
     this.input = createInput(row.value);
     this.hint = el("small", { id: "value-hint" });
     this.status = statusLine();
@@ -130,8 +131,7 @@ export class ValueEditor {
     const rows = await selectRows(
       `SELECT ?value (?value = ${serializeTerm(wanted)} AS ?isWanted) { ${this.matchAsserted("?value")} } LIMIT 1000`,
     );
-    const isExpected = ({ value }) => serializeTerm(value) === serializeTerm(this.expected);
-    const newRows = rows.filter(row => isExpected(row) || !this.knownValues.includes(serializeTerm(row.value)));
+    const newRows = rows.filter(({ value }) => !this.otherValues.includes(serializeTerm(value)));
     if (newRows.some(({ isWanted }) => isWanted?.value === "true"))
       return void this.finish(mayHaveChanged ? "Saved." : "It already has this value.");
     if (newRows.length === 1 && newRows[0].value.type === "literal") {
