@@ -246,7 +246,7 @@ def test_reports_and_inferred_graphs_are_not_shown_as_data(page, broker):
     expect(page.locator(".search-results")).to_contain_text("No label or name contains")
     open_resource(page, f"{EX}t3")
     properties, references = page.locator(".resource-triples").all()
-    expect(rows(properties).filter(has_text="Sensor")).to_have_text(["typeSensornorth"])
+    expect(rows(properties).filter(has_text="Sensor")).to_have_text(["typeSensorinferrednorth"])
     expect(references).to_contain_text("No references")
 
     update(broker, "DROP ALL")
