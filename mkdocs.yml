@@ -117,6 +117,7 @@ nav:
       - run/service.md
       - run/stores.md
       - run/proxies.md
+      - run/sharing.md
       - run/security.md
       - run/oauth.md
       - run/monitoring.md

@@ -60,6 +60,9 @@ COMMANDS_BY_HELP_SECTION = {
         "history": LazyCommand(".history.history", "Archive and query changes, and prepare imports"),
     },
     "Security commands": {
+        "invite": LazyCommand(".invite", "Print a sign-in link for a viewer or an editor"),
+        "invitations": LazyCommand(".invite", "List the invited people"),
+        "uninvite": LazyCommand(".invite", "Revoke an invitation"),
         "register": LazyCommand(".login", "Register a client"),
         "login": LazyCommand(".login", "Get a token"),
         "logout": LazyCommand(".login", "Revoke the token"),
@@ -148,7 +151,7 @@ def _invoke_command(arguments: list[str]) -> object:
 
 
 def _describe_refusal(error: BrokerRefused) -> str:
-    if error.status == HTTP_UNAUTHORIZED:
+    if error.status == HTTP_UNAUTHORIZED and "triplewire register" not in error.description:
         return f"{error}{_LOGIN_HINT}"
     starts_with_code = error.description.lower().startswith(f"{error.code}:")
     return error.description if starts_with_code else str(error)

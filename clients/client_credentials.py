@@ -148,10 +148,15 @@ class ClientCredentials:
             cached = self.known(refused)
             return cached if cached is not None else await asyncio.to_thread(self.token, refused)
 
-    def register(self) -> str:
-        """Register the identity now, store its secret, and return the client ID. Raises like `token`."""
+    def register(self, initial_token: str | None = None) -> str:
+        """Register the identity now, store its secret, and return the client ID. Raises like `token`.
+
+        Args:
+            initial_token: A bearer token that authorizes the registration (RFC 7591, 3), such as the key in the
+                broker's `owner.json`.
+        """
         with self._lock:
-            return self._run_http_requests(self._register_identity()).client_id
+            return self._run_http_requests(self._register_identity(initial_token=initial_token)).client_id
 
     def revoke(self, revoke_url: str | None = None) -> bool:
         """Revoke the current token (RFC 7009), and keep the secret.
@@ -247,12 +252,14 @@ class ClientCredentials:
             return BearerToken(stored.token)
         return _create_bearer_token(stored.token, stored.expires_at - self._wall_clock(), self._monotonic_clock())
 
-    def _register_identity(self, original_error: BrokerRefused | None = None) -> HttpFlow[ClientSecret]:
+    def _register_identity(
+        self, original_error: BrokerRefused | None = None, initial_token: str | None = None
+    ) -> HttpFlow[ClientSecret]:
         if self._register_url is None:
             raise ClientError(f"no credentials for {self.identity!r} at {self.at}: register this identity first")
         previous_secret = self._client_secret
         try:
-            secret = yield from oauth.register_client(self._register_url, self.identity, self._settings)
+            secret = yield from oauth.register_client(self._register_url, self.identity, self._settings, initial_token)
         except BrokerRefused as error:
             # Another process may have just registered the same identity.
             self._load_credentials()

@@ -10,6 +10,7 @@ from typing import Any
 from triplewire.broker.rights import Scope
 
 from .jws import invalid_token_error
+from .roles import Role
 
 _SCOPES_BY_NAME = {scope.value: scope for scope in Scope}
 
@@ -19,7 +20,7 @@ class TokenClaims:
     """The verified claims of an access token. `issued_at` and `expires_at` are in seconds since the epoch.
 
     `scopes` is None if the token names none of the broker's scopes. `expires_at` includes the leeway for its issuer.
-    Claims that the issuer omitted are empty, or 0 for `issued_at`.
+    Claims that the issuer omitted are empty, or 0 for `issued_at`. Only an invited person has a `role`.
     """
 
     issuer: str
@@ -29,6 +30,7 @@ class TokenClaims:
     issued_at: float
     expires_at: float
     groups: tuple[str, ...] = ()
+    role: Role | None = None
 
 
 def require_string_claim(claims: Mapping[str, Any], name: str) -> str:

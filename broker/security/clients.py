@@ -20,6 +20,7 @@ from typing import Protocol
 from triplewire.broker.errors import ConfigError, EngineError, NotFound, Overloaded, Unauthorized
 
 from .authority import RevocationList
+from .invitations import Invitation
 
 DATABASE_FILE_NAME = "clients.db"
 _SCHEMA_VERSION = 1
@@ -55,8 +56,14 @@ class RegisteredClient:
 class ClientRegistry(RevocationList, Protocol):
     """The interface to clients and revocations. `OAuthClientDatabase` documents the errors of its blocking methods."""
 
+    def find_client(self, client_id: str) -> RegisteredClient | None:
+        """Return the client with this ID, even if it was revoked, or None if it is not registered."""
+
     def find_active_client(self, client_id: str) -> RegisteredClient | None:
         """Return the client with this ID, or None if it is not registered or was revoked."""
+
+    def replace_secret_hash(self, client_id: str, old_hash: str, new_hash: str) -> bool:
+        """Replace the hash of an active client if it is still `old_hash`, and return whether it was."""
 
     def list_clients(self, after: str = "", limit: int = 1000) -> list[RegisteredClient]:
         """Return up to `limit` clients with IDs greater than `after`, in order."""
@@ -136,11 +143,24 @@ class OAuthClientDatabase:
         cutoff = self._token_revocation_cutoff_by_client.get(client_id)
         return cutoff is not None and issued_at <= cutoff[0]
 
+    def find_client(self, client_id: str) -> RegisteredClient | None:
+        """Return the client with this ID, even if it was revoked, or None if it is not registered."""
+        with self._lock:
+            return _select_client(self._database, client_id)
+
     def find_active_client(self, client_id: str) -> RegisteredClient | None:
         """Return the client with this ID, or None if it is not registered or was revoked."""
-        with self._lock:
-            client = _select_client(self._database, client_id)
+        client = self.find_client(client_id)
         return client if client is not None and client.revoked_at is None else None
+
+    def replace_secret_hash(self, client_id: str, old_hash: str, new_hash: str) -> bool:
+        """Replace the hash of an active client if it is still `old_hash`, and return whether it was."""
+        with self._transaction() as database:
+            cursor = database.execute(
+                "UPDATE clients SET secret_hash = ? WHERE client_id = ? AND secret_hash = ? AND revoked_at IS NULL",
+                (new_hash, client_id, old_hash),
+            )
+        return cursor.rowcount == 1
 
     def check_can_register(self, identity: str, *, allow_reregistration: bool = False) -> None:
         """Check that `register_client` would accept `identity`, before the caller spends time on hashing a secret.
@@ -306,5 +326,8 @@ def check_client_count(count: int, max_clients: int) -> None:
 
 def check_may_register(existing_client: RegisteredClient | None, *, allow_reregistration: bool) -> None:
     """Raise `Unauthorized` if the client that has an identity prevents its registration."""
-    if existing_client is not None and (existing_client.revoked_at is not None or not allow_reregistration):
+    if existing_client is None:
+        return
+    is_invited = Invitation.parse(existing_client.secret_hash) is not None
+    if existing_client.revoked_at is not None or is_invited or not allow_reregistration:
         raise Unauthorized("this identity is not allowed to register", code="not_authorized_identity")

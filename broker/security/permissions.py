@@ -3,6 +3,8 @@
 Anything that the file does not grant is denied, except that the scopes `publish` and `subscribe` apply to all streams
 if no streams are listed. A client gets the union of its own entry and its groups' entries. A client that is not
 listed, and is in no listed group, gets `[default]`. Without a file, every client may do everything but administer.
+
+An invited person has the scopes of a role. The graphs are those of the group with the role's name, or else all graphs.
 """
 
 from __future__ import annotations
@@ -25,6 +27,8 @@ from triplewire.broker.rights import (
     parse_graph_name,
 )
 from triplewire.broker.text_files import parse_toml
+
+from .roles import Role
 
 _log = logging.getLogger("triplewire.broker.security")
 
@@ -84,6 +88,11 @@ class Permissions:
         self._source_graphs = source_graphs or {}
         self._parsed_permissions = _PermissionTable() if path is None else _load_file(path, self._source_graphs)
 
+    @property
+    def has_file(self) -> bool:
+        """Whether the permissions come from a file."""
+        return self._path is not None
+
     def reload(self) -> bool:
         """Reload the file and return whether that succeeded. On an error, log it and keep the old permissions."""
         if self._path is None:
@@ -130,6 +139,11 @@ class Permissions:
                 table.merged_permissions_cache.clear()
             table.merged_permissions_cache[key] = union
         return union
+
+    def get_role_scopes_and_rights(self, role: Role) -> ScopesAndRights:
+        """Return what an invited person may do. Neither the person's name nor `[default]` affects that."""
+        _, rights = self._parsed_permissions.permissions_by_group.get(role.value, _PERMISSIONS_IF_NO_FILE_CONFIGURED)
+        return role.scopes, role.limit_rights(rights)
 
     def is_listed_for_registration(self, identity: str) -> bool:
         """Return whether the file has an entry for `identity` that lets it register with this broker."""

@@ -21,6 +21,7 @@ from triplewire.broker.rights import Scope
 
 from .claims import TokenClaims, parse_scopes, require_string_claim, require_time_claim, validate_time_claims
 from .jws import ACCESS_TOKEN_TYPES, Jws, invalid_token_error
+from .roles import find_role
 
 _log = logging.getLogger("triplewire.broker.security")
 
@@ -95,7 +96,8 @@ class IdentityProvider:
             raise invalid_token_error("the token is not an access token")
         # Amazon Cognito's access tokens have no audience, and name the client that they were issued to instead.
         audiences = claims.get("client_id") if _is_amazon_cognito_token(claims) else claims.get("aud")
-        if audiences != self._audience and not (isinstance(audiences, list) and self._audience in audiences):
+        role = find_role(self._audience, audiences)  # the provider of a follower is its leader
+        if role is None and self._audience not in (audiences if isinstance(audiences, list) else [audiences]):
             raise invalid_token_error("the token is for another audience")
         expires = validate_time_claims(claims, self._wall_clock(), self._config.provider_leeway_s)
         return TokenClaims(
@@ -106,6 +108,7 @@ class IdentityProvider:
             issued_at=require_time_claim(claims, "iat") if "iat" in claims else 0.0,
             expires_at=expires,
             groups=self._extract_groups(claims),
+            role=role,
         )
 
     def _extract_client_id(self, claims: Mapping[str, Any]) -> str:

@@ -18,6 +18,7 @@ from .permissions import Permissions
 SEPA_TEST_CLIENT_ID = "SEPATest"
 _TEST_TOKEN_LIFETIME_S = 5.0
 MAX_IDENTITY_CHARS = 256
+_OWNER_HINT = ": without a permissions file, use `triplewire register --data DIR` on the broker's machine"
 
 
 class RegistrationPolicy:
@@ -44,13 +45,14 @@ class RegistrationPolicy:
                 f"security.identity_pattern {config.identity_pattern!r} is not a regular expression: {error}"
             ) from error
 
-    def check_identity_may_register(self, identity: str, *, local: bool) -> None:
+    def check_identity_may_register(self, identity: str, *, local: bool, by_owner: bool = False) -> None:
         """Raise an error unless the settings allow a client named `identity` to register.
 
         Whether the name is already registered is not checked.
 
         The first caller to register an identity gets it, so an administrator may register only from this
-        machine (`local`).
+        machine (`local`). The user who runs the broker (`by_owner`) may register any name, unless registration is
+        closed.
 
         Raises:
             RequestError: The name is invalid (`invalid_client_metadata`, RFC 7591, 3.2.2).
@@ -62,8 +64,14 @@ class RegistrationPolicy:
                 code="invalid_client_metadata",
             )
         allowed = self._mode_allows_identity(identity) and (local or Scope.ADMIN not in self.allowed_scopes(identity))
-        if not self.is_test_client(identity) and not allowed:
-            raise Unauthorized("this identity is not allowed to register", code="not_authorized_identity")
+        if allowed or self.is_test_client(identity) or (by_owner and self._registration_mode != "closed"):
+            return
+        hint = _OWNER_HINT if self._registration_mode == "listed" and not self._permissions.has_file else ""
+        raise Unauthorized(f"this identity is not allowed to register{hint}", code="not_authorized_identity")
+
+    def is_reserved(self, identity: str) -> bool:
+        """Return whether the settings keep a name for a client, which may not have registered yet."""
+        return identity == SEPA_TEST_CLIENT_ID or self._permissions.is_listed_for_registration(identity)
 
     def _mode_allows_identity(self, identity: str) -> bool:
         match self._registration_mode:

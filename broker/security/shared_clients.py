@@ -40,9 +40,14 @@ class SharedClientRegistry:
             or (cutoff is not None and issued_at <= cutoff[0])
         )
 
+    def find_client(self, client_id: str) -> RegisteredClient | None:
+        """Return the client with this ID, even if it was revoked, or None if it is not registered."""
+        fields = self._clients.get(client_id)
+        return None if fields is None else RegisteredClient(**fields)
+
     def find_active_client(self, client_id: str) -> RegisteredClient | None:
         """Return the client with this ID, or None if it is not registered or was revoked."""
-        client = self._find_client(client_id)
+        client = self.find_client(client_id)
         return client if client is not None and client.revoked_at is None else None
 
     def list_clients(self, after: str = "", limit: int = 1000) -> list[RegisteredClient]:
@@ -53,7 +58,7 @@ class SharedClientRegistry:
 
     def check_can_register(self, identity: str, *, allow_reregistration: bool = False) -> None:
         """Raise `Unauthorized` if the identity is already registered, or was revoked."""
-        check_may_register(self._find_client(identity), allow_reregistration=allow_reregistration)
+        check_may_register(self.find_client(identity), allow_reregistration=allow_reregistration)
 
     def register_client(self, identity: str, secret_hash: str, *, allow_reregistration: bool = False) -> None:
         """Store a new client. Of several brokers that register the same identity at once, one succeeds."""
@@ -66,6 +71,22 @@ class SharedClientRegistry:
             return {(EntryKind.CLIENT, identity): asdict(client)}
 
         self._entries.change_blocking(plan)
+
+    def replace_secret_hash(self, client_id: str, old_hash: str, new_hash: str) -> bool:
+        """Replace the hash of an active client if it is still `old_hash`. Of several brokers that try, one succeeds."""
+        is_replaced = False
+
+        def plan() -> EntryChanges:
+            nonlocal is_replaced
+            client = self.find_active_client(client_id)
+            # The hash is already the new one if an earlier attempt was committed without a confirmation.
+            is_replaced = client is not None and client.secret_hash in {old_hash, new_hash}
+            if client is None or client.secret_hash != old_hash:
+                return {}
+            return {(EntryKind.CLIENT, client_id): asdict(client) | {"secret_hash": new_hash}}
+
+        self._entries.change_blocking(plan)
+        return is_replaced
 
     def revoke_client(self, client_id: str, *, readmit: bool = False) -> None:
         """Revoke a client's secret and all its tokens. Raise `NotFound` if there is no such client."""
@@ -101,7 +122,3 @@ class SharedClientRegistry:
     def _plan_cutoff(self, client_id: str) -> EntryChanges:
         now = time.time()
         return {(EntryKind.CUTOFF, client_id): (now, now + self._revocation_retention_s)}
-
-    def _find_client(self, client_id: str) -> RegisteredClient | None:
-        fields = self._clients.get(client_id)
-        return None if fields is None else RegisteredClient(**fields)

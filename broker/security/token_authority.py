@@ -179,9 +179,12 @@ class TokenAuthority:
 
     def _compute_access(self, claims: TokenClaims) -> TokenAccess:
         is_from_provider = self._local_token_issuer is None or claims.issuer != self._local_token_issuer.issuer
-        allowed_scopes, rights = self._permissions.get_client_scopes_and_rights(
-            claims.client_id, claims.groups, provider=is_from_provider
-        )
+        if claims.role is not None:
+            allowed_scopes, rights = self._permissions.get_role_scopes_and_rights(claims.role)
+        else:
+            allowed_scopes, rights = self._permissions.get_client_scopes_and_rights(
+                claims.client_id, claims.groups, provider=is_from_provider
+            )
         scopes = allowed_scopes if claims.scopes is None else allowed_scopes & claims.scopes
         return TokenAccess(
             claims.client_id,

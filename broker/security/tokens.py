@@ -22,6 +22,7 @@ from .claims import TokenClaims, parse_scopes, require_string_claim, require_tim
 from .jws import ACCESS_TOKEN_TYPES, Jws, invalid_token_error
 from .keys import SigningKeys
 from .registration import RegistrationPolicy
+from .roles import Role, find_role, format_audience
 
 _MAX_CLUSTER_CLOCK_SKEW_S = 10.0
 
@@ -48,7 +49,9 @@ class TokenIssuer:
         self._audience = audience
         self._wall_clock = wall_clock
 
-    def issue(self, client_id: str, scopes: frozenset[Scope], lifetime_s: float) -> IssuedToken:
+    def issue(
+        self, client_id: str, scopes: frozenset[Scope], lifetime_s: float, role: Role | None = None
+    ) -> IssuedToken:
         """Issue a signed token for a client. A token that outlives `security.token_s` may outlive its signing key."""
         # Use fractions of a second, which RFC 7519, 2 allows. Whole seconds would shorten a 5 s token by up to a
         # fifth, and leave open whether a token was issued before a revocation in the same second.
@@ -58,7 +61,7 @@ class TokenIssuer:
         claims = {
             "iss": self.issuer,
             "sub": client_id,
-            "aud": self._audience,
+            "aud": format_audience(self._audience, role),
             "client_id": client_id,
             "iat": now,
             "nbf": now,
@@ -97,7 +100,8 @@ class TokenIssuer:
 
     def _validate_claims(self, claims: dict[str, Any]) -> TokenClaims:
         self._check_issuer(require_string_claim(claims, "iss"))
-        if require_string_claim(claims, "aud") != self._audience:
+        role = find_role(self._audience, require_string_claim(claims, "aud"))
+        if role is None and claims["aud"] != self._audience:
             raise invalid_token_error("the token is for another audience")
         expires = self._validate_times(claims)
         client = require_string_claim(claims, "client_id")
@@ -118,6 +122,7 @@ class TokenIssuer:
             jti=require_string_claim(claims, "jti"),
             issued_at=require_time_claim(claims, "iat"),
             expires_at=expires,
+            role=role,
         )
 
 

@@ -12,6 +12,7 @@ if TYPE_CHECKING:
     from fastapi import APIRouter
 
     from triplewire.broker.security.cluster import ClusterSecurity
+    from triplewire.gates.oauth.server import AuthorizationServer
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,6 +25,8 @@ class AccessControl:
         unauthenticated_paths: The paths that need no token.
         reload_permissions: Reloads the permissions file, and returns whether that succeeded.
         cluster_security: What the broker shares with the other brokers on Kafka, if it has a cluster key.
+        authorization_server: Issues tokens, unless only an identity provider does.
+        session_path: The URL path below which the web interface starts sessions, or "" if it cannot.
     """
 
     token_authority: Authority = field(default_factory=AllowAllAuthority)
@@ -31,3 +34,5 @@ class AccessControl:
     unauthenticated_paths: frozenset[str] = frozenset()
     reload_permissions: Callable[[], bool] = lambda: True
     cluster_security: ClusterSecurity | None = None
+    authorization_server: AuthorizationServer | None = None
+    session_path: str = ""

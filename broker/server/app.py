@@ -211,6 +211,10 @@ async def serve_broker(
             broker.run_automation(),
             open_gates(broker, tls) as addresses,
         ):
+            if access_control.authorization_server is not None:
+                from .sharing import enable_sharing
+
+                stack.enter_context(enable_sharing(config, access_control.authorization_server, addresses))
             if broker.cluster is not None:
                 own_url = f"https://{addresses.https}" if addresses.https else f"http://{addresses.http}"
                 broker.cluster.replica.election.join(config.journal.url or own_url)

@@ -21,8 +21,9 @@ from triplewire.broker.security.registration import RegistrationPolicy
 from triplewire.broker.security.secrets import FailedAttemptLimiter, SecretHasher
 from triplewire.broker.security.token_authority import TokenAuthority
 from triplewire.broker.security.tokens import ClusterTokenIssuer, TokenGranter, TokenIssuer
-from triplewire.gates.oauth.routes import create_oauth_routes
+from triplewire.gates.oauth.routes import create_oauth_routes, create_sharing_routes
 from triplewire.gates.oauth.server import AuthorizationComponents, AuthorizationServer
+from triplewire.gates.oauth.sessions import SESSION_URL_PATH
 
 from .access_control import AccessControl
 
@@ -96,10 +97,14 @@ def _build_access_control(config: Config, stack: contextlib.ExitStack) -> Access
     )
     stack.callback(server.close)
     routes = create_oauth_routes(server, config.paths)
+    sharing_routes = create_sharing_routes(server, permissions)
+    sharing_paths = {getattr(route, "path", "") for route in sharing_routes.routes}
     return replace(
         access_control,
-        oauth_routes=(routes,),
-        unauthenticated_paths=_collect_unauthenticated_paths(config, routes),
+        oauth_routes=(routes, sharing_routes),
+        unauthenticated_paths=_collect_unauthenticated_paths(config, routes) | sharing_paths,
+        authorization_server=server,
+        session_path=SESSION_URL_PATH,
     )
 
 

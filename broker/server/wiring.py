@@ -346,6 +346,7 @@ class Broker:
             units=partial(self.subscriptions.describe_largest_query_groups, _MAX_QUERIES_IN_WEB_INTERFACE),
             streams=self.streams.get_stream_port_url_origin,
             warning=self.exposure_warning,
+            session_path=self.access_control.session_path,
             validates=bool(self.config.validation.shapes),
             routers=(*self.access_control.oauth_routes, self.streams.create_routes(), operations),
         )

@@ -56,17 +56,21 @@ class IdentityProviderEndpoints:
     revoke_url: str | None = None
 
 
-def register_client(url: str, identity: str, settings: ClientSettings) -> HttpFlow[ClientSecret]:
+def register_client(
+    url: str, identity: str, settings: ClientSettings, initial_token: str | None = None
+) -> HttpFlow[ClientSecret]:
     """Register the client name `identity` at a broker, and return the client ID and secret that the broker issues.
 
     This uses the protocol of SEPA (SPARQL Event Processing Architecture). Most brokers allow it once for each name.
+    `initial_token` authorizes the registration (RFC 7591, 3).
 
     Raises:
         BrokerRefused: The identity is not authorized, or is already registered.
         BrokerMisbehaved: The response contains no credentials.
     """
     body = {"register": {"client_identity": identity, "grant_types": ["client_credentials"]}}
-    call = HttpRequestStep("POST", url, (), _JSON_HEADERS, json.dumps(body).encode())
+    headers = _JSON_HEADERS | ({} if initial_token is None else {"authorization": f"Bearer {initial_token}"})
+    call = HttpRequestStep("POST", url, (), headers, json.dumps(body).encode())
     document = yield from _request_json(call, settings, f"{identity!r} can't register at {url}")
     credentials = document.get("credentials", document)
     if isinstance(credentials, dict):

@@ -92,6 +92,16 @@ def url_option(command: C) -> C:
     return broker_url_option("The broker, or one SPARQL endpoint.")(command)
 
 
+def owner_directory_option(command: C) -> C:
+    """Add `--data`, with which the user who runs a broker needs no other credentials."""
+    return click.option(
+        "--data",
+        metavar="DIR",
+        type=click.Path(file_okay=False, path_type=Path),
+        help="The running broker's data directory, or its security.directory. Access to it authorizes you.",
+    )(command)
+
+
 @dataclass(frozen=True, slots=True)
 class CredentialAndTlsOptions:
     """The credentials and TLS options that were given on the command line."""

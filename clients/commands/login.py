@@ -6,13 +6,15 @@ import math
 import sys
 import time
 from datetime import UTC, datetime
+from pathlib import Path
 
 import click
 
+from triplewire.broker.runtime.owner_file import OwnerFile
 from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.protocol.authorization import BearerToken
 
-from .common import CredentialAndTlsOptions, login_options, url_option
+from .common import CredentialAndTlsOptions, login_options, owner_directory_option, url_option
 from .help import SectionedCommand, format_examples
 
 
@@ -21,14 +23,16 @@ from .help import SectionedCommand, format_examples
     epilog=format_examples("triplewire register --url https://localhost:8443 --ca tls/ca.pem --identity ann"),
 )
 @url_option
+@owner_directory_option
 @login_options
-def register(url: str, access: CredentialAndTlsOptions) -> None:
+def register(url: str, data: Path | None, access: CredentialAndTlsOptions) -> None:
     """Register a client at a broker.
 
     The secret is stored in ~/.config/triplewire/credentials.json (or under $XDG_CONFIG_HOME), which only you can read.
-    Most brokers register a name only once.
+    Most brokers register a name only once. With --data, the name need not be in the permissions file.
     """
-    client_id = access.create_oauth_credentials(EndpointUrls.from_url(url)).register()
+    owner_key = None if data is None else OwnerFile.read(data).key
+    client_id = access.create_oauth_credentials(EndpointUrls.from_url(url)).register(owner_key)
     print(f"{access.client_id} is registered at {url}, as client {client_id}", file=sys.stderr)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import binascii
+import hmac
 import ipaddress
 import json
 from typing import Any
@@ -12,7 +13,7 @@ from urllib.parse import unquote_plus
 from fastapi import Request, Response
 
 from triplewire.broker.errors import MalformedRequest, RequestError, Unauthorized
-from triplewire.broker.rights import Scope
+from triplewire.broker.rights import Scope, hash_token
 from triplewire.broker.wire.media import bare_media_type
 from triplewire.gates.http.parameters import UrlParameters
 from triplewire.gates.http.request import FORM_MEDIA_TYPE
@@ -63,8 +64,9 @@ class OAuthEndpoints:
             )
         client_id, secret = await self._server.register_client(
             registration["client_identity"],
-            _get_client_address(request),
+            get_client_address(request),
             local=_is_direct_loopback_request(request),
+            by_owner=has_owner_key(request, self._server),
         )
         signature = await self._server.database_thread_pool.run(
             self._server.components.signing_key_store.public_jwk_for_registration
@@ -98,25 +100,20 @@ class OAuthEndpoints:
         return build_token_response(await self._server.issue_token(login, requested_scopes), 200)
 
     async def _issue_token_for_sepa_client(self, request: Request) -> Response:
-        login = await self._server.authenticate(parse_basic_credentials(request), _get_client_address(request))
+        login = await self._server.authenticate(parse_basic_credentials(request), get_client_address(request))
         if login is None:
             raise RequestError("the client is not registered, or its secret is wrong", code="unauthorized_client")
         return build_token_response(await self._server.issue_token(login), 201)
 
     async def revoke(self, request: Request) -> Response:
         """Revoke one of the client's own tokens. Respond 200 even if the token was already invalid (RFC 7009, 2.2)."""
-        form = await self._read_form(request)
+        form = await read_form(request, self._body_timeout_s)
         token = get_form_field(form, "token")
         login = await self._authenticate_form_request(request, form)
         if token is None:
             raise RequestError("the form has no token", code="invalid_request")
         await self._server.revoke_token(login, token)
         return build_json_response({})
-
-    async def _read_form(self, request: Request) -> UrlParameters:
-        if not has_form_body(request):
-            raise RequestError("the body must be a form", code="invalid_request")
-        return parse_form_body(await read_oauth_body(request, self._body_timeout_s))
 
     async def _authenticate_form_request(self, request: Request, form: UrlParameters) -> AuthenticatedClient:
         """Authenticate the client by the Authorization header or by the form's fields (RFC 6749, 2.3.1)."""
@@ -133,7 +130,7 @@ class OAuthEndpoints:
             candidates = [(client_id, secret)]
         else:
             raise invalid_client_error()
-        login = await self._server.authenticate(candidates, _get_client_address(request))
+        login = await self._server.authenticate(candidates, get_client_address(request))
         if login is None:
             raise invalid_client_error()
         return login
@@ -172,12 +169,18 @@ def _is_direct_loopback_request(request: Request) -> bool:
     if any(name in request.headers for name in _PROXY_HEADERS):
         return False
     try:
-        return ipaddress.ip_address(_get_client_address(request)).is_loopback
+        return ipaddress.ip_address(get_client_address(request)).is_loopback
     except ValueError:
         return False
 
 
-def _get_client_address(request: Request) -> str:
+def has_owner_key(request: Request, server: AuthorizationServer) -> bool:
+    """Return whether the request has the key from `owner.json` as its bearer token."""
+    header = request.headers.get("authorization", "")
+    return hmac.compare_digest(hash_token(header), hash_token(f"Bearer {server.owner_key}"))
+
+
+def get_client_address(request: Request) -> str:
     """Return the IP address of the client.
 
     Raises:
@@ -191,6 +194,13 @@ def _get_client_address(request: Request) -> str:
 async def read_oauth_body(request: Request, timeout_s: float) -> bytes:
     """Read a request body of at most `MAX_BODY_BYTES`. The errors are those of `read_starlette_body`."""
     return await read_starlette_body(request, MAX_BODY_BYTES, timeout_s)
+
+
+async def read_form(request: Request, timeout_s: float) -> UrlParameters:
+    """Read the fields of a request's form, or raise `RequestError` if its body is none."""
+    if not has_form_body(request):
+        raise RequestError("the body must be a form", code="invalid_request")
+    return parse_form_body(await read_oauth_body(request, timeout_s))
 
 
 def has_form_body(request: Request) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import logging
 from collections.abc import Awaitable, Callable
+from datetime import UTC, datetime
 from typing import Any
 
 from fastapi import Request, Response
@@ -29,6 +30,12 @@ def build_json_response(
     # A lone surrogate from the request cannot be encoded in UTF-8, so it is written as an escape.
     body = json.dumps(document, ensure_ascii=False).encode("utf-8", "backslashreplace")
     return Response(body, status, headers)
+
+
+def format_timestamp(timestamp: float) -> str:
+    """Format seconds since the epoch as a time in UTC (RFC 3339)."""
+    text = datetime.fromtimestamp(timestamp, UTC).isoformat(timespec="milliseconds")
+    return text.replace("+00:00", "Z")
 
 
 def build_token_response(grant: TokenGrantResult, status: int) -> Response:

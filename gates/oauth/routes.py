@@ -5,7 +5,6 @@ from __future__ import annotations
 import logging
 import time
 from collections.abc import Awaitable, Callable
-from datetime import UTC, datetime
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -15,11 +14,14 @@ from triplewire.broker.config import PathsConfig
 from triplewire.broker.errors import MalformedRequest
 from triplewire.broker.rights import Scope
 from triplewire.broker.security.clients import RegisteredClient
+from triplewire.broker.security.permissions import Permissions
 from triplewire.gates.http.router import require_token_scope
 
 from .endpoints import CLIENT_CREDENTIALS_GRANT_TYPE, OAuthEndpoints
-from .responses import build_json_response, with_error_responses
+from .invitations import INVITATIONS_URL_PATH, InvitationEndpoints
+from .responses import build_json_response, format_timestamp, with_error_responses
 from .server import AuthorizationServer
+from .sessions import SESSION_URL_PATH, SessionEndpoints
 
 log = logging.getLogger("triplewire.gates.oauth")
 
@@ -116,14 +118,9 @@ def _describe_client(client: RegisteredClient) -> dict[str, Any]:
     return {
         "client_id": client.client_id,
         "identity": client.identity,
-        "registered_at": _format_timestamp(client.registered_at),
-        "revoked_at": None if client.revoked_at is None else _format_timestamp(client.revoked_at),
+        "registered_at": format_timestamp(client.registered_at),
+        "revoked_at": None if client.revoked_at is None else format_timestamp(client.revoked_at),
     }
-
-
-def _format_timestamp(timestamp: float) -> str:
-    text = datetime.fromtimestamp(timestamp, UTC).isoformat(timespec="milliseconds")
-    return text.replace("+00:00", "Z")
 
 
 class OAuthMetadata:
@@ -206,6 +203,27 @@ def create_oauth_routes(server: AuthorizationServer, paths: PathsConfig) -> APIR
     ):
         _add_route(router, path, "GET", metadata.metadata)
     return router
+
+
+def create_sharing_routes(server: AuthorizationServer, permissions: Permissions) -> APIRouter:
+    """Create the routes for invitations and sessions. They check their callers themselves, so their paths are open."""
+    router = APIRouter(tags=["oauth"])
+    invitations = InvitationEndpoints(server)
+    invitation_form = _describe_form("name", "role", "expires_in")
+    _add_route(router, INVITATIONS_URL_PATH, "POST", invitations.invite, invitation_form)
+    _add_route(router, INVITATIONS_URL_PATH, "GET", invitations.list_invitations)
+    _add_route(router, INVITATIONS_URL_PATH, "DELETE", invitations.revoke_invitation)
+    sessions = SessionEndpoints(server, permissions)
+    login_form = _describe_form("client_id", "client_secret", "invitation")
+    _add_route(router, f"{SESSION_URL_PATH}/start", "POST", sessions.start_session, login_form)
+    _add_route(router, f"{SESSION_URL_PATH}/renew", "POST", sessions.renew_session, _describe_form())
+    _add_route(router, f"{SESSION_URL_PATH}/end", "POST", sessions.end_session, _describe_form("token"))
+    return router
+
+
+def _describe_form(*field_names: str) -> dict[str, Any]:
+    schema = {"type": "object", "properties": {name: {"type": "string"} for name in field_names}}
+    return {"application/x-www-form-urlencoded": {"schema": schema}}
 
 
 def _add_route_also_under_secure_path(

@@ -13,6 +13,7 @@ from typing import Any, ParamSpec, TypeVar
 from triplewire.broker.errors import RequestError, TooManyRequests, Unauthorized
 from triplewire.broker.rights import Scope
 from triplewire.broker.security.clients import ClientRegistry, RegisteredClient
+from triplewire.broker.security.invitations import Invitation
 from triplewire.broker.security.keys import SigningKeys
 from triplewire.broker.security.registration import RegistrationPolicy
 from triplewire.broker.security.secrets import FailedAttemptLimiter, SecretHasher
@@ -140,10 +141,17 @@ class AuthorizationComponents:
 
 
 class AuthorizationServer:
-    """The OAuth authorization server. Its methods run on the event loop, and do blocking work in threads."""
+    """The OAuth authorization server. Its methods run on the event loop, and do blocking work in threads.
+
+    Attributes:
+        owner_key: The secret with which the user who runs the broker invites people and registers clients.
+        find_page_url: Returns the URL of the web interface for sign-in links, or "" if it is unknown. It may block.
+    """
 
     def __init__(self, components: AuthorizationComponents) -> None:
         self.components = components
+        self.owner_key = SecretHasher.generate_secret()
+        self.find_page_url: Callable[[], str] = lambda: ""
         self._secret_hashing_pool = BoundedThreadPool(
             "secrets", _SECRET_HASHING_THREAD_COUNT, _MAX_QUEUED_SECRET_HASHES
         )
@@ -167,12 +175,14 @@ class AuthorizationServer:
         if self.components.catch_up is not None:
             await self.components.catch_up()
 
-    async def register_client(self, identity: str, address: str, *, local: bool = False) -> tuple[str, str]:
+    async def register_client(
+        self, identity: str, address: str, *, local: bool = False, by_owner: bool = False
+    ) -> tuple[str, str]:
         """Register an OAuth client named `identity`, and return its client_id and a new secret.
 
         Only a hash of the secret is stored.
 
-        `local` means that the request comes from this machine.
+        `local` means that the request comes from this machine, and `by_owner` that it has the owner's key.
 
         Raises:
             RequestError: The identity is not a valid name (invalid_client_metadata).
@@ -184,7 +194,7 @@ class AuthorizationServer:
         allows_reregistration = self.components.registration_policy.allows_reregistration
         components.failed_attempt_limiter.check_address_not_blocked(address)
         try:
-            components.registration_policy.check_identity_may_register(identity, local=local)
+            components.registration_policy.check_identity_may_register(identity, local=local, by_owner=by_owner)
             await self.catch_up()
             if components.registration_policy.is_test_client(identity):
                 return identity, identity
@@ -237,7 +247,8 @@ class AuthorizationServer:
         async with self._secret_hashing_pool.reserve_thread() as slot:
             # Check only now, because requests ahead in the queue may have failed.
             components.failed_attempt_limiter.check_address_not_blocked(address)
-            secret_hash = None if client is None else client.secret_hash
+            # An invited person has no secret, and takes as long to refuse as an unknown client.
+            secret_hash = None if client is None or Invitation.parse(client.secret_hash) else client.secret_hash
             is_correct = await slot.run(components.secret_hasher.matches, secret_hash, secret)
             if secret_hash is None or not is_correct:
                 self._record_failed_login(client, address)

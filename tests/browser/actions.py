@@ -135,3 +135,10 @@ def row_count(page):
 def result_cells(page):
     """Locate the rendered cells of the current query's results."""
     return page.locator(f"{PANEL} .grid tbody tr:not(.gap) td")
+
+
+def accept_invitation(page, link):
+    """Open a sign-in link, and sign in."""
+    page.goto(link)
+    page.get_by_role("button", name="Sign in", exact=True).click()
+    expect(page.locator("#user")).to_be_visible()

@@ -47,7 +47,7 @@ def log_in(page, secured, identity):
     page.get_by_label("Client ID").fill(identity)
     page.get_by_label("Secret", exact=True).fill(secured.secret(identity))
     page.get_by_role("button", name="Log in").click()
-    expect(page.locator("#login-state")).to_have_text(f"Logged in as {identity}, for 60 minutes.")
+    expect(page.locator("#login-state")).to_have_text(f"Logged in as {identity}.")
     expect(page.locator("#user")).to_contain_text(f"Logged in as {identity}")
 
 
@@ -95,8 +95,7 @@ def test_link_opened_without_a_token_shows_the_login_and_then_runs_its_query(bro
         page.get_by_role("button", name="Log in").click()
         expect(query_status(page)).to_have_text("Live")
         expect(result_cells(page)).to_have_text(["a", "7"])
-        select_tab(page, "Operations")
-        expect(page.locator("#operations-state")).to_contain_text(re.compile(r"\badmin\b"))
+        expect(page.locator("#tab-operations")).to_be_hidden()
 
 
 def test_dashboard_becomes_live_after_the_login(page, secured):
@@ -128,27 +127,56 @@ def test_login_forms_are_accessible_and_reject_bad_input_but_accept_a_token(page
     page.get_by_role("button", name="Use token").click()
     expect(page.locator("#login-state")).to_have_text("Logged in as reader.")
     expect(page.get_by_label("Token", exact=True)).to_have_value("")
-    select_tab(page, "Operations")
-    expect(page.locator("#operations-state.error")).to_contain_text("For administrators")
-    send_update(page, "INSERT DATA { <urn:a> <urn:b> 1 }")
-    expect(page.locator("#update-status.error")).to_contain_text("scope")
+    expect(page.locator("#tabs").get_by_role("tab")).to_have_text(
+        ["Data", "Query", "Dashboards", "JSAP", "Streams", "Login"]
+    )
 
 
-def test_subscription_resumes_with_a_new_token_after_expiry(browser, tmp_path):
+def test_login_survives_a_reload_until_any_window_logs_out(page, secured):
+    log_in(page, secured, "all")
+    page.reload()
+    expect(page.locator("#user")).to_contain_text("Logged in as all")
+    [cookie] = page.context.cookies()
+    assert (cookie["httpOnly"], cookie["secure"], cookie["sameSite"]) == (True, True, "Strict")
+    assert cookie["path"] == "/oauth/session"
+    other_window = page.context.new_page()
+    other_window.goto(secured.running.https)
+    with other_window.expect_response("**/oauth/session/end"):
+        other_window.get_by_role("button", name="Log out").click()
+    expect(page.locator("#login-state")).to_have_text("Logged out.")
+    page.context.add_cookies([cookie])  # a copy of the cookie is worthless
+    page.goto("about:blank")
+    page.goto(secured.running.https)
+    expect(page.locator("#panel-login")).to_be_visible()
+    expect(page.locator("#user")).to_be_hidden()
+
+
+def test_logout_without_a_connection_is_completed_at_the_next_load(page, secured):
+    log_in(page, secured, "all")
+    page.route("**/oauth/session/end", lambda route: route.abort())
+    with page.expect_event("requestfailed", lambda request: request.url.endswith("/end")):
+        page.get_by_role("button", name="Log out").click()
+    page.goto("about:blank")
+    page.unroute("**/oauth/session/end")
+    page.goto(secured.running.https)
+    expect(page.locator("#panel-login")).to_be_visible()
+    assert page.context.cookies() == []
+
+
+def test_subscription_outlives_its_tokens_and_a_failure_to_renew_them(browser, tmp_path):
     with (
-        SecuredBroker(tmp_path, "security.token_s=10", "security.renew_s=600") as secured,
+        SecuredBroker(tmp_path, "security.token_s=3", "security.renew_s=600") as secured,
         open_page(browser, secured.running.https, expected=EXPECTED_CONSOLE_ERRORS, ignore_https_errors=True) as page,
     ):
-        select_tab(page, "Login")
-        page.get_by_label("Client ID").fill("all")
-        page.get_by_label("Secret", exact=True).fill(secured.secret("all"))
-        page.get_by_role("button", name="Log in").click()
-        select_tab(page, "Query")
+        log_in(page, secured, "all")
         subscribe(page, "SELECT ?o { <urn:lapse> <urn:p> ?o }")
-        expect(page.locator("#panel-login")).to_be_visible()
+        for _ in range(2):
+            page.wait_for_event("response", lambda response: response.url.endswith("/renew"))
+        assert secured.update("INSERT DATA { <urn:lapse> <urn:p> 'renewed' }").status_code == 200
+        expect(page.locator(f"{PANEL} .grid")).to_contain_text("renewed")
+        page.route("**/oauth/session/renew", lambda route: route.abort())
+        expect(query_status(page)).not_to_have_text("Live")
         assert secured.update("INSERT DATA { <urn:lapse> <urn:p> 'missed' }").status_code == 200
-        expect(page.locator("#login-state")).to_have_text("The token has expired: log in again.")
-        page.get_by_label("Token", exact=True).fill(secured.token("all"))
-        page.get_by_role("button", name="Use token").click()
+        page.unroute("**/oauth/session/renew")
         expect(page.locator(f"{PANEL} .grid")).to_contain_text("missed")
         expect(query_status(page)).to_have_text("Live")

@@ -6,6 +6,8 @@ from typing import TYPE_CHECKING, Any, Self
 
 import httpx
 
+from triplewire.broker.runtime.owner_file import OwnerFile
+
 from .certificates import LocalAuthority
 from .running import RunningBroker
 from .subscriber import Subscriber
@@ -48,9 +50,10 @@ class SecuredBroker:
     def __init__(self, directory: Path, *settings: str, permissions: str | None = PERMISSIONS) -> None:
         self.authority = LocalAuthority(directory)
         self.permissions = directory / "permissions.toml"
+        self.security_directory = directory / "security"
         given = [
             "security.enabled=true",
-            f"security.directory={directory / 'security'}",
+            f"security.directory={self.security_directory}",
             "security.secret_kib=1024",
             "log.level=DEBUG",
             *settings,
@@ -96,6 +99,27 @@ class SecuredBroker:
 
     def headers(self, identity: str = "all") -> dict[str, str]:
         return {"Authorization": f"Bearer {self.token(identity)}"}
+
+    def invite(self, name: str, role: str = "viewer", **fields: Any) -> str:
+        """Invite a person as the broker's owner, and return the sign-in link."""
+        form = {"name": name, "role": role, **fields}
+        answer = self.http.post("/oauth/invitations", data=form, headers=self.owner_headers())
+        assert answer.status_code == 201, answer.text
+        self.tokens.append(answer.json()["code"])
+        return f"{self.running.https}/#dashboards?invitation={self.tokens[-1]}"
+
+    def owner_headers(self) -> dict[str, str]:
+        self.tokens.append(OwnerFile.read(self.security_directory).key)
+        return {"Authorization": f"Bearer {self.tokens[-1]}"}
+
+    def invited_headers(self, name: str, role: str = "viewer") -> dict[str, str]:
+        """Invite a person, use the link, and return the header with that person's token."""
+        code = self.invite(name, role).rpartition("=")[2]
+        self.http.cookies.clear()  # a new session would end the previous person's
+        answer = self.http.post("/oauth/session/start", data={"invitation": code})
+        assert answer.status_code == 200, answer.text
+        self.tokens.append(answer.json()["access_token"])
+        return {"Authorization": f"Bearer {self.tokens[-1]}"}
 
     def update(self, text: str, headers: dict[str, str] | None = None, **parameters: Any) -> httpx.Response:
         given = (headers or self.headers()) | {"Content-Type": "application/sparql-update"}

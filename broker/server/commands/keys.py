@@ -5,6 +5,7 @@ from __future__ import annotations
 import ipaddress
 import json
 import os
+import shlex
 import socket
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
@@ -43,14 +44,15 @@ def keys() -> None:
     "hosts",
     metavar="NAME",
     multiple=True,
-    help="Another name or address of the broker, for the certificate.",
+    help="Another name or address of the broker, for the certificate. Sign-in links use the last one.",
 )
 def init(directory: Path, hosts: tuple[str, ...]) -> None:
     """Create a certificate authority and a certificate for this host. No file is overwritten."""
     existing = [name for name in _GENERATED_PEM_FILE_NAMES if os.path.lexists(directory / name)]
     if existing:
         raise click.ClickException(f"{directory} has {', '.join(existing)} already; nothing was changed")
-    names = list(dict.fromkeys([*_LOCAL_HOST_NAMES, *_get_host_names_for_certificate(), *hosts]))
+    own_names = [name for name in _get_host_names_for_certificate() if name not in hosts]
+    names = list(dict.fromkeys([*_LOCAL_HOST_NAMES, *own_names, *hosts]))
     contents = _generate_pem_file_contents(names)
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     for name, content in contents.items():
@@ -190,7 +192,7 @@ def _format_tls_setup_instructions(directory: Path, names: list[str]) -> str:
     ca = directory / "ca.pem"
     return f"""\
 # A certificate for {", ".join(names)}; it is valid for {_SERVER_CERTIFICATE_VALIDITY_DAYS} days.
-# Add to broker.toml:
+# Start the broker with --tls {shlex.quote(str(directory))}, or add to broker.toml:
 [tls]
 certificate = {json.dumps(str(directory / "server.pem"))}
 key = {json.dumps(str(directory / "server.key"))}

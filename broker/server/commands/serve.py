@@ -38,6 +38,13 @@ config_override_option = click.option(
 @click.option("--memory", is_flag=True, help="Keep the dataset in memory only.")
 @click.option("--secure", is_flag=True, help="Require a token for everything.")
 @click.option(
+    "--tls",
+    "tls_directory",
+    metavar="DIR",
+    type=click.Path(exists=True, file_okay=False, path_type=Path),
+    help="Open the TLS ports with DIR/server.pem and DIR/server.key, as from `triplewire keys init`.",
+)
+@click.option(
     "--allow-origin",
     "allowed_origins",
     metavar="ORIGIN",
@@ -72,6 +79,7 @@ def serve(
     *,
     memory: bool,
     secure: bool,
+    tls_directory: Path | None,
     allowed_origins: tuple[str, ...],
     host: str | None,
     http_port: int | None,
@@ -93,6 +101,8 @@ def serve(
         "http.host": None if secure else host,
         "websocket.host": None if secure else host,
         "stream.host": None if secure else host,
+        "tls.certificate": tls_directory and tls_directory / "server.pem",
+        "tls.key": tls_directory and tls_directory / "server.key",
         "tls.host": host,
         "tls.https_port": https_port,
         "tls.wss_port": wss_port,

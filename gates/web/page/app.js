@@ -1,7 +1,9 @@
 // Entry point of the web interface: creates the tabs, the theme switch and the health indicator.
 
 import { isValidationEnabled } from "./api/settings.js";
+import { invitedRole } from "./api/session.js";
 import { pollHealth } from "./shell/health.js";
+import { signInAtStart } from "./shell/login_link.js";
 import { installLoginRedirect } from "./shell/login_redirect.js";
 import { navigate } from "./ui/router.js";
 import { Tabs } from "./ui/tabs.js";
@@ -18,6 +20,7 @@ import { createUpdateView } from "./update/update_view.js";
 import { ValidationView } from "./validation/validation_view.js";
 
 document.querySelector("footer").append(createThemeSwitch());
+const wantsLogin = await signInAtStart(document.querySelector("main"));
 const [dashboardsView, updateView, jsapView] = [new DashboardsView(), createUpdateView(), createJsapView()];
 const dataView = createDataView({
   query: async file => navigate("query", { sparql: await file.text() }),
@@ -42,8 +45,10 @@ const tabs = new Tabs(document.getElementById("tabs"), document.querySelector("m
   createLoginView(),
 ]);
 tabs.setAvailable("login", false);
-pollHealth(document.getElementById("health"), requiresLogin => tabs.setAvailable("login", requiresLogin));
-installLoginRedirect(tabs);
+pollHealth(document.getElementById("health"), requiresLogin =>
+  tabs.setAvailable("login", requiresLogin && !invitedRole()),
+);
+installLoginRedirect(tabs, wantsLogin);
 installWarningDismissal();
 
 // Import a file wherever it is dropped. Otherwise the browser would navigate to it, or an editor would insert its text.

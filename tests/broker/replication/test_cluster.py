@@ -121,6 +121,32 @@ def test_clients_keys_and_revocations_are_shared_and_encrypted(sharing, kafka, t
         sharing.start()
 
 
+def test_link_works_once_and_its_session_at_every_broker_until_it_is_revoked(sharing, tmp_path):
+    enable_security(sharing, tmp_path)
+    set_new_cluster_key(sharing, tmp_path)
+    writer = sharing.start()
+    operator = sharing.headers = log_in(writer, register(writer, "operator"))
+    replica = sharing.start()
+
+    def post(broker, path, form, **options):
+        return httpx.post(f"{broker.http}/oauth/{path}", data=form, timeout=60, **options)
+
+    form = {"invitation": post(replica, "invitations", {"name": "ann"}, headers=operator).json()["code"]}
+    with ThreadPoolExecutor(2) as pool:
+        responses = pool.map(lambda broker: post(broker, "session/start", form), sharing.brokers)
+        accepted, refused = sorted(responses, key=lambda response: response.status_code)
+    assert (accepted.status_code, refused.status_code) == (200, 400)
+    cookie = {"Cookie": accepted.headers["set-cookie"].partition(";")[0]}
+    for broker in sharing.brokers:
+        token = post(broker, "session/renew", {"unused": ""}, headers=cookie).json()["access_token"]
+        viewer = {"Authorization": f"Bearer {token}"}
+        assert query_status(writer, viewer) == 200
+        assert send_update(replica, "INSERT DATA { :a :p 1 }", viewer).status_code == 403
+    httpx.delete(f"{replica.http}/oauth/invitations?name=ann", headers=operator, timeout=60).raise_for_status()
+    assert post(writer, "session/renew", {"unused": ""}, headers=cookie).status_code == 204
+    assert query_status(writer, viewer) == 401
+
+
 def test_brokers_without_a_cluster_key_forward_updates_and_share_their_clients_once_they_get_one(sharing, tmp_path):
     enable_security(sharing, tmp_path)
     sharing.configure("follow.identity=peer", f"follow.credentials={tmp_path}/credentials.json")

@@ -34,6 +34,8 @@ VALID_IDENTITIES = [
 class OneClientPermissions:
     """Fake permissions that list only the client `listed`."""
 
+    has_file = True
+
     def get_client_scopes_and_rights(self, *_):
         return frozenset(Scope), ALL_RIGHTS
 

@@ -41,6 +41,10 @@ async def test_with_security_only_oauth_and_discovery_paths_need_no_token(tmp_pa
             "/oauth/token",
             "/oauth/revoke",
             "/oauth/jwks",
+            "/oauth/invitations",  # checks its callers itself
+            "/oauth/session/start",
+            "/oauth/session/renew",
+            "/oauth/session/end",
             "/.well-known/oauth-authorization-server",
             "/.well-known/openid-configuration",
         }

@@ -25,6 +25,7 @@ class Connection {
     this.socket = null;
     this.failures = 0;
     session.addEventListener("change", () => this.handleTokenChange());
+    session.addEventListener("renew", () => this.handleTokenChange());
   }
 
   get subscriptions() {

@@ -12,6 +12,7 @@ export const paths = Object.freeze({
   update: resolve(settings.update),
   subscribe: resolve(settings.subscribe),
   token: resolve(settings.token),
+  session: resolve(settings.session), // empty if the broker issues no tokens
   graphs: resolve(settings.graphs),
   health: resolve("/health"),
   history: resolve("/history"),

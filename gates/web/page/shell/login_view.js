@@ -3,7 +3,7 @@
 import { announce } from "../ui/announce.js";
 import { field } from "../ui/controls.js";
 import { el, statusLine } from "../ui/dom.js";
-import { clientName, hasToken, logIn, secondsUntilExpiry, session, setToken } from "../api/session.js";
+import { clientName, hasToken, logIn, session, setToken } from "../api/session.js";
 
 export function createLoginView() {
   const status = statusLine("login-state");
@@ -37,18 +37,15 @@ export function createLoginView() {
     if (!/^[A-Za-z0-9._~+/-]+=*$/.test(token)) throw new Error("this is not a bearer token (RFC 6750, 2.1)");
     setToken(token);
   });
-  session.addEventListener("change", () => {
-    if (!hasToken()) return;
-    const seconds = secondsUntilExpiry();
-    const lifetime = seconds === null ? "" : `, for ${Math.ceil(seconds / 60)} minutes`;
-    status.show(`Logged in${clientName() && ` as ${clientName()}`}${lifetime}.`);
-  });
+  const showClient = () => hasToken() && status.show(`Logged in${clientName() && ` as ${clientName()}`}.`);
+  session.addEventListener("change", showClient);
+  showClient();
   const report = message => {
     status.show(message);
     announce(message);
   };
   session.addEventListener("logout", () => report("Logged out."));
-  session.addEventListener("expire", () => report("The token has expired: log in again."));
+  session.addEventListener("expire", () => report("Your session has ended. Log in again, or ask for a new link."));
   const element = el(
     "div",
     { class: "view login" },
@@ -56,12 +53,16 @@ export function createLoginView() {
       "div",
       {},
       el("h2", {}, "Log in"),
-      el("p", { class: "muted" }, "This broker requires authentication."),
+      el("p", { class: "muted" }, "Open the sign-in link that you were sent, or log in here."),
       status.element,
     ),
     credentialsForm,
     tokenForm,
-    el("small", {}, "The token is kept in memory until it expires or you close the page. The secret is not stored."),
+    el(
+      "small",
+      {},
+      "With credentials, this browser stays logged in until you log out. The secret is not stored. A token is forgotten when you close or reload the page.",
+    ),
   );
   return { id: "login", title: "Login", icon: "LogIn", element };
 }

@@ -1,0 +1,45 @@
+"""The roles of invited people, and how a token carries its role.
+
+The role is part of the token's audience, as in `triplewire#viewer`. A broker that does not know roles therefore refuses
+the token, and cannot give its holder the rights of a client with the same name, or those of `[default]`.
+"""
+
+from __future__ import annotations
+
+from enum import Enum
+
+from triplewire.broker.rights import Rights, Scope
+
+DASHBOARDS_GRAPH = "urn:triplewire:dashboards"
+
+
+class Role(Enum):
+    """What an invited person may do. No role may administer the broker, or use its streams."""
+
+    VIEWER = "viewer"
+    EDITOR = "editor"
+
+    @property
+    def scopes(self) -> frozenset[Scope]:
+        """The operations that the role allows."""
+        reading = frozenset({Scope.QUERY, Scope.SUBSCRIBE})
+        return reading if self is Role.VIEWER else reading | {Scope.UPDATE}
+
+    def limit_rights(self, rights: Rights) -> Rights:
+        """Return the part of `rights` that the role allows, plus the role's rights on the dashboards."""
+        nothing: frozenset[str] = frozenset()
+        dashboards = frozenset({DASHBOARDS_GRAPH})
+        rights |= Rights(dashboards, nothing, dashboards, nothing, nothing)
+        if self is Role.VIEWER:
+            return Rights(rights.readable_graphs, nothing, nothing, nothing, nothing)
+        return Rights(rights.readable_graphs, rights.appendable_graphs, rights.writable_graphs, nothing, nothing)
+
+
+def format_audience(audience: str, role: Role | None) -> str:
+    """Return the `aud` claim of a token for a role, or for an ordinary client if `role` is None."""
+    return audience if role is None else f"{audience}#{role.value}"
+
+
+def find_role(audience: str, claim: object) -> Role | None:
+    """Return the role that an `aud` claim names for the broker's `audience`, or None if it names none."""
+    return next((role for role in Role if claim == format_audience(audience, role)), None)

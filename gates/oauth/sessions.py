@@ -1,0 +1,199 @@
+"""The endpoints at which the web interface starts, renews and ends a session.
+
+The session is in a cookie that scripts cannot read. It authorizes nothing but these endpoints, which exchange it for an
+ordinary access token. All other requests carry that token in a header, so other sites cannot forge them. These
+endpoints refuse the pages of every other origin, whatever `http.allowed_origins` says.
+
+The cookie has no Path attribute. A browser then sends it only below the folder of the URL that set it (RFC 6265,
+5.1.4), which is also right behind a proxy that adds a prefix.
+"""
+
+from __future__ import annotations
+
+import logging
+import time
+
+from fastapi import Request, Response
+
+from triplewire.broker.errors import Forbidden, RequestError, Unauthorized
+from triplewire.broker.rights import hash_token
+from triplewire.broker.security.invitations import Invitation, read_invited_name
+from triplewire.broker.security.permissions import Permissions
+from triplewire.broker.security.sessions import SESSION_IDLE_S, Session, verify_session
+from triplewire.broker.telemetry import metrics
+from triplewire.gates.http.parameters import UrlParameters
+
+from .endpoints import get_client_address, get_form_field, read_form
+from .responses import CACHE_CONTROL_NO_STORE, build_json_response
+from .server import AuthorizationServer
+
+log = logging.getLogger("triplewire.gates.oauth")
+
+SESSION_URL_PATH = "/oauth/session"
+
+
+class SessionEndpoints:
+    """The route handlers for the sessions of the broker's own web interface."""
+
+    def __init__(self, server: AuthorizationServer, permissions: Permissions) -> None:
+        self._server = server
+        self._components = server.components
+        self._clients = server.components.client_database
+        self._permissions = permissions
+
+    async def start_session(self, request: Request) -> Response:
+        """Start a session with `client_id` and `client_secret`, or with the code of an `invitation`. Return a token."""
+        form = await self._read_form(request)
+        if (code := get_form_field(form, "invitation")) is not None:
+            client_id, secret_hash = await self._accept_invitation(code)
+        else:
+            credentials = get_form_field(form, "client_id") or "", get_form_field(form, "client_secret") or ""
+            login = await self._server.authenticate([credentials], get_client_address(request))
+            if login is None:
+                raise _wrong_secret_error()
+            client_id, secret_hash = login.client_id, login.secret_hash
+        await self._end_current_session(request)
+        return await self._server.database_thread_pool.run(self._start_blocking, request, client_id, secret_hash)
+
+    async def renew_session(self, request: Request) -> Response:
+        """Return a new token for the browser's session, and extend the session. Respond 204 if there is none."""
+        await self._read_form(request)
+        if _name_cookie(request) not in request.cookies:
+            return _build_empty_response()
+        await self._server.catch_up()
+        return await self._server.database_thread_pool.run(self._renew_blocking, request)
+
+    async def end_session(self, request: Request) -> Response:
+        """End the browser's session, and revoke the `token` that the page has got from it. Respond 204."""
+        token = get_form_field(await self._read_form(request), "token")
+        session = await self._end_current_session(request)
+        if session is not None and token is not None:
+            await self._revoke_own_token(session, token)
+        response = _build_empty_response()
+        _set_cookie(request, response, "", 0)
+        return response
+
+    async def _read_form(self, request: Request) -> UrlParameters:
+        _require_same_origin(request)
+        return await read_form(request, self._components.body_timeout_s)
+
+    async def _accept_invitation(self, code: str) -> tuple[str, str]:
+        """Use up a link, and return the ID and the new `secret_hash` of its client."""
+        await self._server.catch_up()
+        client = await self._server.database_thread_pool.run(self._clients.find_active_client, read_invited_name(code))
+        invitation = None if client is None else Invitation.parse(client.secret_hash)
+        accepted = None if invitation is None else invitation.accept(code, time.time())
+        if (
+            client is None
+            or accepted is None
+            or not await self._server.change_thread_pool.run(
+                self._clients.replace_secret_hash, client.client_id, client.secret_hash, accepted.format()
+            )
+        ):
+            raise RequestError(
+                "This link has expired, was revoked, or was already used. Ask for a new one.", code="invalid_grant"
+            )
+        log.info("%r accepted an invitation", client.client_id)
+        return client.client_id, accepted.format()
+
+    async def _end_current_session(self, request: Request) -> Session | None:
+        if _name_cookie(request) not in request.cookies:
+            return None
+        await self._server.catch_up()
+        session = await self._server.database_thread_pool.run(self._find_session, request)
+        if session is not None:
+            expires = time.time() + SESSION_IDLE_S
+            await self._server.revoke_token_by_id(session.client.client_id, session.session_id, expires)
+        return session
+
+    async def _revoke_own_token(self, session: Session, token: str) -> None:
+        try:
+            claims = self._components.token_issuer.verify(token)
+        except Unauthorized:
+            return
+        if claims.client_id == session.client.client_id:
+            await self._server.revoke_token_by_id(claims.client_id, claims.jti, claims.expires_at)
+
+    # The following methods run on the database's thread, so that no token is issued after its client's revocation.
+
+    def _find_session(self, request: Request) -> Session | None:
+        return verify_session(request.cookies[_name_cookie(request)], self._clients, time.time())
+
+    def _start_blocking(self, request: Request, client_id: str, secret_hash: str) -> Response:
+        if self._components.registration_policy.is_test_client(client_id):
+            return self._issue_token(client_id, None)  # it is not stored, so it cannot have a session
+        client = self._clients.find_active_client(client_id)
+        if client is None or client.secret_hash != secret_hash:
+            raise _wrong_secret_error()
+        return self._extend_session(request, Session.start(client, time.time()))
+
+    def _renew_blocking(self, request: Request) -> Response:
+        session = self._find_session(request)
+        return _build_empty_response() if session is None else self._extend_session(request, session)
+
+    def _extend_session(self, request: Request, session: Session) -> Response:
+        response = self._issue_token(session.client.client_id, Invitation.parse(session.client.secret_hash))
+        _set_cookie(request, response, session.encode(time.time()), int(SESSION_IDLE_S))
+        return response
+
+    def _issue_token(self, client_id: str, invitation: Invitation | None) -> Response:
+        """Issue a new token, whatever `security.token_while_valid` says, because a page forgets it at each reload."""
+        policy = self._components.registration_policy
+        role = None if invitation is None else invitation.role
+        if role is None:
+            scopes = policy.allowed_scopes(client_id)
+            _, rights = self._permissions.get_client_scopes_and_rights(client_id)
+        else:
+            scopes, rights = self._permissions.get_role_scopes_and_rights(role)
+        if not scopes:
+            raise RequestError("the permissions do not allow this client anything", code="invalid_scope")
+        token = self._components.token_issuer.issue(client_id, scopes, policy.token_lifetime_s(client_id), role)
+        metrics.TOKENS_ISSUED.inc()
+        return build_json_response(
+            {
+                "access_token": token.token,
+                "token_type": "bearer",
+                "expires_in": token.lifetime_s,
+                "scope": " ".join(sorted(scope.value for scope in scopes)),
+                "client_id": client_id,
+                "role": None if role is None else role.value,
+                "writable_graphs": None if rights.writable_graphs is None else sorted(rights.writable_graphs),
+            }
+        )
+
+
+def _require_same_origin(request: Request) -> None:
+    """Raise `Forbidden` if a page of another origin has sent the request. Scripts can set neither header."""
+    site, origin = request.headers.get("sec-fetch-site"), request.headers.get("origin")
+    if site is not None:
+        is_own_page = site == "same-origin"
+    else:
+        is_own_page = origin is None or origin.partition("://")[2] == request.headers.get("host")
+    if not is_own_page:
+        raise Forbidden("only the broker's own web interface may use a session", code="origin_not_allowed")
+
+
+def _is_https(request: Request) -> bool:
+    """Return whether the browser uses TLS, which a proxy may have ended."""
+    return request.headers.get("origin", "").startswith("https:") or request.scope["scheme"] == "https"
+
+
+def _name_cookie(request: Request) -> str:
+    """Return a name that differs between origins, because the ports of a host share their cookies (RFC 6265, 8.5)."""
+    suffix = hash_token(request.headers.get("origin", "")).hex()[:8]
+    return f"{'__Secure-' if _is_https(request) else ''}triplewire-session-{suffix}"
+
+
+def _set_cookie(request: Request, response: Response, text: str, max_age_s: int) -> None:
+    response.set_cookie(
+        _name_cookie(request), text, max_age_s, path=None, secure=_is_https(request), httponly=True, samesite="strict"
+    )
+
+
+def _build_empty_response() -> Response:
+    return Response(status_code=204, headers={"Cache-Control": CACHE_CONTROL_NO_STORE})
+
+
+def _wrong_secret_error() -> RequestError:
+    """Return an error without a challenge, at which a browser would show its own password dialog."""
+    return RequestError("the client ID or secret is wrong", code="invalid_client")
