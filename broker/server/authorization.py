@@ -98,7 +98,7 @@ def _build_access_control(config: Config, stack: contextlib.ExitStack) -> Access
     stack.callback(server.close)
     routes = create_oauth_routes(server, config.paths)
     sharing_routes = create_sharing_routes(server, permissions)
-    sharing_paths = {getattr(route, "path", "") for route in sharing_routes.routes}
+    sharing_paths = {getattr(route, "path", "").removeprefix("/secure") for route in sharing_routes.routes}
     return replace(
         access_control,
         oauth_routes=(routes, sharing_routes),

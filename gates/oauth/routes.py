@@ -207,12 +207,12 @@ def create_oauth_routes(server: AuthorizationServer, paths: PathsConfig) -> APIR
 
 def create_sharing_routes(server: AuthorizationServer, permissions: Permissions) -> APIRouter:
     """Create the routes for invitations and sessions. They check their callers themselves, so their paths are open."""
-    router = APIRouter(tags=["oauth"])
+    router = APIRouter(tags=["oauth"], responses={204: {"description": "No Content"}})
     invitations = InvitationEndpoints(server)
     invitation_form = _describe_form("name", "role", "expires_in")
-    _add_route(router, INVITATIONS_URL_PATH, "POST", invitations.invite, invitation_form)
-    _add_route(router, INVITATIONS_URL_PATH, "GET", invitations.list_invitations)
-    _add_route(router, INVITATIONS_URL_PATH, "DELETE", invitations.revoke_invitation)
+    _add_route_also_under_secure_path(router, INVITATIONS_URL_PATH, "POST", invitations.invite, invitation_form)
+    _add_route_also_under_secure_path(router, INVITATIONS_URL_PATH, "GET", invitations.list_invitations)
+    _add_route_also_under_secure_path(router, INVITATIONS_URL_PATH, "DELETE", invitations.revoke_invitation)
     sessions = SessionEndpoints(server, permissions)
     login_form = _describe_form("client_id", "client_secret", "invitation")
     _add_route(router, f"{SESSION_URL_PATH}/start", "POST", sessions.start_session, login_form)

@@ -12,6 +12,7 @@ import pytest
 from support.secured import SecuredBroker
 
 PUBLIC_PATHS = {"/", "/health", "/oauth/register", "/oauth/token", "/oauth/revoke", "/oauth/jwks"}
+PUBLIC_PATHS |= {"/oauth/session/start", "/oauth/session/renew", "/oauth/session/end"}
 PARAMETERS = re.compile(r"\{[^}]*\}")
 
 
@@ -126,6 +127,7 @@ def test_api4_request_rate_and_size_are_limited(tmp_path):
     ("method", "path"),
     [
         ("GET", "/oauth/clients"),
+        ("POST", "/oauth/invitations"),
         ("DELETE", "/oauth/clients/reader"),
         ("POST", "/oauth/jwks/rotate"),
         ("GET", "/subscriptions"),
