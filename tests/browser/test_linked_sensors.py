@@ -7,9 +7,11 @@ import re
 import pytest
 from browser.actions import post_update
 from browser.audit import audit_on_desktop_and_phone
+from browser.building import load_building
 from browser.test_resource import PROLOGUE, assert_incremental, open_resource, subscribed_queries
 from playwright.sync_api import expect
-from support.pages import until_handled
+from support.pages import open_page, until_handled
+from support.running import RunningBroker
 
 pytestmark = pytest.mark.slow
 OWN_VALUE = "hq:s hq:value VALUE ; brick:hasUnit unit:DEG_C"
@@ -78,6 +80,20 @@ def test_sensors_of_the_floor_and_of_the_air_handler_are_left_out(page, empty_br
     insert(empty_broker, "hq:flow hq:value 120")
     expect(sensors(page).last).to_contain_text("120")
     audit_on_desktop_and_phone(page, axe, "sensors")
+
+
+def test_room_with_inference_has_a_card_for_each_sensor(browser, axe):
+    running = RunningBroker.start("--allow-origin=local", "--set=inference.rules=rdfs-plus")
+    try:
+        load_building(running)
+        insert(running, "brick:Room rdfs:subClassOf brick:Space")
+        with open_page(browser, running.http, viewport={"width": 1280, "height": 720}) as page:
+            open_resource(page, "R101")
+            expect(sensors(page)).to_contain_text([re.compile(r"CO2 101\d+ ppm"), "% RH", "°C"])
+            expect(page.get_by_role("table", name="Properties")).to_contain_text("Spaceinferred")
+            audit_on_desktop_and_phone(page, axe, "room")
+    finally:
+        running.stop()
 
 
 def test_number_of_sensors_is_bounded_and_their_subscriptions_end_with_the_page(page, empty_broker):

@@ -172,6 +172,32 @@ def test_inferred_fact_appears_once_with_a_mark_and_cannot_be_edited(open_with, 
     expect(page.locator(".resource-view .view-header .class-badge")).to_have_text(["Room", "Space"])
 
 
+def test_asserted_facts_come_first_and_equal_names_get_their_prefixes(open_with):
+    page = open_with(":Zone rdfs:subClassOf :Class, rdfs:Class, owl:Class . :s a :Zone ; :value 1")
+    values = page.get_by_role("table", name="Properties").locator("tr:not(.gap) td:nth-child(2)")
+    expect(values).to_have_text(["Zone", "1", *["Classinferred"] * 3])
+    assert {"rdfs", "owl"} < set(values.evaluate_all("cells => cells.map(cell => cell.dataset.prefix)"))
+
+
+@pytest.mark.parametrize("store", ["remote", "union default graph"])
+def test_edit_and_conflict_with_other_kinds_of_store(browser, oxigraph, store):
+    remote = [f"store.query_endpoint={oxigraph.query}", f"store.update_endpoint={oxigraph.update}"]
+    settings = remote if store == "remote" else ["sparql.union_default_graph=true"]
+    running = RunningBroker.start(*(f"--set={setting}" for setting in settings))
+    try:
+        post_update(running, f"{PROLOGUE} INSERT DATA {{ GRAPH :g {{ :s :value 1.5 }} }}")
+        with open_page(browser, running.http, f"data?thing={quote(EX)}s") as page:
+            click_button(page, "Edit value")
+            post_update(running, f"{PROLOGUE} DROP ALL ; INSERT DATA {{ GRAPH :g {{ :s :value 2.5 }} }}")
+            save(page, "3.5")
+            expect(message(page)).to_contain_text("“2.5”")
+            click_button(page, "Save")
+            expect(page.locator("#toast")).to_have_text("Saved.")
+        assert read_values(running, "GRAPH :g { :s :value ?value }") == [decimal("3.5")]
+    finally:
+        running.stop()
+
+
 def test_viewer_has_no_button_and_the_broker_refuses_the_edit(browser, tmp_path):
     permissions = """[clients.all]\nscopes = ["update", "query"]\nread = ["*"]\nwrite = ["*"]
         [clients.viewer]\nscopes = ["query", "subscribe"]\nread = ["*"]"""

@@ -4,6 +4,7 @@
 // former, and a second subscription to the latter says which rows to mark.
 
 import { findInferredSource } from "../rdf/derived_graphs.js";
+import { prefixesByNamespace, splitIri } from "../rdf/prefixes.js";
 import { shortName, termText } from "../rdf/term_view.js";
 import { rowKey } from "../rdf/terms.js";
 import { QueryResults } from "../results/query_results.js";
@@ -29,6 +30,7 @@ export class ResourceTriples {
     this.inferred = new QueryResults();
     this.inferredKeys = new Set();
     this.namedKeys = new Set(); // of the triples that are in a named graph
+    this.prefixesByIri = new Map();
     this.rowsByButton = new WeakMap();
     this.decorateRow = null; // as in ResultsTable, for further marks
     this.placeholder = el("span");
@@ -44,10 +46,13 @@ export class ResourceTriples {
     this.inferred.addEventListener("rows", () => this.handleInferredRows());
     this.display = new ResultsDisplay(this.results, title, {
       placeholder: this.placeholder,
-      filterEntries: entries => (this.hidesBlankNodes ? entries.filter(({ row }) => !hasBlankSubject(row)) : entries),
+      filterEntries: entries => this.arrangeEntries(entries),
     });
     this.display.table.decorateRow = (row, cells) => {
       this.markRow(row, cells[1]);
+      this.results.variables.forEach((name, column) => {
+        cells[column].dataset.prefix = this.prefixesByIri.get(row[name]?.value) ?? "";
+      });
       this.decorateRow?.(row, cells);
     };
     this.results.addEventListener("reset", () =>
@@ -115,9 +120,16 @@ export class ResourceTriples {
     );
   }
 
+  /** Put the inferred rows last, and leave out hidden blank nodes. Entries are in reverse display order. */
+  arrangeEntries(entries) {
+    const shown = this.hidesBlankNodes ? entries.filter(({ row }) => !hasBlankSubject(row)) : entries;
+    return shown.toSorted((a, b) => this.isInferred(b.row) - this.isInferred(a.row));
+  }
+
   handleRows() {
-    const namedRows = this.results.rows().filter(({ graph }) => graph);
-    this.namedKeys = new Set(namedRows.map(tripleKey));
+    const rows = this.results.rows();
+    this.namedKeys = new Set(rows.filter(({ graph }) => graph).map(tripleKey));
+    this.prefixesByIri = findDistinguishingPrefixes(rows);
     this.updateBlankNodeBar();
   }
 
@@ -162,6 +174,18 @@ export class ResourceTriples {
     this.inferred.stop();
     this.display.destroy();
   }
+}
+
+/** Return the known prefixes of IRIs that share their local name, as brick:Space and rec:Space do after inference. */
+function findDistinguishingPrefixes(rows) {
+  const terms = rows.flatMap(row => Object.values(row)).filter(term => term?.type === "uri");
+  const prefixes = prefixesByNamespace();
+  return new Map(
+    [...Map.groupBy(new Set(terms.map(({ value }) => value)), iri => splitIri(iri)[1]).values()]
+      .filter(iris => iris.length > 1)
+      .flat()
+      .map(iri => [iri, prefixes.get(splitIri(iri)[0])]),
+  );
 }
 
 const createInferredBadge = () =>
