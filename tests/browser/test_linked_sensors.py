@@ -96,6 +96,15 @@ def test_room_with_inference_has_a_card_for_each_sensor(browser, axe):
         running.stop()
 
 
+def test_many_sensors_without_a_value_are_counted_until_they_get_one(page, empty_broker):
+    insert(empty_broker, " ".join(f"hq:s{n} a brick:Sensor ; brick:isPointOf hq:room ." for n in range(6)))
+    open_resource(page, "room")
+    expect(page.get_by_role("region", name="Sensors")).to_contain_text("6 have no value")
+    insert(empty_broker, "hq:s4 hq:value 7")
+    expect(sensors(page).locator("strong")).to_have_text(["7"])
+    expect(sensors(page)).to_have_count(1)
+
+
 def test_number_of_sensors_is_bounded_and_their_subscriptions_end_with_the_page(page, empty_broker):
     insert(empty_broker, " ".join(f"hq:s{n} brick:isPointOf hq:room ; hq:value {n} ." for n in range(150)))
     open_resource(page, "room")

@@ -15,6 +15,7 @@ import { discoverSensors, isValueProperty } from "./sensor_discovery.js";
 import { UNIT_PROPERTY, describeSeries, discoverSeries } from "./series_discovery.js";
 
 const MAX_SENSORS = 24;
+const MAX_EMPTY_CARDS = 3; // more sensors without a value are only counted
 const MAX_VALUES_PER_SENSOR = 3;
 // A sensor that is added to a room's zone does not change the room, so no subscription reports it.
 const SEARCH_INTERVAL_MS = 30_000;
@@ -25,11 +26,12 @@ export class LinkedSensors {
     this.iri = iri;
     this.cardsByIri = new Map();
     this.note = el("span", { class: "muted" });
+    this.emptyNote = el("span", { class: "muted" });
     this.list = el("ul");
     this.element = el(
       "section",
       { class: "linked-sensors", "aria-label": "Sensors", hidden: true },
-      el("div", { class: "tools" }, el("h3", {}, "Sensors"), this.note),
+      el("div", { class: "tools" }, el("h3", {}, "Sensors"), this.note, this.emptyNote),
       this.list,
     );
   }
@@ -67,12 +69,26 @@ export class LinkedSensors {
 
   show(sensors) {
     const previous = this.cardsByIri;
-    this.cardsByIri = new Map(sensors.map(sensor => [sensor.iri, previous.get(sensor.iri) ?? new SensorCard(sensor)]));
+    this.cardsByIri = new Map(
+      sensors.map(sensor => [
+        sensor.iri,
+        previous.get(sensor.iri) ?? new SensorCard(sensor, () => this.foldEmptyCards()),
+      ]),
+    );
     for (const [iri, card] of previous) if (!this.cardsByIri.has(iri)) card.destroy();
     [...this.cardsByIri.values()].forEach(({ element }, index) => {
       if (this.list.children[index] !== element) this.list.insertBefore(element, this.list.children[index] ?? null);
     });
     this.element.hidden = sensors.length === 0;
+    this.foldEmptyCards();
+  }
+
+  foldEmptyCards() {
+    const cards = [...this.cardsByIri.values()];
+    const emptyCount = cards.filter(({ isEmpty }) => isEmpty).length;
+    const isFolded = emptyCount > MAX_EMPTY_CARDS;
+    for (const { element, isEmpty } of cards) element.hidden = isFolded && isEmpty;
+    setText(this.emptyNote, isFolded ? `${emptyCount} have no value so far.` : "");
   }
 
   destroy() {
@@ -83,7 +99,9 @@ export class LinkedSensors {
 
 /** List item with the name and the values of one sensor. */
 class SensorCard {
-  constructor({ iri, holder }) {
+  /** @param onRender Called when `isEmpty` may have changed. */
+  constructor({ iri, holder }, onRender) {
+    this.onRender = onRender;
     this.iri = iri;
     this.series = null; // until the sensor has been inspected
     this.readings = []; // a QueryResults for each series
@@ -149,14 +167,16 @@ class SensorCard {
     const values = this.listValues().slice(0, MAX_VALUES_PER_SENSOR);
     const [time] = values.map(value => value.time).sort((a, b) => termToTimestamp(b) - termToTimestamp(a));
     const isLoading = this.series === null || subscriptions.some(({ hasResults }) => !hasResults);
+    this.isEmpty = values.length === 0 && !problem;
     this.element.classList.toggle("is-stale", Boolean(problem));
     patchChildren(this.values, [
       ...values.map(({ name, value, unit }) =>
         el("p", {}, el("strong", {}, termText(value)), ` ${termText(unit)} `, name && el("small", {}, name)),
       ),
-      ...(values.length === 0 && !problem ? [el("p", {}, isLoading ? "Loading…" : "No value")] : []),
+      ...(this.isEmpty ? [el("p", {}, isLoading ? "Loading…" : "No value")] : []),
       el("small", {}, problem ?? termText(time)),
     ]);
+    this.onRender();
   }
 
   destroy() {
