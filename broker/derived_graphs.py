@@ -51,6 +51,7 @@ class DerivedKind(Enum):
 
 INFERRED_GRAPH = DerivedKind.INFERRED.name_graph(DefaultGraph())
 REPORT_GRAPH = DerivedKind.REPORT.name_graph(DefaultGraph())
+DASHBOARDS_GRAPH = NamedNode(f"{_NAMESPACE}dashboards")  # an ordinary graph, which the web interface writes
 DERIVED_NAME_PREFIXES = tuple(kind.value for kind in DerivedKind)
 
 

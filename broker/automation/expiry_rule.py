@@ -5,7 +5,7 @@ from __future__ import annotations
 from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad
 
 from triplewire.broker.config import RetentionConfig
-from triplewire.broker.derived_graphs import is_derived_graph
+from triplewire.broker.derived_graphs import DASHBOARDS_GRAPH, is_derived_graph
 from triplewire.broker.errors import InvalidSetting, MalformedRequest
 from triplewire.broker.model import GraphName, QuadMatcher
 from triplewire.broker.namespaces import XSD
@@ -22,6 +22,11 @@ _PERIOD_NS_BY_DATATYPE = {
     NamedNode(f"{XSD}dateTimeStamp"): 0,
     NamedNode(f"{XSD}date"): 86_400 * NS_PER_SECOND,
 }
+
+
+def is_spared_by_default(graph: GraphName) -> bool:
+    """Check whether a policy that lists no graphs leaves a graph alone."""
+    return graph == DASHBOARDS_GRAPH or is_derived_graph(graph)
 
 
 class ExpiryRule:
@@ -47,7 +52,7 @@ class ExpiryRule:
 
     def covers_graph(self, graph: GraphName) -> bool:
         """Check whether the policy deletes from a graph."""
-        return graph in self.graphs if self.graphs else not is_derived_graph(graph)
+        return graph in self.graphs if self.graphs else not is_spared_by_default(graph)
 
     def is_time_quad(self, quad: Quad) -> bool:
         """Check whether a quad has the time property, in a graph that the policy covers."""

@@ -24,7 +24,6 @@ from itertools import islice
 import pyoxigraph
 from pyoxigraph import Quad, QueryResultsFormat, QuerySolutions
 
-from triplewire.broker.derived_graphs import is_derived_graph
 from triplewire.broker.engine.core_thread import call_core_catching_errors
 from triplewire.broker.errors import BrokerError, StoreError
 from triplewire.broker.journal.quad_lines import parse_quads, serialize_quads
@@ -33,7 +32,7 @@ from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.spu.deadlines import NS_PER_SECOND
 
 from .expiry_queue import ExpiryQueue
-from .expiry_rule import ExpiryRule
+from .expiry_rule import ExpiryRule, is_spared_by_default
 from .parts import SubjectInGraph
 
 _MAX_QUADS_SCANNED_INLINE = 2000
@@ -136,8 +135,8 @@ class TimeScan:
 def _build_query(request: ScanRequest, store: pyoxigraph.Store) -> str:
     rule = request.rule
     pattern = f"{{ ?s {rule.time_property} ?t }}"
-    derived_graphs = " ".join(str(graph) for graph in store.named_graphs() if is_derived_graph(graph))
-    exclusion = f"MINUS {{ VALUES ?g {{ {derived_graphs} }} }}" if derived_graphs else ""
+    spared_graphs = " ".join(str(graph) for graph in store.named_graphs() if is_spared_by_default(graph))
+    exclusion = f"MINUS {{ VALUES ?g {{ {spared_graphs} }} }}" if spared_graphs else ""
     branches = [
         f"{{ GRAPH {graph} {pattern} BIND({graph} AS ?g) }}" if isinstance(graph, pyoxigraph.NamedNode) else pattern
         for graph in rule.graphs

@@ -91,6 +91,17 @@ def test_only_the_listed_graphs_expire():
         assert [quad.graph_name.value for quad in broker.quads] == ["http://example.org/h"]
 
 
+def test_dashboards_do_not_expire_with_all_graphs(tmp_path):
+    store = {"data": str(tmp_path)}
+    insert = "INSERT DATA {{ GRAPH <urn:triplewire:dashboards> {{ {0} :at {1} }} GRAPH :g {{ {0} :at {1} }} }}"
+    with AutomatedBroker(store=store) as broker:
+        broker.update(insert.format(":scanned", OLD))
+    with AutomatedBroker(store=store, retention=retention()) as broker:
+        broker.update(insert.format(":inserted", OLD))
+        broker.advance()
+        assert [quad.graph_name.value for quad in broker.quads] == ["urn:triplewire:dashboards"] * 2
+
+
 def test_backlog_is_deleted_in_batches_and_after_failed_writes(tmp_path):
     store = {"data": str(tmp_path)}
     with AutomatedBroker(store=store) as broker:
