@@ -110,6 +110,7 @@ nav:
       - use/spark.md
       - use/archive.md
       - use/web-interface.md
+      - use/dashboards.md
       - use/agents.md
       - use/from-sepa.md
       - use/from-ztreamy.md

@@ -67,6 +67,7 @@ def pin(page, title, view):
     dialog.get_by_label("Title").fill(title)
     dialog.get_by_label("Show as").select_option(view)
     click_button(dialog, "Pin")
+    expect(dialog).to_have_count(0)
 
 
 def choose_file(page, input_id, name, content):

@@ -8,6 +8,7 @@ from contextlib import ExitStack
 import httpx
 import pytest
 from browser.actions import choose_file, click_button, post_update, select_tab, set_editor_text
+from browser.dashboards import choose_action, tile, titles
 from playwright.sync_api import expect
 from support.pages import open_page
 from support.running import RunningBroker
@@ -27,19 +28,6 @@ VERSION_1_LINK = "dashboards?shared=eJyrVipLLSrOzM9TsjLUUSrJzEktVrKKrlYqLkgsKsxR
 def import_dashboard(page, content=None):
     select_tab(page, "Dashboards")
     choose_file(page, "dashboard-file", "office.json", content or json.dumps(DASHBOARD))
-
-
-def tile(page, title):
-    return page.get_by_role("article", name=title, exact=True)
-
-
-def titles(page):
-    return page.locator(".tile h3")
-
-
-def choose_action(page, menu, action):
-    click_button(page, menu)
-    click_button(page.get_by_role("group", name=menu), action)
 
 
 def export(page):
@@ -88,7 +76,7 @@ def test_removed_tile_is_unsubscribed_and_can_be_restored(page, broker):
 def test_invalid_query_in_one_tile_leaves_the_others_live(page, broker):
     click_button(page, "Add tile")
     page.get_by_label("Title").fill("d")
-    set_editor_text(page, "dialog", "SELECT oops")
+    set_editor_text(page, "dialog .editor:visible", "SELECT oops")
     page.keyboard.press("Control+Enter")
     expect(tile(page, "d").get_by_role("alert")).to_contain_text("oops")
     post_update(broker, "INSERT DATA { <urn:b> <urn:value> 17 }")

@@ -354,6 +354,7 @@ def test_page_has_a_card_for_each_history_and_pins_the_chosen_series(page, broke
     click_button(card, "24 hours")
     expect_chart(card, "3 points, 3 to 5,")
     click_button(card, "Pin")
+    page.get_by_label("Save in").select_option("This browser only")
     click_button(page.get_by_role("dialog"), "Pin")
     click_button(page, "Open dashboard")
     expect_chart(tile(page, "station, pressure"), "3 points, 3 to 5,")
@@ -388,8 +389,9 @@ def test_tile_editor_chooses_history_keys_and_range_and_the_link_shows_the_tile(
     edit()
     expect(dialog.get_by_role("checkbox", checked=True)).to_have_count(2)
     dialog.get_by_label("Source").select_option("Query")
-    dialog.locator(".cm-content").fill("ASK {}")
+    dialog.get_by_label("Query of the tile").fill("ASK {}")
     click_button(dialog, "Save")
+    expect(dialog).to_have_count(0)
     assert "history" not in saved_tiles(call)[0]
 
 
@@ -398,7 +400,7 @@ def test_tile_with_too_many_keys_draws_the_first_and_says_so(page, broker):
     post_update(broker, f"INSERT DATA {{ {' '.join(f'hq:{sensor} hq:value 1 .' for sensor in sensors)} }}")
     import_tiles(page, history_tile("Many", "values", *sensors))
     expect_chart(tile(page, "Many"), "20 series, 20 points")
-    expect(tile(page, "Many").locator(".drawing-note")).to_contain_text("first 20 keys")
+    expect(tile(page, "Many").locator(".drawing .drawing-note")).to_contain_text("first 20 keys")
 
 
 def test_chart_needs_a_login_and_stops_at_the_logout(browser, tmp_path):

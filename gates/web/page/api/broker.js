@@ -32,14 +32,22 @@ export async function selectRows(sparql, signal = undefined) {
   return (await sendQuery(sparql, {}, signal)).results.results.bindings;
 }
 
-/** Send an update. Return { message, hasChanged, added }, where `message` describes its effect for the user. */
-export async function sendUpdate(sparql, parameters = {}) {
-  const { text } = await post(paths.update, "application/sparql-update", sparql, "application/json", {
-    ...parameters,
-    quads: ["count"],
-  });
-  const { response, quads } = JSON.parse(text);
-  if (quads === undefined) return { message: response.body, hasChanged: true };
+/**
+ * Send an update. Return { message, hasChanged, added }, where `message` describes its effect for the user.
+ *
+ * The broker applies updates with the same `idempotencyKey` only once.
+ */
+export async function sendUpdate(sparql, parameters = {}, idempotencyKey = null) {
+  const headers = {
+    ...authorizationHeader(),
+    ...(idempotencyKey && { "Idempotency-Key": `"${idempotencyKey}"` }),
+    "Content-Type": "application/sparql-update",
+    Accept: "application/json",
+  };
+  const url = buildUrl(paths.update, { ...parameters, quads: ["count"] });
+  const { text } = await readResponse(await fetch(url, { method: "POST", headers, body: sparql }));
+  const { response, quads, replayed } = JSON.parse(text);
+  if (quads === undefined || replayed) return { message: response.body, hasChanged: true };
   const notified = /(\d+) notifications/.exec(response.body)?.[1];
   const hasChanged = quads.added + quads.removed > 0;
   const summary = hasChanged

@@ -4,40 +4,72 @@ import { el, pluralize } from "../ui/dom.js";
 import { renderName } from "./drawing_view.js";
 import { patchChildren } from "./patch.js";
 import { measureText } from "./text.js";
-import { findExtent, formatQuantity } from "./values.js";
+import { chooseDecimals, renderLimitSign } from "./value_format.js";
+import { findExtent } from "./values.js";
 
-/** Chart of bars that start at zero. */
+const MIN_SPREAD = 0.2; // values that differ by a smaller share would give bars that look equal
+
+/** Return the value at which bars start: zero, or a round number below positive values that are close together. */
+export function chooseBaseline(values) {
+  const [min, max] = findExtent(values);
+  const spread = max - min;
+  if (!(min > 0 && spread > max * 1e-6 && spread < max * MIN_SPREAD)) return 0;
+  const step = 10 ** Math.round(Math.log10(spread / 2));
+  return Math.max(0, Number((Math.floor((min - spread / 4) / step) * step).toPrecision(12)));
+}
+
+/** Chart of bars. Its `note` says where they start, unless that is zero, and what the dashed lines are. */
 export class BarChart {
-  constructor(label, { isCompact, unit }) {
-    Object.assign(this, { label, isCompact, unit });
+  constructor(label, { isCompact, format }) {
+    Object.assign(this, { label, isCompact, format, note: "" });
     this.element = el("ul", { class: "bar-chart" });
   }
 
   /** Replace the data with [{ name, iri, value }, ...]. */
   show(bars) {
-    const [min, max] = findExtent([0, ...bars.map(({ value }) => value)]);
+    const { format } = this;
+    const values = bars.map(({ value }) => value);
+    const baseline = chooseBaseline(values);
+    const [min, max] = findExtent([baseline, ...values]);
+    const startText = format.appendUnit(baseline.toLocaleString("en-US", { maximumSignificantDigits: 12 }));
     const toPercent = length => `${(100 * length) / (max - min || 1)}%`;
-    const valueTexts = bars.map(({ value }) => formatQuantity(value, this.unit));
+    const decimals = chooseDecimals(values);
+    const valueTexts = values.map(value => format.appendUnit(format.formatNumber(value, decimals)));
+    const visibleLimits = format.limits.filter(({ value }) => value > min && value < max);
+    const limitNotes = visibleLimits.map(({ value }) => `Limit: ${format.appendUnit(String(value))}.`);
+    this.note = [...(baseline ? [`Bars start at ${startText}.`] : []), ...limitNotes].join(" ");
+    const renderLimitLine = ({ id, value, text }) => {
+      const line = el("span", { class: `limit-line ${id}`, title: text });
+      line.style.left = toPercent(value - min);
+      return line;
+    };
     const measureColumn = texts =>
       `${Math.ceil(Math.max(...texts.map(text => measureText(text.replace(/\d/g, "0"))))) + 6}px`;
+    const signSpace = format.limits.length ? "00 " : "";
     this.element.ariaLabel = `${this.label}: ${pluralize(bars.length, "bar")}`;
     this.element.style.setProperty("--name-width", measureColumn(bars.map(({ name }) => name)));
-    this.element.style.setProperty("--value-width", measureColumn(valueTexts));
+    this.element.style.setProperty("--value-width", measureColumn(valueTexts.map(text => signSpace + text)));
     patchChildren(
       this.element,
       bars.map((bar, index) => {
         const fill = el("span", { class: "bar" });
         Object.assign(fill.style, {
-          marginLeft: toPercent(Math.min(0, bar.value) - min),
-          width: toPercent(Math.abs(bar.value)),
+          marginLeft: toPercent(Math.min(baseline, bar.value) - min),
+          width: toPercent(Math.abs(bar.value - baseline)),
         });
         const name = renderName(this.isCompact ? { name: bar.name } : bar); // compact rows are too close together to tap
+        const limit = format.findExceededLimit(bar.value);
         return el(
           "li",
-          {},
+          { class: limit?.id },
           name,
-          el("span", { class: "value", title: bar.value }, valueTexts[index]),
-          el("span", { class: "track" }, fill),
+          el(
+            "span",
+            { class: limit ? "value beyond-limit" : "value", title: bar.value },
+            limit && renderLimitSign(limit),
+            valueTexts[index],
+          ),
+          el("span", { class: "track" }, fill, ...visibleLimits.map(renderLimitLine)),
         );
       }),
     );

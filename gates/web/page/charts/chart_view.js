@@ -6,6 +6,7 @@ import { CHART_TYPES, planChart } from "./chart_model.js";
 import { DrawingView, describeLimit, variableChoices } from "./drawing_view.js";
 import { nameRows } from "./row_names.js";
 import { TimeChart } from "./time_chart.js";
+import { ValueFormat } from "./value_format.js";
 
 const NAME_ORDER = new Intl.Collator("en", { numeric: true });
 
@@ -46,6 +47,9 @@ export class ChartView extends DrawingView {
     });
     const limit = describeLimit(panels.flatMap(({ items }) => items).length, itemCount, hasBars ? "bars" : "series");
     this.showNotes(
+      ...this.charts.map(({ note }, index) =>
+        note && panels.length > 1 ? `${panels[index].variable}: ${note}` : note,
+      ),
       limit,
       limit && !this.isCompact && "Search or filter the rows to see the others.",
       incompleteRowCount &&
@@ -53,11 +57,13 @@ export class ChartView extends DrawingView {
     );
   }
 
+  /** Return a panel's title and format. The unit and the limits of the options are those of the first column drawn. */
   describePanel({ id, variable, unit, hasOwnUnit }, panels) {
     const unitText = this.textOf(unit);
-    if (hasOwnUnit && unitText) return { id, unit: unitText, title: `${variable} (${unitText})` };
+    const format = new ValueFormat(variable === panels[0].variable ? this.options : {}, hasOwnUnit ? unitText : "");
+    if (format.unit) return { id, format, title: `${variable} (${format.unit})` };
     const isSplitByUnit = unitText && panels.some(other => other.id !== id && other.variable === variable);
-    return { id, unit: "", title: isSplitByUnit ? `${variable} (rows with ${unitText})` : variable };
+    return { id, format, title: isSplitByUnit ? `${variable} (rows with ${unitText})` : variable };
   }
 
   /** Create a chart for each panel. While the panels stay the same, the charts keep their zoom and hidden series. */
@@ -69,8 +75,14 @@ export class ChartView extends DrawingView {
     const { isCompact, label } = this;
     const Chart = type === "bar" ? BarChart : TimeChart;
     this.charts = panels.map(
-      ({ title, unit }) =>
-        new Chart(panels.length > 1 ? `${label}, ${title}` : label, { isCompact, unit, isScatter: type === "point" }),
+      ({ title, format }) =>
+        new Chart(panels.length > 1 ? `${label}, ${title}` : label, {
+          isCompact,
+          format,
+          unit: format.unit,
+          limits: format.limits,
+          isScatter: type === "point",
+        }),
     );
     this.body.dataset.type = type;
     this.body.replaceChildren(

@@ -7,6 +7,7 @@ import { dropdown } from "../ui/controls.js";
 import { el, setText } from "../ui/dom.js";
 import { formatNumber } from "../ui/format.js";
 import { patchChildren } from "./patch.js";
+import { setCuttableText } from "./text.js";
 
 const LABEL_REDRAW_INTERVAL_MS = 100;
 
@@ -90,7 +91,8 @@ export function describeLimit(shownCount, totalCount, pluralNoun) {
 
 /** Render a result of `nameRows`, as a link if it names a resource. */
 export function renderName({ name, iri }) {
-  return iri
-    ? el("a", { class: "name resource", href: resourceHref(iri), title: `${name}\n${iri}` }, name)
-    : el("span", { class: "name", title: name }, name);
+  const element = iri
+    ? el("a", { class: "name resource", href: resourceHref(iri), title: `${name}\n${iri}` })
+    : el("span", { class: "name", title: name });
+  return setCuttableText(element, name);
 }

@@ -1,7 +1,8 @@
 // The legend of a time chart. A click hides or shows a series, and a click with Shift shows that series alone.
 
-import { el, setText } from "../ui/dom.js";
+import { el } from "../ui/dom.js";
 import { createSwatch, seriesColor } from "./colors.js";
+import { setCuttableText } from "./text.js";
 
 /** List of series, each of which keeps its color while others come and go. */
 export class Legend {
@@ -21,7 +22,8 @@ export class Legend {
     series.forEach(({ id, name }, index) => {
       if (!this.entries.has(id)) this.entries.set(id, this.createEntry(id));
       const { button } = this.entries.get(id);
-      setText(button.lastChild, name);
+      setCuttableText(button.lastChild, name);
+      button.ariaLabel = name;
       if (series.length === 1) button.ariaPressed = "true"; // a compact chart has no legend with which to show it again
       if (this.element.children[index] !== button)
         this.element.insertBefore(button, this.element.children[index] ?? null);

@@ -3,11 +3,11 @@
 import { isMeasurement, termToNumber } from "../rdf/terms.js";
 import { el } from "../ui/dom.js";
 import { formatNumber } from "../ui/format.js";
-import { icon } from "../ui/icons.js";
 import { classifyColumns } from "./columns.js";
 import { DrawingView, describeLimit, renderName, variableChoices } from "./drawing_view.js";
 import { patchChildren } from "./patch.js";
 import { nameRows } from "./row_names.js";
+import { ValueFormat, chooseDecimals, renderLimitSign } from "./value_format.js";
 import { findExtent } from "./values.js";
 
 const sum = numbers => numbers.reduce((a, b) => a + b);
@@ -70,57 +70,48 @@ export class NumberView extends DrawingView {
       .slice(0, MAX_TILES)
       .map(([unit, unitRows]) => {
         const number = compute(unitRows.map(row => termToNumber(row[variable])));
-        return { name, unit, text: this.formatValue(number), isHigh: this.isHigh(number) };
+        const format = new ValueFormat(this.options, unit);
+        return { name, unit: format.unit, text: format.formatNumber(number), limit: format.findExceededLimit(number) };
       });
   }
 
-  formatValue(number) {
-    const { decimals } = this.options;
-    if (!/^\d$/.test(decimals)) return formatNumber(number);
-    return number.toLocaleString("en-US", { minimumFractionDigits: decimals, maximumFractionDigits: decimals });
-  }
-
-  isHigh(number) {
-    return number !== null && number > parseFloat(this.options.warnAbove);
-  }
-
   describeCount(count) {
-    return {
-      text: formatNumber(count),
-      isHigh: this.isHigh(count),
-      unit: this.isCompact ? "" : `row${count === 1 ? "" : "s"}`,
-    };
+    const format = new ValueFormat(this.options, this.isCompact ? "" : `row${count === 1 ? "" : "s"}`);
+    return { text: formatNumber(count), unit: format.unit, limit: format.findExceededLimit(count) };
   }
 
   readFigures(rows, { keys, time, values, unitsByValue }, variable) {
     const names = nameRows(rows, { keys: keys.filter(name => name !== variable), time }, this.textOf);
+    const decimals = rows.length > 1 ? chooseDecimals(rows.map(row => termToNumber(row[variable]) ?? 0)) : null;
     return rows.map((row, index) => {
       const number = termToNumber(row[variable]);
+      const format = new ValueFormat(this.options, this.textOf(row[unitsByValue.get(variable)]));
       return {
         iri: names[index].iri,
         name: names[index].name || (values.length > 1 ? variable : ""),
-        text: number === null ? this.textOf(row[variable]) || NO_VALUE : this.formatValue(number),
-        unit: this.textOf(row[unitsByValue.get(variable)]),
-        isHigh: this.isHigh(number),
+        text: number === null ? this.textOf(row[variable]) || NO_VALUE : format.formatNumber(number, decimals),
+        unit: format.unit,
+        limit: format.findExceededLimit(number),
       };
     });
   }
 }
 
-function renderQuantity({ text, unit, isHigh }) {
-  const warning = isHigh && el("span", { role: "img", "aria-label": "Above the limit" }, icon("TriangleAlert"));
+function renderQuantity({ text, unit, limit }) {
   return el(
     "div",
-    { class: `quantity${isHigh ? " high" : ""}` },
-    warning,
+    { class: `quantity${limit ? ` beyond-limit ${limit.id}` : ""}` },
+    limit && renderLimitSign(limit),
     el("span", { class: "value" }, text),
     unit && el("span", { class: "unit" }, ` ${unit}`),
   );
 }
 
 function renderLargeFigure(figure) {
-  const element = el("div", { class: "large-number" }, renderQuantity(figure), figure.name && renderName(figure));
-  element.style.setProperty("--characters", figure.text.length + 0.6 * figure.unit.length); // the font shrinks to fit
+  const { text, unit, limit } = figure;
+  const caption = { ...figure, name: [figure.name, limit?.text].filter(Boolean).join(" · ") };
+  const element = el("div", { class: "large-number" }, renderQuantity(figure), caption.name && renderName(caption));
+  element.style.setProperty("--characters", text.length + 0.6 * unit.length + (limit ? 1 : 0)); // the font shrinks to fit
   return element;
 }
 

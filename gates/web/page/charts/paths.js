@@ -1,5 +1,8 @@
-// Canvas drawing that uPlot's own lines lack: gaps, steps, a band from minimum to maximum, and shaded periods.
+// Canvas drawing that uPlot's own lines lack: gaps, steps, a band from minimum to maximum, shaded periods and limits.
 
+import { LABEL_FONT } from "./text.js";
+
+const LIMIT_AREA_OPACITY = 0.07;
 // In CSS pixels.
 const LONE_POINT_RADIUS = 1.2;
 const MIN_BAR_WIDTH = 2;
@@ -89,4 +92,31 @@ export function shadePeriods(plot, periods, color) {
   Object.assign(context, { strokeStyle: color, lineWidth: devicePixelRatio });
   context.stroke(hatching);
   context.restore();
+}
+
+/** Draw each limit of a ValueFormat as a dashed line with its text, and tint the area beyond it. */
+export function drawLimits(plot, limits, haloColor) {
+  const { left, top, width, height } = plot.bbox;
+  const { ctx: context } = plot;
+  const scale = devicePixelRatio;
+  for (const { value, direction, color, sign, text } of limits) {
+    const exactY = plot.valToPos(value, "y", true);
+    const y = Math.max(top, Math.min(top + height, exactY));
+    const areaHeight = direction > 0 ? y - top : top + height - y;
+    if (areaHeight === 0 && y !== exactY) continue;
+    context.save();
+    Object.assign(context, { fillStyle: color, strokeStyle: color, lineWidth: scale, globalAlpha: LIMIT_AREA_OPACITY });
+    context.fillRect(left, direction > 0 ? top : y, width, areaHeight);
+    context.globalAlpha = 1;
+    context.setLineDash([4 * scale, 4 * scale]);
+    if (y === exactY) context.stroke(new Path2D(`M${left} ${y}h${width}`));
+    context.setLineDash([]);
+    const hasRoomBeyond = areaHeight > 18 * scale;
+    const label = [`${sign} ${text}`, left + 6 * scale, y - (hasRoomBeyond ? 1 : -1) * direction * 10 * scale];
+    context.font = LABEL_FONT.replace(/\d+/, size => size * scale);
+    Object.assign(context, { textAlign: "left", textBaseline: "middle", strokeStyle: haloColor, lineWidth: 3 * scale });
+    context.strokeText(...label);
+    context.fillText(...label);
+    context.restore();
+  }
 }

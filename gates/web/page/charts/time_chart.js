@@ -7,7 +7,7 @@ import { uPlot } from "../vendor/uplot.js";
 import { createAxes } from "./axes.js";
 import { createSwatch, fadeColor, onThemeChange, resolveColor } from "./colors.js";
 import { Legend } from "./legend.js";
-import { buildPaths, shadePeriods } from "./paths.js";
+import { buildPaths, drawLimits, shadePeriods } from "./paths.js";
 import { downloadChartAsPng } from "./png_export.js";
 import { alignSeries, findExtent, findNearestPoint, findValueExtent, formatQuantity } from "./values.js";
 
@@ -27,11 +27,13 @@ export class TimeChart {
    * @param label Accessible name.
    * @param settings With `isCompact`, the buttons appear only on hover or focus, and a single series has no legend.
    *   With `isScatter`, no lines join the points. The time axis covers at least `minSpanMs` until the user zooms.
-   *   `onZoom` is called with the [start, end] to which the user zooms, or with null.
+   *   `onZoom` is called with the [start, end] to which the user zooms, or with null. `limits` are those of a
+   *   ValueFormat.
    */
   constructor(label, settings = {}) {
     const { isCompact = false, startAtZero = false, unit = "", isScatter = false, minSpanMs = 0, onZoom } = settings;
     Object.assign(this, { label, isCompact, startAtZero, unit, isScatter, minSpanMs, onZoom });
+    this.limits = settings.limits ?? [];
     this.series = [];
     this.details = {};
     this.visibleSeries = [];
@@ -124,7 +126,7 @@ export class TimeChart {
     }
     // The plot is reused while its colors and axes stay the same, so that new data does not interrupt a drag.
     const colors = [getComputedStyle(this.element).color, ...this.visibleSeries.map(({ color }) => color)];
-    const styleKey = JSON.stringify([colors, this.unit, levels]);
+    const styleKey = JSON.stringify([colors, this.unit, this.limits, levels]);
     if (styleKey !== this.styleKey) this.removePlot();
     this.styleKey = styleKey;
     const data = alignSeries(this.visibleSeries);
@@ -136,11 +138,13 @@ export class TimeChart {
   describe(points) {
     const [min, max] = this.valueRange;
     const values = this.details.levels?.join(" or ") ?? `${formatNumber(min)} to ${formatQuantity(max, this.unit)}`;
+    const exceededLimits = this.limits.filter(({ value, direction }) => (direction > 0 ? max > value : min < value));
     const formatRange = range => range.map(formatDateTime).join(" to ");
     return (
       `${this.visibleSeries.length} series, ${pluralize(points.length, "point")}, ` +
       `${values}, from ${formatRange(this.dataRange)}` +
-      (this.zoomRange ? `, zoomed to ${formatRange(this.zoomRange)}` : "")
+      (this.zoomRange ? `, zoomed to ${formatRange(this.zoomRange)}` : "") +
+      exceededLimits.map(({ text }) => `. ${text} at times`).join("")
     );
   }
 
@@ -159,10 +163,15 @@ export class TimeChart {
       };
     });
     const shadeColor = resolveColor(fadeColor("var(--edge)", HATCH_OPACITY_PERCENT));
+    const limits = this.limits.map(limit => ({ ...limit, color: resolveColor(limit.color) }));
+    const haloColor = resolveColor("var(--page)");
     const findValueRange = (_, ...visibleRange) => {
       const { timeRange, levels } = this.details;
       if (levels) return [-0.5, levels.length - 0.5];
-      const [min, max] = timeRange ? this.valueRange : visibleRange;
+      const [low, high] = timeRange ? this.valueRange : visibleRange;
+      // The axis includes a limit only if that does not flatten the lines.
+      const isNear = value => Math.max(low - value, value - high) <= high - low;
+      const [min, max] = findExtent([low, high, ...this.limits.map(({ value }) => value).filter(isNear)]);
       if (!min && !max) return [0, 1];
       return uPlot.rangeNum(this.startAtZero ? Math.min(0, min) : min, max, 0.1, true);
     };
@@ -176,6 +185,7 @@ export class TimeChart {
       cursor: { points: { show: false }, drag: { setScale: false, dist: 5 }, bind: { dblclick: () => null } },
       hooks: {
         drawAxes: [plot => this.details.shadedPeriods && shadePeriods(plot, this.details.shadedPeriods, shadeColor)],
+        draw: [plot => drawLimits(plot, limits, haloColor)],
         setCursor: [plot => this.showReadout(plot)],
         setSelect: [plot => this.zoomToSelection(plot)],
       },

@@ -1,9 +1,10 @@
-// The format of a dashboard, which is the same in localStorage, in an exported file and in a link:
+// The format of a dashboard, which is the same in the broker, in localStorage, in an exported file and in a link:
 //
-//   { "version": 1, "title": "Office", "tiles": [{ "title", "sparql", "view", "options", "width", "height" }, ...] }
+//   { "version": 1, "title": "Office", "range": "PT24H", "variables": [{ "name", "title", "sparql", "all" }, ...],
+//     "tiles": [{ "title", "sparql", "view", "options", "action": { "title", "update" }, "width", "height" }, ...] }
 //
-// In place of "sparql", a chart can have "history": { "name", "keys": { variable: [term, ...] }, "range" },
-// with terms in N-Triples, and a range as in history/time_ranges.js.
+// In place of "sparql", a chart can have "history": { "name", "keys": { variable: [term, ...] }, "keyQuery", "range" },
+// with terms in N-Triples, and a range as in history/time_ranges.js. docs/use/dashboards.md describes each member.
 //
 // Tiles flow in their order through a grid of GRID_COLUMNS columns. A link holds the JSON, compressed and in base64url.
 
@@ -15,7 +16,10 @@ export const FORMAT_VERSION = 1;
 export const GRID_COLUMNS = 12;
 export const SIZE_LIMITS = { width: [2, GRID_COLUMNS], height: [2, 12] };
 export const MAX_TILES = 50;
+const MAX_VARIABLES = 10;
 const MAX_BYTES = 1024 * 1024;
+const VARIABLE_NAME = /^\p{L}[\p{L}\d_]*$/u;
+const RANGE_REQUIREMENT = `"range" must be "${ALL_TIME}", or a duration such as "P7D" or "PT12H"`;
 
 /** Return the { width, height } that a new tile with a view gets. */
 export const defaultSize = view => (view === "number" ? { width: 3, height: 2 } : { width: 6, height: 4 });
@@ -23,26 +27,52 @@ export const defaultSize = view => (view === "number" ? { width: 3, height: 2 } 
 /** Return a dashboard with defaults filled in and unknown members dropped, or throw an error that says what is wrong. */
 export function validateDashboard(document) {
   if (!Array.isArray(document?.tiles)) throw new Error('this is not a dashboard: it has no list "tiles"');
-  const { version = FORMAT_VERSION, title = "Dashboard", tiles } = document;
+  const { version = FORMAT_VERSION, title = "Dashboard", range = null, variables = [], tiles } = document;
   if (version !== FORMAT_VERSION)
     throw new Error(
       `it has format version ${JSON.stringify(version)}, and this broker reads version ${FORMAT_VERSION}`,
     );
   if (!isText(title)) throw new Error('"title" must be a text');
   if (tiles.length > MAX_TILES) throw new Error(`a dashboard can have at most ${MAX_TILES} tiles`);
-  return { version, title, tiles: tiles.map(validateTile) };
+  if (range !== null && measureRange(range) === null) throw new Error(RANGE_REQUIREMENT);
+  if (!Array.isArray(variables) || variables.length > MAX_VARIABLES)
+    throw new Error(`"variables" must be a list of at most ${MAX_VARIABLES} variables`);
+  return {
+    version,
+    title,
+    ...(range && { range }),
+    ...(variables.length > 0 && { variables: variables.map(validateVariable) }),
+    tiles: tiles.map(validateTile),
+  };
+}
+
+const createCheck = subject => (isValid, message) => {
+  if (!isValid) throw new Error(`${subject}: ${message}`);
+};
+
+function validateVariable(variable, index, variables) {
+  const check = createCheck(`variable ${index + 1}`);
+  const { name, title = name, sparql, all = false } = { ...variable };
+  check(
+    isText(name) && VARIABLE_NAME.test(name),
+    '"name" must start with a letter, and have only letters, digits and _',
+  );
+  check(variables.findIndex(other => other?.name === name) === index, `another variable is named ${name}`);
+  check(isText(title), '"title" must be a text');
+  check(isText(sparql), '"sparql" must be the text of a query');
+  check(typeof all === "boolean", '"all" must be true or false');
+  return { name, title, sparql, all };
 }
 
 function validateTile(tile, index) {
-  const check = (isValid, message) => {
-    if (!isValid) throw new Error(`tile ${index + 1}: ${message}`);
-  };
+  const check = createCheck(`tile ${index + 1}`);
   const {
     title = `Tile ${index + 1}`,
     sparql,
     history = null,
     view = history ? "chart" : "table",
     options = {},
+    action = null,
     width,
     height,
   } = { ...defaultSize(tile?.view), ...tile };
@@ -64,19 +94,26 @@ function validateTile(tile, index) {
       `"${name}" must be a whole number from ${min} to ${max}`,
     );
   }
+  check(!(parseFloat(options.warnBelow) > parseFloat(options.warnAbove)), "the lower limit is above the upper limit");
+  if (action !== null) {
+    check(isText(action.title) && isText(action.update), '"action" must be an object with a "title" and an "update"');
+    check(view === "table", 'only a table can have an "action"');
+  }
+  const button = action && { action: { title: action.title, update: action.update } };
   const source = history === null ? { sparql } : { history: validateHistory(history, check) };
-  return { title, ...source, view, options, width, height };
+  return { title, ...source, view, options, ...button, width, height };
 }
 
 function validateHistory(history, check) {
-  const { name, keys = {}, range = ALL_TIME } = { ...history };
+  const { name, keys = {}, keyQuery = null, range = ALL_TIME } = { ...history };
   check(isText(name), '"history" must be an object with a "name"');
   check(
     keys?.constructor === Object && Object.values(keys).every(terms => Array.isArray(terms) && terms.every(isText)),
     '"keys" must be an object with a list of terms for each variable, such as {"sensor": ["<urn:sensor1>"]}',
   );
-  check(measureRange(range) !== null, `"range" must be "${ALL_TIME}", or a duration such as "P7D" or "PT12H"`);
-  return { name, keys, range };
+  check(keyQuery === null || isText(keyQuery), '"keyQuery" must be the text of a query');
+  check(measureRange(range) !== null, RANGE_REQUIREMENT);
+  return { name, keys, ...(keyQuery && { keyQuery }), range };
 }
 
 const isText = value => typeof value === "string" && value.trim() !== "";
@@ -92,11 +129,23 @@ export async function readDashboard(stream) {
     },
   });
   const bytes = await new Response(stream.pipeThrough(limit)).arrayBuffer();
-  if (size > MAX_BYTES) throw new Error(`it is larger than ${MAX_BYTES / 1024 / 1024} MB`);
+  checkSize(size);
   return validateDashboard(parseJson(decodeText(bytes)));
 }
 
-function parseJson(text) {
+/** Throw if a dashboard of this many bytes is too large. */
+export function checkSize(byteCount) {
+  if (byteCount > MAX_BYTES) throw new Error(`it is larger than ${MAX_BYTES / 1024 / 1024} MB`);
+}
+
+/** Return the words of a title in lowercase, joined by hyphens. */
+export const toFileName = title =>
+  title
+    .toLowerCase()
+    .match(/[\p{L}\p{N}]+/gu)
+    ?.join("-") ?? "triplewire";
+
+export function parseJson(text) {
   try {
     return JSON.parse(text);
   } catch (error) {

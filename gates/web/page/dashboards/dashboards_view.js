@@ -1,31 +1,35 @@
-// The Dashboards view. It shows one dashboard, whose tiles are subscribed only while the view is visible.
+// The Dashboards view. It shows the list of dashboards, or one dashboard, which is live only while the view is visible.
 //
-// The URL always contains the whole dashboard, as #dashboards?shared=..., so the address bar is a link that others can
-// open. The ID of a saved dashboard is in the history entry's state instead, or in a link of the form #dashboards?id=...
+// The address bar is always a link that others can open, including the choices of selection_bar.js. For a dashboard in
+// the broker, it is #dashboards?stored=ID. Otherwise it contains the whole dashboard, as #dashboards?shared=..., and
+// the ID of one that this browser has saved is in the history entry's state, or in a link #dashboards?id=ID.
 
-import { hasToken, session } from "../api/session.js";
+import { hasToken, mayWriteGraph, session } from "../api/session.js";
 import { copyLink } from "../ui/clipboard.js";
-import { dropdown, emptyState, field, fileButton } from "../ui/controls.js";
+import { field, fileButton } from "../ui/controls.js";
 import { confirmDialog } from "../ui/dialog.js";
 import { el, setText } from "../ui/dom.js";
 import { downloadFile } from "../ui/download.js";
-import { labeledButton } from "../ui/icons.js";
+import { iconButton, labeledButton } from "../ui/icons.js";
 import { menuButton } from "../ui/menu.js";
-import { navigate, recordRoute, routeHref } from "../ui/router.js";
-import { decodeDashboard, defaultSize, encodeDashboard, readDashboard } from "./dashboard_format.js";
+import { currentRoute, navigate, recordRoute, routeHref } from "../ui/router.js";
+import { DASHBOARDS_GRAPH, DashboardDeletedError } from "./broker_store.js";
 import {
-  deleteDashboard,
-  lastUsedId,
-  listDashboards,
-  loadDashboard,
-  saveDashboard,
-  setLastUsedId,
-} from "./dashboard_store.js";
+  decodeDashboard,
+  defaultSize,
+  encodeDashboard,
+  readDashboard,
+  toFileName,
+  validateDashboard,
+} from "./dashboard_format.js";
+import { DashboardList, createPinAdvice } from "./dashboard_list.js";
+import { listDashboards, loadDashboard } from "./dashboard_store.js";
+import { BROKER, BROWSER, createPlaceField, findLastUsed, openSaved, setLastUsed } from "./places.js";
+import { SelectionBar } from "./selection_bar.js";
+import { editSettings } from "./settings_dialog.js";
 import { editTile } from "./tile_dialog.js";
 import { TileGrid } from "./tile_grid.js";
 
-const PIN_INSTRUCTIONS =
-  "Click View live in Data or run a query, and then click Pin. Each tile stays up to date as the data changes.";
 const NEW_TILE = {
   title: "",
   sparql: "SELECT * WHERE { ?s ?p ?o } LIMIT 10",
@@ -33,9 +37,9 @@ const NEW_TILE = {
   options: {},
   ...defaultSize("table"),
 };
-const openSaved = id => navigate("dashboards", { id });
+const LIST_PARAMETERS = { list: 1 };
 
-/** The view that shows, edits and shares dashboards. */
+/** The view that lists, shows, edits and shares dashboards. */
 export class DashboardsView {
   id = "dashboards";
   title = "Dashboards";
@@ -43,13 +47,18 @@ export class DashboardsView {
 
   constructor() {
     this.dashboard = null;
-    this.savedId = null; // null for a dashboard from a link, which is read-only
-    this.grid = null;
+    this.address = null; // { place, id }, or null for a dashboard from a link, which is read-only
+    this.deletedId = null; // of a dashboard that is still shown after its deletion
+    this.linkParameters = null;
+    this.grid = this.bar = this.watch = null;
     this.navigationCount = 0;
     this.header = el("div", { class: "view-header" });
     this.stateBadge = el("output", { class: "query-status", hidden: true });
     this.connectionNotice = el("p", { class: "notice warning", role: "alert", hidden: true });
     this.errorNotice = el("p", { class: "notice error", role: "alert", hidden: true });
+    this.importButton = fileButton("Import", { id: "dashboard-file", accept: ".json" }, ([file]) =>
+      this.importFile(file),
+    );
     this.body = el("div");
     this.element = el(
       "div",
@@ -59,178 +68,254 @@ export class DashboardsView {
       this.errorNotice,
       this.body,
     );
-    // Another window has changed localStorage.
-    addEventListener(
-      "storage",
-      ({ key }) => this.grid && this.savedId && key?.endsWith(this.savedId) && this.reloadSaved(),
-    );
-    session.addEventListener("change", () => hasToken() && this.grid?.tiles.forEach(tile => tile.start()));
+    this.renderHeader();
+    session.addEventListener("change", () => {
+      if (!hasToken()) return;
+      if (this.grid && Boolean(this.grid.editTiles) !== mayEdit(this.address))
+        this.open(this.address, new URLSearchParams(this.bar.parameters));
+      this.bar?.restart();
+      for (const tile of this.grid?.tiles ?? []) tile.restart();
+    });
   }
 
-  /** Return to a linked dashboard, which is saved nowhere else, or else to the last saved one. */
+  /** Return to a linked dashboard, which is saved nowhere else, or else to the last saved one, with its choices. */
   getRoute() {
-    return this.dashboard && !this.savedId ? { parameters: { shared: this.encoded } } : undefined;
+    if (!this.linkParameters) return undefined;
+    if (!this.address) return { parameters: this.linkParameters };
+    const { shared, ...parameters } = this.linkParameters;
+    const { place, id } = this.address;
+    return findLastUsed()?.id === id ? { parameters: { ...parameters, [place.parameter]: id } } : undefined;
   }
 
   onHide() {
-    this.navigationCount += 1;
-    this.grid?.show([]);
-    this.grid = null;
+    this.close();
   }
 
   async onNavigate(parameters, state) {
-    const navigation = (this.navigationCount += 1);
-    const id = state?.dashboard ?? parameters.get("id");
-    if (loadDashboard(id)) return this.open(loadDashboard(id), id);
-    if (!parameters.has("shared")) return this.open(loadDashboard(lastUsedId()), lastUsedId());
+    this.close();
+    const browserId = state?.dashboard ?? parameters.get(BROWSER.parameter);
     try {
-      const dashboard = await decodeDashboard(parameters.get("shared"));
-      const isSame = ([savedId]) => JSON.stringify(loadDashboard(savedId)) === JSON.stringify(dashboard);
-      if (navigation === this.navigationCount) this.open(dashboard, listDashboards().find(isSame)?.[0] ?? null);
+      if (parameters.has(BROKER.parameter)) {
+        this.open({ place: BROKER, id: parameters.get(BROKER.parameter) }, parameters);
+      } else if (loadDashboard(browserId)) {
+        this.open({ place: BROWSER, id: browserId }, parameters);
+      } else if (parameters.has("shared")) {
+        const navigation = this.navigationCount;
+        const decoding = decodeDashboard(parameters.get("shared"));
+        await Promise.allSettled([decoding]);
+        if (navigation !== this.navigationCount) return;
+        const dashboard = await decoding;
+        const [id] = listDashboards().find(([savedId]) => isSame(loadDashboard(savedId), dashboard)) ?? [];
+        this.open(id ? { place: BROWSER, id } : null, parameters, dashboard);
+      } else if (!parameters.has("list") && findLastUsed()) {
+        this.open(findLastUsed(), parameters);
+      } else {
+        this.showList();
+      }
     } catch (error) {
-      this.open(null, null);
-      this.showError(`Cannot open this dashboard: ${error.message}.`);
+      this.showList();
+      this.showOpeningError(error);
     }
   }
 
-  /** Save the dashboard in a file as a new one, and show it. */
+  /** Save the dashboard in a file as a new one in this browser, and show it. */
   async importFile(file) {
     try {
-      openSaved(saveDashboard(await readDashboard(file.stream())));
+      openSaved({ place: BROWSER, id: BROWSER.create(await readDashboard(file.stream())) });
     } catch (error) {
       this.showError(`Cannot import ${file.name}: ${error.message}`);
     }
   }
 
-  open(dashboard, savedId) {
-    const previousGrid = this.grid;
-    const editTiles = savedId && (edit => this.edit(savedId, ({ tiles }) => ({ tiles: edit(tiles) })));
-    this.savedId = savedId;
-    this.grid = new TileGrid({ onStateChange: () => this.showConnectionState(), editTiles });
-    if (savedId) setLastUsedId(savedId);
-    previousGrid?.show([]);
-    this.render(dashboard);
+  /** End all subscriptions. */
+  close() {
+    this.navigationCount += 1;
+    const { watch, bar, grid } = this;
+    this.grid = this.bar = this.watch = null;
+    watch?.stop();
+    bar?.stop();
+    grid?.show([]);
   }
 
-  /** Change a saved dashboard. `getChanges` gets the stored version, which another window may have changed. */
-  edit(id, getChanges) {
-    const dashboard = loadDashboard(id);
-    if (dashboard === null) throw new Error("This dashboard has been deleted.");
-    saveDashboard({ ...dashboard, ...getChanges(dashboard) }, id);
-    if (this.grid && id === this.savedId) this.reloadSaved();
+  reset(address) {
+    this.close();
+    Object.assign(this, { address, deletedId: null, dashboard: null, linkParameters: null });
+    this.showError("");
+    this.renderHeader();
+    this.showConnectionState();
   }
 
-  reloadSaved() {
-    const dashboard = loadDashboard(this.savedId);
-    if (dashboard) this.render(dashboard);
-    else this.open(this.dashboard, null);
+  showList() {
+    this.reset(null);
+    const list = new DashboardList(error => this.showError(`Cannot list the broker's dashboards: ${error.message}`));
+    this.watch = list.watch;
+    this.body.replaceChildren(list.element);
+  }
+
+  /** Show the saved dashboard at an address, or with the address null a dashboard that is saved nowhere. */
+  open(address, parameters, unsavedDashboard = null) {
+    const bar = new SelectionBar(parameters, () => bar === this.bar && this.followSelection());
+    this.reset(address);
+    const editTiles = edit => this.edit(address, dashboard => ({ ...dashboard, tiles: edit(dashboard.tiles) }));
+    this.bar = bar;
+    this.grid = new TileGrid({
+      onStateChange: () => this.showConnectionState(),
+      editTiles: mayEdit(address) && editTiles,
+    });
+    this.body.replaceChildren(el("p", { class: "muted" }, "Loading…"));
+    if (!address) return this.render(unsavedDashboard);
+    this.watch = address.place.watch(
+      address.id,
+      dashboard => (dashboard ? this.render(dashboard) : this.handleMissingDashboard()),
+      error => this.showOpeningError(error),
+    );
+  }
+
+  /** Keep showing a dashboard that was deleted, so that it can be saved again. */
+  handleMissingDashboard() {
+    setLastUsed(null);
+    if (this.dashboard) {
+      const id = this.address?.id ?? this.deletedId;
+      this.open(null, new URLSearchParams(this.bar.parameters), this.dashboard);
+      this.deletedId = id;
+      this.showError("This dashboard is no longer saved. Click “Save a copy” to keep it.");
+    } else if (!currentRoute().parameters.has(BROKER.parameter)) {
+      this.showList(); // nobody asked for it: it was only the last one used
+    } else {
+      this.body.replaceChildren();
+      this.showError(`The broker does not have this dashboard, or you may not read the graph ${DASHBOARDS_GRAPH}.`);
+    }
+  }
+
+  /** Replace a saved dashboard by `change(dashboard)`, which gets the latest version. */
+  async edit({ place, id }, change) {
+    try {
+      await place.change(id, change);
+      this.watch?.refresh();
+    } catch (error) {
+      const isShown = this.grid && this.dashboard && (this.address?.id ?? this.deletedId) === id;
+      if (!(error instanceof DashboardDeletedError && isShown)) throw error;
+      this.dashboard = validateDashboard(change(this.dashboard));
+      this.handleMissingDashboard();
+    }
   }
 
   render(dashboard) {
+    const hasNewTitle = dashboard.title !== this.dashboard?.title;
+    if (this.address && !this.dashboard) setLastUsed(this.address);
     this.dashboard = dashboard;
     this.showError("");
-    this.header.replaceChildren(el("h2", {}, dashboard?.title ?? "Dashboards"), this.stateBadge, this.createActions());
-    if (!dashboard?.tiles.length) this.body.replaceChildren(this.createEmptyState());
-    else if (!this.grid.element.isConnected) this.body.replaceChildren(this.grid.element);
-    this.grid.show(dashboard?.tiles ?? []);
-    if (dashboard) this.updateLink(dashboard);
+    if (hasNewTitle) this.renderHeader();
+    if (dashboard.tiles.length === 0) this.body.replaceChildren(this.bar.element, createPinAdvice("No tiles yet"));
+    else if (!this.grid.element.isConnected) this.body.replaceChildren(this.bar.element, this.grid.element);
+    this.grid.show(dashboard.tiles);
+    this.bar.show(dashboard);
   }
 
-  async updateLink(dashboard) {
-    const navigation = this.navigationCount;
-    const encoded = await encodeDashboard(dashboard);
-    if (dashboard !== this.dashboard) return;
-    this.encoded = encoded;
-    if (navigation === this.navigationCount)
-      recordRoute(this.id, { parameters: { shared: encoded }, state: { dashboard: this.savedId } }, true);
+  async followSelection() {
+    const { dashboard, address, bar } = this;
+    this.grid.select(bar.selection);
+    const isStored = address?.place === BROKER;
+    const source = isStored ? { [BROKER.parameter]: address.id } : { shared: await encodeDashboard(dashboard) };
+    if (dashboard !== this.dashboard || bar !== this.bar) return;
+    const parameters = { ...source, ...bar.parameters };
+    if (isSame(parameters, this.linkParameters)) return;
+    this.linkParameters = parameters;
+    recordRoute(this.id, { parameters, state: { dashboard: isStored ? null : address?.id } }, true);
   }
 
-  createEmptyState() {
-    return emptyState(
-      "LayoutDashboard",
-      this.dashboard ? "No tiles yet" : "Put live results side by side",
-      PIN_INSTRUCTIONS,
-      el("a", { class: "button primary", href: routeHref("data") }, "Browse data"),
-      el("a", { class: "button", href: routeHref("query") }, "Write a query"),
-    );
-  }
-
-  createActions() {
-    const { dashboard, savedId } = this;
-    const importButton = fileButton("Import", { id: "dashboard-file", accept: ".json" }, ([file]) =>
-      this.importFile(file),
-    );
+  renderHeader() {
+    const { dashboard, address, importButton } = this;
+    const showList = () => navigate(this.id, LIST_PARAMETERS);
+    const newDashboard = ["Plus", "New dashboard", () => saveAs("New dashboard", { title: "", tiles: [] })];
     importButton.hidden = dashboard !== null; // it is then in the menu
-    const others = listDashboards().filter(([id]) => id !== savedId);
-    const picker =
-      others.length > 0 &&
-      dropdown([["", "Switch to…"], ...others], "", {
-        "aria-label": "Switch to another dashboard",
-        on: { change: event => openSaved(event.target.value) },
-      });
-    const newDashboard = ["Plus", "New dashboard", () => this.saveAs("New dashboard", { title: "", tiles: [] })];
-    if (dashboard === null) return el("div", { class: "tools" }, picker, importButton, labeledButton(...newDashboard));
-    return el(
-      "div",
-      { class: "tools" },
-      picker,
-      importButton,
-      savedId
-        ? labeledButton("Plus", "Add tile", () => this.addTile())
-        : labeledButton("Save", "Save a copy", () => this.saveAs("Save a copy", dashboard)),
-      labeledButton("Link", "Share", () =>
-        copyLink(
-          routeHref(this.id, { shared: this.encoded }),
-          "Link copied. Share a new one after you change the tiles.",
-        ),
+    const parts = [
+      (dashboard || address) && iconButton("ArrowLeft", "All dashboards", showList),
+      el("h2", {}, dashboard?.title ?? "Dashboards"),
+      this.stateBadge,
+      dashboard && address?.place === BROWSER && el("span", { class: "badge place" }, "In this browser"),
+      dashboard && address && !mayEdit(address) && el("span", { class: "badge place" }, "View only"),
+      el(
+        "div",
+        { class: "tools" },
+        importButton,
+        ...(dashboard ? this.createActions(newDashboard) : [labeledButton(...newDashboard)]),
       ),
+    ];
+    this.header.replaceChildren(...parts.filter(Boolean));
+  }
+
+  createActions(newDashboard) {
+    const { address } = this;
+    const isEditable = mayEdit(address);
+    const saveCopy = ["Save", "Save a copy", () => saveAs("Save a copy", this.dashboard)];
+    const linkMessage =
+      address?.place === BROKER
+        ? "Link copied. It always opens the latest version."
+        : "Link copied. It holds a copy of the tiles. Save the dashboard to the broker for a link that stays current.";
+    return [
+      isEditable && labeledButton("Plus", "Add tile", () => this.addTile()),
+      !address && labeledButton(...saveCopy),
+      labeledButton("Link", "Share", () => copyLink(routeHref(this.id, this.linkParameters), linkMessage)),
       menuButton("Ellipsis", "Dashboard actions", () => [
-        savedId && [
+        isEditable && [
           "Pencil",
-          "Rename",
-          () => askForName("Rename dashboard", dashboard.title, title => this.edit(savedId, () => ({ title }))),
+          "Settings and variables",
+          () => editSettings(this.dashboard, change => this.edit(address, change)),
         ],
+        address?.place === BROWSER && mayWriteGraph(DASHBOARDS_GRAPH)
+          ? ["Database", "Save to the broker", () => saveAs("Save to the broker", this.dashboard)]
+          : address && saveCopy,
         newDashboard,
-        ["Download", "Export as a file", () => exportDashboard(dashboard)],
-        ["Upload", "Import a file", () => importButton.firstChild.click()],
+        ["Download", "Export as a file", () => exportDashboard(this.dashboard)],
+        ["Upload", "Import a file", () => this.importButton.firstChild.click()],
         document.fullscreenEnabled && ["Maximize", "Full screen", () => document.documentElement.requestFullscreen()],
-        savedId && ["Trash2", "Delete", () => this.confirmDelete()],
+        isEditable && ["Trash2", "Delete", () => this.confirmDelete()],
       ]),
-    );
+    ];
   }
 
   addTile() {
-    const { savedId } = this;
+    const { address } = this;
     editTile(
       "Add tile",
       NEW_TILE,
-      tile => this.edit(savedId, ({ tiles }) => ({ tiles: [...tiles, tile] })),
+      tile => this.edit(address, dashboard => ({ ...dashboard, tiles: [...dashboard.tiles, tile] })),
       "To add a tile without SPARQL, click View live in Data, and then Pin.",
     );
   }
 
-  saveAs(heading, dashboard) {
-    askForName(heading, dashboard.title, title => openSaved(saveDashboard({ ...dashboard, title })));
-  }
-
   async confirmDelete() {
-    const { dashboard, savedId } = this;
-    const content = [el("p", {}, `“${dashboard.title}” will be deleted from this browser. Links to it keep working.`)];
-    if (!(await confirmDialog({ title: "Delete this dashboard?", content, action: "Delete", isDestructive: true })))
-      return;
-    deleteDashboard(savedId);
+    const { place, id } = this.address;
+    const isDeleted = await confirmDialog({
+      title: "Delete this dashboard?",
+      content: [el("p", {}, `“${this.dashboard.title}” ${place.deletionEffect}`)],
+      action: "Delete",
+      isDestructive: true,
+      onSubmit: () => place.delete(id),
+    });
+    if (!isDeleted) return;
+    setLastUsed(null);
     navigate(this.id);
   }
 
   /** Show one badge and one warning for all tiles, because they share a connection. */
   showConnectionState() {
-    const allResults = this.grid?.tiles.map(({ results }) => results) ?? [];
-    const warning = allResults.find(({ state }) => state === "interrupted")?.warning;
-    this.stateBadge.hidden = !warning && !allResults.some(({ state }) => state === "live");
-    this.stateBadge.className = `query-status badge ${warning ? "warning" : "success"}`;
-    setText(this.stateBadge, warning ? "Reconnecting" : "Live");
+    const contents = this.grid?.tiles.map(({ content }) => content) ?? [];
+    const states = contents.map(({ state }) => state);
+    const warning = contents.find(({ results }) => results.state === "interrupted")?.results.warning;
+    const [text, style] =
+      (warning && ["Reconnecting", "warning"]) || (states.includes("running") ? ["Loading…", ""] : ["Live", "success"]);
+    this.stateBadge.hidden = text === "Live" && !states.includes("live");
+    this.stateBadge.className = `query-status badge ${style}`;
+    setText(this.stateBadge, text);
     this.connectionNotice.hidden = !warning;
     setText(this.connectionNotice, warning ? `The values may be out of date. ${warning}` : "");
+  }
+
+  showOpeningError(error) {
+    if (this.address && !this.dashboard) this.body.replaceChildren();
+    this.showError(`Cannot open this dashboard: ${error.message}.`);
   }
 
   showError(message) {
@@ -239,21 +324,23 @@ export class DashboardsView {
   }
 }
 
-function askForName(heading, currentName, onSave) {
-  const input = el("input", { value: currentName, required: true, autocomplete: "off" });
-  confirmDialog({
-    title: heading,
-    content: [field("Name", input)],
-    action: "Save",
-    onSubmit: () => onSave(input.value),
-  });
+const mayEdit = address => address !== null && (address.place === BROWSER || mayWriteGraph(DASHBOARDS_GRAPH));
+const isSame = (a, b) => JSON.stringify(a) === JSON.stringify(b);
+
+/** Ask for a name and a place, save a dashboard there as a new one, and show it. */
+async function saveAs(heading, dashboard) {
+  const name = el("input", { value: dashboard.title, required: true, autocomplete: "off" });
+  const { element, readPlace } = createPlaceField();
+  let address = null;
+  const onSubmit = async () => {
+    const place = readPlace();
+    address = { place, id: await place.create({ ...dashboard, title: name.value }) };
+  };
+  if (await confirmDialog({ title: heading, content: [field("Name", name), element], action: "Save", onSubmit }))
+    openSaved(address);
 }
 
 function exportDashboard(dashboard) {
-  const name =
-    dashboard.title
-      .toLowerCase()
-      .match(/[\p{L}\p{N}]+/gu)
-      ?.join("-") ?? "triplewire";
-  downloadFile(`${name}.dashboard.json`, "application/json", `${JSON.stringify(dashboard, null, 2)}\n`);
+  const text = `${JSON.stringify(dashboard, null, 2)}\n`;
+  downloadFile(`${toFileName(dashboard.title)}.dashboard.json`, "application/json", text);
 }

@@ -3,7 +3,7 @@
 import { fetchHistoryRows } from "../api/histories.js";
 import { shortenText } from "../charts/text.js";
 import { MAX_KEYS } from "../history/excerpt.js";
-import { ALL_TIME, TIME_RANGES } from "../history/time_ranges.js";
+import { ALL_TIME, listRanges } from "../history/time_ranges.js";
 import { requestLabel } from "../rdf/labels.js";
 import { termText } from "../rdf/term_view.js";
 import { serializeTerm } from "../rdf/terms.js";
@@ -22,9 +22,7 @@ export class HistoryFields {
   constructor(selection) {
     this.initialSelection = selection;
     const range = selection?.range ?? ALL_TIME;
-    const ranges = new Map(TIME_RANGES.map(({ id, title }) => [id, title]));
-    if (!ranges.has(range)) ranges.set(range, range);
-    this.range = dropdown([...ranges], range);
+    this.range = dropdown(listRanges(range), range);
     this.rangeField = field("Time range", this.range);
     this.keysElement = el("div");
     this.keyChoices = null; // until the keys have arrived

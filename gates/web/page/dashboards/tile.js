@@ -1,41 +1,47 @@
 // A tile of a dashboard: a title, and the live results of one query or the chart of a history.
 
-import { HistoryDisplay } from "../history/history_display.js";
-import { HistoryResults } from "../history/history_results.js";
-import { QueryResults } from "../results/query_results.js";
-import { ResultsDisplay } from "../results/results_display.js";
+import { setCuttableText } from "../charts/text.js";
 import { el, setText } from "../ui/dom.js";
+import { downloadFile } from "../ui/download.js";
 import { menuButton } from "../ui/menu.js";
+import { toFileName } from "./dashboard_format.js";
+import { HistoryContent, QueryContent } from "./tile_content.js";
 
-/** Live view of one tile's definition. It subscribes when it is created. */
+const STATUS_TEXTS = { running: "Loading…", waiting: "Waiting for a choice above…" };
+
+/** Live view of one tile's definition. It subscribes when its `content` gets a selection. */
 export class Tile {
   /** @param getMenuItems Returns the items of the tile's menu, as for `menuButton`. */
-  constructor(definition, getMenuItems) {
+  constructor(definition, getMenuItems, onStateChange) {
     const { title, view, history } = (this.definition = definition);
-    const { results, display, run } = history ? createHistoryContent(definition) : createQueryContent(definition);
-    Object.assign(this, { results, display, run });
+    this.content = new (history ? HistoryContent : QueryContent)(definition, () => {
+      this.showState();
+      onStateChange();
+    });
     this.header = el(
       "div",
       { class: "tile-header" },
-      el("h3", { title }, title),
+      setCuttableText(el("h3", { title }), title),
       menuButton("Ellipsis", `Actions for ${title}`, getMenuItems),
     );
     this.error = el("p", { class: "query-problem notice error", role: "alert", tabindex: 0, hidden: true });
+    this.status = el("p", { class: "tile-status", hidden: true });
+    this.note = el("p", { class: "drawing-note" });
     this.element = el(
       "article",
       { class: "tile", "aria-label": title, "data-view": view },
       this.header,
       this.error,
-      this.display.element,
+      this.content.display.element,
+      this.status,
+      this.note,
     );
-    this.results.addEventListener("state", () => this.showState());
     this.setSize(definition);
-    this.start();
   }
 
-  /** Subscribe, unless the tile is live already. */
-  start() {
-    if (!this.results.isLive) this.run();
+  /** Subscribe again if the tile has failed or was stopped. */
+  restart() {
+    if (["failed", "stopped"].includes(this.content.state)) this.content.restart();
   }
 
   setSize({ width, height }) {
@@ -45,28 +51,25 @@ export class Tile {
   }
 
   showState() {
-    const { state, error } = this.results;
+    const { state, error, note, isEmpty, hasData, display } = this.content;
+    const isLoading = state === "interrupted" && !hasData;
+    const status = STATUS_TEXTS[isLoading ? "running" : state] ?? (isEmpty && !error ? "No keys match." : "");
     this.element.dataset.state = state;
     this.error.hidden = !error;
-    this.display.element.hidden = Boolean(error);
+    this.status.hidden = !status;
+    display.element.hidden = Boolean(error || isEmpty) || state === "waiting";
     setText(this.error, error);
+    setText(this.status, status);
+    setText(this.note, note);
+  }
+
+  downloadCsv() {
+    downloadFile(`${toFileName(this.definition.title)}.csv`, "text/csv", this.content.toCsv());
   }
 
   destroy() {
-    this.results.stop();
-    this.display.destroy();
+    this.content.stop();
+    this.content.display.destroy();
     this.element.remove();
   }
-}
-
-function createQueryContent({ title, sparql, view, options }) {
-  const results = new QueryResults();
-  const display = new ResultsDisplay(results, title, { isCompact: true });
-  display.setView(view, options);
-  return { results, display, run: () => results.run(sparql, { isLive: true }) };
-}
-
-function createHistoryContent({ title, history }) {
-  const results = new HistoryResults(history);
-  return { results, display: new HistoryDisplay(results, title), run: () => results.start() };
 }

@@ -6,13 +6,25 @@ import { VIEWS } from "../results/results_display.js";
 import { dropdown, field } from "../ui/controls.js";
 import { confirmDialog } from "../ui/dialog.js";
 import { el } from "../ui/dom.js";
+import { RANGE_VARIABLE } from "./bindings.js";
 import { GRID_COLUMNS, SIZE_LIMITS } from "./dashboard_format.js";
 import { HistoryFields } from "./history_fields.js";
 
 const QUERY_SOURCE = "";
+const VIEWS_WITH_VALUES = ["table", "chart", "number"];
+const createQueryHint = () =>
+  el(
+    "span",
+    {},
+    "The query can use the dashboard's variables and time range: ",
+    el("code", {}, `?t > NOW() - ?${RANGE_VARIABLE}`),
+  );
+
+const createSection = (title, isOpen, ...content) =>
+  el("details", { open: isOpen }, el("summary", {}, title), ...content);
 
 /** Let the user edit a tile's definition. `onSave` gets the new definition, and may throw to keep the dialog open. */
-export async function editTile(heading, definition, onSave, hint = "") {
+export async function editTile(heading, definition, onSave, hint = createQueryHint()) {
   const title = el("input", { value: definition.title, required: true, autocomplete: "off" });
   const view = dropdown(
     VIEWS.map(choice => [choice.id, choice.title]),
@@ -21,53 +33,89 @@ export async function editTile(heading, definition, onSave, hint = "") {
   const [width, height] = Object.entries(SIZE_LIMITS).map(([name, [min, max]]) =>
     el("input", { type: "number", min, max, value: definition[name], required: true }),
   );
-  const decimals = el("input", {
-    type: "number",
-    min: 0,
-    max: 9,
-    value: definition.options.decimals,
-    placeholder: "Automatic",
-  });
-  const warnAbove = el("input", {
-    type: "number",
-    step: "any",
-    value: definition.options.warnAbove,
-    placeholder: "Never",
-  });
-  const numberFields = el(
+  const createInput = (name, attributes) =>
+    el("input", { name, value: definition.options[name], autocomplete: "off", ...attributes });
+  const limit = { type: "number", step: "any", placeholder: "Never" };
+  const valueFields = el(
+    "div",
+    { class: "field-row value-fields" },
+    field("Unit", createInput("unit", { placeholder: "None" })),
+    field("Decimal places", createInput("decimals", { type: "number", min: 0, max: 9, placeholder: "Automatic" })),
+    field("Warn below", createInput("warnBelow", limit)),
+    field("Warn above", createInput("warnAbove", limit)),
+  );
+  const hiddenColumnsField = field("Hidden columns", createInput("hiddenColumns", { placeholder: "None" }));
+  const columnFields = el(
     "div",
     { class: "field-row" },
-    field("Decimal places", decimals),
-    field("Warn above", warnAbove),
+    field("Value column", createInput("value", { placeholder: "Automatic" })),
+    hiddenColumnsField,
   );
-  const readOptions = () =>
-    Object.fromEntries(
-      Object.entries({ ...definition.options, decimals: decimals.value, warnAbove: warnAbove.value }).filter(
-        ([, value]) => value,
-      ),
+  const readOptions = (otherOptions, ...containers) => {
+    const inputs = containers.flatMap(container => [...container.querySelectorAll("input")]);
+    const entries = inputs.map(({ name, value }) => [name, value.trim().replace(/^\?/, "")]);
+    return Object.fromEntries(
+      Object.entries({ ...otherOptions, ...Object.fromEntries(entries) }).filter(([, value]) => value),
     );
-  const editor = createEditor({
-    label: "Query of the tile",
-    text: definition.sparql ?? "",
-    onRun: () => title.form.requestSubmit(),
-  });
+  };
+  const editors = [];
+  const addEditor = (label, text = "") => {
+    editors.push(createEditor({ label, text, onRun: () => title.form.requestSubmit() }));
+    return editors.at(-1);
+  };
+  const editor = addEditor("Query of the tile", definition.sparql);
+  const updateEditor = addEditor("Update of the button", definition.action?.update);
+  const keyEditor = addEditor("Query of the keys", definition.history?.keyQuery);
+  const buttonText = el("input", { value: definition.action?.title, autocomplete: "off", placeholder: "Acknowledge" });
+  const actionFields = createSection(
+    "Button in each row",
+    Boolean(definition.action),
+    field("Button text", buttonText),
+    el("p", { class: "muted" }, "The button runs this update. A column's variable stands for the row's value."),
+    updateEditor.element,
+  );
+  const keyQueryFields = createSection(
+    "Select the keys with a query",
+    Boolean(definition.history?.keyQuery),
+    el("p", { class: "muted" }, "Name each column like a key. The query can use the dashboard's variables."),
+    keyEditor.element,
+  );
   const viewField = field("Show as", view);
-  const queryFields = el("div", {}, numberFields, editor.element, hint && el("p", { class: "muted" }, hint));
+  const queryFields = el("div", {}, editor.element, el("p", { class: "muted" }, hint));
   const historyFields = new HistoryFields(definition.history);
+  let isHistory = false;
+  const showFields = () => {
+    viewField.hidden = queryFields.hidden = isHistory;
+    historyFields.rangeField.hidden = historyFields.keysElement.hidden = keyQueryFields.hidden = !isHistory;
+    valueFields.hidden = !isHistory && !VIEWS_WITH_VALUES.includes(view.value);
+    columnFields.hidden = isHistory || valueFields.hidden;
+    actionFields.hidden = hiddenColumnsField.hidden = isHistory || view.value !== "table";
+  };
   const source = createSourceChoice(definition.history?.name, history => {
-    viewField.hidden = queryFields.hidden = history !== null;
-    historyFields.rangeField.hidden = historyFields.keysElement.hidden = history === null;
+    isHistory = history !== null;
+    showFields();
     if (history) historyFields.showHistory(history);
   });
-  const showNumberFields = () => {
-    numberFields.hidden = view.value !== "number";
+  view.addEventListener("change", showFields);
+  const readAction = () => {
+    const [text, update] = [buttonText.value.trim(), updateEditor.declareMissingPrefixes()];
+    if (actionFields.hidden || !(text || update.trim())) return null;
+    if (!text || !update.trim())
+      throw new Error("A button needs both a text and an update. For no button, clear both.");
+    return { title: text, update };
   };
-  view.addEventListener("change", showNumberFields);
-  showNumberFields();
-  const readContent = () =>
-    source.select.value === QUERY_SOURCE
-      ? { sparql: editor.declareMissingPrefixes(), view: view.value, options: readOptions() }
-      : { history: historyFields.readSelection(), view: "chart", options: {} };
+  const readContent = () => {
+    if (!isHistory) {
+      const options = readOptions(definition.options, valueFields, columnFields);
+      return { sparql: editor.declareMissingPrefixes(), view: view.value, options, action: readAction() };
+    }
+    const keyQuery = keyEditor.declareMissingPrefixes().trim() || null;
+    return {
+      history: { ...historyFields.readSelection(), keyQuery },
+      view: "chart",
+      options: readOptions({}, valueFields),
+    };
+  };
   await confirmDialog({
     title: heading,
     action: "Save",
@@ -83,6 +131,10 @@ export async function editTile(heading, definition, onSave, hint = "") {
       ),
       queryFields,
       historyFields.keysElement,
+      keyQueryFields,
+      valueFields,
+      columnFields,
+      actionFields,
     ],
     onSubmit: () =>
       onSave({
@@ -92,7 +144,7 @@ export async function editTile(heading, definition, onSave, hint = "") {
         height: height.valueAsNumber,
       }),
   });
-  editor.destroy();
+  for (const usedEditor of editors) usedEditor.destroy();
   source.cancelLoading();
   historyFields.cancelLoading();
 }

@@ -1,4 +1,7 @@
 // The tiles of one dashboard. A tile keeps its subscription when it is moved or resized, and when others change.
+//
+// An edit is applied to the latest saved version, which another editor may have changed. So an edit finds its tile by
+// the tile's content, and the position only decides among equal tiles.
 
 import { queryParameters } from "../query/query_route.js";
 import { el } from "../ui/dom.js";
@@ -8,14 +11,22 @@ import { Tile } from "./tile.js";
 import { editTile } from "./tile_dialog.js";
 import { enableMoving, enableResizing } from "./tile_dragging.js";
 
-const contentKey = ({ title, sparql, history, view, options }) =>
-  JSON.stringify([title, sparql, history, view, options]);
+const CONFLICT_MESSAGE = "Someone else has changed or removed this tile in the meantime.";
+
+const contentKey = ({ title, sparql, history, view, options, action }) =>
+  JSON.stringify([title, sparql, history, view, options, action]);
+
+/** Return the position of a tile's definition, preferring `expectedIndex`, or -1. */
+function findTile(definitions, definition, expectedIndex) {
+  const keys = definitions.map(contentKey);
+  return keys[expectedIndex] === contentKey(definition) ? expectedIndex : keys.indexOf(contentKey(definition));
+}
 
 /** Grid of live tiles. */
 export class TileGrid {
   /**
-   * @param callbacks `onStateChange()` is called when the state of a tile's results changes. `editTiles(edit)` must
-   *   replace the list of definitions by `edit(definitions)`, save it, and call `show`. Without it, the grid is read-only.
+   * @param callbacks `onStateChange()` is called when the state of a tile changes. `editTiles(edit)` must replace the
+   *   latest list of definitions by `edit(definitions)`, and return a promise. Without it, the grid is read-only.
    */
   constructor({ onStateChange, editTiles }) {
     this.onStateChange = onStateChange;
@@ -24,6 +35,7 @@ export class TileGrid {
     this.element = el("div", { class: `tile-grid${editTiles ? " editable" : ""}` });
   }
 
+  /** Show tiles. The new ones load at the next call of `select`. */
   show(definitions) {
     const unusedTiles = new Set(this.tiles);
     const focused = this.element.contains(document.activeElement) ? document.activeElement : null;
@@ -37,15 +49,22 @@ export class TileGrid {
       return tile;
     });
     for (const tile of unusedTiles) tile.destroy();
-    this.element.replaceChildren(...this.tiles.map(({ element }) => element));
-    for (const { display } of this.tiles) display.refresh(); // moving a table has reset its scroll position
+    this.tiles.forEach(({ element, content }, index) => {
+      if (this.element.children[index] === element) return;
+      this.element.insertBefore(element, this.element.children[index] ?? null);
+      content.display.refresh(); // moving a table has reset its scroll position
+    });
     focused?.focus();
     this.onStateChange();
   }
 
+  /** Make all tiles follow a selection, as in bindings.js. */
+  select(selection) {
+    for (const { content } of this.tiles) content.select(selection);
+  }
+
   createTile(definition) {
-    const tile = new Tile(definition, () => this.listActions(tile));
-    tile.results.addEventListener("state", this.onStateChange);
+    const tile = new Tile(definition, () => this.listActions(tile), this.onStateChange);
     if (this.editTiles) {
       enableMoving(tile, target =>
         this.move(
@@ -54,7 +73,7 @@ export class TileGrid {
         ),
       );
       enableResizing(tile, size =>
-        this.tryEdit(definitions => definitions.with(this.tiles.indexOf(tile), { ...tile.definition, ...size })),
+        this.changeTile(tile, (definitions, index) => definitions.with(index, { ...definitions[index], ...size })),
       );
     }
     return tile;
@@ -62,17 +81,19 @@ export class TileGrid {
 
   listActions(tile) {
     const index = this.tiles.indexOf(tile);
+    const { error, hasData, sparql } = tile.content;
     const viewerActions = [
-      tile.results.error && ["RefreshCw", "Try again", () => tile.start()],
-      tile.definition.sparql && [
+      error && ["RefreshCw", "Try again", () => tile.restart()],
+      hasData && !error && ["Download", "Save as CSV", () => tile.downloadCsv()],
+      sparql && [
         "SquareTerminal",
         "Open in Query",
-        () => navigate("query", queryParameters({ ...tile.definition, isLive: true })),
+        () => navigate("query", queryParameters({ ...tile.definition, sparql, isLive: true })),
       ],
     ];
     if (!this.editTiles) return viewerActions;
     return [
-      ["Pencil", "Edit", () => editTile("Edit tile", tile.definition, edited => this.replace(tile, edited))],
+      ["Pencil", "Edit", () => this.edit(tile)],
       ...viewerActions,
       index > 0 && ["ArrowLeft", "Move earlier", () => this.move(tile, index - 1)],
       index < this.tiles.length - 1 && ["ArrowRight", "Move later", () => this.move(tile, index + 1)],
@@ -80,30 +101,55 @@ export class TileGrid {
     ];
   }
 
-  /** Replace a tile's definition. If another window has removed the tile in the meantime, add it again. */
-  replace(tile, edited) {
-    const index = this.tiles.indexOf(tile);
-    this.editTiles(definitions => (index < 0 ? [...definitions, edited] : definitions.with(index, edited)));
+  /** Let the user edit a tile. After a conflict with another editor, both versions are kept. */
+  edit(tile) {
+    const [original, originalIndex] = [tile.definition, this.tiles.indexOf(tile)];
+    let knowsOfConflict = false;
+    const replace = (definitions, edited) => {
+      const index = findTile(definitions, original, originalIndex);
+      if (index >= 0) {
+        const isResized = edited.width !== original.width || edited.height !== original.height;
+        const { width, height } = isResized ? edited : definitions[index];
+        return definitions.with(index, { ...edited, width, height });
+      }
+      if (knowsOfConflict) return definitions.toSpliced(originalIndex + 1, 0, edited);
+      knowsOfConflict = true;
+      throw new Error(`${CONFLICT_MESSAGE} Save again to add your version as a separate tile.`);
+    };
+    editTile("Edit tile", original, edited => this.editTiles(definitions => replace(definitions, edited)));
   }
 
   move(tile, newIndex) {
-    this.tryEdit(definitions =>
-      definitions.toSpliced(this.tiles.indexOf(tile), 1).toSpliced(newIndex, 0, tile.definition),
+    this.changeTile(tile, (definitions, index) =>
+      definitions.toSpliced(index, 1).toSpliced(newIndex, 0, definitions[index]),
     );
   }
 
-  remove(tile) {
+  async remove(tile) {
     const index = this.tiles.indexOf(tile);
     const undo = () => this.tryEdit(definitions => definitions.toSpliced(index, 0, tile.definition));
-    showToast(`Removed “${tile.definition.title}”.`, ["Undo", undo]);
-    this.tryEdit(definitions => definitions.filter((_, position) => position !== index));
+    if (await this.changeTile(tile, (definitions, position) => definitions.toSpliced(position, 1)))
+      showToast(`Removed “${tile.definition.title}”.`, ["Undo", undo]);
   }
 
-  tryEdit(edit) {
+  /** Replace the definitions by `change(definitions, index of the tile)`, and return whether that worked. */
+  changeTile(tile, change) {
+    const expectedIndex = this.tiles.indexOf(tile);
+    return this.tryEdit(definitions => {
+      const index = findTile(definitions, tile.definition, expectedIndex);
+      if (index < 0) throw new Error(CONFLICT_MESSAGE);
+      return change(definitions, index);
+    });
+  }
+
+  async tryEdit(edit) {
     try {
-      this.editTiles(edit);
+      await this.editTiles(edit);
+      return true;
     } catch (error) {
+      for (const tile of this.tiles) tile.setSize(tile.definition);
       showToast(error.message);
+      return false;
     }
   }
 }

@@ -21,15 +21,19 @@ export class Excerpt {
    * Load an excerpt. Errors are thrown as in api/broker.js.
    *
    * @param selection The history's `name`, and its `keys`, which maps variables to lists of terms in N-Triples.
+   *   `defaultKeys` is alike, but applies only to variables of the history's key for which `keys` has no terms.
    * @param period `bounds` is the [start, end] to load, and `spanMs` the length of the part that is drawn on `pixels`.
    *   Both are infinite for the whole history.
    */
-  static async load({ name, keys }, period, signal) {
+  static async load({ name, keys, defaultKeys = {} }, period, signal) {
     const histories = await fetchHistories(signal);
     const history = histories.find(candidate => candidate.name === name);
     if (!history) throw createNotFoundError(`The broker has no history “${name}” that you may read.`);
     const excerpt = new Excerpt(history, period);
-    await excerpt.selectKeys(keys, signal);
+    const defaults = Object.entries(defaultKeys).filter(
+      ([variable]) => history.key.includes(variable) && !keys[variable]?.length,
+    );
+    await excerpt.selectKeys({ ...keys, ...Object.fromEntries(defaults) }, signal);
     await excerpt.loadAggregates(signal);
     await excerpt.loadPoints(signal);
     excerpt.initialLength = excerpt.measureLongestSeries();

@@ -4,6 +4,7 @@ import { DrawingView } from "../charts/drawing_view.js";
 import { patchChildren } from "../charts/patch.js";
 import { nameRows } from "../charts/row_names.js";
 import { TimeChart } from "../charts/time_chart.js";
+import { ValueFormat } from "../charts/value_format.js";
 import { el, pluralize } from "../ui/dom.js";
 import { formatDateTime } from "../ui/format.js";
 import { labeledButton } from "../ui/icons.js";
@@ -20,6 +21,7 @@ export class HistoryDisplay extends DrawingView {
     super(label, { isCompact: true });
     Object.assign(this, { history, onDraw });
     this.unit = "";
+    this.limits = [];
     const onZoom = zoomRange => {
       history.zoomTo(zoomRange);
       this.redraw();
@@ -41,6 +43,13 @@ export class HistoryDisplay extends DrawingView {
   setUnit(unit) {
     if (unit === this.unit) return;
     this.unit = unit;
+    this.redraw();
+  }
+
+  /** Use the unit and the limits in a tile's options. */
+  setOptions(options) {
+    const { unit, limits } = new ValueFormat(options);
+    Object.assign(this, { unit, limits });
     this.redraw();
   }
 
@@ -97,6 +106,7 @@ export class HistoryDisplay extends DrawingView {
     const hasOnlyOlderPoints = Number.isFinite(latestTime) && latestTime < timeRange[0];
     const hint = hasOnlyOlderPoints ? ` The history ends at ${formatDateTime(latestTime)}.` : "";
     this.chart.unit = levels ? "" : this.unit;
+    this.chart.limits = levels ? [] : this.limits;
     this.chart.zoomRange = zoomRange;
     this.chart.show(series, { timeRange, levels, shadedPeriods, emptyText: `No values in this period.${hint}` });
   }

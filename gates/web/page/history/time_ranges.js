@@ -35,6 +35,13 @@ export function measureRange(range) {
   return days * DAY_MS + hours * HOUR_MS + minutes * MINUTE_MS + seconds * SECOND_MS || null;
 }
 
+/** Return [[range, text], ...] for a dropdown, including `selectedRange` if that is an unusual one. */
+export function listRanges(selectedRange) {
+  const choices = TIME_RANGES.map(({ id, title }) => [id, title]);
+  const isUnusual = selectedRange && !choices.some(([id]) => id === selectedRange);
+  return isUnusual ? [...choices, [selectedRange, selectedRange]] : choices;
+}
+
 /** Return the shortest round interval, { ms, duration, name }, that divides a span into at most `maxCount` parts. */
 export const chooseInterval = (spanMs, maxCount) =>
   INTERVALS.find(({ ms }) => spanMs / ms <= maxCount) ?? INTERVALS.at(-1);

@@ -5,6 +5,7 @@ import { throttle } from "../ui/batching.js";
 import { el } from "../ui/dom.js";
 import { ResultsTable } from "./results_table.js";
 import { SAMPLE_ROWS, entriesToRows } from "./row_bag.js";
+import { TileColumns } from "./tile_columns.js";
 
 const DRAW_INTERVAL_MS = 300;
 const TABLE_VIEW = { id: "table", title: "Table", icon: "Table", accepts: () => true };
@@ -15,7 +16,7 @@ export class ResultsDisplay {
   /**
    * @param label Accessible name of the table or drawing.
    * @param settings `placeholder` is shown while there are no rows. `filterEntries(entries)` returns the entries to
-   *   show. `isCompact` and `onOptionsChange()` are as in visualizations.js.
+   *   show. `isCompact` and `onOptionsChange()` are as in visualizations.js. `rowAction` is as for a ResultsTable.
    */
   constructor(results, label, settings = {}) {
     const {
@@ -23,13 +24,14 @@ export class ResultsDisplay {
       placeholder = "No rows",
       filterEntries = entries => entries,
       onOptionsChange = () => {},
+      rowAction = null,
     } = settings;
     Object.assign(this, { results, label, isCompact, filterEntries, onOptionsChange });
     this.view = TABLE_VIEW;
     this.options = {};
     this.visualization = null;
     this.pausedEntries = null;
-    this.table = new ResultsTable(results, label, () => this.setPaused(this.isPaused));
+    this.table = new ResultsTable(results, label, () => this.setPaused(this.isPaused), rowAction);
     this.canvas = el("div", { class: "visualization", hidden: true });
     this.placeholder = el("div", { class: "placeholder", hidden: true }, placeholder);
     this.requirement = el("div", { class: "placeholder", hidden: true });
@@ -58,6 +60,7 @@ export class ResultsDisplay {
   setView(id, options = this.options) {
     this.view = VIEWS.find(view => view.id === id) ?? TABLE_VIEW;
     this.options = options;
+    if (this.isCompact) this.table.tileColumns = new TileColumns(options);
     this.removeVisualization();
     this.refresh();
   }

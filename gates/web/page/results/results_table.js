@@ -4,6 +4,7 @@ import { cachedLabel, requestLabel } from "../rdf/labels.js";
 import { renderExactTerm, renderTerm } from "../rdf/term_view.js";
 import { termToNumber } from "../rdf/terms.js";
 import { throttle } from "../ui/batching.js";
+import { el } from "../ui/dom.js";
 import { Grid, setCellContent } from "../ui/grid.js";
 import { changedVariables } from "./row_pairing.js";
 
@@ -14,8 +15,13 @@ const FLASH_KEYFRAMES = { backgroundColor: ["var(--warning-soft)", "var(--warnin
 
 /** Table of the entries of a QueryResults' bag. */
 export class ResultsTable {
-  /** @param onSort Called after the user has changed the order of the bag. */
-  constructor(results, label, onSort) {
+  /**
+   * @param onSort Called after the user has changed the order of the bag.
+   * @param rowAction If given, a last column has the result of its `renderButton(entry)`.
+   */
+  constructor(results, label, onSort, rowAction = null) {
+    this.rowAction = rowAction;
+    this.tileColumns = null; // a TileColumns, if the table is in a tile
     this.results = results;
     this.onSort = onSort;
     this.showsExactTerms = false;
@@ -38,6 +44,10 @@ export class ResultsTable {
     }, 300);
   }
 
+  get columnNames() {
+    return this.results.variables.filter(name => !this.tileColumns?.hiddenNames.includes(name));
+  }
+
   /** Show entries, which are in reverse display order. */
   show(entries) {
     const { variables, order } = this.results.bag;
@@ -46,8 +56,13 @@ export class ResultsTable {
       const terms = topEntries.map(({ row }) => row[name]).filter(Boolean);
       return terms.length > 0 && terms.every(term => termToNumber(term) !== null);
     });
-    const layout = JSON.stringify([this.results.sparql, order, numericNames, this.showsExactTerms]);
-    if (layout !== this.layout) this.grid.setColumns(variables, order, numericNames);
+    const tileLayout = this.tileColumns?.fit(variables, entries);
+    const layout = JSON.stringify([this.results.sparql, order, numericNames, this.showsExactTerms, tileLayout]);
+    if (layout !== this.layout) {
+      this.grid.setColumns(this.columnNames, order, numericNames);
+      if (this.rowAction)
+        this.grid.headerRow.append(el("th", { scope: "col" }, el("span", { class: "visually-hidden" }, "Action")));
+    }
     this.layout = layout;
     this.grid.setRows(entries.length, index => entries[entries.length - 1 - index]);
     if (entries.length <= MAX_ROWS_SORTED_BY_LABEL) this.requestSortLabels(entries);
@@ -64,13 +79,16 @@ export class ResultsTable {
     }
   }
 
-  renderTerm(term) {
+  renderCell(name, row) {
+    const term = row[name];
+    if (this.tileColumns) return this.tileColumns.renderCell(name, term);
     return this.showsExactTerms ? renderExactTerm(term) : renderTerm(term);
   }
 
   renderCells(entry) {
     this.renderedRows.set(entry, entry.row);
-    return this.results.variables.map(name => this.renderTerm(entry.row[name]));
+    const cells = this.columnNames.map(name => this.renderCell(name, entry.row));
+    return this.rowAction ? [...cells, this.rowAction.renderButton(entry)] : cells;
   }
 
   /** Replace only the cells that changed, so that the others keep the focus and the selection. */
@@ -78,9 +96,9 @@ export class ResultsTable {
     const renderedRow = this.renderedRows.get(entry);
     if (renderedRow === entry.row) return;
     const changedNames = changedVariables(this.results.variables, renderedRow, entry.row);
-    this.results.variables.forEach((name, column) => {
+    this.columnNames.forEach((name, column) => {
       if (!changedNames.includes(name)) return;
-      setCellContent(cells[column], this.renderTerm(entry.row[name])).animate(FLASH_KEYFRAMES, FLASH_MS);
+      setCellContent(cells[column], this.renderCell(name, entry.row)).animate(FLASH_KEYFRAMES, FLASH_MS);
     });
     this.renderedRows.set(entry, entry.row);
   }
@@ -95,6 +113,6 @@ export class ResultsTable {
       isDescending === null ? [[name, false, isByName]] : isDescending ? originalOrder : [[name, true, isByName]],
     );
     this.onSort();
-    this.grid.headerRow.children[bag.variables.indexOf(name)].firstChild.focus();
+    this.grid.headerRow.children[this.columnNames.indexOf(name)].firstChild.focus();
   }
 }

@@ -1,6 +1,6 @@
 // Modal dialogs.
 
-import { button, el, statusLine } from "./dom.js";
+import { button, el, preventOverlap, statusLine } from "./dom.js";
 
 /** Show content in a dialog with a Close button. Return the dialog. */
 export function showDialog(title, ...content) {
@@ -11,23 +11,28 @@ export function showDialog(title, ...content) {
 /**
  * Show a form with Cancel and a submit button. Return a promise of whether the user submitted it.
  *
- * If `onSubmit` throws, the dialog stays open and shows the error. With `isDestructive`, Cancel has the focus, so that
- * a repeated key press does no harm.
+ * `onSubmit` may be async. If it throws, the dialog stays open and shows the error. With `isDestructive`, Cancel has
+ * the focus, so that a repeated key press does no harm.
  */
 export function confirmDialog({ title, content, action, isDestructive = false, onSubmit = () => {} }) {
   const status = statusLine();
-  const submit = event => {
-    event.preventDefault();
+  const submitButton = el("button", { class: isDestructive ? "danger" : "primary" }, action);
+  const submitOnce = preventOverlap(submitButton, async () => {
     try {
-      onSubmit();
+      await onSubmit();
       dialog.close("submitted");
     } catch (error) {
       status.show(error.message, true);
+      submitButton.scrollIntoView({ block: "nearest" });
     }
+  });
+  const submit = event => {
+    event.preventDefault();
+    submitOnce();
   };
   const actions = actionRow(
     button("Cancel", () => dialog.close(), { autofocus: isDestructive }),
-    el("button", { class: isDestructive ? "danger" : "primary" }, action),
+    submitButton,
   );
   const dialog = openDialog(title, el("form", { on: { submit } }, ...content, status.element, actions));
   return new Promise(resolve => dialog.addEventListener("close", () => resolve(dialog.returnValue === "submitted")));

@@ -1,0 +1,53 @@
+// The unit, decimal places and limits with which a view shows the numbers of one column.
+
+import { el } from "../ui/dom.js";
+import { formatNumber } from "../ui/format.js";
+import { findExtent } from "./values.js";
+
+const USUAL_MAX_DECIMALS = 3;
+const MAX_DECIMALS = 20;
+// A side has a sign as well as a color, for those who cannot tell the colors apart.
+const LIMIT_SIDES = [
+  { option: "warnAbove", id: "high", word: "Above", sign: "▲", color: "var(--error)", direction: 1 },
+  { option: "warnBelow", id: "low", word: "Below", sign: "▼", color: "var(--variable)", direction: -1 },
+];
+
+/** Format of numbers, from the options `unit`, `decimals`, `warnAbove` and `warnBelow` of a view. */
+export class ValueFormat {
+  /** @param dataUnit The unit that the data states, which the option overrides. */
+  constructor(options = {}, dataUnit = "") {
+    this.unit = options.unit || dataUnit;
+    this.decimals = /^\d$/.test(options.decimals) ? Number(options.decimals) : null;
+    this.limits = LIMIT_SIDES.map(side => ({ ...side, value: parseFloat(options[side.option]) }))
+      .filter(({ value }) => Number.isFinite(value))
+      .map(limit => ({ ...limit, text: `${limit.word} ${this.appendUnit(String(limit.value))}` }));
+  }
+
+  /** Format a number without its unit. `columnDecimals` applies unless the options fix the decimal places. */
+  formatNumber(number, columnDecimals = null) {
+    const decimals = this.decimals ?? columnDecimals;
+    if (decimals === null) return formatNumber(number);
+    return number.toLocaleString("en-US", { minimumFractionDigits: decimals, maximumFractionDigits: decimals });
+  }
+
+  appendUnit(text) {
+    return this.unit ? `${text} ${this.unit}` : text;
+  }
+
+  /** Return the limit that a number is beyond, as { id, text, sign, color, value }, or undefined. */
+  findExceededLimit(number) {
+    return this.limits.find(({ value, direction }) => number !== null && direction * (number - value) > 0);
+  }
+}
+
+/** Return the decimal places with which all numbers of a column are shown. */
+export function chooseDecimals(numbers) {
+  const [, largest] = findExtent(numbers.map(Math.abs));
+  if (!(largest > 0)) return 0;
+  const [, needed] = findExtent(numbers.map(number => formatNumber(number).split(".")[1]?.length ?? 0));
+  return Math.min(needed, MAX_DECIMALS, Math.max(USUAL_MAX_DECIMALS, 2 - Math.floor(Math.log10(largest))));
+}
+
+/** Render the sign that marks a number beyond a limit. */
+export const renderLimitSign = ({ sign, text }) =>
+  el("span", { class: "limit-sign", role: "img", "aria-label": text, title: text, "data-sign": sign });

@@ -1,0 +1,68 @@
+// Binding of RDF terms to the variables of a tile's query or update. A value enters SPARQL only as one checked term.
+
+import { ALL_TIME } from "../history/time_ranges.js";
+import { bindVariables } from "../jsap/forced_bindings.js";
+import { isValidIri } from "../rdf/prefixes.js";
+import { XSD, serializeTerm } from "../rdf/terms.js";
+import { findVariables } from "../rdf/tokenizer.js";
+
+/** The variable that holds the length of the dashboard's time range, as an xsd:duration. */
+export const RANGE_VARIABLE = "_range";
+const ALL_TIME_DURATION = "P365000D";
+const LITERAL = /^("(?:[^"\\]|\\.)*")(?:@([a-z]+(?:-[a-z\d]+)*(?:--(?:ltr|rtl))?)|\^\^<(.*)>)?$/i;
+
+/** Parse an IRI or a literal in N-Triples, as `serializeTerm` writes them. Return null for any other text. */
+export function parseTerm(text) {
+  const iri = /^<(.*)>$/.exec(text)?.[1];
+  if (iri !== undefined) return isValidIri(iri) ? { type: "uri", value: iri } : null;
+  const [, quoted, language, datatype] = LITERAL.exec(text) ?? [];
+  if (datatype !== undefined && !isValidIri(datatype)) return null;
+  try {
+    return { type: "literal", value: JSON.parse(quoted), "xml:lang": language, datatype };
+  } catch {
+    return null;
+  }
+}
+
+/** Return whether SPARQL can name a term. A blank node in a pattern would match everything (SPARQL 1.1, 4.1.4). */
+export function isNameable(term) {
+  if (term?.type === "triple") return Object.values(term.value).every(isNameable);
+  return Boolean(term) && parseTerm(serializeTerm(term)) !== null;
+}
+
+export const usesRange = ({ sparql, history }) => Boolean(history) || findVariables(sparql).includes(RANGE_VARIABLE);
+
+/**
+ * Bind a dashboard's selection in a query. Return null if the query needs a variable that has no value yet. Throw if
+ * the query assigns one of the variables itself.
+ *
+ * @param selection The `range`, which may be null, and `terms`, a map from each variable's name to its term. The term
+ *   null stands for "All", and leaves the variable unbound. The term undefined means that there is no value yet.
+ */
+export function bindQuery(sparql, selection) {
+  const isMissing = name => selection.terms.has(name) && selection.terms.get(name) === undefined;
+  return findVariables(sparql).some(isMissing) ? null : bindTerms(sparql, listTerms(selection));
+}
+
+/** Bind a row and a selection in an update. Throw if the update would apply to more than that row. */
+export function bindUpdate(sparql, columns, row, selection) {
+  const names = findVariables(sparql);
+  if (!names.some(name => columns.includes(name))) throw new Error("The update uses none of the row's columns.");
+  const terms = new Map([...listTerms(selection), ...columns.map(name => [name, row[name]])]);
+  for (const name of names.filter(candidate => terms.has(candidate))) {
+    if (!terms.get(name)) throw new Error(`The update needs ?${name}, which has no value here.`);
+    if (!isNameable(terms.get(name)))
+      throw new Error(`The update needs ?${name}, which is a blank node or an invalid IRI here.`);
+  }
+  return bindTerms(sparql, [...terms]);
+}
+
+function listTerms({ range, terms }) {
+  const duration = range === null || range === ALL_TIME ? ALL_TIME_DURATION : range;
+  return [...terms, [RANGE_VARIABLE, { type: "literal", value: duration, datatype: `${XSD}duration` }]];
+}
+
+function bindTerms(sparql, entries) {
+  const texts = entries.filter(([, term]) => isNameable(term)).map(([name, term]) => [name, serializeTerm(term)]);
+  return bindVariables(sparql, new Map(texts));
+}

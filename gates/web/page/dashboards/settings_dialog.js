@@ -1,0 +1,94 @@
+// The dialog that edits a dashboard's name, default time range and variables.
+
+import { createEditor } from "../editor/editor.js";
+import { listRanges } from "../history/time_ranges.js";
+import { dropdown, field, toggleSwitch } from "../ui/controls.js";
+import { confirmDialog } from "../ui/dialog.js";
+import { el } from "../ui/dom.js";
+import { iconButton, labeledButton } from "../ui/icons.js";
+
+const NEW_VARIABLE = { name: "", title: "", sparql: "SELECT DISTINCT ?choice WHERE { ?thing a ?choice }", all: true };
+const VARIABLES_HINT =
+  "A variable offers the first column of its query as choices. The chosen one replaces ?name in all tiles.";
+const CONFLICT_MESSAGE =
+  "Someone else has changed these settings since you opened them. Save again to replace their version with yours.";
+
+const describeSettings = ({ title, range, variables }) => JSON.stringify([title, range, variables]);
+
+/** Let the user edit the settings. `edit(change)` must replace the latest version by `change(dashboard)`. */
+export async function editSettings(dashboard, edit) {
+  const title = el("input", { value: dashboard.title, required: true, autocomplete: "off" });
+  const range = dropdown([["", "As in each tile"], ...listRanges(dashboard.range)], dashboard.range ?? "");
+  const variableFields = new Set();
+  const list = el("div");
+  const addVariable = variable => {
+    const fields = createVariableFields(variable, () => {
+      variableFields.delete(fields);
+      fields.editor.destroy();
+      fields.element.remove();
+      addButton.focus();
+    });
+    variableFields.add(fields);
+    list.append(fields.element);
+    return fields;
+  };
+  const addButton = labeledButton("Plus", "Add variable", () => addVariable(NEW_VARIABLE).name.focus());
+  for (const variable of dashboard.variables ?? []) addVariable(variable);
+  let knownSettings = describeSettings(dashboard);
+  const change = latest => {
+    if (describeSettings(latest) !== knownSettings) {
+      knownSettings = describeSettings(latest);
+      throw new Error(CONFLICT_MESSAGE);
+    }
+    const variables = [...variableFields].map(({ read }) => read());
+    return { ...latest, title: title.value, range: range.value || null, variables };
+  };
+  await confirmDialog({
+    title: "Dashboard settings",
+    action: "Save",
+    content: [
+      el("div", { class: "field-row" }, field("Name", title), field("Default time range", range)),
+      el("h3", {}, "Variables"),
+      el("p", { class: "muted" }, VARIABLES_HINT),
+      list,
+      addButton,
+    ],
+    onSubmit: () => edit(change),
+  });
+  for (const { editor } of variableFields) editor.destroy();
+}
+
+function createVariableFields(variable, onRemove) {
+  const name = el("input", { value: variable.name, required: true, autocomplete: "off", placeholder: "floor" });
+  const title = el("input", { value: variable.title, autocomplete: "off", placeholder: "Floor" });
+  const all = toggleSwitch("Offer “All”", () => {});
+  all.input.checked = variable.all;
+  const editor = createEditor({
+    label: "Query of the variable",
+    text: variable.sparql,
+    onRun: () => name.form.requestSubmit(),
+  });
+  return {
+    name,
+    editor,
+    element: el(
+      "div",
+      { class: "card variable-fields", role: "group", "aria-label": "Variable" },
+      el("div", { class: "field-row" }, field("Variable", name), field("Label", title)),
+      editor.element,
+      el(
+        "div",
+        { class: "tools" },
+        all.element,
+        el("span", { class: "spacer" }),
+        iconButton("Trash2", "Remove variable", onRemove),
+      ),
+    ),
+    read: () => ({
+      name: name.value.trim().replace(/^[?$]/, ""),
+      title: title.value || undefined,
+      sparql: editor.declareMissingPrefixes(),
+      all: all.input.checked,
+    }),
+  };
+}

@@ -1,0 +1,178 @@
+// What a tile shows: the live results of a query, or the chart of a history. Both kinds of content have:
+//
+// - `results` and `display`: the model and its view.
+// - `select(selection)`: follow the dashboard's selection (see bindings.js). It loads only if the tile is affected.
+// - `state`, `error`, `note` and `isEmpty`, which change before `onChange()` is called.
+// - `toCsv()`, `restart()` and `stop()`.
+
+import { HistoryDisplay } from "../history/history_display.js";
+import { HistoryResults } from "../history/history_results.js";
+import { plainValue, serializeTerm } from "../rdf/terms.js";
+import { QueryResults } from "../results/query_results.js";
+import { ResultsDisplay } from "../results/results_display.js";
+import { csvLine, resultsToCsv } from "../ui/download.js";
+import { bindQuery, isNameable } from "./bindings.js";
+import { RowAction } from "./row_action.js";
+
+const MAX_QUERIED_KEYS = 50; // they must fit into the URL of a request
+const UNUSED_KEY = "<urn:triplewire:empty-list>"; // selects nothing, for a variable without a value
+
+/** Live query with the dashboard's selection bound in it. */
+class BoundQuery {
+  constructor(template, onChange) {
+    Object.assign(this, { template, onChange, sparql: undefined, bindingError: "" });
+    this.results = new QueryResults();
+    this.results.addEventListener("state", onChange);
+  }
+
+  get error() {
+    return this.bindingError || this.results.error;
+  }
+
+  /** A state of QueryResults, or "waiting" while a variable that the query needs has no value. */
+  get state() {
+    if (this.bindingError) return "failed";
+    return this.sparql ? this.results.state : "waiting";
+  }
+
+  select(selection) {
+    this.selection = selection;
+    const previousSparql = this.sparql;
+    try {
+      Object.assign(this, { sparql: bindQuery(this.template, selection), bindingError: "" });
+    } catch (error) {
+      Object.assign(this, { sparql: null, bindingError: error.message });
+    }
+    if (this.sparql !== previousSparql) this.restart();
+  }
+
+  restart() {
+    this.results.stop(); // if the new query failed, the rows of the old selection would stay live
+    if (this.sparql) this.results.run(this.sparql, { isLive: true });
+    else this.onChange();
+  }
+
+  stop() {
+    this.results.stop();
+  }
+}
+
+export class QueryContent extends BoundQuery {
+  note = "";
+
+  constructor(definition, onChange) {
+    const { title, sparql, view, options, action } = definition;
+    super(sparql, onChange);
+    const rowAction = action && new RowAction(definition, this.results, () => this.selection);
+    this.display = new ResultsDisplay(this.results, title, { isCompact: true, rowAction });
+    this.display.setView(view, options);
+  }
+
+  get hasData() {
+    return this.results.hasResults;
+  }
+
+  toCsv() {
+    return resultsToCsv(this.results.variables, this.results.rows());
+  }
+}
+
+export class HistoryContent {
+  constructor({ title, history, options }, onChange) {
+    Object.assign(this, { history, onChange, note: "", isEmpty: false });
+    this.results = new HistoryResults(history);
+    this.results.addEventListener("state", onChange);
+    this.display = new HistoryDisplay(this.results, title);
+    this.display.setOptions(options);
+    this.keyQuery = history.keyQuery && new BoundQuery(history.keyQuery, () => this.load());
+    this.keyQuery?.results.addEventListener("rows", () => this.load());
+  }
+
+  get error() {
+    return this.keyQuery?.error || this.results.error;
+  }
+
+  get state() {
+    const keyState = this.keyQuery?.state ?? "live";
+    if (keyState !== "live" || this.isEmpty) return keyState;
+    return this.loadedSelection ? this.results.state : "waiting";
+  }
+
+  get hasData() {
+    return this.results.excerpt !== null && !this.isEmpty;
+  }
+
+  select(selection) {
+    this.selection = selection;
+    this.keyQuery?.select(selection);
+    this.load();
+  }
+
+  /** Load the history if its range or its keys have changed. */
+  load() {
+    if (this.isStopped) return;
+    if (!this.keyQuery || this.keyQuery.state === "live") {
+      const { range, terms } = this.selection;
+      const keys = { ...this.history.keys, ...this.readQueriedKeys() };
+      const variables = [...terms]
+        .filter(([, term]) => term !== null)
+        .map(([name, term]) => [name, [term ? serializeTerm(term) : UNUSED_KEY]]);
+      const changes = { range: range ?? this.history.range, keys, defaultKeys: Object.fromEntries(variables) };
+      // Without terms, a history would give all its keys.
+      const selection = this.isEmpty ? null : JSON.stringify(changes);
+      if (selection !== this.loadedSelection) {
+        this.loadedSelection = selection;
+        if (selection) this.results.select(changes);
+        else this.results.stop();
+      }
+    }
+    this.onChange();
+  }
+
+  /** Return the terms in each column of the key query, and note whether there are none or too many. */
+  readQueriedKeys() {
+    if (!this.keyQuery) return {};
+    const rows = this.keyQuery.results.rows();
+    const columns = this.keyQuery.results.variables.map(name => {
+      const terms = rows.map(row => row[name]).filter(isNameable);
+      return [name, [...new Set(terms.map(serializeTerm))].sort()];
+    });
+    this.isEmpty = columns.some(([, terms]) => terms.length === 0);
+    const isCut = columns.some(([, terms]) => terms.length > MAX_QUERIED_KEYS);
+    this.note = isCut ? `Only the first ${MAX_QUERIED_KEYS} keys of the query are used.` : "";
+    return Object.fromEntries(columns.map(([name, terms]) => [name, terms.slice(0, MAX_QUERIED_KEYS)]));
+  }
+
+  /** Serialize the points in the visible period. A long period has the mean, minimum and maximum of each interval. */
+  toCsv() {
+    const { excerpt, zoomRange, timeRange } = this.results;
+    const { history, interval } = excerpt;
+    const [start, end] = zoomRange ?? timeRange ?? [];
+    const lines = excerpt
+      .listSeries()
+      .flatMap(({ row, points, isAggregated }) =>
+        points
+          .filter(({ time }) => time + (isAggregated ? interval.ms : 0) >= start && time <= end)
+          .map(({ time, term, value, min = value, max = value, count }) => [
+            new Date(time).toISOString(),
+            ...history.key_columns.map(column => plainValue(row[column])),
+            term ? plainValue(term) : (value ?? ""),
+            ...(interval ? [min ?? "", max ?? "", count] : []),
+          ]),
+      );
+    const valueColumns = interval ? ["mean", "min", "max", "count"] : ["value"];
+    return [["time", ...history.key, ...valueColumns], ...lines].map(csvLine).join("");
+  }
+
+  restart() {
+    this.loadedSelection = null;
+    if (this.keyQuery) this.keyQuery.restart();
+    else this.load();
+  }
+
+  stop() {
+    this.isStopped = true;
+    this.keyQuery?.stop();
+    this.results.stop();
+  }
+}

@@ -1,0 +1,61 @@
+// The columns of a table in a tile. Unlike the exact values of the Query view, they are made to be read at a glance.
+
+import { classifyColumns } from "../charts/columns.js";
+import { setCuttableText } from "../charts/text.js";
+import { ValueFormat, chooseDecimals, renderLimitSign } from "../charts/value_format.js";
+import { requestLabel } from "../rdf/labels.js";
+import { renderTerm, resourceHref, termText } from "../rdf/term_view.js";
+import { serializeTerm, termToNumber } from "../rdf/terms.js";
+import { el } from "../ui/dom.js";
+
+const MAX_SAMPLED_ROWS = 500;
+const PLAIN_FORMAT = new ValueFormat();
+
+/** Layout of the cells of a tile's table, given the tile's options. */
+export class TileColumns {
+  constructor(options) {
+    this.options = options;
+    this.format = new ValueFormat(options);
+    this.hiddenNames = options.hiddenColumns?.match(/[^\s,?$]+/g) ?? [];
+    this.valueName = null; // of the column that has the unit and the limits
+    this.decimalsByName = new Map();
+  }
+
+  /** Adapt the columns to entries in reverse display order. Return a text that changes whenever the layout does. */
+  fit(variables, entries) {
+    const rows = entries.slice(-MAX_SAMPLED_ROWS).map(({ row }) => row);
+    const { numbers, values } = classifyColumns(variables, rows);
+    this.valueName = variables.includes(this.options.value) ? this.options.value : values[0];
+    for (const name of numbers) {
+      const decimals = chooseDecimals(rows.map(row => termToNumber(row[name]) ?? 0));
+      // The decimal places never decrease, so that live values do not make the column jitter.
+      this.decimalsByName.set(name, Math.max(decimals, this.decimalsByName.get(name) ?? 0));
+    }
+    return JSON.stringify([this.valueName, [...this.decimalsByName]]);
+  }
+
+  renderCell(name, term) {
+    if (term?.type === "uri") return renderCuttableLink(term);
+    const number = termToNumber(term);
+    if (number === null) return renderTerm(term);
+    const format = name === this.valueName ? this.format : PLAIN_FORMAT;
+    const decimals = format.decimals ?? this.decimalsByName.get(name);
+    // A whole number may be a year or an ID, which must get no separators and lose no digits.
+    const isAsWritten = !decimals && Number.isInteger(number);
+    const limit = format.findExceededLimit(number);
+    return el(
+      "span",
+      { class: limit && `beyond-limit ${limit.id}`, title: serializeTerm(term) },
+      limit && renderLimitSign(limit),
+      format.appendUnit(isAsWritten ? termText(term) : format.formatNumber(number, decimals)),
+    );
+  }
+}
+
+function renderCuttableLink(term) {
+  const link = el("a", { class: "resource", href: resourceHref(term.value), title: term.value });
+  const showName = () => setCuttableText(link, termText(term));
+  showName();
+  requestLabel(term.value, showName, link);
+  return link;
+}
