@@ -40,8 +40,8 @@ export class TileColumns {
     if (number === null) return renderTerm(term);
     const format = name === this.valueName ? this.format : PLAIN_FORMAT;
     const decimals = format.decimals ?? this.decimalsByName.get(name);
-    // A whole number may be a year or an ID, which must get no separators and lose no digits.
-    const isAsWritten = !decimals && Number.isInteger(number);
+    // Years, IDs and coordinates must get no separators and lose no digits.
+    const isAsWritten = format.decimals === null && !decimals;
     const limit = format.findExceededLimit(number);
     return el(
       "span",
