@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Iterator, Sequence
 
 # A subject with more lines than this is no observation, and would make its chunk too slow.
@@ -13,23 +14,23 @@ class ChunkReader:
 
     def __init__(self, lines: Iterator[bytes]) -> None:
         self._lines = lines
-        self._next_line: bytes | None = None
+        self._unread_lines: deque[bytes] = deque()
 
     def read_chunk(self, max_lines: int, max_bytes: int) -> list[bytes]:
-        """Read lines up to either limit, and then the rest of the last subject. Return no lines at the end."""
+        """Read the whole subjects that fit into both limits, or else one subject. Return no lines at the end."""
         chunk: list[bytes] = []
-        size = 0
-        extra_line_count = 0
-        line = self._next_line or next(self._lines, None)
-        while line is not None:
+        size = subject_start = extra_line_count = 0
+        while (line := self._unread_lines.popleft() if self._unread_lines else next(self._lines, None)) is not None:
+            if chunk and not _have_same_subject(line, chunk[-1]):
+                subject_start = len(chunk)
             if len(chunk) >= max_lines or size >= max_bytes:
-                if extra_line_count == _MAX_EXTRA_LINES or not _have_same_subject(line, chunk[-1]):
-                    break
+                if subject_start or extra_line_count == _MAX_EXTRA_LINES:
+                    end = subject_start or len(chunk)
+                    self._unread_lines.extendleft(reversed([*chunk[end:], line]))
+                    return chunk[:end]
                 extra_line_count += 1
             chunk.append(line)
             size += len(line)
-            line = next(self._lines, None)
-        self._next_line = line
         return chunk
 
 
