@@ -26,7 +26,7 @@ def test_chunks_have_all_lines_in_order_and_each_subject_in_one_chunk(subject_si
 
     assert [line for chunk in chunks for line in chunk] == lines
     assert sum(len({line.split()[0] for line in chunk}) for chunk in chunks) == len(subject_sizes)
-    assert all(len(chunk) < max_lines + 12 for chunk in chunks)
+    assert all(len(chunk) <= max_lines or chunk[0].split()[0] == chunk[-1].split()[0] for chunk in chunks)
 
 
 def test_huge_subject_is_split():
