@@ -18,7 +18,7 @@ from support.building import SODA, find_soda_hall_files
 from support.pages import open_page
 from support.secured import SecuredBroker
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]  # the first test also loads Brick, with inference
 PREFIXES = {
     "app": "http://example.org/app#",
     "brick": "https://brickschema.org/schema/Brick#",
