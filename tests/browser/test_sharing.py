@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-import base64
-import json
 import ssl
-import zlib
 from urllib.parse import urlsplit
 
 import httpx
 import pytest
 from browser.actions import accept_invitation, click_button, post_update, select_tab, send_update
 from browser.audit import find_violations, save_screenshots
+from browser.dashboards import build_storing_update
 from playwright.sync_api import expect
 from support.pages import open_page
 from support.running import RunningBroker
@@ -38,15 +36,14 @@ def shared(tmp_path, capsys):
     data, tls = str(tmp_path / "data"), str(tmp_path / "tls")
     broker = RunningBroker.start("--data", data, memory=False)
     post_update(broker, SET_TEMPERATURE.format(21.5))
-    encoded = base64.urlsafe_b64encode(zlib.compress(json.dumps({"title": "Home", "tiles": TILES}).encode()))
-    dashboard_link = f"{broker.http}/#dashboards?shared={encoded.decode().rstrip('=')}"
+    post_update(broker, build_storing_update("home", {"title": "Home", "tiles": TILES}))
     assert broker.stop() == 0
 
     assert run(["keys", "init", tls, "--host", LAN_ADDRESS]) == 0
     options = "--data", data, "--secure", "--tls", tls, "--host", LAN_ADDRESS, "--set", "log.level=DEBUG"
     broker = RunningBroker.start(*options, "--https-port", "0", "--wss-port", "0", memory=False)
     capsys.readouterr()
-    assert run(["invite", "ann", "--data", data, "--dashboard", dashboard_link]) == 0
+    assert run(["invite", "ann", "--data", data, "--dashboard", "home"]) == 0
     yield broker, capsys.readouterr().out.strip()
     assert broker.stop() == 0
 
