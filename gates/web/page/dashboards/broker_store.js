@@ -8,11 +8,11 @@
 
 import { selectRows } from "../api/broker.js";
 import { hasToken, session } from "../api/session.js";
+import { DASHBOARDS_GRAPH } from "../rdf/derived_graphs.js";
 import { QueryResults } from "../results/query_results.js";
 import { checkSize, parseJson, toFileName, validateDashboard } from "./dashboard_format.js";
 import { isOutcomeUnknown, randomHex, sendWithRetries } from "./retried_update.js";
 
-export const DASHBOARDS_GRAPH = "urn:triplewire:dashboards";
 const IRI_PREFIX = "urn:triplewire:dashboard:";
 const ID = /^[A-Za-z\d][\w.-]{0,99}$/;
 const MAX_WRITE_ATTEMPTS = 5;

@@ -5,6 +5,7 @@
 // the ID of one that this browser has saved is in the history entry's state, or in a link #dashboards?id=ID.
 
 import { hasToken, mayWriteGraph, session } from "../api/session.js";
+import { DASHBOARDS_GRAPH } from "../rdf/derived_graphs.js";
 import { copyLink } from "../ui/clipboard.js";
 import { field, fileButton } from "../ui/controls.js";
 import { confirmDialog } from "../ui/dialog.js";
@@ -13,7 +14,7 @@ import { downloadFile } from "../ui/download.js";
 import { iconButton, labeledButton } from "../ui/icons.js";
 import { menuButton } from "../ui/menu.js";
 import { currentRoute, navigate, recordRoute, routeHref } from "../ui/router.js";
-import { DASHBOARDS_GRAPH, DashboardDeletedError } from "./broker_store.js";
+import { DashboardDeletedError } from "./broker_store.js";
 import {
   decodeDashboard,
   defaultSize,

@@ -1,12 +1,13 @@
 // The dialog that adds a query or a history to a dashboard.
 
 import { mayWriteGraph } from "../api/session.js";
+import { DASHBOARDS_GRAPH } from "../rdf/derived_graphs.js";
 import { VIEWS } from "../results/results_display.js";
 import { dropdown, field } from "../ui/controls.js";
 import { confirmDialog } from "../ui/dialog.js";
 import { el } from "../ui/dom.js";
 import { showToast } from "../ui/toast.js";
-import { DASHBOARDS_GRAPH, fetchStoredDashboards } from "./broker_store.js";
+import { fetchStoredDashboards } from "./broker_store.js";
 import { defaultSize } from "./dashboard_format.js";
 import { SAMPLE_DASHBOARD_ID, listDashboards } from "./dashboard_store.js";
 import { BROKER, BROWSER, createPlaceField, findLastUsed, openSaved, setLastUsed } from "./places.js";
