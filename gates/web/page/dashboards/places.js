@@ -1,12 +1,12 @@
 // The two places where a dashboard can be saved, behind one interface. A saved dashboard is addressed by { place, id }.
 
 import { mayWriteGraph } from "../api/session.js";
+import { DASHBOARDS_GRAPH } from "../rdf/derived_graphs.js";
 import { dropdown, field } from "../ui/controls.js";
 import { el } from "../ui/dom.js";
 import { navigate } from "../ui/router.js";
 import { loadValue, saveValue } from "../ui/storage.js";
 import {
-  DASHBOARDS_GRAPH,
   DashboardDeletedError,
   changeStoredDashboard,
   createStoredDashboard,
