@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+from contextlib import contextmanager
 from urllib.parse import urlencode
 
 import pytest
@@ -34,6 +35,17 @@ COUNTERS = {
     "action": {"title": "Count", "update": "INSERT { [] <urn:counted> ?name } WHERE { ?thing <urn:is> ?anything }"},
 }
 COUNTED = "SELECT ?name { ?click <urn:counted> ?name }"
+
+
+@contextmanager
+def viewport_width(page, width):
+    """Change the width of the shared page temporarily."""
+    original_size = page.viewport_size
+    page.set_viewport_size(original_size | {"width": width})
+    try:
+        yield
+    finally:
+        page.set_viewport_size(original_size)
 
 
 @pytest.fixture
@@ -206,6 +218,40 @@ def test_units_limits_and_decimals_apply_to_tables_and_bars(page, show):
     expect(tile(page, "chart")).to_contain_text("start at 21 °C")
 
 
+def test_numbers_keep_their_line_and_share_a_row_on_a_phone(page, show):
+    options = {"unit": "ppm", "warnAbove": "1000.125"}
+    number = {"view": "number", "width": 4, "options": options}
+    show(*(number | {"title": str(value), "sparql": f"SELECT ({value} AS ?co2) {{}}"} for value in (1294, 800)))
+    expect(page.locator(".large-number")).to_have_text(["1,294 ppmAbove 1,000.125 ppm", "800 ppm"])
+    with viewport_width(page, 390):
+        high, normal = (quantity.bounding_box() for quantity in page.locator(".quantity").all())
+    assert high["y"] + high["height"] / 2 == pytest.approx(normal["y"] + normal["height"] / 2, abs=1)
+
+
+def test_buttons_cover_no_column_without_a_sign_and_name_their_row(page, show):
+    sparql = """SELECT ?alarm ?room ?message ?since ?co2 { VALUES (?alarm ?room ?message ?since ?co2) {
+        (<urn:a> <urn:Meeting_room_Aurora> 'CO2 above 1,000 ppm'
+         '2026-05-01T17:38:23'^^<http://www.w3.org/2001/XMLSchema#dateTime> 1298) } }"""
+    options = {"hiddenColumns": "alarm", "unit": "ppm", "warnAbove": "1000"}
+    action = {"title": "Acknowledge", "update": "INSERT { ?alarm <urn:seen> true } WHERE {}"}
+    show({"title": "Alarms", "sparql": sparql, "options": options, "action": action})
+    row = table_rows(page, "Alarms")
+    value, button_cell = row.locator("td").nth(3), row.locator("td").last
+    with viewport_width(page, 1366):
+        expect(value).to_have_text("1,298 ppm")
+        expect(button_cell).to_have_css("box-shadow", "none")
+        assert value.bounding_box()["x"] + value.bounding_box()["width"] <= button_cell.bounding_box()["x"] + 1
+        assert row.bounding_box()["height"] == 32  # the virtualized table relies on it
+    with viewport_width(page, 390):
+        expect(button_cell).not_to_have_css("box-shadow", "none")
+        heading = page.get_by_role("columnheader", name="Action")
+        assert heading.bounding_box()["x"] == pytest.approx(button_cell.bounding_box()["x"], abs=1)
+    click_button(row, "Acknowledge")
+    expect(page.locator("dialog dt")).to_have_text(["room", "message", "since", "co2"])
+    expect(page.locator("dialog dd")).to_contain_text(["Aurora", "CO2 above", "2026-05-01 17:38:23", "1,298 ppm"])
+    click_button(page, "Cancel")
+
+
 def test_long_name_keeps_its_end(page, show):
     name = "temperature_sensor_of_the_hvac_zone_in_the_north_wing_C180"
     show({"title": "Bars", "view": "chart", "width": 3, "sparql": f"SELECT (<urn:{name}> AS ?sensor) (1 AS ?t) {{}}"})
@@ -246,7 +292,7 @@ def test_button_shows_its_update_first_and_again_after_a_change(page, broker, co
     click_button(page, "Cancel")
     assert select_values(broker, COUNTED) == []
     counters.first.click()
-    click_button(page, "Run update")
+    click_button(page.get_by_role("dialog"), "Count")
     expect(page.locator("#toast")).to_contain_text("done")
     assert select_values(broker, COUNTED) == [[TRICKY_TEXT]]
     page.reload()
@@ -277,7 +323,7 @@ def test_update_is_applied_once_although_responses_are_lost(page, broker, counte
 
     page.route("**/update?*", lose_response)
     counters.first.click()
-    click_button(page, "Run update")
+    click_button(page.get_by_role("dialog"), "Count")
     expect(page.locator("#toast")).to_contain_text("did not confirm")
     page.unroute("**/update?*")
     counters.first.click()
@@ -312,7 +358,7 @@ def test_broker_refuses_the_edit_and_the_button_of_a_client_without_the_right(br
         page.get_by_label("Token", exact=True).fill(secured.token("limited"))
         click_button(page, "Use token")
         click_button(page, "Count")
-        click_button(page, "Run update")
+        click_button(page.get_by_role("dialog"), "Count")
         expect(page.locator("#toast")).to_contain_text("refused")
         start_renaming(page, "Counters", "Mine")
         click_button(page.get_by_role("dialog"), "Save")

@@ -40,10 +40,11 @@ export class NumberView extends DrawingView {
     if (variable === ROW_COUNT) figures = [this.describeCount(rows.length)];
     else if (summary) figures = this.summarize(rows, columns, variable, summary);
     else figures = this.readFigures(rows.slice(0, MAX_TILES), columns, variable);
+    const hasLimits = new ValueFormat(this.options).limits.length > 0;
     patchChildren(this.body, [
       figures.length > 1
         ? renderTiles(figures)
-        : renderLargeFigure(figures[0] ?? { text: NO_VALUE, unit: "", name: "No rows" }),
+        : renderLargeFigure(figures[0] ?? { text: NO_VALUE, unit: "", name: "No rows" }, hasLimits),
     ]);
     this.showNotes(
       variable !== ROW_COUNT && !summary && describeLimit(figures.length, rows.length, "rows"),
@@ -107,11 +108,17 @@ function renderQuantity({ text, unit, limit }) {
   );
 }
 
-function renderLargeFigure(figure) {
+/** With `hasLimits`, there is always room for a limit's sign and caption, so that the number keeps its size and line. */
+function renderLargeFigure(figure, hasLimits) {
   const { text, unit, limit } = figure;
   const caption = { ...figure, name: [figure.name, limit?.text].filter(Boolean).join(" · ") };
-  const element = el("div", { class: "large-number" }, renderQuantity(figure), caption.name && renderName(caption));
-  element.style.setProperty("--characters", text.length + 0.6 * unit.length + (limit ? 1 : 0)); // the font shrinks to fit
+  const element = el(
+    "div",
+    { class: "large-number" },
+    renderQuantity(figure),
+    (caption.name || hasLimits) && renderName(caption),
+  );
+  element.style.setProperty("--characters", text.length + 0.6 * unit.length + (hasLimits ? 1 : 0)); // the font shrinks to fit
   return element;
 }
 

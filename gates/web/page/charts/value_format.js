@@ -6,6 +6,7 @@ import { findExtent } from "./values.js";
 
 const USUAL_MAX_DECIMALS = 3;
 const MAX_DECIMALS = 20;
+const UNROUNDED = new Intl.NumberFormat("en-US", { maximumFractionDigits: MAX_DECIMALS });
 // A side has a sign as well as a color, for those who cannot tell the colors apart.
 const LIMIT_SIDES = [
   { option: "warnAbove", id: "high", word: "Above", sign: "▲", color: "var(--error)", direction: 1 },
@@ -20,7 +21,7 @@ export class ValueFormat {
     this.decimals = /^\d$/.test(options.decimals) ? Number(options.decimals) : null;
     this.limits = LIMIT_SIDES.map(side => ({ ...side, value: parseFloat(options[side.option]) }))
       .filter(({ value }) => Number.isFinite(value))
-      .map(limit => ({ ...limit, text: `${limit.word} ${this.appendUnit(String(limit.value))}` }));
+      .map(limit => ({ ...limit, text: `${limit.word} ${this.appendUnit(UNROUNDED.format(limit.value))}` }));
   }
 
   /** Format a number without its unit. `columnDecimals` applies unless the options fix the decimal places. */

@@ -17,6 +17,17 @@ const PAUSE_AFTER_SUCCESS_MS = 1500; // so that an impatient second click does n
 const isRepeatedClick = event => event.detail > 1;
 const loadApprovedActions = () => [loadValue(APPROVED_KEY) ?? []].flat();
 
+/** Render the values in the row of a button, as the table shows them. */
+function renderRowValues(control) {
+  const headings = control.closest("table").tHead.rows[0].cells;
+  const cells = [...control.closest("tr").cells].filter(cell => cell.textContent && !cell.contains(control));
+  const items = cells.flatMap(cell => [
+    el("dt", {}, headings[cell.cellIndex].textContent),
+    el("dd", {}, cell.textContent),
+  ]);
+  return el("dl", { class: "row-values" }, ...items);
+}
+
 /** Buttons for the `action` of a tile's definition. */
 export class RowAction {
   /** @param getSelection Returns the dashboard's selection, as in bindings.js. */
@@ -49,7 +60,7 @@ export class RowAction {
 
   async run(entry, control) {
     const sparql = bindUpdate(this.update, this.results.variables, entry.row, this.getSelection());
-    if (!(await this.approve(sparql))) return;
+    if (!(await this.approve(sparql, control))) return;
     // A request without a response is repeated as it was, also if it has changed the row or the rows were reloaded.
     const [earlierEntry, request = { sparql, key: randomHex(16) }] =
       [...this.unansweredRequests].find(([other, earlier]) => other === entry || earlier.sparql === sparql) ?? [];
@@ -67,14 +78,19 @@ export class RowAction {
   }
 
   /** Return whether the viewer has agreed to the update, now or earlier. */
-  async approve(sparql) {
+  async approve(sparql, control) {
     if (loadApprovedActions().includes(this.identity)) return true;
     const text = el("pre", { class: "whole-update", tabindex: 0 }, sparql);
     const note = "It runs with your rights. This browser asks again only if the tile's query or button is changed.";
     const answer = confirmDialog({
       title: `Run “${this.title}”?`,
-      content: [el("p", {}, "For this row, the button sends this update:"), text, el("p", { class: "muted" }, note)],
-      action: "Run update",
+      content: [
+        renderRowValues(control),
+        el("p", {}, "For this row, the button sends this update:"),
+        text,
+        el("p", { class: "muted" }, note),
+      ],
+      action: /cancel/i.test(this.title) ? "Run update" : this.title, // the dialog has its own Cancel button
     });
     // The second half of the double click that opened the dialog must not confirm it.
     text.closest("form").addEventListener("click", event => isRepeatedClick(event) && event.preventDefault());

@@ -47,7 +47,7 @@ export class Tile {
   setSize({ width, height }) {
     this.element.style.setProperty("--width", width);
     this.element.style.setProperty("--height", height);
-    this.element.classList.toggle("narrow", width <= 3);
+    this.element.classList.toggle("narrow", width <= 4);
   }
 
   showState() {

@@ -13,6 +13,9 @@ const MAX_ROWS_SORTED_BY_LABEL = 1500; // more rows are sorted by their IRIs
 const FLASH_MS = 800;
 const FLASH_KEYFRAMES = { backgroundColor: ["var(--warning-soft)", "var(--warning-soft)", "transparent"] };
 
+const renderActionHeading = () =>
+  el("th", { scope: "col", class: "action-heading needs-update" }, el("span", { class: "visually-hidden" }, "Action"));
+
 /** Table of the entries of a QueryResults' bag. */
 export class ResultsTable {
   /**
@@ -37,11 +40,26 @@ export class ResultsTable {
       onSort: name => this.cycleSortOrder(name),
     });
     this.element = this.grid.element;
+    if (rowAction) this.prepareActionColumn();
     this.termsWithLabelRequest = new WeakSet();
     this.scheduleSort = throttle(() => {
       results.bag.sortBy(results.bag.order);
       onSort();
     }, 300);
+  }
+
+  /** Give the table the class `has-covered-columns` while there is more to scroll to behind the pinned buttons. */
+  prepareActionColumn() {
+    const { element, table } = this.grid;
+    const markCoveredColumns = () =>
+      element.classList.toggle(
+        "has-covered-columns",
+        element.scrollWidth - element.clientWidth - element.scrollLeft > 1,
+      );
+    const observer = new ResizeObserver(markCoveredColumns);
+    for (const target of [element, table]) observer.observe(target);
+    element.addEventListener("scroll", markCoveredColumns);
+    element.classList.add("has-actions");
   }
 
   get columnNames() {
@@ -60,8 +78,7 @@ export class ResultsTable {
     const layout = JSON.stringify([this.results.sparql, order, numericNames, this.showsExactTerms, tileLayout]);
     if (layout !== this.layout) {
       this.grid.setColumns(this.columnNames, order, numericNames);
-      if (this.rowAction)
-        this.grid.headerRow.append(el("th", { scope: "col" }, el("span", { class: "visually-hidden" }, "Action")));
+      if (this.rowAction) this.grid.headerRow.append(renderActionHeading());
     }
     this.layout = layout;
     this.grid.setRows(entries.length, index => entries[entries.length - 1 - index]);

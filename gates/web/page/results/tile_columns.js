@@ -37,11 +37,11 @@ export class TileColumns {
   renderCell(name, term) {
     if (term?.type === "uri") return renderCuttableLink(term);
     const number = termToNumber(term);
-    if (number === null) return renderTerm(term);
+    if (number === null) return term ? renderText(term) : "";
     const format = name === this.valueName ? this.format : PLAIN_FORMAT;
     const decimals = format.decimals ?? this.decimalsByName.get(name);
-    // Years, IDs and coordinates must get no separators and lose no digits.
-    const isAsWritten = format.decimals === null && !decimals;
+    // Years, IDs and coordinates must get no separators and lose no digits. A unit or a limit marks a quantity.
+    const isAsWritten = format.decimals === null && !decimals && !format.unit && format.limits.length === 0;
     const limit = format.findExceededLimit(number);
     return el(
       "span",
@@ -50,6 +50,13 @@ export class TileColumns {
       format.appendUnit(isAsWritten ? termText(term) : format.formatNumber(number, decimals)),
     );
   }
+}
+
+function renderText(term) {
+  const element = renderTerm(term);
+  element.classList.add("cell-text");
+  element.style.setProperty("--characters", element.textContent.length); // limits how narrow the column can get
+  return element;
 }
 
 function renderCuttableLink(term) {
