@@ -388,6 +388,10 @@ def test_tile_editor_chooses_history_keys_and_range_and_the_link_shows_the_tile(
         expect_chart(tile(other_page, "Wings"), "2 series, 3 points, 1 to 8,")
     edit()
     expect(dialog.get_by_role("checkbox", checked=True)).to_have_count(2)
+    dialog.get_by_text("Select the keys with a query").click()
+    dialog.get_by_label("Query of the keys").fill("SELECT ?sensor { ?sensor ?p ?o }")
+    expect(dialog.locator("legend")).to_contain_text("by the query")
+    expect(dialog.get_by_role("checkbox")).to_have_count(0)
     dialog.get_by_label("Source").select_option("Query")
     dialog.get_by_label("Query of the tile").fill("ASK {}")
     click_button(dialog, "Save")
@@ -401,6 +405,16 @@ def test_tile_with_too_many_keys_draws_the_first_and_says_so(page, broker):
     import_tiles(page, history_tile("Many", "values", *sensors))
     expect_chart(tile(page, "Many"), "20 series, 20 points")
     expect(tile(page, "Many").locator(".drawing .drawing-note")).to_contain_text("first 20 keys")
+    names = tile(page, "Many").locator(".chart-legend button")
+    more = tile(page, "Many").get_by_role("button", name=re.compile(r"^\+\d+ more$"))
+    expect(names.last).not_to_be_in_viewport()
+    more.click()
+    expect(names.last).to_be_in_viewport()
+    page.get_by_label("Time range").select_option("7 days")
+    click_button(page, "Actions for Many")
+    click_button(page, "Edit")
+    expect(page.get_by_role("dialog")).to_contain_text("now: 7 days")
+    click_button(page, "Cancel")
 
 
 def test_chart_needs_a_login_and_stops_at_the_logout(browser, tmp_path):

@@ -199,9 +199,43 @@ def test_variable_can_be_added_and_a_query_follows_the_time_range(page, show, br
     click_button(page, "Add variable")
     page.keyboard.type("?event")
     set_editor_text(page, "dialog", "SELECT ?event { ?event <urn:at> ?time }")
+    click_button(page, "Preview")
+    expect(page.locator(".preview-rows a")).to_have_count(2)
     save_dialog(page)
     page.get_by_label("event", exact=True).select_option("old")
     expect(table_rows(page, "Events")).to_have_text(["old"])
+
+
+def test_tile_editor_previews_the_query_with_the_selection_and_keeps_save_in_sight(page, show, broker):
+    post_update(broker, "INSERT DATA { <urn:x> <urn:on> <urn:f1> . <urn:y> <urn:on> <urn:f2> }")
+    variables = [{"name": "floor", "sparql": "SELECT ?f { ?thing <urn:on> ?f }"}]
+    things = {"title": "Things", "sparql": "SELECT ?thing { ?thing <urn:on> ?floor }"}
+    show(things, variables=variables, parameters={"var.floor": "<urn:f2>"})
+    choose_action(page, "Actions for Things", "Edit")
+    dialog = page.get_by_role("dialog")
+    expect(dialog.locator("code:visible").first).to_have_text("?floor")
+    expect(dialog.locator(".cm-content").get_by_text("?floor")).to_have_css("white-space", "pre")
+    click_button(dialog, "Preview")
+    expect(dialog.locator(".preview-rows a")).to_have_text(["y"])
+    dialog.evaluate("dialog => { dialog.style.maxHeight = '300px'; dialog.scrollTop = 0 }")
+    expect(dialog.get_by_role("button", name="Save")).to_be_in_viewport(ratio=1)
+    set_editor_text(page, "dialog .editor:visible", "SELECT oops")
+    click_button(dialog, "Preview")
+    expect(dialog.locator("output.error")).to_contain_text("oops")
+    expect(dialog.locator(".preview-rows:visible")).to_have_count(0)
+    click_button(dialog, "Cancel")
+
+
+def test_live_bars_keep_their_baseline_until_a_value_falls_to_it(page, show, broker):
+    post_update(broker, "INSERT DATA { <urn:a> <urn:t> 21.4 . <urn:b> <urn:t> 22.2 }")
+    show({"title": "Bars", "view": "chart", "sparql": "SELECT * { ?room <urn:t> ?t } ORDER BY ?room"})
+    expect(page.locator(".bar-scale")).to_have_text("from 21")
+    for value, labels in (("30.5", ["from 21"]), ("10.5", []), ("22.2", [])):
+        post_update(
+            broker, f"DELETE {{ <urn:b> <urn:t> ?t }} INSERT {{ <urn:b> <urn:t> {value} }} WHERE {{ <urn:b> ?p ?t }}"
+        )
+        expect(page.locator(".bar-chart .value").last).to_have_text(value)
+        expect(page.locator(".bar-scale")).to_have_text(labels)
 
 
 def test_units_limits_and_decimals_apply_to_tables_and_bars(page, show):

@@ -21,15 +21,23 @@ export function chooseBaseline(values) {
 /** Chart of bars. Its `note` says where they start, unless that is zero, and what the dashed lines are. */
 export class BarChart {
   constructor(label, { isCompact, format }) {
-    Object.assign(this, { label, isCompact, format, note: "" });
+    Object.assign(this, { label, isCompact, format, note: "", baseline: 0, barCount: 0 });
     this.element = el("ul", { class: "bar-chart" });
+  }
+
+  /** Return the baseline. It stays while the values change, or else noise would make the bars jump between scales. */
+  updateBaseline(values) {
+    const isReached = this.baseline > 0 && values.some(value => value <= this.baseline);
+    if (isReached || values.length !== this.barCount) this.baseline = chooseBaseline(values);
+    this.barCount = values.length;
+    return this.baseline;
   }
 
   /** Replace the data with [{ name, iri, value }, ...]. */
   show(bars) {
     const { format } = this;
     const values = bars.map(({ value }) => value);
-    const baseline = chooseBaseline(values);
+    const baseline = this.updateBaseline(values);
     const [min, max] = findExtent([baseline, ...values]);
     const startText = format.appendUnit(baseline.toLocaleString("en-US", { maximumSignificantDigits: 12 }));
     const toPercent = length => `${(100 * length) / (max - min || 1)}%`;
@@ -45,6 +53,7 @@ export class BarChart {
     };
     const measureColumn = texts =>
       `${Math.ceil(Math.max(...texts.map(text => measureText(text.replace(/\d/g, "0"))))) + 6}px`;
+    const scaleLabel = baseline > 0 && el("span", { class: "bar-scale", "aria-hidden": "true" }, `from ${startText}`);
     const signSpace = format.limits.length ? "00 " : "";
     this.element.ariaLabel = `${this.label}: ${pluralize(bars.length, "bar")}`;
     this.element.style.setProperty("--name-width", measureColumn(bars.map(({ name }) => name)));
@@ -69,7 +78,7 @@ export class BarChart {
             limit && renderLimitSign(limit),
             valueTexts[index],
           ),
-          el("span", { class: "track" }, fill, ...visibleLimits.map(renderLimitLine)),
+          el("span", { class: "track" }, fill, ...visibleLimits.map(renderLimitLine), index === 0 && scaleLabel),
         );
       }),
     );

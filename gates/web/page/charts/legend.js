@@ -1,6 +1,6 @@
 // The legend of a time chart. A click hides or shows a series, and a click with Shift shows that series alone.
 
-import { el } from "../ui/dom.js";
+import { el, setText } from "../ui/dom.js";
 import { createSwatch, seriesColor } from "./colors.js";
 import { setCuttableText } from "./text.js";
 
@@ -9,7 +9,22 @@ export class Legend {
   constructor(onToggle) {
     this.onToggle = onToggle;
     this.entries = new Map(); // series ID -> { button, colorIndex }
-    this.element = el("div", { class: "chart-legend", role: "group", "aria-label": "Series" });
+    const scheduleCount = () => requestAnimationFrame(() => this.showOverflowCount());
+    this.list = el("div", {
+      class: "chart-legend",
+      role: "group",
+      "aria-label": "Series",
+      on: { scroll: scheduleCount },
+    });
+    this.moreButton = el("button", {
+      type: "button",
+      class: "quiet",
+      hidden: true,
+      on: { click: () => this.scrollOn() },
+    });
+    this.element = el("div", { class: "legend-area" }, this.list, this.moreButton);
+    this.resizeObserver = new ResizeObserver(scheduleCount);
+    this.resizeObserver.observe(this.list);
   }
 
   show(series) {
@@ -25,9 +40,30 @@ export class Legend {
       setCuttableText(button.lastChild, name);
       button.ariaLabel = name;
       if (series.length === 1) button.ariaPressed = "true"; // a compact chart has no legend with which to show it again
-      if (this.element.children[index] !== button)
-        this.element.insertBefore(button, this.element.children[index] ?? null);
+      if (this.list.children[index] !== button) this.list.insertBefore(button, this.list.children[index] ?? null);
     });
+    requestAnimationFrame(() => this.showOverflowCount());
+  }
+
+  /** Say how many series are scrolled out of sight. */
+  showOverflowCount() {
+    const { top, bottom } = this.list.getBoundingClientRect();
+    const count = [...this.list.children]
+      .map(button => button.getBoundingClientRect())
+      .map(box => box.top + box.height / 2)
+      .filter(middle => middle < top || middle > bottom).length;
+    this.moreButton.hidden = count === 0;
+    setText(this.moreButton, `+${count} more`);
+  }
+
+  /** Scroll to the next series, or from the last ones back to the first. */
+  scrollOn() {
+    const { scrollTop, clientHeight, scrollHeight } = this.list;
+    this.list.scrollTop = scrollTop + clientHeight >= scrollHeight - 1 ? 0 : scrollTop + clientHeight;
+  }
+
+  destroy() {
+    this.resizeObserver.disconnect();
   }
 
   isHidden(id) {

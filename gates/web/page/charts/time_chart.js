@@ -287,6 +287,7 @@ export class TimeChart {
 
   destroy() {
     this.resizeObserver.disconnect();
+    this.legend.destroy();
     this.stopWatchingTheme();
     this.removePlot();
     this.element.remove();

@@ -7,6 +7,7 @@ import { ALL_TIME, listRanges } from "../history/time_ranges.js";
 import { requestLabel } from "../rdf/labels.js";
 import { termText } from "../rdf/term_view.js";
 import { serializeTerm } from "../rdf/terms.js";
+import { findVariables } from "../rdf/tokenizer.js";
 import { dropdown, field } from "../ui/controls.js";
 import { el, setText, statusLine } from "../ui/dom.js";
 import { formatNumber } from "../ui/format.js";
@@ -18,14 +19,27 @@ const NAME_ORDER = new Intl.Collator("en", { numeric: true });
 
 /** Fields for the member `history` of a tile. `rangeField` and `keysElement` are placed separately. */
 export class HistoryFields {
-  /** @param selection The tile's present { name, keys, range }, if it draws from a history. */
-  constructor(selection) {
+  /**
+   * @param selection The tile's present { name, keys, range, keyQuery }, if it draws from a history.
+   * @param dashboardSelection As in bindings.js.
+   */
+  constructor(selection, dashboardSelection) {
+    this.dashboardSelection = dashboardSelection;
     this.initialSelection = selection;
     const range = selection?.range ?? ALL_TIME;
     this.range = dropdown(listRanges(range), range);
-    this.rangeField = field("Time range", this.range);
+    this.rangeField = field(dashboardSelection.range ? "Own time range" : "Time range", this.range);
+    this.rangeNote = el("p", { class: "muted", hidden: !dashboardSelection.range }, describeRange(dashboardSelection));
     this.keysElement = el("div");
     this.keyChoices = null; // until the keys have arrived
+    this.setKeyQuery(selection?.keyQuery ?? "");
+  }
+
+  /** Show which keys the tile's key query selects in place of the checkboxes. */
+  setKeyQuery(sparql) {
+    this.keyQuery = sparql;
+    const columns = listColumns(sparql);
+    for (const choice of this.keyChoices ?? []) choice.setQueried(columns.includes(choice.variable));
   }
 
   /** Offer the keys of a history, given its description. A description with only `name` has no keys to offer. */
@@ -35,7 +49,7 @@ export class HistoryFields {
     const status = statusLine();
     this.name = name;
     this.keyChoices = null;
-    this.keysElement.replaceChildren(status.element);
+    this.keysElement.replaceChildren(this.rangeNote, status.element);
     if (!variables) return;
     status.show("Loading the keys…");
     try {
@@ -48,9 +62,11 @@ export class HistoryFields {
             variable,
             rows.map(row => row[columns[index]]),
             selectedKeys.get(variable) ?? [],
+            this.dashboardSelection.terms.has(variable),
           ),
       );
-      this.keysElement.prepend(...this.keyChoices.map(({ element }) => element));
+      this.setKeyQuery(this.keyQuery);
+      this.rangeNote.after(...this.keyChoices.map(({ element }) => element));
       status.show(
         hasMore
           ? `These are the first ${formatNumber(MAX_LISTED_KEYS)} keys. For another, click Pin on its page in Data.`
@@ -81,11 +97,22 @@ export class HistoryFields {
   }
 }
 
+function describeRange({ range }) {
+  const text = new Map(listRanges(range)).get(range);
+  return `The tile follows the dashboard's time range (now: ${text}). Its own applies while the dashboard has none.`;
+}
+
+/** Return the variables that a SELECT names before its pattern, or for SELECT * all of them. */
+function listColumns(sparql) {
+  const names = findVariables(sparql.split("{")[0]);
+  return names.length > 0 ? names : findVariables(sparql);
+}
+
 /** List of checkboxes for the terms of one key column. */
 class KeyChoice {
   /** @param selectedTerms Terms in N-Triples. They are listed first, also if the history does not have them. */
-  constructor(variable, terms, selectedTerms) {
-    this.variable = variable;
+  constructor(variable, terms, selectedTerms, followsDashboard) {
+    Object.assign(this, { variable, followsDashboard, isQueried: false });
     const nameableTerms = terms.filter(({ type }) => type !== "bnode");
     const termsByText = new Map(nameableTerms.map(term => [serializeTerm(term), term]));
     const otherTexts = [...termsByText.keys()].sort(NAME_ORDER.compare);
@@ -107,12 +134,12 @@ class KeyChoice {
       },
     });
     this.count = el("span", { class: "muted" });
+    this.controls = el("div", {}, search, this.list);
     this.element = el(
       "fieldset",
       { class: "key-choice" },
       el("legend", {}, `?${variable} `, this.count),
-      search,
-      this.list,
+      this.controls,
     );
     this.showCount();
   }
@@ -121,9 +148,16 @@ class KeyChoice {
     return [...this.list.querySelectorAll(":checked")].map(({ value }) => value);
   }
 
+  setQueried(isQueried) {
+    this.isQueried = this.controls.hidden = isQueried;
+    this.showCount();
+  }
+
   showCount() {
     const { length } = this.readTerms();
-    setText(this.count, length ? `· ${formatNumber(length)} selected` : "· all, unless you select some");
+    const defaultKeys = this.followsDashboard ? "as chosen on the dashboard" : "all";
+    const checkedKeys = length ? `${formatNumber(length)} selected` : `${defaultKeys}, unless you select some`;
+    setText(this.count, `· ${this.isQueried ? "selected by the query below" : checkedKeys}`);
   }
 
   filter(text) {

@@ -18,6 +18,11 @@ const VARIABLE_PREFIX = "var.";
 const MAX_CHOICES = 1000;
 const NAME_ORDER = new Intl.Collator("en", { numeric: true });
 
+let shownBar = null; // the page shows one dashboard at a time
+
+/** Return the selection of the dashboard that is open, for the dialogs that edit it. */
+export const getShownSelection = () => shownBar?.selection ?? { range: null, terms: new Map() };
+
 /** Controls that make a dashboard's selection. */
 export class SelectionBar {
   /**
@@ -68,6 +73,7 @@ export class SelectionBar {
 
   /** Show the controls for a dashboard. Those that stay the same are not disturbed. */
   show({ range = null, variables = [], tiles }) {
+    shownBar = this;
     this.defaultRange = range;
     const shownRange = this.chosenRange ?? range;
     setOptions(this.rangeSelect, [...(range ? [] : [["", "As in each tile"]]), ...listRanges(shownRange)], shownRange);

@@ -6,6 +6,8 @@ import { dropdown, field, toggleSwitch } from "../ui/controls.js";
 import { confirmDialog } from "../ui/dialog.js";
 import { el } from "../ui/dom.js";
 import { iconButton, labeledButton } from "../ui/icons.js";
+import { QueryPreview } from "./query_preview.js";
+import { getShownSelection } from "./selection_bar.js";
 
 const NEW_VARIABLE = { name: "", title: "", sparql: "SELECT DISTINCT ?choice WHERE { ?thing a ?choice }", all: true };
 const VARIABLES_HINT =
@@ -22,9 +24,10 @@ export async function editSettings(dashboard, edit) {
   const variableFields = new Set();
   const list = el("div");
   const addVariable = variable => {
-    const fields = createVariableFields(variable, () => {
+    const getSelection = () => selectEarlierVariables([...variableFields], fields);
+    const fields = createVariableFields(variable, getSelection, () => {
       variableFields.delete(fields);
-      fields.editor.destroy();
+      fields.destroy();
       fields.element.remove();
       addButton.focus();
     });
@@ -55,27 +58,42 @@ export async function editSettings(dashboard, edit) {
     ],
     onSubmit: () => edit(change),
   });
-  for (const { editor } of variableFields) editor.destroy();
+  for (const fields of variableFields) fields.destroy();
 }
 
-function createVariableFields(variable, onRemove) {
+/** Return the part of the dashboard's selection that a variable's query can use: the variables before it. */
+function selectEarlierVariables(allFields, fields) {
+  const { range, terms } = getShownSelection();
+  const names = allFields.slice(0, allFields.indexOf(fields)).map(({ readName }) => readName());
+  return { range, terms: new Map([...terms].filter(([name]) => names.includes(name))) };
+}
+
+function createVariableFields(variable, getSelection, onRemove) {
   const name = el("input", { value: variable.name, required: true, autocomplete: "off", placeholder: "floor" });
   const title = el("input", { value: variable.title, autocomplete: "off", placeholder: "Floor" });
   const all = toggleSwitch("Offer “All”", () => {});
   all.input.checked = variable.all;
   const editor = createEditor({
-    label: "Query of the variable",
+    label: "Query of the choices",
     text: variable.sparql,
     onRun: () => name.form.requestSubmit(),
   });
+  const preview = new QueryPreview(editor, getSelection);
+  const readName = () => name.value.trim().replace(/^[?$]/, "");
   return {
     name,
-    editor,
+    readName,
+    destroy: () => {
+      preview.destroy();
+      editor.destroy();
+    },
     element: el(
       "div",
       { class: "card variable-fields", role: "group", "aria-label": "Variable" },
       el("div", { class: "field-row" }, field("Variable", name), field("Label", title)),
+      el("div", { class: "editor-label" }, "Query of the choices"),
       editor.element,
+      preview.element,
       el(
         "div",
         { class: "tools" },
@@ -85,7 +103,7 @@ function createVariableFields(variable, onRemove) {
       ),
     ),
     read: () => ({
-      name: name.value.trim().replace(/^[?$]/, ""),
+      name: readName(),
       title: title.value || undefined,
       sparql: editor.declareMissingPrefixes(),
       all: all.input.checked,

@@ -9,22 +9,31 @@ import { el } from "../ui/dom.js";
 import { RANGE_VARIABLE } from "./bindings.js";
 import { GRID_COLUMNS, SIZE_LIMITS } from "./dashboard_format.js";
 import { HistoryFields } from "./history_fields.js";
+import { QueryPreview } from "./query_preview.js";
+import { getShownSelection } from "./selection_bar.js";
 
 const QUERY_SOURCE = "";
 const VIEWS_WITH_VALUES = ["table", "chart", "number"];
-const createQueryHint = () =>
-  el(
+
+/** Create the sentence that names the variables which the dashboard binds in a query. */
+function describeVariables({ terms }) {
+  const names = [...terms.keys()].flatMap(name => [el("code", {}, `?${name}`), ", "]);
+  return el(
     "span",
     {},
-    "The query can use the dashboard's variables and time range: ",
+    "The query can use the dashboard's ",
+    ...(names.length ? [...names.slice(0, -1), " and its "] : []),
+    "time range: ",
     el("code", {}, `?t > NOW() - ?${RANGE_VARIABLE}`),
   );
+}
 
 const createSection = (title, isOpen, ...content) =>
   el("details", { open: isOpen }, el("summary", {}, title), ...content);
 
 /** Let the user edit a tile's definition. `onSave` gets the new definition, and may throw to keep the dialog open. */
-export async function editTile(heading, definition, onSave, hint = createQueryHint()) {
+export async function editTile(heading, definition, onSave, hint = "") {
+  const selection = getShownSelection();
   const title = el("input", { value: definition.title, required: true, autocomplete: "off" });
   const view = dropdown(
     VIEWS.map(choice => [choice.id, choice.title]),
@@ -59,13 +68,18 @@ export async function editTile(heading, definition, onSave, hint = createQueryHi
     );
   };
   const editors = [];
-  const addEditor = (label, text = "") => {
-    editors.push(createEditor({ label, text, onRun: () => title.form.requestSubmit() }));
+  const addEditor = (label, text = "", onEdit = undefined) => {
+    editors.push(createEditor({ label, text, onEdit, onRun: () => title.form.requestSubmit() }));
     return editors.at(-1);
   };
   const editor = addEditor("Query of the tile", definition.sparql);
   const updateEditor = addEditor("Update of the button", definition.action?.update);
-  const keyEditor = addEditor("Query of the keys", definition.history?.keyQuery);
+  const historyFields = new HistoryFields(definition.history, selection);
+  const keyEditor = addEditor("Query of the keys", definition.history?.keyQuery ?? "", () =>
+    historyFields.setKeyQuery(keyEditor.text),
+  );
+  const preview = new QueryPreview(editor, getShownSelection);
+  const keyPreview = new QueryPreview(keyEditor, getShownSelection);
   const buttonText = el("input", { value: definition.action?.title, autocomplete: "off", placeholder: "Acknowledge" });
   const actionFields = createSection(
     "Button in each row",
@@ -77,12 +91,20 @@ export async function editTile(heading, definition, onSave, hint = createQueryHi
   const keyQueryFields = createSection(
     "Select the keys with a query",
     Boolean(definition.history?.keyQuery),
-    el("p", { class: "muted" }, "Name each column like a key. The query can use the dashboard's variables."),
+    el("p", { class: "muted" }, "Name each column like a key. ", describeVariables(selection)),
     keyEditor.element,
+    keyPreview.element,
   );
   const viewField = field("Show as", view);
-  const queryFields = el("div", {}, editor.element, el("p", { class: "muted" }, hint));
-  const historyFields = new HistoryFields(definition.history);
+  const queryFields = el(
+    "div",
+    {},
+    el("div", { class: "editor-label" }, "Query"),
+    editor.element,
+    el("p", { class: "muted" }, describeVariables(selection)),
+    Boolean(hint) && el("p", { class: "muted" }, hint),
+    preview.element,
+  );
   let isHistory = false;
   const showFields = () => {
     viewField.hidden = queryFields.hidden = isHistory;
@@ -144,7 +166,7 @@ export async function editTile(heading, definition, onSave, hint = createQueryHi
         height: height.valueAsNumber,
       }),
   });
-  for (const usedEditor of editors) usedEditor.destroy();
+  for (const part of [preview, keyPreview, ...editors]) part.destroy();
   source.cancelLoading();
   historyFields.cancelLoading();
 }

@@ -31,7 +31,8 @@ import {
 
 const HIGHLIGHT_STYLE = HighlightStyle.define([
   { tag: tags.keyword, color: "var(--keyword)", fontWeight: "600" },
-  { tag: [tags.variableName, tags.special(tags.variableName)], color: "var(--variable)" },
+  // Browsers would wrap a line after the question mark.
+  { tag: [tags.variableName, tags.special(tags.variableName)], color: "var(--variable)", whiteSpace: "pre" },
   { tag: [tags.atom, tags.standard(tags.variableName)], color: "var(--accent)" },
   { tag: [tags.string, tags.number], color: "var(--string)" },
   { tag: tags.comment, color: "var(--muted)", fontStyle: "italic" },

@@ -23,6 +23,7 @@ export function confirmDialog({ title, content, action, isDestructive = false, o
       dialog.close("submitted");
     } catch (error) {
       status.show(error.message, true);
+      status.element.scrollIntoView({ block: "nearest" });
       submitButton.scrollIntoView({ block: "nearest" });
     }
   });
