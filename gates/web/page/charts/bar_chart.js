@@ -44,7 +44,7 @@ export class BarChart {
     const decimals = chooseDecimals(values);
     const valueTexts = values.map(value => format.appendUnit(format.formatNumber(value, decimals)));
     const visibleLimits = format.limits.filter(({ value }) => value > min && value < max);
-    const limitNotes = visibleLimits.map(({ value }) => `Limit: ${format.appendUnit(String(value))}.`);
+    const limitNotes = visibleLimits.map(({ amount }) => `Limit: ${amount}.`);
     this.note = [...(baseline ? [`Bars start at ${startText}.`] : []), ...limitNotes].join(" ");
     const renderLimitLine = ({ id, value, text }) => {
       const line = el("span", { class: `limit-line ${id}`, title: text });

@@ -21,7 +21,8 @@ export class ValueFormat {
     this.decimals = /^\d$/.test(options.decimals) ? Number(options.decimals) : null;
     this.limits = LIMIT_SIDES.map(side => ({ ...side, value: parseFloat(options[side.option]) }))
       .filter(({ value }) => Number.isFinite(value))
-      .map(limit => ({ ...limit, text: `${limit.word} ${this.appendUnit(UNROUNDED.format(limit.value))}` }));
+      .map(limit => ({ ...limit, amount: this.appendUnit(UNROUNDED.format(limit.value)) }))
+      .map(limit => ({ ...limit, text: `${limit.word} ${limit.amount}` }));
   }
 
   /** Format a number without its unit. `columnDecimals` applies unless the options fix the decimal places. */
