@@ -103,5 +103,5 @@ def describe_exposure_to_web_pages(config: Config) -> str:
         return ""
     return (
         "any web page that you open can read and change this broker's data;"
-        f" to prevent that, set http.allowed_origins={LOCAL_ORIGINS}"
+        f" to prevent that, set http.allowed_origins={LOCAL_ORIGINS} (triplewire serve --allow-origin {LOCAL_ORIGINS})"
     )

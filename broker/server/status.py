@@ -176,7 +176,7 @@ def format_startup_banner(config: Config, addresses: ListeningAddresses) -> list
         url_option = "" if http.endswith(":8000") else f" --url http://{http}"
         lines.append(f"try        triplewire subscribe{url_option} 'SELECT * {{ ?s ?p ?o }}'")
     if warning := describe_exposure_to_web_pages(config):
-        lines.append(f"warning    {warning} (--allow-origin local)")
+        lines.append(f"warning    {warning}")
     return [*lines, "ready"]
 
 

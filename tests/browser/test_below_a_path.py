@@ -36,4 +36,5 @@ def test_page_of_a_mounted_broker_shows_live_results_and_the_origin_warning(brow
         httpx.post(f"{url}/update", data={"update": "INSERT DATA { <urn:a> <urn:p> 7 }"}, timeout=30)
         expect(result_cells(page).first).to_have_text("7")
         expect(page.locator("#warning")).to_be_visible()
+        expect(page.locator("#warning")).to_contain_text("--allow-origin local")
     assert "http.allowed_origins" in (tmp_path / "uvicorn.log").read_text()
