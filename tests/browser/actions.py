@@ -139,7 +139,7 @@ def result_cells(page):
 
 
 def accept_invitation(page, link):
-    """Open a sign-in link, and sign in."""
+    """Open a sign-in link, and log in."""
     page.goto(link)
-    page.get_by_role("button", name="Sign in", exact=True).click()
+    page.locator(".invitation").get_by_role("button", name="Log in", exact=True).click()
     expect(page.locator("#user")).to_be_visible()

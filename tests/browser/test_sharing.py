@@ -74,7 +74,7 @@ def test_three_commands_give_a_phone_a_live_read_only_dashboard(browser, axe, sh
         assert secret not in phone.url
         save_screenshots(phone, "invitation-phone")
         assert find_violations(phone, axe) == []
-        click_button(phone, "Sign in")
+        click_button(phone, "Log in")
         tile = phone.locator(".tile[data-state=live]")
         expect(tile).to_contain_text("21.5")
         set_temperature(22.5)
@@ -122,8 +122,11 @@ def test_editor_updates_and_cannot_use_the_link_again_after_logging_out(browser,
         with page.expect_response("**/oauth/session/end"):
             click_button(page.get_by_role("dialog"), "Log out")
         page.goto(link)
-        click_button(page, "Sign in")
+        click_button(page.locator(".invitation"), "Log in")
         expect(page.locator("#invitation-state.error")).to_be_visible()
+        expect(page.get_by_role("navigation")).to_be_hidden()
+        card = page.locator(".invitation .card").bounding_box()
+        assert card["x"] + card["width"] / 2 == pytest.approx(page.viewport_size["width"] / 2, abs=1)
         save_screenshots(page, "invitation-used")
         assert find_violations(page, axe) == []
         click_button(page, "Log in another way")

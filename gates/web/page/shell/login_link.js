@@ -52,7 +52,7 @@ function createWelcome(code, name, onDone) {
   const status = statusLine("invitation-state");
   const skipText = hasToken() ? `Stay logged in as ${clientName()}` : "Log in another way";
   const skipButton = button(skipText, onDone, { hidden: !hasToken() });
-  const signInButton = el("button", { type: "button", class: "primary" }, "Sign in");
+  const signInButton = el("button", { type: "button", class: "primary" }, "Log in");
   const signIn = async () => {
     try {
       await acceptInvitation(code);
@@ -69,9 +69,9 @@ function createWelcome(code, name, onDone) {
   const explanation = el(
     "p",
     { class: "muted" },
-    "This link works once, so use it in the browser where you want to stay signed in.",
+    "This link works once, so use it in the browser where you want to stay logged in.",
   );
   const heading = el("h2", {}, name ? `Welcome, ${name}` : "Welcome");
   const card = el("div", { class: "card" }, heading, explanation, status.element, signInButton, skipButton);
-  return el("section", {}, el("div", { class: "view login invitation" }, card));
+  return el("section", { class: "invitation-page" }, el("div", { class: "view login invitation" }, card));
 }

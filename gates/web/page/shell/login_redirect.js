@@ -50,6 +50,6 @@ export function installLoginRedirect(tabs, startsWithLogin) {
 }
 
 async function confirmLogout() {
-  const content = [el("p", {}, "Your link worked only once, so you will need a new one to sign in again.")];
+  const content = [el("p", {}, "Your link worked only once, so you will need a new one to log in again.")];
   if (await confirmDialog({ title: "Log out?", content, action: "Log out", isDestructive: true })) await logOut();
 }
