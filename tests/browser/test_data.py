@@ -179,6 +179,17 @@ def test_exported_dataset_restores_what_was_deleted(page, broker):
     assert count_quads(broker) == 5
 
 
+def test_examples_get_the_width_that_the_names_leave(page, axe):
+    long_name = "Very_Long_" * 8
+    import_file(page, "rooms.ttl", f'{TURTLE} ex:a a ex:{long_name} ; ex:note "Meeting room Aurora CO2" .')
+    example = page.get_by_role("cell", name="Meeting room Aurora CO2")
+    assert example.evaluate("node => node.scrollWidth <= node.clientWidth")
+    classes = page.get_by_role("table", name="Classes")
+    expect(classes).to_contain_text(long_name)
+    assert classes.evaluate("node => node.offsetWidth <= node.parentNode.clientWidth")
+    audit_on_desktop_and_phone(page, axe, "examples")
+
+
 def test_overview_and_search_put_own_things_before_the_schema(browser, axe):
     running = RunningBroker.start("--set=inference.rules=rdfs-plus")
     data = """brick:Room a owl:Class ; rdfs:subClassOf brick:Space ; rdfs:label "Room" ; sh:rule [ a sh:TripleRule ] .

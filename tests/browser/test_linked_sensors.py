@@ -63,6 +63,17 @@ def test_room_shows_the_live_value_of_its_sensor(page, empty_broker, model):
     assert_incremental(empty_broker)
 
 
+def test_card_keeps_its_decimal_places_and_never_rounds(page, empty_broker):
+    insert(empty_broker, "hq:s brick:isPointOf hq:room ; hq:value 19.9")
+    open_resource(page, "room")
+    expect(sensors(page).locator("strong")).to_have_text("19.9")
+    for value, text in (("20.0", "20.0"), ("20.12345", "20.12345"), ("-3", "-3.000"), ('"off"', "off")):
+        post_update(
+            empty_broker, f"{PROLOGUE} DELETE WHERE {{ hq:s hq:value ?v }} ; INSERT DATA {{ hq:s hq:value {value} }}"
+        )
+        expect(sensors(page).locator("strong")).to_have_text(text)
+
+
 def test_sensors_of_the_floor_and_of_the_air_handler_are_left_out(page, empty_broker, axe):
     insert(
         empty_broker,

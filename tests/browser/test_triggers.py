@@ -74,6 +74,18 @@ def test_overview_leads_to_the_text_and_the_latest_runs_of_a_trigger(browser, au
         expect(page.get_by_role("region", name="Trigger loop").locator("pre")).to_have_text(LOOP)
 
 
+def test_run_is_grouped_by_subject_and_the_update_fits_a_phone(browser, automated_broker):
+    rooms = " ".join(f'ex:room{n} ex:temperature 30 ; ex:note "Hot" .' for n in (10, 2, 7, 1))
+    post_update(automated_broker, f"{PREFIX}INSERT DATA {{ {rooms} }}")
+    with open_page(browser, automated_broker.http, "operations", viewport={"width": 375, "height": 720}) as page:
+        click_button(page, "Triggers")
+        expect(runs(page, "alarm").locator(".quad")).to_contain_text(
+            [f"room{n}{predicate}" for n in (1, 2, 7, 10) for predicate in ("alarm", "since")]
+        )
+        text = page.get_by_role("region", name="Trigger alarm").locator("pre")
+        assert text.evaluate("node => node.scrollWidth <= node.clientWidth")
+
+
 def test_broker_without_triggers_says_so(browser, broker):
     with open_page(browser, broker.http, "operations") as page:
         click_button(page, "Triggers")

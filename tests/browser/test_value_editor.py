@@ -82,7 +82,7 @@ def test_setpoint_is_checked_validated_and_saved_with_its_datatype(open_with, br
     assert read_values(broker) == [decimal("21.5")]
     save(page, " 23 ")
     expect(page.get_by_role("dialog")).to_be_hidden()
-    expect(page.locator(".resource-values dd")).to_have_text("23 °C")
+    expect(page.locator(".resource-values dd")).to_have_text("23.0 °C")
     assert read_values(broker) == [decimal("23")]
     click_button(page, "Edit value")
     save(page, "23.0")

@@ -13,6 +13,7 @@ import { buildSeriesQuery, fetchLinks } from "./resource_queries.js";
 import { findOwnUnit, findOwnValues } from "./resource_values.js";
 import { discoverSensors, isValueProperty } from "./sensor_discovery.js";
 import { UNIT_PROPERTY, describeSeries, discoverSeries } from "./series_discovery.js";
+import { SteadyDecimals } from "./steady_decimals.js";
 
 const MAX_SENSORS = 24;
 const MAX_EMPTY_CARDS = 3; // more sensors without a value are only counted
@@ -105,6 +106,7 @@ class SensorCard {
     this.iri = iri;
     this.series = null; // until the sensor has been inspected
     this.readings = []; // a QueryResults for each series
+    this.decimals = new SteadyDecimals();
     this.values = el("div");
     this.element = el(
       "li",
@@ -171,7 +173,13 @@ class SensorCard {
     this.element.classList.toggle("is-stale", Boolean(problem));
     patchChildren(this.values, [
       ...values.map(({ name, value, unit }) =>
-        el("p", {}, el("strong", {}, termText(value)), ` ${termText(unit)} `, name && el("small", {}, name)),
+        el(
+          "p",
+          {},
+          el("strong", {}, this.decimals.format(name, value)),
+          ` ${termText(unit)} `,
+          name && el("small", {}, name),
+        ),
       ),
       ...(this.isEmpty ? [el("p", {}, isLoading ? "Loading…" : "No value")] : []),
       el("small", {}, problem ?? termText(time)),

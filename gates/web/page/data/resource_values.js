@@ -11,6 +11,7 @@ import { iconButton } from "../ui/icons.js";
 import { routeHref } from "../ui/router.js";
 import { buildLatestReadingQuery, buildSeriesQuery, buildValueQuery } from "./resource_queries.js";
 import { MAX_SERIES, isNumberRow, isTimeRow, isUnitRow } from "./series_discovery.js";
+import { SteadyDecimals } from "./steady_decimals.js";
 
 /** Return the unit among the rows of a resource's properties, if there is exactly one. */
 export function findOwnUnit(rows) {
@@ -29,6 +30,7 @@ export class ResourceValues {
     this.iri = iri;
     this.getName = getName;
     this.resultsByQuery = new Map();
+    this.decimals = new SteadyDecimals();
     const click = ({ target }) => {
       const row = this.findEditableRow(target.closest("button")?.dataset.property);
       if (row) properties.edit(row);
@@ -91,6 +93,7 @@ export class ResourceValues {
     const sparql = series ? buildLatestReadingQuery(title, series) : buildValueQuery(title, this.iri, property, unit);
     const href = routeHref("query", queryParameters({ sparql, isLive: true, view: "number" }));
     const attributes = { class: "quiet needs-update", "data-property": property }; // the list handles the click
+    const text = this.decimals.format(property ?? name, value);
     const changeButton = this.findEditableRow(property) && iconButton("Pencil", `Change ${name}`, null, attributes);
     return el(
       "div",
@@ -102,7 +105,7 @@ export class ResourceValues {
         el("a", { href }, "Pin or notify"),
         changeButton,
       ),
-      el("dd", {}, el("strong", {}, termText(value)), ` ${termText(unit)} `, el("small", {}, error || termText(time))),
+      el("dd", {}, el("strong", {}, text), ` ${termText(unit)} `, el("small", {}, error || termText(time))),
     );
   }
 

@@ -1,6 +1,7 @@
 // The text of each trigger, and its latest runs.
 
 import { renderTerm } from "../rdf/term_view.js";
+import { serializeTerm } from "../rdf/terms.js";
 import { emptyState } from "../ui/controls.js";
 import { el, pluralize, setText } from "../ui/dom.js";
 import { formatNumber } from "../ui/format.js";
@@ -68,7 +69,7 @@ class TriggerCard {
 
   /** Show an entry of /triggers, and the trigger's entry in /health if there is one. */
   show({ update, runs }, health) {
-    setText(this.text, update.trim());
+    if (this.text.textContent !== update.trim()) this.text.replaceChildren(...renderUpdate(update.trim()));
     if (health) {
       setContent(this.state, renderState(health));
       setText(this.counts, `${pluralize(health.runs, "run")}, ${pluralize(health.failures, "failure")}`);
@@ -99,8 +100,17 @@ function showChildren(parent, itemsByKey) {
   });
 }
 
+/** Render an update's text so that no line breaks between a question mark and the name of its variable. */
+function renderUpdate(text) {
+  return text.split(/(\?\w)/).map((part, index) => (index % 2 ? el("span", {}, part) : part));
+}
+
 function renderRun({ time, solutions, added, removed, error, attempts }) {
-  const omittedCount = added.count + removed.count - added.quads.length - removed.quads.length;
+  const changes = [
+    ...removed.quads.map(quad => ({ ...quad, sign: "−", meaning: "Removed" })),
+    ...added.quads.map(quad => ({ ...quad, sign: "+", meaning: "Added" })),
+  ];
+  const omittedCount = added.count + removed.count - changes.length;
   return el(
     "li",
     {},
@@ -117,13 +127,18 @@ function renderRun({ time, solutions, added, removed, error, attempts }) {
       solutions > 1 && el("small", {}, `for ${pluralize(solutions, "solution")}`),
     ),
     error && el("p", {}, error),
-    ...removed.quads.map(quad => renderQuad("−", "Removed", quad)),
-    ...added.quads.map(quad => renderQuad("+", "Added", quad)),
+    ...changes.sort(compareChanges).map(renderChange),
     omittedCount > 0 && el("small", {}, `${formatNumber(omittedCount)} not shown`),
   );
 }
 
-function renderQuad(sign, meaning, { subject, predicate, object, graph }) {
+/** Order changes by subject and predicate. Sorting is stable, so an old value stays before its replacement. */
+function compareChanges(a, b) {
+  const compare = part => serializeTerm(a[part]).localeCompare(serializeTerm(b[part]), "en", { numeric: true });
+  return compare("subject") || compare("predicate");
+}
+
+function renderChange({ sign, meaning, subject, predicate, object, graph }) {
   const renderShort = term =>
     term.type === "bnode" ? el("span", { title: `_:${term.value}` }, "blank node") : renderTerm(term);
   return el(
