@@ -58,6 +58,7 @@ _ASSETS_SHARED_WITH_BROKER_PAGE = (
     "ui/dom.js",
     "ui/format.js",
     "ui/grid.js",
+    "ui/storage.js",
     "ui/tables.css",
     "ui/theme.js",
 )
