@@ -26,8 +26,8 @@ MORE = (
     "uvloop",
     "websockets.asyncio.server",
 )
-# Few programs need Spark, agents or notebooks, and importing `__main__` would run it.
-LEFT_OUT = ("__main__", "historic", "mcp", "notebook")
+# Few programs need Spark, agents or DataFrames, and importing `__main__` would run it.
+LEFT_OUT = ("__main__", "historic", "mcp", "notebook", "point_columns")
 
 
 def preload() -> None:
