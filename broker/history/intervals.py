@@ -46,7 +46,7 @@ def _find_midnight(day: int, zone: tzinfo) -> int:
 
 
 def suggest_duration(span_us: int, max_interval_count: int) -> str:
-    """Return a round duration of which a span touches at most so many intervals, which must be at least 3."""
+    """Return a round duration that divides a span into at most the given number of intervals (3 or more)."""
     min_length_us = span_us // (max_interval_count - 2) + 1
     for text, seconds in _SHORT_DURATIONS_S.items():
         if seconds * 10**6 >= min_length_us:

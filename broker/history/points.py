@@ -60,7 +60,7 @@ class Period(NamedTuple):
 
 @dataclass(slots=True)
 class Change:
-    """What one journal record adds to a history.
+    """The changes that one journal record makes to a history.
 
     Attributes:
         time_ms: The time for the points that have none of their own.

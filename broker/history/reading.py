@@ -97,7 +97,7 @@ class ReadDeadline:
         return self._ends_at - time.monotonic()
 
     def cancel(self) -> None:
-        """End the read soon, because nobody waits for it."""
+        """Cancel the read, whose result is no longer needed."""
         self._ends_at = 0.0
 
     def check(self) -> None:

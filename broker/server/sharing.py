@@ -1,4 +1,4 @@
-"""What a listening broker tells its owner: the key for `triplewire invite`, and the address for sign-in links."""
+"""The owner's key for `triplewire invite`, and the address for sign-in links."""
 
 from __future__ import annotations
 

@@ -35,7 +35,7 @@ _MAX_CACHED_STATE_SETS = 4096
 
 
 class _Readers(NamedTuple):
-    """What depends on some states at a node: constraints at that node, and further states one step away."""
+    """The dependents of some states at a node: constraints at that node, and further states one step away."""
 
     constraints_by_shape: dict[Shape, list[Constraint]]
     states_by_step: dict[Step, _States]

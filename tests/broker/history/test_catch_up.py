@@ -1,4 +1,4 @@
-"""What a history has after a restart, a kill, an offline load, a backup, and a change of its settings."""
+"""A history's points after a restart, a kill, an offline load, a backup, and a change of its settings."""
 
 from __future__ import annotations
 

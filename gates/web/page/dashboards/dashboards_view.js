@@ -181,7 +181,7 @@ export class DashboardsView {
       this.deletedId = id;
       this.showError("This dashboard is no longer saved. Click “Save a copy” to keep it.");
     } else if (!currentRoute().parameters.has(BROKER.parameter)) {
-      this.showList(); // nobody asked for it: it was only the last one used
+      this.showList(); // the dashboard was opened only as the last one used
     } else {
       this.body.replaceChildren();
       this.showError(`The broker does not have this dashboard, or you may not read the graph ${DASHBOARDS_GRAPH}.`);

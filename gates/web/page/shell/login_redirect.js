@@ -5,7 +5,7 @@ import { confirmDialog } from "../ui/dialog.js";
 import { button, el } from "../ui/dom.js";
 import { currentRoute, navigate } from "../ui/router.js";
 
-/** The tabs that not every client can use. The others work for whoever may query. */
+/** The tabs that not every client can use. The others need only the scope `query`. */
 const IS_USABLE_BY_TAB_ID = {
   update: () => may("update"),
   jsap: () => invitedRole() !== "viewer",
