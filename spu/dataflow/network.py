@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
+from itertools import islice
+from typing import Any
 
-from pyoxigraph import NamedNode, Quad
+from pyoxigraph import Quad
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.model import DatasetView, QuadDelta, QuadMatcher
@@ -16,13 +18,14 @@ from triplewire.broker.model import DatasetView, QuadDelta, QuadMatcher
 from .paths import PathTable
 from .rules import PathSource, QuadSource, list_links
 from .run import Budget
-from .tables import QuadTable
+from .tables import MAX_CACHED_BUCKET_SIZE, QuadTable
 
 _MAX_CACHED_TERMS = 200_000  # about 35 MB; the caches start afresh when they are full
 _MAX_STORED_CHANGES = 200_000  # the rows of a larger delta would take far more memory than its compressed quads
 _STEPS_PER_SECOND = 2_000_000
 _STEPS_PER_CHANGED_QUAD = 50  # a few times the cost of writing it
 _STEPS_PER_INSTANCE = 20
+_ANY_PREDICATE = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +77,7 @@ class Network:
         self.budget = Budget(math.inf)
         self.cached_term_count = 0
         self.state_row_count = 0
-        self._quad_tables: dict[NamedNode | None, dict[QuadSource, QuadTable]] = {}  # by their predicate
+        self._quad_tables: dict[str, dict[QuadSource, QuadTable]] = {}  # by their predicate's IRI
         self._path_tables: dict[PathSource, PathTable] = {}
         self._paths_by_link: dict[QuadTable, dict[PathTable, None]] = {}
         self._user_counts: Counter[QuadSource | PathSource] = Counter()
@@ -103,7 +106,7 @@ class Network:
 
     def _acquire_quad_table(self, source: QuadSource) -> QuadTable:
         self._user_counts[source] += 1
-        tables = self._quad_tables.setdefault(source.predicate, {})
+        tables = self._quad_tables.setdefault(_get_predicate_iri(source), {})
         if source not in tables:
             tables[source] = QuadTable(source, self)
         return tables[source]
@@ -115,11 +118,12 @@ class Network:
             return
         del self._user_counts[source]
         if isinstance(source, QuadSource):
-            quad_table = self._quad_tables[source.predicate].pop(source)
+            predicate = _get_predicate_iri(source)
+            quad_table = self._quad_tables[predicate].pop(source)
             quad_table.clear_caches()
             self._paths_by_link.pop(quad_table, None)
-            if not self._quad_tables[source.predicate]:
-                del self._quad_tables[source.predicate]
+            if not self._quad_tables[predicate]:
+                del self._quad_tables[predicate]
             return
         table = self._path_tables.pop(source)
         table.clear_caches()
@@ -137,11 +141,13 @@ class Network:
         if not self._quad_tables:
             return
         self._open(delta, dataset)
+        is_large = delta.is_large
+        new_subjects = () if is_large or len(self.changed_tables) <= 1 else _find_new_subjects(delta, self.match_quads)
         for table in self.changed_tables:
-            if delta.is_large:
+            if is_large or isinstance(table, PathTable):
                 table.clear_caches()
             else:
-                table.update_caches()
+                table.update_caches(new_subjects)
 
     def end_write(self) -> None:
         """Forget the delta, once all plans have run."""
@@ -166,29 +172,28 @@ class Network:
         changed_paths: dict[PathTable, None] = {}
         is_huge = len(delta.inserted) + len(delta.deleted) > _MAX_STORED_CHANGES
         quads_by_predicate = self._group_by_predicate(delta, is_huge=is_huge)
-        for predicate in sorted(quads_by_predicate, key=str):  # rules remember their terms by the list of tables
+        for predicate in sorted(quads_by_predicate):  # rules remember their terms by the list of tables
             for table in self._quad_tables[predicate].values():
                 table.open(quads_by_predicate[predicate], is_huge=is_huge)
                 if table.changes:
                     changed_quads.append(table)
-                    changed_paths.update(self._paths_by_link.get(table, ()))
+                    if table in self._paths_by_link:
+                        changed_paths |= self._paths_by_link[table]
         for path_table in changed_paths:
             path_table.open()
         self.changed_tables = (*changed_quads, *changed_paths)
 
-    def _group_by_predicate(
-        self, delta: QuadDelta, *, is_huge: bool
-    ) -> dict[NamedNode | None, Iterable[tuple[Quad, int]]]:
+    def _group_by_predicate(self, delta: QuadDelta, *, is_huge: bool) -> Mapping[str, Iterable[tuple[Quad, int]]]:
         """Return the changed quads with their weights, for each predicate that has a table."""
-        all_quads = _WeightedQuads(delta)
         if is_huge:
-            predicates = {None, *(quad.predicate for quad, _ in all_quads)}
+            predicates = {_ANY_PREDICATE, *(quad.predicate.value for quad, _ in _WeightedQuads(delta))}
             return {predicate: _WeightedQuads(delta, predicate) for predicate in predicates & self._quad_tables.keys()}
-        groups: dict[NamedNode | None, list[tuple[Quad, int]]] = {}
-        for change in all_quads:
-            if (predicate := change[0].predicate) in self._quad_tables:
-                groups.setdefault(predicate, []).append(change)
-        return {**groups, None: all_quads} if None in self._quad_tables else {**groups}
+        groups: dict[str, list[tuple[Quad, int]]] = {}
+        for quads, weight in ((delta.deleted, -1), (delta.inserted, 1)):
+            for quad in quads:
+                if (predicate := quad.predicate.value) in self._quad_tables:
+                    groups.setdefault(predicate, []).append((quad, weight))
+        return {**groups, _ANY_PREDICATE: _WeightedQuads(delta)} if _ANY_PREDICATE in self._quad_tables else groups
 
     def trim_caches(self) -> None:
         """Empty the caches if they are full."""
@@ -202,15 +207,35 @@ class Network:
         self.cached_term_count = 0
 
 
+def _get_predicate_iri(source: QuadSource) -> str:
+    return _ANY_PREDICATE if source.predicate is None else source.predicate.value
+
+
+def _find_new_subjects(delta: QuadDelta, match_quads: QuadMatcher) -> set[Any]:
+    """Return the subjects that got a few quads from a write, and had none. One lookup spares one for each table."""
+    counts: dict[Any, int] = {}
+    for quad in delta.inserted:
+        subject = quad.subject
+        counts[subject] = counts.get(subject, 0) + 1
+    for quad in delta.deleted:
+        counts.pop(quad.subject, None)
+    return {
+        subject
+        for subject, count in counts.items()
+        if 1 < count <= MAX_CACHED_BUCKET_SIZE
+        and next(islice(match_quads(subject, None, None, None), count, None), None) is None
+    }
+
+
 @dataclass(frozen=True, slots=True)
 class _WeightedQuads:
     """The quads of a delta, or those with one predicate, each with its weight."""
 
     delta: QuadDelta
-    predicate: NamedNode | None = None
+    predicate: str = _ANY_PREDICATE
 
     def __iter__(self) -> Iterator[tuple[Quad, int]]:
         for quads, weight in ((self.delta.deleted, -1), (self.delta.inserted, 1)):
             for quad in quads:
-                if self.predicate is None or quad.predicate == self.predicate:
+                if self.predicate in {_ANY_PREDICATE, quad.predicate.value}:
                     yield quad, weight

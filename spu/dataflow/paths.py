@@ -131,8 +131,6 @@ class PathTable:
         for views in self._views.values():
             views[NEW].clear()
 
-    update_caches = clear_caches
-
     def read_changes(self) -> WeightedRows:
         """Return the pairs that the write in progress has changed. Raises TimeBudgetExceeded."""
         if self._changes is None:

@@ -2,7 +2,8 @@
 
 An index maps the values of some columns, its *key*, to a *bucket* with the values of the other columns. A single value
 stands for itself, and any other number of values is a tuple. A bucket is read from the store when it is first needed,
-and each write then edits it. A large bucket is not kept, but read again each time.
+and each write then edits it. A large bucket is not kept, but read again each time. The buckets of a subject that a
+write has created, such as an observation, come from the delta alone.
 
 Generated code holds the two *views* of an index, `[old, new]`. While no write has changed the table, they are the same.
 """
@@ -65,7 +66,8 @@ class QuadTable:
         self.fields += ["predicate"] * (source.predicate is None) + ["graph_name"] * (source.mode is GraphMode.EACH)
         self._get_row = attrgetter(*self.fields)
         self._merges_graphs = source.mode is GraphMode.MERGE and not source.graphs.is_single_graph
-        self._has_only_default_graph = isinstance(source.graphs.single_graph, DefaultGraph)
+        is_default_graph = isinstance(source.graphs.single_graph, DefaultGraph)
+        self._has_all_of_default_graph = is_default_graph and not source.has_only_blank_objects
         self._indexes: dict[Positions, _Index] = {}
         named = source.graphs.named_graphs
         self._graphs_to_read: list[GraphName] | None = None
@@ -90,7 +92,12 @@ class QuadTable:
 
         If the delta `is_huge`, its rows are not stored, and `quads` is read again whenever they are needed.
         """
-        if self._merges_graphs:
+        if self._has_all_of_default_graph and not is_huge:
+            self.changes = changes = []
+            for quad, weight in quads:
+                if type(quad.graph_name) is DefaultGraph:
+                    changes.append((self._get_row(quad), weight))
+        elif self._merges_graphs:
             self.changes = self._merge_changes(self._select_rows(quads))
         else:
             self.changes = _RereadRows(partial(self._select_rows, quads)) if is_huge else [*self._select_rows(quads)]
@@ -102,8 +109,6 @@ class QuadTable:
         source, get_row = self.source, self._get_row
         if source.has_only_blank_objects:
             quads = (change for change in quads if isinstance(change[0].object, BlankNode))
-        if self._has_only_default_graph:
-            return ((get_row(quad), weight) for quad, weight in quads if type(quad.graph_name) is DefaultGraph)
         return ((get_row(quad), weight) for quad, weight in quads if quad.graph_name in source.graphs)
 
     def close(self) -> None:
@@ -112,11 +117,11 @@ class QuadTable:
         for index in self._indexes.values():
             index.views[OLD] = index.views[NEW]
 
-    def update_caches(self) -> None:
-        """Apply the changes to the cached buckets."""
-        for index in self._indexes.values():
+    def update_caches(self, new_subjects: Collection[Any]) -> None:
+        """Apply the changes to the cached buckets. The `new_subjects` had no quads before the write."""
+        for positions, index in self._indexes.items():
             if index:
-                index.apply(self.changes)
+                index.apply(self.changes, new_subjects if positions == (0,) else ())
 
     def clear_caches(self) -> None:
         """Drop all cached buckets."""
@@ -234,11 +239,15 @@ class _Index(dict[Any, Collection[Any]]):
         terms = _name_values(self._key_fields, key) | _name_values(self._item_fields, item)
         return any(True for _ in self._table.match_quads(terms))
 
-    def apply(self, changes: WeightedRows) -> None:
-        """Add the changed rows to the cached buckets, or remove them."""
+    def apply(self, changes: WeightedRows, new_keys: Collection[Any]) -> None:
+        """Edit the cached buckets, and create those of `new_keys`, which must have been empty and must stay small."""
         for row, weight in changes:
             key = self.get_key(row)
             bucket = self.get(key)
+            if bucket is None and key in new_keys:
+                self.views[OLD][key] = ()
+                self[key] = (self.get_item(row),)
+                self._table.store.cached_term_count += 2
             if type(bucket) is not tuple:
                 continue
             item = self.get_item(row)
@@ -253,6 +262,8 @@ class _Index(dict[Any, Collection[Any]]):
 
 class _OldIndex(dict[Any, Collection[Any]]):
     """The old view of an index: its buckets without the changes of the write in progress."""
+
+    __slots__ = ("_changes", "_index", "_weights_by_key")
 
     def __init__(self, index: _Index, changes: WeightedRows) -> None:
         self._index = index

@@ -215,7 +215,7 @@ def ignore_having(monkeypatch):
 
 def keep_stale_caches(monkeypatch):
     """Leave the cached lookups as they were before a write."""
-    monkeypatch.setattr(QuadTable, "update_caches", lambda _: None)
+    monkeypatch.setattr(QuadTable, "update_caches", lambda *_: None)
 
 
 def count_triple_once_per_graph(monkeypatch):

@@ -177,3 +177,33 @@ def test_nothing_keeps_the_oxigraph_store_alive_between_requests(text):
 
     unreferenced = object()
     assert sys.getrefcount(store) == sys.getrefcount(unreferenced)
+
+
+def start_with_cached_observation():
+    core = CountingCore()
+    core.subscribe("SELECT * { ?o a :Observation ; :by ?sensor ; :at ?time ; :v ?v }")
+    core.update("INSERT DATA { :first a :Observation ; :by :s ; :at 0 ; :v 0 }")
+    return core
+
+
+def test_new_subject_costs_one_lookup_for_all_its_predicates():
+    core = start_with_cached_observation()
+    assert core.count_changes("INSERT DATA { :o a :Observation ; :by :s ; :at 1 ; :v 1, 2 }") == (2, 0)
+    assert core.store.lookups == 1
+
+
+@pytest.mark.parametrize("value_count", [1, 61, 62, 70])
+@pytest.mark.parametrize("earlier", ["", ":o :v -1", ":o :at 2", "GRAPH :g { :o :v -1 }"])
+@pytest.mark.parametrize("is_earlier_deleted", [False, True])
+def test_subject_that_gets_several_quads_joins_with_exactly_those_that_it_has(value_count, earlier, is_earlier_deleted):
+    core = start_with_cached_observation()
+    core.update(f"INSERT DATA {{ {earlier} }}")
+    values = ", ".join(map(str, range(value_count)))
+    deletion = f"DELETE DATA {{ {earlier} }} ;" if is_earlier_deleted else ""
+    for update in (
+        f"{deletion} INSERT DATA {{ :o a :Observation ; :by :s ; :at 1 ; :v {values} }}",
+        "INSERT DATA { :o :by :t ; :at 3 }",
+        "DELETE WHERE { :o ?p ?v }",
+    ):
+        core.update(update)
+        core.assert_results_are_current()
