@@ -62,9 +62,10 @@ class CampusDriver:
         return json.loads(self._http.get("/health"))
 
     def run_round(self) -> None:
-        """Send about 400 requests, and replace one subscription or, rarely, one subscriber."""
+        """Send about 800 requests, and replace one subscription or, rarely, one subscriber."""
         for _ in range(_UPDATES_PER_SENDER_AND_ROUND):
             self._send_concurrent_updates()
+            self._read_back_values()
         for _ in range(_QUERIES_PER_ROUND):
             self._send("query", self._workload.make_query())
         while readable := select.select(self._subscribers, [], [], 0)[0]:
@@ -176,6 +177,12 @@ class CampusDriver:
         for sender in self._senders:
             sender.receive()
             self._record_request("update", started_at)
+
+    def _read_back_values(self) -> None:
+        """Assert that a lookup returns each reading that the broker has just acknowledged."""
+        for sensor in self._workload.changed_sensors:
+            rows = self._select(f"SELECT ?v {{ <http://example.org/s{sensor}> ex:value ?v }}")
+            assert rows == [[str(self._workload.values[sensor])]], sensor
 
     def _record_request(self, kind: str, started_at: float) -> None:
         self.latencies_s[kind].append(time.perf_counter() - started_at)

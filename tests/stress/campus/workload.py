@@ -65,6 +65,7 @@ class CampusWorkload:
     Attributes:
         values: The value of each sensor, by its number.
         opening_count: How often the doors have been opened.
+        changed_sensors: The sensors that have a reading in the latest result of `make_updates`.
     """
 
     def __init__(self, rng: random.Random, values: dict[int, int], opening_count: int) -> None:
@@ -72,7 +73,7 @@ class CampusWorkload:
         self.opening_count = opening_count
         self._random = rng
         self._next_observation_at = 0.0
-        self._busy_sensors: set[int] = set()
+        self.changed_sensors: set[int] = set()
 
     def make_subscription(self) -> str:
         """Return a query of any kind."""
@@ -87,7 +88,7 @@ class CampusWorkload:
 
     def make_updates(self, count: int) -> list[str]:
         """Return updates that may be applied in any order. Most are readings."""
-        self._busy_sensors.clear()
+        self.changed_sensors.clear()
         updates, now = [], time.time()
         if now >= self._next_observation_at:
             self._next_observation_at = max(self._next_observation_at, now - 1) + 1 / OBSERVATIONS_PER_S
@@ -110,9 +111,9 @@ class CampusWorkload:
 
     def _make_reading(self, *, with_where_clause: bool) -> str:
         sensor, value = self._pick_sensor(), self._random.randrange(1000)
-        while sensor in self._busy_sensors:
+        while sensor in self.changed_sensors:
             sensor = self._pick_sensor()
-        self._busy_sensors.add(sensor)
+        self.changed_sensors.add(sensor)
         previous, self.values[sensor] = self.values[sensor], value
         start = f"ex:s{sensor} ex:value"
         if with_where_clause:
