@@ -57,7 +57,7 @@ COMMANDS_BY_HELP_SECTION = {
     "History commands": {
         "points": LazyCommand(".points", "Read the past values that a broker records"),
         "journal": LazyCommand(f"{_SERVER_COMMANDS_PACKAGE}.journal", "Verify, print, restore and back up a journal"),
-        "history": LazyCommand(".history.history", "Archive and query changes, and prepare imports"),
+        "history": LazyCommand(".history.history", "Archive changes, and query the archive"),
     },
     "Security commands": {
         "invite": LazyCommand(".invite", "Print a sign-in link for a viewer or an editor"),

@@ -42,6 +42,8 @@ def command_line_page() -> str:
     first_paths: dict[click.Command, str] = {}
     shared_options: dict[str, dict[str, str]] = {}
     for command, path in _walk_commands(cli, "triplewire"):
+        if path.rpartition(" ")[0] not in ("triplewire", *first_paths.values()):
+            continue  # Subcommands are listed only under the first name of their group.
         blocks.append(f"## {path}")
         if first_paths.setdefault(command, path) != path:
             blocks.append(f"Another name for {_render_link(first_paths[command])}.")

@@ -265,7 +265,7 @@ def query(path: str, every: str | None, format_: str, spark: SparkOptions, **sel
 )
 @click.option("--base", metavar="IRI", default="http://localhost/", show_default=True, help="Prefix of the new IRIs.")
 @click.option("--graph", metavar="IRI", help="Load into this graph, not the default graph.")
-@click.option("--out", metavar="DIR", help="Write parts for `history parts`, and load nothing.")
+@click.option("--out", metavar="DIR", help="Write parts for `import parts`, and load nothing.")
 @spark_options
 def rollup(  # noqa: PLR0917 - one for each option
     url: str,

@@ -1,124 +1,20 @@
-"""The command group `triplewire history`, and its commands `parts`, `draft` and `generate`."""
+"""The command group `triplewire history`."""
 
 from __future__ import annotations
 
-import sys
-from contextlib import nullcontext
-from pathlib import Path
-
 import click
 
-from triplewire.clients.commands.help import SectionedCommand, format_examples
-from triplewire.clients.historic.generator import generate_sensor_csv_rows
-from triplewire.clients.historic.mappings import read_mapping
-from triplewire.clients.historic.short_mapping.drafting import draft_mapping
-
 from .archive import archive, query, rollup
+from .import_subcommands import draft, generate, parts
 from .load import load
-from .options import (
-    FractionParam,
-    LoadDestination,
-    LoadPacingOptions,
-    SparkOptions,
-    load_destination_options,
-    load_pacing_options,
-    spark_options,
-)
-from .preview import print_mapping_preview, print_warning
-from .progress import progress_bar
-
-_ROWS_PER_PROGRESS_UPDATE = 1000
 
 
-@click.group()
+@click.group(commands=[archive, query, rollup, load, draft, generate, parts])
 def history() -> None:
-    """Archive the changes of a broker, query the archive, and prepare imports.
+    """Archive the changes of a broker, and query the archive.
 
-    These commands need the extra `spark`, except `draft`, `generate`, and `parts` with a local folder.
+    `archive`, `query` and `rollup` need the extra `spark`. The other commands are older names for `triplewire import`
+    and its subcommands.
 
     For the histories that a running broker records, see `triplewire points`.
     """
-
-
-history.add_command(load)
-history.add_command(archive)
-history.add_command(query)
-history.add_command(rollup)
-
-
-@history.command(
-    cls=SectionedCommand,
-    short_help="Load the parts of `triplewire import --out`",
-    epilog=format_examples("triplewire history parts parts --data data"),
-)
-@load_destination_options
-@load_pacing_options
-@spark_options
-@click.argument("directory")
-def parts(directory: str, destination: LoadDestination, pace: LoadPacingOptions, spark: SparkOptions) -> None:
-    """Load the parts in DIRECTORY, which `triplewire import --out` wrote, here or on a cluster.
-
-    After an interruption, the same command resumes where it stopped.
-    """
-    destination.load_part_files(directory, pace, spark)
-
-
-@history.command(
-    cls=SectionedCommand,
-    short_help="Write a first mapping for a CSV file",
-    epilog=format_examples("triplewire history draft readings.csv --out readings.toml"),
-)
-@click.option(
-    "--out",
-    type=click.Path(dir_okay=False, path_type=Path),
-    help="Write the mapping to this file, and show the first readings.",
-)
-@spark_options
-@click.argument("file", type=click.Path(exists=True, path_type=Path))
-def draft(file: Path, out: Path | None, spark: SparkOptions) -> None:
-    """Write a first mapping for FILE by detecting its separator, decimal mark, header, times, units and gap codes.
-
-    FILE can also be a folder of similar files. Check the lines that are marked as guesses.
-
-    The mapping is printed, or written to --out, which must not exist. With --out, the command then shows the first
-    readings, as `triplewire import --dry-run` does.
-    """
-    drafted = draft_mapping(file)
-    if out is None:
-        print(drafted.text, end="")
-        if drafted.failure:
-            print_warning(f"the draft failed: {drafted.failure}")
-        return
-    try:
-        with out.open("x", encoding="utf-8") as mapping_file:
-            mapping_file.write(drafted.text)
-    except FileExistsError as error:
-        raise click.ClickException(f"{out} already exists: name a new file") from error
-    if drafted.key.times is None:
-        raise click.ClickException(f"the draft in {out} is incomplete: {drafted.failure}")
-    mapping = read_mapping(out)
-    print_mapping_preview(out, mapping, {mapping.sources[0].name: str(file.absolute())}, spark)
-
-
-@history.command(
-    short_help="Write synthetic sensor data as CSV",
-    epilog=format_examples("triplewire history generate --rows 2000 --broken 0.5% readings.csv"),
-)
-@click.option("--rows", "count", type=click.IntRange(min=0), required=True, metavar="N", help="Number of rows.")
-@click.option("--seed", type=int, default=1, show_default=True, metavar="N", help="The same seed gives the same rows.")
-@click.option("--broken", type=FractionParam(), default="0%", show_default=True, help="Share of rows with an error.")
-@click.argument("out", type=click.Path(dir_okay=False, writable=True, allow_dash=True, path_type=Path))
-def generate(count: int, seed: int, broken: float, out: Path) -> None:
-    """Write synthetic sensor data as CSV: station, property, value, unit, time.
-
-    If OUT is -, write to standard output.
-    """
-    with (
-        nullcontext(sys.stdout) if str(out) == "-" else out.open("w", encoding="utf-8", newline="") as file,
-        progress_bar("writing", count, "rows") as report_progress,
-    ):
-        for number, row in enumerate(generate_sensor_csv_rows(count, seed, broken)):
-            file.write(row)
-            if number % _ROWS_PER_PROGRESS_UPDATE == 0:
-                report_progress(number)
-        report_progress(count)

@@ -9,6 +9,7 @@ import sys
 from collections.abc import Mapping as Named
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import Any
 from uuid import uuid4
 
 import click
@@ -31,6 +32,7 @@ from triplewire.clients.historic.plan import MappingPlan
 from triplewire.clients.historic.short_mapping.drafting import describe_unchecked_guesses
 from triplewire.clients.prefixes import escape_control_characters
 
+from .import_subcommands import draft, generate, parts
 from .options import (
     LoadDestination,
     LoadPacingOptions,
@@ -73,10 +75,44 @@ class _MappingJob:
         return (self.has_only_files and total_source_bytes(self.source_paths)) or math.inf
 
 
+class _ImportCommand(SectionedCommand, click.Group):
+    """A command that takes either source files or a subcommand.
+
+    A source can have the name of a subcommand. The option --mapping tells them apart: an import requires it, and no
+    subcommand accepts it.
+    """
+
+    allow_interspersed_args = True
+
+    def make_context(
+        self, info_name: str | None, args: list[str], parent: click.Context | None = None, **extra: Any
+    ) -> click.Context:
+        """Return the context of the subcommand that `args` names, or else the context of an import."""
+        has_mapping = any(argument.partition("=")[0] == "--mapping" for argument in args)
+        if args and args[0] in self.commands and not has_mapping:
+            return self.commands[args[0]].make_context(f"{info_name} {args[0]}", args[1:], parent, **extra)
+        return super().make_context(info_name, args, parent, **extra)
+
+    def collect_usage_pieces(self, ctx: click.Context) -> list[str]:
+        """Return the usage of an import, in which no subcommand follows the sources."""
+        return click.Command.collect_usage_pieces(self, ctx)
+
+    def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """Write the subcommands above the long list of options."""
+        self.format_commands(ctx, formatter)
+        super().format_options(ctx, formatter)
+
+
 @click.command(
-    cls=SectionedCommand,
+    cls=_ImportCommand,
+    commands=[draft, generate, parts],
+    invoke_without_command=True,
     short_help="Another name for `triplewire import`",
-    epilog=format_examples("triplewire import readings.csv --mapping weather.toml"),
+    epilog=format_examples(
+        "triplewire import draft readings.csv --out weather.toml",
+        "triplewire import readings.csv --mapping weather.toml --dry-run",
+        "triplewire import readings.csv --mapping weather.toml",
+    ),
 )
 @click.option(
     "--mapping",
@@ -139,12 +175,12 @@ def load(  # noqa: PLR0917 - one for each option
     """Map CSV, JSON or Parquet files to RDF, and load them.
 
     This command needs the extra `spark`, except with --dry-run for local CSV, XLSX and JSON files.
-    `triplewire history draft` writes a first mapping for a CSV file.
+    `triplewire import draft` writes a first mapping for a CSV file.
 
     SOURCE is a file, a folder or a glob, and replaces the path in the mapping.
     For a mapping with several sources, name them: stations=stations.csv. Rows that can't be mapped are
     rejected and listed. A load into a running broker (--url) gives other updates priority. --data loads the
-    directory of a broker that is not running. --out writes parts, which `history parts` loads.
+    directory of a broker that is not running. --out writes parts, which `import parts` loads.
 
     After an interruption, the same command resumes where it stopped.
     """

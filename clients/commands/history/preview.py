@@ -1,4 +1,4 @@
-"""The output of `import --dry-run` and `history draft --out`: a table of readings, their number, and any problems."""
+"""The output of `import --dry-run` and `import draft --out`: a table of readings, their number, and any problems."""
 
 from __future__ import annotations
 

@@ -37,7 +37,8 @@ def test_main_help_has_sections_and_no_truncated_lines(capsys):
     [
         words
         for words, command in ALL.items()
-        if words[0] not in cli.LEGACY_COMMANDS and not isinstance(command, click.Group)
+        if words[0] not in cli.LEGACY_COMMANDS
+        and (not isinstance(command, click.Group) or command.invoke_without_command)
     ],
 )
 def test_each_command_has_a_valid_example(words, capsys):
@@ -56,7 +57,7 @@ def test_group_help_has_no_truncated_description(words, capsys):
     assert cli.run([*words, "--help"]) == 0
     _, _, below = capsys.readouterr().out.partition("\nCommands:\n")
     assert below
-    assert "..." not in below
+    assert "..." not in below.partition("\n\n")[0]
 
 
 def test_mistyped_command_gets_a_suggestion(capsys):

@@ -35,8 +35,7 @@ def count_hot_days():
 @pytest.mark.timeout(600)
 def test_documented_load_command_fills_broker_and_notifies_subscriber(monkeypatch):
     added_rows, complete = [], threading.Event()
-    triplewire, history, *command = shlex.split(find_documented_block("triplewire history load conf/historic"))
-    assert (triplewire, history) == ("triplewire", "history")
+    _, *command = shlex.split(find_documented_block("triplewire import conf/historic"))
     expected = count_hot_days()
     assert expected > 3
 
@@ -50,7 +49,7 @@ def test_documented_load_command_fills_broker_and_notifies_subscriber(monkeypatc
         with SparqlClient(broker.http) as client, Subscriber(broker.ws) as subscriber:
             subscriber.subscribe(HOT_DAYS_QUERY, on_added=on_added)
             monkeypatch.chdir(ROOT)
-            assert cli.run([history, *command, "--url", broker.http]) == 0
+            assert cli.run([*command, "--url", broker.http]) == 0
             assert complete.wait(30)
             assert len(added_rows) == expected
             assert int(client.select(COUNT_QUERY)[0]["n"].value) == DAYS

@@ -38,7 +38,7 @@ def test_documented_spark_submit_command_writes_the_same_quads_as_a_local_run(sp
     (tmp_path / "rows.csv").write_text("".join(generate_sensor_csv_rows(ROWS, 7, 0.05)))
     (tmp_path / "mapping.ttl").write_text(MAPPING)
     home = Path(pyspark.__file__).parent
-    submitted, _ = find_documented_block("spark-submit").split("triplewire history parts")
+    submitted, _ = find_documented_block("spark-submit").split("triplewire import parts")
     on_loopback = SMALL_JOBS | {"spark.driver.host": "127.0.0.1"}
     settings = " ".join(f"--conf {key}={shlex.quote(value)}" for key, value in on_loopback.items())
     for documented_text, replacement in (
