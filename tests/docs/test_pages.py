@@ -3,12 +3,18 @@
 from __future__ import annotations
 
 import re
+from contextlib import closing
 from pathlib import Path
 
 import pytest
+from browser.actions import accept_invitation, choose_file, click_button, select_tab
+from browser.dashboards import choose_action, save_dialog, table_rows, tile
+from playwright.sync_api import expect
 from reference import GENERATED_PAGES
 from support.book_blocks import parse_fenced_blocks
 from support.book_pages import PageRun
+from support.building import TUTORIAL, copy_soda_hall_files
+from support.pages import chromium, open_page
 
 DOCS = Path(__file__).parents[2] / "docs"
 PAGES = sorted(path for path in DOCS.rglob("*.md") if "examples" not in path.parts)
@@ -25,16 +31,54 @@ def _parameter(path):
     return pytest.param(path, id=name, marks=marks)
 
 
-@pytest.mark.parametrize("path", [_parameter(path) for path in WRITTEN_PAGES])
+@pytest.mark.parametrize("path", [_parameter(path) for path in WRITTEN_PAGES if path != TUTORIAL])
 def test_page_examples_run_as_documented(path, tmp_path, monkeypatch):
     blocks = parse_fenced_blocks(path.read_text(encoding="utf-8"))
     monkeypatch.chdir(tmp_path)
-    page = PageRun(tmp_path)
-    try:
+    with closing(PageRun(tmp_path)) as page:
         for block in blocks:
             page.run(block)
-    finally:
-        page.close()
+
+
+@pytest.mark.timeout(900)
+def test_building_tutorial_leads_to_a_shared_dashboard(tmp_path, monkeypatch):
+    copy_soda_hall_files(tmp_path)
+    monkeypatch.chdir(tmp_path)
+    with closing(PageRun(tmp_path)) as tutorial, chromium() as browser:
+        for block in parse_fenced_blocks(TUTORIAL.read_text(encoding="utf-8")):
+            tutorial.run(block)
+            if block.title == "dashboard.json":
+                with open_page(browser, tutorial.brokers[8000].http, "dashboards") as page:
+                    _save_dashboard_and_acknowledge(page, block)
+        _open_shared_dashboard(browser.new_page(), re.findall(r"\S+invitation=\S+", tutorial.read_output())[-1])
+
+
+def _save_dashboard_and_acknowledge(page, block):
+    choose_file(page, "dashboard-file", block.title, block.text)
+    choose_action(page, "Dashboard actions", "Save to the broker")
+    save_dialog(page)
+    expect(page).to_have_url(re.compile("stored="))
+    _expect_live_tiles(page)
+    alarms = table_rows(page, "Alarms to acknowledge")
+    expect(alarms).to_contain_text(["C180"])
+    click_button(alarms, "Acknowledge")
+    click_button(page.get_by_role("dialog"), "Acknowledge")
+    expect(alarms).to_have_count(0)
+
+
+def _open_shared_dashboard(page, link):
+    accept_invitation(page, link)
+    page.get_by_role("link", name="Soda Hall", exact=True).click()
+    _expect_live_tiles(page)
+    select_tab(page, "Validation")
+    expect(page.get_by_text("The sensor has no setpoint")).to_be_visible()
+
+
+def _expect_live_tiles(page):
+    expect(page.locator(".tile[data-state=live]")).to_have_count(4)
+    expect(table_rows(page, "Warmest zones")).to_have_count(5)
+    expect(tile(page, "Mean temperature").locator(".value")).to_contain_text(re.compile(r"2[01]\.\d\d"))
+    expect(tile(page, "Zones that have had an alarm").locator(".chart-plot")).to_be_visible()
 
 
 def test_every_code_fence_is_closed_and_has_a_language():

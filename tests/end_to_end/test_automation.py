@@ -14,7 +14,7 @@ import pytest
 from paho.mqtt import publish
 from pyoxigraph import RdfFormat, Store, parse
 from support.automation import PREFIXES, SENSOR_PREFIXES, compute_naive_closure, random_update
-from support.building import SODA, find_soda_hall_files, read_tutorial_file
+from support.building import SODA, copy_soda_hall_files, read_tutorial_file
 from support.following import PREFIX, rows, update, wait_until_caught_up
 from support.running import RunningBroker, free_port
 from support.sharing import SharedDatasetCluster
@@ -215,19 +215,21 @@ def test_next_writer_continues_after_a_takeover_with_its_own_rules(kafka, tmp_pa
 @pytest.mark.interop
 @pytest.mark.timeout(600)
 def test_tutorial_settings_monitor_soda_hall_across_kills(start, mosquitto, tmp_path, request):
-    paths, pager = find_soda_hall_files(), WebhookServer().start()
+    paths, pager = copy_soda_hall_files(tmp_path), WebhookServer().start()
     request.addfinalizer(pager.stop)
-    (tmp_path / "broker.toml").write_text(read_tutorial_file("broker.toml").replace("http://building.example/", SODA))
+    for name in ("broker.toml", "shapes.ttl"):
+        (tmp_path / name).write_text(read_tutorial_file(name))
     arguments = [
         *("--config", str(tmp_path / "broker.toml"), "--data", str(tmp_path / "data")),
         f"--set=inputs.sensors.url=mqtt://127.0.0.1:{mosquitto.port}/building/+",
         f"--set=outputs.pager.url={pager.url}",
+        f"--set=validation.shapes={tmp_path / 'shapes.ttl'}",
     ]
     broker = start(*arguments)
     for path in paths:
         url, headers = f"{broker.http}/rdf-graph-store?default", {"Content-Type": "text/turtle"}
         httpx.post(url, content=path.read_bytes(), headers=headers, timeout=120).raise_for_status()
-    sensors = """SELECT DISTINCT ?sensor { ?vav brick:isFedBy b:ahu_A1 ; brick:feeds/a brick:Zone .
+    sensors = """SELECT DISTINCT ?sensor { ?vav brick:isFedBy soda_hall:ahu_A1 ; brick:feeds/a brick:Zone .
         ?sensor a brick:Temperature_Sensor ; brick:isPointOf ?vav . [] a brick:Temperature_Setpoint ;
           brick:isPointOf ?vav }"""
     assert len(rows(broker, sensors)) == 91
@@ -258,7 +260,7 @@ def test_tutorial_settings_monitor_soda_hall_across_kills(start, mosquitto, tmp_
     report(("C180", 21))
     wait_for_messages(3)
     bodies = {message.id: message.body.decode() for message in pager.came}.values()
-    texts = [body.replace(f"{SODA}temp_sensor_hvac_zone_", "") for body in bodies]
+    texts = [body.replace("room_", "") for body in bodies]
     assert texts == ["too warm: C180", "too warm: C300B", "back to normal: C180"]
     assert len(rows(broker, "SELECT * { ?a a b:Alarm }")) == 2
     parameters = {"key": f"{SODA}temp_sensor_hvac_zone_C180", "last": 2}

@@ -7,9 +7,12 @@ A block's language and classes (```{ .sh .follows }) determine how it is handled
   and `triplewire relay`. `.follows` runs in the background. `.elsewhere` cannot run here (systemctl, a cluster), so
   only its syntax and its `triplewire` options are checked. `mosquitto` starts an MQTT broker on a free port.
   `uvicorn` and `python3 -m http.server` run in the background, with a free port in place of their last argument.
+  `.background` is like `.follows` for a program that does not subscribe. `.repeated` runs again until the next
+  `.output` block matches. Every page can run the building tutorial's `pager.py`.
 - `python` runs as a separate program, in the background with `.follows`. `.file` is only saved under its title.
 - `sparql` is sent to the broker as a query or an update.
 - `json` and `toml` are parsed and saved under their title; the broker must accept `.settings`.
+  TOML with `.append` is added to the end of its file.
   JSON with `.sent` is sent on the page's WebSocket, and `.received` is the expected message.
 - `html` is saved under its title and opened in Chromium, from the last such server if there is one; the displayed text
   counts as output.
@@ -41,6 +44,7 @@ from triplewire.broker.config import load
 
 from .applications import MOSQUITTO, Mosquitto
 from .book_blocks import FencedBlock, assert_json_matches, check_shell_block, find_triplewire_commands
+from .building import read_tutorial_file
 from .requirements import missing
 from .running import RunningBroker, free_port, is_listening
 from .spark import SMALL_JOBS
@@ -62,7 +66,7 @@ _PORTS_BESIDE = {
     "tracker": {"--port": 8003},
     "relay": {"--stream-port": 8001, "--link-port": 8002},
 }
-_PORTS_OF_OTHERS = (1883, 5000)  # MQTT and a webhook receiver
+_PORTS_OF_OTHERS = (1883, 5000, 5001)  # MQTT and two webhook receivers
 _UPDATE = re.compile(r"\b(INSERT|DELETE|LOAD|CLEAR|DROP|CREATE|MOVE|COPY|ADD)\b")
 _CONSUMES_STREAM = re.compile(r"triplewire consume|StreamConsumer|/stream\b")
 _OUR_URL = "'TRIPLEWIRE_URL=\"http://127'"  # the current broker, which may change between blocks
@@ -89,6 +93,11 @@ class PageRun:
     # Counted apart from the subscribers, because a stream's own subscription can exist before it has a consumer.
     _consumers: list[subprocess.Popen[bytes]] = field(default_factory=list)
     _outputs: list[Path] = field(default_factory=list)
+    _repeated_block: FencedBlock | None = None
+
+    def __post_init__(self) -> None:
+        pager = self._substitute_addresses(read_tutorial_file("pager.py"))
+        (self.directory / "pager.py").write_text(pager, encoding="utf-8")
 
     def run(self, block: FencedBlock) -> None:
         """Execute a code block, and raise AssertionError if the outcome differs from the page."""
@@ -125,6 +134,7 @@ class PageRun:
             for command in find_triplewire_commands(block.text):
                 self._start_tracker_or_relay(command)
         else:
+            self._repeated_block = block if "repeated" in block.classes else None
             self._run_program(["bash", "-c", self._with_exports(block)], block)
 
     def _python(self, block: FencedBlock) -> None:
@@ -158,7 +168,8 @@ class PageRun:
     def _toml(self, block: FencedBlock) -> None:
         tomllib.loads(block.text)
         path = self.directory / (block.title or "block.toml")
-        path.write_text(self._substitute_addresses(block.text), encoding="utf-8")
+        earlier_text = path.read_text(encoding="utf-8") + "\n" if "append" in block.classes else ""
+        path.write_text(earlier_text + self._substitute_addresses(block.text), encoding="utf-8")
         if "settings" in block.classes:
             load(path, environment={})
 
@@ -175,13 +186,17 @@ class PageRun:
             return
         for line in filter(str.strip, self._substitute_addresses(block.text).splitlines()):
             self._wait_for_output(line)
+        self._repeated_block = None
 
     def _wait_for_output(self, line: str) -> None:
         pattern = re.compile(".*".join(map(re.escape, line.strip().split("…"))))
-        wait_until(
-            lambda: pattern.search(self._read_all_output()),
-            message=lambda: f"no program printed {line!r}; the output is:\n{self._read_all_output()}",
-        )
+
+        def is_printed() -> bool:
+            if self._repeated_block and not pattern.search(self.read_output()):
+                self._sh(self._repeated_block)
+            return bool(pattern.search(self.read_output()))
+
+        wait_until(is_printed, message=lambda: f"no program printed {line!r} in:\n{self.read_output()}")
 
     def _serve(self, arguments: list[str]) -> None:
         link = self.directory / "conf"  # as in a checkout
@@ -215,7 +230,7 @@ class PageRun:
         free = dict.fromkeys(declared, "0")
         words = [*command[:2], *given, *(word for pair in free.items() for word in pair)]
         _, output = self._start(words)
-        wait_until(lambda: "ready\n" in output.read_text(encoding="utf-8"), message=self._read_all_output)
+        wait_until(lambda: "ready\n" in output.read_text(encoding="utf-8"), message=self.read_output)
         found = re.findall(r"(?:https?|wss?)://[^/\s]*:(\d+)", output.read_text(encoding="utf-8"))
         for port, actual in zip(declared.values(), found, strict=False):
             self.ports[port] = int(actual)
@@ -241,12 +256,14 @@ class PageRun:
     def _with_exports(self, block: FencedBlock) -> str:
         exports = self.directory / "exports.sh"
         before = f". {exports}\n" if exports.exists() else ""
-        after = "" if "follows" in block.classes else f"\nexport -p | grep -v {_OUR_URL} > {exports}"
+        after = "" if block.classes & {"follows", "background"} else f"\nexport -p | grep -v {_OUR_URL} > {exports}"
         return f"set -e\n{before}{self._substitute_addresses(block.text)}{after}"
 
     def _run_program(self, command: list[str], block: FencedBlock) -> None:
-        """Run a block's program to its end, or with `.follows` until it has connected."""
+        """Run a block's program to its end, or with `.follows` until it has connected. `.background` only starts it."""
         program, output = self._start(command)
+        if "background" in block.classes:
+            return
         if "follows" not in block.classes:
             assert program.wait(240) == 0, f"{command[-1]}\n{output.read_text(encoding='utf-8')}"
         elif _CONSUMES_STREAM.search(block.text):
@@ -282,7 +299,7 @@ class PageRun:
             reports = [httpx.get(f"{url}/health", timeout=_WAIT_S).json() for url in urls]
             return sum(map(count_connected, reports)) >= sum(program.poll() is None for program in programs)
 
-        wait_until(are_connected, message=lambda: f"a program has not connected:\n{self._read_all_output()}")
+        wait_until(are_connected, message=lambda: f"a program has not connected:\n{self.read_output()}")
 
     def _environment(self) -> dict[str, str]:
         spark = self.directory / "spark"
@@ -298,7 +315,7 @@ class PageRun:
             "PYTHONUNBUFFERED": "1",
         }
 
-    def _read_all_output(self) -> str:
+    def read_output(self) -> str:
         assert not self.problems
         printed = [path.read_text(encoding="utf-8", errors="replace") for path in self._outputs]
         if self.shown is not None:

@@ -7,15 +7,19 @@ from pathlib import Path
 
 from foreign.installs import python_packages
 
+from .book_blocks import parse_fenced_blocks
 from .requirements import BRICK_DATA, require_data
 
 SODA = "https://brickschema.org/schema/1.0.2/building_example#"
-_TUTORIAL = Path(__file__).parents[2] / "docs" / "building.md"
+TUTORIAL = Path(__file__).parents[2] / "docs" / "building.md"
 
 
 def read_tutorial_file(name: str) -> str:
-    """Return the text that the tutorial tells its reader to save under this name."""
-    return re.search(rf'title="{name}" }}\n(.*?)```', _TUTORIAL.read_text(encoding="utf-8"), re.DOTALL)[1]
+    """Return the text that the tutorial tells its reader to save under this name, with all later additions."""
+    blocks = parse_fenced_blocks(TUTORIAL.read_text(encoding="utf-8"))
+    parts = [block.text for block in blocks if block.title == name]
+    assert parts, f"the tutorial has no file {name}"
+    return "\n".join(parts)
 
 
 def install_brick_tools() -> Path:
@@ -28,3 +32,13 @@ def find_soda_hall_files() -> list[Path]:
     require_data("brick")
     (schema,) = install_brick_tools().parents[1].glob("lib/*/site-packages/brickschema/ontologies/1.4/Brick.ttl")
     return [schema, BRICK_DATA / "soda_brick.ttl"]
+
+
+def copy_soda_hall_files(folder: Path) -> list[Path]:
+    """Copy Brick and the building into a folder, without the `owl:imports` of other hosts, and return the copies."""
+    copies = []
+    for source in find_soda_hall_files():
+        copy = folder / source.name
+        copy.write_bytes(re.sub(rb"owl:imports [^;]*;", b"", source.read_bytes()))
+        copies.append(copy)
+    return copies
