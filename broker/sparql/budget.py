@@ -57,6 +57,8 @@ class QueryTimeBudget:
         """
         if may_have_order_by(sparql):  # even a fast sort can abort the process
             return False
+        if " SERVICE " in sparql:  # the other server may take any time
+            return False
         timing = self._timings_by_query_fingerprint.get((fingerprint, key_count is None))
         if timing is not None and self._written_quad_count <= timing.expires_at_written_quad_count:
             return timing.seconds * (key_count or 1) <= self.limit_s * _FAST_QUERY_BUDGET_FRACTION
