@@ -174,7 +174,7 @@ class SubscribeRequest:
 
     A `resumable` subscription outlives its connection for a while. `resume_point` names an earlier subscription to
     continue. If authentication is on, that subscription must belong to the same `client_id`, which is an OAuth client
-    ID.
+    ID. The event loop calls `on_start` with the spuid when it has queued the first notification, before that is sent.
     """
 
     query: Query
@@ -183,6 +183,7 @@ class SubscribeRequest:
     resumable: bool = False
     resume_point: SubscriptionResumePoint | None = None
     client_id: str = ""
+    on_start: Callable[[str], None] | None = field(default=None, compare=False, repr=False)
 
 
 @dataclass(frozen=True, slots=True)

@@ -92,19 +92,24 @@ class SendQueueRegistry:
             response = Notification(response.spuid, response.alias, response.sequence + 1, missed_delta)
         elif request.resume_point is not None:
             self.lost_connections.remove_subscription(request.resume_point.spuid)
-        if request.resumable and isinstance(response, Notification):
-            self._start_resumable_subscription(request, response)
+        if isinstance(response, Notification):
+            self._start_subscription(request, response)
         else:
             self.enqueue_message(request.subscriber, response)
         return True
 
-    def _start_resumable_subscription(self, request: SubscribeRequest, response: Notification) -> None:
+    def _start_subscription(self, request: SubscribeRequest, response: Notification) -> None:
         send_queue = self._queues_by_subscriber.get(request.subscriber)
         if send_queue is None:
             return
         try:
-            send_queue.start_resumable(response)
-            self.lost_connections.set_subscription_owner(response.spuid, request.subscriber, request.client_id)
+            if request.resumable:
+                send_queue.start_resumable(response)
+                self.lost_connections.set_subscription_owner(response.spuid, request.subscriber, request.client_id)
+            else:
+                send_queue.put(response)
+            if request.on_start is not None:
+                request.on_start(response.spuid)
         except Exception:
             log.exception("cannot queue a message for subscriber %d", request.subscriber)
 

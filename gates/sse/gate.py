@@ -16,6 +16,7 @@ import asyncio
 import contextlib
 import logging
 import math
+from functools import partial
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.engine.scheduler import Scheduler
@@ -98,10 +99,14 @@ class ServerSentEventsGate:
             alias = request.url_parameters().get_single("alias")
             resumable = self._limits.resume_s > 0
             resume = _parse_last_event_id(request)
-            if leases is not None:
-                leases.record_subscribe_request(access, alias, query)
             subscribe = SubscribeRequest(
-                query, subscriber, alias=alias, resumable=resumable, resume_point=resume, client_id=access.client_id
+                query,
+                subscriber,
+                alias=alias,
+                resumable=resumable,
+                resume_point=resume,
+                client_id=access.client_id,
+                on_start=None if leases is None else partial(leases.track_subscription, access, alias, query),
             )
             if not await self._await_initial_results(subscribe, request):
                 return

@@ -1,8 +1,8 @@
 """Token expiry for subscriptions: a subscriber receives notifications only while it has a valid token.
 
-`SubscriptionTokenGuard` sits between the scheduler and the send queue of one connection. There it sees which
-subscription results from which subscribe request, and thus from which token. The subscriptions of a client are in
-one of three states:
+`SubscriptionTokenGuard` sits between the scheduler and the send queue of one connection. Each subscribe request ties
+its subscription to its own token, because the requests of a connection can finish in any order. The subscriptions of a
+client are in one of three states:
 
 1. Valid. Any valid token of the same client renews all its subscriptions on the connection.
 2. Expired, because the last token has expired or was revoked. Notifications are withheld, and the client gets an
@@ -113,7 +113,6 @@ class SubscriptionTokenGuard:
         self._client_token_states: dict[_ClientAndReadRightsKey, _ClientTokenState] = {}
         self._token_state_by_subscription_id: dict[str, _ClientTokenState] = {}
         self._subscriptions_notified_of_expiry: dict[_AliasAndQuery, list[str]] = {}
-        self._pending_subscribe_request: tuple[Access, _AliasAndQuery] | None = None
         self._expiry_timer: asyncio.TimerHandle | None = None
         self._unregister_revocation_listener: Callable[[], None] | None = None
         self.on_subscription_end: Callable[[str], None] = lambda _: None  # called with the client ID
@@ -123,9 +122,27 @@ class SubscriptionTokenGuard:
 
     # Requests from the client
 
-    def record_subscribe_request(self, access: Access, alias: str | None, query: Query) -> None:
-        """Remember the token of a subscribe request, so that the next subscription to start is tied to that token."""
-        self._pending_subscribe_request = access, (alias, query)
+    def track_subscription(self, access: Access, alias: str | None, query: Query, spuid: str) -> None:
+        """Tie a subscription, whose first notification has just been queued, to the token of its subscribe request.
+
+        The token may have expired, or have been revoked, while the initial results were computed.
+        """
+        holder = self._client_token_states.setdefault(
+            _get_client_and_read_rights_key(access), _ClientTokenState(access)
+        )
+        subscription = holder.subscriptions_by_id[spuid] = _RequestedSubscription(alias, query)
+        self._token_state_by_subscription_id[spuid] = holder
+        if self._unregister_revocation_listener is None:
+            self._unregister_revocation_listener = self._authority.add_permission_change_listener(
+                self._revalidate_tokens
+            )
+        if holder.expired_at is not None:
+            self._send_queue.withhold_notifications(
+                {spuid: subscription.build_error_message(_TOKEN_EXPIRED_ERROR, spuid)}
+            )
+        elif len(holder.subscriptions_by_id) == 1:  # otherwise the listener has seen every change
+            self._revalidate_token(holder)
+            self._restart_expiry_timer()
 
     def end_expired_duplicate_subscription(self, access: Access, alias: str | None, query: Query) -> None:
         """End the expired subscription that a client replaces by subscribing again instead of renewing its token."""
@@ -194,17 +211,13 @@ class SubscriptionTokenGuard:
     # Messages from the core: the `SendQueue` interface
 
     def put(self, message: SubscriberMessage) -> None:
-        """Queue a message, and start or stop tracking the token of a subscription that it starts or ends."""
-        if isinstance(message, Notification):
-            if not message.sequence:
-                self._track_subscription(message)
-        elif message.spuid is not None:
+        """Queue a message, and stop tracking the token of a subscription that it ends."""
+        if not isinstance(message, Notification) and message.spuid is not None:
             self._untrack_subscription(message.spuid)
         self._send_queue.put(message)
 
     def start_resumable(self, notification: Notification) -> None:
-        """Queue the first notification of a resumable subscription, and track its token."""
-        self._track_subscription(notification)
+        """Queue the first notification of a resumable subscription."""
         self._send_queue.start_resumable(notification)
 
     def flush(self) -> None:
@@ -230,22 +243,6 @@ class SubscriptionTokenGuard:
         Return None if they are no longer available.
         """
         return self._send_queue.pop_missed_changes(spuid, sequence)
-
-    def _track_subscription(self, notification: Notification) -> None:
-        pending = self._pending_subscribe_request
-        self._pending_subscribe_request = None
-        assert pending is not None
-        access, lease = pending
-        holder = self._client_token_states.get(_get_client_and_read_rights_key(access))
-        if holder is None:
-            holder = self._client_token_states[_get_client_and_read_rights_key(access)] = _ClientTokenState(access)
-            if self._unregister_revocation_listener is None:
-                self._unregister_revocation_listener = self._authority.add_permission_change_listener(
-                    self._revalidate_tokens
-                )
-            self._restart_expiry_timer()
-        holder.subscriptions_by_id[notification.spuid] = _RequestedSubscription(*lease)
-        self._token_state_by_subscription_id[notification.spuid] = holder
 
     def _untrack_subscription(self, spuid: str) -> None:
         holder = self._token_state_by_subscription_id.pop(spuid, None)
@@ -277,23 +274,26 @@ class SubscriptionTokenGuard:
         self._restart_expiry_timer()
 
     def _revalidate_tokens(self) -> None:
-        """Pause the subscriptions whose token was revoked, and end those whose client's read permissions have changed.
-
-        Subscriptions also end if their client has lost the subscribe scope.
-        """
         for holder in tuple(self._client_token_states.values()):
-            access = self._authority.revalidate_access(holder.granted_access)
-            if access is None:
-                if holder.expired_at is None:
-                    self._withhold_for_expired_token(holder, self._wall_clock())
-                self._notify_of_expiry(holder)
-            elif Scope.SUBSCRIBE not in access.scopes:
-                self._end_client_subscriptions(holder, _SUBSCRIBE_SCOPE_LOST_ERROR)
-            elif _get_client_and_read_rights_key(access) != _get_client_and_read_rights_key(holder.granted_access):
-                self._end_client_subscriptions(holder, _READ_RIGHTS_CHANGED_ERROR)
-            elif holder.expired_at is None:
-                holder.granted_access = access
+            self._revalidate_token(holder)
         self._restart_expiry_timer()
+
+    def _revalidate_token(self, holder: _ClientTokenState) -> None:
+        """Pause a client's subscriptions if its token was revoked, and end them if its read permissions have changed.
+
+        The subscriptions also end if the client has lost the subscribe scope.
+        """
+        access = self._authority.revalidate_access(holder.granted_access)
+        if access is None:
+            if holder.expired_at is None:
+                self._withhold_for_expired_token(holder, self._wall_clock())
+            self._notify_of_expiry(holder)
+        elif Scope.SUBSCRIBE not in access.scopes:
+            self._end_client_subscriptions(holder, _SUBSCRIBE_SCOPE_LOST_ERROR)
+        elif _get_client_and_read_rights_key(access) != _get_client_and_read_rights_key(holder.granted_access):
+            self._end_client_subscriptions(holder, _READ_RIGHTS_CHANGED_ERROR)
+        elif holder.expired_at is None:
+            holder.granted_access = access
 
     def _withhold_for_expired_token(self, holder: _ClientTokenState, now: float) -> None:
         metrics.TOKENS_EXPIRED.inc()

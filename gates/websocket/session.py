@@ -16,6 +16,7 @@ import time
 from collections import deque
 from collections.abc import Iterable
 from dataclasses import replace
+from functools import partial
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.engine.scheduler import Scheduler
@@ -145,10 +146,11 @@ class WebSocketSession:
                     self._token_expiry_guard.renew_client_token(access, is_explicit=True)
 
     async def _subscribe(self, request: SubscribeMessage, access: Access) -> None:
+        on_start = None
         if self._token_expiry_guard is not None:
             self._token_expiry_guard.end_expired_duplicate_subscription(access, request.alias, request.query)
             self._token_expiry_guard.renew_client_token(access)
-            self._token_expiry_guard.record_subscribe_request(access, request.alias, request.query)
+            on_start = partial(self._token_expiry_guard.track_subscription, access, request.alias, request.query)
         resumable = request.is_resumable and self._limits.resume_s > 0
         query = (
             request.query
@@ -162,6 +164,7 @@ class WebSocketSession:
             resumable=resumable,
             resume_point=request.resume_point,
             client_id=access.client_id,
+            on_start=on_start,
         )
         self._quota_usage.acquire_subscription(access.client_id)
         try:

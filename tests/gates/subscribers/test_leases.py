@@ -43,8 +43,11 @@ class LeasedQueue:
     def subscribe(self, access, spuid, query=QUERY, alias=None):
         self.leases.end_expired_duplicate_subscription(access, alias, query)
         self.leases.renew_client_token(access)
-        self.leases.record_subscribe_request(access, alias, query)
+        self.start(access, spuid, query, alias)
+
+    def start(self, access, spuid, query=QUERY, alias=None):
         self.leases.put(Notification(spuid, alias, 0, delta_of(1)))
+        self.leases.track_subscription(access, alias, query, spuid)
 
     def at(self, now):
         self.now = now
@@ -272,8 +275,8 @@ async def test_ended_subscription_gets_no_error_when_its_token_expires(leased):
 
 
 async def test_subscription_with_an_expired_token_can_be_resumed(leased):
-    leased.leases.record_subscribe_request(access(1010), None, QUERY)
     leased.leases.start_resumable(notification(0, spuid="a"))
+    leased.leases.track_subscription(access(1010), None, QUERY, "a")
     await leased.heard()
     leased.at(1010)
     leased.leases.put(step(1, "a"))
@@ -284,11 +287,33 @@ async def test_subscription_with_an_expired_token_can_be_resumed(leased):
     assert leased.leases.pop_missed_changes("a", 0) is not None
 
 
+@pytest.mark.parametrize("has_other_subscription", [False, True])
+async def test_token_revoked_during_a_slow_subscribe_gets_no_results_until_renewed(leased, has_other_subscription):
+    if has_other_subscription:
+        leased.subscribe(access(1010), "other", OTHER)
+        await leased.heard()
+    leased.judge.change(**{"1": None})
+    await leased.heard()
+
+    leased.start(access(1010), "slow")
+    assert await leased.heard() == [("slow", 401)]
+    leased.leases.renew_client_token(access(1020, jti="2"))
+    assert await leased.heard() == [("slow", 0)]
+
+
+async def test_rights_changed_during_a_slow_subscribe_end_the_subscription_without_results(leased):
+    leased.judge.change(**{"1": access(1010, rights=RESTRICTED_RIGHTS)})
+    leased.start(access(1010), "slow")
+
+    assert await leased.heard() == [("slow", 403)]
+    assert leased.ended == ["slow"]
+
+
 async def test_timer_ends_an_expired_subscription_without_further_activity():
     outbox, ended = WithholdingSendQueue(LimitsConfig()), []
     leases = SubscriptionTokenGuard(ScriptedAuthority(), outbox, 0.05, ended.extend)
-    leases.record_subscribe_request(access(time.time() + 0.05), None, QUERY)
     leases.put(notification(0, spuid="a"))
+    leases.track_subscription(access(time.time() + 0.05), None, QUERY, "a")
     await until(lambda: ended)
     leases.close()
 
