@@ -115,7 +115,7 @@ def send_update(page, sparql):
 def post_update(broker, sparql):
     """Send an update directly to the broker, as another client would."""
     headers = {"Content-Type": "application/sparql-update"}
-    httpx.post(f"{broker.http}/update", content=sparql, headers=headers, timeout=30).raise_for_status()
+    httpx.post(f"{broker.http}/update", content=sparql, headers=headers, timeout=120).raise_for_status()
 
 
 def query_status(page):

@@ -55,7 +55,7 @@ def open_page(browser, url, tab="", *, expected=(), **settings):
     finally:
         context.close()
     wrong = [one for one in problems if not one.startswith(tuple(expected))]
-    assert not wrong
+    assert not wrong, wrong
 
 
 @contextmanager
