@@ -2,7 +2,8 @@
 
 Every query and every WHERE clause passes through here once on its way to Oxigraph. The result is the normal spelling
 (see `parser`), with the `workarounds` applied, and with the patterns inside EXISTS joined from what is bound
-(`ordering`). Each rewrite preserves the meaning that the standard gives the text.
+(`ordering`). An update's WHERE clause also looks up its known subjects (`subject_lookups`). Each rewrite preserves the
+meaning that the standard gives the text.
 
 The result may call Python functions, so evaluate it with `workarounds.evaluation`, and never send it to an endpoint.
 """
@@ -20,6 +21,7 @@ from .ordering import order_exists_patterns
 from .parser import ParsedSparql, SparqlTextRewriter, parse_query
 from .prologue import Prologue
 from .shapes import SparqlTextShape, split_into_shape_and_constants
+from .subject_lookups import rewrite_to_look_up_subjects
 from .tree import BinaryOperationChain, Expression, FunctionCall, GroupGraphPattern, Select, Term, TreeNode, walk
 from .workarounds.blank_nodes import BlankNodeRewriter
 from .workarounds.casts import EXACT_CASTS, rewrite_cast
@@ -71,27 +73,31 @@ def translate_query_for_oxigraph(sparql: str, defaults: Prologue, *, merges_grap
         SparqlSyntaxError: The text is not a query.
         QueryTooComplex: See `parse_query`.
     """
+    return _translate(sparql, defaults, merges_graphs, is_update=False)
+
+
+def _translate(sparql: str, defaults: Prologue, merges_graphs: bool, *, is_update: bool) -> TranslatedQuery:
     shaped = split_into_shape_and_constants(sparql, defaults)
     if shaped is not None and not EXACT_CASTS.isdisjoint(shaped[1]):  # their rewrite must see the function's IRI
         shaped = shaped[0].keep_constants(shaped[1], EXACT_CASTS)
-    parts = None if shaped is None else _translate_query_shape(shaped[0], defaults, merges_graphs)
+    parts = None if shaped is None else _translate_query_shape(shaped[0], defaults, merges_graphs, is_update)
     if shaped is None or parts is None:
         parsed = parse_query(sparql, defaults)
         if renamed := rename_shadowing_variables(parsed):
             parsed = parse_query(renamed, defaults)
-        return TranslatedQuery(_apply_oxigraph_workarounds(parsed, merges_graphs))
+        return TranslatedQuery(_apply_oxigraph_workarounds(parsed, merges_graphs, is_update))
     return TranslatedQuery(placeholders.fill_in_constants(parts, shaped[1]))
 
 
 def translate_pattern_for_oxigraph(pattern: str, *, merges_graphs: bool = False) -> str:
     """Rewrite a group graph pattern with full IRIs, such as an update's WHERE clause, to avoid Oxigraph's bugs."""
-    query = translate_query_for_oxigraph(f"ASK {pattern}", Prologue.get_cached(), merges_graphs=merges_graphs)
+    query = _translate(f"ASK {pattern}", Prologue.get_cached(), merges_graphs, is_update=True)
     return query.build_text().removeprefix("ASK ")
 
 
 @lru_cache(maxsize=1024)
 def _translate_query_shape(
-    query_shape: SparqlTextShape, defaults: Prologue, merges_graphs: bool
+    query_shape: SparqlTextShape, defaults: Prologue, merges_graphs: bool, is_update: bool
 ) -> placeholders.TextsAndConstantIndexes | None:
     """Rewrite a query for Oxigraph with gaps for its constants, so that similar queries reuse the result.
 
@@ -101,7 +107,7 @@ def _translate_query_shape(
         parsed = parse_query(query_shape.build_example_text(), defaults, query_shape.constant_indexes_by_offset())
         if any(map(_starts_inside_placeholder, walk(parsed.syntax_tree))) or rename_shadowing_variables(parsed):
             return None
-        return placeholders.split_at_constants(_apply_oxigraph_workarounds(parsed, merges_graphs))
+        return placeholders.split_at_constants(_apply_oxigraph_workarounds(parsed, merges_graphs, is_update))
     except SparqlSyntaxError:
         return None
 
@@ -114,7 +120,7 @@ def _starts_inside_placeholder(node: TreeNode) -> bool:
     return False
 
 
-def _apply_oxigraph_workarounds(parsed: ParsedSparql[Select], merges_graphs: bool) -> str:
+def _apply_oxigraph_workarounds(parsed: ParsedSparql[Select], merges_graphs: bool, is_update: bool) -> str:
     rewriter = SparqlTextRewriter(parsed)
     order_exists_patterns(parsed, rewriter)
     expand_select_star(parsed, rewriter)
@@ -149,6 +155,8 @@ def _apply_oxigraph_workarounds(parsed: ParsedSparql[Select], merges_graphs: boo
             patterns.rewrite_group(node)
             rewrite_group_in_graph(node, contexts[node.start_offset], rewriter)
             blank_nodes.bind_seed_of_columns(node)
+    if is_update and not merges_graphs:
+        rewrite_to_look_up_subjects(parsed.syntax_tree.where, rewriter)
     if parsed.syntax_tree.where_body_start_offset:
         rewriter.insert_after(parsed.syntax_tree.where_body_start_offset - 1, _VALUES_PLACEHOLDER)
     return rewriter.text()
