@@ -1,4 +1,4 @@
-// The import of a CSV or XLSX file. The broker reads the file with the code of `triplewire history draft`. The user
+// The import of a CSV or XLSX file. The broker reads the file with the code of `triplewire import draft`. The user
 // checks the readings, corrects the draft, and imports them.
 
 import { COUNT_REMARK, previewFile, sendUpdate } from "../api/broker.js";
@@ -26,7 +26,7 @@ export class TableImport {
     } catch (error) {
       if (error.status !== 413 && error.status !== 504) throw error;
     }
-    const draft = `triplewire history draft ${quotePath(file.name)} --out ${MAPPING_FILE_NAME}`;
+    const draft = `triplewire import draft ${quotePath(file.name)} --out ${MAPPING_FILE_NAME}`;
     const advice = `This file is too large for the page. ${LIMITS} Run these commands in its folder, and check the mapping in between.`;
     return createCard(file.name, () => {}, ...createCommandAdvice(advice, `${draft}\n${importCommand(file)}`));
   }
