@@ -47,6 +47,9 @@ class MeasuredBroker:
     def update(self, text: str) -> None:
         self._request("POST", "/update", text.encode(), {"Content-Type": "application/sparql-update"})
 
+    def load_turtle(self, document: bytes) -> None:
+        self._request("POST", "/rdf-graph-store?default", document, {"Content-Type": "text/turtle"})
+
     def query(self, text: str) -> bytes:
         """Return a query's solutions as JSON, or its triples as N-Triples."""
         headers = {

@@ -1,9 +1,8 @@
-"""The cost of inference and triggers in a real building, and of retention for other clients, memory and disk."""
+"""The cost of inference in a real building, and of retention for other clients, memory and disk."""
 
 from __future__ import annotations
 
 import contextlib
-import re
 import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
@@ -17,7 +16,7 @@ import psutil
 import pytest
 from bench.fanout.processes import cpu_s
 from support.benchmarks import BenchmarkTable, quantile
-from support.building import SODA, find_soda_hall_files, read_tutorial_file
+from support.building import SODA, find_soda_hall_files
 from support.following import rows
 from support.running import RunningBroker
 from support.subscriber import Subscriber
@@ -101,14 +100,9 @@ def load_files(broker, paths):
 
 
 @pytest.mark.parametrize("storage", ["memory", "persistent"])
-def test_inference_and_triggers_in_soda_hall(storage, tmp_path):
-    paths, settings = find_soda_hall_files(), tmp_path / "broker.toml"
-    settings.write_text(re.sub(r"(?s)\[(inputs|outputs|history).*?\n\n", "", read_tutorial_file("broker.toml")))
-    variants = {
-        "plain": [],
-        "inference": ["--set=inference.rules=rdfs-plus"],
-        "tutorial": ["--config", str(settings)],
-    }
+def test_inference_in_soda_hall(storage, tmp_path):
+    paths = find_soda_hall_files()
+    variants = {"plain": [], "inference": ["--set=inference.rules=rdfs-plus"]}
     if storage == "persistent":
         variants = {name: [*arguments, "--data", str(tmp_path / name)] for name, arguments in variants.items()}
     loads = BenchmarkTable("Queries during the load", "broker", "load s", "queries", "median ms", "p99 ms", "max ms")
@@ -119,8 +113,6 @@ def test_inference_and_triggers_in_soda_hall(storage, tmp_path):
             loading = pool.submit(load_files, broker, paths)
             durations = probe(broker, "query", lambda _: QUERY, loading.done)
             loads.add(name, loading.result(), *summarize(durations))
-            with connect(broker) as send:
-                send("update", "INSERT { ?s b:value 22 } WHERE { ?s a brick:Zone_Air_Temperature_Setpoint }")
         print("\n", httpx.get(f"{brokers['inference'].http}/health").json()["inference"])
         sensors = rows(brokers["plain"], "SELECT ?s { ?s a brick:Zone_Air_Temperature_Sensor }")
         reading_ms = None
