@@ -7,7 +7,7 @@ WORKERS ?= 3
 # Tests start hundreds of Python processes, which would all compile everything
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: run test test-all interop soak check lint format types typing-links bench reference docs lock clean
+.PHONY: run test test-all interop soak check lint format types typing-links bench figures reference docs lock clean
 
 run: $(VENV)/run.ok           ## start a broker that other sites' web pages cannot use
 	$(BIN)/triplewire serve --allow-origin local
@@ -49,6 +49,9 @@ typing-links:
 
 bench: $(VENV)/dev.ok         ## ratios, measured in one run
 	$(BIN)/pytest tests/bench -s -q "--override-ini=norecursedirs=.* build"
+
+figures: $(VENV)/dev.ok       ## the figures of the performance page; ONLY="realistic drasi" selects some
+	$(BIN)/python tests/bench/figures.py $(ONLY)
 
 reference: $(VENV)/docs.ok    ## regenerate the settings, command-line and Python pages in docs/reference
 	$(BIN)/python docs/hooks/reference.py

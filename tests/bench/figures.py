@@ -1,0 +1,61 @@
+"""Print the figures of docs/reference/performance.md. `make figures` runs this.
+
+Each benchmark runs in a process of its own, one after the other. Arguments select benchmarks by name.
+"""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+FOLDER = Path(__file__).parent
+# For each name: the file, pytest's -k expression, and the TRIPLEWIRE_* variables that differ from their defaults.
+BENCHMARKS = {
+    "realistic": ("test_realistic_load.py", "cpu_time", {}),
+    "first-subscribers": ("test_first_subscription.py", "", {}),
+    "drasi": ("test_similar_queries.py", "", {}),
+    "tutorial": ("test_tutorial_reading.py", "", {}),
+    "latency": ("test_round_trip.py", "latency and 0", {}),
+    "rates": ("test_round_trip.py", "rates and memory", {"RUNS": "1"}),
+    "subscriptions": ("test_standing_queries.py", "SENT or few or shapes", {"STANDING": "100000"}),
+    "inference": ("test_building.py", "soda_hall and memory", {}),
+    "retention": ("test_building.py", "expire", {}),
+    "history": ("test_value_history.py", "", {}),
+    "validation": ("test_validation.py", "", {}),
+    "sizing": ("test_sizing.py", "", {}),
+    "disk": ("test_realistic_load.py", "disk_engine", {"BENCH_ROUNDS": "3"}),
+    "import": ("test_historic_mapping.py", "morph", {"BENCH_ROWS": "100000"}),
+    "streams": ("test_stream_fanout.py", "consumer_count", {"MODES": "plain,window", "PEERS": "triplewire,mosquitto"}),
+    "filters": ("test_stream_filters.py", "", {}),
+    "endpoint": ("test_remote.py", "routed", {"REMOTE_UPDATES": "150"}),
+    "chat": ("test_chat_latency.py", "two_users and memory", {}),
+    "crowd": (
+        "test_stream_fanout.py",
+        "consumer_count",
+        {"CONSUMERS": "40000", "MODES": "deflate", "PEERS": "triplewire"},
+    ),
+    "compression": ("test_compression_levels.py", "", {}),
+    "relays": ("test_overlay_simulation.py", "region_aware or fail", {}),
+}
+
+
+def run_benchmark(name):
+    """Run one benchmark, and return whether it passed."""
+    file, selection, variables = BENCHMARKS[name]
+    print(f"\n===== {name} =====", flush=True)
+    command = [sys.executable, "-m", "pytest", "-s", "-q", "--timeout=3600", str(FOLDER / file), "-k", selection]
+    environment = {f"TRIPLEWIRE_{key}": value for key, value in variables.items()} | dict(os.environ)
+    return subprocess.run(command, env=environment, check=False).returncode == 0
+
+
+def main(names):
+    if unknown := [name for name in names if name not in BENCHMARKS]:
+        sys.exit(f"unknown benchmarks: {', '.join(unknown)}; choose from {', '.join(BENCHMARKS)}")
+    if failed := [name for name in names or BENCHMARKS if not run_benchmark(name)]:
+        sys.exit(f"failed benchmarks: {', '.join(failed)}")
+
+
+if __name__ == "__main__":
+    main(sys.argv[1:])
