@@ -46,6 +46,13 @@ exclude_docs: |
   hooks/
   examples/
 
+# These pages only keep the addresses of merged pages working.
+not_in_nav: |
+  /use/state-or-events.md
+  /use/rdflib.md
+  /run/registry.md
+  /reference/relay-threats.md
+
 hooks:
   - docs/hooks/documents.py         # shows SECURITY.md and CHANGELOG.md as pages, and adapts links that leave docs/
 
@@ -79,12 +86,14 @@ nav:
   - index.md
   - Start:
       - install.md
-      - tutorial.md
-      - concepts.md
       - building.md
-  - Use:
+      - concepts.md
+      - use/web-interface.md
+      - use/dashboards.md
+      - use/from-sepa.md
+      - use/from-ztreamy.md
+  - Subscribe to queries:
       - use/subscriptions.md
-      - use/state-or-events.md
       - use/time.md
       - use/inference.md
       - use/validation.md
@@ -94,27 +103,25 @@ nav:
       - use/geofences.md
       - use/rdf-1.2.md
       - use/query-cost.md
+  - Write a client:
+      - tutorial.md
       - use/python.md
       - use/fastapi.md
       - use/javascript.md
-      - use/rdflib.md
       - use/notebooks.md
       - use/jsap.md
-      - use/streams.md
+      - use/agents.md
+  - Connect other systems:
       - use/integrations.md
       - use/device-messages.md
       - use/webhooks.md
       - use/mqtt.md
       - use/kafka.md
+      - use/streams.md
       - use/import.md
       - use/spark.md
       - use/archive.md
-      - use/web-interface.md
-      - use/dashboards.md
-      - use/agents.md
-      - use/from-sepa.md
-      - use/from-ztreamy.md
-  - Run:
+  - Run a broker:
       - run/service.md
       - run/stores.md
       - run/proxies.md
@@ -128,7 +135,6 @@ nav:
       - run/followers.md
       - run/kafka.md
       - run/relays.md
-      - run/registry.md
   - Reference:
       - reference/sparql.md
       - reference/http.md
@@ -136,6 +142,7 @@ nav:
       - reference/stream-protocol.md
       - reference/settings.md
       - reference/command-line.md
+      - reference/connectors.md
       - reference/jsap.md
       - reference/mapping.md
       - reference/python.md
@@ -143,6 +150,5 @@ nav:
       - reference/performance.md
       - reference/troubleshooting.md
       - reference/relays.md
-      - reference/relay-threats.md
       - Security guarantees: reference/security.md
       - changelog.md
