@@ -308,7 +308,7 @@ def _ensure_private_folder(path: Path) -> None:
 def _restrict_file_mode_to_owner(path: Path, mode: int) -> None:
     if path.stat().st_mode & 0o077:
         path.chmod(mode)
-        _log.warning("%s was accessible to other users; its permissions are now restricted", path)
+        _log.warning("restricted %s to its owner, because it holds keys; other users had access to it until now", path)
 
 
 def _load_key(path: Path, created: float) -> SigningKey:

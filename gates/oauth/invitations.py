@@ -74,7 +74,7 @@ class InvitationEndpoints:
         name = _validate_name(request.query_params.get("name"))
         client = await self._find_client(name)
         if client is None or Invitation.parse(client.secret_hash) is None:
-            raise NotFound(f"nobody named {name!r} is invited")
+            raise NotFound(f"there is no invitation for {name!r}")
         await self._server.revoke_client(name, readmit=False)
         log.info("%s revoked the invitation of %r", administrator, name)
         return Response(status_code=204)

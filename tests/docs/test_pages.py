@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 from browser.actions import accept_invitation, choose_file, click_button, select_tab
+from browser.audit import save_screenshots
 from browser.dashboards import choose_action, save_dialog, table_rows, tile
 from playwright.sync_api import expect
 from reference import GENERATED_PAGES
@@ -61,6 +62,7 @@ def _save_dashboard_and_acknowledge(page, block):
     _expect_live_tiles(page)
     alarms = table_rows(page, "Alarms to acknowledge")
     expect(alarms).to_contain_text(["C180"])
+    save_screenshots(page, "building")
     click_button(alarms, "Acknowledge")
     click_button(page.get_by_role("dialog"), "Acknowledge")
     expect(alarms).to_have_count(0)
@@ -70,6 +72,7 @@ def _open_shared_dashboard(page, link):
     accept_invitation(page, link)
     page.get_by_role("link", name="Soda Hall", exact=True).click()
     _expect_live_tiles(page)
+    expect(table_rows(page, "Alarms to acknowledge")).to_contain_text(["C300"])
     select_tab(page, "Validation")
     expect(page.get_by_text("The sensor has no setpoint")).to_be_visible()
 
