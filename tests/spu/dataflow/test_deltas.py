@@ -176,26 +176,29 @@ def test_join_agrees_with_full_evaluation_when_a_subject_has_too_many_quads_to_c
 
 
 @pytest.mark.parametrize(
-    ("pattern", "stored", "inserted", "max_lookups"),
+    ("pattern", "stored", "inserted", "max_lookups", "max_quads"),
     [
-        ("?s :p ?o ; :q ?x ; :r ?y", [], ":a :p 1 ; :q 1 ; :r 1", 3),
-        ("?s :p ?o ; :q ?x ; :r ?y", [":a :p 1 ; :q 1"], ":a :r 1", 2),
-        ("?s :p ?o ; :q ?x", [f":a :wide {number}" for number in range(1000)], ":a :p :b ; :q :b", 2),
-        ("?s :p ?o . ?o :q ?x", [":b :q :c"], ":a :p :b", 1),
+        # For a subject that gets several quads, one further lookup checks whether it has others.
+        ("?s :p ?o ; :q ?x ; :r ?y", [], ":a :p 1 ; :q 1 ; :r 1", 4, 6),
+        ("?s :p ?o ; :q ?x ; :r ?y", [":a :p 1 ; :q 1"], ":a :r 1", 2, 2),
+        ("?s :p ?o ; :q ?x", [f":a :wide {number}" for number in range(1000)], ":a :p :b ; :q :b", 3, 5),
+        ("?s :p ?o . ?o :q ?x", [":b :q :c"], ":a :p :b", 1, 1),
         (
             "?x a :C . ?y a :C . ?x :p ?y . ?y :q ?z",
             [":n1 :p :n2", *(f":n{n} a :C" for n in range(100))],
             ":n2 :q :c",
             3,
+            3,
         ),
     ],
     ids=["new subject", "known subject", "wide subject", "two subjects", "large class"],
 )
-def test_join_reads_only_the_quads_of_the_changed_row(pattern, stored, inserted, max_lookups):
+def test_join_reads_only_the_quads_of_the_changed_row(pattern, stored, inserted, max_lookups, max_quads):
     core = CountingCore(stored)
     core.subscribe(f"SELECT * {{ {pattern} }}")
     assert core.count_changes(f"INSERT DATA {{ {inserted} }}") == (1, 0)
-    assert core.store.quads_read <= core.store.lookups <= max_lookups
+    assert core.store.lookups <= max_lookups
+    assert core.store.quads_read <= max_quads
     assert core.store.evaluations == 0
 
 
