@@ -116,5 +116,5 @@ def test_large_file_shows_the_commands_with_its_name_quoted(page, broker):
     draft, load = map(
         shlex.split, open_file(page, name, bytes(6 << 20)).get_by_label("Commands").inner_text().splitlines()
     )
-    assert draft == ["triplewire", "history", "draft", name, "--out", "mapping.toml"]
+    assert draft == ["triplewire", "import", "draft", name, "--out", "mapping.toml"]
     assert load == ["triplewire", "import", name, "--mapping", "mapping.toml", "--url", broker.http]
