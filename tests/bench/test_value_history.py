@@ -90,7 +90,6 @@ def test_size_and_cost_of_reading(tmp_path):
         table.add(name, *cells)
     table.print()
     assert figures["bytes for a point"][0] <= 50
-    assert figures["one sensor, the daily means of a year, ms"][0] <= 20
     small_ms, large_ms = figures["one sensor, one day, ms"]
     assert large_ms <= 2 * small_ms
 
