@@ -84,7 +84,7 @@ class _Link(NamedTuple):
 class TriggerChain:
     """The triggers whose runs have caused one another, starting after a client's update or a clock tick."""
 
-    _links: Mapping[str, _Link] = field(default_factory=dict)
+    _links: Mapping[str, _Link] = field(default_factory=dict)  # in the order of each trigger's latest run
 
     def find_looping_rows(
         self, name: str, max_depth: int, rows: list[Row], match_quads: QuadMatcher, now_ns: int
@@ -99,23 +99,27 @@ class TriggerChain:
         return looping
 
     def describe_loop(self, name: str, max_depth: int) -> str:
-        """Say why the trigger `name` is stopped for some solutions."""
+        """Say why the trigger `name` is stopped for some solutions, and name the other triggers of its loop."""
         if policy := self._links[name].undone_by:
             return f"it writes times that retention.{policy} deletes at once, which makes it run again"
-        return f"it caused itself {max_depth} times in a row without progress (triggers.{name}.max_depth)"
+        names = list(self._links)
+        others = ", ".join(f"triggers.{other}" for other in names[names.index(name) + 1 :])
+        route = f" through {others}" if others else ""
+        return f"it caused itself{route} {max_depth} times in a row without progress (triggers.{name}.max_depth)"
 
     def add_runs(
         self, name: str, rows: list[Row], inserted: Iterable[Quad], match_quads: QuadMatcher, now_ns: int
     ) -> TriggerChain:
         """Return the chain for the effects of runs that are about to insert these quads."""
-        link = self._links.get(name)
+        links = dict(self._links)
+        link = links.pop(name, None)
         if link is None:
             link = _Link(1)
         else:
             cycle = link.cycle or _Cycle()
             has_progress = cycle.record_runs(cycle.measure(row, match_quads, now_ns) for row in rows)
             link = _Link(1 if has_progress else link.depth + 1, cycle)
-        links = {**self._links, name: link}
+        links[name] = link
         if cycles := [link.cycle for link in links.values() if link.cycle is not None]:
             terms: set[Any] = {term for quad in inserted for term in quad} - {DefaultGraph()}
             made_up = [term for term in terms if not is_term_stored(term, match_quads)]

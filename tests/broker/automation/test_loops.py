@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 from support.automation import READER_PROCESSES, AutomatedBroker, retention, triggers
 from support.clocked import time_literal
@@ -66,6 +68,14 @@ def test_trigger_that_only_observes_a_loop_of_two_others_is_not_stopped():
         broker.update("INSERT DATA { :a a :A }")
         assert not state(broker)["stopped"]
         assert broker.core.health()["triggers"]["stopped"] == 1
+
+
+def test_error_names_the_triggers_of_the_loop_but_not_the_one_that_started_it():
+    move = "DELETE { ?s a :%s } INSERT { ?s a :%s } WHERE { ?s a :%s }"
+    others = triggers(start=move % tuple("SAS"), second=move % tuple("ABA"), third=move % tuple("BCB"))
+    with AutomatedBroker(triggers=others | shallow(move % tuple("CAC"))) as broker:
+        broker.update("INSERT DATA { :a a :S }")
+        assert re.findall(r"triggers\.(\w+)", state(broker)["trouble"]) == ["second", "third", "t"]
 
 
 def test_loop_in_the_background_is_stopped():
