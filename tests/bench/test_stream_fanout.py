@@ -43,6 +43,7 @@ HEADINGS = (
         "lost",
         "twice",
         "reordered",
+        "orders",
         "generator us",
         "idle ms/s",
         "post p95 ms",
@@ -95,7 +96,7 @@ def measure_all(consumers, rate, items):
             *(record[name] for name in ("peer", "mode", "processes", "us_a_delivery")),
             record["us_a_delivery"] / ours["us_a_delivery"] if ours else None,
             *(record[name] for name in ("p50_ms", "p95_ms", "p99_ms", "kb_a_consumer", "bytes_a_delivery")),
-            *(record[name] for name in ("lost", "twice", "reordered")),
+            *(record[name] for name in ("lost", "twice", "reordered", "orders")),
             record["generator_cpu_s"] / max(1, record["deliveries"]) * 1e6,
             record["idle_ms_a_s"],
             *(record["publisher"]["post_p95_ms"], record["others_cpu_s"]),
@@ -105,13 +106,14 @@ def measure_all(consumers, rate, items):
 
 
 def delivery_faults(record):
-    """Return a description of each lost, duplicate or disconnected count in a record."""
+    """Describe the lost, duplicate and reordered events in a record, and consumers that were cut off or disagree."""
     assert record["joined"] == record["consumers"], record["refused"]
     assert record["publisher"]["answered"] == record["items"], record["publisher"]
+    expected_counts = {"lost": 0, "twice": 0, "reordered": 0, "cut": 0, "orders": 1}
     return [
         f"{record['peer']}, {record['mode']}: {record[what]} {what}"
-        for what in ("lost", "twice", "cut")
-        if record[what]
+        for what, count in expected_counts.items()
+        if record[what] != count
     ]
 
 

@@ -45,10 +45,9 @@ class StreamState:
     __slots__ = (
         "framing",
         "hash",
-        "last",
         "last_step",
+        "order",
         "received_bytes",
-        "reordered",
         "seen",
         "steps",
         "tail",
@@ -61,8 +60,8 @@ class StreamState:
         self.received_bytes = 0
         self.tail = b""
         self.seen = 0  # a bit for each number
-        self.twice = self.reordered = 0
-        self.last = -(10**9)
+        self.twice = 0
+        self.order: tuple[int, ...] = ()  # the numbers as they first arrived
         self.steps: dict[bytes, Step] = {}
         self.last_step = NO_STEP
 
@@ -127,19 +126,13 @@ class StateCache:
 
 
 def _record_numbers(state: StreamState, target: StreamState, numbers: list[int]) -> None:
-    target.seen, target.twice, target.reordered, target.last = (
-        state.seen,
-        state.twice,
-        state.reordered,
-        state.last,
-    )
+    target.seen, target.twice, target.order = state.seen, state.twice, state.order
     for number in numbers:
         if target.seen & _bits(range(number, number + 1)):
             target.twice += 1
-        elif number < target.last:
-            target.reordered += 1
+        else:
+            target.order += (number,)
         target.seen |= _bits(range(number, number + 1))
-        target.last = max(target.last, number)
 
 
 def _bits(numbers: range) -> int:
@@ -219,13 +212,17 @@ class Crowd:
             self._state_cache.forget(set(self._states.values()))
 
     def missing(self, wanted: range) -> dict[str, int]:
-        """Count the lost, duplicate and reordered events of all consumers, including disconnected ones."""
-        numbers, counts = _bits(wanted), Counter(lost=0, twice=0, reordered=0)
+        """Count the lost and duplicate events of all consumers, including disconnected ones."""
+        numbers, counts = _bits(wanted), Counter(lost=0, twice=0)
         for state, count in Counter([*self._states.values(), *self._disconnected]).items():
             counts["lost"] += count * (numbers & ~state.seen).bit_count()
             counts["twice"] += count * state.twice
-            counts["reordered"] += count * state.reordered
         return {**counts, "cut": len(self._disconnected)}
+
+    def list_orders(self, wanted: range) -> list[tuple[int, ...]]:
+        """Return the distinct orders in which the connected consumers have received the wanted events."""
+        states = set(self._states.values())
+        return sorted({tuple(number for number in state.order if number in wanted) for state in states})
 
     def close(self) -> None:
         """Close all connections."""

@@ -45,8 +45,13 @@ def _serve(crowd: Crowd) -> None:
         command = json.loads(line) if line else {}
         if "count" not in command:
             if "report" in command:
-                missing = crowd.missing(range(1, command["report"] + 1))
-                emit(**missing, delays=crowd.delays.encode(), deliveries=len(crowd.delays))
+                wanted = range(1, command["report"] + 1)
+                emit(
+                    **crowd.missing(wanted),
+                    orders=crowd.list_orders(wanted),
+                    delays=crowd.delays.encode(),
+                    deliveries=len(crowd.delays),
+                )
             return
         emit(items=crowd.items, bytes=crowd.bytes, consumers=len(crowd), cpu_s=time.process_time())
 

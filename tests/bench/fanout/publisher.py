@@ -3,7 +3,7 @@
 Send times follow a seeded Poisson process. No event waits for an earlier response (an open loop), so a slow server gets
 the same load. The plan has sink, host, port, path, rate and seed. `{"warm": n}` publishes n events immediately,
 numbered from -999. `{"go": n}` publishes events 1 to n on schedule, and replies twice: after the last send, and with
-the response times.
+the response times. The second reply has `spans`: each event's number, and when it was sent and acknowledged.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ class Publisher:
     def __init__(self, sink: Sink, rate: float, seed: int) -> None:
         self._sink, self._rate, self._seed = sink, rate, seed
         self._posts, self._run = Posts(seed), secrets.token_hex(4)
-        self._latencies: list[float] = []
+        self._spans: list[tuple[int, float, float]] = []
         self._errors: list[str] = []
         self._bytes: list[int] = []
         self._warm_up_count = 0
@@ -57,7 +57,7 @@ class Publisher:
 
     async def publish_measured(self, count: int) -> None:
         """Publish the measured events on schedule, and report the timings."""
-        self._latencies, self._bytes = [], []
+        self._spans, self._bytes = [], []
         times, due, late = random.Random(self._seed + 1), time.time() + 0.05, 0.0
         started_at, tasks = due, []
         for number in range(1, count + 1):
@@ -69,9 +69,10 @@ class Publisher:
         await asyncio.sleep(0)
         emit(sent_s=time.time() - started_at)
         await asyncio.wait(tasks, timeout=_RESPONSE_TIMEOUT_S)
-        latencies = sorted(self._latencies)
+        latencies = sorted(ended_at - sent_at for _, sent_at, ended_at in self._spans)
         emit(
             answered=len(latencies),
+            spans=self._spans,
             errors=self._errors[:3],
             mean_bytes=sum(self._bytes) / max(1, len(self._bytes)),
             late_s=late,
@@ -89,7 +90,7 @@ class Publisher:
         started_at = time.perf_counter()
         try:
             await self._sink.publish(make)
-            self._latencies.append(time.perf_counter() - started_at)
+            self._spans.append((number, started_at, time.perf_counter()))
         except (OSError, EOFError) as error:
             self._errors.append(f"item {number}: {error!r}")
 

@@ -8,6 +8,7 @@ processes use from the first measured event until the last is delivered.
 from __future__ import annotations
 
 import json
+import math
 import os
 import time
 from dataclasses import dataclass
@@ -19,6 +20,8 @@ from .histogram import Delays
 from .processes import BUILD, Program, cpu_s, raise_open_file_limit, resident_kb
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from .peers.peer import Address, Mode, Peer
 
 RESULTS = BUILD / "fanout.jsonl"
@@ -89,14 +92,16 @@ class Crowds:
             time.sleep(0.1)
         return counts
 
-    def report(self, items: int) -> tuple[dict[str, int], Delays]:
-        """Return the delivery counts and the delay histogram."""
-        totals, delays = {"lost": 0, "twice": 0, "reordered": 0, "cut": 0, "deliveries": 0}, Delays()
+    def report(self, items: int) -> tuple[dict[str, int], Delays, set[tuple[int, ...]]]:
+        """Return the delivery counts, the delay histogram, and the distinct orders in which the events arrived."""
+        totals, delays = {"lost": 0, "twice": 0, "cut": 0, "deliveries": 0}, Delays()
+        orders: set[tuple[int, ...]] = set()
         for program in self._programs:
             reply = program.ask(report=items)
             delays.merge(Delays.decode(reply["delays"]))
             totals = {name: count + reply[name] for name, count in totals.items()}
-        return totals, delays
+            orders.update(map(tuple, reply["orders"]))
+        return totals, delays, orders
 
     def stop(self) -> None:
         """Stop the consumer processes."""
@@ -144,10 +149,11 @@ def _run_measurement(plan: Plan, address: Address) -> dict[str, Any]:
             totals = _publish(plan, address, crowds, publisher)
         finally:
             publisher.stop()
-        missing, delays = crowds.report(plan.items)
+        missing, delays, orders = crowds.report(plan.items)
     finally:
         crowds.stop()
     deliveries = max(1, missing["deliveries"])
+    spans = totals["publisher"].pop("spans")
     return {
         "peer": plan.peer.name,
         "mode": str(plan.mode),
@@ -161,6 +167,8 @@ def _run_measurement(plan: Plan, address: Address) -> dict[str, Any]:
         "joined": crowds.joined,
         "refused": crowds.refused,
         **missing,
+        "orders": len(orders),
+        "reordered": sum(count_reordered(order, spans) for order in orders),
         **totals,
         "us_a_delivery": totals["server_cpu_s"] / deliveries * 1e6,
         "bytes_a_delivery": totals["bytes"] / deliveries,
@@ -170,6 +178,19 @@ def _run_measurement(plan: Plan, address: Address) -> dict[str, Any]:
         "idle_ms_a_s": idle * 1000,
         "load": os.getloadavg()[0],
     }
+
+
+def count_reordered(order: Iterable[int], spans: Iterable[tuple[int, float, float]]) -> int:
+    """Count the events that arrived after one that was sent later than their own acknowledgment.
+
+    The publisher does not wait for responses, so a server may accept overlapping requests in any order.
+    """
+    times = {number: (sent_at, acknowledged_at) for number, sent_at, acknowledged_at in spans}
+    count, latest_sent_at = 0, -math.inf
+    for sent_at, acknowledged_at in (times[number] for number in order if number in times):
+        count += acknowledged_at < latest_sent_at
+        latest_sent_at = max(latest_sent_at, sent_at)
+    return count
 
 
 def _publish(plan: Plan, address: Address, crowds: Crowds, publisher: Program) -> dict[str, Any]:

@@ -103,7 +103,8 @@ def test_lost_duplicate_and_reordered_events_are_counted(served):
     server.peers[4].close()  # 2 and 3 are lost
     while len(crowd) == 5:
         crowd.round(0.05)
-    assert crowd.missing(range(1, 4)) == {"lost": 3, "twice": 1, "reordered": 1, "cut": 1}
+    assert crowd.missing(range(1, 4)) == {"lost": 3, "twice": 1, "cut": 1}
+    assert crowd.list_orders(range(1, 4)) == [(1, 2, 3), (1, 3), (1, 3, 2)]
     assert len(crowd.delays) == 13
     assert crowd.delays.quantile_ms(1.0) < 5000
 

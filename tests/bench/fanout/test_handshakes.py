@@ -34,7 +34,7 @@ def test_connected_consumers_receive_every_event(name, mode):
         while crowd.items < 15 and time.monotonic() < until:
             crowd.round(0.05)
         publisher.stop()
-        assert crowd.missing(range(-999, -994)) == {"lost": 0, "twice": 0, "reordered": 0, "cut": 0}
+        assert crowd.missing(range(-999, -994)) == {"lost": 0, "twice": 0, "cut": 0}
         crowd.close()
     finally:
         peer.stop()
