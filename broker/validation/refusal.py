@@ -9,18 +9,18 @@ from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.errors import ValidationFailed
 from triplewire.broker.model import QuadDelta, Term
-from triplewire.broker.namespaces import SHACL
 from triplewire.broker.rights import Rights, graph_name_for_rights
 
 from .counts import find_report_source
-from .vocabulary import sh
+from .vocabulary import PATH_TEXT, sh
 
 _MAX_RETURNED_RESULTS = 20
 _MAX_DESCRIBED_RESULTS = 3
 _SEVERITY, _VIOLATION = sh("resultSeverity"), sh("Violation")
-_RETURNED_PROPERTIES = frozenset(
-    map(sh, ("focusNode", "resultPath", "value", "resultMessage", "sourceShape", "sourceConstraintComponent"))
-)
+_RETURNED_NAMES_BY_PROPERTY = {PATH_TEXT: "pathText"} | {
+    sh(name): name
+    for name in ("focusNode", "resultPath", "value", "resultMessage", "sourceShape", "sourceConstraintComponent")
+}
 
 
 def find_refusal(delta: QuadDelta, rights: Rights) -> ValidationFailed | None:
@@ -45,11 +45,8 @@ def find_refusal(delta: QuadDelta, rights: Rights) -> ValidationFailed | None:
         for result, report, source in heapq.nsmallest(_MAX_RETURNED_RESULTS, readable, key=str)
     }
     for quad in delta.inserted:
-        if (
-            quad.predicate in _RETURNED_PROPERTIES
-            and (terms := results.get((quad.subject, quad.graph_name))) is not None
-        ):
-            name = quad.predicate.value.removeprefix(SHACL)
+        name = _RETURNED_NAMES_BY_PROPERTY.get(quad.predicate)
+        if name is not None and (terms := results.get((quad.subject, quad.graph_name))) is not None:
             terms[name] = min(terms.get(name, quad.object), quad.object, key=_rank_message)
     ordered = sorted(results.values(), key=_describe_result)
     examples = "; ".join(map(_describe_result, ordered[:_MAX_DESCRIBED_RESULTS]))

@@ -18,7 +18,7 @@ from .data_graph import StoreReader
 from .interpreter import Result
 from .reachability import find_reachable
 from .shapes import Check, Constraint
-from .vocabulary import FIRST, REST, TYPE, sh
+from .vocabulary import FIRST, PATH_TEXT, REST, TYPE, sh
 
 _CHECK_PROPERTY = NamedNode("urn:triplewire:check")
 _PATH_PROPERTIES = frozenset(
@@ -80,6 +80,8 @@ class ReportGraph:
             path, triples = shape.path.to_rdf(f"p{digest}x")
             yield node, sh("resultPath"), path
             yield from triples
+            if shape.path.predicate is None:
+                yield node, PATH_TEXT, Literal(shape.path.text)
 
     def read_all(self) -> set[Quad]:
         """Return all stored quads."""

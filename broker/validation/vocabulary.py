@@ -13,6 +13,7 @@ FIRST = NamedNode(f"{RDF}first")
 REST = NamedNode(f"{RDF}rest")
 NIL = NamedNode(f"{RDF}nil")
 SUBCLASS_OF = NamedNode(f"{RDFS}subClassOf")
+PATH_TEXT = NamedNode("urn:triplewire:pathText")  # a result's path in SPARQL's syntax, unless it is a single property
 
 
 @cache

@@ -204,9 +204,10 @@ def test_empty_message_custom_severity_and_markup_are_shown_as_text(page, broker
     expect(messages(page)).to_have_text(["No message", MARKUP])
     expect(totals(page)).to_have_text(["1 violation", "Remark: 1 result"])
     expect(rows(open_group(page, "No message"))).to_have_text(["odda"])
-    expect(rows(open_group(page, MARKUP))).to_have_text(["oddPath"])
+    expect(rows(open_group(page, MARKUP))).to_have_text(["odd:a/:b"])
     open_resource(page, f"{EX}odd")
     expect(page.locator(".resource-validation .result-message")).to_have_text(["No message", MARKUP])
+    expect(page.locator(".resource-validation code")).to_have_text([":a/:b"])
     expect(page.locator("main img")).to_have_count(0)
 
 
@@ -390,7 +391,9 @@ def test_soda_hall_shows_the_violations_of_brick(browser, axe):
         violation_count = httpx.get(f"{broker.http}/health").json()["validation"]["violations"]
         select_tab(page, "Validation")
         expect(totals(page).first).to_have_text(f"{violation_count} violations")
-        for summary in page.locator(".message-group summary:has(.error)").all():
+        summaries = page.locator(".message-group summary:has(.error)")
+        expect(summaries.first).to_be_visible()  # the messages have their own subscription, and `all` does not wait
+        for summary in summaries.all():
             summary.click()
         link = page.locator(f'.message-group td:first-child a[title^="{SODA}"]').first
         expect(link).to_be_visible()

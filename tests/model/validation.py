@@ -131,5 +131,6 @@ def _describe_result(report, shape, component, focus, path, value):  # noqa: PLR
     if path is not None and path.startswith("^"):
         yield result, "sh:resultPath", f"{result}/path"
         yield f"{result}/path", "sh:inversePath", path[1:]
+        yield result, "tw:pathText", f'"{path}"'
     elif path is not None:
         yield result, "sh:resultPath", path

@@ -150,6 +150,15 @@ def test_only_new_violations_are_refused(tmp_path):
         assert [broker.health[name] for name in ("violations", "warnings", "refused")] == [1, 2, 1]
 
 
+def test_refusal_spells_out_a_path_unless_it_is_a_single_property(tmp_path):
+    shapes = """:Shape sh:targetClass :Sensor ;
+        sh:property [ sh:path ( [ sh:inversePath :has ] :in ) ; sh:minCount 1 ; sh:message "a" ] ;
+        sh:property [ sh:path :in ; sh:minCount 1 ; sh:message "b" ] ."""
+    with ValidatingBroker(tmp_path, shapes, REFUSE) as broker, pytest.raises(ValidationFailed) as refusal:
+        broker.update("INSERT DATA { :new a :Sensor }")
+    assert [result.get("pathText") for result in refusal.value.results] == [Literal("(^:has)/:in"), None]
+
+
 def test_refusal_lists_twenty_results_and_leaves_the_idempotency_key_unused(tmp_path):
     triples = "".join(f"<{EX}s{number}> <{EX}in> <{EX}hall> .\n" for number in range(30))
     write = GraphStoreWrite(GraphStoreOperation.MERGE, None, triples, idempotency_key="k", request_digest="d")

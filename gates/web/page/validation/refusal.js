@@ -16,12 +16,13 @@ export function createRefusalList(status) {
   const showResults = results => {
     element.hidden = results.length === 0;
     element.replaceChildren(
-      ...results.map(({ focusNode, resultPath, resultMessage, value, graph }) =>
+      ...results.map(({ focusNode, resultPath, pathText, resultMessage, value, graph }) =>
         renderResultItem({
           severity: VIOLATION,
           message: resultMessage,
           resource: focusNode,
           path: resultPath,
+          pathText,
           value,
           graph: graph?.value,
         }),

@@ -13,6 +13,7 @@ export const MAX_RESULTS = 1000;
 export const MAX_BLANK_NODE_TRIPLES = 50;
 const PATH_AND_VALUE = [
   "OPTIONAL { ?result sh:resultPath ?path OPTIONAL { ?path sh:inversePath ?inversePath } }",
+  "OPTIONAL { ?result <urn:triplewire:pathText> ?pathText }",
   "OPTIONAL { ?result sh:value ?value }",
 ];
 
@@ -54,7 +55,7 @@ const groupPattern = ({ severity, message }) =>
 export const buildGroupQuery = (report, messageGroup) =>
   selectFromReports(
     report,
-    "?result ?report ?resource ?path ?inversePath ?value",
+    "?result ?report ?resource ?path ?inversePath ?pathText ?value",
     [groupPattern(messageGroup), ...PATH_AND_VALUE],
     `ORDER BY ?resource ?result LIMIT ${MAX_RESULTS}`,
   );
@@ -70,7 +71,7 @@ export const buildEditableGroupQuery = (report, messageGroup) =>
 export const buildResourceQuery = iri =>
   selectFromReports(
     null,
-    "?result ?message ?report ?severity ?path ?inversePath ?value",
+    "?result ?message ?report ?severity ?path ?inversePath ?pathText ?value",
     [`?result sh:focusNode <${iri}> ; sh:resultSeverity ?severity ; sh:resultMessage ?message .`, ...PATH_AND_VALUE],
     `ORDER BY DESC(?severity = sh:Violation) ?result LIMIT ${MAX_RESULTS}`,
   );

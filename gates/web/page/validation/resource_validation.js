@@ -11,7 +11,7 @@ import { arrangeChildren, keepPreferredLanguage, messageText, renderResultItem }
 import { compareSeverities, severityBadge } from "./severities.js";
 
 const MAX_LISTED_RESULTS = 50;
-const SHOWN_TERMS = ["severity", "message", "report", "inversePath", "value"];
+const SHOWN_TERMS = ["severity", "message", "report", "pathText", "value"];
 
 /** Section with the live results whose focus node is a resource. It is hidden while there are none. */
 export class ResourceValidation {

@@ -1,7 +1,7 @@
 // The parts of a validation result as people read them.
 //
-// A result has the terms `severity` and `message`, and perhaps `resource`, `path`, `inversePath` and `value`. Its
-// `graph` is the IRI of the validated graph, or null for the default graph.
+// A result has the terms `severity` and `message`, and perhaps `resource`, `path`, `inversePath`, `pathText` and
+// `value`. Its `graph` is the IRI of the validated graph, or null for the default graph.
 
 import { languageRank } from "../rdf/labels.js";
 import { renderResourceLink, renderTerm } from "../rdf/term_view.js";
@@ -26,10 +26,10 @@ export function renderNode(term) {
   return term?.value === "" ? el("span", { class: "muted" }, "Empty text") : renderTerm(term);
 }
 
-/** Render the path of a result. The default message spells out a path of several properties. */
-export function renderPath({ path, inversePath }) {
+/** Render the path of a result. A path of several properties is shown in SPARQL's syntax. */
+export function renderPath({ path, inversePath, pathText }) {
   if (inversePath?.type === "uri") return el("span", {}, "inverse of ", renderTerm(inversePath));
-  return path?.type === "bnode" ? el("span", { class: "muted" }, "Path") : renderTerm(path);
+  return pathText ? el("code", { title: pathText.value }, pathText.value) : renderTerm(path);
 }
 
 /** Render a result as an item of a list with the class `result-list`. */
