@@ -10,7 +10,7 @@ import os
 import shutil
 import time
 from concurrent.futures import ThreadPoolExecutor, wait
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Any
 
 import httpx
@@ -204,10 +204,9 @@ def test_ztreamy_consumers_resume_after_a_worker_is_killed(ztreamy: DriverProces
             publish_with_retry(publisher, make_event(number))
             for name in names:
                 assert next_event_ids(ztreamy, name, 1) == [f"e{number}"]
-            for child in psutil.Process(broker.process.pid).children():
-                if "triplewire.gates.stream.workers.worker" in child.cmdline():
-                    child.kill()
-                    break
+            for worker in broker.list_children("triplewire.gates.stream.workers.worker")[:1]:
+                with suppress(psutil.NoSuchProcess):  # the previous round may have killed it
+                    worker.kill()
 
 
 def test_event_relayed_between_two_brokers_by_a_ztreamy_server_keeps_its_body(ztreamy: DriverProcess) -> None:

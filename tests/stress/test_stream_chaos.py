@@ -84,19 +84,13 @@ class StreamProcesses:
     """Main process and stream workers of a broker."""
 
     def __init__(self, broker: RunningBroker) -> None:
+        self._running = broker
         self._broker = psutil.Process(broker.process.pid)
 
     @property
     def workers(self) -> list[psutil.Process]:
         """Worker processes that serve consumers."""
-        result = []
-        for child in self._broker.children():
-            try:
-                if "triplewire.gates.stream.workers.worker" in child.cmdline():
-                    result.append(child)
-            except psutil.Error:  # it has just been killed
-                continue
-        return result
+        return self._running.list_children("triplewire.gates.stream.workers.worker")
 
     def measure_usage(self) -> tuple[list[float], int]:
         """Return the private memory of each process in MB, main process first, and the total number of open files."""

@@ -11,6 +11,8 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
+import psutil
+
 from .running_program import RunningProgram, start_program
 
 
@@ -68,6 +70,15 @@ class RunningBroker(RunningProgram):
             )
         )
         return cls(*found, http, ws, https, wss, streams, streams_tls)
+
+    def list_children(self, module: str) -> list[psutil.Process]:
+        """Return the broker's living child processes whose command line names a module."""
+        children = []
+        for child in psutil.Process(self.process.pid).children():
+            with contextlib.suppress(psutil.NoSuchProcess):  # it has just ended, or is a zombie
+                if module in " ".join(child.cmdline()):
+                    children.append(child)
+        return children
 
 
 @dataclass

@@ -9,7 +9,6 @@ import time
 import uuid
 from itertools import count, islice
 
-import psutil
 import pytest
 from support.running import RunningBroker
 from support.strict_consumer import LineConsumer, LineJsonConsumer, StrictConsumer
@@ -286,8 +285,7 @@ def test_clients_lose_no_events_when_workers_are_killed(item):
                     break
                 time.sleep(0.02)
             first = [int(items[0].event_id.rpartition("-")[2]) for items in (*delivered, strict.items)]
-            children = psutil.Process(broker.process.pid).children()
-            workers = [each for each in children if any(part.endswith(".worker") for part in each.cmdline())]
+            workers = broker.list_children("triplewire.gates.stream.workers.worker")
             for later in range(number + 1, number + 301):
                 publisher.publish(item(later))
                 if later in {number + 100, number + 200}:

@@ -10,7 +10,6 @@ from pathlib import Path
 from zipfile import ZIP_DEFLATED, ZipFile
 
 import httpx
-import psutil
 import pytest
 from support.secured import SecuredBroker
 from support.spreadsheets import write_spreadsheet
@@ -113,8 +112,7 @@ def test_archive_that_unpacks_to_a_huge_file_is_refused(sparql, tmp_path):
 
 def test_broker_answers_while_a_file_is_read_and_stops_reading_when_the_client_leaves(sparql, broker):
     def list_readers():
-        children = psutil.Process(broker.process.pid).children()
-        return [child for child in children if child.is_running() and "historic.upload" in " ".join(child.cmdline())]
+        return broker.list_children("historic.upload")
 
     url = httpx.URL(broker.http)
     with socket.create_connection((url.host, url.port)) as connection:
