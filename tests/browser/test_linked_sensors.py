@@ -63,6 +63,13 @@ def test_room_shows_the_live_value_of_its_sensor(page, empty_broker, model):
     assert_incremental(empty_broker)
 
 
+@pytest.mark.parametrize(("kind", "heading"), [("Sensor", "Sensors"), ("Setpoint", "Sensors and setpoints")])
+def test_heading_says_if_a_card_is_a_setpoint(page, empty_broker, kind, heading):
+    insert(empty_broker, f"hq:s a brick:Temperature_{kind} ; brick:isPointOf hq:room ; hq:value 22")
+    open_resource(page, "room")
+    expect(page.get_by_role("region", name="Sensors").get_by_role("heading")).to_have_text(heading)
+
+
 def test_card_keeps_its_decimal_places_and_never_rounds(page, empty_broker):
     insert(empty_broker, "hq:s brick:isPointOf hq:room ; hq:value 19.9")
     open_resource(page, "room")

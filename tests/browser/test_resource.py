@@ -102,6 +102,19 @@ def test_history_is_found_by_the_shape_of_the_data(page, empty_broker, shape):
     assert_incremental(empty_broker)
 
 
+@pytest.mark.parametrize(
+    ("name", "is_shown"),
+    [
+        *((name, True) for name in ("time", "hasTimestamp", "resultTime", "measuredAt", "last_update", "dateObserved")),
+        *((name, False) for name in ("aboveSince", "batteryChangedAt", "nextServiceDate", "alarmTime", "attachedOn")),
+    ],
+)
+def test_value_has_only_a_time_that_says_when_it_was_measured(page, empty_broker, name, is_shown):
+    insert_readings(empty_broker, f"hq:s hq:value VALUE ; hq:{name} TIME", [7])
+    open_resource(page, "s")
+    expect(present_values(page)).to_have_text(["7 2020-05-01 12:00:07" if is_shown else "7"])
+
+
 def test_history_appears_when_it_is_stored_with_one_series_for_each_property(page, empty_broker):
     template = "hq:s brick:hasUnit unit:PPM ; brick:lastKnownValue [ brick:value VALUE ; brick:timestamp TIME ]"
     insert_readings(empty_broker, template, [7])

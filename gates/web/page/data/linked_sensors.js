@@ -26,13 +26,14 @@ export class LinkedSensors {
   constructor(iri) {
     this.iri = iri;
     this.cardsByIri = new Map();
+    this.heading = el("h3", {}, "Sensors");
     this.note = el("span", { class: "muted" });
     this.emptyNote = el("span", { class: "muted" });
     this.list = el("ul");
     this.element = el(
       "section",
       { class: "linked-sensors", "aria-label": "Sensors", hidden: true },
-      el("div", { class: "tools" }, el("h3", {}, "Sensors"), this.note, this.emptyNote),
+      el("div", { class: "tools" }, this.heading, this.note, this.emptyNote),
       this.list,
     );
   }
@@ -80,6 +81,7 @@ export class LinkedSensors {
     [...this.cardsByIri.values()].forEach(({ element }, index) => {
       if (this.list.children[index] !== element) this.list.insertBefore(element, this.list.children[index] ?? null);
     });
+    setText(this.heading, sensors.some(({ isSetpoint }) => isSetpoint) ? "Sensors and setpoints" : "Sensors");
     this.element.hidden = sensors.length === 0;
     this.foldEmptyCards();
   }

@@ -13,6 +13,13 @@ import { buildLatestReadingQuery, buildSeriesQuery, buildValueQuery } from "./re
 import { MAX_SERIES, isNumberRow, isTimeRow, isUnitRow } from "./series_discovery.js";
 import { SteadyDecimals } from "./steady_decimals.js";
 
+// The local names of a time that says when the resource's values were measured. Any other time, such as the start of an
+// alarm or the last battery change, would make a fresh value look old.
+const VALUE_TIME_NAME =
+  /^(has|last|date|_)*(result|phenomenon|observ|measur|read|record|report|sampl|updat|modif|chang|generated|value|seen|(time|date|at|ts|when)$)|time_?stamp$/i;
+
+const isValueTimeRow = row => isTimeRow(row) && VALUE_TIME_NAME.test(row.property.value.replace(/^.*[#/:]/, ""));
+
 /** Return the unit among the rows of a resource's properties, if there is exactly one. */
 export function findOwnUnit(rows) {
   const units = rows.filter(isUnitRow).map(({ value }) => value);
@@ -120,7 +127,7 @@ export function findOwnValues(rows) {
     .filter(column => column.every(({ value }) => value.value === column[0].value.value))
     .map(([row]) => row);
   const [time] = rows
-    .filter(isTimeRow)
+    .filter(isValueTimeRow)
     .map(({ value }) => value)
     .sort((a, b) => termToTimestamp(b) - termToTimestamp(a));
   return numbers.slice(0, MAX_SERIES).map(({ property, value }) => {

@@ -46,7 +46,7 @@ const hasClass = (variable, regex) => exists(`${variable} a ?class FILTER(${matc
 /**
  * Fetch the sensors of a resource, given the results of `fetchLinks`. Those with values come first.
  *
- * Each is { iri, holder, hasValue, hasReadings }. `holder` is the IRI of the holder, or undefined for a neighbor.
+ * Each is { iri, holder, hasValue, hasReadings, isSetpoint }. `holder` is the holder's IRI, or undefined for a neighbor.
  */
 export async function discoverSensors(iri, allLinks, signal) {
   const links = allLinks.filter(
@@ -89,10 +89,11 @@ async function selectSensors(iris, signal) {
   const valuePattern = `?sensor ?property ?value
     FILTER(isLiteral(?value) && ${matches("?property", VALUE_PROPERTY)} && !${matches("?property", LIMIT_PROPERTY)})`;
   const rows = await selectRows(
-    `${PREFIXES} SELECT ?sensor ?hasValue ?hasReadings {
+    `${PREFIXES} SELECT ?sensor ?hasValue ?hasReadings ?isSetpoint {
       VALUES ?sensor { ${iris.map(iri => `<${iri}>`).join(" ")} }
       BIND(${exists(`?sensor ${READING_PATH} ?reading`)} AS ?hasReadings)
       BIND(${exists(valuePattern)} AS ?hasValue)
+      BIND(${hasClass("?sensor", /setpoint$/)} AS ?isSetpoint)
       FILTER(?hasValue || ?hasReadings || ${hasClass("?sensor", SENSOR_CLASS)})
       FILTER(!${hasClass("?sensor", /(observation|measurement)$/)})
     } ORDER BY DESC(?hasValue || ?hasReadings) ?sensor`,
@@ -100,9 +101,10 @@ async function selectSensors(iris, signal) {
   );
   return rows
     .filter(({ sensor }) => sensor)
-    .map(({ sensor, hasValue, hasReadings }) => ({
+    .map(({ sensor, hasValue, hasReadings, isSetpoint }) => ({
       iri: sensor.value,
       hasValue: hasValue.value === "true",
       hasReadings: hasReadings.value === "true",
+      isSetpoint: isSetpoint.value === "true",
     }));
 }
