@@ -199,6 +199,14 @@ def test_blank_focus_node_shows_its_triples(page, axe):
     expect(page.locator(".resource-view h2")).to_have_text("shed")
 
 
+def test_end_of_a_long_name_is_visible_on_a_phone(browser, broker):
+    update(broker, "DROP ALL ; INSERT DATA { :temperature_sensor_of_hvac_zone_R452 a :Odd }")
+    with open_page(browser, broker.http, "validation", viewport=PHONE) as page:
+        group = open_group(page, MARKUP)
+        expect(rows(group).get_by_text("ne_R452", exact=True)).to_be_in_viewport(ratio=1)
+        expect(rows(group).locator("code")).to_be_in_viewport(ratio=1)
+
+
 def test_empty_message_custom_severity_and_markup_are_shown_as_text(page, broker):
     update(broker, "DROP ALL ; INSERT DATA { :odd a :Odd }")
     expect(messages(page)).to_have_text(["No message", MARKUP])

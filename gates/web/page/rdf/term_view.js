@@ -1,6 +1,7 @@
 // RDF terms as people read them: resources by their label or local name, strings without quotes, and times in the
 // local zone. The exact term is in the tooltip.
 
+import { setCuttableText } from "../charts/text.js";
 import { showDialog } from "../ui/dialog.js";
 import { button, el } from "../ui/dom.js";
 import { formatDateTime } from "../ui/format.js";
@@ -74,6 +75,15 @@ export function renderResourceLink(iri) {
       },
       link,
     );
+  return link;
+}
+
+/** Render a link to a resource's page, whose text is cut in the middle if it has too little room. */
+export function renderCuttableLink(term) {
+  const link = el("a", { class: "resource", href: resourceHref(term.value), title: term.value });
+  const showName = () => setCuttableText(link, termText(term));
+  showName();
+  requestLabel(term.value, showName, link);
   return link;
 }
 

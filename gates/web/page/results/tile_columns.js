@@ -1,10 +1,8 @@
 // The columns of a table in a tile. Unlike the exact values of the Query view, they are made to be read at a glance.
 
 import { classifyColumns } from "../charts/columns.js";
-import { setCuttableText } from "../charts/text.js";
 import { ValueFormat, chooseDecimals, renderLimitSign } from "../charts/value_format.js";
-import { requestLabel } from "../rdf/labels.js";
-import { renderTerm, resourceHref, termText } from "../rdf/term_view.js";
+import { renderCuttableLink, renderTerm, termText } from "../rdf/term_view.js";
 import { serializeTerm, termToNumber } from "../rdf/terms.js";
 import { el } from "../ui/dom.js";
 
@@ -57,12 +55,4 @@ function renderText(term) {
   element.classList.add("cell-text");
   element.style.setProperty("--characters", element.textContent.length); // limits how narrow the column can get
   return element;
-}
-
-function renderCuttableLink(term) {
-  const link = el("a", { class: "resource", href: resourceHref(term.value), title: term.value });
-  const showName = () => setCuttableText(link, termText(term));
-  showName();
-  requestLabel(term.value, showName, link);
-  return link;
 }

@@ -2,7 +2,7 @@
 
 import { queryParameters } from "../query/query_route.js";
 import { findReportSource } from "../rdf/derived_graphs.js";
-import { renderResourceLink, shortName } from "../rdf/term_view.js";
+import { renderCuttableLink, renderResourceLink, shortName } from "../rdf/term_view.js";
 import { QueryResults } from "../results/query_results.js";
 import { createProblemNotice } from "../results/results_status.js";
 import { button, el, pluralize, setText } from "../ui/dom.js";
@@ -99,6 +99,7 @@ export class MessageGroup {
 }
 
 function renderFocusNode(row) {
+  if (row.resource.type === "uri") return renderCuttableLink(row.resource);
   if (row.resource.type !== "bnode") return renderNode(row.resource);
   return button("Blank node…", () => showBlankNode(row), { class: "text blank-node-button" });
 }
