@@ -188,5 +188,5 @@ def _describe_data_location(config: Config) -> str:
     if config.journal.kafka:
         return f"in the topic {config.journal.topic} at {config.journal.kafka}, shared with other brokers"
     if config.store.data:
-        return f"in {config.store.data}" + (", queried on disk" if config.store.engine == "disk" else "")
+        return f"in the directory {config.store.data}" + (", queried on disk" if config.store.engine == "disk" else "")
     return "in memory only, and lost when the broker stops (use --data DIR to persist it)"

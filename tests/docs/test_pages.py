@@ -46,12 +46,21 @@ def test_building_tutorial_leads_to_a_shared_dashboard(tmp_path, monkeypatch):
     copy_soda_hall_files(tmp_path)
     monkeypatch.chdir(tmp_path)
     with closing(PageRun(tmp_path)) as tutorial, chromium() as browser:
+        desk = browser.new_page()
         for block in parse_fenced_blocks(TUTORIAL.read_text(encoding="utf-8")):
             tutorial.run(block)
             if block.title == "dashboard.json":
                 with open_page(browser, tutorial.brokers[8000].http, "dashboards") as page:
                     _save_dashboard_and_acknowledge(page, block)
-        _open_shared_dashboard(browser.new_page(), re.findall(r"\S+invitation=\S+", tutorial.read_output())[-1])
+                    desk.goto(page.url)
+                _expect_live_tiles(desk)
+            elif "invite desk" in block.text:
+                _log_in_again(desk, _find_last_invitation(tutorial))
+        _open_shared_dashboard(browser.new_page(), _find_last_invitation(tutorial))
+
+
+def _find_last_invitation(tutorial):
+    return re.findall(r"\S+invitation=\S+", tutorial.read_output())[-1]
 
 
 def _save_dashboard_and_acknowledge(page, block):
@@ -60,12 +69,22 @@ def _save_dashboard_and_acknowledge(page, block):
     save_dialog(page)
     expect(page).to_have_url(re.compile("stored="))
     _expect_live_tiles(page)
+    expect(page.get_by_label("Time range").locator("option:checked")).to_have_text("5 minutes")
     alarms = table_rows(page, "Alarms to acknowledge")
     expect(alarms).to_contain_text(["C180"])
+    page.mouse.move(0, 0)
     save_screenshots(page, "building")
     click_button(alarms, "Acknowledge")
     click_button(page.get_by_role("dialog"), "Acknowledge")
     expect(alarms).to_have_count(0)
+
+
+def _log_in_again(page, link):
+    """Paste an invitation into a tab that was open before the broker required a login."""
+    expect(page.get_by_role("tab", name="Login", selected=True)).to_be_visible()
+    page.goto(link)
+    click_button(page.locator(".invitation"), "Log in")
+    _expect_live_tiles(page)
 
 
 def _open_shared_dashboard(page, link):

@@ -77,7 +77,10 @@ export async function logOut() {
 }
 
 async function startSession(fields) {
-  if (!paths.session) throw new Error("this broker issues no tokens: use a token from its identity provider");
+  if (!paths.session)
+    throw new Error(
+      "this broker issues no tokens: use one from its identity provider, or reload the page if its settings have changed",
+    );
   const grant = await post("start", fields);
   saveValue(PENDING_LOGOUT_KEY, null); // the broker has ended the previous session
   useGrant(grant);

@@ -2,6 +2,8 @@
 //
 // A range is a text, so that it can be stored in a file or a link: "all", or a duration until now, such as "PT24H".
 
+import { pluralize } from "../ui/dom.js";
+
 const [SECOND_MS, MINUTE_MS, HOUR_MS] = [1000, 60_000, 3_600_000];
 export const DAY_MS = 24 * HOUR_MS;
 export const ALL_TIME = "all";
@@ -39,7 +41,16 @@ export function measureRange(range) {
 export function listRanges(selectedRange) {
   const choices = TIME_RANGES.map(({ id, title }) => [id, title]);
   const isUnusual = selectedRange && !choices.some(([id]) => id === selectedRange);
-  return isUnusual ? [...choices, [selectedRange, selectedRange]] : choices;
+  return isUnusual ? [...choices, [selectedRange, describeDuration(selectedRange)]] : choices;
+}
+
+/** Return a duration in words, such as "1 hour 30 minutes" for "PT1H30M". */
+function describeDuration(duration) {
+  const counts = DURATION.exec(duration)?.slice(1).map(Number) ?? [];
+  const parts = ["day", "hour", "minute", "second"].map(
+    (unit, index) => counts[index] && pluralize(counts[index], unit),
+  );
+  return parts.filter(Boolean).join(" ") || duration;
 }
 
 /** Return the shortest round interval, { ms, duration, name }, that divides a span into at most `maxCount` parts. */
