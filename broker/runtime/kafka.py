@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 from collections.abc import Awaitable
 from typing import Any
@@ -111,17 +112,22 @@ async def close_producer(producer: Any) -> None:
     await close_quietly(_CLOSE_TIMEOUT_S, producer.client.close())
 
 
+async def close_admin(admin: Any) -> None:
+    """Close an aiokafka admin client, ignoring errors."""
+    await close_quietly(_CLOSE_TIMEOUT_S, admin.close())
+
+
 async def close_quietly(timeout_s: float, closing: Awaitable[object]) -> None:
-    """Await the closing of a client for at most `timeout_s`, ignoring Kafka and network errors."""
+    """Await the closing of a client for at most `timeout_s`, ignoring Kafka and network errors.
+
+    aiokafka awaits tasks that it has cancelled. It lets their CancelledError escape in some places, and suppresses the
+    caller's in others. This function raises that error exactly if the caller was cancelled meanwhile.
+    """
     task = asyncio.current_task()
     assert task is not None
     cancelling = task.cancelling()
-    try:
+    with contextlib.suppress(KafkaError, OSError, asyncio.CancelledError):
         async with asyncio.timeout(timeout_s):
             await closing
-    except (KafkaError, OSError):
-        pass
-    except asyncio.CancelledError:
-        # aiokafka awaits tasks that it has cancelled, and lets their CancelledError escape.
-        if task.cancelling() > cancelling:
-            raise
+    if task.cancelling() > cancelling:
+        raise asyncio.CancelledError

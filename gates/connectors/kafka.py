@@ -16,7 +16,7 @@ from aiokafka.structs import OffsetAndMetadata
 
 from triplewire.broker.config.connectors import InputConfig, OutputConfig
 from triplewire.broker.config.topic_address import TopicAddress
-from triplewire.broker.runtime.kafka import client_options, close_consumer, close_producer
+from triplewire.broker.runtime.kafka import client_options, close_admin, close_consumer, close_producer
 
 from .events import EVENT_BODY_MEDIA_TYPE, OutputEvent
 from .kafka_backlog import KafkaBacklogTracker
@@ -108,7 +108,7 @@ class KafkaSink:
                 offsets[self._offset_commit_partition].metadata if self._offset_commit_partition in offsets else ""
             )
         finally:
-            await admin.close()
+            await close_admin(admin)
 
     async def _send_transaction(self, producer: AIOKafkaProducer, events: Sequence[OutputEvent]) -> None:
         """Send events in one transaction.

@@ -358,8 +358,10 @@ def test_many_messages_are_shown_a_page_at_a_time(browser, tmp_path):
 @pytest.mark.timeout(600)
 def test_report_with_100_000_results_sends_and_renders_few_rows(browser, tmp_path):
     sensors = " ".join(f":t{number} a :Sensor ." for number in range(100_000))
+    # On a busy machine, the update takes so long that the page would otherwise get a 503 from /health.
+    timeouts = ("limits.update_s=300", "scheduler.timeout_s=300")
     with (
-        run_broker(f"validation.shapes={write_shapes(tmp_path, SENSOR_SHAPE)}", "limits.update_s=300") as broker,
+        run_broker(f"validation.shapes={write_shapes(tmp_path, SENSOR_SHAPE)}", *timeouts) as broker,
         open_page(browser, broker.http, "update") as page,
     ):
         httpx.post(

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+from itertools import count
 from operator import attrgetter
 
 import pytest
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
+from aiokafka.admin import AIOKafkaAdminClient
 
-from triplewire.broker.runtime.kafka import close_quietly
+from triplewire.broker.runtime.kafka import close_admin, close_consumer, close_producer, close_quietly
 
 
 async def test_cancellation_inside_aiokafka_does_not_cancel_the_caller():
@@ -26,6 +29,39 @@ async def test_cancelling_the_close_of_a_kafka_client_raises_cancelled_error():
     closing.cancel()
     with pytest.raises(asyncio.CancelledError):
         await closing
+
+
+async def test_timeout_that_aiokafka_suppresses_does_not_cancel_the_caller():
+    async def close():
+        with contextlib.suppress(asyncio.CancelledError):
+            await asyncio.sleep(60)
+
+    closing = asyncio.create_task(close_quietly(0.01, close()))
+    await asyncio.wait({closing})
+    assert not closing.cancelled()
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize(
+    ("client_class", "close"),
+    [(AIOKafkaConsumer, close_consumer), (AIOKafkaProducer, close_producer), (AIOKafkaAdminClient, close_admin)],
+)
+async def test_cancellation_at_any_step_of_closing_reaches_the_caller(kafka, client_class, close):
+    """Otherwise a broker that is stopped while it takes over would never exit."""
+    for step_count in count(1):
+        client = client_class(bootstrap_servers=kafka.address)
+        await client.start()
+        closing = asyncio.create_task(close(client))
+        for _ in range(step_count):
+            await asyncio.sleep(0)
+        was_running = closing.cancel()
+        await asyncio.wait({closing})
+        await close(client)
+        assert closing.cancelled() == was_running, step_count
+        if not was_running:
+            break
+    assert step_count > 1
 
 
 @pytest.mark.parametrize(
