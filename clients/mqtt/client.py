@@ -121,7 +121,8 @@ class MqttClient(aiomqtt.Client):
         """Disconnect, and close the socket even if the server does not respond."""
         try:
             with contextlib.suppress(aiomqtt.MqttError):
-                await self.__aexit__(None, None, None)
+                # On Python 3.11, aiomqtt loses a cancellation that arrives together with what it is waiting for.
+                await finish_before_cancel(self.__aexit__(None, None, None), 0)
         finally:
             await self._close_socket()
 

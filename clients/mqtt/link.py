@@ -182,7 +182,8 @@ class ReconnectingMqttSubscriber:
                 # Closing a socket with unread data discards the last acknowledgements.
                 # The response to this request shows that the server has read them.
                 with contextlib.suppress(aiomqtt.MqttError):
-                    await client.unsubscribe(_DUMMY_UNSUBSCRIBE_TOPIC)
+                    # A separate task keeps aiomqtt from losing a cancellation, as in `MqttClient.close`.
+                    await finish_before_cancel(client.unsubscribe(_DUMMY_UNSUBSCRIBE_TOPIC), 0)
         finally:
             await client.close()
 
