@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import base64
 import json
+import re
+import zlib
 from contextlib import ExitStack
 
 import httpx
@@ -10,7 +13,7 @@ import pytest
 from browser.actions import choose_file, click_button, post_update, select_tab, set_editor_text
 from browser.dashboards import choose_action, tile, titles
 from playwright.sync_api import expect
-from support.pages import open_page
+from support.pages import open_page, until_handled
 from support.running import RunningBroker
 from support.waiting import wait_until
 
@@ -36,6 +39,11 @@ def export(page):
     return json.loads(saved.value.path().read_bytes())
 
 
+def decode_link(url):
+    encoded = re.search(r"shared=([\w-]+)", url)[1]
+    return json.loads(zlib.decompress(base64.urlsafe_b64decode(f"{encoded}==")))
+
+
 def health(broker):
     return httpx.get(f"{broker.http}/health", timeout=30).json()
 
@@ -59,6 +67,8 @@ def test_tiles_can_be_moved_and_resized_without_subscribing_again_and_survive_a_
     expect(page.get_by_role("button", name="Actions for c")).to_be_focused()
     tile(page, "c").locator(".resize-handle").drag_to(tile(page, "b"), force=True)
     assert health(broker)["subscribes"] == subscribes
+    # The address is updated asynchronously. A reload that overtakes that update shows the previous link's copy.
+    until_handled(page, lambda: decode_link(page.url)["tiles"][0]["width"] == 6)
     page.reload()
     expect(titles(page)).to_have_text(["c", "b", "a"])
     assert [(saved["width"], saved["height"]) for saved in export(page)["tiles"]] == [(6, 2), (4, 4), (4, 4)]
