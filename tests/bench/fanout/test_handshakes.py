@@ -35,6 +35,7 @@ def test_connected_consumers_receive_every_event(name, mode):
             crowd.round(0.05)
         publisher.stop()
         assert crowd.missing(range(-999, -994)) == {"lost": 0, "twice": 0, "cut": 0}
+        assert crowd.list_orders(range(-999, -994)) == [tuple(range(-999, -994))]
         crowd.close()
     finally:
         peer.stop()
