@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from itertools import count
 from operator import attrgetter
 
 import pytest
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
 from aiokafka.admin import AIOKafkaAdminClient
+from support.cancellation import assert_closing_can_be_cancelled
 
 from triplewire.broker.runtime.kafka import close_admin, close_consumer, close_producer, close_quietly
 
@@ -49,19 +49,13 @@ async def test_timeout_that_aiokafka_suppresses_does_not_cancel_the_caller():
 )
 async def test_cancellation_at_any_step_of_closing_reaches_the_caller(kafka, client_class, close):
     """Otherwise a broker that is stopped while it takes over would never exit."""
-    for step_count in count(1):
+
+    async def connect():
         client = client_class(bootstrap_servers=kafka.address)
         await client.start()
-        closing = asyncio.create_task(close(client))
-        for _ in range(step_count):
-            await asyncio.sleep(0)
-        was_running = closing.cancel()
-        await asyncio.wait({closing})
-        await close(client)
-        assert closing.cancelled() == was_running, step_count
-        if not was_running:
-            break
-    assert step_count > 1
+        return client
+
+    await assert_closing_can_be_cancelled(connect, close, closes_again=True)
 
 
 @pytest.mark.parametrize(
