@@ -18,6 +18,7 @@ GraphSet: TypeAlias = frozenset[str] | None
 # Stream names. None means all streams.
 StreamSet: TypeAlias = frozenset[str] | None
 DEFAULT_GRAPH = ""
+_ISSUER_SEPARATOR = "\N{NO-BREAK SPACE}at\N{NO-BREAK SPACE}"  # no client can register a name with these spaces
 
 
 class Scope(Enum):
@@ -135,10 +136,21 @@ def resolve_readable_dataset(
     return tuple(filter(readable_graphs.__contains__, default)), tuple(filter(all_named.__contains__, named))
 
 
+def qualify_client_id(name: str, issuer: str) -> str:
+    """Return a client ID that differs from that of any other issuer's client with the same name."""
+    return f"{name}{_ISSUER_SEPARATOR}{issuer}"
+
+
+def strip_issuer(client_id: str) -> str:
+    """Return a client's name without the issuer that `qualify_client_id` may have added."""
+    return client_id.rsplit(_ISSUER_SEPARATOR, 1)[0]
+
+
 @dataclass(frozen=True, slots=True)
 class Access:
-    """The permissions that a token grants to `client_id`, an OAuth client ID, until the Unix time `expires_at`.
+    """The permissions that a token grants to `client_id` until the Unix time `expires_at`.
 
+    `client_id` is unique among all issuers, and owns the client's quotas, idempotency keys and subscriptions.
     `issuer` and `token_id` are the token's claims of those names (RFC 7519, 4.1).
     """
 
@@ -148,6 +160,11 @@ class Access:
     expires_at: float = math.inf
     issuer: str = ""
     token_id: str = ""
+
+    @property
+    def name(self) -> str:
+        """The client's name as its issuer knows it, for display. Another issuer may use the same name."""
+        return strip_issuer(self.client_id)
 
     def require_scope(self, scope: Scope) -> None:
         """Raise `Forbidden` if the token lacks `scope`."""

@@ -82,6 +82,7 @@ class SecurityConfig:
     secret_kib: int = 19_456
     secret_rounds: int = 2
     provider: str = ""
+    provider_kind: Annotated[str, one_of("", "external", "broker")] = ""
     provider_jwks: str = ""
     provider_ca: str = ""
     provider_audience: str = ""

@@ -28,6 +28,7 @@ from triplewire.broker.rights import (
 )
 from triplewire.broker.text_files import parse_toml
 
+from .provider_kind import ProviderKind
 from .roles import Role
 
 _log = logging.getLogger("triplewire.broker.security")
@@ -45,7 +46,7 @@ _MAX_CACHED_MERGED_PERMISSIONS = 10_000  # the cache lets clients with the same 
 class _ClientPermissionEntry:
     own_permissions: ScopesAndRights
     groups: frozenset[str]
-    is_from_identity_provider: bool
+    is_from_identity_provider: bool | None  # None if the section does not say
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,14 +77,21 @@ class _PermissionTable:
 class Permissions:
     """The operations (scopes), graphs and streams that the permissions file allows each client."""
 
-    def __init__(self, path: Path | None = None, source_graphs: SourceSelections | None = None) -> None:
+    def __init__(
+        self,
+        path: Path | None = None,
+        source_graphs: SourceSelections | None = None,
+        provider_kind: ProviderKind = ProviderKind.EXTERNAL,
+    ) -> None:
         """Load the permissions file, or use the built-in default if `path` is None.
 
         The right to read one of the `source_graphs` extends to the graphs that the broker derives from it.
+        `provider_kind` decides to which issuer's client a section applies.
 
         Raises:
             ConfigError: The file is unreadable or invalid. The message names the offending key.
         """
+        self.provider_kind = provider_kind
         self._path = path
         self._source_graphs = source_graphs or {}
         self._parsed_permissions = _PermissionTable() if path is None else _load_file(path, self._source_graphs)
@@ -117,13 +125,10 @@ class Permissions:
         Args:
             client_id: ID of the client.
             groups: Groups to which an identity provider assigns the client. Unknown groups are ignored.
-            provider: Whether the provider authenticated the client. Entries with `provider = true` apply only
-                to such clients.
+            provider: Whether the provider authenticated the client.
         """
         table = self._parsed_permissions
-        client = table.entries_by_client_id.get(client_id)
-        if client is not None and client.is_from_identity_provider and not provider:
-            client = None
+        client = self._find_entry(client_id, is_provider_token=provider)
         client_groups = table.permissions_by_group.keys() & (
             frozenset(groups) | (client.groups if client else frozenset())
         )
@@ -147,8 +152,20 @@ class Permissions:
 
     def is_listed_for_registration(self, identity: str) -> bool:
         """Return whether the file has an entry for `identity` that lets it register with this broker."""
-        client = self._parsed_permissions.entries_by_client_id.get(identity)
-        return client is not None and not client.is_from_identity_provider
+        return self._find_entry(identity, is_provider_token=False) is not None
+
+    def list_clients_without_issuer(self) -> list[str]:
+        """Return the names of the sections that have no key `provider`."""
+        entries = self._parsed_permissions.entries_by_client_id
+        return [name for name, entry in entries.items() if entry.is_from_identity_provider is None]
+
+    def _find_entry(self, client_id: str, *, is_provider_token: bool) -> _ClientPermissionEntry | None:
+        entry = self._parsed_permissions.entries_by_client_id.get(client_id)
+        if entry is not None and self.provider_kind.applies_section(
+            is_provider_section=bool(entry.is_from_identity_provider), is_provider_token=is_provider_token
+        ):
+            return entry
+        return None
 
 
 def _merge_permissions(parts: list[ScopesAndRights]) -> ScopesAndRights:
@@ -196,8 +213,8 @@ def _parse_client(table: Any, name: str, groups: Mapping[str, ScopesAndRights]) 
     for group in client_groups:
         if group not in groups:
             raise ConfigError(f"{path}.groups: there is no [groups.{group}]")
-    provider = table.get("provider", False)
-    if not isinstance(provider, bool):
+    provider = table.get("provider")
+    if not isinstance(provider, bool | None):
         raise ConfigError(f"{path}.provider must be true or false, not {provider!r}")
     return _ClientPermissionEntry(own_permissions, frozenset(client_groups), provider)
 

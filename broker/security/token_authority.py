@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from triplewire.broker.errors import ConfigError, Unauthorized
-from triplewire.broker.rights import Access, hash_token
+from triplewire.broker.rights import Access, hash_token, qualify_client_id
 
 from .authority import RevocationList
 from .change_notifier import ChangeNotifier
@@ -174,11 +174,17 @@ class TokenAuthority:
                 self._token_cache.popitem(last=False)
         return access
 
+    def _is_from_provider(self, claims: TokenClaims) -> bool:
+        return self._local_token_issuer is None or claims.issuer != self._local_token_issuer.issuer
+
     def _is_revoked(self, claims: TokenClaims) -> bool:
-        return self._revocations.is_revoked(claims.client_id, claims.jti, claims.issued_at)
+        client_id = claims.client_id
+        if self._is_from_provider(claims):  # the revoked clients are this broker's own
+            client_id = qualify_client_id(client_id, claims.issuer)
+        return self._revocations.is_revoked(client_id, claims.jti, claims.issued_at)
 
     def _compute_access(self, claims: TokenClaims) -> TokenAccess:
-        is_from_provider = self._local_token_issuer is None or claims.issuer != self._local_token_issuer.issuer
+        is_from_provider = self._is_from_provider(claims)
         if claims.role is not None:
             allowed_scopes, rights = self._permissions.get_role_scopes_and_rights(claims.role)
         else:
@@ -186,8 +192,14 @@ class TokenAuthority:
                 claims.client_id, claims.groups, provider=is_from_provider
             )
         scopes = allowed_scopes if claims.scopes is None else allowed_scopes & claims.scopes
+        client_id = claims.client_id
+        # A tracker or relay has one issuer, and the stream registry lists publishers by their plain names.
+        if self._local_token_issuer is not None and self._permissions.provider_kind.qualifies_client_id(
+            is_provider_token=is_from_provider
+        ):
+            client_id = qualify_client_id(client_id, claims.issuer)
         return TokenAccess(
-            claims.client_id,
+            client_id,
             scopes,
             rights,
             expires_at=claims.expires_at,

@@ -17,6 +17,7 @@ from triplewire.broker.security.cluster import ClusterAuthority, ClusterSecurity
 from triplewire.broker.security.keys import SigningKeys, SigningKeyStore
 from triplewire.broker.security.permissions import Permissions
 from triplewire.broker.security.provider import IdentityProvider
+from triplewire.broker.security.provider_kind import find_provider_kind, warn_of_unapplied_sections
 from triplewire.broker.security.registration import RegistrationPolicy
 from triplewire.broker.security.secrets import FailedAttemptLimiter, SecretHasher
 from triplewire.broker.security.token_authority import TokenAuthority
@@ -58,8 +59,11 @@ def _open_local_clients_and_keys(config: Config, stack: contextlib.ExitStack) ->
 def _build_access_control(config: Config, stack: contextlib.ExitStack) -> AccessControl:
     security = config.security
     permissions = Permissions(
-        Path(security.permissions) if security.permissions else None, select_source_graphs(config)
+        Path(security.permissions) if security.permissions else None,
+        select_source_graphs(config),
+        find_provider_kind(config),
     )
+    warn_of_unapplied_sections(config, permissions.list_clients_without_issuer())
     cluster = ClusterSecurity(security, config.journal.topic) if security.cluster_key else None
     if cluster is None:
         clients, keys = _open_local_clients_and_keys(config, stack)

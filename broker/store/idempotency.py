@@ -10,13 +10,20 @@ purpose.
 from __future__ import annotations
 
 import logging
+import math
 import time
 from collections.abc import Iterable
 
 from triplewire.broker.config import IdempotencyConfig
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.persistence import PersistentStorage
-from triplewire.broker.errors import JournalDamaged, StoreError, UpdateAlreadyApplied
+from triplewire.broker.errors import (
+    IdempotencyKeyOutOfOrder,
+    IdempotencyKeyReused,
+    JournalDamaged,
+    StoreError,
+    UpdateAlreadyApplied,
+)
 from triplewire.broker.journal.receipts import (
     RECEIPT_CHECKPOINT_FILE_NAME,
     decode_receipt_from_record,
@@ -33,6 +40,7 @@ from triplewire.broker.model import (
     QuadDelta,
     Update,
 )
+from triplewire.broker.rights import strip_issuer
 
 from .receipt_table import IdempotencyReceiptTable
 
@@ -60,6 +68,7 @@ class IdempotencyTracker:
         self._checkpoint_sequence_number: int | None = None  # None until a request has a key
         self._journal_bytes_at_checkpoint = 0  # the journal's `appended_bytes` at the checkpoint
         self._next_checkpoint_retry_at = 0.0
+        self._first_own_sequence_number = math.inf  # of the first receipt that this process has written
         if dataset.persistent_storage is not None:
             self._load_receipts(dataset.persistent_storage)
 
@@ -71,12 +80,26 @@ class IdempotencyTracker:
             IdempotencyKeyReused, IdempotencyKeyOutOfOrder: The request must not be applied under this key.
         """
         receipt = self._receipts.find(request.sender_client_id, request.idempotency_key, request.request_digest)
+        receipt = receipt or self._find_receipt_without_issuer(request)
         if receipt is not None:
             raise UpdateAlreadyApplied(
                 receipt.journal_sequence_number if receipt.has_changed_dataset else None,
                 receipt.was_graph_created,
                 receipt.created_graph_iri,
             )
+
+    def _find_receipt_without_issuer(self, request: Update | GraphStoreWrite) -> IdempotencyReceipt | None:
+        """Return the receipt of the same request from version 0.3.0, which stored a sender without its issuer."""
+        name = strip_issuer(request.sender_client_id)
+        if name == request.sender_client_id:
+            return None
+        try:
+            receipt = self._receipts.find(name, request.idempotency_key, request.request_digest)
+        except (IdempotencyKeyReused, IdempotencyKeyOutOfOrder):  # the key of another issuer's client
+            return None
+        if receipt is None or receipt.journal_sequence_number >= self._first_own_sequence_number:
+            return None
+        return receipt
 
     def write_with_receipt(
         self, delta: QuadDelta, request: Update | GraphStoreWrite, created_graph: str | None
@@ -106,6 +129,7 @@ class IdempotencyTracker:
                 self._write_checkpoint(dataset.persistent_storage, dataset.last_sequence_number, [])
             dataset.write_delta(delta, encode_receipt_for_record(receipt))
         self._receipts.add(receipt)
+        self._first_own_sequence_number = min(self._first_own_sequence_number, receipt.journal_sequence_number)
 
     def apply_replicated_receipt(self, change: JournalReplayRequest) -> None:
         """Remember the idempotency key of a change that another broker made, or forget it if the change is undone."""

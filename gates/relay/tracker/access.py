@@ -27,6 +27,7 @@ from triplewire.broker.rights import Access, Scope
 from triplewire.broker.security.authority import AllowAllAuthority, Authority, authenticate
 from triplewire.broker.security.permissions import Permissions
 from triplewire.broker.security.provider import IdentityProvider
+from triplewire.broker.security.provider_kind import ProviderKind
 from triplewire.broker.security.token_authority import TokenAuthority
 from triplewire.gates.bearer import parse_bearer_token
 
@@ -200,9 +201,10 @@ def create_tracker_security(security: SecurityConfig) -> TrackerSecurity:
             "or of the"
             " identity provider, whose tokens are accepted here"
         )
+    provider_kind = ProviderKind(security.provider_kind) if security.provider else ProviderKind.BROKER
     guarded = TokenAuthority(
         None,
-        Permissions(Path(security.permissions) if security.permissions else None),
+        Permissions(Path(security.permissions) if security.permissions else None, provider_kind=provider_kind),
         _NoRevocations(),
         IdentityProvider(replace(security, provider=issuer)),
         max_cached_tokens=security.token_cache_size,

@@ -103,6 +103,7 @@ def test_groups_from_the_identity_provider_add_their_permissions_to_the_client(p
     loaded = permissions(
         "[default]\nscopes = ['admin']\n[groups.g]\nscopes = ['query']\nread = ['urn:g']\n"
         "[groups.h]\nscopes = ['update']\nwrite = ['default']\n[clients.a]\nread = ['urn:a']\ngroups = ['g']\n"
+        "provider = true\n"
     )
     assert loaded.get_client_scopes_and_rights("a", ["h", "unknown"], provider=True) == (
         {Scope.QUERY, Scope.UPDATE},

@@ -97,7 +97,7 @@ async def test_identity_provider_token_gets_its_groups_permissions_limited_to_it
     )
     token = provider.token("query subscribe")
     access = await guarded.verify_token(token)
-    assert (access.client_id, access.scopes) == ("app", {Scope.QUERY})
+    assert (access.name, access.scopes) == ("app", {Scope.QUERY})
     assert access.rights == Rights(frozenset({"urn:a", "urn:g"}), frozenset(), frozenset())
     assert access.issuer == provider.issuer
     assert guarded.get_cached_token_access(token) is access
@@ -165,7 +165,7 @@ async def test_provider_tokens_are_cached_only_as_long_as_its_keys(tmp_path, clo
     world.clock.now += 2
     assert guarded.get_cached_token_access(token) is None
     assert guarded.revalidate_access(access) == access
-    assert (await guarded.verify_token(token)).client_id == "user"
+    assert (await guarded.verify_token(token)).name == "user"
     assert provider._public_key_cache.asked == 2
 
 
