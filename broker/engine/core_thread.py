@@ -26,6 +26,7 @@ from triplewire.broker.config import SchedulerConfig
 from triplewire.broker.errors import (
     BrokerError,
     DeadlineExceeded,
+    EndpointError,
     EngineError,
     NotTheJournalWriter,
     Overloaded,
@@ -241,8 +242,8 @@ def call_core_catching_errors(name: str, action: Callable[[], _ResultT]) -> _Res
         return action()
     except BrokerError as error:
         if isinstance(error, EngineError):
-            # A store error, such as a full disk, repeats with every request and needs no traceback.
-            is_bug = not isinstance(error, StoreError)
+            # A full disk or an endpoint that is down is no bug, and needs no traceback.
+            is_bug = not isinstance(error, StoreError | EndpointError)
             log.log(logging.ERROR, "%s failed: %s", name, error, exc_info=is_bug)
         return strip_tracebacks(error)
     except MemoryError:

@@ -14,6 +14,7 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from functools import lru_cache
 
+from .log_output import QueuedWriter, RepetitionFilter, open_nonblocking
 from .tracing import CURRENT_TRACE
 
 # Pass as `extra` to list an INFO line in GET /errors, which otherwise shows only warnings and errors.
@@ -22,6 +23,7 @@ FAILED_REQUEST_LOG_EXTRA = {"is_failure": True}
 _TEXT_FORMAT = "%(asctime)s %(levelname)s %(name)s %(message)s"
 _write_log_text: Callable[[str], object] | None = None  # writes text lines; set by `configure_logging`
 _buffered_lines: deque[tuple[float, str, str, tuple[object, ...]]] = deque()
+_steps_to_finish: list[Callable[[], object]] = []
 
 
 def configure_logging(level: str, log_format: str) -> None:
@@ -31,13 +33,25 @@ def configure_logging(level: str, log_format: str) -> None:
         setattr(logging, name, False)
     setattr(logging, "_srcfile", None)  # noqa: B010 - skips the lookup of the caller's source line
     global _write_log_text  # noqa: PLW0603 - logging is process-wide anyway
-    _write_log_text = None if log_format == "json" else sys.stderr.write
-    handler = logging.StreamHandler(sys.stderr)
+    stream = open_nonblocking(sys.stderr)
+    _write_log_text = None if log_format == "json" else stream.write
+    handler = logging.StreamHandler(stream)
     handler.setFormatter(JsonLinesFormatter() if log_format == "json" else logging.Formatter(_TEXT_FORMAT))
+    repetition_filter = RepetitionFilter()
     handler.addFilter(flush_buffered_log_lines)
-    atexit.register(flush_buffered_log_lines)
+    handler.addFilter(repetition_filter)
+    _steps_to_finish[:] = [flush_buffered_log_lines, repetition_filter.report_omitted_lines]
+    if isinstance(stream, QueuedWriter):
+        _steps_to_finish.append(stream.wait_until_written)
+    atexit.register(finish_log)
     os.register_at_fork(after_in_child=_buffered_lines.clear)
     logging.basicConfig(level=level.upper(), handlers=[handler])
+
+
+def finish_log() -> None:
+    """Write the lines that are buffered, counted or queued. Wait only briefly if nobody reads them."""
+    for step in _steps_to_finish:
+        step()
 
 
 def log_buffered(logger: logging.Logger, message: str, arguments: tuple[object, ...]) -> bool:
