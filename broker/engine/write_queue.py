@@ -25,7 +25,7 @@ from dataclasses import replace
 from functools import partial
 
 from triplewire.broker.config import SchedulerConfig
-from triplewire.broker.errors import BrokerError, TooManyRequests
+from triplewire.broker.errors import BrokerError, ShuttingDown, TooManyRequests
 from triplewire.broker.model import (
     CoreOutputMessage,
     CoreRequest,
@@ -106,7 +106,8 @@ class WriteQueue:
     ) -> asyncio.Future[UpdateResult | None]:
         """Queue a request without checking the capacity, and return the future of its result.
 
-        The lost connection `resumes_from` does not expire while the request waits.
+        The lost connection `resumes_from` does not expire while the request waits. After `stop`, the future raises
+        `ShuttingDown`.
         """
         trace = CURRENT_TRACE.get()
         if trace is not None:
@@ -118,6 +119,9 @@ class WriteQueue:
         return job.result_future
 
     def _submit_job_to_core_thread(self, job: CoreJob, *, bulk: bool = False) -> None:
+        if self.is_stopped:  # no thread would run the job, and its sender would wait forever
+            self._fail_job_future(job, ShuttingDown("the broker is shutting down"))
+            return
         if not self._queued_or_running_job_count:
             self._last_progress_at = time.monotonic()
         self.pending_job_count += 1

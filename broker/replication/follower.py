@@ -26,7 +26,7 @@ from triplewire.broker.config import FollowConfig, PathsConfig
 from triplewire.broker.dataset.copying import apply_deltas, diff_stores
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.engine.scheduler import Scheduler
-from triplewire.broker.errors import BrokerError, BrokerRefused, ClientError, Gone, StoreError
+from triplewire.broker.errors import BrokerError, BrokerRefused, ClientError, Gone, ShuttingDown, StoreError
 from triplewire.broker.journal.feed import (
     JournalFeedParser,
     JournalHeartbeat,
@@ -184,13 +184,15 @@ class Follower:
             await asyncio.sleep(backoff.next_delay_s())
 
     async def run(self, scheduler: Scheduler) -> None:
-        """Replicate the leader's changes until canceled, reconnecting after errors."""
+        """Replicate the leader's changes until canceled or the scheduler is closed. Reconnect after errors."""
         backoff = Backoff(max_s=MAX_RETRY_DELAY_S)
         while True:
             last_received_at = self.replication_state.last_received_at
             try:
                 await self._replicate_or_resync(scheduler)
                 continue
+            except ShuttingDown:
+                return
             except (LeaderUnavailable, ResyncRequired, BrokerError, OSError) as error:
                 self._report_error(str(error))
             except Exception as error:  # a bug must not stop replication silently

@@ -16,7 +16,7 @@ from triplewire.broker.runtime.gc import collect_garbage_periodically, tune_allo
 from triplewire.broker.runtime.system import (
     raise_open_file_limit,
 )
-from triplewire.broker.telemetry.logs import configure_logging
+from triplewire.broker.telemetry.logs import configure_logging, finish_log
 
 log = logging.getLogger("triplewire.broker.programs")
 
@@ -54,11 +54,14 @@ def run(program: AbstractAsyncContextManager[_Program], format_banner: Callable[
     When the program is ready, the lines from `format_banner` are printed to standard output.
     """
     tune_allocator()
-    with (
-        asyncio.Runner(loop_factory=_get_loop_factory()) as runner,
-        contextlib.suppress(asyncio.CancelledError),
-    ):
-        runner.run(_run_until_stopped(program, format_banner))
+    try:
+        with (
+            asyncio.Runner(loop_factory=_get_loop_factory()) as runner,
+            contextlib.suppress(asyncio.CancelledError),
+        ):
+            runner.run(_run_until_stopped(program, format_banner))
+    finally:
+        finish_log()  # before the caller prints an error
 
 
 async def _run_until_stopped(
@@ -70,6 +73,9 @@ async def _run_until_stopped(
     assert main_task is not None
     for signal_number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(signal_number, stop.set)
+    reload_requested = asyncio.Event()
+    loop.add_signal_handler(signal.SIGHUP, reload_requested.set)
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGHUP})  # see `defer_sighup`
 
     async def cancel_startup_on_signal() -> None:
         """Cancel the start when a signal arrives, because the program may wait indefinitely for another server."""
@@ -82,13 +88,25 @@ async def _run_until_stopped(
         cancel_task.cancel()
         tune_garbage_collector()
         collection_task = asyncio.create_task(collect_garbage_periodically())
-        loop.add_signal_handler(signal.SIGHUP, running.reload_certificate_and_permissions)
+        reload_task = asyncio.create_task(_reload_on_request(running, reload_requested))
         for line in format_banner(running):
             print(line, flush=True)  # noqa: T201 - other programs read these lines
         await stop.wait()
         collection_task.cancel()
+        reload_task.cancel()
         log.info("draining")
     log.info("ended")
+
+
+async def _reload_on_request(program: RunningProgram, reload_requested: asyncio.Event) -> None:
+    """Reload after each SIGHUP, including one that arrived during the start."""
+    while True:
+        await reload_requested.wait()
+        reload_requested.clear()
+        try:
+            program.reload_certificate_and_permissions()
+        except Exception:  # the next signal must still work
+            log.exception("the reload failed")
 
 
 def _get_loop_factory() -> Any:

@@ -18,7 +18,7 @@ from triplewire.clients.commands.streams.common import (
     validate_stream_url,
 )
 
-from .serve import build_config_overrides, config_option, config_override_option, explain_ports_in_use
+from .serve import build_config_overrides, config_option, config_override_option, defer_sighup, explain_ports_in_use
 
 C = TypeVar("C", bound="Callable[..., object]")
 
@@ -144,6 +144,7 @@ def relay(
         run_mirror(from_url, to_url, access, state)
 
 
+@defer_sighup()
 def _run_relay(overlay: RelayCommandOptions, access: StreamAccessOptions) -> None:
     """Load the settings and run the relay until it is stopped."""
     from triplewire.broker import config

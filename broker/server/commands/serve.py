@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import signal
 import socket
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
@@ -25,6 +26,16 @@ config_override_option = click.option(
     multiple=True,
     help="Set one setting, as limits.query_s=10.",
 )
+
+
+@contextmanager
+def defer_sighup() -> Iterator[None]:
+    """Keep SIGHUP pending until a server has installed its handler. By default, the signal would end the process."""
+    previous_mask = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGHUP})
+    try:
+        yield
+    finally:
+        signal.pthread_sigmask(signal.SIG_SETMASK, previous_mask)
 
 
 @click.command(epilog=format_examples("triplewire serve --data data"))
@@ -72,6 +83,7 @@ config_override_option = click.option(
 @click.option("--endpoint-jpar", type=click.Path(path_type=Path), help="Read the SPARQL endpoint of a SEPA engine.")
 @click.option("--repair", is_flag=True, help="Set the damaged part of the journal aside, and start without it.")
 @config_override_option
+@defer_sighup()
 def serve(
     config_path: Path | None,
     data: str | None,
@@ -147,6 +159,7 @@ def serve(
 @click.option("--data", metavar="DIR", help="Keep the signing key in this directory.")
 @click.option("--secure", is_flag=True, help="Require a token of relays and consumers.")
 @config_override_option
+@defer_sighup()
 def tracker(
     config_path: Path | None,
     host: str | None,
