@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import logging
 import re
 import time
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, Protocol
 
 from triplewire.broker.config import Config
@@ -29,6 +31,8 @@ if TYPE_CHECKING:
 
     from .cluster import KafkaCluster
     from .histories import BrokerHistories
+
+log = logging.getLogger("triplewire.broker.health")
 
 _MAX_STREAMS_IN_BANNER = 8
 _URL_CREDENTIALS_PATTERN = re.compile(r"//[^/?#]*@")
@@ -59,15 +63,43 @@ class BrokerStatus:
         self._broker = broker
         self._started_at = time.time()
         self._clock_jump_detector = ClockJumpDetector()
+        self._monitoring_errors: dict[Callable[[], Mapping[str, Any]], str] = {}  # by the function that has failed
         self.health_monitor = HealthMonitor(self._find_component_problems)
 
     def health(self) -> dict[str, Any]:
-        """Return the status and counters of the broker, for /health."""
+        """Return the status and counters of the broker, for /health. A part that cannot report is left out."""
+        counters = self._merge_reports(
+            self._report_engine,
+            self._broker.store.health,
+            self._broker.connectors.health,
+            self._report_automation,
+            self._report_histories,
+            self._report_replication,
+            self._report_streams,
+        )
+        if (gate := self._broker.journal_replication_gate) is not None and "journal" in counters:
+            counters["journal"] |= {"followers": gate.follower_count, "followers_behind": gate.max_follower_lag_records}
+        return self.health_monitor.report() | counters
+
+    def _merge_reports(self, *reporters: Callable[[], Mapping[str, Any]]) -> dict[str, Any]:
+        """Merge the results of some functions. A function that raises becomes the problem `monitoring`."""
+        merged: dict[str, Any] = {}
+        for report in reporters:
+            try:
+                merged |= report()
+            except Exception as error:
+                if report not in self._monitoring_errors:
+                    log.exception("a part of the broker cannot report its state")
+                self._monitoring_errors[report] = f"a part of the broker cannot report its state: {error!r:.200}"
+            else:
+                self._monitoring_errors.pop(report, None)
+        return merged
+
+    def _report_engine(self) -> dict[str, Any]:
         broker = self._broker
         scheduler = broker.scheduler
         statistics = broker.scheduler.statistics
-        health: dict[str, Any] = {
-            **self.health_monitor.report(),
+        return {
             "uptime_s": round(time.time() - self._started_at, 1),
             "subscriptions": len(broker.subscriptions) - scheduler.lost_connections.subscription_count,
             "away": scheduler.lost_connections.subscription_count,
@@ -85,20 +117,20 @@ class BrokerStatus:
             "refused": statistics.refused_request_count,
             "failed": statistics.failed_request_count,
         }
-        health |= broker.store.health() | broker.connectors.health()
-        if broker.automation is not None:
-            health |= broker.automation.health()
-        if broker.histories is not None:
-            health |= broker.histories.recorder.health()
-        if broker.journal_replication_gate is not None and "journal" in health:
-            health["journal"]["followers"] = broker.journal_replication_gate.follower_count
-            health["journal"]["followers_behind"] = broker.journal_replication_gate.max_follower_lag_records
-        if broker.follower is not None:
-            health["following"] = broker.follower.health()
-        health["streams"] = broker.streams.health()
-        if (relay_health := broker.streams.relay_health()) is not None:
-            health["relay"] = relay_health
-        return health
+
+    def _report_automation(self) -> dict[str, Any]:
+        return {} if self._broker.automation is None else self._broker.automation.health()
+
+    def _report_histories(self) -> dict[str, Any]:
+        return {} if self._broker.histories is None else self._broker.histories.recorder.health()
+
+    def _report_replication(self) -> dict[str, Any]:
+        return {} if self._broker.follower is None else {"following": self._broker.follower.health()}
+
+    def _report_streams(self) -> dict[str, Any]:
+        streams = self._broker.streams
+        relay_health = streams.relay_health()
+        return {"streams": streams.health()} | ({} if relay_health is None else {"relay": relay_health})
 
     def create_metrics(self) -> BrokerMetrics:
         """Create the Prometheus metrics: the counters of `health`, and histograms of durations."""
@@ -118,39 +150,55 @@ class BrokerStatus:
     def _find_component_problems(self) -> dict[str, str]:
         """Return an error description for each component of the broker that is failing now, by component name."""
         broker = self._broker
-        scheduler = broker.scheduler
-        timeout_s = broker.config.scheduler.timeout_s
-        problems = {
-            "clock": self._clock_jump_detector.describe_jump(),
-            "files": check_file_descriptors(),
-            "streams": broker.streams.describe_first_stream_error(),
-        }
-        if isinstance(broker.store, EmbeddedStore):
-            problems |= broker.store.dataset.health_problems()
-            problems["queries"] = (
-                broker.store.reader_pool.last_start_error if broker.store.reader_pool is not None else ""
-            )
-        else:
-            problems["endpoint"] = broker.store.last_error
-        if scheduler.current_request_seconds() > timeout_s:
-            problems["core"] = f"one request has occupied the core for {scheduler.current_request_seconds():.0f} s"
-        elif scheduler.write_queue_stalled_seconds() > timeout_s:
-            problems["core"] = f"nothing has been answered for {scheduler.write_queue_stalled_seconds():.0f} s"
-        if (
-            broker.follower is not None
-            and (lag_s := broker.follower.replication_state.lag_s) > _MAX_HEALTHY_REPLICATION_LAG_S
-        ):
-            problems["leader"] = f"the local data is {lag_s:.0f} s old: {broker.follower.last_error}"
-        if (relay_health := broker.streams.relay_health()) is not None:
-            problems["trackers"] = relay_health["tracker_trouble"]
-        if broker.cluster is not None:
-            problems |= broker.cluster.health_problems()
-        problems |= broker.connectors.describe_failing_connectors()
+        finders: list[Callable[[], Mapping[str, str]]] = [
+            self._find_system_problems,
+            self._find_stream_problems,
+            self._find_store_problems,
+            self._find_core_problems,
+            self._find_replication_problems,
+            broker.connectors.describe_failing_connectors,
+        ]
         if broker.automation is not None:
-            problems |= broker.automation.health_problems()
+            finders.append(broker.automation.health_problems)
         if broker.histories is not None:
-            problems |= broker.histories.recorder.health_problems()
+            finders.append(broker.histories.recorder.health_problems)
+        problems = self._merge_reports(*finders)
+        problems["monitoring"] = next(iter(self._monitoring_errors.values()), "")
         return {part: reason for part, reason in problems.items() if reason}
+
+    def _find_system_problems(self) -> dict[str, str]:
+        return {"clock": self._clock_jump_detector.describe_jump(), "files": check_file_descriptors()}
+
+    def _find_stream_problems(self) -> dict[str, str]:
+        streams = self._broker.streams
+        relay_health = streams.relay_health()
+        return {
+            "streams": streams.describe_first_stream_error(),
+            "trackers": "" if relay_health is None else relay_health["tracker_trouble"],
+        }
+
+    def _find_store_problems(self) -> dict[str, str]:
+        store = self._broker.store
+        if not isinstance(store, EmbeddedStore):
+            return {"endpoint": store.last_error}
+        reader_error = "" if store.reader_pool is None else store.reader_pool.last_start_error
+        return store.dataset.health_problems() | {"queries": reader_error}
+
+    def _find_core_problems(self) -> dict[str, str]:
+        scheduler = self._broker.scheduler
+        timeout_s = self._broker.config.scheduler.timeout_s
+        if (busy_s := scheduler.current_request_seconds()) > timeout_s:
+            return {"core": f"one request has occupied the core for {busy_s:.0f} s"}
+        if (stalled_s := scheduler.write_queue_stalled_seconds()) > timeout_s:
+            return {"core": f"nothing has been answered for {stalled_s:.0f} s"}
+        return {}
+
+    def _find_replication_problems(self) -> dict[str, str]:
+        follower = self._broker.follower
+        problems = {} if self._broker.cluster is None else self._broker.cluster.health_problems()
+        if follower is not None and (lag_s := follower.replication_state.lag_s) > _MAX_HEALTHY_REPLICATION_LAG_S:
+            problems["leader"] = f"the local data is {lag_s:.0f} s old: {follower.last_error}"
+        return problems
 
 
 def format_startup_banner(config: Config, addresses: ListeningAddresses) -> list[str]:

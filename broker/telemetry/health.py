@@ -34,9 +34,11 @@ HEALTH_COMPONENTS = (
     "outputs",
     "inputs",
     "inference",
+    "validation",
     "triggers",
     "retention",
     "history",
+    "monitoring",
 )
 # Only restarting the process recovers from a failure of this component.
 _COMPONENT_REQUIRING_RESTART = "core"
@@ -63,13 +65,9 @@ class HealthMonitor:
         previous = self._failures_by_component
         now = time.time()
         reasons = self._get_failure_reasons()
-        assert reasons.keys() <= set(HEALTH_COMPONENTS), reasons
         self._failures_by_component = {
-            component: ComponentFailure(
-                previous[component].failing_since if component in previous else now, reasons[component]
-            )
-            for component in HEALTH_COMPONENTS
-            if component in reasons
+            component: ComponentFailure(previous[component].failing_since if component in previous else now, reason)
+            for component, reason in reasons.items()
         }
         for component in self._failures_by_component.keys() - previous.keys():
             log.error("%s: %s", component, reasons[component])
