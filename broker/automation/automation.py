@@ -24,7 +24,7 @@ from triplewire.broker.config import Config
 from triplewire.broker.derived_graphs import DerivedKind
 from triplewire.broker.engine.core import Core
 from triplewire.broker.engine.core_thread import call_core_catching_errors
-from triplewire.broker.errors import BrokerError, NotTheJournalWriter
+from triplewire.broker.errors import BrokerError, NotTheJournalWriter, Overloaded, RequestTooLarge
 from triplewire.broker.model import (
     ClockTick,
     CoreRequest,
@@ -114,7 +114,14 @@ class Automation:
             and not self._recompute_retry.error
         ):
             raise NotTheJournalWriter("this broker is not the writer at the moment; nothing has changed")
-        outcome = self._core.execute_request(request, trace)
+        try:
+            outcome = self._core.execute_request(request, trace)
+        except RequestTooLarge as error:
+            if self._recompute_retry.error:  # the dataset exceeds the limit, not the request, so its sender must retry
+                raise Overloaded(
+                    "the derived graphs cannot be recomputed (see /health); nothing has changed"
+                ) from error
+            raise
         messages = self._runner.receive_request_outcome(outcome)
         if self._term is not self._announced_term:
             self._switch_term()

@@ -6,18 +6,16 @@ import asyncio
 import contextlib
 import logging
 import time
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias
 
 from triplewire.broker.config import Config, LimitsConfig, SchedulerConfig
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.opening import open_dataset
-from triplewire.broker.derived_graphs import DerivedKind
-from triplewire.broker.errors import InvalidSetting, RequestTooLarge, StoreError
+from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.repair import repair as repair_journal
 from triplewire.broker.readers.launchers import DiskStoreReaderProcessLauncher, ForkedReaderProcessLauncher
 from triplewire.broker.readers.pool import ReaderProcessPool
@@ -27,6 +25,7 @@ from triplewire.broker.store.protocol import Store
 from triplewire.gates.tls import ServerCertificate
 
 from . import programs
+from .derivers import start_derivers
 from .ports import ListeningAddresses, bind_http_sockets, open_http_ports, open_websocket_ports
 from .status import format_startup_banner
 from .wiring import Broker, open_access_control
@@ -69,50 +68,11 @@ def open_store(config: Config) -> EmbeddedStore | EndpointStore:
         evaluators = TimeLimitedQueryEvaluator(dataset, pool, limits, scheduler.evaluation_s)
     store = EmbeddedStore(dataset, config.sparql, limits, readers, evaluators, idempotency=config.idempotency)
     try:
-        _start_derivers(store, config)
+        start_derivers(store, config)
     except BaseException:
         store.close()
         raise
     return store
-
-
-def _start_derivers(store: EmbeddedStore, config: Config) -> None:
-    """Give the store what maintains its derived graphs, and make the stored ones agree with the settings."""
-    reasoner = None
-    if config.inference.rules:
-        from triplewire.broker.inference.reasoner import RuleReasoner
-        from triplewire.broker.inference.rules import load_rules
-
-        rules = load_rules(config.inference.rules, config.sparql, config.limits)
-        if not config.follow.url:
-            reasoner = RuleReasoner(rules, store.dataset, config, store.query_evaluator)
-            store.reasoner = store.derivers[DerivedKind.INFERRED] = reasoner
-    if config.validation.shapes:
-        from triplewire.broker.validation.validator import ShapeValidator
-
-        store.validator = ShapeValidator(store.dataset, config, store.query_evaluator)
-        store.derivers[DerivedKind.REPORT] = store.validator
-    # A leader's records include the derived graphs. On Kafka, each new writer recomputes them (`Automation`).
-    if config.follow.url or config.journal.kafka:
-        return
-    with store.store_lock:
-        for kind in store.list_derived_kinds():
-            if kind not in store.derivers:
-                store.recompute_derived_graphs(kind)
-        if reasoner is not None:
-            with _explain_limit("inference.rules", "the rule"):
-                reasoner.start(partial(store.recompute_derived_graphs, DerivedKind.INFERRED))
-        if store.validator is not None:
-            with _explain_limit("validation.shapes", "the shapes"):
-                store.recompute_derived_graphs(DerivedKind.REPORT)
-
-
-@contextlib.contextmanager
-def _explain_limit(setting: str, culprit: str) -> Iterator[None]:
-    try:
-        yield
-    except RequestTooLarge as error:
-        raise InvalidSetting(setting, f"{error}; correct {culprit}, or raise the limit") from error
 
 
 def open_query_process_pool(

@@ -47,6 +47,7 @@ from triplewire.spu.analysis.analysis import QueryAnalysis, analyze_query
 from triplewire.spu.analysis.remote import analyze_query_for_remote_store
 
 from .access_control import AccessControl
+from .derivers import check_derived_graph_limits
 from .query_explainer import QueryExplainer
 from .status import BrokerStatus
 from .streams import BrokerEventStreams
@@ -388,6 +389,7 @@ class Broker:
         First copy that broker's dataset, if there is one, and let the histories catch up.
 
         Raises:
+            InvalidSetting: On Kafka, the results of the rules or shapes exceed a limit.
             StoreError: The leader cannot be followed, or the file of a history cannot be used.
         """
         async with contextlib.AsyncExitStack() as stack:
@@ -397,6 +399,8 @@ class Broker:
                 await self.follower.load_initial_dataset()
                 if isinstance(self.store, EmbeddedStore) and self.store.validator is not None:
                     self.store.validator.count_stored_results()
+                if isinstance(self.store, EmbeddedStore) and self.cluster is not None:
+                    check_derived_graph_limits(self.store)
             if self.histories is not None:
                 await stack.enter_async_context(self.histories.record(self.follower))
             if self.follower is not None:

@@ -10,7 +10,7 @@ from support.building import find_soda_hall_files
 from support.cluster_clients import PERMISSIONS, log_in, register
 from support.following import PREFIX, rows, update
 from support.running import RunningBroker
-from support.sharing import SharedDatasetCluster
+from support.sharing import SharedDatasetCluster, send_update
 from support.validation import SENSOR_SHAPE, summarize_results, to_rdflib, validate_with_pyshacl, write_shapes
 from support.waiting import wait_until
 
@@ -116,6 +116,29 @@ def test_next_writer_continues_the_report_after_a_takeover(kafka, tmp_path):
         update(second, "INSERT DATA { :hall a :Room . :c a :Sensor }")
         assert rows(second, FOCUS_NODES) == ["b", "c"]
         assert health(second)["validation"]["violations"] == 2
+    finally:
+        cluster.stop()
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(300)
+def test_shapes_over_the_limit_stop_a_start_on_kafka_and_after_a_takeover_make_senders_retry(kafka, tmp_path):
+    cluster = SharedDatasetCluster(kafka)
+    try:
+        first = cluster.start()
+        cluster.writer()
+        cluster.configure(f"validation.shapes={write_shapes(tmp_path, SENSOR_SHAPE)}", "validation.max_results=10")
+        second = cluster.start()
+        update(first, "INSERT DATA { " + " ".join(f":s{number} a :Sensor ." for number in range(20)) + " }")
+        with pytest.raises(RuntimeError, match=r"(?s)ended with 2.*validation\.shapes.*validation\.max_results"):
+            cluster.start()
+        cluster.kill(first)
+        wait_until(lambda: "validation" in health(second)["problems"], 120)
+        assert 'triplewire_problem{part="validation"} 1.0' in httpx.get(f"{second.http}/metrics", timeout=30).text
+        assert send_update(second, "INSERT DATA { :x :y 1 }").status_code == 503
+        update(second, "DELETE WHERE { ?s a :Sensor }")
+        wait_until(lambda: health(second)["status"] == "ok", 120)
+        update(second, "INSERT DATA { :x :y 1 }")
     finally:
         cluster.stop()
 
