@@ -22,7 +22,7 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TypeAlias
 
@@ -39,6 +39,7 @@ from jwt.utils import base64url_encode
 
 from triplewire.broker.config import SecurityConfig
 from triplewire.broker.errors import ConfigError, TooManyRequests
+from triplewire.broker.runtime.deletion_clock import MIN_STEP_S
 from triplewire.broker.runtime.files import write_atomically
 
 PrivateKey: TypeAlias = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey
@@ -94,6 +95,10 @@ class SigningKey:
         if isinstance(private, ec.EllipticCurvePrivateKey) and isinstance(private.curve, ec.SECP256R1):
             return cls(_thumbprint(private.public_key()), "ES256", created, private, private.public_key())
         raise ValueError(f"expected an RSA key of at least {_RSA_BITS} bits or one on the curve P-256")
+
+    def redate(self, created_at: float) -> SigningKey:
+        """Return the same key with the given creation time."""
+        return self if created_at == self.created_at else replace(self, created_at=created_at)
 
     def private_key_pem(self) -> bytes:
         """Return the private key as unencrypted PKCS #8 PEM."""
@@ -169,6 +174,20 @@ class SigningKeys(ABC):
             created = max(created, round(self._keys[-1].created_at * 1000) + 1)
         return SigningKey.generate(self._config.algorithm, created / 1000)
 
+    def _plan_new_dates(self) -> list[tuple[SigningKey, SigningKey]]:
+        """Return each key from a clock that was ahead, with a copy that is dated now. The copies keep the order.
+
+        Such a key would never be rotated, and its predecessors would never retire.
+        """
+        now = self._wall_clock()
+        pairs = []
+        created_ms = math.floor(now * 1000)
+        for key in self._keys:
+            if key.created_at > now + MIN_STEP_S:
+                pairs.append((key, key.redate(created_ms / 1000)))
+            created_ms = max(created_ms, round((pairs[-1][1] if pairs else key).created_at * 1000) + 1)
+        return pairs
+
 
 class SigningKeyStore(SigningKeys):
     """The signing keys in `directory`/keys, with automatic rotation. `now` returns seconds since the epoch."""
@@ -206,6 +225,7 @@ class SigningKeyStore(SigningKeys):
 
     def find(self, kid: str) -> SigningKey | None:
         """Return the key with ID `kid`, or None if it is unknown or all its tokens have expired."""
+        self._rename_future_keys()
         key = super().find(kid)
         if key is None and not 0 <= self._wall_clock() - self._last_reload_at < _MIN_RELOAD_INTERVAL_S:
             try:
@@ -254,7 +274,8 @@ class SigningKeyStore(SigningKeys):
             if (name := _KEY_FILE_PATTERN.fullmatch(path.name)) is None:
                 continue
             try:
-                keys.append(loaded_keys.get(name[2]) or _load_key(path, int(name[1]) / 1000))
+                created_at = int(name[1]) / 1000
+                keys.append((loaded_keys.get(name[2]) or _load_key(path, created_at)).redate(created_at))
             except FileNotFoundError:  # another broker has just deleted it
                 continue
         if keys or not self._keys:  # keep signing if the folder was emptied
@@ -267,7 +288,23 @@ class SigningKeyStore(SigningKeys):
         _log.info("created a new signing key: %s, %s", key.kid, key.algorithm)
         return key
 
+    def _rename_future_keys(self) -> None:
+        if not self._plan_new_dates():
+            return
+        with self._keys_lock:
+            redated_keys = {}
+            for key, redated in self._plan_new_dates():
+                redated_keys[key.kid] = redated
+                try:
+                    (self._folder / _key_file_name(key)).rename(self._folder / _key_file_name(redated))
+                except FileNotFoundError:  # another broker was first, and the next reload adopts its date
+                    continue
+                except OSError:
+                    _log.exception("cannot correct the date of the signing key %s", key.kid)
+            self._keys = tuple(redated_keys.get(key.kid, key) for key in self._keys)
+
     def _delete_expired_keys(self) -> None:
+        self._rename_future_keys()
         if len(self.list_active_keys()) == len(self._keys):
             return
         with self._keys_lock:

@@ -37,7 +37,7 @@ class SharedSigningKeys(SigningKeys):
         with self._keys_lock:
             loaded_keys = {key.kid: key for key in self._keys}
             keys = [
-                loaded_keys.get(kid) or SigningKey.from_pem(pem.encode(), created_at)
+                (loaded_keys.get(kid) or SigningKey.from_pem(pem.encode(), created_at)).redate(created_at)
                 for kid, (created_at, pem) in dict(self._stored_keys).items()
             ]
             self._keys = tuple(sorted(keys, key=lambda key: (key.created_at, key.kid)))
@@ -53,6 +53,10 @@ class SharedSigningKeys(SigningKeys):
     async def maintain(self) -> None:
         """Delete the expired keys, and create a key if the newest is missing, too old, or for another algorithm."""
         keys = self.list_active_keys()
+        if pairs := self._plan_new_dates():
+            dates = {name: value for _, key in pairs for name, value in plan_key_entry(key).items()}
+            await self._entries.change(lambda: dates)
+            keys = self.list_active_keys()
         config = self._config
         expired_ids = self._stored_keys.keys() - {key.kid for key in keys}
         changes: EntryChanges = {(EntryKind.SIGNING_KEY, kid): None for kid in expired_ids}

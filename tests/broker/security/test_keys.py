@@ -263,3 +263,21 @@ def test_automatic_key_rotation_stops_at_16_active_keys(tmp_path, clock):
         clock.now += 1
         assert keys.find(keys.current_signing_key.kid)
     assert len(published_kids(keys)) == 16
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_key_from_a_clock_that_was_ahead_does_not_keep_old_keys_alive(tmp_path, clock, restarts):
+    keys, other_broker = (open_key_store(tmp_path, clock, token_s=600) for _ in range(2))
+    clock.now += 10 * 365 * 86_400
+    future_key = keys.rotate()
+    assert other_broker.find(future_key.kid) is not None
+    clock.now -= 10 * 365 * 86_400
+    if restarts:
+        keys = open_key_store(tmp_path, clock, token_s=600)
+    newest = keys.rotate()
+    assert published_kids(keys)[:2] == [newest.kid, future_key.kid]
+    assert other_broker.find(newest.kid) is not None
+    clock.now += 601
+    for store in (keys, other_broker, open_key_store(tmp_path, clock, token_s=600)):
+        assert published_kids(store) == [newest.kid]
+    assert len(list((tmp_path / "keys").glob("*.pem"))) == 1
