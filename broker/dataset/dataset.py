@@ -28,6 +28,7 @@ from triplewire.broker.journal.snapshot_writer import SnapshotDraft
 from triplewire.broker.model import JournalReplayRequest, QuadDelta, QuadMatcher
 from triplewire.broker.readers.forking import acquire_lock_cancelably, run_job_in_forked_process
 from triplewire.broker.readers.query import CancelCheck
+from triplewire.broker.runtime.deletion_clock import DeletionClock
 
 from .churn import DeletedQuadTracker
 from .compaction import MemoryStoreCompactor
@@ -58,6 +59,7 @@ class Dataset:
     Attributes:
         store_lock: Held by the core while it uses the store. Forks and store replacements wait for it.
         deleted_quad_tracker: The counts of live and dead quads.
+        deletion_clock: The clock for all ages after which something is deleted.
         graph_digests: The digests of the graphs' content.
         persistent_storage: The data directory and its journal, or None if the dataset is not persistent.
         shared_journal_queue: The writes on their way to a journal that several brokers share, or None without such a
@@ -73,14 +75,18 @@ class Dataset:
         deleted_quad_tracker: DeletedQuadTracker,
         persistent_storage: PersistentStorage | None = None,
         shared_journal_queue: SharedJournalQueue | None = None,
+        deletion_clock: DeletionClock | None = None,
     ) -> None:
+        self.deletion_clock = deletion_clock or DeletionClock()
         self.persistent_storage = persistent_storage
         deleted_quad_tracker.is_on_disk = self.is_on_disk
         self._store_holder = OxigraphStoreHolder(store, deleted_quad_tracker)
         self._durable_writer = (
             None
             if persistent_storage is None
-            else DurableWriter(self._store_holder, persistent_storage, deleted_quad_tracker.current_quad_count)
+            else DurableWriter(
+                self._store_holder, persistent_storage, deleted_quad_tracker.current_quad_count, self.deletion_clock
+            )
         )
         self._compactor = MemoryStoreCompactor(
             self._store_holder, None if persistent_storage is None else persistent_storage.directory

@@ -7,6 +7,7 @@ without a journal are trusted as they are, and a snapshot of them is written fir
 
 from __future__ import annotations
 
+import contextlib
 import logging
 import shutil
 import time
@@ -15,11 +16,13 @@ from pathlib import Path
 import pyoxigraph
 
 from triplewire.broker.config import JournalConfig, StoreConfig
+from triplewire.broker.errors import JournalDamaged
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.reader import JournalReader
 from triplewire.broker.journal.recovery import recover
-from triplewire.broker.journal.snapshot import list_snapshot_sequence_numbers, remove_snapshot
+from triplewire.broker.journal.snapshot import Snapshot, list_snapshot_sequence_numbers, remove_snapshot
 from triplewire.broker.journal.snapshot_writer import take_snapshot, write_snapshot_draft
+from triplewire.broker.runtime.deletion_clock import ClockState, DeletionClock, load_clock_state, save_clock_state
 
 from .churn import DeletedQuadTracker
 from .copying import copy_store
@@ -39,25 +42,28 @@ from .store_files import (
 log = logging.getLogger("triplewire.broker.dataset")
 
 
-def open_dataset(config: StoreConfig, journal_config: JournalConfig) -> Dataset:
+def open_dataset(config: StoreConfig, journal_config: JournalConfig, clock: DeletionClock | None = None) -> Dataset:
     """Open the dataset that the settings describe, with every update that was acknowledged before.
 
     Raises:
         StoreError: Another process is using the directory, or its files can't be read or written.
         JournalDamaged: The stored data can't be trusted.
     """
+    clock = clock or DeletionClock()
     if journal_config.kafka:
-        return Dataset(pyoxigraph.Store(), DeletedQuadTracker(0), shared_journal_queue=SharedJournalQueue())
+        return Dataset(pyoxigraph.Store(), DeletedQuadTracker(0), None, SharedJournalQueue(clock), clock)
     if not config.data:
-        return Dataset(pyoxigraph.Store(), DeletedQuadTracker(0))
+        return Dataset(pyoxigraph.Store(), DeletedQuadTracker(0), deletion_clock=clock)
     directory = Path(config.data)
     started_at = time.perf_counter()
     journal = Journal.open(directory, journal_config)
     try:
         _remove_leftover_temp_files(directory)
+        _resume_clock(clock, directory, journal)
         is_on_disk = config.engine == "disk"
         is_state_certain = not is_on_disk or _is_disk_store_within_journal(directory, journal)
-        store = (_restore_disk_store if is_on_disk else _restore_memory_store)(directory, journal, journal_config)
+        restore_store = _restore_disk_store if is_on_disk else _restore_memory_store
+        store = restore_store(directory, journal, journal_config, clock.read_s())
         epochs = JournalEpochHistory.start_new_epoch(directory, journal.last_sequence_number)
         continued_epoch_id = epochs.previous_epoch_id if is_state_certain else None
         quad_count = find_quad_count(journal, continued_epoch_id) if is_on_disk and is_state_certain else None
@@ -81,7 +87,22 @@ def open_dataset(config: StoreConfig, journal_config: JournalConfig) -> Dataset:
         store,
         DeletedQuadTracker(quad_count),
         PersistentStorage(directory, journal, epochs, journal_config, flush_s, continued_epoch_id),
+        deletion_clock=clock,
     )
+
+
+def _resume_clock(clock: DeletionClock, directory: Path, journal: Journal) -> None:
+    """Continue with the saved state of the clock, or else from the last write, as in a backup."""
+    if (state := load_clock_state(directory)) is not None:
+        clock.resume(state)
+        return
+    written_at_ms = journal.last_record_time_ms
+    for sequence in list_snapshot_sequence_numbers(directory)[-1:]:
+        with contextlib.suppress(JournalDamaged):
+            written_at_ms = max(written_at_ms, Snapshot.open(directory, sequence).manifest.time_ms)
+    if written_at_ms:
+        clock.resume(ClockState(written_at_ms / 1000))
+    save_clock_state(directory, clock)  # before a record gets a time that may be wrong
 
 
 def _is_disk_store_within_journal(directory: Path, journal: Journal) -> bool:
@@ -113,27 +134,27 @@ def _has_journal_records_or_snapshots(directory: Path, journal: Journal) -> bool
     return journal.last_sequence_number > 0 or bool(list_snapshot_sequence_numbers(directory))
 
 
-def _restore_memory_store(directory: Path, journal: Journal, config: JournalConfig) -> pyoxigraph.Store:
+def _restore_memory_store(directory: Path, journal: Journal, config: JournalConfig, now: float) -> pyoxigraph.Store:
     path = directory / "store"
     if not _has_journal_records_or_snapshots(directory, journal) and path.is_dir():
         log.info("store at %s has no journal; reading it into memory", path)
         store = copy_store(open_store(path), lambda: None)
         if len(store):
-            take_snapshot(journal, store, config, time.time())
+            take_snapshot(journal, store, config, now)
         return store
     store = pyoxigraph.Store()
     recover(directory, store)
     return store
 
 
-def _restore_disk_store(directory: Path, journal: Journal, config: JournalConfig) -> pyoxigraph.Store:
+def _restore_disk_store(directory: Path, journal: Journal, config: JournalConfig, now: float) -> pyoxigraph.Store:
     path = directory / "store"
     position = read_journal_position(directory)
     if not _has_journal_records_or_snapshots(directory, journal) and (position is None or position.sequence == 0):
         remove_journal_position_file(directory)
         store = open_store(path)
         if not _is_empty(store):
-            take_snapshot(journal, store, config, time.time())
+            take_snapshot(journal, store, config, now)
         write_journal_position(directory, journal.last_sequence_number)
         return store
     if position is None or not path.is_dir() or position.sequence < journal.first_sequence_number - 1:
@@ -148,7 +169,7 @@ def _restore_disk_store(directory: Path, journal: Journal, config: JournalConfig
         replay_journal_records(store, reader)
     if not position.is_consistent_with_journal:
         # The machine lost power, so the store may have deltas that the journal lost. The store's content prevails.
-        take_snapshot(journal, store, config, time.time())
+        take_snapshot(journal, store, config, now)
     return store
 
 

@@ -17,6 +17,7 @@ from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.snapshot_writer import take_snapshot
 from triplewire.broker.model import QuadDelta
+from triplewire.broker.runtime.deletion_clock import DeletionClock
 
 from .current_store import OxigraphStoreHolder
 from .disk_engine import DiskStoreManager
@@ -59,8 +60,11 @@ class PersistentStorage:
 class DurableWriter:
     """Writer of a dataset's journal and snapshots, which also recovers them after a disk failure."""
 
-    def __init__(self, store_holder: OxigraphStoreHolder, storage: PersistentStorage, quad_count: int) -> None:
+    def __init__(
+        self, store_holder: OxigraphStoreHolder, storage: PersistentStorage, quad_count: int, clock: DeletionClock
+    ) -> None:
         self._store_holder = store_holder
+        self._deletion_clock = clock
         self.storage = storage
         self._journal = storage.journal
         count = QuadCount(storage.journal_epochs.current_epoch_id, storage.journal.last_sequence_number, quad_count)
@@ -143,7 +147,7 @@ class DurableWriter:
         current = self._store_holder
         config = self.storage.config
         snapshot = take_snapshot(
-            self._journal, current.require_store(), config, time.time(), current.write_snapshot_draft
+            self._journal, current.require_store(), config, self._deletion_clock.read_s(), current.write_snapshot_draft
         )
         return snapshot.manifest.sequence
 

@@ -22,6 +22,10 @@ from typing import NamedTuple
 from triplewire.broker.errors import NotTheJournalWriter, RequestTooLarge, UpdateOutcomeUnknown
 from triplewire.broker.journal.record import JournalRecord, encode_record
 from triplewire.broker.model import QuadDelta
+from triplewire.broker.runtime.deletion_clock import DeletionClock
+
+# Records wait at most this long for a corrected clock to catch up with them.
+_MAX_CLOCK_SETBACK_MS = 24 * 3600 * 1000
 
 MAX_RECORD_BYTES = 64 * 1024 * 1024
 
@@ -48,7 +52,8 @@ class SharedJournalQueue:
     `on_commit` is called on the event loop with the sequence number of the last write that a commit has confirmed.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, clock: DeletionClock | None = None) -> None:
+        self._clock = clock or DeletionClock()
         self.wait_for_commit: Callable[[], object] = lambda: None
         self.on_commit: Callable[[int], object] = lambda _: None
         self._writer_state = _WriterState.NOT_WRITER
@@ -85,7 +90,7 @@ class SharedJournalQueue:
             RequestTooLarge: The record is too large for the shared journal.
         """
         self.check_is_writer()
-        time_ms = max(int(time.time() * 1000), self.last_record_time_ms)
+        time_ms = self._choose_record_time_ms()
         data = encode_record(JournalRecord.from_delta(delta, sequence, time_ms, client))
         if len(data) > self.max_record_bytes:
             raise RequestTooLarge(
@@ -94,6 +99,14 @@ class SharedJournalQueue:
             )
         self.last_record_time_ms = time_ms
         return UncommittedWrite(sequence, delta, client, data)
+
+    def _choose_record_time_ms(self) -> int:
+        """Return the present time, but no earlier one than the last record's, unless that is far in the future."""
+        now_ms = int(time.time() * 1000)
+        if self.last_record_time_ms - now_ms <= _MAX_CLOCK_SETBACK_MS:
+            return max(now_ms, self.last_record_time_ms)
+        was_clock_ahead = self.last_record_time_ms - self._clock.read_latest_s() * 1000 > _MAX_CLOCK_SETBACK_MS
+        return now_ms if was_clock_ahead else self.last_record_time_ms
 
     def add(self, write: UncommittedWrite) -> None:
         """Queue a write that has been applied to the local store."""
@@ -111,7 +124,7 @@ class SharedJournalQueue:
             raise UpdateOutcomeUnknown("the writer changed before the commit")
 
     def take_writer_role(self, last_record_time_ms: int) -> None:
-        """Accept updates from now on. New records get a timestamp no earlier than that of the journal's last record."""
+        """Accept updates from now on. The timestamps of new records continue from that of the journal's last record."""
         assert self._writer_state is _WriterState.NOT_WRITER
         assert not self._queued_writes
         self.last_record_time_ms = last_record_time_ms

@@ -6,7 +6,7 @@ import contextlib
 import json
 import sys
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import chain
 from pathlib import Path
 
@@ -14,6 +14,7 @@ from triplewire.broker.errors import StoreError
 from triplewire.broker.rights import GraphSet
 from triplewire.broker.runtime.sqlite import translate_sqlite_errors
 
+from .future_points import move_future_points
 from .points import NO_VALUE, Change, Position, Value, parse_key
 from .recent_points import RecentPoints
 from .schema import MAX_WAL_BYTES, connect_for_writing
@@ -30,6 +31,8 @@ _PointRow = tuple[int, int, int, float | None, str | None]
 class HistoryFile:
     """A history's SQLite file. Each method that writes is one transaction, and raises `StoreError` if that fails.
 
+    If the points get the times of their updates, `read_latest_s` returns the time after which a point is in the future.
+
     Attributes:
         position: The last record that the file covers, or None if the file is new.
         fingerprint: The definition with whose rows the file has been reconciled, or an empty string.
@@ -37,8 +40,10 @@ class HistoryFile:
         recorded_point_count: The points written since the file was opened.
     """
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, read_latest_s: Callable[[], float] | None = None) -> None:
         self.path = path
+        self._read_latest_s = read_latest_s
+        self._has_moved_points = False  # in the current transaction
         self.recorded_point_count = 0
         self._series_ids: dict[str, int] = {}
         with self._translate_errors():
@@ -69,10 +74,10 @@ class HistoryFile:
             rows = self._apply_changes(changes)
             self._insert_points(rows, "REPLACE")
             self._store_position(position)
-            if rows:
+            if rows or self._has_moved_points:
                 number = self.recent_points.prepare_commit(rows)
                 self._connection.execute("UPDATE state SET commit_count = ?", (number,))
-        self.recent_points.confirm_commit()
+        self.recent_points.confirm_commit(expires_cursors=self._has_moved_points)
         self.position = position
         self.recorded_point_count += len(rows)
 
@@ -81,13 +86,16 @@ class HistoryFile:
         execute = self._connection.execute
         stamp_ms, stamp_us = execute("SELECT stamp_ms, stamp_us FROM state").fetchone()
         rows: list[_PointRow] = []
+        self._has_moved_points = False
         for change in changes:
             if change.missing_period is not None:
                 execute("INSERT INTO missing VALUES (?, ?)", change.missing_period)
             if not (change.points or change.row_count_changes):
                 continue
-            # Records of the same millisecond get successive microseconds. An earlier time means a corrected clock.
-            stamp_us = max(change.time_ms * 1000, stamp_us + 1 if change.time_ms >= stamp_ms else 0)
+            if change.time_ms < stamp_ms:  # the clock has been corrected
+                stamp_us = self._move_future_points(rows, change.time_ms * 1000)
+            # Records of the same millisecond get successive microseconds.
+            stamp_us = max(change.time_ms * 1000, stamp_us + 1)
             stamp_ms = change.time_ms
             for key, time_us, value in change.points:
                 rows.append((self._find_or_add_series(key), stamp_us if time_us is None else time_us, *value))
@@ -98,6 +106,17 @@ class HistoryFile:
                     rows.append((series, stamp_us, *NO_VALUE))
         execute("UPDATE state SET stamp_ms = ?, stamp_us = ?", (stamp_ms, stamp_us))
         return rows
+
+    def _move_future_points(self, rows: list[_PointRow], corrected_us: int) -> int:
+        """Store and remove `rows`, and move the points from the future. Return the last time of a moved point, or 0."""
+        if self._read_latest_s is None:
+            return 0
+        self.recorded_point_count += self._insert_points(rows, "REPLACE")
+        self._has_moved_points |= bool(rows)  # a cursor would miss them
+        rows.clear()
+        last_us = move_future_points(self._connection, corrected_us, int(self._read_latest_s() * 10**6))
+        self._has_moved_points |= last_us is not None
+        return last_us or 0
 
     def _insert_points(self, rows: Sequence[_PointRow], on_conflict: str) -> int:
         """Insert points in their order, and return how many were stored."""

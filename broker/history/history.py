@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 from triplewire.broker.rights import Rights
+from triplewire.broker.runtime.deletion_clock import DeletionClock
 from triplewire.broker.store.embedded import EmbeddedStore
 
 from .catch_up import CatchUp, RecordSource
@@ -21,35 +21,38 @@ class History:
     """A history that has caught up with the dataset. Create it with `open`."""
 
     def __init__(
-        self, definition: HistoryDefinition, file: HistoryFile, tracker: PointTracker, writer: HistoryWriter
+        self,
+        definition: HistoryDefinition,
+        file: HistoryFile,
+        tracker: PointTracker,
+        writer: HistoryWriter,
+        clock: DeletionClock,
     ) -> None:
         self.definition = definition
         self.file = file
         self.tracker = tracker
         self.writer = writer
+        self.clock = clock
 
     @classmethod
     async def open(
-        cls,
-        definition: HistoryDefinition,
-        directory: Path,
-        store: EmbeddedStore,
-        source: RecordSource,
-        clock: Callable[[], int],
+        cls, definition: HistoryDefinition, directory: Path, store: EmbeddedStore, source: RecordSource
     ) -> History:
         """Open or create a history's file, and bring it up to date. The dataset must not change meanwhile.
 
         Raises:
             InvalidSetting, StoreError: The file does not fit the settings, or cannot be used.
         """
-        file = HistoryFile(directory / f"{definition.name}{FILE_SUFFIX}")
+        clock = store.dataset.deletion_clock
+        read_latest_s = clock.read_latest_s if definition.time_index is None else None
+        file = HistoryFile(directory / f"{definition.name}{FILE_SUFFIX}", read_latest_s)
         tracker = PointTracker(definition)
         try:
             await CatchUp(definition, file, tracker, store, source).run()
         except BaseException:
             file.close()
             raise
-        return cls(definition, file, tracker, HistoryWriter(definition, file, clock))
+        return cls(definition, file, tracker, HistoryWriter(definition, file, clock), clock)
 
     def is_readable_with(self, rights: Rights) -> bool:
         """Check whether a client may read every graph from which points have been or will be recorded."""

@@ -24,6 +24,8 @@ from .schema import connect_for_reading
 MAX_ROWS = 100_000
 _MAX_RESPONSE_CHARS = 64 * 1024 * 1024
 _SERIES_PER_BATCH = 1000
+# A device that sends its local time without a zone is less far ahead.
+_MAX_LAST_POINT_AHEAD_S = 86_400
 _STEPS_PER_DEADLINE_CHECK = 200_000  # of SQLite's virtual machine; a few milliseconds
 _IN_RANGE = "FROM points WHERE series = ? AND time >= ? AND time < ?"
 _POINTS_SQL = f"SELECT time, type, number, text {_IN_RANGE} ORDER BY time"
@@ -242,15 +244,26 @@ class HistorySnapshot:
             if first_series is None or zlib.crc32(first_series.key.encode()) != page_start.key_checksum:
                 raise Gone("`page` is from another broker, or its key has been deleted; start with the first page")
             first_key = first_series.key
+        present_us = self._find_end_of_present(selection)
         for series in self._list_series(selection, first_key):
-            start_us = selection.start_us
+            start_us, end_us = selection.start_us, selection.end_us
+            if present_us is not None:
+                (first_us,) = self._execute(_FIRST_TIME_SQL, (series.id, start_us, present_us)).fetchone()
+                end_us = end_us if first_us is None else present_us
             if page_start is not None and series.id == page_start.series_id:
                 start_us = page_start.time_us
             elif selection.last_count is not None:
-                parameters = (series.id, start_us, selection.end_us, selection.last_count)
+                parameters = (series.id, start_us, end_us, selection.last_count)
                 row = self._execute(_NTH_LAST_TIME_SQL, parameters).fetchone()
                 start_us = start_us if row is None else row[0]
-            yield series, start_us, selection.end_us
+            yield series, start_us, end_us
+
+    def _find_end_of_present(self, selection: Selection) -> int | None:
+        """Return the time from which `last` ignores points with a time of their own, or None if it takes all."""
+        history = self._history
+        if selection.last_count is None or selection.end_us != MAX_TIME_US or history.definition.time_index is None:
+            return None
+        return int((history.clock.read_latest_s() + _MAX_LAST_POINT_AHEAD_S) * 10**6)
 
     def _list_changed_ranges(self, selection: Selection) -> list[tuple[Series, int, int]]:
         """Return the range of each selected point or interval that has been written since the cursor."""

@@ -30,8 +30,6 @@ _HEALTH_TOTALS = ("recorded", "waiting", "skipped", "deleted", "failures", "size
 class HistoryRecorder:
     """The dataset's `RecordListener`, which gives each history the change of each committed record.
 
-    `clock` gives the time for `max_age`, in nanoseconds since 1970.
-
     Attributes:
         histories: The histories by name, once they are open.
 
@@ -39,13 +37,7 @@ class HistoryRecorder:
         InvalidSetting: The settings of a history are invalid.
     """
 
-    def __init__(
-        self,
-        config: Config,
-        store: EmbeddedStore,
-        analyze_query: Callable[[Query], QueryAnalysis],
-        clock: Callable[[], int],
-    ) -> None:
+    def __init__(self, config: Config, store: EmbeddedStore, analyze_query: Callable[[Query], QueryAnalysis]) -> None:
         self.histories: dict[str, History] = {}
         self._definitions = [
             HistoryDefinition(name, config, analyze_query)
@@ -55,7 +47,6 @@ class HistoryRecorder:
         self._directory = Path(config.store.history_directory or Path(config.store.data, HISTORY_FOLDER))
         self._store = store
         self._view = PresentView(store)
-        self._clock = clock
         self._resources = contextlib.ExitStack()
         # On Kafka, this broker's own records wait here for their commit. The event loop and the core share the lock.
         self._commit_lock = threading.Lock()
@@ -78,7 +69,7 @@ class HistoryRecorder:
         self._resources.callback(DirectoryLock(self._directory).release)
         fsync_folder(self._directory.parent)
         for definition in self._definitions:
-            history = await History.open(definition, self._directory, self._store, source, self._clock)
+            history = await History.open(definition, self._directory, self._store, source)
             self._resources.callback(history.close)
             self.histories[definition.name] = history
         self._committed_sequence = dataset.last_sequence_number

@@ -5,10 +5,10 @@ from __future__ import annotations
 import logging
 import threading
 import time
-from collections.abc import Callable
 
 from triplewire.broker.errors import Overloaded, StoreError
 from triplewire.broker.runtime.backoff import Backoff
+from triplewire.broker.runtime.deletion_clock import DeletionClock
 
 from .definition import HistoryDefinition
 from .file import HistoryFile
@@ -48,7 +48,7 @@ class HistoryWriter:
         failure_count: The transactions that have failed.
     """
 
-    def __init__(self, definition: HistoryDefinition, file: HistoryFile, clock: Callable[[], int]) -> None:
+    def __init__(self, definition: HistoryDefinition, file: HistoryFile, clock: DeletionClock) -> None:
         assert file.position is not None, "the file has caught up"
         self.position = file.position
         self.deleted_point_count = self.failure_count = 0
@@ -167,7 +167,7 @@ class HistoryWriter:
         max_age_us = self._definition.max_age_us
         if max_age_us is None:
             return
-        now_us = self._clock() // 1000
+        now_us = self._clock.read_ns() // 1000
         if self._series_to_clean is None:
             interval_us = max(max_age_us // _DELETIONS_PER_MAX_AGE, _MIN_DELETION_INTERVAL_US)
             if abs(now_us - self._last_deletion_at_us) < min(interval_us, _MAX_DELETION_INTERVAL_US):

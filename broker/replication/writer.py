@@ -191,7 +191,8 @@ class JournalWriter:
         partition = self._topics.journal_records_partition
         consumer = await self._topics.open_consumer()
         try:
-            time_ms = max(0, int((time.time() - self._config.keep_s) * 1000))
+            now = self._copy.store.dataset.deletion_clock.read_s()
+            time_ms = max(0, int((now - self._config.keep_s) * 1000))
             oldest = (await consumer.offsets_for_times({partition: time_ms}))[partition]
         finally:
             await close_consumer(consumer)

@@ -29,7 +29,7 @@ class BrokerHistories:
         analyze_query: Callable[[Query], QueryAnalysis],
         clock: Callable[[], int],
     ) -> None:
-        self.recorder = HistoryRecorder(config, store, analyze_query, clock)
+        self.recorder = HistoryRecorder(config, store, analyze_query)
         self.gate = HistoryGate(self.recorder.histories, config.scheduler, config.limits)
 
     @contextlib.asynccontextmanager

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import time
+
 import pytest
 from pyoxigraph import Literal, NamedNode, Quad, Store
 
@@ -12,6 +14,7 @@ from triplewire.broker.errors import NotTheJournalWriter, RequestTooLarge, Updat
 from triplewire.broker.journal.feed import JournalFeedParser
 from triplewire.broker.journal.record import decode_record
 from triplewire.broker.model import QuadDelta
+from triplewire.broker.runtime.deletion_clock import ClockState, DeletionClock
 
 G = NamedNode("urn:g")
 
@@ -43,7 +46,8 @@ def test_sync_sends_each_queued_record_to_the_journal_once(dataset):
         queue.confirm_commit()
 
     queue.wait_for_commit = send
-    queue.take_writer_role(2**42)
+    last_ms = int(time.time() + 3600) * 1000
+    queue.take_writer_role(last_ms)
     for text in "ab":
         dataset.write_delta(make_insertion(text), f"me:{text}")
     dataset.sync()
@@ -52,8 +56,8 @@ def test_sync_sends_each_queued_record_to_the_journal_once(dataset):
         decode_record(frame) for change in sent for frame in JournalFeedParser(10**6).feed(change.encoded_record)
     ]
     assert [(record.sequence_number, record.client, record.time_ms) for record in records] == [
-        (1, "me:a", 2**42),
-        (2, "me:b", 2**42),
+        (1, "me:a", last_ms),
+        (2, "me:b", last_ms),
     ]
     assert records[1].to_quad_delta() == make_insertion("b")
 
@@ -85,3 +89,14 @@ def test_record_over_the_size_limit_is_rejected_and_changes_nothing(dataset):
     with pytest.raises(RequestTooLarge, match="in parts"):
         dataset.write_delta(make_insertion("a" * 200))
     assert (len(dataset.store), dataset.last_sequence_number) == (0, 0)
+
+
+@pytest.mark.parametrize("is_clock_behind", [False, True])
+def test_records_continue_from_a_far_later_time_only_if_the_clock_is_behind(is_clock_behind):
+    last_s, clock = int(time.time()) + 10**8, DeletionClock()
+    if is_clock_behind:
+        clock.resume(ClockState(last_s))
+    queue = SharedJournalQueue(clock)
+    queue.take_writer_role(last_s * 1000)
+    queue.encode_write_as_record(make_insertion("a"), 1, "")
+    assert (queue.last_record_time_ms == last_s * 1000) == is_clock_behind
