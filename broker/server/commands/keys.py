@@ -1,4 +1,4 @@
-"""The command `triplewire keys`, which creates a certificate authority and a server certificate for testing TLS."""
+"""The command `triplewire keys`, which creates a certificate authority, and creates and renews a server certificate."""
 
 from __future__ import annotations
 
@@ -7,17 +7,21 @@ import json
 import os
 import shlex
 import socket
+import stat
+from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from typing import TypeVar
 
 import click
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
-from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_pem_private_key
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
+from triplewire.broker.runtime.files import atomic_writer
 from triplewire.clients.commands.help import format_examples
 
 _CA_VALIDITY_DAYS = 3650
@@ -28,10 +32,12 @@ _LOCAL_HOST_NAMES = ("localhost", "127.0.0.1", "::1")
 _MAX_COMMON_NAME_CHARS = 64  # RFC 5280, A.1
 _GENERATED_PEM_FILE_NAMES = ("ca.pem", "ca.key", "server.pem", "server.key")
 
+_Content = TypeVar("_Content")
+
 
 @click.group()
 def keys() -> None:
-    """Create a TLS certificate for testing."""
+    """Create and renew a TLS certificate of your own authority."""
 
 
 @keys.command(
@@ -60,6 +66,111 @@ def init(directory: Path, hosts: tuple[str, ...]) -> None:
     print(_format_tls_setup_instructions(directory.resolve(), names))
 
 
+@keys.command(
+    short_help="Renew the certificate under the same authority",
+    epilog=format_examples("triplewire keys renew tls"),
+)
+@click.argument("directory", metavar="DIR", type=click.Path(file_okay=False, path_type=Path))
+@click.option(
+    "--host",
+    "hosts",
+    metavar="NAME",
+    multiple=True,
+    help="A name or address to add to those of the certificate. Sign-in links use the last one.",
+)
+@click.option(
+    "--ca-key",
+    metavar="FILE",
+    type=click.Path(dir_okay=False, path_type=Path),
+    help="The authority's private key, if you have moved it out of DIR.",
+)
+def renew(directory: Path, hosts: tuple[str, ...], ca_key: Path | None) -> None:
+    """Replace DIR/server.pem with a new certificate of the same authority. Clients need no change.
+
+    The certificate keeps its names and its key. Afterwards, send SIGHUP to the broker.
+    """
+    path = directory / "server.pem"
+    previous = _read_pem(path, x509.load_pem_x509_certificate)
+    authority = _read_authority(directory / "ca.pem", ca_key or directory / "ca.key")
+    if previous.issuer != authority.certificate.subject:
+        raise click.ClickException(f"{path} is not from the authority {directory / 'ca.pem'}; nothing was changed")
+    added_names = [str(_to_subject_alternative_name(host).value) for host in hosts]
+    names = list(dict.fromkeys([*(name for name in _list_names(previous) if name not in added_names), *added_names]))
+    # With the same key, only one file changes, so that no crash or early SIGHUP finds two that do not match.
+    server = _create_server_certificate(authority, names, _read_private_key(directory / "server.key"))
+    chain = _encode_pem(server)[0] + _encode_pem(authority)[0]
+    try:
+        _replace_file(path, chain)
+    except OSError as error:
+        raise click.ClickException(f"cannot write {path}: {error.strerror}") from error
+    ends_at = server.certificate.not_valid_after_utc
+    print(f"Renewed {path} for {', '.join(names)}; it is valid until {ends_at:%Y-%m-%d}.")
+    if ends_at == authority.certificate.not_valid_after_utc:
+        print("The authority expires on that day too. Create a new one with `keys init` before then.")
+    print("Send SIGHUP to the broker, or restart it.")
+
+
+def _read_pem(path: Path, parse: Callable[[bytes], _Content]) -> _Content:
+    try:
+        return parse(path.read_bytes())
+    except OSError as error:
+        raise click.ClickException(f"cannot read {path}: {error.strerror}; nothing was changed") from error
+    except (ValueError, TypeError) as error:  # the second is for an encrypted key
+        raise click.ClickException(f"{path} is not as `keys init` wrote it; nothing was changed") from error
+
+
+def _read_private_key(path: Path) -> ec.EllipticCurvePrivateKey:
+    def parse(pem: bytes) -> ec.EllipticCurvePrivateKey:
+        key = load_pem_private_key(pem, password=None)
+        if not isinstance(key, ec.EllipticCurvePrivateKey):
+            raise TypeError("not an elliptic curve key")
+        return key
+
+    return _read_pem(path, parse)
+
+
+def _read_authority(certificate_path: Path, key_path: Path) -> _KeyWithCertificate:
+    """Read an authority that can still issue certificates. Raise `ClickException` if it cannot."""
+    start_again = "run `triplewire keys init` with a new directory, and install its ca.pem on every client"
+    certificate = _read_pem(certificate_path, x509.load_pem_x509_certificate)
+    if not os.path.lexists(key_path):
+        raise click.ClickException(
+            f"the authority's key {key_path} is missing; nothing was changed. If you have moved it, name it with "
+            f"--ca-key. If you have deleted it, the certificate cannot be renewed: {start_again}"
+        )
+    key = _read_private_key(key_path)
+    if key.public_key() != certificate.public_key():
+        raise click.ClickException(f"{key_path} is not the key of {certificate_path}; nothing was changed")
+    start, end, now = certificate.not_valid_before_utc, certificate.not_valid_after_utc, datetime.now(UTC)
+    if not start <= now < end:
+        raise click.ClickException(
+            f"the authority is valid from {start:%Y-%m-%d} to {end:%Y-%m-%d}, and the clock shows {now:%Y-%m-%d}; "
+            f"nothing was changed. If the clock is right, {start_again}"
+        )
+    return _KeyWithCertificate(certificate, key)
+
+
+def _list_names(certificate: x509.Certificate) -> list[str]:
+    return [
+        str(name.value)
+        for extension in certificate.extensions
+        if isinstance(extension.value, x509.SubjectAlternativeName)
+        for name in extension.value
+        if isinstance(name, x509.DNSName | x509.IPAddress)
+    ]
+
+
+def _replace_file(path: Path, content: bytes) -> None:
+    """Replace a file in one step, and keep its mode and owner, so that the broker can still read it."""
+    path = path.resolve()
+    status = path.stat()
+    with atomic_writer(path) as file:
+        file.write(content)
+        os.fchmod(file.fileno(), stat.S_IMODE(status.st_mode))
+        if os.geteuid() == 0:
+            os.fchown(file.fileno(), status.st_uid, status.st_gid)
+
+
 def _get_host_names_for_certificate() -> list[str]:
     """Return this host's name in a list, or an empty list if a certificate cannot contain that name."""
     name = socket.gethostname()
@@ -81,7 +192,7 @@ class _KeyWithCertificate:
 def _generate_pem_file_contents(names: list[str]) -> dict[str, bytes]:
     """Generate a certificate authority and a server certificate, and return the content of each file by name."""
     authority = _create_certificate_authority()
-    server = _create_server_certificate(authority, names)
+    server = _create_server_certificate(authority, names, ec.generate_private_key(ec.SECP256R1()))
     ca, ca_key = _encode_pem(authority)
     certificate, key = _encode_pem(server)
     return {"ca.pem": ca, "ca.key": ca_key, "server.pem": certificate + ca, "server.key": key}
@@ -113,12 +224,17 @@ def _create_certificate_authority() -> _KeyWithCertificate:
     return _KeyWithCertificate(certificate, key)
 
 
-def _create_server_certificate(authority: _KeyWithCertificate, names: list[str]) -> _KeyWithCertificate:
-    key = ec.generate_private_key(ec.SECP256R1())
+def _create_server_certificate(
+    authority: _KeyWithCertificate, names: list[str], key: ec.EllipticCurvePrivateKey
+) -> _KeyWithCertificate:
     issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(authority.key.public_key())
     certificate = (
         _certificate_builder(
-            _to_x509_name(names[0]), authority.certificate.subject, key, _SERVER_CERTIFICATE_VALIDITY_DAYS
+            _to_x509_name(names[0]),
+            authority.certificate.subject,
+            key,
+            _SERVER_CERTIFICATE_VALIDITY_DAYS,
+            authority.certificate.not_valid_after_utc,
         )
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(
@@ -134,17 +250,22 @@ def _create_server_certificate(authority: _KeyWithCertificate, names: list[str])
 
 
 def _certificate_builder(
-    subject: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePrivateKey, days: int
+    subject: x509.Name,
+    issuer: x509.Name,
+    key: ec.EllipticCurvePrivateKey,
+    days: int,
+    latest_end: datetime | None = None,
 ) -> x509.CertificateBuilder:
-    now = datetime.now(UTC)
+    start = datetime.now(UTC) - _CERTIFICATE_BACKDATING
+    end = start + timedelta(days=days)
     return (
         x509.CertificateBuilder()
         .subject_name(subject)
         .issuer_name(issuer)
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
-        .not_valid_before(now - _CERTIFICATE_BACKDATING)
-        .not_valid_after(now - _CERTIFICATE_BACKDATING + timedelta(days=days))
+        .not_valid_before(start)
+        .not_valid_after(min(end, latest_end or end))
     )
 
 
@@ -199,4 +320,4 @@ key = {json.dumps(str(directory / "server.key"))}
 
 # Clients need {ca}: --ca or TRIPLEWIRE_CA for triplewire, --cacert for curl.
 # Anyone who has {directory / "ca.key"} can issue certificates that those clients trust.
-# Keep it elsewhere, or delete it."""
+# Keep it in a safe place: `triplewire keys renew` needs it."""

@@ -1,12 +1,14 @@
-"""`triplewire keys init`: only clients that have ca.pem trust the generated certificate."""
+"""`triplewire keys`: only clients that have ca.pem trust the generated certificate, also after a renewal."""
 
 from __future__ import annotations
 
+import shutil
 import socket
 import ssl
 import threading
 import tomllib
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
+from unittest import mock
 
 import pytest
 from cryptography import x509
@@ -142,3 +144,67 @@ def test_certificate_includes_the_local_host_name_only_if_that_name_is_valid(
     server = x509.load_pem_x509_certificates((tmp_path / "tls" / "server.pem").read_bytes())[0]
     names = server.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     assert names.get_values_for_type(x509.DNSName) == ["localhost", *([name] if there else [])]
+
+
+@pytest.fixture
+def copy(made, tmp_path):
+    return shutil.copytree(made, tmp_path / "tls")
+
+
+def read_files(directory):
+    return {path.name: path.read_bytes() for path in directory.iterdir()}
+
+
+def read_chain(directory):
+    return x509.load_pem_x509_certificates((directory / "server.pem").read_bytes())
+
+
+def run_days_later(days, *arguments):
+    later = datetime.now(UTC) + timedelta(days=days)
+    with mock.patch("triplewire.broker.server.commands.keys.datetime", mock.Mock(now=lambda _: later)):
+        return cli.run(["keys", *map(str, arguments)])
+
+
+def test_clients_of_an_expired_certificate_trust_the_renewed_one(tmp_path):
+    assert run_days_later(-900, "init", tmp_path, *HOSTS) == 0
+    with pytest.raises(ssl.SSLCertVerificationError):
+        handshake(tmp_path, "broker.example")
+    before = read_files(tmp_path)
+    assert cli.run(["keys", "renew", str(tmp_path)]) == 0
+    assert handshake(tmp_path, "xn--bcher-kva.example")
+    assert {name for name, content in read_files(tmp_path).items() if content != before[name]} == {"server.pem"}
+
+
+def test_renewal_keeps_the_names_in_order_and_the_file_mode(made, copy):
+    (copy / "server.pem").chmod(0o640)
+    assert cli.run(["keys", "renew", str(copy), "--host", "192.0.2.9", "--host", "broker.example"]) == 0
+    kept_names = [name for name in handshake(made, "localhost") if name != "broker.example"]
+    assert handshake(copy, "192.0.2.9") == [*kept_names, "192.0.2.9", "broker.example"]
+    assert (copy / "server.pem").stat().st_mode & 0o777 == 0o640
+
+
+def test_renewal_needs_the_key_of_the_same_authority(copy, tmp_path):
+    moved_key = (copy / "ca.key").rename(tmp_path / "moved.key")
+    before = read_files(copy)
+    for options in ([], ["--ca-key", copy / "server.key"], ["--ca-key", copy / "ca.pem"], ["--ca-key", tmp_path / "x"]):
+        assert run_days_later(0, "renew", copy, *options) != 0
+    assert run_days_later(0, "renew", copy, "--ca-key", moved_key, "--host", "no name") != 0
+    assert read_files(copy) == before
+    assert run_days_later(0, "renew", copy, "--ca-key", moved_key) == 0
+    assert handshake(copy, "localhost")
+
+
+def test_certificate_of_another_authority_is_not_replaced(copy, tmp_path):
+    assert run_days_later(0, "init", tmp_path / "other") == 0
+    for name in ("server.pem", "server.key"):
+        shutil.copy(tmp_path / "other" / name, copy)
+    before = read_files(copy)
+    assert run_days_later(0, "renew", copy) != 0
+    assert read_files(copy) == before
+
+
+def test_renewed_certificate_does_not_outlast_its_authority(copy):
+    assert run_days_later(3700, "renew", copy) != 0
+    assert run_days_later(3600, "renew", copy) == 0
+    server, authority = read_chain(copy)
+    assert server.not_valid_after_utc == authority.not_valid_after_utc
