@@ -39,7 +39,12 @@ from triplewire.clients.protocol.in_process import InProcessTransport
 from triplewire.gates.http.admission import AdmissionMiddleware, AuthorizeFunction, Grant
 from triplewire.gates.http.asgi import AsgiApplication, AsgiScope, Receive, Send
 from triplewire.gates.http.hosted import HostedGates
-from triplewire.gates.http.origin_check import CookieCheckMiddleware, OriginCheckMiddleware, refuse_request
+from triplewire.gates.http.origin_check import (
+    CookieCheckMiddleware,
+    OriginCheckMiddleware,
+    ProxyLoginCheckMiddleware,
+    refuse_request,
+)
 from triplewire.gates.origins import OriginPolicy, create_cookie_policy
 from triplewire.gates.tls import ServerCertificate
 
@@ -181,6 +186,8 @@ class BrokerApplication:
         elif ANY_ORIGIN in config.http.allowed_origins and not config.security.enabled:
             # The host's middleware may have admitted the client by a cookie.
             gates = CookieCheckMiddleware(gates, create_cookie_policy(config), checks_http_logins=False)
+        if config.security.provider:
+            gates = ProxyLoginCheckMiddleware(gates, create_cookie_policy(config))
         return gates if origin_policy is None else OriginCheckMiddleware(gates, origin_policy)
 
     async def _serve_lifespan(self, receive: Receive, send: Send) -> None:

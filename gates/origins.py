@@ -12,6 +12,7 @@ Both rules ignore Forwarded and X-Forwarded-Host, because such a page can set th
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -51,6 +52,18 @@ class OriginPolicy:
         if not self.allows_origin(origin, host):
             return Forbidden(f"the origin {origin!r:.100} is not in http.allowed_origins", code="origin_not_allowed")
         return None
+
+    def find_login_refusal(self, headers: Mapping[str, str]) -> Forbidden | None:
+        """Return the error for a request whose page may not use the browser's login, or None if it may."""
+        origin = headers.get("origin")
+        # Only the browser can set Sec-Fetch-Site. It identifies our own pages if a proxy has replaced the Host header.
+        if headers.get("sec-fetch-site") == "same-origin" or self.allows_origin(origin, headers.get("host")):
+            return None
+        return Forbidden(
+            f"a page from {origin!r:.100} may not use the browser's cookies or login here;"
+            " to allow that, list this exact origin in http.allowed_origins",
+            code="origin_not_allowed",
+        )
 
     def knows_host(self, host: str | None) -> bool:
         """Return whether a Host header is absent, or names this machine or a configured host."""
@@ -92,7 +105,7 @@ def create_origin_policy(config: Config) -> OriginPolicy | None:
 
 
 def create_cookie_policy(config: Config) -> OriginPolicy:
-    """Create the policy for requests with a host application's login: only its own and the listed origins pass."""
+    """Create the policy for requests with the browser's login: only the broker's own and listed origins pass."""
     origins = frozenset(filter(None, map(parse_origin, config.http.allowed_origins)))
     return OriginPolicy(origins, allows_local_pages=False, known_hostnames=frozenset())
 

@@ -22,10 +22,10 @@ from triplewire.gates.http.body_budget import RequestBodyMemoryBudget
 from triplewire.gates.http.connection import ConnectionLimits, HttpConnection, HttpServer
 from triplewire.gates.http.fast_path import FastPathConnection, HttpFastPathState
 from triplewire.gates.http.forwarded import ProxyHeadersMiddleware
-from triplewire.gates.http.origin_check import OriginCheckMiddleware
+from triplewire.gates.http.origin_check import OriginCheckMiddleware, ProxyLoginCheckMiddleware
 from triplewire.gates.http.prepared import FastPathApplication
 from triplewire.gates.http.router import Router
-from triplewire.gates.origins import OriginPolicy, create_origin_policy
+from triplewire.gates.origins import OriginPolicy, create_cookie_policy, create_origin_policy
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.stream.port.protocol import StreamPortConnection
 from triplewire.gates.stream.port.server import StreamServer
@@ -120,6 +120,8 @@ async def open_http_ports(
 
     trusted_proxies = config.http.trusted_proxies
     application: Any = ProxyHeadersMiddleware(router, trusted_proxies) if trusted_proxies else router
+    if config.security.provider:
+        application = ProxyLoginCheckMiddleware(application, create_cookie_policy(config))
     if origin_policy is not None:
         application = OriginCheckMiddleware(application, origin_policy)
     settings = _build_uvicorn_config(config, application, quotas, application, create_websocket)

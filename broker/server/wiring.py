@@ -34,12 +34,12 @@ from triplewire.gates.http.asgi import AsgiApplication
 from triplewire.gates.http.hosted import HostedGates
 from triplewire.gates.http.router import HttpPathHandler, LazyApplication, Router, TracedGate
 from triplewire.gates.journal_feed import JournalReplicationGate
-from triplewire.gates.origins import create_origin_policy, describe_exposure_to_web_pages
+from triplewire.gates.origins import create_cookie_policy, create_origin_policy, describe_exposure_to_web_pages
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.sparql import endpoint, explain, graph_store, query, update
 from triplewire.gates.sparql.conditional import DigestReader
 from triplewire.gates.sse import gate as sse
-from triplewire.gates.web import file_import
+from triplewire.gates.web import file_import, whoami
 from triplewire.gates.web.assets import public_paths
 from triplewire.gates.web.monitor import OperationsMonitor
 from triplewire.gates.websocket.gate import WebSocketGate
@@ -224,6 +224,7 @@ class Broker:
             renewal_grace_s=config.security.renew_s,
             authentication_timeout_s=config.security.unauthenticated_timeout_s,
             connections=self.operations_monitor.subscriber_connections,
+            cookie_policy=create_cookie_policy(config),
         )
 
     def create_in_process_gates(self) -> HostedGates:
@@ -284,6 +285,7 @@ class Broker:
             config.http.event_ping_s,
             self.operations_monitor.subscriber_connections,
         )
+        router.add_route(whoami.WHOAMI_URL_PATH, whoami.WhoamiGate(config.security.provider), whoami.METHODS, None)
         # A scope of None means that the gate checks the scope of each operation.
         wrap = self._wrap_write_gate
         router.add_route(paths.graph_store, wrap(graph_store_gate), graph_store.METHODS, None, with_subpaths=True)

@@ -76,6 +76,11 @@ class Grant:
         self.access = Access(f"{_CLIENT_ID_PREFIX}{user}", frozenset(scopes), rights)
 
 
+def find_granted_user(access: Access) -> str | None:
+    """Return the name that a `Grant` has given to the user with this access, or None for any other client."""
+    return access.client_id.removeprefix(_CLIENT_ID_PREFIX) if access.client_id.startswith(_CLIENT_ID_PREFIX) else None
+
+
 def _parse_graphs(graphs: str | Iterable[str], argument: str) -> GraphSet:
     names = {graphs} if isinstance(graphs, str) else set(graphs)
     if "*" in names:

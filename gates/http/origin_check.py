@@ -77,24 +77,57 @@ class CookieCheckMiddleware:
     async def __call__(self, scope: AsgiScope, receive: Receive, send: Send) -> None:
         """Respond with 403 if a foreign page uses the browser's login, and otherwise call the application."""
         headers = RequestHead(scope).headers
-        origin = headers.get("origin")
-        # Only the browser can set Sec-Fetch-Site. It identifies our own pages if a proxy has replaced the Host header.
-        is_trusted = headers.get("sec-fetch-site") == "same-origin" or self._policy.allows_origin(
-            origin, headers.get("host")
-        )
-        if is_trusted or not self._has_browser_login(scope, headers):
+        error = self._policy.find_login_refusal(headers)
+        if error is not None and self._has_browser_login(scope, headers):
+            await refuse_request(scope, send, error)
+        else:
             await self._application(scope, receive, send)
-            return
-        description = (
-            f"a page from {origin!r:.100} may not use the browser's cookies or login here;"
-            " to allow that, list this exact origin in http.allowed_origins"
-        )
-        await refuse_request(scope, send, Forbidden(description, code="origin_not_allowed"))
 
     def _has_browser_login(self, scope: AsgiScope, headers: dict[str, str]) -> bool:
         scheme = headers.get("authorization", "").partition(" ")[0].lower()
         checks_scheme = self._checks_http_logins or scope["type"] == "websocket"
         return "cookie" in headers or (checks_scheme and scheme not in {"", "bearer"})
+
+
+class ProxyLoginCheckMiddleware:
+    """ASGI middleware that refuses the HTTP requests in which a foreign web page would use a login proxy's token.
+
+    Such a proxy turns a cookie into a bearer token, also for the form posts and images of other pages. A page that sets
+    the token itself sends no cookie to another origin, because the broker's CORS headers do not allow credentials.
+
+    Args:
+        application: The application to protect.
+        policy: The pages that may use the login.
+    """
+
+    def __init__(self, application: Any, policy: OriginPolicy) -> None:
+        self._application = application
+        self._policy = policy
+
+    async def __call__(self, scope: AsgiScope, receive: Receive, send: Send) -> None:
+        """Respond with 403 if a foreign page uses the proxy's token, and otherwise call the application."""
+        error = self._find_refusal(scope) if scope["type"] == "http" else None
+        if error is None:
+            await self._application(scope, receive, send)
+        else:
+            await refuse_request(scope, send, error)
+
+    def create_fast_path_handler(self, scope: AsgiScope) -> FastPathRequestHandler | None:
+        """Return the application's handler for a request head, or None if the head is refused."""
+        if self._find_refusal(scope) is not None:
+            return None
+        handler: FastPathRequestHandler | None = self._application.create_fast_path_handler(scope)
+        return handler
+
+    def _find_refusal(self, scope: AsgiScope) -> Forbidden | None:
+        headers = RequestHead(scope).headers
+        if "cookie" not in headers or not headers.get("authorization", "").lower().startswith("bearer"):
+            return None
+        # An image, a script or a frame is requested without an Origin header. Only a link may lead here.
+        is_foreign = headers.get("sec-fetch-site") in {"same-site", "cross-site"}
+        if is_foreign and "origin" not in headers and headers.get("sec-fetch-dest") != "document":
+            return Forbidden("another page may not embed responses with the browser's login", code="origin_not_allowed")
+        return self._policy.find_login_refusal(headers)
 
 
 def _read_origin_and_host(scope: AsgiScope) -> tuple[str | None, str | None]:

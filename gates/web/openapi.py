@@ -29,6 +29,7 @@ from triplewire.gates.sparql.update import SPARQL_UPDATE
 from triplewire.gates.sse.gate import EVENT_STREAM_MEDIA_TYPE
 
 from .file_import import FILE_MEDIA_TYPE, PREVIEW_URL_PATH
+from .whoami import WHOAMI_URL_PATH
 
 OpenApiObject: TypeAlias = dict[str, Any]
 
@@ -158,6 +159,11 @@ def _describe_sparql_paths(paths: PathsConfig) -> OpenApiObject:
                     _describe_parameter("updates", {"type": "boolean"}),
                 ],
                 body=_describe_content({"type": "string", "format": "binary"}, FILE_MEDIA_TYPE),
+            )
+        },
+        WHOAMI_URL_PATH: {
+            "get": _build_operation(
+                "Return the client's own name and rights", ok=_describe_content({"type": "object"}, _JSON_MEDIA_TYPE)
             )
         },
         ECHO: {

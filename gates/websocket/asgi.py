@@ -10,6 +10,7 @@ from websockets.exceptions import ConnectionClosed
 from websockets.frames import CloseCode
 
 from triplewire.gates.http.asgi import ABORT_CONNECTION_EXTENSION, AsgiScope, Receive, Send, get_extension
+from triplewire.gates.http.request import RequestHead
 from triplewire.gates.subscribers.send_queue import MessageBatch
 
 from .session import WebSocketSession
@@ -27,6 +28,11 @@ class AsgiWebSocket:
         self._receive = receive
         self._send = send
         self._max_message_bytes = max_message_bytes
+
+    @property
+    def headers(self) -> dict[str, str]:
+        """The headers of the handshake, by their names in lowercase."""
+        return RequestHead(self._scope).headers
 
     @property
     def is_open(self) -> bool:

@@ -16,19 +16,22 @@ from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import BrokerError
 from triplewire.broker.security.authority import AllowAllAuthority, Authority
 from triplewire.gates.http.asgi import AsgiScope, Receive, Send, choose_authority
+from triplewire.gates.origins import OriginPolicy
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.subscribers.connections import SubscriberConnection, SubscriberConnections
 from triplewire.gates.subscribers.send_queue import ResumedOnAnotherConnection, SlowSubscriber
 
 from .asgi import AsgiWebSocket
+from .handshake_token import HandshakeToken
 from .server import ServerSocket
 from .session import WebSocketSession
 
 log = logging.getLogger("triplewire.gates.websocket")
 
-# Close codes in the range for applications (RFC 6455, 7.4.2). After either, the client may reconnect.
+# Close codes in the range for applications (RFC 6455, 7.4.2). After each, the client may reconnect.
 CLOSE_CODE_SLOW_SUBSCRIBER = 4008
 CLOSE_CODE_BY_ADMINISTRATOR = 4009
+CLOSE_CODE_HANDSHAKE_TOKEN_ENDED = 4010
 CLOSE_CODE_UNAUTHENTICATED = 1008  # policy violation (RFC 6455, 7.4.1)
 # How long a message waits for the previous message of its connection to be handled.
 _MAX_PREVIOUS_MESSAGE_WAIT_S = 1.0
@@ -44,6 +47,10 @@ class SubscriberSocket(Protocol):
     @property
     def path(self) -> str:
         """The requested path, without the query string."""
+
+    @property
+    def headers(self) -> dict[str, str]:
+        """The headers of the handshake, by their names in lowercase."""
 
     @property
     def remote_address(self) -> Any:
@@ -88,6 +95,7 @@ class WebSocketGate:
         renewal_grace_s: How long a subscription waits for a new token after its token has expired.
         authentication_timeout_s: How long a client may stay connected without a valid token. 0 means no limit.
         connections: The registry in which open connections are listed for administrators.
+        cookie_policy: The pages that may use a token in the handshake. Without a policy, such a token is ignored.
     """
 
     def __init__(  # noqa: PLR0917 - one argument for each dependency
@@ -100,7 +108,9 @@ class WebSocketGate:
         renewal_grace_s: float,
         authentication_timeout_s: float = 0.0,
         connections: SubscriberConnections | None = None,
+        cookie_policy: OriginPolicy | None = None,
     ) -> None:
+        self._cookie_policy = cookie_policy
         self._authentication_timeout_s = authentication_timeout_s
         self._quotas = quotas
         self._scheduler = scheduler
@@ -121,6 +131,7 @@ class WebSocketGate:
             await self._serve(connection, choose_authority(scope, self._authority))
 
     async def _serve(self, connection: SubscriberSocket, authority: Authority) -> None:
+        handshake_token = self._read_handshake_token(connection, authority)
         try:
             session = WebSocketSession(
                 self._scheduler,
@@ -130,14 +141,13 @@ class WebSocketGate:
                 self._renewal_grace_s,
                 address=_get_client_address(connection),
                 path_error=self._describe_wrong_url_path(connection),
+                handshake_token=handshake_token,
             )
         except BrokerError as error:
             await connection.close(1013, error.description)  # 1013: try again later
             return
         log.info("subscriber %d opened from %s", session.subscriber_id, connection.remote_address)
-        tasks = {asyncio.create_task(self._send_queued_messages(session, connection))}
-        if self._authentication_timeout_s and not isinstance(authority, AllowAllAuthority):
-            tasks.add(asyncio.create_task(self._close_if_unauthenticated(session, connection)))
+        tasks = self._start_background_tasks(session, connection, authority, handshake_token)
 
         def disconnect() -> None:
             tasks.add(
@@ -180,6 +190,27 @@ class WebSocketGate:
             for task in tuple(tasks):
                 task.cancel()
             log.info("subscriber %d closed with %s", session.subscriber_id, connection.close_code)
+
+    def _start_background_tasks(
+        self,
+        session: WebSocketSession,
+        connection: SubscriberSocket,
+        authority: Authority,
+        handshake_token: HandshakeToken | None,
+    ) -> set[asyncio.Task[None]]:
+        """Start the tasks that send a connection's messages, and that close it if it has no valid token."""
+        tasks = {asyncio.create_task(self._send_queued_messages(session, connection))}
+        if self._authentication_timeout_s and not isinstance(authority, AllowAllAuthority):
+            tasks.add(asyncio.create_task(self._close_if_unauthenticated(session, connection)))
+        if handshake_token is not None:
+            tasks.add(asyncio.create_task(_close_when_token_ends(handshake_token, connection)))
+        return tasks
+
+    def _read_handshake_token(self, connection: SubscriberSocket, authority: Authority) -> HandshakeToken | None:
+        if self._cookie_policy is None or isinstance(authority, AllowAllAuthority):
+            return None
+        headers = connection.headers
+        return HandshakeToken(headers, authority, self._cookie_policy) if "authorization" in headers else None
 
     async def _wait_until_message_handled(self, receive_task: asyncio.Task[None], connection: SubscriberSocket) -> None:
         """Wait up to a second for a client's message to be handled, so that its messages normally run in order.
@@ -224,6 +255,11 @@ class WebSocketGate:
 def _get_client_address(connection: SubscriberSocket) -> str | None:
     peer = connection.remote_address
     return peer[0] if peer else None
+
+
+async def _close_when_token_ends(token: HandshakeToken, connection: SubscriberSocket) -> None:
+    await token.wait_until_ended()
+    await _close_or_abort(connection, CLOSE_CODE_HANDSHAKE_TOKEN_ENDED, "the token of the handshake has ended")
 
 
 async def _close_or_abort(connection: SubscriberSocket, code: int, reason: str) -> None:

@@ -168,6 +168,12 @@ class ServerSocket:
         return request.path.partition("?")[0] if request else ""
 
     @property
+    def headers(self) -> dict[str, str]:
+        """The headers of the handshake, by their names in lowercase."""
+        request = self._connection.request
+        return {name: ", ".join(request.headers.get_all(name)) for name in request.headers} if request else {}
+
+    @property
     def remote_address(self) -> Any:
         """The client's socket address."""
         return self._connection.remote_address

@@ -4,7 +4,8 @@ Messages are started in the order of their arrival; a slow one holds up the next
 the reply to a ping goes through the send queue, so the client receives everything in the order in which the core
 produced it.
 
-If security is enabled, each message carries its own token and is executed for that token's client.
+If security is enabled, each message carries its own token and is executed for that token's client. A message
+without one gets the token of the handshake.
 """
 
 from __future__ import annotations
@@ -38,6 +39,8 @@ from triplewire.broker.wire.subscribe import (
 from triplewire.gates.quotas import ConnectionQuotaUsage, Quotas
 from triplewire.gates.subscribers.leases import create_send_queue
 
+from .handshake_token import HandshakeToken
+
 log = logging.getLogger("triplewire.gates.websocket")
 
 _MAX_LOGGED_QUERY_CHARS = 75  # characters of a query in the log
@@ -61,6 +64,7 @@ class WebSocketSession:
         *,
         address: str | None = None,
         path_error: str | None = None,
+        handshake_token: HandshakeToken | None = None,
     ) -> None:
         """Register the subscriber with the scheduler.
 
@@ -72,6 +76,7 @@ class WebSocketSession:
             renew_s: How long a subscription waits for a new token after its token has expired.
             address: The client's IP address.
             path_error: If given, every message is answered with a `wrong_path` error that has this description.
+            handshake_token: Authenticates the messages that have no token.
 
         Raises:
             BrokerError: There are too many connections, or the broker is shutting down.
@@ -80,6 +85,7 @@ class WebSocketSession:
         self._limits = limits
         self._authority = authority
         self._path_error = path_error
+        self._handshake_token = handshake_token
         self._unsubscriber = BackgroundUnsubscriber(scheduler)
         self._quota_usage = ConnectionQuotaUsage(quotas, address)
         self.is_authenticated = False  # whether the client has sent a valid token
@@ -128,7 +134,10 @@ class WebSocketSession:
         self.send_queue.finish()
 
     async def _execute_request(self, request: ClientMessage, size: int) -> None:
-        access = await authenticate(self._authority, request.authorization)
+        if request.authorization is None and self._handshake_token is not None:
+            access = await self._handshake_token.authenticate()
+        else:
+            access = await authenticate(self._authority, request.authorization)
         self.is_authenticated = True
         self.client_id = access.client_id
         self._quota_usage.count_message(access.client_id, size)
