@@ -112,10 +112,11 @@ class IdentityProvider:
         )
 
     def _extract_client_id(self, claims: Mapping[str, Any]) -> str:
-        if self._config.provider_client_claim:
-            name = _find_claim(claims, self._config.provider_client_claim)
+        if alternatives := self._config.provider_client_claim:
+            values = (_find_claim(claims, claim.strip()) for claim in alternatives.split(","))
+            name = next((value for value in values if value is not None), None)
             if not isinstance(name, str) or not name:
-                raise invalid_token_error("the token lacks the claim that names the client")
+                raise invalid_token_error(f"the token lacks the claim that names the client ({alternatives})")
             return name
         for claim in _CLIENT_ID_CLAIM_NAMES:
             if claim in claims:

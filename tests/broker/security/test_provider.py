@@ -261,6 +261,8 @@ async def test_provider_audience_setting_replaces_the_audience_that_tokens_must_
         ({"provider_client_claim": "preferred_username"}, {"preferred_username": "p", "azp": "z"}, "p"),
         ({"provider_client_claim": "https://x.example/client"}, {"https://x.example/client": "u"}, "u"),
         ({"provider_client_claim": "a.b"}, {"a": {"b": "n"}}, "n"),
+        ({"provider_client_claim": "email, client_id"}, {"email": "e", "client_id": "c"}, "e"),
+        ({"provider_client_claim": "email, client_id"}, {"client_id": "c"}, "c"),
     ],
 )
 async def test_client_id_comes_from_the_configured_jwt_claim_or_else_client_id_azp_or_sub(
@@ -278,6 +280,8 @@ async def test_client_id_comes_from_the_configured_jwt_claim_or_else_client_id_a
         ({"provider_client_claim": "preferred_username"}, {"azp": "z"}),
         ({"provider_client_claim": "preferred_username"}, {"preferred_username": ["p"]}),
         ({"provider_client_claim": "a.b"}, {"a": "b"}),
+        ({"provider_client_claim": "email, client_id"}, {"azp": "z"}),
+        ({"provider_client_claim": "email, client_id"}, {"email": 5, "client_id": "c"}),
     ],
 )
 async def test_missing_or_mistyped_client_claim_is_rejected(judge, settings, claims):
