@@ -21,7 +21,7 @@ from urllib.parse import quote, unquote
 
 from pyoxigraph import DefaultGraph, NamedNode, Store
 
-from .errors import InvalidSetting
+from .errors import Forbidden, InvalidSetting
 from .rights import DEFAULT_GRAPH, Rights
 
 SourceGraph: TypeAlias = NamedNode | DefaultGraph
@@ -72,6 +72,14 @@ def parse_derived_graph(graph: object) -> DerivedGraph | None:
 def is_derived_graph(graph: object) -> bool:
     """Return whether only the broker may write a graph."""
     return parse_derived_graph(graph) is not None
+
+
+def refuse_derived_graphs(graphs: Iterable[object]) -> None:
+    """Raise `Forbidden` if a derived graph is among the graphs that a client creates or inserts into."""
+    for graph in graphs:
+        if (derived := parse_derived_graph(graph)) is not None:
+            source = f"the graph {derived.source}" if isinstance(derived.source, NamedNode) else "the default graph"
+            raise Forbidden(f"only the broker writes the graph {graph}; write to {source} instead")
 
 
 @lru_cache(_MAX_CACHED_NAMES)

@@ -13,6 +13,7 @@ from dataclasses import replace
 
 from pyoxigraph import DefaultGraph, NamedNode
 
+from triplewire.broker.derived_graphs import refuse_derived_graphs
 from triplewire.broker.errors import Forbidden
 from triplewire.broker.rights import DEFAULT_GRAPH, Rights, graph_name_for_rights
 from triplewire.broker.sparql import placeholders
@@ -58,6 +59,7 @@ def authorize_operation(operation: Operation, rights: Rights) -> Operation:
             return replace(operation, silent=operation.silent or not rights.may_read(graph_name_for_rights(target)))
         case CreateOperation(graph=graph):
             check_graph_permission(graph, rights.may_append, "created")
+            refuse_derived_graphs([graph])
             return replace(operation, silent=operation.silent or not rights.may_read(graph.value))
         case LoadOperation(target_graph=target):
             check_graph_permission(target, rights.may_append, "added to")

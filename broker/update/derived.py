@@ -11,8 +11,7 @@ from typing import TypeAlias, TypeVar
 import pyoxigraph
 from pyoxigraph import NamedNode, Quad
 
-from triplewire.broker.derived_graphs import DerivedKind, is_derived_graph, parse_derived_graph
-from triplewire.broker.errors import Forbidden
+from triplewire.broker.derived_graphs import DerivedKind, is_derived_graph, parse_derived_graph, refuse_derived_graphs
 from triplewire.broker.model import QuadDelta
 
 from .quad_sets import ShardedQuadSet, amend_quad_set
@@ -23,14 +22,6 @@ Pause: TypeAlias = Callable[[], None] | None
 
 _Graph = TypeVar("_Graph")
 _QUADS_PER_PAUSE = 1024
-
-
-def refuse_derived_graphs(graphs: Iterable[object]) -> None:
-    """Raise `Forbidden` if a derived graph is among the graphs that a client creates or inserts into."""
-    for graph in graphs:
-        if (derived := parse_derived_graph(graph)) is not None:
-            source = f"the graph {derived.source}" if isinstance(derived.source, NamedNode) else "the default graph"
-            raise Forbidden(f"only the broker writes the graph {graph}; write to {source} instead")
 
 
 def protect_derived_graphs(delta: QuadDelta, pause: Pause) -> QuadDelta:

@@ -9,6 +9,7 @@ from typing import Any
 import pyoxigraph
 from pyoxigraph import BlankNode, Literal, NamedNode, Quad
 
+from triplewire.broker.derived_graphs import refuse_derived_graphs
 from triplewire.broker.errors import Forbidden
 from triplewire.broker.model import GraphName, QuadDelta
 from triplewire.broker.rights import ALL_RIGHTS, Rights, graph_name_for_rights
@@ -156,7 +157,8 @@ class PendingQuadChanges:
         return graph not in self._dropped_graphs and self._store.contains_named_graph(graph)
 
     def create_graph(self, graph: NamedNode) -> None:
-        """Stage the creation of a named graph, unless it exists."""
+        """Stage the creation of a named graph, unless it exists. Raise `Forbidden` for a derived graph, even then."""
+        refuse_derived_graphs([graph])
         if graph in self._dropped_graphs:
             self._dropped_graphs.discard(graph)
         elif graph not in self._created_graphs and not self._store.contains_named_graph(graph):

@@ -160,3 +160,15 @@ def test_new_writer_removes_the_derived_graphs_of_features_that_are_off():
         broker.core.start_term()
         broker.execute(ClockTick())
         assert broker.quads == parse_quads(ASSERTED)
+
+
+@pytest.mark.parametrize(
+    "update",
+    [
+        *["CREATE GRAPH %s", "CREATE SILENT GRAPH %s", "INSERT DATA { GRAPH %s { :a :p 1 } }"],
+        "INSERT { GRAPH %s { :a :p 1 } } WHERE {}",
+    ],
+)
+def test_writing_what_a_derived_graph_already_has_is_refused_too(reporting, update):
+    with pytest.raises(Forbidden):
+        reporting.update(update % REPORT_GRAPH)
