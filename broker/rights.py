@@ -18,6 +18,7 @@ GraphSet: TypeAlias = frozenset[str] | None
 # Stream names. None means all streams.
 StreamSet: TypeAlias = frozenset[str] | None
 DEFAULT_GRAPH = ""
+NO_GRAPHS: GraphSet = frozenset()
 _ISSUER_SEPARATOR = "\N{NO-BREAK SPACE}at\N{NO-BREAK SPACE}"  # no client can register a name with these spaces
 
 
@@ -36,7 +37,8 @@ class Rights:
     """The graphs that a client may read, append to and write, and the streams that it may publish to and consume.
 
     The right to write includes the right to append, but not the right to read. Equality ignores the streams, so that
-    clients with the same graph rights can share subscriptions.
+    clients with the same graph rights can share subscriptions. `listed_streams` are those of the `consumable_streams`
+    that the permissions grant explicitly, whichever graphs their data comes from.
     """
 
     readable_graphs: GraphSet = None
@@ -44,10 +46,15 @@ class Rights:
     writable_graphs: GraphSet = None
     publishable_streams: StreamSet = field(default=None, compare=False)
     consumable_streams: StreamSet = field(default=None, compare=False)
+    listed_streams: StreamSet = field(default=frozenset(), compare=False)
 
     def may_read(self, graph: str) -> bool:
         """Return whether the client may read `graph`."""
         return self.readable_graphs is None or graph in self.readable_graphs
+
+    def may_read_all(self, graphs: GraphSet) -> bool:
+        """Return whether the client may read each of `graphs`."""
+        return self.readable_graphs is None or (graphs is not None and graphs <= self.readable_graphs)
 
     def may_append(self, graph: str) -> bool:
         """Return whether the client may add quads to `graph`."""
@@ -61,21 +68,25 @@ class Rights:
         """Return whether the client may publish events to `stream`."""
         return self.publishable_streams is None or stream in self.publishable_streams
 
-    def may_consume(self, stream: str) -> bool:
-        """Return whether the client may read the events of `stream`."""
-        return self.consumable_streams is None or stream in self.consumable_streams
+    def may_consume(self, stream: str, source_graphs: GraphSet = NO_GRAPHS) -> bool:
+        """Return whether the client may read the events of `stream`, which carry data of `source_graphs`."""
+        if self.consumable_streams is not None and stream not in self.consumable_streams:
+            return False
+        return self.listed_streams is None or stream in self.listed_streams or self.may_read_all(source_graphs)
 
     def __or__(self, other: Rights) -> Rights:
         return Rights(
-            _union_of_permitted_names(self.readable_graphs, other.readable_graphs),
-            _union_of_permitted_names(self.appendable_graphs, other.appendable_graphs),
-            _union_of_permitted_names(self.writable_graphs, other.writable_graphs),
-            _union_of_permitted_names(self.publishable_streams, other.publishable_streams),
-            _union_of_permitted_names(self.consumable_streams, other.consumable_streams),
+            unite_names(self.readable_graphs, other.readable_graphs),
+            unite_names(self.appendable_graphs, other.appendable_graphs),
+            unite_names(self.writable_graphs, other.writable_graphs),
+            unite_names(self.publishable_streams, other.publishable_streams),
+            unite_names(self.consumable_streams, other.consumable_streams),
+            unite_names(self.listed_streams, other.listed_streams),
         )
 
 
-def _union_of_permitted_names(left: GraphSet, right: GraphSet) -> GraphSet:
+def unite_names(left: GraphSet, right: GraphSet) -> GraphSet:
+    """Return the union of two sets of graphs or streams, where None stands for all."""
     return None if left is None or right is None else left | right
 
 

@@ -8,7 +8,6 @@ from collections.abc import Callable
 from triplewire.broker.config import Config
 from triplewire.broker.errors import InvalidSetting, RequestError, SparqlSyntaxError
 from triplewire.broker.model import Query, QueryForm
-from triplewire.broker.rights import DEFAULT_GRAPH, GraphSet
 from triplewire.broker.sparql.guard import check_query_limits
 from triplewire.spu.analysis.analysis import QueryAnalysis, ResultOrder
 from triplewire.spu.analysis.clock import parse_duration_ns
@@ -58,7 +57,7 @@ class HistoryDefinition:
         is_composite = len(self.key_variables) > 1
         self.key_columns = tuple(f"key_{variable}" for variable in self.key_variables) if is_composite else ("key",)
         self.max_age_us = self._parse_max_age()
-        self.graphs = _list_graphs(analysis)
+        self.graphs = analysis.list_graphs()
         self.fingerprint = json.dumps([settings.query, self.key_variables, self.value_variable, self.time_variable])
 
     def _plan_query(self, analysis: QueryAnalysis) -> None:
@@ -101,14 +100,3 @@ class HistoryDefinition:
 
     def _invalid(self, setting: str, reason: str) -> InvalidSetting:
         return InvalidSetting(f"history.{self.name}.{setting}", reason)
-
-
-def _list_graphs(analysis: QueryAnalysis) -> GraphSet:
-    graphs: set[str] = set()
-    for pattern in analysis.triple_patterns:
-        if pattern.graphs.named_graphs is None:
-            return None
-        graphs.update(graph.value for graph in pattern.graphs.named_graphs)
-        if pattern.graphs.includes_default_graph:
-            graphs.add(DEFAULT_GRAPH)
-    return frozenset(graphs)

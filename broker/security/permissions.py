@@ -1,7 +1,9 @@
 """Permissions of clients, from a TOML file with clients, groups and a default (see conf/permissions.toml).
 
 Anything that the file does not grant is denied, except that the scopes `publish` and `subscribe` apply to all streams
-if no streams are listed. A client gets the union of its own entry and its groups' entries. A client that is not
+if no streams are listed. A stream with data of graphs then also needs the right to read those graphs.
+
+A client gets the union of its own entry and its groups' entries. A client that is not
 listed, and is in no listed group, gets `[default]`. Without a file, every client may do everything but administer.
 
 An invited person has the scopes of a role. The graphs are those of the group with the role's name, or else all graphs.
@@ -159,6 +161,29 @@ class Permissions:
         entries = self._parsed_permissions.entries_by_client_id
         return [name for name, entry in entries.items() if entry.is_from_identity_provider is None]
 
+    def warn_of_withheld_streams(self, source_graphs: Mapping[str, GraphSet], *, has_provider: bool) -> None:
+        """Log the sections that allow all streams by default, but not the graphs of some. The keys are stream names."""
+        table = self._parsed_permissions
+        sections = {"default": table.default_permissions}
+        if has_provider:  # otherwise a group applies only through a client's section
+            sections |= {f"groups.{name}": group for name, group in table.permissions_by_group.items()}
+        for name, entry in table.entries_by_client_id.items():
+            groups = (table.permissions_by_group[group] for group in entry.groups)
+            sections[f"clients.{name}"] = _merge_permissions([entry.own_permissions, *groups])
+        sections_by_streams: dict[tuple[str, ...], list[str]] = {}
+        for section, (_, rights) in sections.items():
+            streams = tuple(name for name, graphs in source_graphs.items() if not rights.may_consume(name, graphs))
+            if streams and rights.consumable_streams is None:
+                sections_by_streams.setdefault(streams, []).append(f"[{section}]")
+        for streams, section_names in sections_by_streams.items():
+            _log.warning(
+                "%s: %.500s may not consume the streams %s, which carry data of graphs that they may not read. To "
+                'allow that, add `follow = ["*"]`. Otherwise list the streams that they need in `follow`',
+                self._path,
+                ", ".join(section_names),
+                ", ".join(streams),
+            )
+
     def _find_entry(self, client_id: str, *, is_provider_token: bool) -> _ClientPermissionEntry | None:
         entry = self._parsed_permissions.entries_by_client_id.get(client_id)
         if entry is not None and self.provider_kind.applies_section(
@@ -233,6 +258,7 @@ def _parse_permissions(table: Any, path: str, keys: Collection[str]) -> ScopesAn
         _parse_permitted_graphs(table, "write", path),
         _parse_permitted_streams(table, "publish", path, has_scope=Scope.PUBLISH.value in scopes),
         _parse_permitted_streams(table, "follow", path, has_scope=Scope.SUBSCRIBE.value in scopes),
+        _parse_permitted_streams(table, "follow", path, has_scope=False),
     )
     return frozenset(_SCOPES_BY_NAME[scope] for scope in scopes), rights
 

@@ -6,6 +6,7 @@ import contextlib
 import tempfile
 from collections.abc import Iterator
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from fastapi import APIRouter
@@ -25,8 +26,10 @@ from triplewire.broker.security.tokens import ClusterTokenIssuer, TokenGranter, 
 from triplewire.gates.oauth.routes import create_oauth_routes, create_sharing_routes
 from triplewire.gates.oauth.server import AuthorizationComponents, AuthorizationServer
 from triplewire.gates.oauth.sessions import SESSION_URL_PATH
+from triplewire.gates.stream.source_graphs import find_configured_source_graphs
 
 from .access_control import AccessControl
+from .streams import list_query_graphs
 
 # Paths with this prefix serve metadata to clients that have no token yet (RFC 8615).
 _WELL_KNOWN_PREFIX = "/.well-known/"
@@ -64,6 +67,8 @@ def _build_access_control(config: Config, stack: contextlib.ExitStack) -> Access
         find_provider_kind(config),
     )
     warn_of_unapplied_sections(config, permissions.list_clients_without_issuer())
+    stream_graphs = find_configured_source_graphs(config, partial(list_query_graphs, config))
+    permissions.warn_of_withheld_streams(stream_graphs, has_provider=bool(security.provider))
     cluster = ClusterSecurity(security, config.journal.topic) if security.cluster_key else None
     if cluster is None:
         clients, keys = _open_local_clients_and_keys(config, stack)

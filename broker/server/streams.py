@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import AsyncIterator
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from triplewire.broker.config import Config
 from triplewire.broker.engine.scheduler import Scheduler
+from triplewire.broker.model import Query
+from triplewire.broker.rights import GraphSet
 from triplewire.broker.security.authority import Authority
 from triplewire.gates.origins import OriginPolicy
 from triplewire.gates.quotas import Quotas
@@ -15,12 +18,22 @@ from triplewire.gates.sparql.update import WriteExecutor
 from triplewire.gates.stream.directory import STREAM_LIST_URL_PATH
 from triplewire.gates.stream.hub import StreamHub
 from triplewire.gates.tls import ServerCertificate
+from triplewire.spu.analysis.analysis import analyze_query
 
 from .overlay_node import MonitoredRelayNode, StreamPortAddresses
 from .stream_port import EventStreamPort
 
 if TYPE_CHECKING:
     from fastapi import APIRouter
+
+
+def list_query_graphs(config: Config, query: Query) -> GraphSet:
+    """Return the graphs that a stream's query reads, or None if those can be any graphs."""
+    if config.store.query_endpoint:  # engines differ in which graphs a query sees
+        return None
+    sparql = config.sparql
+    analysis = analyze_query(query, sparql.base_iri, sparql.prefixes, union_default_graph=sparql.union_default_graph)
+    return analysis.list_graphs()
 
 
 class BrokerEventStreams:
@@ -44,7 +57,7 @@ class BrokerEventStreams:
         """
         self._config = config
         self._authority = authority
-        self._hub = StreamHub(config, scheduler, writes)
+        self._hub = StreamHub(config, scheduler, writes, partial(list_query_graphs, config))
         self._stream_port_server = EventStreamPort(
             config,
             self._hub.feeds_by_stream_name,

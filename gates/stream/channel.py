@@ -29,6 +29,7 @@ from typing import Any, NamedTuple, TypeAlias, cast
 
 from triplewire.broker.config import LimitsConfig, StreamConfig, StreamGateConfig
 from triplewire.broker.errors import BrokerError, EngineError
+from triplewire.broker.rights import GraphSet
 from triplewire.broker.wire.items import Item
 from triplewire.gates.origins import OriginPolicy
 from triplewire.gates.quotas import QuotaResource as Countable
@@ -60,6 +61,7 @@ class StreamOpened(NamedTuple):
     last_sent_event_number: int
     last_event_number: int
     heartbeat_interval_s: float
+    source_graphs: GraphSet
 
 
 class EventsAdded(NamedTuple):

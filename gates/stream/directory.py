@@ -86,7 +86,7 @@ class StreamListRenderer:
         summaries = [
             self._get_stream_summary(self._feeds[name])
             for name in sorted(self._feeds)
-            if access.rights.may_consume(name)
+            if access.rights.may_consume(name, self._feeds[name].source_graphs)
         ]
         if _wants_html(accept):
             return _render_stream_list_html(base_url, summaries).encode(), "text/html; charset=utf-8"

@@ -19,6 +19,7 @@ from typing import Generic, NamedTuple, Protocol, TypeVar
 
 from triplewire.broker.config import StreamConfig
 from triplewire.broker.errors import Forbidden
+from triplewire.broker.rights import GraphSet
 from triplewire.broker.wire.items import Item
 from triplewire.gates.stream.history.history import StreamHistory
 
@@ -51,6 +52,7 @@ class Feed(Protocol):
     name: str  # as in URLs
     config: StreamConfig
     source_id: str  # appended to the Aggregator-Ids of its events
+    source_graphs: GraphSet  # whose data its events carry
     history: StreamHistory  # includes events that wait for the next batch
 
     @property
@@ -106,6 +108,7 @@ class FeedWrapper:
         self.name = wrapped_feed.name
         self.config = wrapped_feed.config
         self.source_id = wrapped_feed.source_id
+        self.source_graphs = wrapped_feed.source_graphs
         self.history = wrapped_feed.history
 
     @property

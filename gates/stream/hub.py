@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 from triplewire.broker.config import Config, StreamConfig
 from triplewire.broker.config.stream_checks import check_stream, check_stream_dependencies
 from triplewire.broker.engine.scheduler import Scheduler
-from triplewire.broker.errors import ConfigError, MalformedRequest, NotFound, RequestError, ShuttingDown
+from triplewire.broker.errors import ConfigError, MalformedRequest, NotFound, RequestError, ShuttingDown, StoreError
 from triplewire.gates.relay.replication import ReplicatedStreamFeed, Replicator, replicate_stream
 from triplewire.gates.sparql.update import WriteExecutor
 from triplewire.gates.stream.filters.configured import build_configured_filter
@@ -25,6 +25,7 @@ from triplewire.gates.stream.sources.store_sink import StoredEventsCheckpoint, S
 from triplewire.gates.subscribers.internal_subscription import load_configured_query
 
 from .feed import Feed, ListenerSet, ReadOnlyDerivedFeed
+from .source_graphs import QueryGraphLister, add_earlier_source_graphs, find_source_graphs
 from .stream import (
     Stream,
     configured_heartbeat_interval_s,
@@ -64,7 +65,15 @@ class StreamHub:
     It must be used on the running event loop.
     """
 
-    def __init__(self, config: Config, scheduler: Scheduler, graph_writer: WriteExecutor) -> None:
+    def __init__(
+        self,
+        config: Config,
+        scheduler: Scheduler,
+        graph_writer: WriteExecutor,
+        list_query_graphs: QueryGraphLister = lambda _: None,
+    ) -> None:
+        """Create the registry. Without `list_query_graphs`, a stream's query counts as reading all graphs."""
+        self._list_query_graphs = list_query_graphs
         self.feeds_by_stream_name: dict[str, Feed] = {}
         self._config = config
         self._scheduler = scheduler
@@ -201,6 +210,9 @@ class StreamHub:
 
     def _create_stream(self, name: str, config: StreamConfig) -> None:
         create_source = self._build_event_source_factory(name, config)
+        graphs = find_source_graphs(
+            name, config, self._list_query_graphs, lambda other: self._streams_by_name[other].stream.source_graphs
+        )
         folder = ensure_stream_folder(self._config, config)
         loop = asyncio.get_running_loop()
         stream = open_stream(
@@ -210,6 +222,13 @@ class StreamHub:
             folder=folder,
             heartbeat_after_s=configured_heartbeat_interval_s(self._config, config),
         )
+        try:
+            stream.source_graphs = (
+                graphs if folder is None else add_earlier_source_graphs(graphs, stream.history, folder)
+            )
+        except StoreError:
+            stream.close()
+            raise
         managed = _ManagedStream(stream, stream if config.kind == "publish" else ReadOnlyDerivedFeed(stream))
         target: Feed = stream
         if config.store_graph:

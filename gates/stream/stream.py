@@ -20,6 +20,7 @@ from uuid import uuid4
 
 from triplewire.broker.config import Config, StreamConfig
 from triplewire.broker.errors import Forbidden, ShuttingDown
+from triplewire.broker.rights import NO_GRAPHS
 from triplewire.broker.telemetry import metrics
 from triplewire.broker.wire.items import (
     HEARTBEAT_COMMAND,
@@ -76,6 +77,7 @@ class Stream(FeedListenersMixin):
         self.config = config
         self.history = history
         self.source_id = source_id or config.source_id or str(uuid4())
+        self.source_graphs = NO_GRAPHS  # the hub sets them before it creates views of the stream
         self.batching_window = BatchingWindow(config.window_s, config.max_window_s)
         # The event loop's clock does not advance within an iteration.
         self.perf_counter_clock = time.perf_counter

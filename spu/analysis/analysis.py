@@ -22,6 +22,7 @@ from pyoxigraph import Variable
 
 from triplewire.broker.errors import RequestError
 from triplewire.broker.model import Query, QueryForm
+from triplewire.broker.rights import DEFAULT_GRAPH, GraphSet
 from triplewire.broker.sparql.lexer import tokens
 from triplewire.broker.sparql.long_texts import contains_any
 from triplewire.broker.sparql.ordering import rewrite_for_given_variables
@@ -118,6 +119,19 @@ class QueryAnalysis:
     def syntax_tree(self) -> Select | None:
         """The query's syntax tree with placeholders for its constants, or None if the query is not understood."""
         return None if self._shape_analysis is None else self._shape_analysis.syntax_tree
+
+    def list_graphs(self) -> GraphSet:
+        """Return the graphs on which the results can depend, or None if those can be any graphs."""
+        if self._shape_analysis is None or FullEvaluationReason.SERVICE in self.nondeterminism_reasons:
+            return None
+        graphs: set[str] = set()
+        for pattern in self.triple_patterns:
+            if pattern.graphs.named_graphs is None:
+                return None
+            graphs.update(graph.value for graph in pattern.graphs.named_graphs)
+            if pattern.graphs.includes_default_graph:
+                graphs.add(DEFAULT_GRAPH)
+        return frozenset(graphs)
 
     def create_resolver(self) -> ConstantResolver:
         """Create an object that gives the terms and graphs for the placeholders in `syntax_tree`."""

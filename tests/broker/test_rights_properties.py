@@ -222,6 +222,30 @@ def test_client_cannot_distinguish_datasets_that_differ_in_unreadable_graphs(may
         assert first == second, (kind, what)
 
 
+@RELAXED
+@given(
+    asked,
+    given_graphs,
+    st.booleans(),
+    st.lists(data_blocks(blanks=False), max_size=4),
+    st.lists(st.tuples(elsewhere, st.integers(0, 2)), min_size=1, max_size=4),
+)
+def test_only_the_listed_graphs_of_a_query_affect_its_results(text, graphs, union, common, secret):
+    """Streams and histories evaluate their query on all graphs, for clients that may read the listed ones."""
+    query = Query(text, *graphs)
+    listed = analyze_query(query, SPARQL.base_iri, SPARQL.prefixes, union_default_graph=union).list_graphs()
+    hidden = [name for name in NAMES if listed is not None and name not in listed]
+    if not hidden:
+        return
+    one, other = World(union), World(union)
+    for block in common:
+        for world in (one, other):
+            world.handle(Update(f"{PROLOGUE}INSERT DATA {{ {block} }}"))
+    for update, place in secret:
+        _update_hidden_graph(other, update, hidden, place)
+    assert _answer(one, query, ALL_RIGHTS) == _answer(other, query, ALL_RIGHTS)
+
+
 def _answer(world, request, may):
     if not isinstance(request, Query):
         return _visible_to_client(world.handle(request), may)

@@ -9,7 +9,7 @@ from typing import NamedTuple, TypeAlias
 
 from triplewire.broker.config import StreamGateConfig
 from triplewire.broker.errors import BrokerError, Overloaded
-from triplewire.broker.rights import UNRESTRICTED_ACCESS, Access, Scope
+from triplewire.broker.rights import NO_GRAPHS, UNRESTRICTED_ACCESS, Access, GraphSet, Scope
 from triplewire.broker.security.authority import Authenticator
 from triplewire.gates.stream.accounts import StreamQuotaReservation
 from triplewire.gates.stream.fanout.consumers import HttpConsumer
@@ -187,6 +187,7 @@ class _ConsumerTokenGrant(NamedTuple):
     token: str | None
     expires_at: float
     stream_name: str
+    source_graphs: GraphSet
 
 
 class ConsumerTokenExpiryMonitor:
@@ -203,10 +204,19 @@ class ConsumerTokenExpiryMonitor:
     def __len__(self) -> int:
         return len(self._token_grants_by_consumer)
 
-    def track_consumer(self, consumer: HttpConsumer, token: str | None, access: Access, stream: str) -> None:
-        """Start tracking the token with which a consumer reads `stream`."""
+    def track_consumer(
+        self,
+        consumer: HttpConsumer,
+        token: str | None,
+        access: Access,
+        stream: str,
+        source_graphs: GraphSet = NO_GRAPHS,
+    ) -> None:
+        """Start tracking the token with which a consumer reads `stream`, whose data comes from `source_graphs`."""
         if access is not UNRESTRICTED_ACCESS:
-            self._token_grants_by_consumer[consumer] = _ConsumerTokenGrant(token, access.expires_at, stream)
+            self._token_grants_by_consumer[consumer] = _ConsumerTokenGrant(
+                token, access.expires_at, stream, source_graphs
+            )
 
     def untrack_consumer(self, consumer: HttpConsumer) -> None:
         """Stop watching a consumer's token for expiry and revocation."""
@@ -241,7 +251,7 @@ class ConsumerTokenExpiryMonitor:
             return grant.expires_at  # The token cannot be checked right now.
         except BrokerError:
             return -math.inf
-        return access.expires_at if access.rights.may_consume(grant.stream_name) else -math.inf
+        return access.expires_at if access.rights.may_consume(grant.stream_name, grant.source_graphs) else -math.inf
 
     def _end_consumer_response(self, consumer: HttpConsumer) -> None:
         self.untrack_consumer(consumer)

@@ -289,9 +289,20 @@ class StreamServer:
         if pending is not None:
             await pending
 
-    def _feed_for_reading(self, request: StreamRequest) -> Feed:
+    def _check_may_consume(self, access: Access, stream_name: str) -> None:
+        if not access.rights.may_consume(stream_name):
+            raise Forbidden(f"the token does not allow reading {stream_name}")
+        feed = self._feeds.get(stream_name)
+        if feed is not None and not access.rights.may_consume(stream_name, feed.source_graphs):
+            raise Forbidden(
+                f"{stream_name} carries data of graphs that this client may not read, and its permissions do not list "
+                "the stream under `follow`"
+            )
+
+    def _feed_for_reading(self, request: StreamRequest, access: Access) -> Feed:
         """Return the feed that a request reads, with the request's filter applied."""
         feed = self._find_feed(request.parse_stream_and_endpoint())
+        self._check_may_consume(access, feed.name)  # another stream may have got the name while the request waited
         filter_parameters = request.filter_parameters()
         if feed.is_cut_off_from_relays:
             raise Overloaded(f"the other relays of the stream {feed.name:.100} are unreachable")
@@ -320,16 +331,15 @@ class StreamServer:
     ) -> bytes | None:
         target = request.parse_stream_and_endpoint()
         access.require_scope(Scope.SUBSCRIBE)
-        if not access.rights.may_consume(target.stream_name):
-            raise Forbidden(f"the token does not allow reading {target.stream_name}")
+        self._check_may_consume(access, target.stream_name)
         filter_parameters = request.filter_parameters()
         if filter_parameters and self._preload_filtered_feed is not None:
             await self._preload_filtered_feed(self._find_feed(target), filter_parameters)
         if target.endpoint == "long-polling" and not request.is_websocket:
-            return self._handle_long_poll(connection, request, self._feed_for_reading(request))
+            return self._handle_long_poll(connection, request, self._feed_for_reading(request, access))
         mode = choose_delivery_mode(request)
         if request.method == "HEAD":
-            feed = self._feed_for_reading(request)
+            feed = self._feed_for_reading(request, access)
             replay = request.replay_parameters()
             notices = self._ignored_parameters.report(request) + build_gap_notices(feed, replay)
             return add_exposed_headers(build_response_head(mode, feed, replay), notices)
@@ -355,7 +365,7 @@ class StreamServer:
         mode: DeliveryMode,
         *quota_slots: StreamQuotaReservation,
     ) -> None:
-        feed = self._feed_for_reading(request)
+        feed = self._feed_for_reading(request, access)
         replay = request.replay_parameters()
         target = request.parse_stream_and_endpoint()
         if connection.is_disconnected:
@@ -373,7 +383,9 @@ class StreamServer:
         consumer = self._consumers.add_consumer(
             connection, feed, mode, replay, unbatched=unbatched, quota_slots=quota_slots
         )
-        self._token_expiry_monitor.track_consumer(consumer, request.bearer_token(), access, target.stream_name)
+        self._token_expiry_monitor.track_consumer(
+            consumer, request.bearer_token(), access, feed.name, feed.source_graphs
+        )
 
     def _handle_long_poll(self, connection: StreamPortConnection, request: StreamRequest, feed: Feed) -> bytes | None:
         replay = request.replay_parameters()
@@ -421,6 +433,7 @@ class StreamServer:
         )
 
     def _on_access_rights_changed(self) -> None:
+        self._consumers.expire_long_polls(self.monotonic_time_s())  # the clients poll again, with their new rights
         if len(self._token_expiry_monitor):
             self._token_revalidation_task = asyncio.get_running_loop().create_task(
                 self._token_expiry_monitor.revalidate_tokens()

@@ -73,6 +73,7 @@ class WorkerFeed(FeedListenersMixin):
         self.name = message.stream_name
         self.config = message.config
         self.source_id = message.source_id
+        self.source_graphs = message.source_graphs
         self.heartbeat_interval_s = message.heartbeat_interval_s
         self.history = StreamHistory(message.stream_name, message.config)
         self.history.restore_entries(message.history_entries, message.last_event_number)

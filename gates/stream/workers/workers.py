@@ -357,4 +357,5 @@ def build_stream_opened_message(name: str, feed: Feed) -> StreamOpened:
         last_sent_event_number=feed.last_sent_event_number,
         last_event_number=last_number,
         heartbeat_interval_s=heartbeat_interval_s,
+        source_graphs=feed.source_graphs,
     )
