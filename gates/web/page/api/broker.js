@@ -179,6 +179,7 @@ export function errorMessage(body, status) {
   try {
     return JSON.parse(body).error_description ?? body;
   } catch {
-    return body || `the broker responded with status ${status}`;
+    const isPage = body.trimStart().startsWith("<"); // as a proxy sends
+    return (!isPage && body) || `the ${isPage ? "server" : "broker"} responded with status ${status}`;
   }
 }

@@ -10,7 +10,8 @@ const INITIAL_RETRY_MS = 500;
 const MAX_RETRY_MS = 8000;
 const HEARTBEAT_MS = 15_000;
 const MAX_SILENT_HEARTBEATS = 4;
-const PING = { unsubscribe: { spuid: "urn:triplewire:ping" } }; // a script cannot send ping frames
+const PING_SPUID = "urn:triplewire:ping"; // a script cannot send ping frames, so it unsubscribes from this
+const UNSUBSCRIBE_ALIAS = "unsubscribe"; // so that an error in reply is not taken for that of a subscription
 const CLOSE_NORMAL = 1000; // the broker ends the subscriptions
 const CLOSE_RESUMABLE = 4000; // the broker retains them for a while
 
@@ -50,7 +51,7 @@ class Connection {
   }
 
   unsubscribe(spuid) {
-    this.send({ unsubscribe: { spuid, ...authorizationMember() } });
+    this.send({ unsubscribe: { spuid, alias: UNSUBSCRIBE_ALIAS, ...authorizationMember() } });
   }
 
   connect() {
@@ -85,7 +86,7 @@ class Connection {
   checkConnection() {
     this.silentHeartbeats += 1;
     if (this.silentHeartbeats > MAX_SILENT_HEARTBEATS) this.reconnect();
-    else if (this.silentHeartbeats > 1) this.send(PING);
+    else if (this.silentHeartbeats > 1) this.unsubscribe(PING_SPUID);
   }
 
   handleTokenChange() {

@@ -12,6 +12,7 @@ import { DASHBOARDS_GRAPH } from "../rdf/derived_graphs.js";
 import { QueryResults } from "../results/query_results.js";
 import { checkSize, parseJson, toFileName, validateDashboard } from "./dashboard_format.js";
 import { isOutcomeUnknown, randomHex, sendWithRetries } from "./retried_update.js";
+import { Retrier } from "./retrier.js";
 
 const IRI_PREFIX = "urn:triplewire:dashboard:";
 const ID = /^[A-Za-z\d][\w.-]{0,99}$/;
@@ -24,6 +25,9 @@ const LIST_QUERY = `${PROLOGUE} SELECT ?dashboard ?title { ${inGraph("?dashboard
 export class DashboardDeletedError extends Error {
   message = "This dashboard has been deleted.";
 }
+
+/** The error of reading a dashboard that the broker has, but that is not in the right format. */
+export class InvalidDashboardError extends Error {}
 
 /** Fetch [[id, title], ...], sorted by title. */
 export const fetchStoredDashboards = async signal => readList(await selectRows(LIST_QUERY, signal));
@@ -60,7 +64,7 @@ export async function changeStoredDashboard(id, change) {
         FILTER(STR(?revision) = ${JSON.stringify(rows[0].revision.value)})
         FILTER(?property IN (tw:title, tw:revision, tw:definition)) }`);
     // The response has no count if it answers a retry, or if the store is a remote endpoint.
-    if (added || (await selectRows(buildQuery(id))).some(row => row.revision.value === revision)) return;
+    if (added || (await selectRows(buildQuery(id))).some(row => row.revision?.value === revision)) return;
   }
   throw new Error("Not saved, because others are changing this dashboard right now. Try again.");
 }
@@ -85,7 +89,9 @@ function toSubject(id) {
 }
 
 function buildQuery(id) {
-  const pattern = `${toSubject(id)} tw:title ?title ; tw:revision ?revision ; tw:definition ?definition`;
+  const subject = toSubject(id);
+  const pattern = `${subject} tw:title ?title
+    OPTIONAL { ${subject} tw:revision ?revision } OPTIONAL { ${subject} tw:definition ?definition }`;
   return `${PROLOGUE} SELECT ?title ?revision ?definition { ${inGraph(pattern)} }`;
 }
 
@@ -99,9 +105,14 @@ function buildQuads(id, dashboard, revision) {
   );
 }
 
-function readDashboard([{ title, definition }, ...otherRows]) {
-  if (otherRows.length) throw new Error("the broker has several versions of it, as after loading a dump twice");
-  return validateDashboard({ ...parseJson(definition.value), title: title.value });
+function readDashboard([{ title, revision, definition }, ...otherRows]) {
+  try {
+    if (otherRows.length) throw new Error("the broker has several versions of it, as after loading a dump twice");
+    if (!revision || !definition) throw new Error(`it has no tw:${revision ? "definition" : "revision"}`);
+    return validateDashboard({ ...parseJson(definition.value), title: title.value });
+  } catch (error) {
+    throw new InvalidDashboardError(error.message);
+  }
 }
 
 function readList(rows) {
@@ -111,7 +122,7 @@ function readList(rows) {
   return [...new Map(entries)].filter(([id]) => ID.test(id)).sort(([, a], [, b]) => a.localeCompare(b));
 }
 
-/** Live query that starts again after a login. A client that may not subscribe gets the rows once. */
+/** Live query that starts again after a login or a failure. A client that may not subscribe gets the rows at intervals. */
 class Watch {
   constructor(sparql, onRows, onError) {
     const results = (this.results = new QueryResults());
@@ -121,7 +132,9 @@ class Watch {
       isSubscribing = true;
       results.run(sparql, { isLive: true });
     };
+    this.retrier = new Retrier(this.refresh);
     results.addEventListener("rejected", ({ detail }) => {
+      this.retrier.schedule();
       if (isSubscribing) results.run(sparql);
       else onError(new Error(detail.message));
       isSubscribing = false;
@@ -140,6 +153,7 @@ class Watch {
 
   stop() {
     this.isStopped = true;
+    this.retrier.cancel();
     session.removeEventListener("change", this.refreshAfterLogin);
     this.results.stop();
   }

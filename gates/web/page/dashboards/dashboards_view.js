@@ -14,7 +14,7 @@ import { downloadFile } from "../ui/download.js";
 import { iconButton, labeledButton } from "../ui/icons.js";
 import { menuButton } from "../ui/menu.js";
 import { currentRoute, navigate, recordRoute, routeHref } from "../ui/router.js";
-import { DashboardDeletedError } from "./broker_store.js";
+import { DashboardDeletedError, InvalidDashboardError } from "./broker_store.js";
 import {
   decodeDashboard,
   defaultSize,
@@ -49,7 +49,8 @@ export class DashboardsView {
   constructor() {
     this.dashboard = null;
     this.address = null; // { place, id }, or null for a dashboard from a link, which is read-only
-    this.deletedId = null; // of a dashboard that is still shown after its deletion
+    this.isMissing = false; // whether the dashboard is still shown after its deletion
+    this.isInvalid = false; // whether the broker has a dashboard at the address that the page cannot read
     this.linkParameters = null;
     this.grid = this.bar = this.watch = null;
     this.navigationCount = 0;
@@ -72,17 +73,26 @@ export class DashboardsView {
     this.renderHeader();
     session.addEventListener("change", () => {
       if (!hasToken()) return;
-      if (this.grid && Boolean(this.grid.editTiles) !== mayEdit(this.address))
+      if (this.grid && Boolean(this.grid.editTiles) !== this.isEditable)
         this.open(this.address, new URLSearchParams(this.bar.parameters));
       this.bar?.restart();
       for (const tile of this.grid?.tiles ?? []) tile.restart();
     });
   }
 
+  /** The address at which the shown dashboard is saved, or null. */
+  get savedAddress() {
+    return this.isMissing ? null : this.address;
+  }
+
+  get isEditable() {
+    return mayEdit(this.savedAddress);
+  }
+
   /** Return to a linked dashboard, which is saved nowhere else, or else to the last saved one, with its choices. */
   getRoute() {
     if (!this.linkParameters) return undefined;
-    if (!this.address) return { parameters: this.linkParameters };
+    if (!this.savedAddress) return { parameters: this.linkParameters };
     const { shared, ...parameters } = this.linkParameters;
     const { place, id } = this.address;
     return findLastUsed()?.id === id ? { parameters: { ...parameters, [place.parameter]: id } } : undefined;
@@ -140,7 +150,7 @@ export class DashboardsView {
 
   reset(address) {
     this.close();
-    Object.assign(this, { address, deletedId: null, dashboard: null, linkParameters: null });
+    Object.assign(this, { address, isMissing: false, isInvalid: false, dashboard: null, linkParameters: null });
     this.showError("");
     this.renderHeader();
     this.showConnectionState();
@@ -157,12 +167,8 @@ export class DashboardsView {
   open(address, parameters, unsavedDashboard = null) {
     const bar = new SelectionBar(parameters, () => bar === this.bar && this.followSelection());
     this.reset(address);
-    const editTiles = edit => this.edit(address, dashboard => ({ ...dashboard, tiles: edit(dashboard.tiles) }));
     this.bar = bar;
-    this.grid = new TileGrid({
-      onStateChange: () => this.showConnectionState(),
-      editTiles: mayEdit(address) && editTiles,
-    });
+    this.prepareGrid();
     this.body.replaceChildren(el("p", { class: "muted" }, "Loading…"));
     if (!address) return this.render(unsavedDashboard);
     this.watch = address.place.watch(
@@ -172,17 +178,26 @@ export class DashboardsView {
     );
   }
 
-  /** Keep showing a dashboard that was deleted, so that it can be saved again. */
+  /** Create the grid, or replace it if its tiles have become editable or read-only. */
+  prepareGrid() {
+    const { address, grid, isEditable } = this;
+    if (grid && Boolean(grid.editTiles) === isEditable) return;
+    const editTiles = edit => this.edit(address, dashboard => ({ ...dashboard, tiles: edit(dashboard.tiles) }));
+    this.grid = new TileGrid({ onStateChange: () => this.showConnectionState(), editTiles: isEditable && editTiles });
+    grid?.show([]);
+  }
+
+  /** Keep showing a dashboard that was deleted, until it is saved as a copy or stored again. */
   handleMissingDashboard() {
     setLastUsed(null);
     if (this.dashboard) {
-      const id = this.address?.id ?? this.deletedId;
-      this.open(null, new URLSearchParams(this.bar.parameters), this.dashboard);
-      this.deletedId = id;
+      this.render(this.dashboard, { isMissing: true });
       this.showError("This dashboard is no longer saved. Click “Save a copy” to keep it.");
     } else if (!currentRoute().parameters.has(BROKER.parameter)) {
       this.showList(); // the dashboard was opened only as the last one used
     } else {
+      this.isInvalid = false;
+      this.renderHeader();
       this.body.replaceChildren();
       this.showError(`The broker does not have this dashboard, or you may not read the graph ${DASHBOARDS_GRAPH}.`);
     }
@@ -194,19 +209,20 @@ export class DashboardsView {
       await place.change(id, change);
       this.watch?.refresh();
     } catch (error) {
-      const isShown = this.grid && this.dashboard && (this.address?.id ?? this.deletedId) === id;
+      const isShown = this.grid && this.dashboard && this.address?.id === id;
       if (!(error instanceof DashboardDeletedError && isShown)) throw error;
       this.dashboard = validateDashboard(change(this.dashboard));
       this.handleMissingDashboard();
     }
   }
 
-  render(dashboard) {
-    const hasNewTitle = dashboard.title !== this.dashboard?.title;
-    if (this.address && !this.dashboard) setLastUsed(this.address);
-    this.dashboard = dashboard;
+  render(dashboard, { isMissing = false } = {}) {
+    const needsHeader = dashboard.title !== this.dashboard?.title || isMissing !== this.isMissing;
+    if (this.address && !isMissing && (!this.dashboard || this.isMissing)) setLastUsed(this.address);
+    Object.assign(this, { dashboard, isMissing, isInvalid: false });
+    this.prepareGrid();
     this.showError("");
-    if (hasNewTitle) this.renderHeader();
+    if (needsHeader) this.renderHeader();
     if (dashboard.tiles.length === 0) this.body.replaceChildren(this.bar.element, createPinAdvice("No tiles yet"));
     else if (!this.grid.element.isConnected) this.body.replaceChildren(this.bar.element, this.grid.element);
     this.grid.show(dashboard.tiles);
@@ -214,19 +230,21 @@ export class DashboardsView {
   }
 
   async followSelection() {
-    const { dashboard, address, bar } = this;
+    const { dashboard, address, bar, isMissing } = this;
     this.grid.select(bar.selection);
-    const isStored = address?.place === BROKER;
-    const source = isStored ? { [BROKER.parameter]: address.id } : { shared: await encodeDashboard(dashboard) };
-    if (dashboard !== this.dashboard || bar !== this.bar) return;
+    const storedSource = address?.place === BROKER && { [BROKER.parameter]: address.id };
+    const source = (!isMissing && storedSource) || { shared: await encodeDashboard(dashboard) };
+    if (dashboard !== this.dashboard || bar !== this.bar || isMissing !== this.isMissing) return;
     const parameters = { ...source, ...bar.parameters };
     if (isSame(parameters, this.linkParameters)) return;
     this.linkParameters = parameters;
-    recordRoute(this.id, { parameters, state: { dashboard: isStored ? null : address?.id } }, true);
+    // The address bar keeps the ID of a missing dashboard, which a deployment may be about to store again.
+    const state = { dashboard: storedSource ? null : address?.id };
+    recordRoute(this.id, { parameters: { ...(storedSource || source), ...bar.parameters }, state }, true);
   }
 
   renderHeader() {
-    const { dashboard, address, importButton } = this;
+    const { dashboard, savedAddress: address, importButton } = this;
     const showList = () => navigate(this.id, LIST_PARAMETERS);
     const newDashboard = ["Plus", "New dashboard", () => saveAs("New dashboard", { title: "", tiles: [] })];
     importButton.hidden = dashboard !== null; // it is then in the menu
@@ -239,6 +257,10 @@ export class DashboardsView {
       el(
         "div",
         { class: "tools" },
+        this.isInvalid &&
+          !dashboard &&
+          this.isEditable &&
+          labeledButton("Trash2", "Delete", () => this.confirmDelete()),
         importButton,
         ...(dashboard ? this.createActions(newDashboard) : [labeledButton(...newDashboard)]),
       ),
@@ -247,8 +269,7 @@ export class DashboardsView {
   }
 
   createActions(newDashboard) {
-    const { address } = this;
-    const isEditable = mayEdit(address);
+    const { savedAddress: address, isEditable } = this;
     const saveCopy = ["Save", "Save a copy", () => saveAs("Save a copy", this.dashboard)];
     const linkMessage =
       address?.place === BROKER
@@ -288,9 +309,10 @@ export class DashboardsView {
 
   async confirmDelete() {
     const { place, id } = this.address;
+    const title = this.dashboard?.title ?? id;
     const isDeleted = await confirmDialog({
       title: "Delete this dashboard?",
-      content: [el("p", {}, `“${this.dashboard.title}” ${place.deletionEffect}`)],
+      content: [el("p", {}, `“${title}” ${place.deletionEffect}`)],
       action: "Delete",
       isDestructive: true,
       onSubmit: () => place.delete(id),
@@ -315,7 +337,11 @@ export class DashboardsView {
   }
 
   showOpeningError(error) {
-    if (this.address && !this.dashboard) this.body.replaceChildren();
+    if (this.address && !this.dashboard) {
+      this.isInvalid = error instanceof InvalidDashboardError;
+      this.renderHeader();
+      this.body.replaceChildren();
+    }
     this.showError(`Cannot open this dashboard: ${error.message}.`);
   }
 

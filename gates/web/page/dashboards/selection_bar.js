@@ -13,6 +13,7 @@ import { dropdown, field } from "../ui/controls.js";
 import { el, setText } from "../ui/dom.js";
 import { formatNumber } from "../ui/format.js";
 import { bindQuery, isNameable, parseTerm, usesRange } from "./bindings.js";
+import { Retrier } from "./retrier.js";
 
 const VARIABLE_PREFIX = "var.";
 const MAX_CHOICES = 1000;
@@ -114,7 +115,8 @@ export class SelectionBar {
   }
 
   stop() {
-    for (const { results, element } of this.choices) {
+    for (const { results, retrier, element } of this.choices) {
+      retrier.cancel();
       results.stop();
       element.remove();
     }
@@ -127,6 +129,7 @@ class VariableChoice {
   constructor(variable, bar) {
     Object.assign(this, { variable, bar, sparql: null, rows: null, bindingError: "" });
     this.results = new QueryResults();
+    this.retrier = new Retrier(() => bar.restart()).observe(this.results);
     const change = () => bar.choose(variable.name, parseTerm(this.select.value));
     this.select = el("select", { on: { change } });
     this.problem = el("output", { class: "error" });

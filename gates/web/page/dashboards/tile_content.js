@@ -12,6 +12,7 @@ import { QueryResults } from "../results/query_results.js";
 import { ResultsDisplay } from "../results/results_display.js";
 import { csvLine, resultsToCsv } from "../ui/download.js";
 import { bindQuery, isNameable } from "./bindings.js";
+import { Retrier } from "./retrier.js";
 import { RowAction } from "./row_action.js";
 
 const MAX_QUERIED_KEYS = 50; // they must fit into the URL of a request
@@ -22,6 +23,7 @@ class BoundQuery {
   constructor(template, onChange) {
     Object.assign(this, { template, onChange, sparql: undefined, bindingError: "" });
     this.results = new QueryResults();
+    this.retrier = new Retrier(() => this.restart()).observe(this.results);
     this.results.addEventListener("state", onChange);
   }
 
@@ -47,12 +49,13 @@ class BoundQuery {
   }
 
   restart() {
-    this.results.stop(); // if the new query failed, the rows of the old selection would stay live
+    this.stop(); // if the new query failed, the rows of the old selection would stay live
     if (this.sparql) this.results.run(this.sparql, { isLive: true });
     else this.onChange();
   }
 
   stop() {
+    this.retrier.cancel();
     this.results.stop();
   }
 }
@@ -81,6 +84,7 @@ export class HistoryContent {
   constructor({ title, history, options }, onChange) {
     Object.assign(this, { history, onChange, note: "", isEmpty: false });
     this.results = new HistoryResults(history);
+    this.retrier = new Retrier(() => this.restart()).observe(this.results);
     this.results.addEventListener("state", onChange);
     this.display = new HistoryDisplay(this.results, title);
     this.display.setOptions(options);
@@ -174,5 +178,6 @@ export class HistoryContent {
     this.isStopped = true;
     this.keyQuery?.stop();
     this.results.stop();
+    this.retrier.cancel();
   }
 }

@@ -35,6 +35,7 @@ export class HistoryResults extends EventTarget {
     this.isLive = false;
     this.needsLoad = true;
     this.error = "";
+    this.errorStatus = null; // the HTTP status of `error`
     this.warning = "";
     this.failures = 0;
     this.poller = new Poller(signal => this.refresh(signal), POLL_INTERVAL_MS);
@@ -90,7 +91,7 @@ export class HistoryResults extends EventTarget {
   }
 
   async refresh(signal) {
-    if (Date.now() < this.retryAt) return;
+    if (performance.now() < this.retryAt) return;
     const previousState = this.state;
     try {
       const hasChanged = await this.fetchPoints(signal);
@@ -105,7 +106,8 @@ export class HistoryResults extends EventTarget {
 
   /** Update the excerpt, or replace it if that is necessary. Return whether anything has changed. */
   async fetchPoints(signal) {
-    if (!this.needsLoad && Date.now() < this.excerptExpiresAt) {
+    const now = Date.now(); // earlier than `excerptPlannedAt` if the clock was set back
+    if (!this.needsLoad && now >= this.excerptPlannedAt && now < this.excerptExpiresAt) {
       try {
         const hasChanged = await this.excerpt.update(signal);
         signal.throwIfAborted();
@@ -117,7 +119,7 @@ export class HistoryResults extends EventTarget {
     const { expiresAt = Infinity, ...period } = this.planPeriod();
     const excerpt = await Excerpt.load(this.selection, { ...period, pixels: this.pixels }, signal);
     signal.throwIfAborted();
-    Object.assign(this, { excerpt, excerptExpiresAt: expiresAt, needsLoad: false });
+    Object.assign(this, { excerpt, excerptPlannedAt: now, excerptExpiresAt: expiresAt, needsLoad: false });
     return true;
   }
 
@@ -161,10 +163,10 @@ export class HistoryResults extends EventTarget {
       this.warning = status
         ? `The broker is busy (${message}). Retrying…`
         : "The connection to the broker is lost. Retrying…";
-      this.retryAt = Date.now() + retryDelayMs(this.failures);
+      this.retryAt = performance.now() + retryDelayMs(this.failures);
       this.failures += 1;
     } else {
-      this.error = message;
+      Object.assign(this, { error: message, errorStatus: status });
       this.stop();
     }
   }

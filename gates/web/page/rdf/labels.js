@@ -49,7 +49,7 @@ export function requestLabel(iri, onLabel, element = null) {
 /** Return the label of an IRI if it has been fetched, or else null. An expired label is renewed in the background. */
 export function cachedLabel(iri) {
   const entry = labelCache.get(iri);
-  if (entry && entry.expiresAt <= Date.now()) scheduleFetch(iri);
+  if (entry && isExpired(entry)) scheduleFetch(iri);
   return entry?.label ?? null;
 }
 
@@ -61,9 +61,12 @@ export function clearLabelCache() {
   for (const entry of labelCache.values()) entry.expiresAt = 0;
 }
 
+/** Return whether an entry's time is up, or the clock has been set back since the entry was fetched. */
+const isExpired = ({ expiresAt }) => expiresAt <= Date.now() || expiresAt > Date.now() + LIFETIME_MS;
+
 function deliverLabel(iri, onLabel) {
   const entry = labelCache.get(iri);
-  if (!entry || entry.expiresAt <= Date.now()) scheduleFetch(iri, onLabel);
+  if (!entry || isExpired(entry)) scheduleFetch(iri, onLabel);
   onLabel(entry?.label);
 }
 

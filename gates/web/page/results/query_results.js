@@ -35,6 +35,7 @@ export class QueryResults extends EventTarget {
     this.sparql = null; // of the current results, or null before the first ones
     this.graphs = {};
     this.error = ""; // why the last run failed
+    this.errorStatus = null; // the HTTP status of `error`, if it came with one
     this.warning = ""; // why the rows may be stale or incomplete
     this.durationMs = null; // of a query that was run once
     this.batcher = new FrameBatcher(notifications => this.applyNotifications(notifications));
@@ -75,7 +76,7 @@ export class QueryResults extends EventTarget {
   /** Run a query once, or with `isLive` subscribe to it. `graphs` has the protocol's dataset parameters. */
   run(sparql, { isLive = false, graphs = {} } = {}) {
     this.cancelPending();
-    this.error = "";
+    Object.assign(this, { error: "", errorStatus: null });
     if (!this.subscription) this.warning = "";
     this.isStopped = false;
     session.addEventListener("logout", this.stopOnLogout);
@@ -114,7 +115,7 @@ export class QueryResults extends EventTarget {
     } catch (error) {
       if (controller.signal.aborted) return;
       this.pendingQuery = null;
-      this.reject(sparql, error.message);
+      this.reject(sparql, error.message, error.status);
     }
     this.emit("state");
   }
@@ -129,11 +130,11 @@ export class QueryResults extends EventTarget {
         },
         onLive: () => this.setWarning(""),
         onInterrupted: reason => this.setWarning(reason),
-        onEnd: reason => {
+        onEnd: (reason, status) => {
           if (subscription === this.pendingSubscription) this.pendingSubscription = null;
           else this.endSubscription();
           this.warning = "";
-          this.reject(sparql, reason);
+          this.reject(sparql, reason, status);
           this.emit("state");
         },
       },
@@ -208,8 +209,8 @@ export class QueryResults extends EventTarget {
     if (this.bag.expireHighlights(Infinity)) this.emit("highlights");
   }
 
-  reject(sparql, message) {
-    this.error = message;
+  reject(sparql, message, status = null) {
+    Object.assign(this, { error: message, errorStatus: status });
     this.emit("rejected", { sparql, message });
   }
 
