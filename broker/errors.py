@@ -38,7 +38,11 @@ A `BrokerError` has the code, the HTTP status and the description that the clien
         EndpointError                 502  the remote SPARQL endpoint refused the request
           EndpointUnavailable              a retry may succeed
         SubscriptionEvaluationFailed  500
-      TimeBudgetExceeded                   internal: too slow for the core, evaluate in the background
+      CannotRunOnCore                      internal: evaluate in the background; formerly TimeBudgetExceeded
+        EvaluationTooSlow
+        TooManyRowsForCore
+        BackgroundPreferred                the core has not tried
+        EndpointRetryRequired
     CannotRunInline                        internal: may be slow, run on the core thread
     UpdateAlreadyApplied                   internal: the idempotency key has a receipt
     RemoteWritePending                     internal: a remote write continues while the core goes on
@@ -331,11 +335,30 @@ class SubscriptionEvaluationFailed(EngineError):
     code = "subscription_failed"
 
 
-class TimeBudgetExceeded(BrokerError):
-    """A query is too slow for the core thread, which applies all writes, and must run in the background.
+class CannotRunOnCore(BrokerError):
+    """The core thread, which applies all writes, cannot do some work, so the work must run in the background.
 
-    Clients never see this error.
+    Each subclass names a reason. The dataflow (`spu/`) has further ones. Clients never see these errors.
     """
+
+
+TimeBudgetExceeded = CannotRunOnCore  # the name in earlier releases
+
+
+class EvaluationTooSlow(CannotRunOnCore):
+    """An evaluation has used up the time that the core thread gives it."""
+
+
+class TooManyRowsForCore(CannotRunOnCore):
+    """An evaluation has more rows, changed quads or timestamps than the core thread handles at once."""
+
+
+class BackgroundPreferred(CannotRunOnCore):
+    """The core thread has not tried a query, because the query may be slow or is in the background already."""
+
+
+class EndpointRetryRequired(CannotRunOnCore):
+    """The remote SPARQL endpoint is unavailable, and the core thread must not wait for its return."""
 
 
 class CannotRunInline(Exception):

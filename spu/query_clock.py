@@ -20,7 +20,7 @@ from typing import NamedTuple
 
 from pyoxigraph import BlankNode, NamedNode, Quad
 
-from triplewire.broker.errors import TimeBudgetExceeded
+from triplewire.broker.errors import TooManyRowsForCore
 from triplewire.broker.model import DatasetView, QuadDelta, Query, Term
 from triplewire.broker.namespaces import RDF, XSD
 from triplewire.broker.sparql.now import format_now_literal
@@ -260,11 +260,11 @@ class QueryClock:
         """Yield all stored terms that the query compares with NOW().
 
         Raises:
-            TimeBudgetExceeded: They are too many for the core thread.
+            TooManyRowsForCore: They are too many for the core thread.
         """
         for count, quad in enumerate(self._find_quads_with_timestamp(None, dataset)):
             if count > _MAX_LISTED_TIMESTAMPS:
-                raise TimeBudgetExceeded("the query compares too many timestamps with NOW()")
+                raise TooManyRowsForCore("the query compares too many timestamps with NOW()")
             yield quad.object
 
     def _next_full_evaluation_ns(self) -> int | None:

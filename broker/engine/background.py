@@ -23,7 +23,7 @@ from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 
-from triplewire.broker.errors import BrokerError, ShuttingDown, TimeBudgetExceeded, TooManyRequests
+from triplewire.broker.errors import BrokerError, CannotRunOnCore, ShuttingDown, TooManyRequests
 from triplewire.broker.model import (
     Bindings,
     BindingsDelta,
@@ -295,7 +295,7 @@ class BackgroundQueryCoordinator:
             if task.error is not None:
                 raise task.error
             results = task.bring_results_up_to_date(self._store)
-        except TimeBudgetExceeded:  # catching up with the deferred changes is too slow for the core
+        except CannotRunOnCore:  # catching up with the deferred changes is too slow for the core
             for group in self._move_subscriptions_to_background(subscriptions, None):
                 group.request_evaluation()
             return

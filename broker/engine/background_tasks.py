@@ -46,7 +46,7 @@ class SnapshotStore(DatasetView, Protocol):
         """
 
     def decline_slow_queries(self) -> AbstractContextManager[None]:
-        """Return a context in which `evaluate` may raise `TimeBudgetExceeded` without trying the query."""
+        """Return a context in which `evaluate` may raise `BackgroundPreferred` without trying the query."""
 
 
 SnapshotFactory: TypeAlias = Callable[[Callable[[], None]], DatasetSnapshot]

@@ -28,11 +28,11 @@ from typing import Protocol, TypeAlias
 
 from triplewire.broker.errors import (
     BrokerError,
+    CannotRunOnCore,
     EngineError,
     RemoteWritePending,
     RequestTooLarge,
     SubscriptionEvaluationFailed,
-    TimeBudgetExceeded,
     UpdateAlreadyApplied,
 )
 from triplewire.broker.model import (
@@ -321,7 +321,7 @@ class Core:
         try:
             messages = self._build_notifications(group, compute_changes())
         except Exception as error:  # noqa: BLE001 - a failing SPU must not affect other groups
-            if isinstance(error, TimeBudgetExceeded) and self._background is not None:
+            if isinstance(error, CannotRunOnCore) and self._background is not None:
                 return [], group.subscriptions_by_instance
             return self._fail_subscriptions(group.subscriptions, error), ()
         errors = group.spu.take_abandoned_instances()
@@ -361,7 +361,7 @@ class Core:
 
     def _fail_subscriptions(self, subscriptions: list[Subscription], error: Exception) -> _AddressedMessages:
         """End subscriptions whose query has failed, and return the error messages for their subscribers."""
-        if isinstance(error, TimeBudgetExceeded):  # there is no background, so the limit was that on results
+        if isinstance(error, CannotRunOnCore):  # there is no background, so the limit was that on results
             error = RequestTooLarge("too many rows of the results changed (limits.result_rows)")
         client_error = (
             error if isinstance(error, BrokerError) else SubscriptionEvaluationFailed("the subscription's query failed")
@@ -479,7 +479,7 @@ class Core:
         try:
             with self._background.prefer_background_for(group):
                 return group.initial_results(query, instance, self._store)
-        except TimeBudgetExceeded as error:
+        except CannotRunOnCore as error:
             if isinstance(error, StateUnavailable):
                 raise
             return None

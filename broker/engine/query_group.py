@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection, Hashable, Mapping
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
-from triplewire.broker.errors import TimeBudgetExceeded
+from triplewire.broker.errors import BackgroundPreferred
 from triplewire.broker.model import Bindings, BindingsDelta, DatasetView, QuadDelta, Query, Subscription, Term
 from triplewire.spu.analysis.analysis import QueryAnalysis
 from triplewire.spu.explanation import NO_EXACT_DELTAS_REASON
@@ -214,8 +214,8 @@ class BackgroundQueryGroup(QueryGroup):
         instance: QueryTemplateInstance,
         dataset: DatasetView,
     ) -> Bindings:
-        """Always raise TimeBudgetExceeded, which tells the caller to get the initial results in the background."""
-        raise TimeBudgetExceeded("the query is evaluated in the background")
+        """Always raise BackgroundPreferred, which tells the caller to get the initial results in the background."""
+        raise BackgroundPreferred("the query is evaluated in the background")
 
     def after_write(self, delta: QuadDelta | None, dataset: DatasetView) -> ResultChangesWithSubscriptions:
         """Schedule an evaluation and return no changes. The subscribers are notified when the evaluation ends."""

@@ -14,10 +14,10 @@ from pathlib import Path
 
 from triplewire.broker.errors import (
     EngineError,
+    EvaluationTooSlow,
     MalformedRequest,
     RequestError,
     StoreError,
-    TimeBudgetExceeded,
 )
 from triplewire.broker.model import QuadDelta, QueryForm
 from triplewire.broker.sparql.budget import query_fingerprint
@@ -129,7 +129,7 @@ class ReaderProcess:
         Raises:
             SyntaxError, ValueError, RuntimeError, OSError: Oxigraph raised the exception.
             RequestError: The query crashed the process.
-            TimeBudgetExceeded: The query exceeded its limit on processor time.
+            EvaluationTooSlow: The query exceeded its limit on processor time.
             EngineError: Oxigraph panicked.
         """
         if self._is_starting:
@@ -146,7 +146,7 @@ class ReaderProcess:
         except wire.ChannelClosed:
             status = wait_for_exit(self._process)
             if status == -signal.SIGPROF:
-                raise TimeBudgetExceeded(f"the query takes more than {query.max_cpu_s:g} s") from None
+                raise EvaluationTooSlow(f"the query takes more than {query.max_cpu_s:g} s") from None
             self.has_died = True
             if status == -signal.SIGABRT and not needs_safe_sort and may_have_order_by(query.text):
                 _QUERIES_THAT_CRASHED_SORTING.append(query_fingerprint(query.text))

@@ -14,9 +14,9 @@ from functools import partial
 
 from triplewire.broker.errors import (
     DeadlineExceeded,
+    EndpointRetryRequired,
     EndpointUnavailable,
     RemoteWritePending,
-    TimeBudgetExceeded,
 )
 from triplewire.broker.model import (
     Bindings,
@@ -45,12 +45,12 @@ class EndpointSubscriptionUnit(NaiveSpu):
     def reevaluate(self, delta: QuadDelta | None, dataset: DatasetView) -> BindingsDelta:
         """Evaluate the query after an update and return its delta.
 
-        Raise `TimeBudgetExceeded` if the endpoint is unavailable.
+        Raise `EndpointRetryRequired` if the endpoint is unavailable.
         """
         try:
             return super().reevaluate(delta, dataset)
         except EndpointUnavailable as error:
-            raise TimeBudgetExceeded(error.description) from error
+            raise EndpointRetryRequired(error.description) from error
 
 
 class RetryingEndpointView:

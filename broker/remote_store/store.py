@@ -26,12 +26,12 @@ from triplewire.broker.config import LimitsConfig, SparqlConfig, StoreConfig
 from triplewire.broker.errors import (
     BrokerError,
     EndpointUnavailable,
+    EvaluationTooSlow,
     Forbidden,
     GraphNotFound,
     MalformedRequest,
     RequestError,
     SparqlSyntaxError,
-    TimeBudgetExceeded,
     UnsupportedOperation,
 )
 from triplewire.broker.model import (
@@ -156,7 +156,7 @@ class EndpointStore:
 
         Raises:
             RequestError, EndpointError: The query failed.
-            TimeBudgetExceeded: The endpoint takes longer than the core thread waits.
+            EvaluationTooSlow: The endpoint takes longer than the core thread waits.
         """
         assert given is None, "SPARQL can't express substitutions of blank nodes"
         started_at = time.monotonic()
@@ -165,7 +165,7 @@ class EndpointStore:
         except EndpointUnavailable as error:
             if self._max_wait_s is None or time.monotonic() < started_at + self._max_wait_s:
                 raise
-            raise TimeBudgetExceeded("the SPARQL endpoint did not respond in time") from error
+            raise EvaluationTooSlow("the SPARQL endpoint did not respond in time") from error
 
     def decline_slow_queries(self) -> AbstractContextManager[None]:
         """Return a context that changes nothing, because a timeout at the endpoint has no further cost."""

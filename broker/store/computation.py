@@ -19,7 +19,7 @@ from typing import TypeAlias
 from pyoxigraph import Quad
 
 from triplewire.broker.dataset.dataset import Dataset
-from triplewire.broker.errors import CannotRunInline, DeadlineExceeded, RequestTooLarge, TimeBudgetExceeded
+from triplewire.broker.errors import CannotRunInline, DeadlineExceeded, EvaluationTooSlow, RequestTooLarge
 from triplewire.broker.journal.quad_lines import parse_quads, serialize_quads
 from triplewire.broker.readers.forking import run_job_in_forked_process
 from triplewire.broker.update.general_planner import WhereClauseEvaluator
@@ -70,11 +70,11 @@ class ComputationRunner:
             if evaluator.is_on_event_loop:
                 raise CannotRunInline
             if next(step_counts) > _MAX_CORE_THREAD_STEPS and self._dataset.has_forked_reader_processes:
-                raise TimeBudgetExceeded(f"{self._name} takes too long for the core thread")
+                raise EvaluationTooSlow(f"{self._name} takes too long for the core thread")
             check_deadline(location)
             evaluator.release_store_lock_briefly()
 
-        with contextlib.suppress(TimeBudgetExceeded):
+        with contextlib.suppress(EvaluationTooSlow):
             return compute(checkpoint)
         self.fork_count += 1
         with evaluator.release_store_lock():

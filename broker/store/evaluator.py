@@ -16,7 +16,14 @@ from typing import Any
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.dataset.dataset import Dataset
-from triplewire.broker.errors import CannotRunInline, DeadlineExceeded, RequestTooLarge, TimeBudgetExceeded
+from triplewire.broker.errors import (
+    BackgroundPreferred,
+    CannotRunInline,
+    DeadlineExceeded,
+    EvaluationTooSlow,
+    RequestTooLarge,
+    TooManyRowsForCore,
+)
 from triplewire.broker.model import Bindings, QuadMatcher, Query, Term, VariableValues
 from triplewire.broker.readers.dry_run import execute_dry_run
 from triplewire.broker.readers.engine_errors import translate_query_errors
@@ -64,7 +71,7 @@ class TimeLimitedQueryEvaluator:
         Raises:
             RequestError: The query can't be evaluated.
             StoreError: Oxigraph failed.
-            TimeBudgetExceeded: The query takes longer than the core's budget.
+            CannotRunOnCore: The query takes longer than the core's budget, may do so, or has too many rows.
         """
         budget = self._time_budget
         live_quads = self._dataset.deleted_quad_tracker.current_quad_count
@@ -74,7 +81,7 @@ class TimeLimitedQueryEvaluator:
         if self.is_on_event_loop and not is_short:
             raise CannotRunInline
         if self._is_declining_slow_queries and not is_short and live_quads >= MIN_QUADS_TO_DECLINE_QUERIES:
-            raise TimeBudgetExceeded("the query may take too long")
+            raise BackgroundPreferred("the query may take too long")
         clock = budget.choose_timing_clock(cost_key) if is_short else time.perf_counter
         started_at = clock()
         try:
@@ -94,7 +101,7 @@ class TimeLimitedQueryEvaluator:
 
     @contextlib.contextmanager
     def decline_slow_queries(self) -> Iterator[None]:
-        """On a large dataset, let `evaluate` raise `TimeBudgetExceeded` at once for a query that may be slow."""
+        """On a large dataset, let `evaluate` raise `BackgroundPreferred` at once for a query that may be slow."""
         self._is_declining_slow_queries = True
         try:
             yield
@@ -161,7 +168,7 @@ class TimeLimitedQueryEvaluator:
                 deadline,
             )
             return collector.parse_dry_run_rows() if is_dry_run else collector.parse_bindings(sys.maxsize).rows
-        except TimeBudgetExceeded as error:
+        except EvaluationTooSlow as error:
             raise DeadlineExceeded(
                 f"the update's WHERE took longer than {self._limits.update_s:g} s (limits.update_s): "
                 "nothing has changed"
@@ -180,7 +187,7 @@ class TimeLimitedQueryEvaluator:
             with translate_query_errors(query):
                 self._run_in_reader_process(query, collector, deadline)
         except RequestTooLarge as error:
-            raise TimeBudgetExceeded("the results are too large for the core thread") from error
+            raise TooManyRowsForCore("the results are too large for the core thread") from error
         return collector.parse_bindings(self._limits.result_rows)
 
     def _run_in_reader_process(self, query: ValidatedQuery, collector: ResultRowCollector, deadline: float) -> None:
@@ -188,7 +195,7 @@ class TimeLimitedQueryEvaluator:
 
         def check_deadline() -> None:
             if time.perf_counter() > deadline:
-                raise TimeBudgetExceeded("the query takes too long")
+                raise EvaluationTooSlow("the query takes too long")
 
         with self.release_store_lock():
             self.reader_pool.run_query(query, collector.choose_format, collector, check_deadline)

@@ -21,7 +21,7 @@ from pyoxigraph import (
     Triple,
 )
 
-from triplewire.broker.errors import RequestTooLarge, TimeBudgetExceeded
+from triplewire.broker.errors import EvaluationTooSlow, RequestTooLarge
 from triplewire.broker.model import Bindings, QueryForm, Row, VariableValues
 from triplewire.broker.readers.query import ValidatedQuery
 from triplewire.broker.wire.media import JSON_RESULTS_FORMAT, N_TRIPLES, ResponseFormat
@@ -78,7 +78,7 @@ def collect_bindings(
 
     Raises:
         RequestTooLarge: There are more than `max_rows` rows.
-        TimeBudgetExceeded: Reading takes this thread more than `max_cpu_s` seconds of processor time.
+        EvaluationTooSlow: Reading takes this thread more than `max_cpu_s` seconds of processor time.
     """
     if isinstance(result, QueryBoolean):
         return Bindings(("boolean",), ((Literal(bool(result)),),))
@@ -103,7 +103,7 @@ def _enforce_row_and_cpu_limits(rows: Iterable[Row], max_rows: int, max_cpu_s: f
 
 
 def limit_cpu_time(rows: Iterable[_T], max_cpu_s: float) -> Iterable[_T]:
-    """Yield the rows, and raise `TimeBudgetExceeded` once this thread has spent `max_cpu_s` seconds on them."""
+    """Yield the rows, and raise `EvaluationTooSlow` once this thread has spent `max_cpu_s` seconds on them."""
     deadline = 0.0
     for count, row in enumerate(rows, 1):
         yield row
@@ -111,7 +111,7 @@ def limit_cpu_time(rows: Iterable[_T], max_cpu_s: float) -> Iterable[_T]:
             now = time.thread_time()  # not read earlier, because that costs more than the first rows
             deadline = deadline or now + max_cpu_s
             if now > deadline:
-                raise TimeBudgetExceeded("the query takes too long for the core thread")
+                raise EvaluationTooSlow("the query takes too long for the core thread")
 
 
 class ResultRowCollector:

@@ -20,7 +20,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import count
 from typing import Any, NamedTuple, TypeAlias
 
-from triplewire.broker.errors import TimeBudgetExceeded
+from triplewire.broker.errors import CannotRunOnCore
 from triplewire.broker.model import Term
 from triplewire.broker.sparql.tree import MIRRORED_OPERATORS
 
@@ -246,7 +246,7 @@ class _FunctionWriter:
             self._check_thresholds_early()
             position, cost = self._order.choose([step.item for step in self._steps], self.names.keys())
             if cost == math.inf or self._indentation > _MAX_INDENTATION:
-                raise TimeBudgetExceeded("the join cannot be compiled")
+                raise CannotRunOnCore("the join cannot be compiled")
             self._write_step(self._steps.pop(position))
 
     def _write_step(self, step: Step) -> None:

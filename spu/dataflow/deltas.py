@@ -161,7 +161,7 @@ def _find_time_changes(compiler: Compiler, item: TimeTest, run: Run) -> Weighted
 
 
 class CompiledRule:
-    """A rule that can run. Its methods raise BrokerError, such as TimeBudgetExceeded, and change nothing."""
+    """A rule that can run. Its methods raise BrokerError, such as CannotRunOnCore, and change nothing."""
 
     def __init__(self, compiler: Compiler, rule: Rule) -> None:
         self._compiler = compiler

@@ -16,7 +16,7 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from triplewire.broker.errors import TimeBudgetExceeded
+from triplewire.broker.errors import CannotRunOnCore
 from triplewire.broker.model import Term
 
 from .rules import Chain, Choice, GraphMode, Link, Path, PathSource, QuadSource, Repetition, list_links, reverse_path
@@ -132,7 +132,7 @@ class PathTable:
             views[NEW].clear()
 
     def read_changes(self) -> WeightedRows:
-        """Return the pairs that the write in progress has changed. Raises TimeBudgetExceeded."""
+        """Return the pairs that the write in progress has changed. Raises CannotRunOnCore."""
         if self._changes is None:
             graphs = {self._get_graph(row) for table in self.link_tables.values() for row, _ in table.changes}
             self._changes = [change for graph in graphs for change in self._find_changes(graph)]
@@ -149,7 +149,7 @@ class PathTable:
                 granted_steps = budget.steps
                 try:
                     return self._compare_states(origin, graph, budget)
-                except TimeBudgetExceeded:
+                except CannotRunOnCore:
                     continue
                 finally:
                     self.store.budget.spend(int(granted_steps - budget.steps))

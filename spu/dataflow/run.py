@@ -6,7 +6,7 @@ from collections.abc import Collection, Hashable
 from dataclasses import dataclass
 from typing import Any, Protocol, TypeAlias
 
-from triplewire.broker.errors import TimeBudgetExceeded
+from triplewire.broker.errors import CannotRunOnCore
 from triplewire.broker.model import DatasetView, Row, Term
 
 # The two states of the dataset that a rule reads. They are indexes into pairs.
@@ -25,10 +25,10 @@ class Budget:
         self.steps = steps
 
     def spend(self, steps: int = 1) -> None:
-        """Take steps. Raise TimeBudgetExceeded if there are not enough."""
+        """Take steps. Raise CannotRunOnCore if there are not enough."""
         self.steps -= steps
         if self.steps < 0:
-            raise TimeBudgetExceeded("finding the changed rows takes too many steps")
+            raise CannotRunOnCore("finding the changed rows takes too many steps")
 
 
 class BatchedFunction(Protocol):

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from pyoxigraph import Quad
 
-from triplewire.broker.errors import BrokerError, DeadlineExceeded, RequestError, TimeBudgetExceeded
+from triplewire.broker.errors import BrokerError, CannotRunOnCore, DeadlineExceeded, RequestError
 from triplewire.broker.model import Bindings, BindingsDelta, DatasetView, QuadDelta, Query, Row, Term, new_row_counter
 from triplewire.broker.sparql.long_texts import contains_any
 from triplewire.spu.analysis.analysis import QueryAnalyzer, ResultOrder
@@ -177,7 +177,7 @@ class DataflowSpu(Spu):
         run.budget.steps = _MAX_INITIAL_STEPS
         rows = Counter(dict(program.evaluate(-1, row, run)))
         if rows.total() > self._network.limits.result_rows:
-            raise TimeBudgetExceeded("the store reports the limit")
+            raise CannotRunOnCore("the store reports the limit")
         return Bindings(instance.column_names, tuple(rows.elements()))
 
     def load_initial_state(self, query: Query, instance: QueryTemplateInstance, dataset: DatasetView) -> _LoadedQuery:
@@ -235,14 +235,14 @@ class DataflowSpu(Spu):
 
     def _catch_up(self, row: ParameterRow, missed: _MissedWrites, program: Program, dataset: DatasetView) -> None:
         if not missed.is_complete:
-            raise TimeBudgetExceeded("too much has changed since the snapshot")
+            raise CannotRunOnCore("too much has changed since the snapshot")
         steps = self._network.limits.count_steps(len(missed.inserted) + len(missed.deleted), 1)
         with self._network.replay(QuadDelta(missed.inserted, missed.deleted), dataset):
             errors = program.propagate(
                 _create_run(dataset, self._network.budget), self._network.changed_tables, steps, row
             ).errors
         if errors:
-            raise TimeBudgetExceeded(errors[row].description)
+            raise CannotRunOnCore(errors[row].description)
 
     def _count_state(self, state: QueryState) -> None:
         """Count a query's state toward the limits, or raise StateUnavailable if it has grown beyond one."""

@@ -16,7 +16,7 @@ from collections.abc import Collection, Iterable, Mapping
 from enum import Enum
 from typing import Any
 
-from triplewire.broker.errors import BrokerError, TimeBudgetExceeded
+from triplewire.broker.errors import BrokerError, CannotRunOnCore
 from triplewire.broker.model import Bindings, BindingsDelta, DatasetView, QuadDelta, Query, Row, Term
 from triplewire.spu.instances import QueryTemplateInstance
 from triplewire.spu.pattern_index import WildcardQuadPattern
@@ -35,7 +35,7 @@ class EvaluationStrategy(Enum):
     BACKGROUND = "beside"
 
 
-class StateUnavailable(TimeBudgetExceeded):
+class StateUnavailable(CannotRunOnCore):
     """The state that an SPU needs for a query exceeds a limit, so the query must be fully evaluated."""
 
 

@@ -8,7 +8,7 @@ import re
 import pytest
 
 from triplewire.broker import errors
-from triplewire.broker.errors import BrokerError, EngineError, Overloaded, RequestError, TimeBudgetExceeded
+from triplewire.broker.errors import BrokerError, CannotRunOnCore, EngineError, Overloaded, RequestError
 
 LINE = re.compile(r"^( +)(\w+)(?: +(\d{3}))?(?:  (.*))?$")
 
@@ -33,7 +33,7 @@ def documented_errors():
 CLASSES = {
     name: found
     for name, found in inspect.getmembers(errors, inspect.isclass)
-    if issubclass(found, Exception) and found.__module__ == errors.__name__
+    if issubclass(found, Exception) and found.__module__ == errors.__name__ and found.__name__ == name
 }
 TREE = {name: (parent, status) for name, parent, status, _ in documented_errors()}
 
@@ -93,7 +93,7 @@ def test_every_error_class_has_its_pinned_error_code_and_http_status():
     actual = {
         name: (found.code, found.status)
         for name, found in CLASSES.items()
-        if issubclass(found, BrokerError) and found is not TimeBudgetExceeded  # never sent to clients
+        if issubclass(found, BrokerError) and not issubclass(found, CannotRunOnCore)  # never sent to clients
     }
     assert actual == CODES
 
@@ -108,6 +108,12 @@ def test_only_client_errors_are_4xx_and_only_overload_has_retry_after(name):
         assert found.status >= 500
     assert hasattr(found, "retry_after_s") == issubclass(found, Overloaded)
     assert not issubclass(found, EngineError) or found.status >= 500
+
+
+def test_former_name_catches_every_reason_for_background_evaluation():
+    reasons = [CLASSES[name] for name, (parent, _) in TREE.items() if parent == "CannotRunOnCore"]
+    assert reasons
+    assert all(issubclass(reason, errors.TimeBudgetExceeded) for reason in reasons)
 
 
 def test_error_code_can_be_overridden_for_one_instance_without_changing_the_class():

@@ -9,7 +9,7 @@ import pytest
 from pyoxigraph import BlankNode, NamedNode, QueryResultsFormat, parse_query_results
 from support.readers import DATA, EX, GRAPH, File, World, question, wanted
 
-from triplewire.broker.errors import EngineError, NotAcceptable, TimeBudgetExceeded
+from triplewire.broker.errors import EngineError, EvaluationTooSlow, NotAcceptable
 from triplewire.broker.model import QueryForm
 from triplewire.broker.wire.media import (
     CSV_RESULTS_FORMAT,
@@ -227,6 +227,6 @@ def test_query_over_its_cpu_limit_raises_time_budget_exceeded(make, late_s):
         f"SELECT (COUNT(*) AS ?n) {{ "
         f"{' '.join(f'VALUES ?{name} {{ 0 1 2 3 4 5 6 7 8 9 }}' for name in 'abcdefghij')} }}"
     )
-    with pytest.raises(TimeBudgetExceeded):
+    with pytest.raises(EvaluationTooSlow):
         world.answer(endless, max_cpu_s=0.1)
     assert world.answer("ASK {}", max_cpu_s=30)
