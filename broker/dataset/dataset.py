@@ -13,6 +13,7 @@ thread calls `run_maintenance`, and any thread may call `sync`.
 
 from __future__ import annotations
 
+import contextlib
 import math
 import threading
 from collections.abc import Callable
@@ -383,5 +384,6 @@ class Dataset:
             self._durable_writer = None
             self.persistent_storage = None
             if persistence is not None:
-                persistence.close()
+                with contextlib.closing(persistence):
+                    persistence.write_snapshot_before_stop(self.deleted_quad_tracker.current_quad_count)
             self._store_holder.store = self._compactor.old_store = None

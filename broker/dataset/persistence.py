@@ -32,6 +32,10 @@ _DISK_SPACE_PROBE_BYTES = 1024 * 1024
 _MAX_FSYNC_OVERDUE_S = 5.0
 # A clock that is this far behind the last record is wrong, not merely being adjusted.
 _MAX_CLOCK_BEHIND_JOURNAL_S = 5.0
+# A start replays less than this in a twentieth of a second.
+MIN_JOURNAL_BYTES_FOR_SNAPSHOT_AT_STOP = 4 * 1024 * 1024
+# Replaying this much of the journal takes about as long as writing one quad to a snapshot.
+_JOURNAL_BYTES_PER_SNAPSHOT_QUAD = 100
 
 
 @dataclass(frozen=True, slots=True)
@@ -170,6 +174,29 @@ class DurableWriter:
                 "new records get that record's time until the clock catches up"
             )
         return problems
+
+    def write_snapshot_before_stop(self, quad_count: int) -> None:
+        """Write a snapshot if that takes less time than the next start would need to replay the journal.
+
+        A large dataset therefore stops at once, because its regular snapshots are as frequent. So does an on-disk
+        store, which replays nothing after a clean stop. A failure loses nothing, and is only logged.
+        """
+        journal, store = self._journal, self._store_holder.store
+        min_bytes = max(MIN_JOURNAL_BYTES_FOR_SNAPSHOT_AT_STOP, quad_count * _JOURNAL_BYTES_PER_SNAPSHOT_QUAD)
+        if (
+            store is None
+            or self.disk_store_manager is not None
+            or self.has_write_failure
+            or self._store_holder.store_lock.locked()  # a request hangs
+            or journal.statistics().bytes_since_snapshot < min_bytes
+        ):
+            return
+        try:
+            journal.sync()  # the process may be killed for taking too long
+            # Retention runs too, because a broker that is restarted often would never get to a regular snapshot.
+            take_snapshot(journal, store, self.storage.config, self._deletion_clock.read_s())
+        except (StoreError, OSError) as error:
+            log.warning("the next start will replay the journal: %s", error)
 
     def close(self) -> None:
         """Make all writes durable, and close the store's files and the journal."""

@@ -478,6 +478,7 @@ class EmbeddedStore:
             pool.close()
         if self.reasoner is not None:
             self.reasoner.close()
+        self.idempotency_tracker.checkpoint_before_stop()
         self.dataset.close()
 
     def _get_or_validate_query(self, query: Query) -> ValidatedQuery:

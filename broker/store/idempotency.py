@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import logging
 import math
+import threading
 import time
 from collections.abc import Iterable
 
@@ -47,6 +48,7 @@ from .receipt_table import IdempotencyReceiptTable
 log = logging.getLogger("triplewire.broker.dataset")
 
 MAX_RECORDS_BETWEEN_CHECKPOINTS = 50_000  # bounds the number of records that a start reads for their receipts
+MIN_RECORDS_FOR_CHECKPOINT_AT_STOP = 1000
 _CHECKPOINT_RETRY_S = 5.0
 _MAX_GRAPH_NAME_CHARS = 512  # the names that the Graph Store generates are shorter
 
@@ -68,6 +70,7 @@ class IdempotencyTracker:
         self._checkpoint_sequence_number: int | None = None  # None until a request has a key
         self._journal_bytes_at_checkpoint = 0  # the journal's `appended_bytes` at the checkpoint
         self._next_checkpoint_retry_at = 0.0
+        self._checkpoint_lock = threading.Lock()  # the maintenance thread may still run during a stop
         self._first_own_sequence_number = math.inf  # of the first receipt that this process has written
         if dataset.persistent_storage is not None:
             self._load_receipts(dataset.persistent_storage)
@@ -175,13 +178,27 @@ class IdempotencyTracker:
         This runs on the maintenance thread. A failure loses nothing; it is logged, and retried later.
         """
         storage = self._dataset.persistent_storage
-        if storage is None or not self.is_checkpoint_due():
-            return
+        if storage is not None and self.is_checkpoint_due():
+            self._checkpoint(storage)
+
+    def checkpoint_before_stop(self) -> None:
+        """Save all idempotency keys if the next start would otherwise read many records for them."""
+        storage, sequence = self._dataset.persistent_storage, self._checkpoint_sequence_number
+        if (
+            storage is not None
+            and sequence is not None
+            and self._dataset.last_sequence_number - sequence >= MIN_RECORDS_FOR_CHECKPOINT_AT_STOP
+            and not self._dataset.store_lock.locked()  # a request that hangs must not hold up the stop
+        ):
+            self._checkpoint(storage)
+
+    def _checkpoint(self, storage: PersistentStorage) -> None:
         try:
-            sequence, receipts = self.export_receipts()
-            # After a power failure, a receipt without its record would acknowledge a lost update
-            storage.journal.sync()
-            self._write_checkpoint(storage, sequence, receipts)
+            with self._checkpoint_lock:
+                sequence, receipts = self.export_receipts()
+                # After a power failure, a receipt without its record would acknowledge a lost update
+                storage.journal.sync()
+                self._write_checkpoint(storage, sequence, receipts)
         except StoreError as error:
             log.warning("saving the idempotency keys failed: %s", error.description)
             self._next_checkpoint_retry_at = time.monotonic() + _CHECKPOINT_RETRY_S

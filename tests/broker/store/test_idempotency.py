@@ -80,6 +80,19 @@ def test_idempotency_keys_survive_journal_pruning_and_backup(open_store, tmp_pat
         store.close()
 
 
+@pytest.mark.parametrize(("update_count", "checkpoint"), [(9, 0), (10, 10)])
+def test_stop_saves_the_idempotency_keys_of_many_records(open_store, monkeypatch, tmp_path, update_count, checkpoint):
+    monkeypatch.setattr(idempotency, "MIN_RECORDS_FOR_CHECKPOINT_AT_STOP", 10)
+    store = open_store()
+    keys = [f"key-{number}" for number in range(update_count)]
+    assert all(try_update(store, key) for key in keys)
+    store.close()
+    assert read_checkpoint_sequence_number(tmp_path / "data") == checkpoint
+    store = open_store()
+    assert not any(try_update(store, key) for key in keys)
+    store.close()
+
+
 def test_idempotency_keys_are_recovered_from_the_journal_if_their_file_is_damaged(open_store, monkeypatch, tmp_path):
     monkeypatch.setattr(idempotency, "MAX_RECORDS_BETWEEN_CHECKPOINTS", 10)
     store = open_store()
