@@ -19,7 +19,7 @@ from triplewire.broker.config import JournalConfig, StoreConfig
 from triplewire.broker.errors import JournalDamaged
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.reader import JournalReader
-from triplewire.broker.journal.recovery import recover
+from triplewire.broker.journal.recovery import check_is_not_incomplete_backup, recover
 from triplewire.broker.journal.snapshot import Snapshot, list_snapshot_sequence_numbers, remove_snapshot
 from triplewire.broker.journal.snapshot_writer import take_snapshot, write_snapshot_draft
 from triplewire.broker.runtime.deletion_clock import ClockState, DeletionClock, load_clock_state, save_clock_state
@@ -55,6 +55,7 @@ def open_dataset(config: StoreConfig, journal_config: JournalConfig, clock: Dele
     if not config.data:
         return Dataset(pyoxigraph.Store(), DeletedQuadTracker(0), deletion_clock=clock)
     directory = Path(config.data)
+    check_is_not_incomplete_backup(directory)
     started_at = time.perf_counter()
     journal = Journal.open(directory, journal_config)
     try:

@@ -1,30 +1,44 @@
-"""Backup of a data directory that may be in use, as a new data directory or as an N-Quads file."""
+"""Backup of the journal of a data directory that may be in use, as a new data directory or as an N-Quads file."""
 
 from __future__ import annotations
 
+import contextlib
 import shutil
-from collections.abc import Callable
+from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import datetime
 from itertools import zip_longest
 from pathlib import Path
-from typing import TypeAlias
+from typing import Protocol
 
 from triplewire.broker.errors import JournalDamaged, StoreError
-from triplewire.broker.runtime.files import atomic_writer, fsync_folder_recursively, write_and_fsync
+from triplewire.broker.runtime.file_copies import copy_file
+from triplewire.broker.runtime.files import atomic_writer, fsync_folder, fsync_folder_recursively, write_and_fsync
 
 from .inspection import verify_data_directory
 from .point_in_time import PointInTime, find_clock_anomaly
 from .receipts import RECEIPT_CHECKPOINT_FILE_NAME, read_checkpoint_sequence_number
-from .recovery import rebuild_dataset
+from .recovery import INCOMPLETE_BACKUP_FILE_NAME, check_is_not_incomplete_backup, choose_base_snapshot, rebuild_dataset
 from .segment import SEGMENTS_FOLDER, list_segment_start_sequences, segment_path
-from .snapshot import SNAPSHOTS_FOLDER as SNAPSHOTS
-from .snapshot import Snapshot, list_snapshot_sequence_numbers, snapshot_path
+from .snapshot import MANIFEST_NAME, SNAPSHOTS_FOLDER, list_snapshot_sequence_numbers, snapshot_path
 
 _MAX_COPY_ATTEMPTS = 5
 
-# Copies files that were computed from the records, and returns the oldest record that they need, if they need any.
-DerivedFileCopier: TypeAlias = Callable[[Path, Path], int | None]
+
+class SideFileCopier(Protocol):
+    """A copier of the files beside the journal. The *cut* is the moment at which the journal's copy ends."""
+
+    def copy_first(self, out: Path) -> int | None:
+        """Start an attempt. Return the oldest record that the files which this call copies need, if they need any."""
+
+    def copy_before_cut(self, out: Path) -> None:
+        """Copy the files that must not be ahead of the dataset."""
+
+    def copy_after_cut(self, out: Path) -> None:
+        """Copy the files that must not be behind the dataset."""
+
+    def verify_copies(self) -> None:
+        """Check the copied files, after the attempt that has succeeded."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,35 +49,42 @@ class BackupResult:
     size_bytes: int
 
 
-def back_up(directory: Path, out: Path, copy_derived_files: DerivedFileCopier = lambda *_: None) -> BackupResult:
+class _SourceChanged(Exception):
+    """The broker has deleted or created a file, so that the files which were copied so far do not fit together."""
+
+
+def back_up(directory: Path, out: Path, side_files: SideFileCopier | None = None) -> BackupResult:
     """Copy the newest intact snapshot, the later records and the idempotency keys to the new data directory `out`.
 
     The broker can keep running, because snapshots never change and segments only grow. If the broker deletes a file
     during the copy, the copy starts again. The copy is verified before this function returns.
 
-    `copy_derived_files` is called first, so that the copied journal reaches at least as far as those files.
-
     Raises:
         StoreError: `out` is not empty or cannot be written, or there is nothing to copy.
         JournalDamaged: The stored data is damaged.
     """
-    if out.exists() and any(out.iterdir()):
-        raise StoreError(f"{out} already exists and is not empty")
+    check_is_not_incomplete_backup(directory)
     if not list_snapshot_sequence_numbers(directory) and not list_segment_start_sequences(directory):
         raise StoreError(f"{directory} has neither a journal nor snapshots")
-    for _ in range(_MAX_COPY_ATTEMPTS):
-        try:
-            _copy_data_directory(directory, out, copy_derived_files)
-            break
-        except FileNotFoundError:
-            shutil.rmtree(out, ignore_errors=True)
-        except OSError as error:
-            raise StoreError(f"{out} can't be written: {error.strerror}") from error
-    else:
-        raise StoreError(f"{directory} changes faster than it can be copied")
+    with create_backup_directory(out):
+        for _ in range(_MAX_COPY_ATTEMPTS):
+            try:
+                _copy_data_directory(directory, out, side_files)
+                break
+            except (FileNotFoundError, _SourceChanged):
+                _remove_copied_files(out)
+        else:
+            raise StoreError(f"{directory} changes faster than it can be copied")
+        if side_files is not None:
+            side_files.verify_copies()
+        return verify_backup(out)
+
+
+def verify_backup(out: Path) -> BackupResult:
+    """Check the journal of a new backup, and measure the backup. Raise `StoreError` if the journal is damaged."""
     report = verify_data_directory(out)
     if report.problems:
-        raise JournalDamaged(str(out), 0, f"an intact copy; {report.problems[0]}")
+        raise StoreError(f"no backup was made, because the copy of the journal is not intact: {report.problems[0]}")
     last_sequences = [segment.last_sequence_number for segment in report.segment_reports] + [
         entry.sequence_number for entry in report.snapshot_reports
     ]
@@ -71,37 +92,96 @@ def back_up(directory: Path, out: Path, copy_derived_files: DerivedFileCopier = 
     return BackupResult(max(last_sequences), size)
 
 
-def _copy_data_directory(directory: Path, out: Path, copy_derived_files: DerivedFileCopier) -> None:
-    (out / SEGMENTS_FOLDER).mkdir(parents=True)
-    (out / SNAPSHOTS).mkdir()
-    first_needed_sequence = copy_derived_files(directory, out)
-    _copy_idempotency_checkpoint(directory, out)
-    base_sequence = 0
-    for sequence in reversed(list_snapshot_sequence_numbers(directory)):
+@contextlib.contextmanager
+def create_backup_directory(out: Path) -> Iterator[None]:
+    """Create `out` for the block to fill, and mark it as incomplete until all its files are durable.
+
+    If the block fails, its files are removed. Only the mark stays, so that no broker starts on the empty directory.
+
+    Raises:
+        StoreError: `out` is not empty, or the block has raised an `OSError`.
+    """
+    mark = out / INCOMPLETE_BACKUP_FILE_NAME
+    if out.exists() and any(out.iterdir()):
+        hint = "; it holds an incomplete backup, which you can delete" if mark.exists() else ""
+        raise StoreError(f"{out} already exists and is not empty{hint}")
+    try:
+        out.mkdir(parents=True, exist_ok=True)
+        write_and_fsync(mark, b"")
+        fsync_folder(out)
         try:
-            Snapshot.open_verified(directory, sequence)
-        except JournalDamaged:
-            continue
-        shutil.copytree(snapshot_path(directory, sequence), snapshot_path(out, sequence))
-        base_sequence = sequence
-        break
-    checkpoint = read_checkpoint_sequence_number(out)
-    if checkpoint is not None:  # later receipts are in the records
-        base_sequence = min(base_sequence, checkpoint)
-    if first_needed_sequence is not None:
-        base_sequence = min(base_sequence, first_needed_sequence - 1)
-    segment_starts = list_segment_start_sequences(directory)
-    for first, next_first in zip_longest(segment_starts, segment_starts[1:]):
-        if next_first is None or next_first - 1 > base_sequence:
-            shutil.copyfile(segment_path(directory, first), segment_path(out, first))
-    if checkpoint is None:  # the first request with a key may have arrived during the copy
-        _copy_idempotency_checkpoint(directory, out)
-    fsync_folder_recursively(out)
+            yield
+            fsync_folder_recursively(out)
+        except BaseException:
+            _remove_copied_files(out)
+            raise
+        mark.unlink()
+        fsync_folder(out)
+    except OSError as error:
+        raise StoreError(f"no backup was made: {error.filename or out}: {error.strerror}") from error
 
 
-def _copy_idempotency_checkpoint(directory: Path, out: Path) -> None:
-    if (directory / RECEIPT_CHECKPOINT_FILE_NAME).exists():
-        write_and_fsync(out / RECEIPT_CHECKPOINT_FILE_NAME, (directory / RECEIPT_CHECKPOINT_FILE_NAME).read_bytes())
+def _remove_copied_files(out: Path) -> None:
+    for path in list(out.iterdir()):
+        if path.is_dir():
+            shutil.rmtree(path)
+        elif path.name != INCOMPLETE_BACKUP_FILE_NAME:
+            path.unlink()
+
+
+def _copy_data_directory(directory: Path, out: Path, side_files: SideFileCopier | None) -> None:
+    (out / SEGMENTS_FOLDER).mkdir()
+    (out / SNAPSHOTS_FOLDER).mkdir()
+    oldest_segment = list_segment_start_sequences(directory)[:1]
+    first_needed_sequence = None if side_files is None else side_files.copy_first(out)
+    with contextlib.suppress(FileNotFoundError):
+        copy_file(directory / RECEIPT_CHECKPOINT_FILE_NAME, out / RECEIPT_CHECKPOINT_FILE_NAME)
+    checkpoint = read_checkpoint_sequence_number(out)  # later receipts are in the records
+    snapshots = list_snapshot_sequence_numbers(directory)
+    try:
+        snapshot_sequence = _copy_newest_snapshot(directory, out)
+    except JournalDamaged:
+        if snapshots != list_snapshot_sequence_numbers(directory):
+            raise _SourceChanged from None
+        raise
+    first_sequence = min(
+        snapshot_sequence + 1,
+        snapshot_sequence + 1 if checkpoint is None else checkpoint + 1,
+        snapshot_sequence + 1 if first_needed_sequence is None else first_needed_sequence,
+    )
+    if side_files is not None:
+        side_files.copy_before_cut(out)
+    segment_sizes = _measure_segments(directory, first_sequence)  # the cut
+    if side_files is not None:
+        side_files.copy_after_cut(out)
+    for first, size in segment_sizes.items():
+        copy_file(segment_path(directory, first), segment_path(out, first), size)
+    if checkpoint is None and (directory / RECEIPT_CHECKPOINT_FILE_NAME).exists():
+        raise _SourceChanged  # the first request with a key has arrived
+    if min(segment_sizes, default=0) > max([first_sequence, *oldest_segment]):
+        raise _SourceChanged  # retention has deleted a segment that the copy needs
+
+
+def _copy_newest_snapshot(directory: Path, out: Path) -> int:
+    """Copy the snapshot from which a start would begin, and return its sequence number, or 0 if there is none."""
+    snapshot = choose_base_snapshot(directory, None)
+    if snapshot is None:
+        return 0
+    target = snapshot_path(out, snapshot.manifest.sequence)
+    target.mkdir()
+    for name in (*(part.name for part in snapshot.manifest.parts), MANIFEST_NAME):
+        copy_file(snapshot.path / name, target / name)
+    return snapshot.manifest.sequence
+
+
+def _measure_segments(directory: Path, first_sequence: int) -> dict[int, int]:
+    """Return the present size of each segment that has records from `first_sequence` on, by its first record."""
+    starts = list_segment_start_sequences(directory)
+    return {
+        first: segment_path(directory, first).stat().st_size
+        for first, next_first in zip_longest(starts, starts[1:])
+        if next_first is None or next_first > first_sequence
+    }
 
 
 @dataclass(frozen=True, slots=True)

@@ -44,10 +44,14 @@ class SnapshotVerificationReport:
 
 @dataclass(frozen=True, slots=True)
 class VerificationReport:
-    """Verification results for all segments and snapshots of a data directory."""
+    """Verification results for all segments and snapshots of a data directory.
+
+    `gap_problem` is empty unless the journal lacks records that the newest snapshot needs.
+    """
 
     segment_reports: tuple[SegmentVerificationReport, ...]
     snapshot_reports: tuple[SnapshotVerificationReport, ...]
+    gap_problem: str = ""
 
     @property
     def problems(self) -> tuple[str, ...]:
@@ -55,11 +59,13 @@ class VerificationReport:
         messages = [report.problem for report in self.segment_reports] + [
             report.problem for report in self.snapshot_reports
         ]
-        return tuple(problem for problem in messages if problem)
+        return tuple(problem for problem in [*messages, self.gap_problem] if problem)
 
 
 def verify_data_directory(directory: Path) -> VerificationReport:
     """Check all journal files and snapshots for damage, and return a report with the findings for each."""
+    # In this order, a snapshot that a running broker adds meanwhile does not seem to lack its records.
+    snapshots = [_verify_snapshot(directory, sequence) for sequence in list_snapshot_sequence_numbers(directory)]
     segment_starts = list_segment_start_sequences(directory)
     segments = []
     expected_first: int | None = None
@@ -67,8 +73,24 @@ def verify_data_directory(directory: Path) -> VerificationReport:
         report = _verify_segment(directory, first, expected_first, is_last=index == len(segment_starts) - 1)
         segments.append(report)
         expected_first = None if report.problem else report.last_sequence_number + 1
-    snapshots = [_verify_snapshot(directory, sequence) for sequence in list_snapshot_sequence_numbers(directory)]
-    return VerificationReport(tuple(segments), tuple(snapshots))
+    return VerificationReport(tuple(segments), tuple(snapshots), _find_gap(directory, segments, snapshots))
+
+
+def _find_gap(
+    directory: Path, segments: list[SegmentVerificationReport], snapshots: list[SnapshotVerificationReport]
+) -> str:
+    """Describe the records that are missing at the start or the end of an otherwise intact journal, if any are."""
+    if any(report.problem for report in segments[-1:]) or any(report.problem for report in snapshots[-1:]):
+        return ""
+    sequence = snapshots[-1].sequence_number if snapshots else 0
+    until = Snapshot.open(directory, sequence).manifest.until if snapshots else 0
+    if segments and segments[0].first_sequence_number > sequence + 1:
+        expectation = f"a snapshot or the records before {segments[0].first_sequence_number}"
+    elif until > max(sequence, segments[-1].last_sequence_number if segments else 0):
+        expectation = f"the records up to {until}, which snapshot {sequence} depends on"
+    else:
+        return ""
+    return str(JournalDamaged(str(directory / SEGMENTS_FOLDER), 0, expectation))
 
 
 def iter_journal_records(directory: Path, after: int = 0, up_to: int | None = None) -> Iterator[JournalRecord]:

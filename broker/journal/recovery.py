@@ -38,6 +38,7 @@ from .snapshot import SNAPSHOTS_FOLDER, Snapshot, list_snapshot_sequence_numbers
 
 log = logging.getLogger("triplewire.broker.journal.past")
 
+INCOMPLETE_BACKUP_FILE_NAME = "INCOMPLETE-BACKUP"
 _NQUADS_LINES_PER_CHUNK = 100_000
 
 
@@ -119,6 +120,12 @@ class RebuiltDataset:
             yield b"\n".join([*present_lines[start : start + _NQUADS_LINES_PER_CHUNK], b""])
 
 
+def check_is_not_incomplete_backup(directory: Path) -> None:
+    """Raise `StoreError` if `directory` is the target of a backup that has not finished."""
+    if (directory / INCOMPLETE_BACKUP_FILE_NAME).exists():
+        raise StoreError(f"{directory} is a backup that failed, was interrupted or is still being written; use another")
+
+
 def rebuild_dataset(directory: Path, up_to: PointInTime | None = None) -> RebuiltDataset:
     """Reconstruct the dataset at a sequence number or time, or the latest dataset if `up_to` is None.
 
@@ -126,10 +133,11 @@ def rebuild_dataset(directory: Path, up_to: PointInTime | None = None) -> Rebuil
 
     Raises:
         JournalDamaged: The journal is damaged, or its remains are not enough to rebuild a dataset.
-        StoreError: That state is no longer retained, or does not exist yet.
+        StoreError: That state is no longer retained, or does not exist yet, or the directory is an incomplete backup.
     """
+    check_is_not_incomplete_backup(directory)
     target = None if up_to is None else find_sequence_number_at(directory, up_to)
-    snapshot = _choose_base_snapshot(directory, target)
+    snapshot = choose_base_snapshot(directory, target)
     sequence, until = (snapshot.manifest.sequence, snapshot.manifest.until) if snapshot else (0, 0)
     net_change = NetDatasetChange()
     record_count = 0
@@ -168,11 +176,14 @@ def _check_records_complete(reader: JournalReader, last_sequence: int, target: i
         raise StoreError(f"the journal ends with record {last_sequence}; record {target} does not exist yet")
 
 
-def _choose_base_snapshot(directory: Path, target: int | None) -> Snapshot | None:
+def choose_base_snapshot(directory: Path, target: int | None) -> Snapshot | None:
     """Return the intact snapshot to start from, or None to start from the empty dataset before record 1.
 
     A snapshot after `target` is better than none: a dataset that began with a load was not empty before record 1, and
     snapshot 0 may have been deleted.
+
+    Raises:
+        JournalDamaged: The dataset needs a snapshot, and none is intact.
     """
     sequences = list_snapshot_sequence_numbers(directory)
     count = len(sequences) if target is None else bisect_right(sequences, target)

@@ -111,7 +111,7 @@ class _JournalCorruptionScan:
 
 
 def _quarantine_snapshots(directory: Path, sequences: list[int]) -> list[str]:
-    paths = [_rename_with_aside_suffix(snapshot_path(directory, sequence)) for sequence in sequences]
+    paths = [set_aside(snapshot_path(directory, sequence)) for sequence in sequences]
     return [f"snapshot {path.name} is damaged, or depends on damaged records" for path in paths]
 
 
@@ -122,7 +122,7 @@ def quarantine_all_segments(directory: Path) -> None:
         OSError: A file cannot be renamed.
     """
     for first in list_segment_start_sequences(directory):
-        _rename_with_aside_suffix(segment_path(directory, first))
+        set_aside(segment_path(directory, first))
 
 
 def _split_damaged_segment(directory: Path, first: int, offset: int, later_segments: list[int]) -> list[str]:
@@ -132,19 +132,19 @@ def _split_damaged_segment(directory: Path, first: int, offset: int, later_segme
         intact_copy = path.with_name(f"{path.name}.kept")
         with path.open("rb") as source:
             write_and_fsync(intact_copy, source.read(offset))
-    findings = [f"{_rename_with_aside_suffix(path).name} holds the damaged data"]
+    findings = [f"{set_aside(path).name} holds the damaged data"]
     if intact_copy is not None:
         intact_copy.replace(path)
         findings[0] += f", and {path.name} the records before it"
     findings += [
-        f"{_rename_with_aside_suffix(segment_path(directory, sequence)).name} followed the damage"
-        for sequence in later_segments
+        f"{set_aside(segment_path(directory, sequence)).name} followed the damage" for sequence in later_segments
     ]
     fsync_folder(directory / SEGMENTS_FOLDER)
     return findings
 
 
-def _rename_with_aside_suffix(path: Path) -> Path:
+def set_aside(path: Path) -> Path:
+    """Rename a file or folder to a free name that ends in `.aside`, and return that path. Raises `OSError`."""
     number = 0
     while (target := path.with_name(f"{path.name}.{number}.aside")).exists():
         number += 1

@@ -7,7 +7,9 @@ dataset.
 
 from __future__ import annotations
 
+import gzip
 import json
+import zlib
 from collections.abc import Callable, Iterator, Mapping
 
 from triplewire.broker.errors import JournalTopicDamaged
@@ -66,6 +68,20 @@ class JournalState:
         """Return the current entries as lines that are encoded on demand. Later changes do not affect them."""
         copies = {namespace: dict(entries) for namespace, entries in self._namespaces.items()}
         return (line for namespace, entries in copies.items() for line in encode_state_changes(namespace, entries))
+
+    def encode_file(self) -> bytes:
+        """Encode the current entries for a backup. Gzip adds a checksum."""
+        return gzip.compress(b"".join(self.export()))
+
+    @classmethod
+    def decode_file(cls, data: bytes) -> JournalState:
+        """Decode what `encode_file` has returned. Raise `ValueError` if it is damaged."""
+        state = cls()
+        try:
+            state.apply_message(zlib.decompress(data, wbits=zlib.MAX_WBITS | 16))
+        except (zlib.error, JournalTopicDamaged) as error:
+            raise ValueError(str(error)) from error
+        return state
 
     def _apply(self, namespace: str, changes: StateChanges) -> None:
         entries = self._namespaces.setdefault(namespace, {})

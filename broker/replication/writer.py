@@ -15,10 +15,11 @@ from triplewire.broker.config import JournalConfig
 from triplewire.broker.errors import BrokerError, NotTheJournalWriter, UpdateOutcomeUnknown
 from triplewire.broker.runtime.kafka import close_consumer, describe_error
 from triplewire.broker.runtime.shared_state import StateChanges
+from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.clients.kafka.journal import KafkaJournalTopics, KafkaSnapshotManifest
 
 from .integrity import TopicSurvey
-from .journal_state import encode_state_changes
+from .journal_state import JournalState, encode_state_changes
 from .local_copy import LocalCopy
 from .snapshots import write_snapshot
 from .topic import (
@@ -27,6 +28,7 @@ from .topic import (
     STATE_KEY,
     JournalProducer,
     TopicMessage,
+    TopicPosition,
     create_mark,
     split_into_messages,
 )
@@ -222,9 +224,28 @@ async def publish_new_generation(topics: KafkaJournalTopics, copy: LocalCopy, su
     Raises:
         KafkaError, OSError, StoreError: The dataset may not have been published.
     """
-    generation = max(copy.position.generation + 1, int(time.time() * 1000))
-    position = copy.position._replace(generation=generation)
-    manifest = await write_snapshot(topics, copy.store, copy.state, position, survey.snapshot_topic.max_value_bytes)
+    position, manifest, manifest_offset = await publish_dataset(topics, copy.store, copy.state, copy.position, survey)
+    copy.move_to(position)
+    try:
+        await _delete_obsolete_messages(topics, manifest, manifest_offset, position.last_offset)
+    except (KafkaError, OSError) as error:  # no broker reads them, and a later snapshot deletes them
+        log.warning("cannot delete the damaged messages: %s", describe_error(error))
+
+
+async def publish_dataset(
+    topics: KafkaJournalTopics, store: EmbeddedStore, state: JournalState, position: TopicPosition, survey: TopicSurvey
+) -> tuple[TopicPosition, KafkaSnapshotManifest, int]:
+    """Commit `store` and `state`, which are at `position`, as the snapshot that starts a new generation.
+
+    Returns:
+        The position in the new generation, the snapshot's manifest, and the offset of that manifest.
+
+    Raises:
+        KafkaError, OSError, StoreError: The dataset may not have been published.
+    """
+    generation = max(position.generation + 1, int(time.time() * 1000))
+    position = position._replace(generation=generation)
+    manifest = await write_snapshot(topics, store, state, position, survey.snapshot_topic.max_value_bytes)
     first_message = TopicMessage(REPUBLISHED_KEY, b"%d" % generation)
     producer = JournalProducer(topics, survey.journal_topic.max_value_bytes)
     try:
@@ -235,11 +256,7 @@ async def publish_new_generation(topics: KafkaJournalTopics, copy: LocalCopy, su
             await producer.commit()
     finally:
         await producer.close()
-    copy.move_to(position.advance(offset, first_message.value, position.sequence))
-    try:
-        await _delete_obsolete_messages(topics, manifest, manifest_offset, offset)
-    except (KafkaError, OSError) as error:  # no broker reads them, and a later snapshot deletes them
-        log.warning("cannot delete the damaged messages: %s", describe_error(error))
+    return position.advance(offset, first_message.value, position.sequence), manifest, manifest_offset
 
 
 async def _send_manifest(topics: KafkaJournalTopics, producer: JournalProducer, manifest: KafkaSnapshotManifest) -> int:

@@ -5,15 +5,25 @@ from __future__ import annotations
 import json
 import sys
 from datetime import UTC, datetime
+from importlib.util import find_spec
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import click
 
+from triplewire.broker.errors import ConfigError
 from triplewire.broker.journal.inspection import SegmentVerificationReport, SnapshotVerificationReport
 from triplewire.broker.journal.point_in_time import PointInTime
 from triplewire.broker.journal.record import JournalRecord
+from triplewire.broker.runtime.extras import describe_missing_extra
 from triplewire.clients.commands.help import format_examples
 from triplewire.clients.commands.republish import republish
+
+from .serve import config_option, config_override_option
+
+if TYPE_CHECKING:
+    from triplewire.broker.config import Config
+    from triplewire.broker.server.backup import BackupReport
 
 _directory_argument = click.argument(
     "directory", metavar="DIR", type=click.Path(exists=True, file_okay=False, path_type=Path)
@@ -30,18 +40,47 @@ journal.add_command(republish)
 
 @journal.command(short_help="Check all files for damage", epilog=format_examples("triplewire journal verify data"))
 @_directory_argument
-def verify(directory: Path) -> int:
-    """Check all snapshots and segments for damage, and list them. The exit code is 1 if one is damaged."""
-    from triplewire.broker.journal import inspection
+@config_option
+@config_override_option
+def verify(directory: Path, config_path: Path | None, settings: tuple[str, ...]) -> int:
+    """Check the journal, the snapshots and all other files for damage. The exit code is 1 if one is damaged.
 
+    With the broker's settings, this includes the state that they place outside DIR.
+    """
+    from triplewire.broker.journal import inspection, recovery
+    from triplewire.broker.server.side_files import list_side_files
+
+    recovery.check_is_not_incomplete_backup(directory)
     report = inspection.verify_data_directory(directory)
     for snapshot in report.snapshot_reports:
         print(_format_snapshot_report(snapshot))
     for segment in report.segment_reports:
         print(_format_segment_report(segment))
-    if not report.problems:
+    if report.gap_problem:
+        print(report.gap_problem)
+    problems = list(report.problems)
+    for file in list_side_files(directory, _load_settings_for_directory(directory, config_path, settings)):
+        if problem := file.find_problem():
+            problems.append(problem)
+        print(f"file {file.name}: {problem or 'intact'}")
+    if not problems:
         print(f"whole: {len(report.snapshot_reports)} snapshots, {len(report.segment_reports)} segments")
-    return 1 if report.problems else 0
+    return 1 if problems else 0
+
+
+def _load_settings_for_directory(directory: Path, config_path: Path | None, settings: tuple[str, ...]) -> Config | None:
+    """Load the settings of the broker that runs on `directory`, or return None if the command has none."""
+    if config_path is None and not settings:
+        return None
+    return _load_settings(config_path, (*settings, f"store.data={directory}"))
+
+
+def _load_settings(config_path: Path | None, settings: tuple[str, ...]) -> Config:
+    from triplewire.broker import config
+    from triplewire.broker.config.locations import locate_invalid_setting
+
+    with locate_invalid_setting(config_path):
+        return config.load(path=config_path, overrides=settings)
 
 
 def _format_snapshot_report(report: SnapshotVerificationReport) -> str:
@@ -150,15 +189,73 @@ def _parse_time_or_sequence(text: str) -> PointInTime:
 
 
 @journal.command(
-    short_help="Copy the dataset while the broker runs",
-    epilog=format_examples("triplewire journal backup data backup"),
+    short_help="Copy a data directory while the broker runs",
+    epilog=format_examples("triplewire journal backup --complete --config broker.toml data backup"),
 )
 @_directory_argument
 @click.argument("out", type=click.Path(path_type=Path))
-def backup(directory: Path, out: Path) -> None:
-    """Copy the dataset and its histories to a new directory for `serve --data`. The copy is verified."""
-    from triplewire.broker.history.backup import copy_histories
-    from triplewire.broker.journal.backup import back_up
+@click.option("--complete", is_flag=True, help="Also copy the clients, keys, connectors and streams, with secrets.")
+@config_option
+@config_override_option
+def backup(directory: Path, out: Path, config_path: Path | None, settings: tuple[str, ...], *, complete: bool) -> int:
+    """Copy the dataset and its histories to a new directory for `serve --data`, or with --complete all state.
 
-    result = back_up(directory, out, copy_histories)
-    print(f"{out}: up to record {result.last_sequence_number}, {result.size_bytes} bytes", file=sys.stderr)
+    With the broker's settings, this includes the state that they place outside DIR. The copy is verified. The exit
+    code is 1 if a file is missing from it, for example because that file is damaged.
+    """
+    from triplewire.broker.server.backup import back_up_directory
+
+    config = _load_settings_for_directory(directory, config_path, settings)
+    return _print_backup_report(out, back_up_directory(directory, out, config, complete=complete))
+
+
+def _print_backup_report(out: Path, report: BackupReport) -> int:
+    summary = f"{out}: up to record {report.result.last_sequence_number}, {report.result.size_bytes} bytes"
+    failures = [f"missing from the backup: {failure}" for failure in report.failures]
+    print(summary, *report.notes, *failures, sep="\n", file=sys.stderr)
+    return 1 if failures else 0
+
+
+@journal.command(
+    "backup-kafka",
+    short_help="Copy the state of brokers on Kafka while they run",
+    epilog=format_examples("triplewire journal backup-kafka --config broker.toml backup"),
+)
+@click.argument("out", type=click.Path(path_type=Path))
+@config_option
+@config_override_option
+def backup_kafka(out: Path, config_path: Path | None, settings: tuple[str, ...]) -> int:
+    """Copy the dataset, clients, keys and connectors from Kafka to a new directory, with this broker's histories.
+
+    The copy holds secrets, and is verified. The exit code is 1 if a file is missing from it.
+    """
+    config = _load_kafka_settings(config_path, settings)
+    from triplewire.broker.server.kafka_backup import back_up_topics
+
+    return _print_backup_report(out, back_up_topics(config, out))
+
+
+@journal.command(
+    "restore-kafka",
+    short_help="Write a backup to new Kafka topics",
+    epilog=format_examples("triplewire journal restore-kafka --config broker.toml backup"),
+)
+@_directory_argument
+@config_option
+@config_override_option
+def restore_kafka(directory: Path, config_path: Path | None, settings: tuple[str, ...]) -> None:
+    """Write a backup of `backup-kafka` to the topics that the settings name. No broker may have used them yet."""
+    config = _load_kafka_settings(config_path, settings)
+    from triplewire.broker.server.kafka_backup import restore_topics
+
+    sequence, notes = restore_topics(config, directory)
+    print(f"{config.journal.topic}: up to record {sequence}", *notes, sep="\n", file=sys.stderr)
+
+
+def _load_kafka_settings(config_path: Path | None, settings: tuple[str, ...]) -> Config:
+    config = _load_settings(config_path, settings)
+    if not config.journal.kafka:
+        raise ConfigError("journal.kafka is not set: pass the broker's settings with --config or --set")
+    if find_spec("aiokafka") is None:
+        raise ConfigError(describe_missing_extra("journal.kafka", "kafka"))
+    return config

@@ -81,7 +81,7 @@ def defer_sighup() -> Iterator[None]:
 @click.option("--tls-stream-port", type=int, metavar="PORT", help="Port for streams over TLS.  [8444]")
 @click.option("--engine-jpar", type=click.Path(path_type=Path), help="Read the settings of a SEPA engine.")
 @click.option("--endpoint-jpar", type=click.Path(path_type=Path), help="Read the SPARQL endpoint of a SEPA engine.")
-@click.option("--repair", is_flag=True, help="Set the damaged part of the journal aside, and start without it.")
+@click.option("--repair", is_flag=True, help="Set damaged data aside, and start without it.")
 @config_override_option
 @defer_sighup()
 def serve(

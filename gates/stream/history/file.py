@@ -223,13 +223,26 @@ def _read_history_contents(path: Path) -> tuple[HistoryContents | None, int]:
         return HistoryContents(source_id.decode("utf-8", "replace"), entries, last_number), end
 
 
+def check_history_file(path: Path) -> None:
+    """Raise `ValueError` if a history file, which may be in use, has more damage than one incomplete record."""
+    with path.open("rb") as file:
+        size = os.fstat(file.fileno()).st_size
+        end = max((record_end for *_, record_end in _read_records(file, size)), default=0)
+        if not end or _has_records_between(file, end, size):
+            raise ValueError(f"expected a record at byte {end}")
+
+
+def _has_records_between(file: BinaryIO, start: int, end: int) -> bool:
+    """Return whether another record seems to begin after the offset `start` and before `end`."""
+    file.seek(start + 1)
+    chunks = iter(lambda: file.read(max(0, min(_COPY_CHUNK_BYTES, end - file.tell()))), b"")
+    return any(_RECORD_MAGIC_BYTES in chunk for chunk in chunks)
+
+
 def _truncate_damaged_file(path: Path, size: int) -> None:
     """Truncate a history file to `size` bytes, first saving a copy if more than one incomplete record would be lost."""
     with path.open("rb") as file:
-        file.seek(size + 1)
-        has_later_records = any(
-            _RECORD_MAGIC_BYTES in chunk for chunk in iter(lambda: file.read(_COPY_CHUNK_BYTES), b"")
-        )
+        has_later_records = _has_records_between(file, size, path.stat().st_size)
     lost_bytes = path.stat().st_size - size
     if size and not has_later_records:
         _log.warning("%s: a torn record of %d bytes was cut off", path, lost_bytes)

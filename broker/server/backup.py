@@ -1,0 +1,198 @@
+"""The backup of a running broker: its journal together with its side files.
+
+Theory of operation. The broker does not pause for a backup, so each file is copied at another moment. The backup is
+consistent nevertheless if it is a state that a kill could have left, because the broker recovers from those. The *cut*
+is the moment at which the copy of the journal ends. It fixes the dataset, and each other file has a safe side of it:
+
+1. Histories, the checkpoint of the idempotency keys, and the snapshot come before the cut. Each knows the last record
+   that it covers, and the backup has the records from there to the cut. A start replays them, so a history has each
+   point once, and an update has its key if and only if the dataset has the update.
+2. An output comes before the cut. Its file has the rows that its receiver will have, and a start sends the difference
+   from the dataset. A file from after the cut could have an alarm that the dataset lacks, and that difference would be
+   a false all-clear. With a file from before the cut, the difference is a true change. The receiver may have had it
+   already, so outputs are the last files before the cut, and the cut only notes the sizes of the segments. What an
+   output delivered before its copy is not sent again, and what it had queued is sent with the same IDs.
+3. An input comes after the cut. It stores a message's idempotency key before it submits the update, so its copy has
+   the key of every message in the dataset, and a redelivered message is not applied twice. A file from before the cut
+   could lack such a key. Keys of later messages do no harm: the journal has no receipt for them, so they are applied.
+4. Streams come before the cut, so that a stream does not know an event whose triples the dataset lacks. Clients and
+   signing keys do not depend on the dataset. They come before the cut too, like any file of an unknown kind.
+
+No order brings back a message that an input acknowledged after the cut, because its server has then forgotten it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import shutil
+import sqlite3
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import asdict, dataclass
+from pathlib import Path
+
+from triplewire.broker.config import Config
+from triplewire.broker.errors import StoreError
+from triplewire.broker.history.backup import copy_history
+from triplewire.broker.journal.backup import BackupResult, back_up
+from triplewire.broker.runtime.file_copies import copy_file, copy_locked_database, list_database_files
+
+from .side_files import FileKind, SideFile, is_within, list_outside_locations, list_side_files
+
+# These are in every backup.
+_DATASET_KINDS = {FileKind.HISTORY, FileKind.RECEIPTS, FileKind.CLOCK}
+_NO_SETTINGS_NOTE = "without --config, the backup lacks any state that a `directory` setting places elsewhere"
+
+
+@dataclass(frozen=True, slots=True)
+class BackupReport:
+    """The result of a backup, with notes on what it leaves out by design, and with the files that it failed to copy."""
+
+    result: BackupResult
+    notes: list[str]
+    failures: list[str]
+
+
+class BrokerFileCopier:
+    """The `SideFileCopier` for a broker's files. A file that fails is left out, and the others are still copied.
+
+    Attributes:
+        failures: The path of each file that was left out, with the reason.
+    """
+
+    def __init__(self, directory: Path | None, config: Config | None, *, complete: bool) -> None:
+        self._directory = directory
+        self._config = config
+        self._is_complete = complete
+        self._copies: dict[Path, SideFile] = {}  # by the original's path
+        self.failures: list[str] = []
+
+    def copy_first(self, out: Path) -> int | None:
+        """Copy the histories, and return the oldest record that they need to catch up, if they need any."""
+        self._copies = {}
+        self.failures = [
+            f"{location.folder}, where {location.setting} points, does not exist"
+            for location in ([] if self._config is None else list_outside_locations(self._config))
+            if not location.folder.is_dir()
+        ]
+        if self._is_complete:
+            out.chmod(0o700)
+        sequences = []
+        for file in self._list_files(lambda file: file.kind is FileKind.HISTORY):
+            with self._copying(file, out) as target:
+                sequences.append(copy_history(file.path, target))
+        return min((sequence for sequence in sequences if sequence is not None), default=None)
+
+    def copy_before_cut(self, out: Path) -> None:
+        """Copy all remaining files except those of inputs. Outputs come last."""
+        files = self._list_files(
+            lambda file: file.kind not in {FileKind.HISTORY, FileKind.RECEIPTS} and not _belongs_to_input(file)
+        )
+        self._copy_files(sorted(files, key=lambda file: file.kind is FileKind.OUTPUT), out)
+
+    def copy_after_cut(self, out: Path) -> None:
+        """Copy the files of inputs."""
+        self._copy_files(self._list_files(_belongs_to_input), out)
+
+    def verify_copies(self) -> None:
+        """Merge each copied database with its log, check all copies, and remove those that are damaged."""
+        for original, copy in self._copies.items():
+            if list_database_files(copy.path)[1].exists():
+                with contextlib.suppress(sqlite3.Error), contextlib.closing(sqlite3.connect(copy.path)) as database:
+                    database.execute("PRAGMA wal_checkpoint")
+            if problem := copy.find_problem():
+                self._discard(original, copy.path, problem)
+        # The journal's backup has copied the idempotency keys. A broker starts even if they are damaged.
+        for file in self._list_files(lambda file: file.kind is FileKind.RECEIPTS):
+            if problem := file.find_problem():
+                self.failures.append(f"the older keys of {file.path}, because {problem}")
+
+    def describe_omissions(self) -> Iterator[str]:
+        """Yield notes on the files that the backup leaves out by design, or that a restore must put elsewhere."""
+        if not self._is_complete:
+            files = [file for file in list_side_files(self._directory, self._config) if file.kind not in _DATASET_KINDS]
+            if names := sorted({file.name.parts[0] + "/" * (len(file.name.parts) > 1) for file in files}):
+                yield f"left out: {', '.join(names)}; use --complete for a backup that can replace the broker"
+        elif self._config is None:
+            yield _NO_SETTINGS_NOTE
+        else:
+            yield from describe_outside_locations(self._config)
+            if names := _list_files_in_settings(self._config):
+                yield f"left out, like the settings that name them: {', '.join(names)}"
+
+    def _list_files(self, is_wanted: Callable[[SideFile], bool]) -> list[SideFile]:
+        files = list_side_files(self._directory, self._config)
+        return [file for file in files if (self._is_complete or file.kind in _DATASET_KINDS) and is_wanted(file)]
+
+    def _copy_files(self, files: list[SideFile], out: Path) -> None:
+        for file in files:
+            with self._copying(file, out) as target:
+                (copy_locked_database if file.is_locked_database else copy_file)(file.path, target)
+
+    @contextlib.contextmanager
+    def _copying(self, file: SideFile, out: Path) -> Iterator[Path]:
+        """Create the folders for a file's copy, yield the copy's path, and record the outcome of the block."""
+        target = out / file.name
+        # The innermost folders of the original and of the copy correspond, also for a file outside the directory.
+        for folder, original in reversed(list(zip(file.name.parents[:-1], file.path.parents, strict=False))):
+            if not (out / folder).exists():
+                (out / folder).mkdir()
+                shutil.copymode(original, out / folder)
+        try:
+            yield target
+        except (OSError, sqlite3.Error) as error:
+            self._discard(file.path, target, f"it can't be copied: {error}")
+        else:
+            self._copies[file.path] = SideFile(target, file.name)
+
+    def _discard(self, original: Path, copy: Path, reason: str) -> None:
+        for path in list_database_files(copy):
+            path.unlink(missing_ok=True)
+        if os.path.lexists(original):  # otherwise the broker has just deleted it, as it does with an expired key
+            self.failures.append(f"{original}, because {reason}")
+
+
+def _belongs_to_input(file: SideFile) -> bool:
+    return file.name.parent.name == "inputs"
+
+
+def describe_outside_locations(config: Config) -> Iterator[str]:
+    """Yield, for each setting that places state outside the data directory, where a restore must put that state."""
+    for location in list_outside_locations(config):
+        names = " and ".join(str(location.parent / pattern) for pattern in location.patterns)
+        yield f"to restore, copy {names} from the backup into {location.folder} ({location.setting})"
+
+
+def _list_files_in_settings(config: Config) -> list[str]:
+    """Return the files outside the data directory that settings name, such as certificates, rules and passwords."""
+    return sorted(
+        {
+            text
+            for text in _iterate_texts(asdict(config))
+            if os.path.isfile(text) and not is_within(Path(text), config.store.data)  # noqa: PTH113 - accepts any text
+        }
+    )
+
+
+def _iterate_texts(value: object) -> Iterator[str]:
+    if isinstance(value, str):
+        yield value
+    elif isinstance(value, Mapping | list | tuple):
+        for item in value.values() if isinstance(value, Mapping) else value:
+            yield from _iterate_texts(item)
+
+
+def back_up_directory(directory: Path, out: Path, config: Config | None, *, complete: bool) -> BackupReport:
+    """Copy the dataset and the histories to the new data directory `out`, and with `complete` all side files.
+
+    `config` is needed only to find the state that settings place outside `directory`.
+
+    Raises:
+        StoreError: `out` is not empty or cannot be written, or the journal cannot be copied.
+        JournalDamaged: The dataset has no intact snapshot to start from.
+    """
+    if complete and is_within(out, directory):
+        raise StoreError(f"{out} is inside {directory}, so the backup would contain itself; choose another place")
+    copier = BrokerFileCopier(directory, config, complete=complete)
+    result = back_up(directory, out, copier)
+    return BackupReport(result, list(copier.describe_omissions()), copier.failures)
