@@ -43,6 +43,10 @@ class JournalState:
         """Return the entries of a namespace."""
         return self._namespaces.get(namespace, {})
 
+    def list_namespaces(self) -> list[str]:
+        """Return the namespaces that have entries."""
+        return [namespace for namespace, entries in self._namespaces.items() if entries]
+
     def watch(self, namespace: str, on_change: Callable[[StateChanges], None]) -> None:
         """Call `on_change` with the current entries of a namespace, and then with each change."""
         self._watchers[namespace] = on_change

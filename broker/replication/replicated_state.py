@@ -30,6 +30,10 @@ class ReplicatedState:
             raise NotTheJournalWriter("this broker is not the writer at the moment")
         return WriterStateSession(writer, namespace, dict(self._replica.copy.state.get_entries(namespace)))
 
+    def list_namespaces(self) -> list[str]:
+        """Return the namespaces that have entries."""
+        return self._replica.copy.state.list_namespaces()
+
     def watch(self, namespace: str, on_change: Callable[[StateChanges], None]) -> None:
         """Call `on_change` with the current entries of a namespace, and then with each committed change."""
         self._replica.copy.state.watch(namespace, on_change)

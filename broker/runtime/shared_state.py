@@ -25,7 +25,7 @@ class StateSession(Protocol):
         """
 
     async def flush(self) -> None:
-        """Wait until the queued changes are committed. Raise `Overloaded` if this broker is no longer the writer."""
+        """Wait until the queued changes of all sessions are committed. Raise `Overloaded` if the term has ended."""
 
 
 class SharedState(Protocol):
@@ -33,6 +33,9 @@ class SharedState(Protocol):
 
     def open_session(self, namespace: str) -> StateSession:
         """Return a session for the current term. Raise `NotTheJournalWriter` at other brokers than the writer."""
+
+    def list_namespaces(self) -> list[str]:
+        """Return the namespaces that have entries."""
 
     def watch(self, namespace: str, on_change: Callable[[StateChanges], None]) -> None:
         """Call `on_change` with the current entries of a namespace, and then with each committed change."""
