@@ -4,15 +4,32 @@ from __future__ import annotations
 
 import logging
 import ssl
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import NamedTuple
 
 from triplewire.broker.config import TlsConfig
 from triplewire.broker.errors import ConfigError
 
 log = logging.getLogger("triplewire.gates.tls")
 
+_EXPIRY_WARNING = timedelta(days=30)
+
+
+class _Validity(NamedTuple):
+    """The period in which one certificate of a chain is valid, and how messages name that certificate."""
+
+    label: str
+    start: datetime
+    end: datetime
+
 
 class ServerCertificate:
-    """A reloadable certificate, whose `context` gives each new handshake the latest valid version."""
+    """A reloadable certificate, whose `context` gives each new handshake the latest valid version.
+
+    Attributes:
+        reload_error: Why the last reload has failed, or an empty string.
+    """
 
     def __init__(self, config: TlsConfig) -> None:
         """Load the certificate and its key.
@@ -23,6 +40,8 @@ class ServerCertificate:
         self.config = config
         self._last_loaded_ssl_context = _create_context(config)
         self.context = _create_context(config)
+        self._validities = _read_validities(config)
+        self.reload_error = ""
         # A context in use cannot replace its certificate and key atomically, but each handshake can switch to
         # another context. OpenSSL calls this callback even if the client sends no server name.
         self.context.sni_callback = self._switch_to_reloaded_ssl_context
@@ -36,10 +55,29 @@ class ServerCertificate:
         try:
             self._last_loaded_ssl_context = _create_context(self.config)
         except ConfigError as error:
+            self.reload_error = str(error)
             log.error("keeping the previous certificate: %s", error)  # noqa: TRY400 - a traceback adds nothing
             return False
+        self._validities = _read_validities(self.config)
+        self.reload_error = ""
         log.info("reloaded the certificate from %s", self.config.certificate)
         return True
+
+    @property
+    def expires_at(self) -> datetime | None:
+        """The time at which the first certificate of the chain in use expires, or None if that is unknown."""
+        return min((validity.end for validity in self._validities), default=None)
+
+    def describe_expiry(self) -> str:
+        """Name the certificates of the chain in use that are invalid or expire soon, or return an empty string."""
+        now = datetime.now(UTC)
+        problems = []
+        for label, start, end in self._validities:
+            if end - now < _EXPIRY_WARNING:
+                problems.append(f"{label} {'has expired' if end < now else 'expires'} at {end.isoformat()}")
+            elif now < start:
+                problems.append(f"{label} is not valid before {start.isoformat()}")
+        return "; ".join(problems)
 
     def _switch_to_reloaded_ssl_context(
         self,
@@ -61,6 +99,22 @@ def _create_context(config: TlsConfig) -> ssl.SSLContext:
         files = f"tls.certificate {config.certificate!r} and tls.key {config.key!r}"
         raise ConfigError(f"{files} are not a certificate and its key in PEM: {error}") from error
     return context
+
+
+def _read_validities(config: TlsConfig) -> list[_Validity]:
+    """Return the validity of the server's certificate, and of each authority's in the same file."""
+    from cryptography import x509  # a server without TLS starts faster without it
+
+    try:
+        server, *authorities = x509.load_pem_x509_certificates(Path(config.certificate).read_bytes())
+        labels = [f"the certificate of the authority {each.subject.rfc4514_string()}" for each in authorities]
+    except (OSError, ValueError) as error:  # OpenSSL accepts some encodings that this parser refuses
+        log.warning("cannot tell when %s expires: %s", config.certificate, error)
+        return []
+    return [
+        _Validity(label, certificate.not_valid_before_utc, certificate.not_valid_after_utc)
+        for label, certificate in zip(["the server's certificate", *labels], [server, *authorities], strict=True)
+    ]
 
 
 def _reject_encrypted_key() -> str:

@@ -62,12 +62,13 @@ class Automation:
 
     def __init__(self, core: Core, store: EmbeddedStore, config: Config) -> None:
         self.clock = core.clock
+        self._deletion_clock = store.dataset.deletion_clock
         self._core = core
         self._store = store
         self._runner = TriggerRunner(core, store, config, self._record_trigger_write)
         prologue = Prologue.get_cached(config.sparql.base_iri, config.sparql.prefixes)
         self._policies = [
-            RetentionPolicy(name, policy, prologue, store, core.clock)
+            RetentionPolicy(name, policy, prologue, store)
             for name, policy in config.retention.items()
             if policy.is_enabled
         ]
@@ -157,7 +158,8 @@ class Automation:
     def _schedule_next_work(self) -> None:
         times = [trigger.next_work_at_ns for trigger in self._runner.triggers.values()]
         for policy in self._policies:
-            times += (policy.next_work_at_ns, policy.next_scan_work_at_ns)
+            due_at_ns = find_earliest((policy.next_work_at_ns, policy.next_scan_work_at_ns))
+            times.append(None if due_at_ns is None else self._deletion_clock.convert_deadline_ns(due_at_ns))
         if self._term is not None and self._list_stale_kinds():
             times.append(self._recompute_retry.retry_at_ns)
         self._next_work_at_ns = None if self._term is None else find_earliest(times)
@@ -167,6 +169,7 @@ class Automation:
         if self._list_stale_kinds() and self._recompute_retry.retry_at_ns <= now_ns:
             self._recompute_derived_graphs()
         self._runner.retry_due_work(now_ns)
+        now_ns = self._deletion_clock.read_ns()
         for policy in self._policies:
             policy.advance_scan(now_ns)
             if is_due(policy.next_work_at_ns, now_ns):
@@ -204,7 +207,7 @@ class Automation:
             chain = self._chains_of_expired_times.get(policy.name, NO_CHAIN)
             self._runner.write(partial(self._store.write_quads, quads, (), is_refusable=False), chain)
 
-        now_ns = self.clock()
+        now_ns = self._deletion_clock.read_ns()
         expire = partial(policy.expire_batch, now_ns, delete)
         if error := call_core_catching_errors(f"the retention policy {policy.name}", expire):
             policy.record_failure(error, now_ns)
@@ -224,7 +227,7 @@ class Automation:
         report = {}
         if triggers := {trigger.name: trigger.health(self.clock()) for trigger in self._runner.triggers.values()}:
             report["triggers"] = _add_totals(triggers, _TRIGGER_TOTALS)
-        if policies := {policy.name: policy.health(self.clock()) for policy in self._policies}:
+        if policies := {policy.name: policy.health(self._deletion_clock.read_ns()) for policy in self._policies}:
             lag_s = max(policy["lag_s"] for policy in policies.values())
             report["retention"] = {"lag_s": lag_s, **_add_totals(policies, _RETENTION_TOTALS)}
         return report

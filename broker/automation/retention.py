@@ -47,16 +47,16 @@ _MAX_HEALTHY_LAG_DURATION_S = 30
 class RetentionPolicy:
     """One section `[retention.NAME]`, with the queue of the times that it watches. Only the core changes it.
 
+    All times that it takes and returns are those of the dataset's `DeletionClock`.
+
     Raises:
         InvalidSetting: An IRI or the duration is invalid.
     """
 
-    def __init__(
-        self, name: str, config: RetentionConfig, prologue: Prologue, store: EmbeddedStore, clock: Callable[[], int]
-    ) -> None:
+    def __init__(self, name: str, config: RetentionConfig, prologue: Prologue, store: EmbeddedStore) -> None:
         self.name = name
         self._store = store
-        self._clock = clock
+        self._clock = store.dataset.deletion_clock.read_ns
         self._rule = ExpiryRule(f"retention.{name}", config, prologue)
         self._retry = RetrySchedule(f"the retention policy {name}")
         self._window = ExpiryWindow(name, self._rule, store)
@@ -199,9 +199,9 @@ class RetentionPolicy:
         return self._rule.find_expiry_second(quad) if self._rule.is_time_quad(quad) else None
 
     def is_expired_time(self, quad: Quad) -> bool:
-        """Check whether a quad gives its subject a time that has expired."""
+        """Check whether a quad gives its subject a time that has expired, even if its deletion is held."""
         second = self.find_expiry_second(quad)
-        return second is not None and second * NS_PER_SECOND <= self._clock()
+        return second is not None and second * NS_PER_SECOND <= self._store.dataset.deletion_clock.wall_clock()
 
     def find_expiry_seconds(self, subject: SubjectInGraph) -> list[int]:
         """Return the seconds at which the stored times of a subject expire."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import fields
+from datetime import date
 from ipaddress import ip_network
 
 from triplewire.broker.errors import ConfigError, InvalidSetting
@@ -227,6 +228,11 @@ def _check_relay(relay: RelayConfig) -> None:
 
 
 def _check_store(store: StoreConfig) -> None:
+    if store.confirmed_date:
+        try:
+            date.fromisoformat(store.confirmed_date)
+        except ValueError as error:
+            raise InvalidSetting("store.confirmed_date", 'is not a date; write it like "2027-01-15"') from error
     if bool(store.query_endpoint) != bool(store.update_endpoint):
         raise ConfigError("store.query_endpoint and store.update_endpoint must be set together")
     if store.engine == "disk" and not store.data:

@@ -119,6 +119,7 @@ class StoreConfig:
     engine: Annotated[str, one_of("memory", "disk")] = "memory"
     flush_s: float = 30.0
     history_directory: str = ""
+    confirmed_date: str = ""
     query_endpoint: str = ""
     update_endpoint: str = ""
     endpoint_timeout_s: float = 30.0

@@ -19,12 +19,16 @@ from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.repair import repair as repair_journal
 from triplewire.broker.readers.launchers import DiskStoreReaderProcessLauncher, ForkedReaderProcessLauncher
 from triplewire.broker.readers.pool import ReaderProcessPool
+from triplewire.broker.runtime.clock import seconds_since_boot
+from triplewire.broker.runtime.deletion_clock import DeletionClock
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.store.evaluator import TimeLimitedQueryEvaluator
 from triplewire.broker.store.protocol import Store
 from triplewire.gates.tls import ServerCertificate
 
 from . import programs
+from .clock_keeping import run_dataset_with_clock
+from .credentials import ReloadableCredentials
 from .derivers import start_derivers
 from .ports import ListeningAddresses, bind_http_sockets, open_http_ports, open_websocket_ports
 from .status import format_startup_banner
@@ -46,7 +50,7 @@ GateOpener: TypeAlias = Callable[
 ]
 
 
-def open_store(config: Config) -> EmbeddedStore | EndpointStore:
+def open_store(config: Config, deletion_clock: DeletionClock | None = None) -> EmbeddedStore | EndpointStore:
     """Open the embedded or remote store that the settings specify.
 
     Raises:
@@ -57,7 +61,7 @@ def open_store(config: Config) -> EmbeddedStore | EndpointStore:
         from triplewire.broker.remote_store.store import EndpointStore
 
         return EndpointStore(config.store, config.sparql, config.limits, _MAX_REMOTE_ENDPOINT_WAIT_S)
-    dataset = open_dataset(config.store, config.journal)
+    dataset = open_dataset(config.store, config.journal, deletion_clock)
     dataset.warn_of_long_pause()
     scheduler, limits = config.scheduler, config.limits
     readers = open_query_process_pool(dataset, scheduler, limits)
@@ -139,11 +143,13 @@ async def serve_broker(
     *,
     repair: bool = False,
     clock: Callable[[], int] = time.time_ns,
+    monotonic_clock: Callable[[], float] = seconds_since_boot,
 ) -> AsyncIterator[RunningServer]:
     """Run a broker for the duration of the block. Then finish the accepted requests, flush the store, and close it.
 
     `open_gates` makes the broker reachable, by default on its own ports.
-    With `repair`, a broker on Kafka starts with what is readable of damaged topics. `clock` is as for `Broker`.
+    With `repair`, a broker on Kafka starts with what is readable of damaged topics. `clock` is as for `Broker`,
+    and `monotonic_clock` as for `DeletionClock`.
 
     Raises:
         ConfigError: The certificate or a security setting is invalid.
@@ -153,21 +159,18 @@ async def serve_broker(
     tls = ServerCertificate(config.tls) if config.tls.certificate else None
     with contextlib.ExitStack() as stack:
         access_control = stack.enter_context(open_access_control(config))
-        store = open_store(config)
+        deletion_clock = DeletionClock(config.store.confirmed_date, clock, monotonic_clock)
+        store = open_store(config, deletion_clock)
         stack.callback(store.close)
         broker = Broker(config, store, access_control, clock)
         if broker.cluster is not None:
             broker.cluster.replica.skips_damage = repair
         # A mistake must show before the ports open, and not only when a broker on Kafka takes over.
         await broker.connectors.check_settings()
-
-        def reload() -> None:
-            if tls is not None:
-                tls.reload()
-            access_control.reload_permissions()
-
+        credentials = ReloadableCredentials(tls, access_control.reload_permissions)
+        broker.status_reporter.credentials = credentials
         async with (
-            broker.run_dataset(),  # first, so that no port opens before the dataset is loaded
+            run_dataset_with_clock(broker, deletion_clock),  # first, so that no port opens before the dataset is loaded
             broker.run_automation(),
             open_gates(broker, tls) as addresses,
         ):
@@ -187,7 +190,7 @@ async def serve_broker(
                 ),
                 broker.run_connectors(),
             ):
-                yield RunningServer(addresses, reload)
+                yield RunningServer(addresses, credentials.reload)
             await broker.close()
 
 

@@ -22,13 +22,7 @@ if TYPE_CHECKING:
 class BrokerHistories:
     """The recorder and the gate of a broker's histories. Raises `InvalidSetting` if one of them is invalid."""
 
-    def __init__(
-        self,
-        config: Config,
-        store: EmbeddedStore,
-        analyze_query: Callable[[Query], QueryAnalysis],
-        clock: Callable[[], int],
-    ) -> None:
+    def __init__(self, config: Config, store: EmbeddedStore, analyze_query: Callable[[Query], QueryAnalysis]) -> None:
         self.recorder = HistoryRecorder(config, store, analyze_query)
         self.gate = HistoryGate(self.recorder.histories, config.scheduler, config.limits)
 

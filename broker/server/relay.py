@@ -15,6 +15,7 @@ from typing import Any
 from triplewire.broker.config import Config
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.security.authority import Authority
+from triplewire.broker.telemetry.health import HealthMonitor
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.relay.replication import ReplicatedStreamFeed, replicate_stream
 from triplewire.gates.relay.tracker.access import create_tracker_security
@@ -28,6 +29,7 @@ from triplewire.gates.stream.stream import (
 from triplewire.gates.tls import ServerCertificate
 
 from . import programs
+from .credentials import ReloadableCredentials
 from .overlay_node import MonitoredRelayNode, StreamPortAddresses
 from .stream_port import EventStreamPort
 
@@ -40,11 +42,15 @@ class RelayServer:
     It serves the streams that have `overlay` set. Create it on the event loop.
     """
 
-    def __init__(self, config: Config, tls: ServerCertificate | None, authority: Authority) -> None:
+    def __init__(
+        self, config: Config, tls: ServerCertificate | None, authority: Authority, credentials: ReloadableCredentials
+    ) -> None:
         """Set up the relay without opening its ports. Raise ConfigError if the settings are invalid."""
         check_relay_config(config)
         self._config = config
         self._tls = tls
+        self._credentials = credentials
+        self._health_monitor = HealthMonitor(self._find_problems)
         self._started_at = time.time()
         self._streams: dict[str, Stream] = {}
         self._replicated_feeds_by_stream: dict[str, ReplicatedStreamFeed] = {}
@@ -99,14 +105,21 @@ class RelayServer:
                 for name, feed in self._replicated_feeds_by_stream.items()
             },
         }
-        relay = self._overlay_node.relay_node.health()
-        is_healthy = not (streams["not_kept"] or relay["tracker_trouble"])
         return {
-            "status": "ok" if is_healthy else "degraded",
+            **self._health_monitor.report(),
+            **self._credentials.health(),
             "uptime_s": round(time.time() - self._started_at, 1),
             "streams": streams | self._stream_port_server.health(),
-            "relay": relay,
+            "relay": self._overlay_node.relay_node.health(),
         }
+
+    def _find_problems(self) -> dict[str, str]:
+        errors = ((name, stream.history.last_persistence_error) for name, stream in self._streams.items())
+        problems = self._credentials.health_problems() | {
+            "streams": next((f"{name}: {error}" for name, error in errors if error), ""),
+            "trackers": self._overlay_node.relay_node.health()["tracker_trouble"],
+        }
+        return {part: reason for part, reason in problems.items() if reason}
 
     def _open_streams(self) -> None:
         loop = asyncio.get_running_loop()
@@ -161,15 +174,10 @@ async def serve_relay(config: Config) -> AsyncIterator[RunningRelayServer]:
     """
     tls = ServerCertificate(config.tls) if config.tls.certificate else None
     access_control = create_tracker_security(config.security)
-
-    def reload() -> None:
-        if tls is not None:
-            tls.reload()
-        access_control.reload_permissions()
-
-    relay = RelayServer(config, tls, access_control.token_authority)
+    credentials = ReloadableCredentials(tls, access_control.reload_permissions)
+    relay = RelayServer(config, tls, access_control.token_authority, credentials)
     async with relay.serve() as addresses:
-        yield RunningRelayServer(addresses, relay.node_name, relay.stream_names, reload)
+        yield RunningRelayServer(addresses, relay.node_name, relay.stream_names, credentials.reload)
 
 
 def format_startup_banner(config: Config, relay: RunningRelayServer) -> list[str]:

@@ -19,6 +19,8 @@ from triplewire.gates.connectors.connectors import Connectors
 from triplewire.gates.journal_feed import JournalReplicationGate
 from triplewire.gates.origins import describe_exposure_to_web_pages
 
+from .clock_keeping import describe_held_deletions
+from .credentials import ReloadableCredentials
 from .ports import ListeningAddresses
 from .streams import BrokerEventStreams
 
@@ -57,9 +59,14 @@ class BrokerParts(Protocol):
 
 
 class BrokerStatus:
-    """The collector of health information and metrics from the parts of a broker."""
+    """The collector of health information and metrics from the parts of a broker.
+
+    Attributes:
+        credentials: The certificate and the permissions, once the server has loaded them.
+    """
 
     def __init__(self, broker: BrokerParts) -> None:
+        self.credentials = ReloadableCredentials(None, lambda: True)
         self._broker = broker
         self._started_at = time.time()
         self._clock_jump_detector = ClockJumpDetector()
@@ -72,6 +79,8 @@ class BrokerStatus:
             self._report_engine,
             self._broker.store.health,
             self._broker.connectors.health,
+            self.credentials.health,
+            self._report_deletions,
             self._report_automation,
             self._report_histories,
             self._report_replication,
@@ -118,6 +127,10 @@ class BrokerStatus:
             "failed": statistics.failed_request_count,
         }
 
+    def _report_deletions(self) -> dict[str, Any]:
+        store = self._broker.store
+        return {"deletions": store.dataset.deletion_clock.health()} if isinstance(store, EmbeddedStore) else {}
+
     def _report_automation(self) -> dict[str, Any]:
         return {} if self._broker.automation is None else self._broker.automation.health()
 
@@ -157,6 +170,7 @@ class BrokerStatus:
             self._find_core_problems,
             self._find_replication_problems,
             broker.connectors.describe_failing_connectors,
+            self.credentials.health_problems,
         ]
         if broker.automation is not None:
             finders.append(broker.automation.health_problems)
@@ -182,7 +196,8 @@ class BrokerStatus:
         if not isinstance(store, EmbeddedStore):
             return {"endpoint": store.last_error}
         reader_error = "" if store.reader_pool is None else store.reader_pool.last_start_error
-        return store.dataset.health_problems() | {"queries": reader_error}
+        hold = describe_held_deletions(store.dataset.deletion_clock, self._broker.config)
+        return store.dataset.health_problems() | {"queries": reader_error, "deletions": hold}
 
     def _find_core_problems(self) -> dict[str, str]:
         scheduler = self._broker.scheduler

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from triplewire.broker.config import Config
+from triplewire.broker.telemetry.health import HealthMonitor
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.relay.protocol.tickets import TrackerSigningKey
 from triplewire.gates.relay.tracker.access import TrackerAccessControl, create_tracker_security
@@ -19,6 +20,7 @@ from triplewire.gates.relay.tracker.state import TrackerState
 from triplewire.gates.tls import ServerCertificate
 
 from . import programs
+from .credentials import ReloadableCredentials
 from .ports import open_tracker_port
 
 
@@ -47,12 +49,8 @@ async def serve_tracker(
     access = TrackerAccessControl(access_control.token_authority, registry)
     key = TrackerSigningKey.load_or_create(Path(settings.data) if settings.data else None)
     quotas = Quotas(config.limits, clock)
-
-    def reload() -> None:
-        if tls is not None:
-            tls.reload()
-        access_control.reload_permissions()
-
+    credentials = ReloadableCredentials(tls, access_control.reload_permissions)
+    monitor = HealthMonitor(lambda: {part: text for part, text in credentials.health_problems().items() if text})
     async with registry.keep_subscribed():
         # The initial period, in which nodes only report their existing links, starts now that they can connect.
         tracking = TrackerState(settings, key, now=clock(), policy=access, get_degree=registry.get_neighbors_per_node)
@@ -65,13 +63,14 @@ async def serve_tracker(
             quotas=quotas,
             routers=(build_web_page_router(),),
             clock=clock,
+            report_health=lambda: monitor.report() | credentials.health(),
         )
         async with (
             tracker.run_background_tasks(),
             open_tracker_port(config, tracker.app, tls, quotas) as url,
         ):
             try:
-                yield RunningTrackerServer(url, reload)
+                yield RunningTrackerServer(url, credentials.reload)
             finally:
                 tracker.close()
 

@@ -89,7 +89,7 @@ def open_access_control(config: Config) -> Iterator[AccessControl]:
 class Broker:
     """All parts of one broker, connected to each other. Create it on the event loop.
 
-    `clock` gives subscriptions, triggers, retention and histories the time, in nanoseconds since 1970.
+    `clock` gives subscriptions and triggers the time, in nanoseconds since 1970.
     """
 
     def __init__(
@@ -143,7 +143,7 @@ class Broker:
             from triplewire.broker.automation.automation import Automation
 
             self.automation = Automation(core, store, config)
-        self.histories = self._create_histories(clock)
+        self.histories = self._create_histories()
         self.scheduler = Scheduler(self.automation or core, store, config.scheduler, config.limits)
         self.status_reporter = BrokerStatus(self)
         self.operations_monitor = OperationsMonitor(self.status_reporter.create_metrics)
@@ -188,7 +188,7 @@ class Broker:
             return None
         return partial(analyze, base_iri=sparql.base_iri, prefixes=sparql.prefixes)
 
-    def _create_histories(self, clock: Callable[[], int]) -> BrokerHistories | None:
+    def _create_histories(self) -> BrokerHistories | None:
         if not any(history.is_enabled for history in self.config.history.values()):
             return None
         from .histories import BrokerHistories
@@ -196,7 +196,7 @@ class Broker:
         analyze_query = self._choose_query_analyzer()
         assert isinstance(self.store, EmbeddedStore), "the settings exclude a remote store"
         assert analyze_query is not None
-        return BrokerHistories(self.config, self.store, analyze_query, clock)
+        return BrokerHistories(self.config, self.store, analyze_query)
 
     @property
     def write_executor(self) -> update.WriteExecutor:

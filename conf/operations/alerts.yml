@@ -117,6 +117,34 @@ groups:
           summary: "The clock of {{ $labels.instance }} was changed"
           description: "Journal records may have wrong timestamps, so a point-in-time restore may produce the wrong dataset."
 
+      - alert: TriplewireDeletionsHeld
+        expr: triplewire_problem{part="deletions"} == 1
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} holds deletions, because its clock is ahead of its running time"
+          description: "If the clock is wrong, correct it before the time that /health names, or data is deleted early."
+
+      - alert: TriplewireCertificateExpiring
+        expr: triplewire_problem{part="certificate"} == 1
+        for: 24h
+        labels: {severity: ticket}
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} expires within 30 days, or is not valid"
+
+      - alert: TriplewireCertificateExpired
+        expr: triplewire_certificate_remaining_seconds < 0
+        labels: {severity: page}
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} has expired, so clients cannot connect over TLS"
+
+      - alert: TriplewireReloadFailed
+        expr: triplewire_problem{part="reload"} == 1
+        for: 1m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} could not reload its certificate or permissions, and uses the previous ones"
+
       - alert: TriplewireSyncSlow
         expr: >-
           histogram_quantile(0.99, sum by (job, instance, le) (rate(triplewire_journal_sync_seconds_bucket[5m]))) > 0.5

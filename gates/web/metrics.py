@@ -18,6 +18,7 @@ from triplewire.broker.telemetry.health import HEALTH_COMPONENTS
 
 from .exposition import MetricsExporter, build_metric, create_build_info_metric
 
+CERTIFICATE_METRIC = ("certificate_remaining_seconds", "Time until the TLS certificate or its chain expires")
 # The metrics of a relay in an overlay, in the same form as the table below.
 RELAY_METRIC_DEFINITIONS: tuple[tuple[str, str, str], ...] = (
     ("relay.members", "relay_streams", "Overlays that this relay has joined for a consumer or a publisher"),
@@ -77,6 +78,9 @@ _BROKER_METRIC_DEFINITIONS: tuple[tuple[str, str, str], ...] = (
     ("notifications", "notifications_total", "Notifications produced for subscribers"),
     ("refused", "refused_total", "Requests rejected because the queue was full"),
     ("failed", "failed_total", "Update, subscribe and unsubscribe requests that failed"),
+    ("certificate.remaining_s", *CERTIFICATE_METRIC),
+    ("deletions.behind_s", "deletions_behind_seconds", "Step of the clock that deletions by age do not follow yet"),
+    ("deletions.held_for_s", "deletions_held_seconds", "Time until deletions by age follow the clock again"),
     ("dataset.quads", "dataset_quads", "Quads in the dataset"),
     ("dataset.dead", "dataset_dead_quads", "Deleted quads whose memory the store has not freed"),
     ("dataset.renewals", "dataset_renewals_total", "Compactions of the store"),
@@ -190,7 +194,7 @@ class BrokerMetrics:
         """Yield the current metrics. This is the interface of a Prometheus collector."""
         state = self._get_broker_health()
         yield build_metric("triplewire_healthy", "Whether the core responds in time", state["status"] != "stuck")
-        yield from _collect_component_failure_gauge(state.get("problems"))
+        yield from collect_component_failure_gauge(state.get("problems"))
         yield create_build_info_metric("triplewire_")
         yield from _collect_subscription_count_gauges(state.get("kinds", ()))
         for path, name, description in _BROKER_METRIC_DEFINITIONS:
@@ -202,7 +206,7 @@ class BrokerMetrics:
             yield build_metric(f"triplewire_{name}", description, value)
 
 
-def _collect_component_failure_gauge(problems: Container[str] | None) -> Iterator[Metric]:
+def collect_component_failure_gauge(problems: Container[str] | None) -> Iterator[Metric]:
     """Yield a gauge that is 1 for each component of the broker named in `problems`, and 0 for the healthy ones."""
     if problems is None:
         return

@@ -154,6 +154,56 @@ tests:
               description: "Journal records may have wrong timestamps, so a point-in-time restore may produce the wrong dataset."
       - {alertname: TriplewireClockSet, eval_time: 20m}
 
+  - name: deletions are held for half an hour
+    interval: 1m
+    input_series:
+      - {series: 'triplewire_problem{instance="a", part="deletions"}', values: "0 1x30 0x10"}
+    alert_rule_test:
+      - {alertname: TriplewireDeletionsHeld, eval_time: 5m}
+      - alertname: TriplewireDeletionsHeld
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: ticket, instance: a, part: deletions}
+            exp_annotations:
+              summary: "a holds deletions, because its clock is ahead of its running time"
+              description: "If the clock is wrong, correct it before the time that /health names, or data is deleted early."
+      - {alertname: TriplewireDeletionsHeld, eval_time: 35m}
+
+  - name: a certificate that is about to expire for more than a day
+    interval: 4m
+    input_series:
+      - {series: 'triplewire_problem{instance="a", part="certificate"}', values: "1x400 0x10"}
+    alert_rule_test:
+      - {alertname: TriplewireCertificateExpiring, eval_time: 12h}
+      - alertname: TriplewireCertificateExpiring
+        eval_time: 25h
+        exp_alerts:
+          - exp_labels: {severity: ticket, instance: a, part: certificate}
+            exp_annotations:
+              summary: "The certificate of a expires within 30 days, or is not valid"
+
+  - name: a certificate expires, and the first reload fails
+    interval: 1m
+    input_series:
+      - {series: 'triplewire_certificate_remaining_seconds{instance="a"}', values: "90-60x10 7776000x10"}
+      - {series: 'triplewire_problem{instance="a", part="reload"}', values: "0x5 1x4 0x10"}
+    alert_rule_test:
+      - {alertname: TriplewireCertificateExpired, eval_time: 1m}
+      - alertname: TriplewireCertificateExpired
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: page, instance: a}
+            exp_annotations:
+              summary: "The certificate of a has expired, so clients cannot connect over TLS"
+      - alertname: TriplewireReloadFailed
+        eval_time: 9m
+        exp_alerts:
+          - exp_labels: {severity: ticket, instance: a, part: reload}
+            exp_annotations:
+              summary: "a could not reload its certificate or permissions, and uses the previous ones"
+      - {alertname: TriplewireCertificateExpired, eval_time: 15m}
+      - {alertname: TriplewireReloadFailed, eval_time: 15m}
+
   - name: a kept stream on a disk that is full
     interval: 1m
     input_series:

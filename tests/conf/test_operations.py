@@ -10,6 +10,7 @@ from pathlib import Path
 import httpx
 import pytest
 import yaml
+from support.certificates import LocalAuthority
 from support.following import wait_until_caught_up
 from support.promtool import promtool
 from support.running import RunningBroker
@@ -42,7 +43,8 @@ def shown(tmp_path_factory):
     directory = tmp_path_factory.mktemp("data")
     policy = ("--set=retention.old.time_property=urn:at", "--set=retention.old.max_age=P1D")
     shapes = f"--set=validation.shapes={write_shapes(tmp_path_factory.mktemp('shapes'), SENSOR_SHAPE)}"
-    leader = RunningBroker.start("--data", str(directory), shapes, *policy, *VALUES, memory=False)
+    tls = LocalAuthority(tmp_path_factory.mktemp("tls")).settings()
+    leader = RunningBroker.start("--data", str(directory), *tls, shapes, *policy, *VALUES, memory=False)
     follower = RunningBroker.start("--follow", leader.http, memory=False)
     try:
         with Subscriber(leader.ws) as subscriber:
@@ -72,6 +74,9 @@ def test_dashboard_shows_every_exported_metric_except_a_known_list_of_omissions(
         "triplewire_uptime_seconds",
         "triplewire_units",
         "triplewire_core_busy_seconds",
+        "triplewire_certificate_remaining_seconds",
+        "triplewire_deletions_behind_seconds",
+        "triplewire_deletions_held_seconds",
         "triplewire_dataset_renewals_total",
         "triplewire_journal_sequence",
         "triplewire_journal_first_sequence",

@@ -47,21 +47,26 @@ class Host:
     """The commands of the test."""
 
     def __init__(self):
-        self._now_ns = 0
+        self._now_ns = self._uptime_s = 0
         self._broker = None
         self._stack = contextlib.AsyncExitStack()
         self._connection_count = 0
 
-    async def start(self, settings, rights_by_name, now_s):
+    async def start(self, settings, rights_by_name, now_s, clock_error_s):
         """Start a broker, and return its HTTP port."""
-        self._now_ns = now_s * 10**9
+        self._set_clocks(now_s, clock_error_s)
         self._connection_count = 0
         config = build_section(Config, settings)
         access_control = contextlib.nullcontext(AccessControl(NamedClients(rights_by_name)))
         with mock.patch.object(app, "open_access_control", return_value=access_control):
-            serving = app.serve_broker(config, self._open_ports, clock=lambda: self._now_ns)
+            serving = app.serve_broker(
+                config, self._open_ports, clock=lambda: self._now_ns, monotonic_clock=lambda: self._uptime_s
+            )
             server = await self._stack.enter_async_context(serving)
         return int(server.addresses.http.rpartition(":")[2])
+
+    def _set_clocks(self, now_s, clock_error_s):
+        self._now_ns, self._uptime_s = now_s * 10**9, now_s - clock_error_s
 
     @contextlib.asynccontextmanager
     async def _open_ports(self, broker, _):
@@ -80,10 +85,14 @@ class Host:
         await self._stack.aclose()
         self._broker = None
 
-    async def settle(self, now_s):
+    async def settle(self, now_s, clock_error_s):
         """Set the clock, wait until the broker has done all work that is due, and return its health report."""
         broker = self._broker
-        now_ns = self._now_ns = now_s * 10**9
+        now_ns = now_s * 10**9
+        is_set_back = now_ns < self._now_ns
+        self._set_clocks(now_s, clock_error_s)
+        if is_set_back:
+            await broker.scheduler.submit(ClockTick(clock_moved_back=True))
         for _ in range(_MAX_TICKS):
             # The first tick is unconditional, because one of the broker's own timer may be in progress.
             await broker.scheduler.submit(ClockTick())

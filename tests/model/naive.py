@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterable
 from http import HTTPStatus
 from typing import NamedTuple
 
 from .rdf import DEFAULT, View
-
-START_S = 1_800_000_000
 
 
 class Client(NamedTuple):
@@ -83,7 +82,9 @@ class Model:
 
     def __init__(self, features):
         self.features = features
-        self.now_s = START_S
+        # Commands and journal records use the machine's clock, so another start would be a step of the clock.
+        self.now_s = int(time.time())
+        self.clock_error_s = 0  # the part of `now_s` that has not really passed
         self.asserted = frozenset()
         self.view = View(())  # the whole dataset
         self.requests_by_key = {}

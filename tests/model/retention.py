@@ -61,12 +61,13 @@ class Retention(Feature):
         self._paused_until_s = model.now_s + PAUSE_AFTER_LOAD_S
 
     def react(self, model):
-        if model.now_s < self._paused_until_s:
+        now_s = model.now_s - model.clock_error_s
+        if now_s < self._paused_until_s:
             return None
         for graph in _GRAPHS:
             for subject, _ in sorted(model.view.pairs(_TIME, graph)):
                 times = _find_times(model, subject, graph)
-                if times and max(times) + MAX_AGE_S < model.now_s:
+                if times and max(times) + MAX_AGE_S < now_s:
                     return Change(_collect_quads(model, subject, graph))
         return None
 

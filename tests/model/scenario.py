@@ -94,12 +94,12 @@ class Scenario:
         """Let the brokers and the model finish their work, and compare their datasets and subscriptions."""
         model = self._model
         model.settle()
-        health = self._leader.call("settle", model.now_s)
+        health = self._leader.call("settle", model.now_s, model.clock_error_s)
         sequence = health["journal"]["last_sequence"]
         self._asserted_by_sequence[sequence] = model.asserted
         if self._follower.port:
             self._follower.call("catch_up", sequence, self._has_leader_restarted)
-            snapshot_count = self._follower.call("settle", model.now_s)["following"]["snapshots"]
+            snapshot_count = self._follower.call("settle", model.now_s, model.clock_error_s)["following"]["snapshots"]
         self._has_leader_restarted = False
         for broker in self._running_brokers:
             quads = parse_nquads(broker.download())
@@ -110,7 +110,7 @@ class Scenario:
         self._histories.check_leader(self._leader, self._data)
         if self._follower.port:
             self._histories.check_follower(self._follower, snapshot_count)
-        assert not health["problems"]
+        assert set(health["problems"]) == ({"deletions"} if model.clock_error_s else set())
         assert health["dataset"]["quads"] == len(quads)
         for feature in model.features:
             feature.check_health(model, health)
@@ -143,6 +143,20 @@ class Scenario:
     def pass_time(self):
         self._model.now_s += self._rng.choice([1, 5, PAUSE_AFTER_LOAD_S - 1, PAUSE_AFTER_LOAD_S, 15, MAX_AGE_S])
         print(f"the time is {self._model.now_s}")
+
+    @step(2)
+    def set_clock_ahead_briefly(self):
+        """Let triggers and subscriptions see a wrong time, perhaps across a restart. Retention must ignore it."""
+        model = self._model
+        model.clock_error_s = self._rng.choice([86_400, 10 * 365 * 86_400])
+        model.now_s += model.clock_error_s
+        self.check()
+        if self._rng.random() < 0.3:
+            self._leader.stop()
+            self._start_leader()
+            self.check()
+        model.now_s -= model.clock_error_s
+        model.clock_error_s = 0
 
     # --- dumps and loads --------------------------------------------------------------------------------------------
 
@@ -335,7 +349,7 @@ class Scenario:
         print(
             "start the leader with", {name: settings[name] for name in ("store", "journal", "scheduler", "inference")}
         )
-        self._leader.start(settings, self._model.now_s)
+        self._leader.start(settings, self._model.now_s, self._model.clock_error_s)
         self._model.restart()
         self._has_leader_restarted = self._follower.port is not None
 

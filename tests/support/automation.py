@@ -20,6 +20,7 @@ from triplewire.broker.engine.timetable import QueryDeadlineSchedule
 from triplewire.broker.errors import StoreError
 from triplewire.broker.model import ClockTick, OffloadedTaskDone
 from triplewire.broker.namespaces import STANDARD_PREFIXES
+from triplewire.broker.runtime.deletion_clock import DeletionClock
 from triplewire.broker.server.app import open_store
 
 from .clocked import ANALYSE, SECOND, START, ManualClockCore
@@ -44,17 +45,17 @@ def triggers(**updates):
 class AutomatedBroker(ManualClockCore):
     """The store and the core for some sections of settings. Use it as a context manager.
 
-    Each reading of the clock advances it by `tick_ns`.
+    Each reading of the clock advances it by `tick_ns`. `clock_error_ns` is the part of `now` that is wrong.
     """
 
-    tick_ns = 0
+    tick_ns = clock_error_ns = 0
 
     def __init__(self, now=START, **sections):
         defaults = {"sparql": {"prefixes": PREFIXES}, "scheduler": {"reader_isolation": "thread"}}
         config = build_section(Config, defaults | sections)
         check_config(config)
         self.now, self.views_by_spuid, self.tasks = now, {}, []
-        self.store = open_store(config)
+        self.store = open_store(config, DeletionClock("", self._read_clock, self._read_uptime))
         self.subscriptions = SubscriptionRegistry(
             config.limits, analyze_query=ANALYSE, timetable=QueryDeadlineSchedule(self._read_clock)
         )
@@ -68,6 +69,9 @@ class AutomatedBroker(ManualClockCore):
     def _read_clock(self):
         self.now += self.tick_ns
         return self.now
+
+    def _read_uptime(self):
+        return (self.now - self.clock_error_ns) / SECOND
 
     def __enter__(self):
         return self

@@ -38,23 +38,23 @@ def add_ca_extensions(builder: x509.CertificateBuilder) -> x509.CertificateBuild
 class LocalAuthority:
     """Certificate authority with files in `directory`: `ca`, and the most recently issued `certificate` and `key`."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, days: int = 365) -> None:
         self.ca = directory / "ca.pem"
         self.certificate = directory / "server.pem"
         self.key = directory / "server.key"
         self._key = ec.generate_private_key(ec.SECP256R1())
         self._name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "Triplewire's tests")])
-        made = add_ca_extensions(self._builder(self._name, self._key.public_key()))
+        made = add_ca_extensions(self._builder(self._name, self._key.public_key(), days))
         self._made = made.sign(self._key, hashes.SHA256())
         self.ca.write_bytes(self._made.public_bytes(serialization.Encoding.PEM))
         self.certify()
 
-    def certify(self, name: str = "localhost") -> int:
+    def certify(self, name: str = "localhost", days: int = 90) -> int:
         """Replace the key and certificate with new ones, also valid for 127.0.0.1, and return the serial number."""
         key = ec.generate_private_key(ec.SECP256R1())
         subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
         names = [x509.DNSName("localhost"), x509.IPAddress(ipaddress.ip_address("127.0.0.1"))]
-        builder = self._builder(subject, key.public_key())
+        builder = self._builder(subject, key.public_key(), days)
         builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
         identifier = x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key())
         made = builder.add_extension(identifier, critical=False).sign(self._key, hashes.SHA256())
@@ -83,10 +83,10 @@ class LocalAuthority:
         )
         return tuple(part for setting in settings for part in ("--set", setting))
 
-    def _builder(self, subject: x509.Name, public: ec.EllipticCurvePublicKey) -> x509.CertificateBuilder:
+    def _builder(self, subject: x509.Name, public: ec.EllipticCurvePublicKey, days: int) -> x509.CertificateBuilder:
         now = dt.datetime.now(dt.UTC)
         builder = x509.CertificateBuilder().subject_name(subject).issuer_name(self._name)
         builder = builder.public_key(public).serial_number(x509.random_serial_number())
-        builder = builder.not_valid_before(now - _DAY).not_valid_after(now + _DAY)
+        builder = builder.not_valid_before(now + (min(days, 0) - 1) * _DAY).not_valid_after(now + days * _DAY)
         subject_key = x509.SubjectKeyIdentifier.from_public_key(public)
         return builder.add_extension(subject_key, critical=False)

@@ -28,7 +28,7 @@ class RunningTracker(RunningProgram):
     def start(cls, *arguments: str, env: dict[str, str] | None = None) -> RunningTracker:
         """Start the tracker and wait until it is ready. If it exits instead, raise RuntimeError with its output."""
         found = start_program("tracker", "--set", "tracker.port=0", *arguments, env=env)
-        return cls(*found, next(m.group() for line in found.lines if (m := re.search(r"http://[^/\s]+", line))))
+        return cls(*found, next(m.group() for line in found.lines if (m := re.search(r"https?://[^/\s]+", line))))
 
 
 class FakeNodes:

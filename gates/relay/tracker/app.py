@@ -67,7 +67,9 @@ class TrackerApp:
         quotas: Quotas,
         routers: Iterable[APIRouter] = (),
         clock: Callable[[], float] = time.monotonic,
+        report_health: Callable[[], dict[str, Any]] = lambda: {"status": "ok"},
     ) -> None:
+        self._report_health = report_health
         self._config = config.tracker
         self._tracker_state = tracker_state
         self._signing_key = signing_key
@@ -87,7 +89,7 @@ class TrackerApp:
     def collect_metrics(self) -> dict[str, Any]:
         """Return the tracker's gauges and counters, for `/health` and `/metrics`."""
         return {
-            "status": "ok",
+            **self._report_health(),
             "epoch": self._tracker_state.epoch,
             **self._tracker_state.collect_metrics(),
             "listeners": len(self._instruction_sse_streams),
@@ -219,15 +221,15 @@ class TrackerApp:
         return build_json_response(self._signing_key.export_jwks())
 
     async def _serve_health(self, request: Request) -> Response:
-        """Report that the tracker is running. Administrators also get its state."""
+        """Report the tracker's status. Administrators also get its state."""
         try:
             access = await self._guard.authenticate(request)
         except Unauthorized:
             if "authorization" in request.headers:
                 raise
-            return build_json_response({"status": "ok"})
+            return build_json_response({"status": self._report_health()["status"]})
         if not self._access_control.is_admin(access):
-            return build_json_response({"status": "ok"})
+            return build_json_response({"status": self._report_health()["status"]})
         return build_json_response({**self.collect_metrics(), "registry": self._registry.health()})
 
     async def _serve_metrics(self, request: Request) -> Response:

@@ -9,6 +9,7 @@ from prometheus_client import Metric
 from prometheus_client.core import CounterMetricFamily
 
 from triplewire.gates.web.exposition import MetricsExporter, build_metric, create_build_info_metric
+from triplewire.gates.web.metrics import CERTIFICATE_METRIC, collect_component_failure_gauge
 
 # The key in the tracker's state, the metric's name, and its description.
 _METRIC_DEFINITIONS = (
@@ -64,6 +65,11 @@ class TrackerMetrics:
         yield create_build_info_metric("triplewire_tracker_")
         for key, name, description in _METRIC_DEFINITIONS:
             yield build_metric(f"triplewire_tracker_{name}", description, state[key])
+        # These have the names that they have at a broker, so that the same alerts cover them.
+        yield from collect_component_failure_gauge(state.get("problems"))
+        if "certificate" in state:
+            name, description = CERTIFICATE_METRIC
+            yield build_metric(f"triplewire_{name}", description, state["certificate"]["remaining_s"])
         refused = CounterMetricFamily(
             "triplewire_tracker_refused", "Requests that were answered by an error", labels=["code"]
         )

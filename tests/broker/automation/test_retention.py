@@ -206,3 +206,29 @@ def test_replaced_times_are_no_longer_watched():
 def test_invalid_setting_is_named(name, value):
     with pytest.raises(InvalidSetting, match=rf"retention\.old.*{name}"):
         AutomatedBroker(retention=retention(**{name: value}))
+
+
+def test_clock_that_is_ahead_deletes_only_what_has_really_expired():
+    with AutomatedBroker(retention=retention()) as broker:
+        broker.update(f"INSERT DATA {{ :a :at {time_literal(0)} . :b :at {time_literal(100)} }}")
+        broker.advance()
+        broker.clock_error_ns = 10**8 * SECOND
+        broker.advance(10**8)
+        assert broker.select("SELECT ?s { ?s :at ?t }") == ["a", "b"]
+        broker.advance(12)
+        assert broker.select("SELECT ?s { ?s :at ?t }") == ["b"]
+        broker.clock_error_ns = 0
+        broker.pass_to(broker.now - 10**8 * SECOND, set_back=True)
+        broker.advance(100)
+        assert not broker.quads
+
+
+def test_retention_catches_up_once_a_step_of_the_clock_is_accepted():
+    with AutomatedBroker(retention=retention()) as broker:
+        broker.update(f"INSERT DATA {{ :a :at {time_literal(10_000)} }}")
+        broker.clock_error_ns = 20_000 * SECOND
+        broker.advance(20_000)
+        broker.advance(1990)
+        assert broker.quads
+        broker.advance(11)
+        assert not broker.quads
