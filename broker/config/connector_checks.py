@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 
 from triplewire.broker.errors import ConfigError
 
@@ -21,6 +22,7 @@ from .stream_checks import check_subscription_query_settings
 from .topic_address import TOPIC_URL_SCHEMES, TopicAddress
 
 _CONNECTOR_NAME_PATTERN = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9_.-]{0,99}")  # It is used as a file name.
+_CLIENT_ID_PATTERN = re.compile(r"[!-~]{1,200}")
 _WEBHOOK_URL_PATTERN = re.compile(r"https?://[^/\s]+(/\S*)?")
 _MQTT_TOPIC_KEY_PLACEHOLDER = "{key}"
 _HTTP_HEADER_NAME_PATTERN = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")  # RFC 9110, 5.1
@@ -47,6 +49,30 @@ def check_connectors(config: Config) -> None:
             raise ConfigError(f"inputs.{name} needs url: where its messages come from")
         if input_.url and config.follow.url and config.follow.updates == "refuse":
             raise ConfigError(f'inputs.{name} and follow.updates = "refuse" exclude each other')
+    _check_state_names("outputs", config.outputs)
+    _check_state_names("inputs", config.inputs)
+    _check_client_ids(config.inputs)
+
+
+def _check_state_names(section: str, connectors: Mapping[str, ConnectorConfig]) -> None:
+    owners: dict[str, str] = {}
+    for name, connector in connectors.items():
+        if connector.state_name and not _CONNECTOR_NAME_PATTERN.fullmatch(connector.state_name):
+            raise ConfigError(f"{section}.{name}.state_name may contain only letters, digits, '_', '-' and '.'")
+        if connector.url and (owner := owners.setdefault(connector.state_name or name, name)) != name:
+            raise ConfigError(f"{section}.{name} and {section}.{owner} would share their state; change state_name")
+
+
+def _check_client_ids(inputs: Mapping[str, InputConfig]) -> None:
+    owners: dict[object, str] = {}
+    for name, input_ in inputs.items():
+        if not input_.client_id:
+            continue
+        if not _CLIENT_ID_PATTERN.fullmatch(input_.client_id):
+            raise ConfigError(f"inputs.{name}.client_id must be up to 200 printable ASCII characters without spaces")
+        server = TopicAddress.parse(input_.url).hosts
+        if (owner := owners.setdefault((server, input_.client_id), name)) != name:
+            raise ConfigError(f"inputs.{name}.client_id is also that of inputs.{owner}; each input needs its own")
 
 
 def _check_name(section: str, name: str) -> None:
@@ -117,20 +143,27 @@ def _check_input(path: str, input_: InputConfig) -> None:
         raise ConfigError(f"{path} needs jsap and id, or update: the update to run for each message")
     if input_.types and input_.jsap:
         raise ConfigError(f"{path}.types applies only to update; a JSAP file has the types in its forced bindings")
-    for name in ("timeout_s", "max_lag_s"):
-        if not getattr(input_, name) > 0:
-            raise ConfigError(f"{path}.{name} must be more than 0")
     if input_.format not in INPUT_FORMATS:
         raise ConfigError(f"{path}.format must be one of {', '.join(INPUT_FORMATS)}")
-    if not 1 <= input_.in_flight <= MAX_UNACKNOWLEDGED_MESSAGES:
-        raise ConfigError(f"{path}.in_flight must be 1 to {MAX_UNACKNOWLEDGED_MESSAGES}")
-    if input_.elements < 1 or input_.batch < 1:
-        raise ConfigError(f"{path}: elements and batch must be at least 1")
+    _check_input_limits(path, input_)
     _check_connection(path, input_)
     address = _parse_topic_url(path, input_.url, TOPIC_URL_SCHEMES)
     if address.is_mqtt and not _MQTT_TOPIC_FILTER_PATTERN.fullmatch(address.topic):
         raise ConfigError(f"{path}.url: + must be a whole level of the topic, and # the whole last level")
     check_server_login_settings(path, address, input_)
+
+
+def _check_input_limits(path: str, input_: InputConfig) -> None:
+    for name in ("timeout_s", "max_lag_s"):
+        if not getattr(input_, name) > 0:
+            raise ConfigError(f"{path}.{name} must be more than 0")
+    for name in ("max_silence_s", "set_aside_bytes"):
+        if not getattr(input_, name) >= 0:
+            raise ConfigError(f"{path}.{name} must not be negative")
+    if not 1 <= input_.in_flight <= MAX_UNACKNOWLEDGED_MESSAGES:
+        raise ConfigError(f"{path}.in_flight must be 1 to {MAX_UNACKNOWLEDGED_MESSAGES}")
+    if input_.elements < 1 or input_.batch < 1:
+        raise ConfigError(f"{path}: elements and batch must be at least 1")
 
 
 def _parse_topic_url(path: str, url: str, schemes: tuple[str, ...]) -> TopicAddress:

@@ -10,6 +10,13 @@ MAX_UNACKNOWLEDGED_MESSAGES = 30_000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class ConnectorsConfig:
+    """The settings that concern all inputs and outputs."""
+
+    enabled: bool = True
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ServerLogin:
     """Credentials for another server: a secret file, the files for TLS, and the settings for Kafka's SASL."""
 
@@ -36,6 +43,7 @@ class ConnectorConfig(ServerLogin):
     bindings: dict[str, str] = field(default_factory=dict)
     mqtt_version: str = "auto"
     directory: str = ""
+    state_name: str = ""
     timeout_s: float = 30.0
 
 
@@ -83,3 +91,6 @@ class InputConfig(ConnectorConfig):
     batch: int = 1
     in_flight: int = 20_000
     max_lag_s: float = 10.0
+    max_silence_s: float = 0.0
+    set_aside_bytes: int = 64 * 1024 * 1024
+    client_id: str = ""

@@ -6,7 +6,7 @@ from typing import Annotated
 from triplewire.broker.namespaces import STANDARD_PREFIXES
 
 from .automation import InferenceConfig, RetentionConfig, TriggerConfig
-from .connectors import InputConfig, OutputConfig, ServerLogin
+from .connectors import ConnectorsConfig, InputConfig, OutputConfig, ServerLogin
 from .history import HistoryConfig
 from .overlay import RelayConfig, TrackerConfig
 from .schema import HttpUrl, PositiveInt, UrlPath, between, one_of
@@ -369,6 +369,7 @@ class Config:
     limits: LimitsConfig = field(default_factory=LimitsConfig)
     stream: StreamGateConfig = field(default_factory=StreamGateConfig)
     streams: dict[str, StreamConfig] = field(default_factory=lambda: {"events": StreamConfig()})
+    connectors: ConnectorsConfig = field(default_factory=ConnectorsConfig)
     outputs: dict[str, OutputConfig] = field(default_factory=lambda: {"changes": OutputConfig()})
     inputs: dict[str, InputConfig] = field(default_factory=lambda: {"updates": InputConfig()})
     inference: InferenceConfig = field(default_factory=InferenceConfig)
