@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import csv
+import io
 import json
+import re
 
 import httpx
 import pytest
@@ -43,6 +45,19 @@ def test_csv_download_keeps_formulas_as_text_and_negative_numbers_as_numbers(pag
     run_query(page, "SELECT ?a { VALUES ?a { '=1+1' '@SUM(A1)' '-2+3' -2.5 } }")
     expect(row_count(page)).to_have_text("4 rows")
     assert download(page, "CSV").split() == ["a", "'=1+1", "'@SUM(A1)", "'-2+3", "-2.5"]
+
+
+@pytest.mark.parametrize("separator", [",", ";", "\t"])
+def test_csv_download_has_no_formula_with_any_separator(page, separator):
+    texts = ["ok;=1+1", "ok\t@SUM(A1)", "ok\n+1+1", 'ok;"=1+1"', "ok; -1+1", "5+SUM(A1)"]
+    run_query(page, f"SELECT (-2 AS ?n) ?text {{ VALUES ?text {{ {' '.join(map(json.dumps, texts))} }} }}")
+    expect(row_count(page)).to_have_text("6 rows")
+    content = download(page, "CSV")
+    cells = [cell.strip() for row in csv.reader(io.StringIO(content, newline=""), delimiter=separator) for cell in row]
+    # A quote after the number and the comma makes the cell invalid as a formula.
+    assert [cell for cell in cells if re.match(r'[=+@]|-(?!2$|2,")', cell)] == []
+    rows = list(csv.reader(io.StringIO(content, newline="")))[1:]
+    assert sorted(text.replace("'", "") for _, text in rows) == sorted(texts)
 
 
 def test_cells_show_names_units_and_local_times_and_exact_terms_on_demand(page):

@@ -2,11 +2,28 @@
 
 import { plainValue } from "../rdf/terms.js";
 
+// A spreadsheet that separates cells by semicolons or tabs ignores the quotes of a field in the middle of a line. So a
+// cell can also start after such a separator or a line break within a field.
+const FORMULA_START = /(?<=^|[;\t\r\n])(?=[[\s"]--[\t\r\n]]*[=+@\-＝＋＠－])/gv;
+
 /** Serialize rows as CSV (SPARQL 1.1 Query Results CSV, 3). */
 export const resultsToCsv = (variables, rows) =>
   csvLine(variables) + rows.map(row => csvLine(variables.map(name => plainValue(row[name])))).join("");
 
-export const csvLine = values => `${values.map(value => quoteField(escapeFormula(String(value)))).join(",")}\r\n`;
+/** Serialize a line of CSV, with an apostrophe before text that a spreadsheet would run as a formula. */
+export function csvLine(values) {
+  const texts = values.map(String);
+  // Such a spreadsheet reads the whole line as one cell, so that unquoted text could continue a signed number.
+  const quotesAllText = isNumber(texts[0]) && /^\s*[+-]/.test(texts[0]);
+  const fields = texts.map(text => {
+    if (isNumber(text) && !/[\t\r\n]/.test(text)) return text;
+    const safeText = text.replace(FORMULA_START, "'");
+    return quotesAllText || /[",;\t\r\n]/.test(text) ? `"${safeText.replaceAll('"', '""')}"` : safeText;
+  });
+  return `${fields.join(",")}\r\n`;
+}
+
+const isNumber = text => !Number.isNaN(Number(text));
 
 /** Make the browser save a text as a file. */
 export function downloadFile(fileName, type, text) {
@@ -16,13 +33,4 @@ export function downloadFile(fileName, type, text) {
   link.download = fileName;
   link.click();
   setTimeout(() => URL.revokeObjectURL(url), 10_000);
-}
-
-/** Put an apostrophe before text that a spreadsheet would run as a formula. Signed numbers are unchanged. */
-function escapeFormula(text) {
-  return /^\s*[=+@-]/.test(text) && Number.isNaN(Number(text)) ? `'${text}` : text;
-}
-
-function quoteField(text) {
-  return /[",\r\n]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text;
 }
