@@ -417,6 +417,26 @@ def test_tile_with_too_many_keys_draws_the_first_and_says_so(page, broker):
     click_button(page, "Cancel")
 
 
+@pytest.mark.parametrize(("length", "series_count"), [(140, 20), (1000, 6)])
+def test_requests_for_long_keys_fit_through_a_proxy(page, broker, length, series_count):
+    def limit_url(route):
+        if len(route.request.url) > 8000:
+            route.fulfill(status=414)
+        else:
+            route.continue_()
+
+    sensors = [f"hq:{'k' * length}-{index}" for index in range(50)]
+    post_update(broker, f"INSERT DATA {{ {' '.join(f'{sensor} hq:value 1 .' for sensor in sensors)} }}")
+    key_query = f"SELECT ?sensor {{ VALUES ?sensor {{ {' '.join(sensors)} }} }}"
+    page.route("**/history/values?*", limit_url)
+    try:
+        import_tiles(page, history_tile(f"Long {length}", "values", keyQuery=key_query))
+        expect_chart(tile(page, f"Long {length}"), f"{series_count} series")
+        expect(tile(page, f"Long {length}").locator(".drawing .drawing-note")).to_contain_text("URL")
+    finally:
+        page.unroute_all()
+
+
 def test_chart_needs_a_login_and_stops_at_the_logout(browser, tmp_path):
     settings = (
         "history.values.query=SELECT * { ?sensor <urn:value> ?v }",

@@ -3,7 +3,7 @@
 import { termToNumber } from "../rdf/terms.js";
 
 export const WKT_LITERAL = "http://www.opengis.net/ont/geosparql#wktLiteral";
-const WKT_POINT = /^\s*(?:<([^>]*)>\s*)?POINT\s*Z?\s*\(\s*([-+\d.eE]+)\s+([-+\d.eE]+)[^)]*\)\s*$/i;
+const WKT_POINT = /^\s*(?:<([^>]*)>\s*)?POINT\s*(?:Z\s*)?\(\s*([-+\d.eE]+)\s+([-+\d.eE]+)(?![-+\d.eE])[^)]*\)\s*$/i;
 const [LATITUDE_NAME, LONGITUDE_NAME] = [/^lat(itude)?\d*$/i, /^(lon|lng|long|longitude)\d*$/i];
 
 export const isCoordinateVariable = name => LATITUDE_NAME.test(name) || LONGITUDE_NAME.test(name);
@@ -29,7 +29,7 @@ function parsePoint(term) {
   const [, referenceSystem = "", first, second] = WKT_POINT.exec(term?.value ?? "") ?? [];
   if (first === undefined) return null;
   // EPSG:4326 has the latitude first. CRS84, the default, has the longitude first (GeoSPARQL 1.1, 8.5.1).
-  return /EPSG.*4326$/i.test(referenceSystem)
+  return /EPSG/i.test(referenceSystem) && referenceSystem.endsWith("4326")
     ? validPosition(Number(second), Number(first))
     : validPosition(Number(first), Number(second));
 }

@@ -5,7 +5,7 @@ import { resourceHref, termText } from "../rdf/term_view.js";
 import { throttle } from "../ui/batching.js";
 import { dropdown } from "../ui/controls.js";
 import { el, setText } from "../ui/dom.js";
-import { formatNumber } from "../ui/format.js";
+import { formatNumber, limitText } from "../ui/format.js";
 import { patchChildren } from "./patch.js";
 import { setCuttableText } from "./text.js";
 
@@ -27,7 +27,7 @@ export class DrawingView {
   /** Return the text for a term, and redraw when its label arrives. */
   textOf = term => {
     if (term?.type === "uri" && cachedLabel(term.value) === null) requestLabel(term.value, this.scheduleRedraw);
-    return termText(term);
+    return limitText(termText(term));
   };
 
   show(variables, rows) {
@@ -81,7 +81,7 @@ export class DrawingView {
   }
 }
 
-export const variableChoices = variables => variables.map(name => [name, name]);
+export const variableChoices = variables => variables.map(name => [name, limitText(name)]);
 
 export function describeLimit(shownCount, totalCount, pluralNoun) {
   return shownCount < totalCount

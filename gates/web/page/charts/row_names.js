@@ -4,6 +4,7 @@ import { shortName } from "../rdf/term_view.js";
 import { plainValue } from "../rdf/terms.js";
 import { countDistinct, lastWord } from "./columns.js";
 
+const MAX_NAME_COLUMNS = 6;
 const LABEL_WORDS = /^(label|name|title)$/;
 
 /**
@@ -19,6 +20,7 @@ export function nameRows(rows, { keys, time }, textOf) {
   const rankedKeys = keys.toSorted((a, b) => scores.get(b) - scores.get(a));
   const variables = rankedKeys.slice(0, 1);
   for (const name of [...rankedKeys.slice(1), time].filter(Boolean)) {
+    if (variables.length === MAX_NAME_COLUMNS) break;
     if (countDistinct(rows, [...variables, name]) > countDistinct(rows, variables)) variables.push(name);
   }
   const describe = (row, format) =>

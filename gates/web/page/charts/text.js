@@ -1,6 +1,7 @@
 // Measurement and shortening of the labels in drawings.
 
 import { el } from "../ui/dom.js";
+import { limitText } from "../ui/format.js";
 
 export const LABEL_FONT = "12px Inter, system-ui, sans-serif"; // as in charts.css
 
@@ -17,7 +18,8 @@ export function shortenText(text, maxLength) {
 }
 
 /** Give an element a text that is cut in the middle if the element is too narrow for it. Return the element. */
-export function setCuttableText(element, text) {
+export function setCuttableText(element, wholeText) {
+  const text = limitText(wholeText);
   if (element.textContent === text) return element;
   const characters = [...text];
   const isLong = characters.length > MAX_UNCUT_CHARACTERS;

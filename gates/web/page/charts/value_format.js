@@ -1,7 +1,7 @@
 // The unit, decimal places and limits with which a view shows the numbers of one column.
 
 import { el } from "../ui/dom.js";
-import { formatNumber } from "../ui/format.js";
+import { formatNumber, limitText } from "../ui/format.js";
 import { findExtent } from "./values.js";
 
 const USUAL_MAX_DECIMALS = 3;
@@ -17,7 +17,7 @@ const LIMIT_SIDES = [
 export class ValueFormat {
   /** @param dataUnit The unit that the data states, which the option overrides. */
   constructor(options = {}, dataUnit = "") {
-    this.unit = options.unit || dataUnit;
+    this.unit = limitText(options.unit || dataUnit);
     this.decimals = /^\d$/.test(options.decimals) ? Number(options.decimals) : null;
     this.limits = LIMIT_SIDES.map(side => ({ ...side, value: parseFloat(options[side.option]) }))
       .filter(({ value }) => Number.isFinite(value))

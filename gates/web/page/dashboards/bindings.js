@@ -9,7 +9,10 @@ import { findVariables } from "../rdf/tokenizer.js";
 /** The variable that holds the length of the dashboard's time range, as an xsd:duration. */
 export const RANGE_VARIABLE = "_range";
 const ALL_TIME_DURATION = "P365000D";
-const LITERAL = /^("(?:[^"\\]|\\.)*")(?:@([a-z]+(?:-[a-z\d]+)*(?:--(?:ltr|rtl))?)|\^\^<(.*)>)?$/i;
+const MAX_BOUND_CHARACTERS = 2_000_000; // a long value in many places would fill the browser's memory
+// Some stores decode escapes before they parse (SPARQL 1.1, 19.2), so that one could end a comment or spell a keyword.
+const ESCAPED_SYNTAX = /\\(?:u|U0000)00(?:0[AaDd]|[2-7][\dA-Fa-f])/;
+const LITERAL = /^("[^"\\]*(?:\\.[^"\\]*)*")(?:@([a-z]+(?:-[a-z\d]+)*(?:--(?:ltr|rtl))?)|\^\^<(.*)>)?$/i;
 
 /** Parse an IRI or a literal in N-Triples, as `serializeTerm` writes them. Return null for any other text. */
 export function parseTerm(text) {
@@ -46,6 +49,8 @@ export function bindQuery(sparql, selection) {
 
 /** Bind a row and a selection in an update. Throw if the update would apply to more than that row. */
 export function bindUpdate(sparql, columns, row, selection) {
+  const [escapeSequence] = ESCAPED_SYNTAX.exec(sparql) ?? [];
+  if (escapeSequence) throw new Error(`The update hides a character as ${escapeSequence}. Write the character itself.`);
   const names = findVariables(sparql);
   if (!names.some(name => columns.includes(name))) throw new Error("The update uses none of the row's columns.");
   const terms = new Map([...listTerms(selection), ...columns.map(name => [name, row[name]])]);
@@ -64,5 +69,8 @@ function listTerms({ range, terms }) {
 
 function bindTerms(sparql, entries) {
   const texts = entries.filter(([, term]) => isNameable(term)).map(([name, term]) => [name, serializeTerm(term)]);
-  return bindVariables(sparql, new Map(texts));
+  const boundText = bindVariables(sparql, new Map(texts));
+  if (boundText.length > MAX_BOUND_CHARACTERS)
+    throw new Error("The text is too long with the values of its variables.");
+  return boundText;
 }

@@ -10,6 +10,7 @@ import { selectRows } from "../api/broker.js";
 import { hasToken, session } from "../api/session.js";
 import { DASHBOARDS_GRAPH } from "../rdf/derived_graphs.js";
 import { QueryResults } from "../results/query_results.js";
+import { limitText } from "../ui/format.js";
 import { checkSize, parseJson, toFileName, validateDashboard } from "./dashboard_format.js";
 import { isOutcomeUnknown, randomHex, sendWithRetries } from "./retried_update.js";
 import { Retrier } from "./retrier.js";
@@ -118,7 +119,7 @@ function readDashboard([{ title, revision, definition }, ...otherRows]) {
 function readList(rows) {
   const entries = rows
     .filter(({ dashboard }) => dashboard.type === "uri" && dashboard.value.startsWith(IRI_PREFIX))
-    .map(({ dashboard, title }) => [dashboard.value.slice(IRI_PREFIX.length), String(title.value)]);
+    .map(({ dashboard, title }) => [dashboard.value.slice(IRI_PREFIX.length), limitText(String(title.value))]);
   return [...new Map(entries)].filter(([id]) => ID.test(id)).sort(([, a], [, b]) => a.localeCompare(b));
 }
 

@@ -11,6 +11,7 @@ import { field, fileButton } from "../ui/controls.js";
 import { confirmDialog } from "../ui/dialog.js";
 import { el, setText } from "../ui/dom.js";
 import { downloadFile } from "../ui/download.js";
+import { limitText } from "../ui/format.js";
 import { iconButton, labeledButton } from "../ui/icons.js";
 import { menuButton } from "../ui/menu.js";
 import { currentRoute, navigate, recordRoute, routeHref } from "../ui/router.js";
@@ -250,7 +251,7 @@ export class DashboardsView {
     importButton.hidden = dashboard !== null; // it is then in the menu
     const parts = [
       (dashboard || address) && iconButton("ArrowLeft", "All dashboards", showList),
-      el("h2", {}, dashboard?.title ?? "Dashboards"),
+      el("h2", {}, limitText(dashboard?.title ?? "Dashboards")),
       this.stateBadge,
       dashboard && address?.place === BROWSER && el("span", { class: "badge place" }, "In this browser"),
       dashboard && address && !mayEdit(address) && el("span", { class: "badge place" }, "View only"),
@@ -309,7 +310,7 @@ export class DashboardsView {
 
   async confirmDelete() {
     const { place, id } = this.address;
-    const title = this.dashboard?.title ?? id;
+    const title = limitText(this.dashboard?.title ?? id);
     const isDeleted = await confirmDialog({
       title: "Delete this dashboard?",
       content: [el("p", {}, `“${title}” ${place.deletionEffect}`)],
@@ -347,7 +348,7 @@ export class DashboardsView {
 
   showError(message) {
     this.errorNotice.hidden = !message;
-    this.errorNotice.textContent = message;
+    this.errorNotice.textContent = limitText(message);
   }
 }
 

@@ -3,6 +3,7 @@
 import { setCuttableText } from "../charts/text.js";
 import { el, setText } from "../ui/dom.js";
 import { downloadFile } from "../ui/download.js";
+import { limitText } from "../ui/format.js";
 import { menuButton } from "../ui/menu.js";
 import { toFileName } from "./dashboard_format.js";
 import { HistoryContent, QueryContent } from "./tile_content.js";
@@ -13,7 +14,8 @@ const STATUS_TEXTS = { running: "Loading…", waiting: "Waiting for a choice abo
 export class Tile {
   /** @param getMenuItems Returns the items of the tile's menu, as for `menuButton`. */
   constructor(definition, getMenuItems, onStateChange) {
-    const { title, view, history } = (this.definition = definition);
+    const { view, history } = (this.definition = definition);
+    const title = limitText(definition.title);
     this.content = new (history ? HistoryContent : QueryContent)(definition, () => {
       this.showState();
       onStateChange();
@@ -26,7 +28,6 @@ export class Tile {
     );
     this.error = el("p", { class: "query-problem notice error", role: "alert", tabindex: 0, hidden: true });
     this.status = el("p", { class: "tile-status", hidden: true });
-    this.note = el("p", { class: "drawing-note" });
     this.element = el(
       "article",
       { class: "tile", "aria-label": title, "data-view": view },
@@ -34,7 +35,6 @@ export class Tile {
       this.error,
       this.content.display.element,
       this.status,
-      this.note,
     );
     this.setSize(definition);
   }
@@ -51,7 +51,7 @@ export class Tile {
   }
 
   showState() {
-    const { state, error, note, isEmpty, hasData, display } = this.content;
+    const { state, error, isEmpty, hasData, display } = this.content;
     const isLoading = state === "interrupted" && !hasData;
     const status = STATUS_TEXTS[isLoading ? "running" : state] ?? (isEmpty && !error ? "No keys match." : "");
     this.element.dataset.state = state;
@@ -60,7 +60,6 @@ export class Tile {
     display.element.hidden = Boolean(error || isEmpty) || state === "waiting";
     setText(this.error, error);
     setText(this.status, status);
-    setText(this.note, note);
   }
 
   downloadCsv() {

@@ -2,7 +2,7 @@
 //
 // - `results` and `display`: the model and its view.
 // - `select(selection)`: follow the dashboard's selection (see bindings.js). It loads only if the tile is affected.
-// - `state`, `error`, `note` and `isEmpty`, which change before `onChange()` is called.
+// - `state`, `error` and `isEmpty`, which change before `onChange()` is called.
 // - `toCsv()`, `restart()` and `stop()`.
 
 import { HistoryDisplay } from "../history/history_display.js";
@@ -15,7 +15,6 @@ import { bindQuery, isNameable } from "./bindings.js";
 import { Retrier } from "./retrier.js";
 import { RowAction } from "./row_action.js";
 
-const MAX_QUERIED_KEYS = 50; // they must fit into the URL of a request
 const UNUSED_KEY = "<urn:triplewire:empty-list>"; // selects nothing, for a variable without a value
 
 /** Live query with the dashboard's selection bound in it. */
@@ -39,13 +38,13 @@ class BoundQuery {
 
   select(selection) {
     this.selection = selection;
-    const previousSparql = this.sparql;
+    const { sparql: previousSparql, bindingError: previousError } = this;
     try {
       Object.assign(this, { sparql: bindQuery(this.template, selection), bindingError: "" });
     } catch (error) {
       Object.assign(this, { sparql: null, bindingError: error.message });
     }
-    if (this.sparql !== previousSparql) this.restart();
+    if (this.sparql !== previousSparql || this.bindingError !== previousError) this.restart();
   }
 
   restart() {
@@ -61,8 +60,6 @@ class BoundQuery {
 }
 
 export class QueryContent extends BoundQuery {
-  note = "";
-
   constructor(definition, onChange) {
     const { title, sparql, view, options, action } = definition;
     super(sparql, onChange);
@@ -82,7 +79,7 @@ export class QueryContent extends BoundQuery {
 
 export class HistoryContent {
   constructor({ title, history, options }, onChange) {
-    Object.assign(this, { history, onChange, note: "", isEmpty: false });
+    Object.assign(this, { history, onChange, isEmpty: false });
     this.results = new HistoryResults(history);
     this.retrier = new Retrier(() => this.restart()).observe(this.results);
     this.results.addEventListener("state", onChange);
@@ -133,7 +130,7 @@ export class HistoryContent {
     this.onChange();
   }
 
-  /** Return the terms in each column of the key query, and note whether there are none or too many. */
+  /** Return the terms in each column of the key query, and note whether there are none. */
   readQueriedKeys() {
     if (!this.keyQuery) return {};
     const rows = this.keyQuery.results.rows();
@@ -142,9 +139,7 @@ export class HistoryContent {
       return [name, [...new Set(terms.map(serializeTerm))].sort()];
     });
     this.isEmpty = columns.some(([, terms]) => terms.length === 0);
-    const isCut = columns.some(([, terms]) => terms.length > MAX_QUERIED_KEYS);
-    this.note = isCut ? `Only the first ${MAX_QUERIED_KEYS} keys of the query are used.` : "";
-    return Object.fromEntries(columns.map(([name, terms]) => [name, terms.slice(0, MAX_QUERIED_KEYS)]));
+    return Object.fromEntries(columns);
   }
 
   /** Serialize the points in the visible period. A long period has the mean, minimum and maximum of each interval. */

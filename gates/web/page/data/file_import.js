@@ -74,7 +74,7 @@ export async function importRdfFile(file) {
 
 function findPrefixes(text, mediaType) {
   const declarations =
-    mediaType === "application/ld+json" ? (/"@context"[^{]*\{(?:[^{}]|\{[^{}]*\})*/.exec(text)?.[0] ?? "") : text;
+    mediaType === "application/ld+json" ? (/"@context"[^{]*(\{(?:[^{}]|\{[^{}]*\})*)?/.exec(text)?.[1] ?? "") : text;
   return [...declarations.matchAll(PREFIX_DECLARATIONS[mediaType] ?? PREFIX_DECLARATIONS.default)].map(match =>
     match.slice(1),
   );

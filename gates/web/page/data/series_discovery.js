@@ -27,7 +27,7 @@ const DEVICE_CLASS = /(sensor|device|meter|setpoint|station|equipment)$|bricksch
 const LABEL_PROPERTY = /[#/](label|prefLabel|name|title)$/;
 const DIMENSION_PROPERTY = /(property|parameter|metric|quantity|kind|sensor|madeBy|featureOfInterest)$/i;
 export const UNIT_PROPERTY = /[#/:]((has)?units?(Code|Text|OfMeasure)?|uom|isMeasuredIn)$/i;
-const STATIC_TIME_PROPERTY = /(install|commission|calibrat|manufactur|built|birth|expir)[^#/]*$/i;
+const STATIC_TIME_PROPERTY = /(install|commission|calibrat|manufactur|built|birth|expir)/i;
 
 // These take a row of { property, value }.
 export const isUnitRow = ({ property, value }) =>
@@ -37,7 +37,7 @@ export const isUnitRow = ({ property, value }) =>
 export const isNumberRow = ({ property, value }) =>
   termToNumber(value) !== null && !COORDINATE_PROPERTY.test(property.value);
 export const isTimeRow = ({ property, value }) =>
-  termToTimestamp(value) !== null && !STATIC_TIME_PROPERTY.test(property.value);
+  termToTimestamp(value) !== null && !STATIC_TIME_PROPERTY.test(property.value.split(/[#/]/).at(-1));
 
 /** Fetch the series behind the links of a resource, in a stable order. */
 export async function discoverSeries(links, signal) {

@@ -13,6 +13,7 @@ import { rowKey, serializeTerm, termToNumber } from "../rdf/terms.js";
 import { DAY_MS, chooseInterval } from "./time_ranges.js";
 
 export const MAX_KEYS = 20;
+const MAX_KEY_PARAMETER_BYTES = 7000; // nginx refuses a request line of more than 8 KB by default
 const MAX_GROWTH = 2; // an excerpt that has grown by this factor is loaded again, with longer intervals
 
 /** Points or aggregates of some keys of a history, in one period. */
@@ -48,6 +49,7 @@ export class Excerpt {
     this.liveRequests = []; // each is { parameters, cursor }
     this.interval = null; // of the aggregates, or null if no series is aggregated
     this.hasMoreKeys = false;
+    this.omittedTermCount = 0; // of the selected terms, because they do not fit into a URL
     this.latestTime = -Infinity; // of the keys' points, also outside the period
     this.omittedPeriod = null; // the [start, end] in which there are too many values that are not numbers
     this.missingPeriods = [];
@@ -100,11 +102,16 @@ export class Excerpt {
       if (!variables.includes(variable)) throw createNotFoundError(`The history “${name}” has no key ?${variable}.`);
       keyParameters[columns[variables.indexOf(variable)]] = terms;
     }
-    const { rows, hasMore } = await fetchHistoryRows(name, { ...keyParameters, last: 1, limit: MAX_KEYS }, signal);
+    const { parameters, omittedCount } = fitIntoUrl(keyParameters);
+    const { rows, hasMore } = await fetchHistoryRows(name, { ...parameters, last: 1, limit: MAX_KEYS }, signal);
     for (const row of rows) this.findSeries(row);
+    // Later requests name the keys of these series.
+    while (this.seriesById.size > 1 && fitIntoUrl(this.buildKeyParameters(this.allSeries)).omittedCount > 0)
+      this.seriesById.delete(this.allSeries.at(-1).id);
     this.latestTime = Math.max(...rows.map(({ time }) => parseTime(time.value)));
-    this.hasMoreKeys = hasMore;
-    Object.assign(this.parameters, keyParameters, hasMore && this.buildKeyParameters(this.allSeries));
+    this.omittedTermCount = omittedCount;
+    this.hasMoreKeys = hasMore || this.seriesById.size < rows.length;
+    Object.assign(this.parameters, parameters, this.hasMoreKeys && this.buildKeyParameters(this.allSeries));
   }
 
   /** Load aggregates of all series. The span of a whole history is a guess at first, which the aggregates correct. */
@@ -204,6 +211,26 @@ export class Excerpt {
   measureLongestSeries() {
     return Math.max(0, ...this.allSeries.map(({ pointsByTime }) => pointsByTime.size));
   }
+}
+
+/**
+ * Shorten lists of terms evenly until they fit into a URL. Return the `parameters` and the `omittedCount`.
+ *
+ * Each list keeps its first term, because an empty list selects all keys.
+ */
+function fitIntoUrl(termsByColumn) {
+  const lists = Object.entries(termsByColumn);
+  const longestLength = Math.max(0, ...lists.map(([, terms]) => terms.length));
+  let length = 0;
+  for (let byteCount = 0; length < longestLength; length += 1) {
+    const pairs = lists.filter(([, terms]) => length < terms.length).map(([column, terms]) => [column, terms[length]]);
+    byteCount += new URLSearchParams(pairs).toString().length + 1;
+    if (length > 0 && byteCount > MAX_KEY_PARAMETER_BYTES) break;
+  }
+  return {
+    parameters: Object.fromEntries(lists.map(([column, terms]) => [column, terms.slice(0, length)])),
+    omittedCount: lists.reduce((sum, [, terms]) => sum + Math.max(0, terms.length - length), 0),
+  };
 }
 
 /** Return how many recorded values some points or aggregates stand for. */

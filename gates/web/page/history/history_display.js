@@ -8,7 +8,6 @@ import { ValueFormat } from "../charts/value_format.js";
 import { el, pluralize } from "../ui/dom.js";
 import { formatDateTime } from "../ui/format.js";
 import { labeledButton } from "../ui/icons.js";
-import { MAX_KEYS } from "./excerpt.js";
 import { planHistory } from "./history_model.js";
 
 const MAX_TABLE_ROWS = 100;
@@ -79,7 +78,8 @@ export class HistoryDisplay extends DrawingView {
     else this.drawChart(series, plan.levels, isCut ? [...missingPeriods, omittedPeriod] : missingPeriods);
     this.showNotes(
       describeMissingPeriods(missingPeriods),
-      excerpt.hasMoreKeys && `Showing the first ${MAX_KEYS} keys.`,
+      excerpt.hasMoreKeys && `Showing the first ${pluralize(series.length, "key")}.`,
+      describeOmittedTerms(excerpt),
       plan.omittedCount && `Not drawn: ${pluralize(plan.omittedCount, "value")} without a number.`,
       plan.isTable
         ? plan.valueCount > MAX_TABLE_ROWS && `Showing the latest ${MAX_TABLE_ROWS} values.`
@@ -93,7 +93,7 @@ export class HistoryDisplay extends DrawingView {
   drawNothing(excerpt) {
     this.showTable(false);
     this.chart.show([], { emptyText: excerpt ? "No values are recorded yet." : "Loading…" });
-    this.showNotes(describeMissingPeriods(excerpt?.missingPeriods ?? []));
+    this.showNotes(describeMissingPeriods(excerpt?.missingPeriods ?? []), describeOmittedTerms(excerpt));
     this.onDraw("");
   }
 
@@ -152,4 +152,9 @@ function describeMissingPeriods(periods) {
   });
   if (periods.length > texts.length) texts.push(`in ${pluralize(periods.length - texts.length, "more period")}`);
   return texts.length ? `This broker lacks the values ${texts.join(", and ")}.` : "";
+}
+
+function describeOmittedTerms(excerpt) {
+  const count = excerpt?.omittedTermCount;
+  return count && `Not requested: ${pluralize(count, "more key")}, for which the URL has no room.`;
 }

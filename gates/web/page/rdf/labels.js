@@ -2,6 +2,7 @@
 // the new one has arrived, so that nothing flickers.
 
 import { selectRows } from "../api/broker.js";
+import { limitText } from "../ui/format.js";
 import { isValidIri } from "./prefixes.js";
 
 const BATCH_DELAY_MS = 150;
@@ -107,10 +108,11 @@ async function fetchNextBatch() {
       if (!best || languageRank(row.label) < languageRank(best.label)) bestRows.set(row.resource.value, row);
     }
     for (const [iri, row] of bestRows) {
+      const label = row ? limitText(row.label.value) : undefined;
       labelCache.delete(iri);
-      labelCache.set(iri, { label: row?.label.value, property: row?.property.value, expiresAt });
+      labelCache.set(iri, { label, property: row?.property.value, expiresAt });
       if (labelCache.size > MAX_LABELS) labelCache.delete(labelCache.keys().next().value);
-      for (const onLabel of batch.get(iri)) onLabel(row?.label.value);
+      for (const onLabel of batch.get(iri)) onLabel(label);
     }
   } catch {
     /* the IRIs are shown with their old labels, or without any */

@@ -62,7 +62,7 @@ export function choosePrefix(namespace, declared = new Map()) {
   const existing = prefixesByNamespace(declared).get(namespace);
   if (existing !== undefined) return existing;
   const lastSegment = namespace
-    .replace(/[#/:]+$/, "")
+    .replace(/(?<![#/:])[#/:]+$/, "")
     .split(/[/:#]/)
     .at(-1)
     .replace(/\.\w+$/, "");

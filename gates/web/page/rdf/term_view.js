@@ -4,7 +4,7 @@
 import { setCuttableText } from "../charts/text.js";
 import { showDialog } from "../ui/dialog.js";
 import { button, el } from "../ui/dom.js";
-import { formatDateTime } from "../ui/format.js";
+import { formatDateTime, limitText } from "../ui/format.js";
 import { routeHref } from "../ui/router.js";
 import { cachedLabel, requestLabel } from "./labels.js";
 import { splitIri } from "./prefixes.js";
@@ -24,9 +24,9 @@ export function shortName(iri) {
   const needsParent = /^(\d+|this|id|me)$/.test(localName) || /^[^.]*\d\/$/.test(parent);
   const name = (needsParent ? parent : "") + localName || iri;
   try {
-    return decodeURIComponent(name);
+    return limitText(decodeURIComponent(name));
   } catch {
-    return name;
+    return limitText(name);
   }
 }
 

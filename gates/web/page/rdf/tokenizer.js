@@ -1,29 +1,43 @@
 // A SPARQL tokenizer that is just exact enough to tell variables from strings, comments and IRIs (SPARQL 1.1, 19.8).
+//
+// Its time is linear in the length of any text. A rule that can fail after a long scan does not backtrack, but matches
+// without its group `end`. It would fail in the same way from any later start within that match, so it is not tried there.
 
-const TOKEN = new RegExp(
-  [
-    /(?<space>[ \t\r\n]+|#[^\r\n]*)/,
-    /(?<iri><[^<>"{}|^`\\\x00-\x20]*>)/,
-    /(?<string>"""(?:"{0,2}(?:[^"\\]|\\[^]))*"""|'''(?:'{0,2}(?:[^'\\]|\\[^]))*'''|"(?:[^"\\\r\n]|\\.)*"|'(?:[^'\\\r\n]|\\.)*')/,
-    /(?<variable>[?$][\p{L}\p{N}_\u00B7\u0300-\u036F\u203F-\u2040]+)/,
-    /(?<pname>(?:_|\p{L}(?:[\p{L}\p{N}_.\-]*[\p{L}\p{N}_\-])?)?:(?:(?:[\p{L}\p{N}_:\-]|%[0-9A-Fa-f]{2}|\\.)(?:(?:[\p{L}\p{N}_:.\-]|%[0-9A-Fa-f]{2}|\\.)*(?:[\p{L}\p{N}_:\-]|%[0-9A-Fa-f]{2}|\\.))?)?)/,
-    /(?<word>[A-Za-z_][A-Za-z0-9_]*)/,
-    /(?<number>\d*\.\d+(?:[eE][+\-]?\d+)?|\d+(?:\.?[eE][+\-]?\d+)?)/,
-    /(?<other>[^])/,
-  ]
-    .map(part => part.source)
-    .join("|"),
-  "uy",
-);
+const LOCAL_PART = String.raw`:(?:(?:[\p{L}\p{N}_:\-]|%[0-9A-Fa-f]{2}|\\.)(?:\.*(?:[\p{L}\p{N}_:\-]+|%[0-9A-Fa-f]{2}|\\.))*)?`;
+// [kind, pattern], in order of precedence
+const RULES = [
+  ["space", /[ \t\r\n]+|#[^\r\n]*/uy],
+  ["iri", /<[^<>"{}|^`\\\x00-\x20]*>/uy],
+  ["string", /"""(?:"{0,2}(?:[^"\\]+|\\[^]))*(?<end>""")?/uy],
+  ["string", /'''(?:'{0,2}(?:[^'\\]+|\\[^]))*(?<end>''')?/uy],
+  ["string", /"(?:[^"\\\r\n]+|\\.)*(?<end>")?/uy],
+  ["string", /'(?:[^'\\\r\n]+|\\.)*(?<end>')?/uy],
+  ["variable", /[?$][\p{L}\p{N}_\u00B7\u0300-\u036F\u203F-\u2040]+/uy],
+  ["pname", new RegExp(`_?${LOCAL_PART}`, "uy")],
+  ["pname", new RegExp(String.raw`\p{L}[\p{L}\p{N}_.\-]*(?<end>(?<!\.)${LOCAL_PART})?`, "uy")],
+  ["word", /[A-Za-z_][A-Za-z0-9_]*/uy],
+  ["number", /\d*\.\d+(?:[eE][+\-]?\d+)?|\d+(?:\.?[eE][+\-]?\d+)?/uy],
+  ["other", /[^]/uy],
+];
 
 /** Split SPARQL into tokens of the form { kind, text, start, end }, omitting white space and comments. */
 export function tokenize(sparql) {
   const tokens = [];
-  for (TOKEN.lastIndex = 0; TOKEN.lastIndex < sparql.length; ) {
-    const start = TOKEN.lastIndex;
-    const match = TOKEN.exec(sparql);
-    const kind = Object.keys(match.groups).find(name => match.groups[name] !== undefined);
-    if (kind !== "space") tokens.push({ kind, text: match[0], start, end: TOKEN.lastIndex });
+  const failsBefore = RULES.map(() => 0);
+  for (let start = 0, index = 0; start < sparql.length; index += 1) {
+    if (start < failsBefore[index]) continue;
+    const [kind, pattern] = RULES[index];
+    pattern.lastIndex = start;
+    const match = pattern.exec(sparql);
+    if (match === null) continue;
+    const end = pattern.lastIndex;
+    if (match.groups && match.groups.end === undefined) {
+      failsBefore[index] = end;
+      continue;
+    }
+    if (kind !== "space") tokens.push({ kind, text: match[0], start, end });
+    start = end;
+    index = -1;
   }
   return tokens;
 }

@@ -1,6 +1,6 @@
 // Symbols for the units of the QUDT vocabulary, which Brick and SOSA data use.
 
-const QUDT_UNIT = /^https?:\/\/qudt\.org\/vocab\/unit\/(.+)$/;
+const QUDT_UNIT = /^https?:\/\/qudt\.org\/vocab\/unit\/(.{1,200})$/;
 // The names of other units, such as W and PPB, are readable as they are.
 const SYMBOLS = new Map(
   Object.entries({

@@ -31,7 +31,8 @@ export function parseOrderBy(sparql) {
       return null;
     }
   }
-  return order;
+  // A variable decides nothing after its first occurrence.
+  return [...Map.groupBy(order, ([name]) => name).values()].map(([condition]) => condition);
 }
 
 /** Return the index of the token after the top-level ORDER BY, or the number of tokens if there is none. */

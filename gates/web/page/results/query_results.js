@@ -13,6 +13,8 @@ import { parseOrderBy, sortByAllColumns } from "./order.js";
 import { RowBag } from "./row_bag.js";
 
 const MAX_ROWS = 500_000; // browsers limit the height of an element to little more than this many rows
+const MAX_COLUMNS = 500; // a table draws all its columns, and a chart compares them with each other
+const TOO_MANY_COLUMNS = `The page shows at most ${MAX_COLUMNS} columns. Select fewer variables.`;
 const MAX_PRESORTED_ROWS = 5000;
 const TICK_MS = 250;
 const XSD_BOOLEAN = "http://www.w3.org/2001/XMLSchema#boolean";
@@ -104,6 +106,7 @@ export class QueryResults extends EventTarget {
       const durationMs = performance.now() - startedAt;
       const { variables, rows } = await readRows(response);
       if (controller.signal.aborted) return;
+      if (variables.length > MAX_COLUMNS) throw new Error(TOO_MANY_COLUMNS);
       this.pendingQuery = null;
       this.reset(sparql, graphs);
       this.durationMs = durationMs;
@@ -144,6 +147,11 @@ export class QueryResults extends EventTarget {
 
   /** Replace the current subscription with the pending one, whose initial results have arrived. */
   activate(subscription, { addedResults }) {
+    if (addedResults.head.vars.length > MAX_COLUMNS) {
+      subscription.close();
+      subscription.callbacks.onEnd(TOO_MANY_COLUMNS);
+      return;
+    }
     this.reset(subscription.sparql, subscription.graphs);
     this.subscription = subscription;
     this.pendingSubscription = null;

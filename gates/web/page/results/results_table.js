@@ -63,7 +63,7 @@ export class ResultsTable {
   }
 
   get columnNames() {
-    return this.results.variables.filter(name => !this.tileColumns?.hiddenNames.includes(name));
+    return this.results.variables.filter(name => !this.tileColumns?.hiddenNames.has(name));
   }
 
   /** Show entries, which are in reverse display order. */

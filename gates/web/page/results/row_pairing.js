@@ -31,11 +31,14 @@ function findKey(variables, sampleRows, rowSets) {
   const candidates = variables.filter(name => sampleRows.some(row => row[name] && !isMeasurement(row[name])));
   // With nothing but measurements, the first of several columns may be the key, as the hour is for hourly averages.
   if (candidates.length === 0 && variables.length > 1 && sampleRows.length > 1) candidates.push(variables[0]);
-  for (let length = Math.min(1, candidates.length); length <= candidates.length; length += 1) {
-    const key = candidates.slice(0, length);
-    if (rowSets.every(rows => isUnique(rows, key))) return key;
+  const isKey = length => rowSets.every(rows => isUnique(rows, candidates.slice(0, length)));
+  // More columns tell at least as many rows apart, so the length can be found by bisection.
+  let [low, high] = [Math.min(1, candidates.length), candidates.length + 1];
+  for (let length = low; low < high; length = (low + high) >> 1) {
+    if (isKey(length)) high = length;
+    else low = length + 1;
   }
-  return null;
+  return low <= candidates.length ? candidates.slice(0, low) : null;
 }
 
 function isUnique(rows, key) {

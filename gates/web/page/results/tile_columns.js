@@ -14,7 +14,7 @@ export class TileColumns {
   constructor(options) {
     this.options = options;
     this.format = new ValueFormat(options);
-    this.hiddenNames = options.hiddenColumns?.match(/[^\s,?$]+/g) ?? [];
+    this.hiddenNames = new Set(options.hiddenColumns?.match(/[^\s,?$]+/g));
     this.valueName = null; // of the column that has the unit and the limits
     this.decimalsByName = new Map();
   }

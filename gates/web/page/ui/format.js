@@ -1,8 +1,13 @@
-// Numbers and times as the page shows them. Numbers have a decimal point, as in SPARQL, and times are local.
+// Numbers, times and names as the page shows them. Numbers have a decimal point, as in SPARQL, and times are local.
 
 const WHOLE_OR_ROUNDED = new Intl.NumberFormat("en-US", { maximumFractionDigits: 2 });
 const SMALL = new Intl.NumberFormat("en-US", { maximumSignificantDigits: 3 });
+const MAX_TEXT_CHARACTERS = 500;
 const pad = number => String(number).padStart(2, "0");
+
+/** Cut off the end of a name or title that is too long to be read. Laying out all of it would freeze the page. */
+export const limitText = text =>
+  text.length > MAX_TEXT_CHARACTERS ? `${text.slice(0, MAX_TEXT_CHARACTERS - 1).toWellFormed()}…` : text;
 
 /** Round a number for reading: 4,139 or 21.35 or 0.00421. */
 export const formatNumber = number => (Math.abs(number) < 1 ? SMALL : WHOLE_OR_ROUNDED).format(number);

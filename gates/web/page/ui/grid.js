@@ -7,6 +7,7 @@
 // moves back out.
 
 import { el } from "./dom.js";
+import { limitText } from "./format.js";
 
 const ROW_HEIGHT = 32; // pixels; must match tables.css
 const OVERSCAN_ROWS = 6;
@@ -66,8 +67,8 @@ export class Grid {
   createHeading(name, sortCondition, className) {
     const direction = sortCondition && (sortCondition[1] ? "descending" : "ascending");
     const content = this.onSort
-      ? el("button", { type: "button", class: "sort", on: { click: () => this.onSort(name) } }, name)
-      : name;
+      ? el("button", { type: "button", class: "sort", on: { click: () => this.onSort(name) } }, limitText(name))
+      : limitText(name);
     return el("th", { scope: "col", class: className, "aria-sort": direction }, content);
   }
 

@@ -11,7 +11,7 @@ import { createRefusalList } from "../validation/refusal.js";
 import { CANCELED_MESSAGE, confirmRemovals } from "./removal_dialog.js";
 
 const MAX_HISTORY_ENTRIES = 20;
-const LEADING_PREFIXES = /^(\s*PREFIX\s+\S*\s*<[^>]*>)*\s*/i;
+const LEADING_PREFIXES = /^(\s*PREFIX\s[^<]*<[^>]*>)*\s*/i;
 const DEFAULT_UPDATE = `PREFIX ex: <http://example.org/>
 INSERT DATA { ex:kitchen ex:temperature 21.5 }`;
 
