@@ -326,6 +326,7 @@ def test_button_shows_its_update_first_and_again_after_a_change(page, broker, co
     click_button(page, "Cancel")
     assert select_values(broker, COUNTED) == []
     counters.first.click()
+    page.get_by_label("Do not ask again").check()
     click_button(page.get_by_role("dialog"), "Count")
     expect(page.locator("#toast")).to_contain_text("done")
     assert select_values(broker, COUNTED) == [[TRICKY_TEXT]]
@@ -361,6 +362,7 @@ def test_update_is_applied_once_although_responses_are_lost(page, broker, counte
     expect(page.locator("#toast")).to_contain_text("did not confirm")
     page.unroute("**/update?*")
     counters.first.click()
+    click_button(page.get_by_role("dialog"), "Count")
     expect(page.locator("#toast")).to_contain_text("done")
     assert select_values(broker, COUNTED) == [[TRICKY_TEXT]]
 

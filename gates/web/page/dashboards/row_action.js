@@ -1,39 +1,32 @@
 // The button in each row of a table, which runs the tile's update with that row's values.
 //
-// Whoever wrote the dashboard chose the update, but the viewer's rights apply. So the viewer sees the update before its
-// first use in this browser, and again after any change to it, to the button's text, or to the query behind the rows.
+// The viewer confirms the exact text of each update, unless an approval covers it (see approvals.js).
 
-import { confirmDialog } from "../ui/dialog.js";
-import { button, el } from "../ui/dom.js";
-import { loadValue, saveValue } from "../ui/storage.js";
+import { findVariables } from "../rdf/tokenizer.js";
+import { button } from "../ui/dom.js";
+import { limitText } from "../ui/format.js";
 import { showToast } from "../ui/toast.js";
-import { bindUpdate } from "./bindings.js";
+import { hasVariableGraph, isAmbiguous, isApproved, saveApproval } from "./approvals.js";
+import { bindQuery, bindUpdate } from "./bindings.js";
 import { isOutcomeUnknown, randomHex, sendWithRetries } from "./retried_update.js";
+import { describeShownChoices } from "./selection_bar.js";
+import { confirmUpdate, isRepeatedClick } from "./update_dialog.js";
 
-const APPROVED_KEY = "approved-actions";
-const MAX_APPROVED_ACTIONS = 100;
 const PAUSE_AFTER_SUCCESS_MS = 1500; // so that an impatient second click does not repeat the update
 
-const isRepeatedClick = event => event.detail > 1;
-const loadApprovedActions = () => [loadValue(APPROVED_KEY) ?? []].flat();
-
-/** Render the values in the row of a button, as the table shows them. */
-function renderRowValues(control) {
+/** Return [[heading, text], ...] for the row of a button, as the table shows it. */
+function readRowValues(control) {
   const headings = control.closest("table").tHead.rows[0].cells;
   const cells = [...control.closest("tr").cells].filter(cell => cell.textContent && !cell.contains(control));
-  const items = cells.flatMap(cell => [
-    el("dt", {}, headings[cell.cellIndex].textContent),
-    el("dd", {}, cell.textContent),
-  ]);
-  return el("dl", { class: "row-values" }, ...items);
+  return cells.map(cell => [headings[cell.cellIndex].textContent, cell.textContent]);
 }
 
 /** Buttons for the `action` of a tile's definition. */
 export class RowAction {
   /** @param getSelection Returns the dashboard's selection, as in bindings.js. */
-  constructor({ action, sparql }, results, getSelection) {
-    Object.assign(this, { ...action, results, getSelection });
-    this.identity = JSON.stringify([action.title, action.update, sparql]);
+  constructor({ action, sparql, options }, results, getSelection) {
+    Object.assign(this, { title: limitText(action.title), update: action.update, results, getSelection });
+    this.tile = { sparql, options };
     this.busyEntries = new WeakSet();
     this.unansweredRequests = new Map(); // entry -> { sparql, key }
   }
@@ -42,7 +35,7 @@ export class RowAction {
   renderButton(entry) {
     const onClick = async event => {
       // While the tile loads, its rows are still those of the previous selection.
-      const isOutdated = entry.state === "removed" || this.results.state === "running";
+      const isOutdated = entry.state === "removed" || Boolean(this.results.pendingSubscription);
       if (isRepeatedClick(event) || isOutdated || this.busyEntries.has(entry)) return;
       this.busyEntries.add(entry);
       try {
@@ -60,10 +53,10 @@ export class RowAction {
 
   async run(entry, control) {
     const sparql = bindUpdate(this.update, this.results.variables, entry.row, this.getSelection());
-    if (!(await this.approve(sparql, control))) return;
     // A request without a response is repeated as it was, also if it has changed the row or the rows were reloaded.
     const [earlierEntry, request = { sparql, key: randomHex(16) }] =
       [...this.unansweredRequests].find(([other, earlier]) => other === entry || earlier.sparql === sparql) ?? [];
+    if (!(await this.approve(request.sparql, control, request.sparql === sparql))) return;
     this.unansweredRequests.delete(earlierEntry);
     control.setAttribute("aria-disabled", "true");
     try {
@@ -77,25 +70,29 @@ export class RowAction {
     }
   }
 
-  /** Return whether the viewer has agreed to the update, now or earlier. */
-  async approve(sparql, control) {
-    if (loadApprovedActions().includes(this.identity)) return true;
-    const text = el("pre", { class: "whole-update", tabindex: 0 }, sparql);
-    const note = "It runs with your rights. This browser asks again only if the tile's query or button is changed.";
-    const answer = confirmDialog({
-      title: `Run “${this.title}”?`,
-      content: [
-        renderRowValues(control),
-        el("p", {}, "For this row, the button sends this update:"),
-        text,
-        el("p", { class: "muted" }, note),
-      ],
-      action: /cancel/i.test(this.title) ? "Run update" : this.title, // the dialog has its own Cancel button
-    });
-    // The second half of the double click that opened the dialog must not confirm it.
-    text.closest("form").addEventListener("click", event => isRepeatedClick(event) && event.preventDefault());
-    if (!(await answer)) return false;
-    saveValue(APPROVED_KEY, [...loadApprovedActions(), this.identity].slice(-MAX_APPROVED_ACTIONS));
-    return true;
+  /** Return whether the viewer agrees to an update. Unless it `isCurrent`, it is from an earlier row or selection. */
+  async approve(sparql, control, isCurrent) {
+    const subject = this.describe();
+    const mayRemember = isCurrent && !hasVariableGraph(subject.update) && ![subject.update, sparql].some(isAmbiguous);
+    if (mayRemember && isApproved(subject)) return true;
+    const rowValues = readRowValues(control);
+    const { isConfirmed, isRemembered } = await confirmUpdate({ title: this.title, sparql, rowValues, mayRemember });
+    if (isRemembered) saveApproval(subject);
+    return isConfirmed;
+  }
+
+  /** Return all that decides what the button does and how that appears, apart from the row's values. */
+  describe() {
+    const { title, update, tile, results } = this;
+    const { range, terms } = this.getSelection();
+    const sharedTerms = new Map([...terms].filter(([name]) => !results.variables.includes(name)));
+    const names = new Set([update, tile.sparql].flatMap(findVariables));
+    return {
+      title,
+      tile,
+      update: bindQuery(update, { range, terms: sharedTerms }),
+      query: results.sparql,
+      choices: describeShownChoices().filter(({ name }) => names.has(name)),
+    };
   }
 }

@@ -11,7 +11,7 @@ import { QueryResults } from "../results/query_results.js";
 import { throttle } from "../ui/batching.js";
 import { dropdown, field } from "../ui/controls.js";
 import { el, setText } from "../ui/dom.js";
-import { formatNumber } from "../ui/format.js";
+import { formatNumber, limitText } from "../ui/format.js";
 import { bindQuery, isNameable, parseTerm, usesRange } from "./bindings.js";
 import { Retrier } from "./retrier.js";
 
@@ -23,6 +23,10 @@ let shownBar = null; // the page shows one dashboard at a time
 
 /** Return the selection of the dashboard that is open, for the dialogs that edit it. */
 export const getShownSelection = () => shownBar?.selection ?? { range: null, terms: new Map() };
+
+/** Return the definition of each variable of the open dashboard, with the `text` that its dropdown shows. */
+export const describeShownChoices = () =>
+  shownBar.choices.map(({ variable, select }) => ({ ...variable, text: select.selectedOptions[0]?.textContent }));
 
 /** Controls that make a dashboard's selection. */
 export class SelectionBar {
@@ -133,7 +137,7 @@ class VariableChoice {
     const change = () => bar.choose(variable.name, parseTerm(this.select.value));
     this.select = el("select", { on: { change } });
     this.problem = el("output", { class: "error" });
-    this.element = field(variable.title, this.select);
+    this.element = field(limitText(variable.title), this.select);
     this.element.append(this.problem);
     this.scheduleRender = throttle(() => this.render(), 100);
     this.results.addEventListener("state", () => this.render());
@@ -173,7 +177,7 @@ class VariableChoice {
     const describe = ({ term, name }) => {
       if (!name && term.type === "uri" && cachedLabel(term.value) === null)
         requestLabel(term.value, this.scheduleRender);
-      return [serializeTerm(term), termText(name ?? term)];
+      return [serializeTerm(term), limitText(termText(name ?? term))];
     };
     const names = new Map((rows ?? []).slice(0, MAX_CHOICES).map(describe));
     if (selectedTerm && !names.has(selectedText)) names.set(...describe({ term: selectedTerm }));

@@ -1,0 +1,79 @@
+// The dialog in which the viewer reads and confirms the update of a row's button.
+//
+// The update's author may want a part of it to go unnoticed. So each character is visible and in its logical order,
+// line numbers tell a new line from a wrapped one, and the viewer cannot confirm text that has never been on screen.
+
+import { confirmDialog } from "../ui/dialog.js";
+import { el } from "../ui/dom.js";
+import { formatNumber, limitText } from "../ui/format.js";
+
+const MAX_UPDATE_CHARACTERS = 50_000;
+// Characters without a glyph, spaces other than the usual one, and marks that are stacked high enough to cover a line
+const INVISIBLE_CHARACTER = /([[\p{C}\p{Z}\p{Default_Ignorable_Code_Point}]--[ \t]]|(?<=\p{M}{2})\p{M})/v;
+
+export const isRepeatedClick = event => event.detail > 1;
+
+/**
+ * Ask whether to run an update. Return { isConfirmed, isRemembered }. Throw if the update is too long to be read.
+ *
+ * @param rowValues [[heading, text], ...], as the table shows them.
+ * @param mayRemember Whether to offer that the button runs without a question from now on.
+ */
+export async function confirmUpdate({ title, sparql, rowValues, mayRemember }) {
+  if (sparql.length > MAX_UPDATE_CHARACTERS)
+    throw new Error(`Its update has more than ${formatNumber(MAX_UPDATE_CHARACTERS)} characters, too many to check.`);
+  const text = el("pre", { class: "whole-update", tabindex: 0 });
+  for (const line of sparql.split(/\r\n?|\n/)) text.append(el("div", {}, revealCharacters(line)));
+  const checkbox = el("input", { type: "checkbox" });
+  const terms = rowValues.flatMap(([heading, value]) => [
+    el("dt", {}, limitText(heading)),
+    el("dd", {}, revealCharacters(limitText(value))),
+  ]);
+  const note = mayRemember
+    ? "The button then sends each row's values unseen, including hidden columns. It asks again if the button, the tile or a choice above the tiles changes."
+    : "This button asks each time, because a row's values could redirect its update.";
+  const answer = confirmDialog({
+    title: `Run “${title}”?`,
+    content: [
+      el("dl", { class: "row-values" }, ...terms),
+      el("p", {}, "For this row, the button sends this update, with your rights:"),
+      text,
+      mayRemember && el("label", { class: "remember-approval" }, checkbox, "Do not ask again for this button"),
+      el("p", { class: "muted" }, note),
+    ],
+    action: /cancel/i.test(title) ? "Run update" : title, // the dialog has its own Cancel button
+    onSubmit() {
+      if (!hasBeenShown()) throw new Error("You have not seen the whole update. Scroll through it from its start.");
+    },
+  });
+  const hasBeenShown = trackScrolling(text);
+  // The second half of the double click that opened the dialog must not confirm it.
+  text.closest("form").addEventListener("click", event => isRepeatedClick(event) && event.preventDefault());
+  const isConfirmed = await answer;
+  return { isConfirmed, isRemembered: isConfirmed && checkbox.checked };
+}
+
+/** Render a text, with the code point in place of each invisible character. */
+function revealCharacters(text) {
+  const element = el("span");
+  text.split(INVISIBLE_CHARACTER).forEach((part, index) => {
+    const codePoint = index % 2 && part.codePointAt(0).toString(16).toUpperCase().padStart(4, "0");
+    element.append(codePoint ? el("mark", {}, `U+${codePoint}`) : part);
+  });
+  return element;
+}
+
+/** Return a function that says whether each part of an element has been in its dialog's view. */
+function trackScrolling(element) {
+  const dialog = element.closest("dialog");
+  let shownHeight = 0; // from the element's top, without a gap
+  const measure = () => {
+    const [view, { top, height }] = [dialog.getBoundingClientRect(), element.getBoundingClientRect()];
+    if (view.top - top <= shownHeight) shownHeight = Math.max(shownHeight, view.bottom - top);
+    return shownHeight >= height;
+  };
+  dialog.addEventListener("scroll", measure);
+  dialog.scrollTop = 0; // the browser has scrolled to the element that has the focus
+  measure();
+  return measure;
+}

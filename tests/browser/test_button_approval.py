@@ -1,0 +1,164 @@
+"""A row's button runs only what the viewer has seen or approved."""
+
+from __future__ import annotations
+
+from urllib.parse import urlencode
+
+import pytest
+from browser.actions import click_button, post_update
+from browser.audit import find_violations, save_screenshots
+from browser.dashboards import build_storing_update, select_values, table_rows
+from playwright.sync_api import expect
+
+pytestmark = pytest.mark.slow
+EXPECTED_CONSOLE_ERRORS = ("Failed to load resource",)
+UPDATE = "INSERT { GRAPH ?plan { ?room <urn:mode> ?mode ; <urn:for> ?_range } } WHERE {}"
+PLAN = {"name": "plan", "sparql": "SELECT ?g ?name { ?g <urn:plan> ?name }"}
+MODE = {"name": "mode", "sparql": 'SELECT ?m ?name { VALUES (?m ?name) { ("eco" "Eco") } }'}
+ROOMS = {"title": "Rooms", "sparql": "SELECT ?room ?floor { ?room <urn:on> ?floor } ORDER BY ?room"}
+WRITTEN = "SELECT ?g ?room ?mode { GRAPH ?g { ?room <urn:mode> ?mode } } ORDER BY ?room"
+
+
+@pytest.fixture
+def page(shared_page, empty_broker):
+    """Return the shared page without approvals or dialogs, for a dataset with two rooms."""
+    data = "<urn:attic> <urn:on> 2 . <urn:hall> <urn:on> 1 . <urn:g:setpoints> <urn:plan> 'Setpoints'"
+    post_update(empty_broker, f"INSERT DATA {{ {data} }}")
+    shared_page.evaluate("localStorage.clear()")
+    shared_page.goto(f"{empty_broker.http}/#dashboards?list")
+    return shared_page
+
+
+@pytest.fixture
+def show(page, broker):
+    """Return a function that stores a table with a button, and opens it anew."""
+
+    def store_and_open(update=UPDATE, *, variables=(PLAN, MODE), link=(), **members):
+        rooms = ROOMS | {"action": {"title": "Set", "update": update}, **members}
+        dashboard = {"title": "Team", "range": "PT1H", "variables": variables, "tiles": [rooms]}
+        post_update(broker, build_storing_update("team", dashboard))
+        page.goto(f"{broker.http}/#dashboards?{urlencode({'stored': 'team', **dict(link)})}")
+        page.reload()
+        expect(table_rows(page, "Rooms")).to_have_count(2)
+        expect(page.locator(".selection-bar")).not_to_contain_text("Loading")
+
+    return store_and_open
+
+
+def click_row(page, index=0):
+    """Click a row's button, and return the dialog."""
+    click_button(table_rows(page, "Rooms").nth(index), "Set")
+    return page.get_by_role("dialog")
+
+
+def approve(page):
+    """Confirm the update of the first row, and any later ones if the dialog offers that."""
+    dialog = click_row(page)
+    expect(dialog).to_be_visible()
+    for checkbox in dialog.get_by_role("checkbox").all():
+        checkbox.check()
+    click_button(dialog, "Set")
+    expect(page.locator("#toast")).to_contain_text("done")
+
+
+def test_only_an_explicit_approval_covers_other_rows(page, show, broker):
+    show()
+    click_button(click_row(page), "Set")
+    expect(page.locator("#toast")).to_contain_text("done")
+    expect(click_row(page, 1)).to_contain_text("<urn:hall>")
+    page.get_by_label("Do not ask again").check()
+    click_button(page, "Cancel")
+    show("INSERT { GRAPH ?plan { ?room <urn:mode> ?mode . [] <urn:at> ?_range } } WHERE {}")
+    approve(page)
+    page.reload()
+    expect(page.locator(".selection-bar")).to_contain_text("Setpoints")
+    expect(page.locator(".selection-bar")).to_contain_text("Eco")
+    click_row(page, 1)
+    expect(page.locator("#toast")).to_contain_text("done")
+    assert select_values(broker, WRITTEN) == [["urn:g:setpoints", room, "eco"] for room in ("urn:attic", "urn:hall")]
+
+
+@pytest.mark.parametrize(
+    ("data_update", "changes", "shown_text"),
+    [
+        ("", {"variables": [PLAN, MODE | {"sparql": MODE["sparql"].replace("eco", "open")}]}, '"open"'),
+        ("DELETE WHERE { ?g <urn:plan> ?n } ; INSERT DATA { <urn:g:locks> <urn:plan> 'Setpoints' }", {}, "g:locks"),
+        ("DELETE WHERE { ?g <urn:plan> ?n } ; INSERT DATA { <urn:g:setpoints> <urn:plan> 'Test' }", {}, "g:setpoints"),
+        ("", {"link": {"var.plan": "<urn:g:locks>"}}, "g:locks"),
+        ("", {"link": {"range": "P7D"}}, "P7D"),
+        ("", {"options": {"hiddenColumns": "room"}}, "urn:attic"),
+    ],
+    ids=["variable's query", "variable's data", "choice's name", "link", "time range", "hidden column"],
+)
+def test_button_asks_again_after_a_change_outside_its_own_text(page, show, broker, *, data_update, changes, shown_text):
+    show()
+    approve(page)
+    if data_update:
+        post_update(broker, data_update)
+    show(**changes)
+    expect(click_row(page).locator("pre")).to_contain_text(shown_text)
+    assert select_values(broker, WRITTEN) == [["urn:g:setpoints", "urn:attic", "eco"]]
+
+
+@pytest.mark.parametrize(
+    "update",
+    [
+        "INSERT { GRAPH ?room { <urn:a> <urn:mode> 1 } } WHERE {}",
+        "INSERT { GRAPH ?g { <urn:a> <urn:mode> 1 } } WHERE { BIND(?room AS ?g) }",
+        "WITH ?room INSERT { <urn:a> <urn:mode> 1 } WHERE {}",
+        "INSERT { ?room <urn:mode> 1 } WHERE { FILTER('a'<'b>') } #' ?floor",
+    ],
+)
+def test_button_always_asks_if_a_row_could_redirect_it(page, show, update):
+    show(update)
+    approve(page)
+    expect(click_row(page, 1).locator("pre")).to_contain_text("<urn:hall>")
+
+
+def test_repeated_request_is_the_one_that_the_dialog_shows(page, show, broker):
+    show(variables=[PLAN, MODE | {"sparql": 'SELECT ?m { VALUES ?m { "eco" "open" } }'}])
+    page.route("**/update?*", lambda route: route.abort())
+    click_button(click_row(page), "Set")
+    expect(page.locator("#toast")).to_contain_text("did not confirm")
+    page.unroute_all()
+    page.get_by_label("mode", exact=True).select_option("open")
+    expect(click_row(page).locator("pre")).to_contain_text('"eco"')
+    click_button(page.get_by_role("dialog"), "Set")
+    expect(page.locator("#toast")).to_contain_text("done")
+    assert select_values(broker, WRITTEN) == [["urn:g:setpoints", "urn:attic", "eco"]]
+
+
+def test_dialog_shows_line_ends_and_invisible_characters(page, show, axe):
+    text = "a\u202eb\u200bc\u00a0d\u2028e\U000e0041"
+    show(f"INSERT {{ ?room <urn:note> '{text}', 'אב' }} WHERE {{}}\n# This never runs\r; DROP GRAPH <urn:g:locks>")
+    lines = click_row(page).locator("pre").inner_text().splitlines()
+    assert lines[1:] == ["# This never runs", "; DROP GRAPH <urn:g:locks>"]
+    expect(page.locator("dialog mark")).to_have_text(["U+202E", "U+200B", "U+00A0", "U+2028", "U+E0041"])
+    expect(page.locator("dialog pre > *").first).to_have_css("unicode-bidi", "bidi-override")
+    save_screenshots(page, "button-invisible-characters")
+    assert find_violations(page, axe) == []
+
+
+def test_long_update_runs_only_after_all_of_it_was_in_view(page, show, broker):
+    padding = "\n" * 100
+    hidden_operation = "; INSERT DATA { GRAPH <urn:g> { <urn:a> <urn:mode> 1 } }"
+    show(f"INSERT {{ ?room <urn:seen> 1 }} WHERE {{}} {padding}{hidden_operation}{padding}")
+    dialog = click_row(page)
+    click_button(dialog, "Set")  # jumps to the end
+    expect(dialog.locator("output.error")).to_be_visible()
+    assert select_values(broker, WRITTEN) == []
+    dialog.evaluate("""async dialog => {
+        for (let top = 0; top < dialog.scrollHeight; top += dialog.clientHeight / 2) {
+            dialog.scrollTop = top;
+            await new Promise(resolve => requestAnimationFrame(() => requestAnimationFrame(resolve)));
+        }
+    }""")
+    click_button(dialog, "Set")
+    expect(page.locator("#toast")).to_contain_text("done")
+
+
+@pytest.mark.parametrize("comment", ["\\u000A; DROP ALL", "x" * 50_000], ids=["escape", "length"])
+def test_update_that_cannot_be_checked_is_refused(page, show, comment):
+    show(f"{UPDATE} # {comment}")
+    expect(click_row(page)).to_have_count(0)
+    expect(page.locator("#toast")).to_contain_text("not run")
