@@ -13,7 +13,7 @@ import pyoxigraph
 from pyoxigraph import BlankNode, Literal, NamedNode
 
 from triplewire.broker.model import Row, Term
-from triplewire.broker.sparql.workarounds.evaluation import WORKAROUND_FUNCTIONS
+from triplewire.broker.sparql.workarounds.evaluation import add_workaround_functions
 
 RECORD_SOLUTION_FUNCTION_IRI = NamedNode("urn:x-triplewire:note")
 NEW_BLANK_NODE_FUNCTION_IRI = NamedNode("urn:x-triplewire:blank")
@@ -35,15 +35,13 @@ def execute_dry_run(store: pyoxigraph.Store, sparql: str, options: Mapping[str, 
         return _TRUE_LITERAL
 
     functions: dict[NamedNode, Callable[..., Any]] = {
-        **WORKAROUND_FUNCTIONS,
         RECORD_SOLUTION_FUNCTION_IRI: record,
         NEW_BLANK_NODE_FUNCTION_IRI: lambda *_: BlankNode(),
     }
     try:
         store.update(
             f"{sparql} ; CREATE GRAPH <{_ROLLBACK_TRIGGER_GRAPH_IRI}> ; CREATE GRAPH <{_ROLLBACK_TRIGGER_GRAPH_IRI}>",
-            custom_functions=functions,
-            **options,
+            **add_workaround_functions(sparql, {**options, "custom_functions": functions}),
         )
     except RuntimeError as error:
         if "read-write instances" in str(error):

@@ -24,9 +24,9 @@ from .shapes import SparqlTextShape, split_into_shape_and_constants
 from .subject_lookups import rewrite_to_look_up_subjects
 from .tree import BinaryOperationChain, Expression, FunctionCall, GroupGraphPattern, Select, Term, TreeNode, walk
 from .workarounds.blank_nodes import BlankNodeRewriter
-from .workarounds.casts import EXACT_CASTS, rewrite_cast
+from .workarounds.casts import may_name_cast, rewrite_cast
 from .workarounds.columns import SelectAliasInliner, expand_select_star, rewrite_renamed_group_keys
-from .workarounds.copies import CopyCounts
+from .workarounds.copies import OperandCopier
 from .workarounds.datasets import BasicGraphPatternRewriter
 from .workarounds.functions import rewrite_count, rewrite_empty_in_list, rewrite_group_concat
 from .workarounds.graphs import rename_shadowing_variables, rewrite_group_in_graph
@@ -78,8 +78,8 @@ def translate_query_for_oxigraph(sparql: str, defaults: Prologue, *, merges_grap
 
 def _translate(sparql: str, defaults: Prologue, merges_graphs: bool, *, is_update: bool) -> TranslatedQuery:
     shaped = split_into_shape_and_constants(sparql, defaults)
-    if shaped is not None and not EXACT_CASTS.isdisjoint(shaped[1]):  # their rewrite must see the function's IRI
-        shaped = shaped[0].keep_constants(shaped[1], EXACT_CASTS)
+    if shaped is not None and (casts := set(filter(may_name_cast, shaped[1]))):
+        shaped = shaped[0].keep_constants(shaped[1], casts)
     parts = None if shaped is None else _translate_query_shape(shaped[0], defaults, merges_graphs, is_update)
     if shaped is None or parts is None:
         parsed = parse_query(sparql, defaults)
@@ -128,9 +128,9 @@ def _apply_oxigraph_workarounds(parsed: ParsedSparql[Select], merges_graphs: boo
         if isinstance(node, FunctionCall) and node.name == "NOW":
             rewriter.replace_expression(node, _NOW_PLACEHOLDER)
     nodes = list(walk(parsed.syntax_tree, services=False))  # another endpoint evaluates those, and needs no workarounds
-    copies = CopyCounts()
-    columns = SelectAliasInliner(parsed, rewriter, copies)
-    sums = DateTimeSumRewriter(rewriter, copies)
+    copier = OperandCopier(rewriter)
+    columns = SelectAliasInliner(parsed, rewriter, copier)
+    sums = DateTimeSumRewriter(nodes, copier)
     blank_nodes = BlankNodeRewriter(parsed, rewriter)
     contexts = find_group_contexts(parsed.syntax_tree)
     patterns = BasicGraphPatternRewriter(parsed, rewriter, contexts)
@@ -141,15 +141,15 @@ def _apply_oxigraph_workarounds(parsed: ParsedSparql[Select], merges_graphs: boo
         rewrite_renamed_group_keys(node, rewriter)
     for node in nodes:
         if isinstance(node, Expression):
-            copies.inherit_from_operands(node)
+            copier.visit(node)
             columns.replace_alias_with_expression(node)
             sums.rewrite_if_time_sum(node)
-            rewrite_product(node, rewriter, copies)
-            rewrite_cast(node, rewriter, copies)
-            rewrite_replacement(node, rewriter, copies)
+            rewrite_product(node, copier)
+            rewrite_cast(node, copier)
+            rewrite_replacement(node, copier)
             blank_nodes.rewrite_call(node)
-            rewrite_count(node, rewriter, copies)
-            rewrite_group_concat(node, rewriter, copies)
+            rewrite_count(node, copier)
+            rewrite_group_concat(node, copier)
             rewrite_empty_in_list(node, rewriter)
         elif isinstance(node, GroupGraphPattern) and node.end_offset:  # else it only joins a trailing VALUES
             patterns.rewrite_group(node)

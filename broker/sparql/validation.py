@@ -38,6 +38,7 @@ from .tree import (
     variables_in_scope,
     walk,
 )
+from .workarounds.evaluation import run_translated_query
 
 # Among the things that Oxigraph "expected" are a few whole sentences, such as "Duplicated variable name in SELECT".
 _OXIGRAPH_ERROR_SENTENCE_PATTERN = re.compile(r"(?:expected |of |, )([A-Z\\][A-Za-z]*(?: [A-Za-z\\*()]+){2,})(?=, |$)")
@@ -81,7 +82,7 @@ def _check_syntax_in_oxigraph(query: str, base_iri: str | None) -> None:
     # of it.
     unknown = {pyoxigraph.Variable(uuid4().hex): pyoxigraph.Literal(0)}
     with suppress(RuntimeError, ValueError, OSError):
-        pyoxigraph.Store().query(query, base_iri=base_iri, substitutions=unknown)  # type: ignore[arg-type]
+        run_translated_query(pyoxigraph.Store(), query, {"base_iri": base_iri, "substitutions": unknown})
 
 
 def explain_oxigraph_syntax_error(

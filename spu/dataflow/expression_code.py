@@ -41,6 +41,8 @@ def create_store_function(call: Call, arguments: list[Expression], base_declarat
         if part.name in {"IN", "NOT IN"}:
             return f"({operands[0]} {part.name} ({', '.join(operands[1:])}))"
         if part.name in _INFIX_OPERATORS and len(operands) > 1:
+            if part.arguments[0] not in arguments and _continues_chain(part):
+                operands[0] = operands[0][1:-1]  # a chain is translated into a shorter text than its steps are
             return f"({f' {part.name} '.join(operands)})"
         return f"({part.name}({', '.join(operands)}))"
 
@@ -48,6 +50,16 @@ def create_store_function(call: Call, arguments: list[Expression], base_declarat
     is_cheap = all(is_cheap_function(part.name) for part in walk_expression(call) if isinstance(part, Call))
     uses_now = Call("NOW", ()) in arguments
     return get_store_function(text, len(arguments), None if is_cheap or uses_now else base_declaration)
+
+
+def _continues_chain(call: Call) -> bool:
+    """Check whether a call and its first operand are steps of one chain, such as `a / b * c`."""
+    first = call.arguments[0]
+    return (
+        isinstance(first, Call)
+        and len(first.arguments) > 1
+        and any({call.name, first.name} <= operators for operators in ({"+", "-"}, {"*", "/"}))
+    )
 
 
 @dataclass(slots=True)

@@ -14,10 +14,14 @@
 | `sorting`         | Aborts when it sorts values that cannot be compared.                                         |
 | `time_arithmetic` | Swaps the operands of `+`, and then cannot add a time to a duration.                         |
 
-`translation` applies most of them to each query and WHERE clause, with the help of `copies` and `patterns`, and
-`evaluation` runs the result. One more workaround is outside this package, because the parser applies it: `sparql.trig`,
-for the annotations that Oxigraph's TriG reader gets wrong.
+`translation` applies most of them to each query and WHERE clause, with the help of `patterns`, and `evaluation` runs
+the result. One more workaround is outside this package, because the parser applies it: `sparql.trig`, for the
+annotations that Oxigraph's TriG reader gets wrong.
+
+A workaround applies however the query is spelled, and whatever its size. One that needs an operand twice gives a
+template to `copies`, which never declines. One that cannot handle a query raises an error, as `columns` does.
 
 `tests/broker/sparql/workarounds/test_oxigraph.py` has a test for each fault, which fails once Oxigraph no longer has
-it. The faults that remain are in `docs/reference/sparql.md`.
+it, and which is repeated with operands that cannot be copied. The faults that remain are in
+`docs/reference/sparql.md`.
 """

@@ -6,23 +6,47 @@ fewest digits that identify it, and without an exponent. So a number is cast by 
     xsd:integer(?x)      xsd:integer(COALESCE(xsd:decimal(STR(+?x)), ?x))
 
 The `+` fails for anything but a number, and the inner cast fails for a text with more than 18 decimals. Oxigraph's own
-cast handles both.
+cast handles both. An operand that cannot be copied but is certain to be a number, as in `xsd:integer(RAND() * 6)`, is
+cut at its decimal point instead, which is faster than a register.
 """
 
 from __future__ import annotations
 
+import re
+
 from triplewire.broker.namespaces import XSD
-from triplewire.broker.sparql.parser import SparqlTextRewriter
-from triplewire.broker.sparql.tree import Expression, FunctionCall
+from triplewire.broker.sparql.tree import BinaryOperationChain, Expression, FunctionCall
 
-from .copies import CopyCounts
+from .copies import OperandCopier
+from .products import is_product
 
-EXACT_CASTS = frozenset({f"<{XSD}integer>", f"<{XSD}decimal>"})
+_INTEGER_CAST = f"<{XSD}integer>"
+_EXACT_CASTS = frozenset({_INTEGER_CAST, f"<{XSD}decimal>"})
+_EXACT_NUMBER_TEMPLATE = f"COALESCE( <{XSD}decimal> ( STR( + ( {{0}} ) ) ) , {{0}} )"
+_TRUNCATION_TEMPLATE = f'{_INTEGER_CAST} ( STRBEFORE( CONCAT( STR( {{0}} ) , "." ) , "." ) )'
+_NUMERIC_FUNCTIONS = frozenset({"RAND", "ABS", "CEIL", "FLOOR", "ROUND"})
+_ASCII_ESCAPE_PATTERN = re.compile(r"\\(?:u00|U000000)([0-7][0-9A-Fa-f])")
 
 
-def rewrite_cast(expression: Expression, rewriter: SparqlTextRewriter, copies: CopyCounts) -> None:
+def may_name_cast(constant: str) -> bool:
+    """Check whether a constant, as the client wrote it, may be the IRI of a cast that `rewrite_cast` must see."""
+    return constant.endswith(("#integer>", "#decimal>")) or ("\\" in constant and constant[0] == "<")
+
+
+def rewrite_cast(expression: Expression, copier: OperandCopier) -> None:
     """If an expression casts to an integer or a decimal, make it exact for doubles and floats."""
     match expression:
-        case FunctionCall(name, [argument]) if name in EXACT_CASTS and copies.try_double(expression):
-            value = rewriter.text_of(argument)
-            rewriter.replace_expression(argument, f"COALESCE( <{XSD}decimal> ( STR( + ( {value} ) ) ) , {value} )")
+        case FunctionCall(name, [argument]) if (cast := _unescape(name)) in _EXACT_CASTS:
+            truncation = _TRUNCATION_TEMPLATE if cast == _INTEGER_CAST and _is_number(argument) else ""
+            copier.rewrite(expression, f"{cast} ( {_EXACT_NUMBER_TEMPLATE} )", [argument], without_copies=truncation)
+
+
+def _is_number(expression: Expression) -> bool:
+    """Check whether an expression is certain to give a number or an error."""
+    if isinstance(expression, BinaryOperationChain) and expression.operators[0] in "+-":
+        return any(map(_is_number, expression.operands))
+    return is_product(expression) or (isinstance(expression, FunctionCall) and expression.name in _NUMERIC_FUNCTIONS)
+
+
+def _unescape(iri: str) -> str:
+    return _ASCII_ESCAPE_PATTERN.sub(lambda match: chr(int(match[1], 16)), iri)

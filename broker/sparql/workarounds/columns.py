@@ -17,9 +17,10 @@ from triplewire.broker.sparql.tree import (
     walk,
 )
 
-from .copies import CopyCounts
+from .copies import OperandCopier
 
-# Columns that each use the one before twice would double in length each time.
+# Columns that each use the one before twice would double in length each time. What other workarounds add to a column
+# does not count, so that they cannot get a query refused.
 _MAX_INLINED_EXPRESSION_CHARS = 20_000
 
 
@@ -61,8 +62,9 @@ class SelectAliasInliner:
     is complete before it is copied.
     """
 
-    def __init__(self, parsed: ParsedSparql[Select], rewriter: SparqlTextRewriter, copies: CopyCounts) -> None:
-        self._copies = copies
+    def __init__(self, parsed: ParsedSparql[Select], rewriter: SparqlTextRewriter, copier: OperandCopier) -> None:
+        self._copier = copier
+        self._lengths_by_definition: dict[Expression, int] = {}
         self._query_text = parsed.text
         self._rewriter = rewriter
         # For a variable or a BOUND: the column's name and its definition.
@@ -74,6 +76,13 @@ class SelectAliasInliner:
                     if item.expression is not None:
                         self._find_alias_uses(item.expression, earlier)
                         earlier[item.variable] = item.expression
+                        self._lengths_by_definition[item.expression] = self._measure_inlined(item.expression)
+
+    def _measure_inlined(self, definition: Expression) -> int:
+        """Return the length of a column before its rewrites, together with the earlier columns that it uses."""
+        uses = filter(None, map(self._definitions_by_alias_use.get, definition.subexpressions()))
+        inlined_chars = sum(self._lengths_by_definition[earlier] - len(name) for name, earlier in uses)
+        return len(self._rewriter.text_of(definition)) + inlined_chars
 
     def _find_alias_uses(self, expression: Expression, earlier: dict[str, Expression]) -> None:
         match expression:
@@ -94,19 +103,18 @@ class SelectAliasInliner:
         if expression not in self._definitions_by_alias_use:
             return
         name, definition = self._definitions_by_alias_use[expression]
-        text = f"( {self._rewriter.text_between(definition.start_offset, definition.end_offset)} )"
         if (
             definition.called_function_names & VOLATILE_FUNCTIONS
             or definition.exists_patterns
-            or len(text) > _MAX_INLINED_EXPRESSION_CHARS
+            or self._lengths_by_definition[definition] > _MAX_INLINED_EXPRESSION_CHARS
         ):
             reason = (
                 f"this column cannot use ?{name} in a query with aggregates; compute ?{name} in a subquery: "
                 f"SELECT … {{ {{ SELECT (… AS ?{name}) WHERE {{ … }} GROUP BY … }} }}"
             )
             raise syntax_error(self._query_text, expression.start_offset, reason)
+        text = self._copier.repeat_column(definition, expression)
         if isinstance(expression, FunctionCall):
             # False exactly if evaluating it fails.
             text = f"COALESCE( IF( ISIRI{text} , true , true ) , false )"
         self._rewriter.replace(expression.start_offset, expression.end_offset, text)
-        self._copies[expression] = self._copies[definition]

@@ -19,6 +19,7 @@ from triplewire.broker.sparql.tree import (
     VOLATILE_FUNCTIONS,
     Bind,
     Filter,
+    FunctionCall,
     GroupGraphPattern,
     Lateral,
     NamedGraphPattern,
@@ -140,9 +141,13 @@ def _has_distinct_solutions(group: GroupGraphPattern) -> bool:
     """Check that a group's own elements neither repeat a solution, nor make the copies of a solution differ."""
     return not any(
         isinstance(element, Values | SubSelect | Service)
-        or (isinstance(element, Bind | Filter) and element.expression.called_function_names & VOLATILE_FUNCTIONS)
+        or (isinstance(element, Bind | Filter) and _calls_volatile_function(element))
         for element in group.elements
     )
+
+
+def _calls_volatile_function(root: TreeNode) -> bool:
+    return any(isinstance(node, FunctionCall) and node.name in VOLATILE_FUNCTIONS for node in walk(root))
 
 
 def _reuses_blank_node_label(query: Select) -> bool:

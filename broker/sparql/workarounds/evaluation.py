@@ -7,19 +7,33 @@ from typing import Any
 
 from pyoxigraph import NamedNode, QueryBoolean, QuerySolutions, QueryTriples, Store
 
+from .functions import COUNT_DISTINCT_AGGREGATE, DistinctCounter
 from .products import PRODUCT_FUNCTION, compute_product
+from .registers import STORE_FUNCTION, create_register_functions
 from .replacements import REPLACEMENT_FUNCTION, convert_replacement
+from .time_arithmetic import TIME_SUM_FUNCTION, compute_time_sum
 
 WORKAROUND_FUNCTIONS: dict[NamedNode, Callable[..., Any]] = {
     PRODUCT_FUNCTION: compute_product,
     REPLACEMENT_FUNCTION: convert_replacement,
+    TIME_SUM_FUNCTION: compute_time_sum,
 }
+_COMMON_IRI_PREFIX = "<urn:x-triplewire:"
+
+
+def add_workaround_functions(text: str, options: Mapping[str, Any] | None = None) -> dict[str, Any]:
+    """Return the options of `Store.query` or `Store.update` with the functions for one evaluation of a translation."""
+    options = dict(options or {})
+    if _COMMON_IRI_PREFIX in text:
+        registers = create_register_functions() if STORE_FUNCTION.value in text else {}
+        options["custom_functions"] = WORKAROUND_FUNCTIONS | registers | options.get("custom_functions", {})
+        if COUNT_DISTINCT_AGGREGATE.value in text:
+            options["custom_aggregate_functions"] = {COUNT_DISTINCT_AGGREGATE: DistinctCounter}
+    return options
 
 
 def run_translated_query(
     store: Store, text: str, options: Mapping[str, Any] | None = None
 ) -> QuerySolutions | QueryBoolean | QueryTriples:
     """Evaluate a translated query. `options` and the errors are those of `Store.query`."""
-    options = dict(options or {})
-    options["custom_functions"] = WORKAROUND_FUNCTIONS | options.get("custom_functions", {})
-    return store.query(text, **options)
+    return store.query(text, **add_workaround_functions(text, options))

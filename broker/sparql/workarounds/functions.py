@@ -2,12 +2,18 @@
 
 from __future__ import annotations
 
+from pyoxigraph import Literal, NamedNode
+
 from triplewire.broker.sparql.parser import SparqlTextRewriter
 from triplewire.broker.sparql.tree import Expression, FunctionCall, Variable
 
-from .copies import CopyCounts
+from .copies import OperandCopier
 
-_FAILURE = "<urn:x-triplewire:failure>"
+COUNT_DISTINCT_AGGREGATE = NamedNode("urn:x-triplewire:count-distinct")
+
+_FAILURE = NamedNode("urn:x-triplewire:failure")
+_COUNT_TEMPLATE = "COUNT( IF( ISIRI( {0} ) , 1 , 1 ) )"
+_VALUE_OR_FAILURE_TEMPLATE = f"COALESCE( {{0}} , {_FAILURE} )"
 
 
 def rewrite_empty_in_list(expression: Expression, rewriter: SparqlTextRewriter) -> None:
@@ -22,34 +28,50 @@ def rewrite_empty_in_list(expression: Expression, rewriter: SparqlTextRewriter) 
             rewriter.replace_expression(expression, f"{constant} {rewriter.text_of(operand)}")
 
 
-def rewrite_count(expression: Expression, rewriter: SparqlTextRewriter, copies: CopyCounts) -> None:
+def rewrite_count(expression: Expression, copier: OperandCopier) -> None:
     """Make COUNT skip the solutions for which its expression fails (SPARQL 1.1 Query, 18.5.1.2).
 
     Oxigraph gives no count at all then, unless the expression only chooses among variables and constants.
     """
     match expression:
         case FunctionCall("COUNT", [argument], distinct) if not isinstance(argument, Variable):
-            value = rewriter.text_of(argument)
-            count = f"COUNT( IF( ISIRI( {value} ) , 1 , 1 ) )"
             if not distinct:
-                rewriter.replace_expression(expression, count)
-            elif copies.try_double(expression) or not argument.exists_patterns:  # only EXISTS can nest aggregates
-                # All failures count as one further value, which is then subtracted.
-                with_failures = f"COUNT( DISTINCT COALESCE( {value} , {_FAILURE} ) )"
-                rewriter.replace_expression(expression, f"{with_failures} - IF( COUNT( * ) > {count} , 1 , 0 )")
+                copier.rewrite(expression, _COUNT_TEMPLATE, [argument])
+                return
+            # All failures count as one further value, which is then subtracted.
+            copier.rewrite(
+                expression,
+                f"COUNT( DISTINCT {_VALUE_OR_FAILURE_TEMPLATE} ) - IF( COUNT( * ) > {_COUNT_TEMPLATE} , 1 , 0 )",
+                [argument],
+                without_copies=f"{COUNT_DISTINCT_AGGREGATE} ( {_VALUE_OR_FAILURE_TEMPLATE} )",
+            )
 
 
-def rewrite_group_concat(expression: Expression, rewriter: SparqlTextRewriter, copies: CopyCounts) -> None:
+class DistinctCounter:
+    """The state of `COUNT_DISTINCT_AGGREGATE` for one group. Oxigraph calls the methods."""
+
+    def __init__(self) -> None:
+        self._values: set[object] = set()
+
+    def accumulate(self, value: object) -> None:
+        """Add the value of a solution."""
+        self._values.add(value)
+
+    def finish(self) -> Literal:
+        """Return the number of distinct values, without the failures."""
+        return Literal(len(self._values) - (_FAILURE in self._values))
+
+
+def rewrite_group_concat(expression: Expression, copier: OperandCopier) -> None:
     """Make GROUP_CONCAT join the texts of its values into a string without a language (SPARQL 1.1 Query, 18.5.1.7).
 
     Oxigraph keeps a language tag that all values share, and gives an error for IRIs and numbers.
     """
     match expression:
         case FunctionCall("GROUP_CONCAT", [argument], distinct):
-            value = rewriter.text_of(argument)
-            if distinct and copies.try_double(expression):
+            if distinct:
                 # CONCAT keeps the language, in which alone two values may differ.
-                rewriter.replace_expression(argument, f"COALESCE( CONCAT( {value} ) , STR( {value} ) )")
-                rewriter.replace_expression(expression, f"STR( {rewriter.text_of(expression)} )")
+                copier.rewrite(argument, "COALESCE( CONCAT( {0} ) , STR( {0} ) )", [argument])
+                copier.rewrite(expression, "STR( {0} )", [expression])
             else:
-                rewriter.replace_expression(argument, f"STR( {value} )")
+                copier.rewrite(argument, "STR( {0} )", [argument])

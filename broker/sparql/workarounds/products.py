@@ -6,7 +6,7 @@ truncated result instead. So a Python function computes what Oxigraph cannot:
 
     ?a * ?b / ?c         COALESCE(?a * ?b / ?c, <urn:x-triplewire:product>("*/", ?a, ?b, ?c))
 
-The function is only called for the rows that need it. Where the operands must not be repeated (see `copies`), it stands
+The function is only called for the rows that need it. Where the operands cannot be copied (see `copies`), it stands
 alone. It therefore handles all numeric types, and gives Oxigraph's own result wherever Oxigraph has one. That is why a
 quotient is truncated, while a product is rounded.
 """
@@ -18,15 +18,14 @@ import re
 import struct
 from decimal import MAX_EMAX, MIN_EMIN, ROUND_DOWN, ROUND_HALF_EVEN, Context, Decimal
 from enum import IntEnum
-from typing import NamedTuple
+from typing import NamedTuple, TypeGuard
 
 from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.namespaces import XSD
-from triplewire.broker.sparql.parser import SparqlTextRewriter
-from triplewire.broker.sparql.tree import BinaryOperationChain, Expression, FunctionCall
+from triplewire.broker.sparql.tree import BinaryOperationChain, Expression, FunctionCall, TreeNode
 
-from .copies import CopyCounts
+from .copies import OperandCopier
 
 PRODUCT_FUNCTION = NamedNode("urn:x-triplewire:product")
 
@@ -64,17 +63,23 @@ _LEXICAL_PATTERNS = {
 }
 
 
-def rewrite_product(expression: Expression, rewriter: SparqlTextRewriter, copies: CopyCounts) -> None:
+def is_product(node: TreeNode) -> TypeGuard[BinaryOperationChain]:
+    """Check whether a node is a chain of `*` and `/`."""
+    return isinstance(node, BinaryOperationChain) and node.operators[0] in "*/"
+
+
+def rewrite_product(expression: Expression, copier: OperandCopier) -> None:
     """If an expression is a chain of `*` and `/`, let `PRODUCT_FUNCTION` compute it where Oxigraph fails."""
-    if not isinstance(expression, BinaryOperationChain) or expression.operators[0] not in "*/":
+    if not is_product(expression):
         return
-    if any(isinstance(operand, FunctionCall) and operand.name == "RAND" for operand in expression.operands[:2]):
-        return  # each step gives a double
-    operands = " , ".join(map(rewriter.text_of, expression.operands))
-    text = f'{PRODUCT_FUNCTION} ( "{"".join(expression.operators)}" , {operands} )'
-    if copies.try_double(expression):
-        text = f"COALESCE( {rewriter.text_of(expression)} , {text} )"
-    rewriter.replace_expression(expression, text)
+    # RAND() may be called again, because its value does not decide whether Oxigraph fails on a product of doubles.
+    fields = [
+        "RAND( )" if isinstance(operand, FunctionCall) and operand.name == "RAND" else f"{{{index}}}"
+        for index, operand in enumerate(expression.operands)
+    ]
+    steps = " ".join(f"{operator} {field}" for operator, field in zip(expression.operators, fields[1:], strict=True))
+    call = f'{PRODUCT_FUNCTION} ( "{"".join(expression.operators)}" , {" , ".join(fields)} )'
+    copier.rewrite(expression, f"COALESCE( {fields[0]} {steps} , {call} )", expression.operands, without_copies=call)
 
 
 def compute_product(operators: Literal, *operands: object) -> Literal | None:

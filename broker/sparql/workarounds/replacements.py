@@ -11,36 +11,31 @@ import re
 
 from pyoxigraph import Literal, NamedNode
 
-from triplewire.broker.sparql.parser import SparqlTextRewriter
 from triplewire.broker.sparql.tree import Expression, FunctionCall
 
-from .copies import MAX_COPIES, CopyCounts
+from .copies import OperandCopier
 
 REPLACEMENT_FUNCTION = NamedNode("urn:x-triplewire:replacement")
 
-_COPIES_OF_REPLACEMENT = 4
 _SPECIAL_SEQUENCE_PATTERN = re.compile(r"\\([\\$])|\$([0-9]*)")
 # An escaped character, a character class, or the start of a capturing group.
 _GROUP_START_PATTERN = re.compile(r"\\.|\[(?>\\.|[^\]\\])*+\]?|(\((?!\?))", re.DOTALL)
 
 
-def rewrite_replacement(expression: Expression, rewriter: SparqlTextRewriter, copies: CopyCounts) -> None:
+def rewrite_replacement(expression: Expression, copier: OperandCopier) -> None:
     """If an expression calls REPLACE, let `REPLACEMENT_FUNCTION` convert its replacement string."""
     match expression:
-        case FunctionCall("REPLACE", [_, pattern, replacement, *flags]):
-            arguments = [replacement, pattern, *flags]
-            count = _COPIES_OF_REPLACEMENT * max(copies[argument] for argument in arguments)
-            if count <= MAX_COPIES:
-                text = rewriter.text_of(replacement)
-                converted = f"{REPLACEMENT_FUNCTION} ( {' , '.join(map(rewriter.text_of, arguments))} )"
-                condition = f'CONTAINS( {text} , "$" ) || CONTAINS( {text} , "\\\\" )'
-                rewriter.replace_expression(replacement, f"IF( {condition} , {converted} , {text} )")
-                copies[expression] = max(copies[expression], count)
+        case FunctionCall("REPLACE", [_, _, _, *flags] as arguments):
+            # Oxigraph parses the arguments of a call without flags twice, which is exponential for nested calls.
+            flags_field = "{3}" if flags else '""'
+            converted = f"{REPLACEMENT_FUNCTION} ( {{2}} , {{1}} , {flags_field} )"
+            replacement = f'IF( CONTAINS( {{2}} , "$" ) || CONTAINS( {{2}} , "\\\\" ) , {converted} , {{2}} )'
+            copier.rewrite(expression, f"REPLACE( {{0}} , {{1}} , {replacement} , {flags_field} )", arguments)
 
 
-def convert_replacement(replacement: Literal, pattern: Literal, flags: Literal | None = None) -> Literal:
+def convert_replacement(replacement: Literal, pattern: Literal, flags: Literal) -> Literal:
     """Convert a replacement string from XPath's syntax to Rust's. A stray `$` or backslash stands for itself."""
-    if flags is not None and "q" in flags.value:
+    if "q" in flags.value:
         return Literal(replacement.value.replace("$", "$$"))
     group_count = _GROUP_START_PATTERN.findall(pattern.value).count("(")
 

@@ -9,28 +9,36 @@ Subtraction keeps its order, so a sum that may involve a time is written without
     duration + time      time - -(duration)
     ?a + ?b              IF(isNumeric(?a), ?a + ?b, COALESCE(?a - -(?b), ?b - -(?a)))
 
-The last form repeats its operands, which would grow exponentially in a long sum. So repetition stops at
-`MAX_COPIES`, and the rest of the sum assumes that the time comes first. Only a sum that has more than three
-stored durations before its time is affected; it has no value.
+The last form repeats its operands, which would grow exponentially in a long sum. So a sum with many such steps is first
+tried with the time in front. If that fails, a Python function has Oxigraph compute the steps one by one.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Sequence
 from enum import Enum, auto
-from typing import NamedTuple
+from typing import Any, TypeGuard, cast
+
+from pyoxigraph import Literal, NamedNode, Store
 
 from triplewire.broker.namespaces import XSD
-from triplewire.broker.sparql.parser import SparqlTextRewriter
 from triplewire.broker.sparql.tree import (
     BinaryOperationChain,
     Expression,
     FunctionCall,
     Term,
+    TreeNode,
     UnaryOperation,
     Variable,
 )
 
-from .copies import MAX_COPIES, CopyCounts
+from .copies import OperandCopier
+from .products import is_product
+
+TIME_SUM_FUNCTION = NamedNode("urn:x-triplewire:time-sum")
+
+# Each addition whose time may be on either side doubles the text.
+_MAX_INLINE_AMBIGUOUS_ADDITIONS = 3
 
 
 class _StaticType(Enum):
@@ -53,57 +61,31 @@ _TYPE_BY_FUNCTION_OR_DATATYPE = {
 _TYPE_PRESERVING_FUNCTIONS = frozenset({"IF", "COALESCE", "MIN", "MAX", "SAMPLE", "SUM", "AVG"})
 
 
-class _Operand(NamedTuple):
-    sparql_text: str
-    static_type: _StaticType
-    duplication_count: float  # see `CopyCounts`
-
-
 class DateTimeSumRewriter:
     """A rewriter of sums of times and durations as subtractions, whose operands Oxigraph does not reorder.
 
-    Call `rewrite_if_time_sum` for each expression, operands first, as `tree.walk` yields them.
+    Call `rewrite_if_time_sum` for each expression among `nodes`, operands first, as `tree.walk` yields them.
     """
 
-    def __init__(self, rewriter: SparqlTextRewriter, copies: CopyCounts) -> None:
-        self._rewriter = rewriter
+    def __init__(self, nodes: Iterable[TreeNode], copier: OperandCopier) -> None:
+        self._copier = copier
         self._static_types_by_expression: dict[Expression, _StaticType] = {}
-        self._copies = copies
+        self._skipped: set[Expression] = set()
+        for node in nodes:
+            if _is_sum(node):
+                self._skipped.add(node.operands[0])  # `(a + b) + c` is rewritten as a whole
+            elif is_product(node):
+                self._skipped.update(node.operands)  # a time would be an error there anyway
 
     def rewrite_if_time_sum(self, expression: Expression) -> None:
         """If an expression may add a duration to a time, rewrite it as a subtraction, which Oxigraph cannot reorder."""
-        self._static_types_by_expression[expression] = self._infer_type(expression)
-        if (
-            isinstance(expression, BinaryOperationChain)
-            and "+" in expression.operators
-            and self._static_types_by_expression[expression] is not _StaticType.OTHER
-        ):
-            self._rewrite_sum_as_subtraction(expression)
-
-    def _rewrite_sum_as_subtraction(self, sum_: BinaryOperationChain) -> None:
-        operands = [
-            _Operand(
-                self._rewriter.text_of(operand),
-                self._static_types_by_expression[operand],
-                self._copies[operand],
-            )
-            for operand in sum_.operands
-        ]
-        result = operands[0]
-        for operator, operand in zip(sum_.operators, operands[1:], strict=True):
-            result = (
-                _build_order_independent_addition(result, operand)
-                if operator == "+"
-                else _build_subtraction(result, operand)
-            )
-        text, copies = result.sparql_text, result.duplication_count
-        if self._copies[sum_] < MAX_COPIES and all(operand.static_type is _StaticType.UNKNOWN for operand in operands):
-            # Numbers keep their own sum: negation differs for the smallest integer and for zero.
-            original = self._rewriter.text_of(sum_)
-            text = f"IF( ISNUMERIC( {operands[0].sparql_text} ) , {original} , {text} )"
-            copies += 2 * self._copies[sum_]
-        self._rewriter.replace_expression(sum_, text)
-        self._copies[sum_] = copies
+        static_type = self._static_types_by_expression[expression] = self._infer_type(expression)
+        if not _is_sum(expression) or static_type is _StaticType.OTHER or expression in self._skipped:
+            return
+        operators, operands = _flatten_sum(expression)
+        if "+" in operators:
+            types = [self._static_types_by_expression[operand] for operand in operands]
+            self._copier.rewrite(expression, _build_sum_template(operators, types), operands)
 
     def _infer_type(self, expression: Expression) -> _StaticType:
         types = [self._static_types_by_expression[child] for child in expression.children]
@@ -111,9 +93,7 @@ class DateTimeSumRewriter:
             case Variable():
                 return _StaticType.UNKNOWN
             case Term(constant):
-                return _TYPE_BY_FUNCTION_OR_DATATYPE.get(
-                    constant.language_or_datatype_suffix.removeprefix("^^"), _StaticType.OTHER
-                )
+                return _look_up_type(constant.language_or_datatype_suffix.removeprefix("^^"))
             case UnaryOperation("+" | "-"):
                 return types[0]
             case BinaryOperationChain(operators) if operators[0] in {"+", "-"}:
@@ -125,12 +105,13 @@ class DateTimeSumRewriter:
                 choices = set(types[1:] if name == "IF" else types)
                 return choices.pop() if len(choices) == 1 else _StaticType.UNKNOWN
             case FunctionCall(name):
-                return (
-                    _StaticType.UNKNOWN
-                    if expression.is_extension_function
-                    else _TYPE_BY_FUNCTION_OR_DATATYPE.get(name, _StaticType.OTHER)
-                )
+                return _StaticType.UNKNOWN if expression.is_extension_function else _look_up_type(name)
         return _StaticType.OTHER
+
+
+def _look_up_type(name: str) -> _StaticType:
+    has_escape = "\\" in name
+    return _StaticType.UNKNOWN if has_escape else _TYPE_BY_FUNCTION_OR_DATATYPE.get(name, _StaticType.OTHER)
 
 
 def _result_type(left: _StaticType, operator: str, right: _StaticType) -> _StaticType:
@@ -143,23 +124,75 @@ def _result_type(left: _StaticType, operator: str, right: _StaticType) -> _Stati
     return left if right is _StaticType.DURATION else _StaticType.UNKNOWN
 
 
-def _build_subtraction(left: _Operand, right: _Operand) -> _Operand:
-    return _Operand(
-        f"{left.sparql_text} - {right.sparql_text}",
-        _result_type(left.static_type, "-", right.static_type),
-        max(left.duplication_count, right.duplication_count),
-    )
+def _is_sum(node: TreeNode) -> TypeGuard[BinaryOperationChain]:
+    return isinstance(node, BinaryOperationChain) and node.operators[0] in "+-"
 
 
-def _build_order_independent_addition(left: _Operand, right: _Operand) -> _Operand:
-    result_type = _result_type(left.static_type, "+", right.static_type)
-    copies = max(left.duplication_count, right.duplication_count)
-    time_first = f"{left.sparql_text} - -( {right.sparql_text} )"
-    time_second = f"{right.sparql_text} - -( {left.sparql_text} )"
-    if left.static_type is _StaticType.TIME or right.static_type is _StaticType.DURATION:
-        return _Operand(time_first, result_type, copies)
-    if right.static_type is _StaticType.TIME or left.static_type is _StaticType.DURATION:
-        return _Operand(time_second, result_type, copies)
-    if 2 * copies > MAX_COPIES:
-        return _Operand(time_first, result_type, copies)
-    return _Operand(f"COALESCE( {time_first} , {time_second} )", result_type, 2 * copies)
+def _flatten_sum(sum_: Expression) -> tuple[str, list[Expression]]:
+    """Return the operators and the operands of a sum, in which `(a + b) + c` counts as `a + b + c`."""
+    operators = ""
+    operands: list[Expression] = []
+    while _is_sum(sum_):
+        operators = "".join(sum_.operators) + operators
+        operands[:0] = sum_.operands[1:]
+        sum_ = sum_.operands[0]
+    return operators, [sum_, *operands]
+
+
+def _build_sum_template(operators: str, types: Sequence[_StaticType]) -> str:
+    """Return the template of a sum whose operands may be times and durations."""
+    fields = [f"{{{index}}}" for index in range(len(types))]
+    steps = list(zip(operators, fields[1:], types[1:], strict=True))
+    template = _format_as_subtractions(fields[0], types[0], steps)
+    if template is None:
+        time_first = " ".join(_format_subtraction(operator, field) for operator, field, _ in steps)
+        template = (
+            f'COALESCE( {fields[0]} {time_first} , {TIME_SUM_FUNCTION} ( "{operators}" , {" , ".join(fields)} ) )'
+        )
+    if all(static_type is _StaticType.UNKNOWN for static_type in types):
+        # Numbers keep their own sum: negation differs for the smallest integer and for zero.
+        original = " ".join(f"{operator} {field}" for operator, field, _ in steps)
+        template = f"IF( ISNUMERIC( {fields[0]} ) , {fields[0]} {original} , {template} )"
+    return template
+
+
+def _format_as_subtractions(
+    text: str, static_type: _StaticType, steps: Iterable[tuple[str, str, _StaticType]]
+) -> str | None:
+    """Write a sum without `+`, given its first operand and its further steps. Return None if it gets too long."""
+    ambiguous_additions = 0
+    for operator, operand, operand_type in steps:
+        time_first = f"{text} {_format_subtraction(operator, operand)}"
+        time_second = f"{operand} {_format_subtraction(operator, text)}"
+        if operator == "-" or static_type is _StaticType.TIME or operand_type is _StaticType.DURATION:
+            text = time_first
+        elif operand_type is _StaticType.TIME or static_type is _StaticType.DURATION:
+            text = time_second
+        elif (ambiguous_additions := ambiguous_additions + 1) <= _MAX_INLINE_AMBIGUOUS_ADDITIONS:
+            text = f"COALESCE( {time_first} , {time_second} )"
+        else:
+            return None
+        static_type = _result_type(static_type, operator, operand_type)
+    return text
+
+
+def _format_subtraction(operator: str, operand: str) -> str:
+    return f"- -( {operand} )" if operator == "+" else f"- {operand}"
+
+
+def compute_time_sum(operators: Literal, *operands: object) -> Literal | None:
+    """Add and subtract times and durations from left to right. `operators` has a `+` or a `-` for each step.
+
+    Return None, which is an error in SPARQL, if an operand has another type or a step has no value.
+    """
+    if not all(isinstance(term, Literal) and str(term.datatype) in _TYPE_BY_FUNCTION_OR_DATATYPE for term in operands):
+        return None
+    result: Any = operands[0]
+    for operator, operand in zip(operators.value, operands[1:], strict=True):
+        step = _format_as_subtractions(
+            str(result), _StaticType.UNKNOWN, [(operator, str(operand), _StaticType.UNKNOWN)]
+        )
+        solutions: Any = Store().query(f"SELECT ( {step} AS ?result ) {{ }}")
+        if (result := next(solutions)[0]) is None:
+            return None
+    return cast(Literal, result)

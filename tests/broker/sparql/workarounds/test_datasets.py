@@ -132,3 +132,10 @@ def test_subscriptions_agree_with_queries(updates):
         assert core.take(Query(f"{PROLOGUE} SELECT ?s ?o FROM :g FROM :h {{ {pattern} }}"))
     for keyword, graph, data in updates:
         assert core.take(Update(f"{PROLOGUE} {keyword} DATA {{ GRAPH :{graph} {{ {data} }} }}"))
+
+
+def test_triple_in_several_graphs_has_one_chance_to_pass_a_random_filter_inside_exists():
+    graphs, numbers = [f":g{number}" for number in range(6)], ", ".join(map(str, range(300)))
+    store = filled(" ".join(f"GRAPH {graph} {{ :a :n {numbers} }}" for graph in graphs))
+    query = f"SELECT ?n FROM {' FROM '.join(graphs)} {{ :a :n ?n FILTER EXISTS {{ FILTER(RAND() < 0.5 + 0 * ?n) }} }}"
+    assert 75 < len(ask(store, query)) < 225

@@ -22,6 +22,11 @@ def test_group_concat_gives_a_plain_string(argument, values, text):
     assert ask(embedded(), query) == [f"{text} "]
 
 
+def test_group_concat_tells_languages_apart_in_an_operand_that_cannot_be_copied():
+    query = "SELECT (GROUP_CONCAT(DISTINCT IF(RAND() < 2, ?v, 1)) AS ?text) { VALUES ?v { 'a'@en 'a'@de 'a'@de } }"
+    assert ask(embedded(), query) == ["a a"]
+
+
 @pytest.mark.parametrize(
     ("argument", "values", "count"),
     [
@@ -31,6 +36,9 @@ def test_group_concat_gives_a_plain_string(argument, values, text):
         ("DISTINCT ?v + 1", "1 1 2 'n/a' UNDEF", "2"),
         ("DISTINCT ?v + 1", "1 1 2", "2"),
         ("DISTINCT ?v + 1", "", "0"),
+        ("DISTINCT ?v + 0 * RAND()", "1 1 2 'n/a' UNDEF", "2"),
+        ("DISTINCT ?v + 0 * RAND()", "", "0"),
+        ("DISTINCT IF(RAND() < 0.5, 1, 1 / 0)", "1 " * 100, "1"),
     ],
 )
 def test_count_skips_the_solutions_for_which_its_expression_fails(argument, values, count):

@@ -10,11 +10,15 @@ from itertools import permutations
 
 import pytest
 from pyoxigraph import RdfFormat, parse
+from support.deep_expressions import UNCOPYABLE
 from support.stores import EX, PROLOGUE, ask, embedded
 
 from triplewire.broker.model import Update
 from triplewire.broker.namespaces import STANDARD_PREFIXES
 from triplewire.broker.sparql import workarounds
+from triplewire.broker.sparql.lexer import replace_text_spans
+from triplewire.broker.sparql.parser import parse_query
+from triplewire.broker.sparql.tree import Expression, Term, Variable, walk
 
 DATA = ":a :n 1 ; :at '2020-01-01'^^xsd:date GRAPH :g { :a :n 1 } GRAPH :h { :a :n 1 . :b :n 2 }"
 # A module, a query that Oxigraph gets wrong, and the right rows.
@@ -29,6 +33,8 @@ FAULTS = [
     ("datasets", "SELECT ?n FROM NAMED :g FROM NAMED :g { GRAPH ?g { ?s :n ?n } }", ["1"]),
     ("functions", "SELECT (:a IN () AS ?in) {}", ["false"]),
     ("functions", "SELECT (COUNT(?v + 1) AS ?n) { VALUES ?v { 1 'n/a' } }", ["1"]),
+    ("functions", "SELECT (COUNT(DISTINCT ?v + 1) AS ?n) { VALUES ?v { 1 1 2 'n/a' } }", ["2"]),
+    ("functions", "SELECT (GROUP_CONCAT(DISTINCT ?v) AS ?text) { VALUES ?v { 1 1 } }", ["1"]),
     ("functions", "SELECT (LANG(GROUP_CONCAT('a'@en)) AS ?language) {}", [""]),
     ("functions", "SELECT (GROUP_CONCAT(1) AS ?text) {}", ["1"]),
     ("graphs", "SELECT ?n { GRAPH ?g { SELECT (COUNT(*) AS ?n) { ?s ?p ?o } } }", ["1", "2"]),
@@ -41,7 +47,7 @@ FAULTS = [
     ("replacements", "SELECT (REPLACE('ab', '(a)', '$1_') AS ?text) {}", ["a_b"]),
 ]
 TESTED_SEPARATELY = {"sorting", "time_arithmetic"}
-HELPER_MODULES = {"copies", "evaluation", "patterns"}
+HELPER_MODULES = {"copies", "evaluation", "patterns", "registers"}
 
 
 @pytest.fixture
@@ -69,6 +75,18 @@ def test_every_workaround_is_listed_and_tested():
 def test_broker_is_right_where_oxigraph_is_wrong(store, module, query, rows):
     assert ask(store, query) == rows
     assert ask_oxigraph(store, query) != rows, f"a part of `{module}` is no longer needed"
+
+
+@pytest.mark.parametrize(
+    "wrapper", [*UNCOPYABLE, "IF(" + "(1 * " * 8 + "1" + ")" * 8 + ", {}, 0)"], ids=["RAND", "EXISTS", "deep"]
+)
+@pytest.mark.parametrize(("module", "query", "rows"), FAULTS)
+def test_workaround_applies_to_operands_that_cannot_be_copied(store, module, query, rows, wrapper):
+    parents = (node for node in walk(parse_query(query).syntax_tree) if isinstance(node, Expression))
+    operands = (child for node in parents for child in node.children if isinstance(child, Term | Variable))
+    spans = sorted((operand.start_offset, operand.end_offset) for operand in operands)
+    changes = [(start, end, wrapper.format(query[start:end])) for start, end in spans]
+    assert ask(store, replace_text_spans(query, changes)) == rows, f"`{module}` depends on the spelling"
 
 
 def test_oxigraph_adds_a_duration_to_a_time_only_under_some_names(store):

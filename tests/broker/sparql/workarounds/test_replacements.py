@@ -18,6 +18,9 @@ from support.stores import ask, embedded
         ("'a'@en, '(A)', CONCAT('$1', 'x'), 'i'", "ax"),
         ("'a', 'a', 1", "-"),
         ("REPLACE(" * 6 + "'a'" + ", '(a)', '$1_')" * 6 + ", '(a)', '$1x'", "ax______"),
+        pytest.param("REPLACE(" * 50 + "'a'" + ", 'a', 'a')" * 50 + ", '(a)', '$1x'", "ax", id="long chain"),
+        ("'a', '(a)', IF(RAND() < 2, '$1_', '')", "a_"),
+        ("'a', IF(RAND() < 2, '(A)', ''), '$1_', IF(RAND() < 2, 'i', '')", "a_"),
     ],
 )
 def test_replace_has_the_right_value(arguments, text):

@@ -12,6 +12,7 @@ from support.subscriber import Subscriber, values
 
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
+from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 from triplewire.broker.sparql.workarounds.sorting import may_have_order_by, rewrite_to_sort_by_type_first
 
 NUMBERS = Random(1).sample(range(300), 300)
@@ -30,6 +31,7 @@ MIXED = {
         "order#why\nby DESC(?v > 100) (-?v) LIMIT 200",
         "ORDERBY STRLEN(STR(?v)) <http://www.w3.org/2001/XMLSchema#double>(?v) OFFSET 3",
         "GROUP BY ?v ORDER BY ASC(COUNT(*)) NOT EXISTS { ?v ?p ?o } ?none ?v VALUES ?x { 1 }",
+        "ORDER BY DESC(EXISTS { _:b ?p ?v { SELECT ?o { ?s ?q ?o } ORDER BY RAND() } }) DESC(?v + 0 * RAND())",
     ],
 )
 @pytest.mark.parametrize("around", ["{}", "SELECT * {{ {} }}"])
@@ -39,7 +41,15 @@ def test_order_by_rewritten_to_sort_by_type_first_keeps_the_order_of_comparable_
     translated = translate_query_for_oxigraph(text, Prologue.get_cached()).build_text()
     assert may_have_order_by(translated)
     assert rewrite_to_sort_by_type_first(translated) != translated
-    assert list(store.query(rewrite_to_sort_by_type_first(translated))) == list(store.query(text))
+    assert list(run_translated_query(store, rewrite_to_sort_by_type_first(translated))) == list(store.query(text))
+
+
+def test_key_of_a_random_type_is_sorted_by_the_type_of_its_own_value():
+    key = "IF(RAND() < 0.5, ?v, STR(?v))"
+    text = f"SELECT ?v {{ VALUES ?v {{ {' '.join(map(str, NUMBERS))} }} }} ORDER BY {key}"
+    rewritten = rewrite_to_sort_by_type_first(translate_query_for_oxigraph(text, Prologue.get_cached()).build_text())
+    rows = [int(value.value) for (value,) in run_translated_query(pyoxigraph.Store(), rewritten)]
+    assert any(rows == sorted(rows[:count]) + sorted(rows[count:], key=str) for count in range(len(rows)))
 
 
 @pytest.mark.parametrize("kind", MIXED)
