@@ -44,17 +44,20 @@ _UNNEEDED_NAMES = ("owner.json", ".lock", "*.draft", "*.aside", "*.db-wal", "*.d
 
 
 class FileKind(Enum):
-    """The kinds of side files. A value is a pattern for the end of the path, and the first that matches applies."""
+    """The kinds of side files, each with a pattern for its path. The first that matches applies.
 
-    HISTORY = f"{HISTORY_FOLDER}/*{FILE_SUFFIX}"
+    A pattern without a leading slash also matches in a subfolder, to which a setting may point.
+    """
+
+    HISTORY = f"/{HISTORY_FOLDER}/*{FILE_SUFFIX}"
     INPUT = "inputs/*.db"
     OUTPUT = "outputs/*.db"
     CLIENTS = "clients.db"
     SIGNING_KEY = "keys/[0-9]*-*.pem"
-    STREAM = "streams/*.items"
-    RECEIPTS = RECEIPT_CHECKPOINT_FILE_NAME
-    SHARED_STATE = SHARED_STATE_FILE_NAME
-    CLOCK = CLOCK_FILE_NAME
+    STREAM = "/streams/*.items"
+    RECEIPTS = f"/{RECEIPT_CHECKPOINT_FILE_NAME}"
+    SHARED_STATE = f"/{SHARED_STATE_FILE_NAME}"
+    CLOCK = f"/{CLOCK_FILE_NAME}"
     OTHER = "*"
 
 
@@ -80,7 +83,7 @@ class SideFile:
     @property
     def kind(self) -> FileKind:
         """The kind that the file's name shows."""
-        return next(kind for kind in FileKind if self.name.match(kind.value))
+        return next(kind for kind in FileKind if PurePath("/", self.name).match(kind.value))
 
     @property
     def is_locked_database(self) -> bool:
@@ -209,15 +212,15 @@ def _walk(folder: Path, parent: PurePath, patterns: tuple[str, ...]) -> Iterator
         return
     for path in paths:
         name = parent / path.name
-        if not any(fnmatchcase(path.name, pattern) for pattern in patterns) or is_left_out(name):
+        if not any(fnmatchcase(path.name, pattern) for pattern in patterns) or _is_left_out(name):
             continue
-        if path.is_dir():
+        if path.is_dir() and os.access(path, os.R_OK | os.X_OK):
             yield from _walk(path, name, ("*",))
-        elif path.is_file() or path.is_symlink():  # a broken link is reported
+        elif path.is_file() or path.is_dir() or path.is_symlink():  # a closed folder or a broken link is reported
             yield SideFile(path, name)
 
 
-def is_left_out(name: PurePath) -> bool:
+def _is_left_out(name: PurePath) -> bool:
     """Return whether a path within a data directory is no side file: it is part of the journal, or not needed."""
     return any(_is_at_or_below(name, pattern) for pattern in (*_JOURNAL_PATHS, *_UNNEEDED_PATHS)) or any(
         fnmatchcase(part, pattern) for part in name.parts for pattern in _UNNEEDED_NAMES

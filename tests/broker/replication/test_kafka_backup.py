@@ -6,6 +6,7 @@ import secrets
 import shutil
 import stat
 
+import httpx
 import pytest
 from paho.mqtt import publish
 from support.backups import (
@@ -58,10 +59,13 @@ def test_restored_topics_continue_with_clients_connectors_and_histories(sharing,
         operator = sharing.headers = log_in(broker, credentials)
         cookie = invite_viewer(broker, operator)
         wait_until(lambda: "SUBACK" in mosquitto.log.read_text())
+        count_once()
+        read_recorded_readings(broker, operator)  # reading a history commits its points
+        assert run("backup-kafka", tmp_path / "earlier") == 0
         link.drops_requests = True  # so that Mosquitto delivers every reading again
         send_readings(range(25))
-        count_once()
         wait_until(lambda: list_pages(pager.came) == [0, 10, 20] and len(read_counts(broker, operator)) == 26)
+        wait_until(lambda: not sharing.health(broker)["outputs"]["waiting"])
         recorded = read_recorded_readings(broker, operator)
 
         assert run("backup-kafka", backup) == 0
@@ -87,8 +91,11 @@ def test_restored_topics_continue_with_clients_connectors_and_histories(sharing,
         assert read_counts(broker, log_in(broker, credentials)) == expected
         wait_until(lambda: list_pages(pager.came) == [0, 10, 20, 30, 40])
         assert read_recorded_readings(broker, operator) == sorted([*recorded, *range(25, 45)])
-        sharing.configure(f"store.history_directory={tmp_path}/other-histories")
+
+        # A history that was copied before the last updates of the backup says what it may lack.
+        sharing.configure(f"store.history_directory={tmp_path}/earlier/history")
         replica = sharing.start()
+        assert "Triplewire-Missing" in httpx.get(f"{replica.http}/history/rooms", headers=operator, timeout=60).headers
         assert read_counts(replica, renew_session(replica, cookie)) == expected
         assert sharing.health(replica)["status"] == "ok"
         sharing.stop()

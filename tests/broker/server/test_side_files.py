@@ -183,6 +183,11 @@ def test_complete_backup_into_the_data_directory_is_refused(data):
     assert not (data / "backup").exists()
 
 
+def test_backup_without_the_flag_ignores_earlier_backups_in_the_data_directory(data):
+    assert [run("backup", data, data / name) for name in ("first", "second")] == [0, 0]
+    assert list_files(data / "second") == list_files(data / "first")
+
+
 @pytest.mark.parametrize("engine", ["memory", "disk"])
 def test_interrupted_backup_is_refused_everywhere(data, tmp_path, engine):
     class InterruptedCopier(BrokerFileCopier):
