@@ -64,9 +64,9 @@ def test_restored_topics_continue_with_clients_connectors_and_histories(sharing,
         assert run("backup-kafka", tmp_path / "earlier") == 0
         link.drops_requests = True  # so that Mosquitto delivers every reading again
         send_readings(range(25))
-        wait_until(lambda: list_pages(pager.came) == [0, 10, 20] and len(read_counts(broker, operator)) == 26)
-        wait_until(lambda: not sharing.health(broker)["outputs"]["waiting"])
-        recorded = read_recorded_readings(broker, operator)
+        wait_until(lambda: list_pages(pager.came) == [0, 10, 20])
+        # Unlike a query at the writer, a history shows only what Kafka has committed.
+        wait_until(lambda: read_recorded_readings(broker, operator) == [*range(25), 999])
 
         assert run("backup-kafka", backup) == 0
         sharing.kill(broker)
@@ -90,7 +90,7 @@ def test_restored_topics_continue_with_clients_connectors_and_histories(sharing,
         expected = dict.fromkeys([*range(45), 999], 1)
         assert read_counts(broker, log_in(broker, credentials)) == expected
         wait_until(lambda: list_pages(pager.came) == [0, 10, 20, 30, 40])
-        assert read_recorded_readings(broker, operator) == sorted([*recorded, *range(25, 45)])
+        assert read_recorded_readings(broker, operator) == list(expected)
 
         # A history that was copied before the last updates of the backup says what it may lack.
         sharing.configure(f"store.history_directory={tmp_path}/earlier/history")
