@@ -6,6 +6,7 @@ import contextlib
 import logging
 from collections.abc import Iterator
 from pathlib import Path
+from urllib.parse import urlsplit
 
 from cryptography import x509
 
@@ -40,7 +41,10 @@ def enable_sharing(config: Config, server: AuthorizationServer, addresses: Liste
 def find_page_url(config: Config, addresses: ListeningAddresses) -> str:
     """Return the URL at which other people best reach the web interface, or an empty string if it is unknown."""
     if config.security.issuer.startswith(("https://", "http://")):
-        return config.security.issuer.rstrip("/") + "/"
+        issuer_url, stream_url = (url.rstrip("/") + "/" for url in (config.security.issuer, config.stream.url))
+        # Behind a proxy that adds a prefix, the root of the host belongs to another application.
+        is_below_path = urlsplit(issuer_url).path == "/" and stream_url.startswith(issuer_url)
+        return stream_url if is_below_path else issuer_url
     if not addresses.https:
         return f"http://{addresses.http}/" if addresses.http else ""
     host, _, port = addresses.https.rpartition(":")

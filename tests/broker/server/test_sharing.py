@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from triplewire.broker.config import Config, SecurityConfig
+from triplewire.broker.config import Config, SecurityConfig, StreamGateConfig
 from triplewire.broker.server.ports import ListeningAddresses
 from triplewire.broker.server.sharing import choose_host_name, find_page_url
 
@@ -30,3 +30,16 @@ def test_link_has_a_name_of_the_certificate_that_the_port_answers(listening_host
 def test_issuer_is_the_address_behind_a_proxy():
     config = Config(security=SecurityConfig(issuer="https://example.org/triplewire"))
     assert find_page_url(config, ListeningAddresses("127.0.0.1:8000", "")) == "https://example.org/triplewire/"
+
+
+@pytest.mark.parametrize(
+    ("stream_url", "page_url"),
+    [
+        ("https://example.org/triplewire", "https://example.org/triplewire/"),
+        ("https://example.org:8444/streams", "https://example.org/"),
+        ("https://example.org.test/streams", "https://example.org/"),
+    ],
+)
+def test_link_has_the_prefix_of_the_streams_if_the_issuer_has_none(stream_url, page_url):
+    config = Config(security=SecurityConfig(issuer="https://example.org"), stream=StreamGateConfig(url=stream_url))
+    assert find_page_url(config, ListeningAddresses("127.0.0.1:8000", "")) == page_url
