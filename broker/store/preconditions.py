@@ -8,6 +8,11 @@ from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.errors import PreconditionFailed
 from triplewire.broker.model import ANY_DIGEST, GraphStoreWrite, QuadDelta, Update
 
+NO_STRONG_TAG_REASON = (
+    "has no strong ETag, and a weak one (W/) never matches; if a proxy that compresses responses has added the W/, "
+    "read the data with `Accept-Encoding: identity`"
+)
+
 
 def check_precondition(dataset: Dataset, _delta: QuadDelta, write: Update | GraphStoreWrite) -> None:
     """Raise `PreconditionFailed` if a write has a condition that the dataset does not meet (RFC 9110, 13.2.2).
@@ -23,6 +28,8 @@ def check_precondition(dataset: Dataset, _delta: QuadDelta, write: Update | Grap
         current.add(dataset.graph_digests.read(precondition.select_graphs(write.rights), has_store_lock=True).digest)
     if precondition.required_digests is not None and current.isdisjoint(precondition.required_digests):
         reason = "does not name the current ETag; read the data again" if exists else "needs a graph that exists"
+        if not precondition.required_digests:
+            reason = NO_STRONG_TAG_REASON
         raise PreconditionFailed(f"nothing was written, because If-Match {reason}")
     if not current.isdisjoint(precondition.excluded_digests):
         raise PreconditionFailed("nothing was written, because the target exists and matches If-None-Match")

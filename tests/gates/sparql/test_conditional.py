@@ -56,6 +56,11 @@ def test_write_is_applied_only_if_its_conditions_hold(http, method, url):
     assert http.get(DATASET).text != before
 
 
+def test_weak_tag_is_refused_for_another_reason_than_a_stale_one(http):
+    weak, stale = (write(http, "PUT", GRAPH, {"If-Match": tag}) for tag in (f"W/{read_tag(http, GRAPH)}", '"stale"'))
+    assert ["W/" in response.json()["error_description"] for response in (weak, stale)] == [True, False]
+
+
 def test_missing_graph_differs_from_an_empty_one(http, sparql):
     sparql.update("CREATE GRAPH <urn:missing>")
     tag = read_tag(http, MISSING)
