@@ -28,7 +28,7 @@ from pyoxigraph import DefaultGraph, NamedNode, Quad
 from triplewire.broker.config import IdempotencyConfig, LimitsConfig, SparqlConfig
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.delta_writer import add_implicitly_created_graphs
-from triplewire.broker.derived_graphs import DerivedKind
+from triplewire.broker.derived_graphs import DerivedKind, refuse_derived_graphs
 from triplewire.broker.errors import StoreError
 from triplewire.broker.model import (
     Bindings,
@@ -54,7 +54,7 @@ from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.texts import read_dataset_clauses
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
 from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
-from triplewire.broker.update.derived import compute_removal_delta, protect_derived_graphs, refuse_derived_graphs
+from triplewire.broker.update.derived import compute_removal_delta, protect_derived_graphs
 from triplewire.broker.update.graph_writes import compute_graph_write_delta
 from triplewire.broker.update.planners import build_update_planners
 from triplewire.broker.update.staged import PendingQuadChanges
