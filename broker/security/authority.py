@@ -52,8 +52,11 @@ async def authenticate(authenticator: Authenticator, token: str | None) -> Acces
 class RevocationList(Protocol):
     """Interface for checking whether a token was revoked before its expiry."""
 
-    def is_revoked(self, client_id: str, jti: str, issued_at: float) -> bool:
-        """Return whether a token or its client was revoked, without I/O. `issued_at` is in seconds since the epoch."""
+    def is_revoked(self, client_id: str, jti: str, generation: float) -> bool:
+        """Return whether a token or its client was revoked, without I/O.
+
+        For a token without a `generation`, pass its time of issue, in seconds since the epoch.
+        """
 
 
 class AllowAllAuthority:

@@ -13,6 +13,7 @@ from .jws import invalid_token_error
 from .roles import Role
 
 _SCOPES_BY_NAME = {scope.value: scope for scope in Scope}
+GENERATION_CLAIM = "gen"  # see `ClientRegistry.get_token_generation`
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,7 +21,8 @@ class TokenClaims:
     """The verified claims of an access token. `issued_at` and `expires_at` are in seconds since the epoch.
 
     `scopes` is None if the token names none of the broker's scopes. `expires_at` includes the leeway for its issuer.
-    Claims that the issuer omitted are empty, or 0 for `issued_at`. Only an invited person has a `role`.
+    Claims that the issuer omitted are empty, or 0 for `issued_at`. Only an invited person has a `role`. Only this
+    broker's own tokens have a `generation`, unless they are from version 0.3.0 or earlier.
     """
 
     issuer: str
@@ -31,6 +33,7 @@ class TokenClaims:
     expires_at: float
     groups: tuple[str, ...] = ()
     role: Role | None = None
+    generation: float | None = None
 
 
 def require_string_claim(claims: Mapping[str, Any], name: str) -> str:

@@ -3,10 +3,15 @@
 Revocations are checked for every token, so they are also held in memory. Everything else is read when a client logs
 in. A revocation is durable before it is acknowledged. The file is locked while the broker runs, because a second
 broker that used the file would miss revocations.
+
+Revoking all tokens of a client sets its *cutoff*: the current time, or more if the previous cutoff is later. A token
+or session carries a *generation*, which is just above the cutoff at its issue, and is revoked once the cutoff reaches
+it. No step of the clock changes that order.
 """
 
 from __future__ import annotations
 
+import math
 import os
 import sqlite3
 import time
@@ -56,6 +61,9 @@ class RegisteredClient:
 class ClientRegistry(RevocationList, Protocol):
     """The interface to clients and revocations. `OAuthClientDatabase` documents the errors of its blocking methods."""
 
+    def get_token_generation(self, client_id: str) -> float:
+        """Return the generation for a client's new token or session, without I/O."""
+
     def find_client(self, client_id: str) -> RegisteredClient | None:
         """Return the client with this ID, even if it was revoked, or None if it is not registered."""
 
@@ -84,7 +92,7 @@ class ClientRegistry(RevocationList, Protocol):
 class OAuthClientDatabase:
     """Thread-safe database of registered clients and revocations.
 
-    All methods except `is_revoked` block on the disk, and must not run on the event loop.
+    All methods except `is_revoked` and `get_token_generation` block on the disk, and must not run on the event loop.
     """
 
     def __init__(
@@ -128,20 +136,23 @@ class OAuthClientDatabase:
         rows = self._database.execute("SELECT client_id FROM clients WHERE revoked_at IS NOT NULL")
         self._revoked_clients = {client_id for (client_id,) in rows}
         self._revoked_token_expiry_by_id = dict(self._database.execute("SELECT jti, expires FROM revoked_tokens"))
-        rows = self._database.execute("SELECT client_id, before, expires FROM revoked_before")
-        self._token_revocation_cutoff_by_client = {client_id: (before, expires) for client_id, before, expires in rows}
+        self._token_revocation_cutoff_by_client = _select_cutoffs(self._database)
 
     def close(self) -> None:
         """Close the database and release its lock."""
         with self._lock:
             self._database.close()
 
-    def is_revoked(self, client_id: str, jti: str, issued_at: float) -> bool:
+    def is_revoked(self, client_id: str, jti: str, generation: float) -> bool:
         """Return whether a token or its client was revoked, using only three lookups in memory."""
         if client_id in self._revoked_clients or jti in self._revoked_token_expiry_by_id:
             return True
         cutoff = self._token_revocation_cutoff_by_client.get(client_id)
-        return cutoff is not None and issued_at <= cutoff[0]
+        return cutoff is not None and generation <= cutoff[0]
+
+    def get_token_generation(self, client_id: str) -> float:
+        """Return the generation for a client's new token or session."""
+        return compute_generation(self._token_revocation_cutoff_by_client.get(client_id))
 
     def find_client(self, client_id: str) -> RegisteredClient | None:
         """Return the client with this ID, even if it was revoked, or None if it is not registered."""
@@ -221,8 +232,8 @@ class OAuthClientDatabase:
                 )
             if not cursor.rowcount:
                 raise NotFound("no client of that id is registered here")
-            self._store_token_revocation_cutoff(database, client_id, now)
-        self._token_revocation_cutoff_by_client[client_id] = (now, now + self._revocation_retention_s)
+            cutoff = self._store_token_revocation_cutoff(database, client_id, now)
+        self._token_revocation_cutoff_by_client[client_id] = cutoff
         if readmit:
             self._revoked_clients.discard(client_id)
         else:
@@ -240,30 +251,35 @@ class OAuthClientDatabase:
             if revoke_individually:
                 database.execute("INSERT OR REPLACE INTO revoked_tokens VALUES (?, ?)", (jti, expires))
             else:
-                self._store_token_revocation_cutoff(database, client_id, now)
+                cutoff = self._store_token_revocation_cutoff(database, client_id, now)
         if revoke_individually:
             self._revoked_token_expiry_by_id[jti] = expires
         else:
-            self._token_revocation_cutoff_by_client[client_id] = (now, now + self._revocation_retention_s)
+            self._token_revocation_cutoff_by_client[client_id] = cutoff
 
-    def _store_token_revocation_cutoff(self, database: sqlite3.Connection, client_id: str, now: float) -> None:
-        database.execute(
-            "INSERT OR REPLACE INTO revoked_before VALUES (?, ?, ?)",
-            (client_id, now, now + self._revocation_retention_s),
-        )
+    def _store_token_revocation_cutoff(
+        self, database: sqlite3.Connection, client_id: str, now: float
+    ) -> tuple[float, float]:
+        before = max(now, self.get_token_generation(client_id))
+        cutoff = before, before + self._revocation_retention_s
+        database.execute("INSERT OR REPLACE INTO revoked_before VALUES (?, ?, ?)", (client_id, *cutoff))
+        return cutoff
 
     def _purge_expired_revocations(self, database: sqlite3.Connection, now: float) -> None:
-        """Delete the revocations whose tokens have all expired."""
+        """Delete the revocations whose tokens have all expired.
+
+        A registered client's cutoff stays, because a clock that was behind may have dated it.
+        """
         database.execute("DELETE FROM revoked_tokens WHERE expires <= ?", (now,))
-        database.execute("DELETE FROM revoked_before WHERE expires <= ?", (now,))
+        database.execute(
+            "DELETE FROM revoked_before WHERE expires <= ? AND client_id NOT IN (SELECT client_id FROM clients)", (now,)
+        )
         self._next_revocation_purge_at = now + _REVOCATION_PURGE_INTERVAL_S
         # Build new dicts, because `is_revoked` may be reading the old dicts on another thread.
         self._revoked_token_expiry_by_id = {
             jti: expires for jti, expires in self._revoked_token_expiry_by_id.items() if expires > now
         }
-        self._token_revocation_cutoff_by_client = {
-            client: entry for client, entry in self._token_revocation_cutoff_by_client.items() if entry[1] > now
-        }
+        self._token_revocation_cutoff_by_client = _select_cutoffs(database)
 
     @contextmanager
     def _transaction(self) -> Iterator[sqlite3.Connection]:
@@ -313,6 +329,16 @@ def _check_schema_version(path: Path, version: int) -> None:
 def _select_client(database: sqlite3.Connection, client_id: str) -> RegisteredClient | None:
     row = database.execute(f"{_SELECT_CLIENTS} WHERE client_id = ?", (client_id,)).fetchone()
     return None if row is None else RegisteredClient(*row)
+
+
+def _select_cutoffs(database: sqlite3.Connection) -> dict[str, tuple[float, float]]:
+    rows = database.execute("SELECT client_id, before, expires FROM revoked_before")
+    return {client_id: (before, expires) for client_id, before, expires in rows}
+
+
+def compute_generation(cutoff: tuple[float, float] | None) -> float:
+    """Return the generation of new tokens for a client that has this cutoff and expiry, or has none."""
+    return 0.0 if cutoff is None else math.nextafter(cutoff[0], math.inf)
 
 
 def check_client_count(count: int, max_clients: int) -> None:

@@ -1,6 +1,6 @@
 """The secret that the brokers of a cluster share.
 
-It encrypts their security state, and authenticates them to each other.
+It encrypts their security state, authenticates them to each other, and signs their sessions.
 """
 
 from __future__ import annotations
@@ -38,6 +38,7 @@ class ClusterKey:
             )
         self._entry_cipher = _derive_cipher(secret, "entries")
         self._peer_cipher = _derive_cipher(secret, f"peers of {topic}")
+        self.session_key = _derive_key(secret, f"sessions of {topic}")
 
     def encrypt(self, name: str, value: Any) -> str:
         """Encrypt the JSON value of the entry `name`. The result is not valid for any other entry."""
@@ -67,5 +68,9 @@ class ClusterKey:
             ) from None
 
 
+def _derive_key(secret: bytes, purpose: str) -> bytes:
+    return hmac.digest(secret, f"triplewire {purpose}".encode(), "sha256")
+
+
 def _derive_cipher(secret: bytes, purpose: str) -> Fernet:
-    return Fernet(base64.urlsafe_b64encode(hmac.digest(secret, f"triplewire {purpose}".encode(), "sha256")))
+    return Fernet(base64.urlsafe_b64encode(_derive_key(secret, purpose)))

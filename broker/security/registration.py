@@ -18,7 +18,15 @@ from .permissions import Permissions
 SEPA_TEST_CLIENT_ID = "SEPATest"
 _TEST_TOKEN_LIFETIME_S = 5.0
 MAX_IDENTITY_CHARS = 256
+# JSON's escapes triple this. A token has the name twice, and a session must fit into a cookie of 4096 bytes.
+_MAX_IDENTITY_BYTES = 512
+NAME_RULE = f"1 to {MAX_IDENTITY_CHARS} printable characters, and at most {_MAX_IDENTITY_BYTES} bytes in UTF-8"
 _OWNER_HINT = ": without a permissions file, use `triplewire register --data DIR` on the broker's machine"
+
+
+def is_valid_name(name: str) -> bool:
+    """Return whether a new client or invited person may have this name (`NAME_RULE`)."""
+    return 0 < len(name) <= MAX_IDENTITY_CHARS and name.isprintable() and len(name.encode()) <= _MAX_IDENTITY_BYTES
 
 
 class RegistrationPolicy:
@@ -58,11 +66,8 @@ class RegistrationPolicy:
             RequestError: The name is invalid (`invalid_client_metadata`, RFC 7591, 3.2.2).
             Unauthorized: The identity may not register (`not_authorized_identity`).
         """
-        if not identity or len(identity) > MAX_IDENTITY_CHARS or not identity.isprintable():
-            raise RequestError(
-                f"client_identity must be 1 to {MAX_IDENTITY_CHARS} printable characters",
-                code="invalid_client_metadata",
-            )
+        if not is_valid_name(identity):
+            raise RequestError(f"client_identity must be {NAME_RULE}", code="invalid_client_metadata")
         allowed = self._mode_allows_identity(identity) and (local or Scope.ADMIN not in self.allowed_scopes(identity))
         if allowed or self.is_test_client(identity) or (by_owner and self._registration_mode != "closed"):
             return

@@ -1,47 +1,73 @@
 """Sessions of the web interface, with which a browser gets new access tokens without the client's secret.
 
 The broker stores nothing about a session until it ends. The browser holds a JWT whose HMAC key is derived from the
-client's stored `secret_hash`. So a session outlasts restarts and the rotation of the signing keys, is valid at every
-broker of a cluster, and ends when its client is revoked or gets a new secret. Logging out revokes the session's ID like
-that of a token.
+broker's *session key* and the client's stored `secret_hash`. So a session outlasts restarts and the rotation of the
+signing keys, and ends when its client is revoked or gets a new secret. Logging out revokes the session's ID like that
+of a token.
+
+The session key is not stored with the clients, so a copy of `clients.db` cannot sign a session, and replacing the key
+ends all sessions. It is the file `keys/session.key`. The brokers of a cluster derive it from their cluster key.
 """
 
 from __future__ import annotations
 
 import hmac
+import logging
 import secrets
-from dataclasses import dataclass
+import sys
+from dataclasses import dataclass, field
+from pathlib import Path
 
 import jwt
 
+from triplewire.broker.errors import ConfigError
+from triplewire.broker.runtime.files import write_atomically
+
+from .claims import GENERATION_CLAIM
 from .clients import MIN_REVOCATION_RETENTION_S, ClientRegistry, RegisteredClient
 from .invitations import Invitation
 
+_log = logging.getLogger("triplewire.broker.security")
+
 # Each use extends a session by this time. It must not outlast the revocation of all tokens of a client.
 SESSION_IDLE_S = MIN_REVOCATION_RETENTION_S
+# Version 0.3.0 used this public value as the session key (`security.old_sessions`).
+OLD_SESSION_KEY = b"triplewire session"
+_SESSION_KEY_PATH = Path("keys", "session.key")
+_SESSION_KEY_BYTES = 32
 _ALGORITHM = "HS256"
 
 
 @dataclass(frozen=True, slots=True)
 class Session:
-    """One browser's login as a client. `started_at` is in seconds since the epoch."""
+    """One browser's login as a client. Times are in seconds since the epoch. `generation` is as for a token."""
 
     client: RegisteredClient
-    session_id: str
-    started_at: float
+    session_id: str = field(repr=False)
+    generation: float
+    expires_at: float
 
     @classmethod
-    def start(cls, client: RegisteredClient, now: float) -> Session:
+    def start(cls, client: RegisteredClient, generation: float, now: float) -> Session:
         """Return a new session of a client that has authenticated."""
-        return cls(client, secrets.token_urlsafe(16), now)
+        return cls(client, secrets.token_urlsafe(16), generation, now + SESSION_IDLE_S)
 
-    def encode(self, now: float) -> str:
-        """Return the text for the browser, which is valid for `SESSION_IDLE_S`."""
-        claims = {"sub": self.client.client_id, "jti": self.session_id, "iat": self.started_at}
-        return jwt.encode(claims | {"exp": now + SESSION_IDLE_S}, _derive_key(self.client), _ALGORITHM)
+    def compute_extended_expiry(self, now: float) -> float:
+        """Return when the session expires if it is used `now`. A clock that is behind does not shorten it."""
+        return max(self.expires_at, now + SESSION_IDLE_S)
+
+    def encode(self, session_key: bytes, now: float) -> str:
+        """Return the text for the browser, which is valid for at least `SESSION_IDLE_S`."""
+        claims = {
+            "sub": self.client.client_id,
+            "jti": self.session_id,
+            GENERATION_CLAIM: self.generation,
+            "exp": self.compute_extended_expiry(now),
+        }
+        return jwt.encode(claims, _derive_key(session_key, self.client), _ALGORITHM)
 
 
-def verify_session(text: str, clients: ClientRegistry, now: float) -> Session | None:
+def verify_session(text: str, session_key: bytes, clients: ClientRegistry, now: float) -> Session | None:
     """Return the session that a browser has presented, or None if it is invalid or has ended. Blocks on the disk."""
     try:
         client_id = jwt.decode(text, options={"verify_signature": False}).get("sub")
@@ -50,19 +76,67 @@ def verify_session(text: str, clients: ClientRegistry, now: float) -> Session | 
         client = clients.find_active_client(client_id)
         if client is None or _is_open_invitation(client):
             return None
-        claims = jwt.decode(text, _derive_key(client), [_ALGORITHM], options={"verify_exp": False, "verify_iat": False})
+        key = _derive_key(session_key, client)
+        claims = jwt.decode(text, key, [_ALGORITHM], options={"verify_exp": False, "verify_iat": False})
     except (jwt.InvalidTokenError, RecursionError):
         return None
-    if claims["exp"] <= now or clients.is_revoked(client_id, claims["jti"], claims["iat"]):
+    generation = claims.get(GENERATION_CLAIM, claims.get("iat"))  # version 0.3.0 wrote only the time
+    if claims["exp"] <= now or clients.is_revoked(client_id, claims["jti"], generation):
         return None
-    return Session(client, claims["jti"], claims["iat"])
+    return Session(client, claims["jti"], min(generation, clients.get_token_generation(client_id)), claims["exp"])
+
+
+def load_session_key(directory: Path, clients: ClientRegistry) -> bytes:
+    """Return the session key that is stored beside the signing keys in `directory`, and create it if there is none.
+
+    Raises:
+        ConfigError: The file is damaged, or cannot be read.
+    """
+    path = directory / _SESSION_KEY_PATH
+    try:
+        key = path.read_bytes().strip()
+    except FileNotFoundError:
+        _warn_of_ended_sessions(path, clients)
+        return _create_session_key(path)
+    except OSError as error:
+        raise ConfigError(f"security.directory: cannot read the session key: {error}") from error
+    if len(key) < 2 * _SESSION_KEY_BYTES:
+        raise ConfigError(f"{path} is damaged: restore it, or delete it, which ends all logins in the web interface")
+    return key
+
+
+def _create_session_key(path: Path) -> bytes:
+    key = secrets.token_hex(_SESSION_KEY_BYTES).encode()
+    try:
+        write_atomically(path, key, private=True)
+    except OSError as error:  # a full disk must not prevent the start
+        _log.error("cannot store the session key, so logins in the web interface will end at the next start: %s", error)
+    return key
+
+
+def _warn_of_ended_sessions(path: Path, clients: ClientRegistry) -> None:
+    active_clients = [client for client in clients.list_clients("", sys.maxsize) if client.revoked_at is None]
+    if all(map(_is_open_invitation, active_clients)):
+        return
+    invited_names = [
+        repr(client.client_id)
+        for client in active_clients
+        if Invitation.parse(client.secret_hash) is not None and not _is_open_invitation(client)
+    ]
+    _log.warning(
+        "there was no %s, so earlier logins in the web interface end. People who need a new link: %.1000s. After an "
+        "upgrade from 0.3.0, `security.old_sessions = true` keeps their logins instead, but do not set it if others "
+        "may have a copy of clients.db",
+        path,
+        ", ".join(invited_names) or "none",
+    )
 
 
 def _is_open_invitation(client: RegisteredClient) -> bool:
-    """Return whether the client's link is unused. The holder of that link could compute the key of a session."""
+    """Return whether the client's link is unused. The holder of that link knows the client's `secret_hash`."""
     invitation = Invitation.parse(client.secret_hash)
     return invitation is not None and invitation.accepted_at is None
 
 
-def _derive_key(client: RegisteredClient) -> bytes:
-    return hmac.digest(client.secret_hash.encode(), b"triplewire session", "sha256")
+def _derive_key(session_key: bytes, client: RegisteredClient) -> bytes:
+    return hmac.digest(client.secret_hash.encode(), session_key, "sha256")

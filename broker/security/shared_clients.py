@@ -15,6 +15,7 @@ from .clients import (
     RegisteredClient,
     check_client_count,
     check_may_register,
+    compute_generation,
 )
 from .shared_entries import EntryChanges, EntryKind, SharedEntries
 
@@ -30,15 +31,19 @@ class SharedClientRegistry:
         self._revoked_tokens = entries.get_view(EntryKind.REVOKED_TOKEN)
         self._cutoffs = entries.get_view(EntryKind.CUTOFF)
 
-    def is_revoked(self, client_id: str, jti: str, issued_at: float) -> bool:
+    def is_revoked(self, client_id: str, jti: str, generation: float) -> bool:
         """Return whether a token or its client was revoked."""
         client = self._clients.get(client_id)
         cutoff = self._cutoffs.get(client_id)
         return (
             jti in self._revoked_tokens
             or (client is not None and client["revoked_at"] is not None)
-            or (cutoff is not None and issued_at <= cutoff[0])
+            or (cutoff is not None and generation <= cutoff[0])
         )
+
+    def get_token_generation(self, client_id: str) -> float:
+        """Return the generation for a client's new token or session."""
+        return compute_generation(self._cutoffs.get(client_id))
 
     def find_client(self, client_id: str) -> RegisteredClient | None:
         """Return the client with this ID, even if it was revoked, or None if it is not registered."""
@@ -114,11 +119,18 @@ class SharedClientRegistry:
         self._entries.change_blocking(plan)
 
     def plan_purge(self, now: float) -> EntryChanges:
-        """Return the deletions of the revocations whose tokens had all expired at `now`."""
+        """Return the deletions of the revocations whose tokens had all expired at `now`.
+
+        A registered client's cutoff stays, because a clock that was behind may have dated it.
+        """
         tokens = [(EntryKind.REVOKED_TOKEN, jti) for jti, expires in self._revoked_tokens.items() if expires <= now]
-        cutoffs = [(EntryKind.CUTOFF, client) for client, (_, expires) in self._cutoffs.items() if expires <= now]
+        cutoffs = [
+            (EntryKind.CUTOFF, client)
+            for client, (_, expires) in self._cutoffs.items()
+            if expires <= now and client not in self._clients
+        ]
         return dict.fromkeys(tokens + cutoffs)
 
     def _plan_cutoff(self, client_id: str) -> EntryChanges:
-        now = time.time()
-        return {(EntryKind.CUTOFF, client_id): (now, now + self._revocation_retention_s)}
+        before = max(time.time(), self.get_token_generation(client_id))
+        return {(EntryKind.CUTOFF, client_id): (before, before + self._revocation_retention_s)}

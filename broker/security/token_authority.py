@@ -181,7 +181,8 @@ class TokenAuthority:
         client_id = claims.client_id
         if self._is_from_provider(claims):  # the revoked clients are this broker's own
             client_id = qualify_client_id(client_id, claims.issuer)
-        return self._revocations.is_revoked(client_id, claims.jti, claims.issued_at)
+        generation = claims.issued_at if claims.generation is None else claims.generation
+        return self._revocations.is_revoked(client_id, claims.jti, generation)
 
     def _compute_access(self, claims: TokenClaims) -> TokenAccess:
         is_from_provider = self._is_from_provider(claims)

@@ -17,8 +17,15 @@ from triplewire.broker.errors import RequestError
 from triplewire.broker.rights import Scope
 from triplewire.broker.telemetry import metrics
 
-from .authority import RevocationList
-from .claims import TokenClaims, parse_scopes, require_string_claim, require_time_claim, validate_time_claims
+from .claims import (
+    GENERATION_CLAIM,
+    TokenClaims,
+    parse_scopes,
+    require_string_claim,
+    require_time_claim,
+    validate_time_claims,
+)
+from .clients import ClientRegistry
 from .jws import ACCESS_TOKEN_TYPES, Jws, invalid_token_error
 from .keys import SigningKeys
 from .registration import RegistrationPolicy
@@ -36,6 +43,7 @@ class IssuedToken:
     expires_at: float
     lifetime_s: float
     scopes: frozenset[Scope]
+    generation: float = 0.0
 
 
 class TokenIssuer:
@@ -50,9 +58,18 @@ class TokenIssuer:
         self._wall_clock = wall_clock
 
     def issue(
-        self, client_id: str, scopes: frozenset[Scope], lifetime_s: float, role: Role | None = None
+        self,
+        client_id: str,
+        scopes: frozenset[Scope],
+        lifetime_s: float,
+        role: Role | None = None,
+        *,
+        generation: float | None = None,
     ) -> IssuedToken:
-        """Issue a signed token for a client. A token that outlives `security.token_s` may outlive its signing key."""
+        """Issue a signed token for a client. A token that outlives `security.token_s` may outlive its signing key.
+
+        Without a `generation` from the `ClientRegistry`, the time of issue decides which revocations cover the token.
+        """
         # Use fractions of a second, which RFC 7519, 2 allows. Whole seconds would shorten a 5 s token by up to a
         # fifth, and leave open whether a token was issued before a revocation in the same second.
         now = math.floor(self._wall_clock() * 1000) / 1000
@@ -69,9 +86,11 @@ class TokenIssuer:
             "jti": jti,
             "scope": " ".join(sorted(scope.value for scope in scopes)),
         }
+        if generation is not None:
+            claims[GENERATION_CLAIM] = generation
         key = self._signing_keys.current_signing_key
         token = jwt.encode(claims, key.private_key, algorithm=key.algorithm, headers={"kid": key.kid, "typ": "at+jwt"})
-        return IssuedToken(token, jti, expires, lifetime_s, scopes)
+        return IssuedToken(token, jti, expires, lifetime_s, scopes, now if generation is None else generation)
 
     def verify(self, token: str) -> TokenClaims:
         """Verify that this broker issued the token for itself and that it is still valid, and return its claims.
@@ -123,6 +142,7 @@ class TokenIssuer:
             issued_at=require_time_claim(claims, "iat"),
             expires_at=expires,
             role=role,
+            generation=require_time_claim(claims, GENERATION_CLAIM) if GENERATION_CLAIM in claims else None,
         )
 
 
@@ -158,7 +178,7 @@ class TokenGranter:
         config: SecurityConfig,
         registration_policy: RegistrationPolicy,
         token_issuer: TokenIssuer,
-        revocations: RevocationList,
+        clients: ClientRegistry,
         wall_clock: Callable[[], float] = time.time,
     ) -> None:
         """Read the settings `token_while_valid` and `token_cache_size`.
@@ -169,7 +189,7 @@ class TokenGranter:
         self._max_remembered_client_tokens = config.token_cache_size
         self._registration_policy = registration_policy
         self._token_issuer = token_issuer
-        self._revocations = revocations
+        self._clients = clients
         self._wall_clock = wall_clock
         self._last_token_by_client: OrderedDict[str, IssuedToken] = OrderedDict()
 
@@ -197,7 +217,9 @@ class TokenGranter:
 
     def _issue_new_token(self, client_id: str, scopes: frozenset[Scope]) -> TokenGrantResult:
         lifetime_s = self._registration_policy.token_lifetime_s(client_id)
-        issued = self._token_issuer.issue(client_id, scopes, lifetime_s)
+        issued = self._token_issuer.issue(
+            client_id, scopes, lifetime_s, generation=self._clients.get_token_generation(client_id)
+        )
         metrics.TOKENS_ISSUED.inc()
         if self._reissue_policy != "new":
             self._last_token_by_client[client_id] = issued
@@ -211,9 +233,10 @@ class TokenGranter:
         last_token = self._last_token_by_client.get(client_id)
         if last_token is None:
             return None
-        issued_at = last_token.expires_at - last_token.lifetime_s
-        revoked = self._revocations.is_revoked(client_id, last_token.jti, issued_at)
-        if not revoked and last_token.expires_at - self._wall_clock() >= 1:
+        revoked = self._clients.is_revoked(client_id, last_token.jti, last_token.generation)
+        now = self._wall_clock()
+        # After the clock went back, the token is not yet valid.
+        if not revoked and round(last_token.expires_at - last_token.lifetime_s, 3) <= now <= last_token.expires_at - 1:
             return last_token
         del self._last_token_by_client[client_id]
         return None

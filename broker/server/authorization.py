@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import logging
 import tempfile
 from collections.abc import Iterator
 from dataclasses import replace
@@ -21,6 +22,7 @@ from triplewire.broker.security.provider import IdentityProvider
 from triplewire.broker.security.provider_kind import find_provider_kind, warn_of_unapplied_sections
 from triplewire.broker.security.registration import RegistrationPolicy
 from triplewire.broker.security.secrets import FailedAttemptLimiter, SecretHasher
+from triplewire.broker.security.sessions import OLD_SESSION_KEY, load_session_key
 from triplewire.broker.security.token_authority import TokenAuthority
 from triplewire.broker.security.tokens import ClusterTokenIssuer, TokenGranter, TokenIssuer
 from triplewire.gates.oauth.routes import create_oauth_routes, create_sharing_routes
@@ -30,6 +32,8 @@ from triplewire.gates.stream.source_graphs import find_configured_source_graphs
 
 from .access_control import AccessControl
 from .streams import list_query_graphs
+
+log = logging.getLogger("triplewire.broker.security")
 
 # Paths with this prefix serve metadata to clients that have no token yet (RFC 8615).
 _WELL_KNOWN_PREFIX = "/.well-known/"
@@ -46,7 +50,10 @@ def open_token_access_control(config: Config) -> Iterator[AccessControl]:
         yield _build_access_control(config, stack)
 
 
-def _open_local_clients_and_keys(config: Config, stack: contextlib.ExitStack) -> tuple[ClientRegistry, SigningKeys]:
+def _open_local_clients_and_keys(
+    config: Config, stack: contextlib.ExitStack
+) -> tuple[ClientRegistry, SigningKeys, bytes]:
+    """Return the clients, the signing keys and the session key of a broker that shares them with no other."""
     security = config.security
     # With only an external provider, no clients or tokens are created here, so a temporary directory is enough.
     directory = Path(
@@ -56,7 +63,7 @@ def _open_local_clients_and_keys(config: Config, stack: contextlib.ExitStack) ->
     )
     clients = OAuthClientDatabase(directory, max_token_lifetime_s=security.token_s, max_clients=security.clients)
     stack.callback(clients.close)
-    return clients, SigningKeyStore(directory, security)
+    return clients, SigningKeyStore(directory, security), load_session_key(directory, clients)
 
 
 def _build_access_control(config: Config, stack: contextlib.ExitStack) -> AccessControl:
@@ -71,9 +78,9 @@ def _build_access_control(config: Config, stack: contextlib.ExitStack) -> Access
     permissions.warn_of_withheld_streams(stream_graphs, has_provider=bool(security.provider))
     cluster = ClusterSecurity(security, config.journal.topic) if security.cluster_key else None
     if cluster is None:
-        clients, keys = _open_local_clients_and_keys(config, stack)
+        clients, keys, session_key = _open_local_clients_and_keys(config, stack)
     else:
-        clients, keys = cluster.clients, cluster.signing_keys
+        clients, keys, session_key = cluster.clients, cluster.signing_keys, cluster.key.session_key
     tokens = (TokenIssuer if cluster is None else ClusterTokenIssuer)(
         keys, security.issuer or f"https://localhost:{config.tls.https_port}", security.audience
     )
@@ -106,7 +113,11 @@ def _build_access_control(config: Config, stack: contextlib.ExitStack) -> Access
     )
     stack.callback(server.close)
     routes = create_oauth_routes(server, config.paths)
-    sharing_routes = create_sharing_routes(server, permissions)
+    session_keys = [session_key]
+    if security.old_sessions:
+        log.warning("security.old_sessions lets anyone with a copy of clients.db log in: remove it after the upgrade")
+        session_keys.append(OLD_SESSION_KEY)
+    sharing_routes = create_sharing_routes(server, permissions, session_keys)
     sharing_paths = {getattr(route, "path", "").removeprefix("/secure") for route in sharing_routes.routes}
     return replace(
         access_control,

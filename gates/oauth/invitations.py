@@ -14,7 +14,7 @@ from triplewire.broker.errors import Conflict, MalformedRequest, NotFound
 from triplewire.broker.rights import Scope
 from triplewire.broker.security.clients import RegisteredClient
 from triplewire.broker.security.invitations import Invitation
-from triplewire.broker.security.registration import MAX_IDENTITY_CHARS
+from triplewire.broker.security.registration import NAME_RULE, is_valid_name
 from triplewire.broker.security.roles import Role
 from triplewire.gates.http.router import require_token_scope
 
@@ -71,10 +71,12 @@ class InvitationEndpoints:
     async def revoke_invitation(self, request: Request) -> Response:
         """Revoke the invitation of the parameter `name`, with its link, session, tokens and subscriptions."""
         administrator = self._authorize(request)
-        name = _validate_name(request.query_params.get("name"))
+        name = request.query_params.get("name")  # an earlier version accepted names that are too long now
+        if not name:
+            raise MalformedRequest("the parameter name is missing")
         client = await self._find_client(name)
         if client is None or Invitation.parse(client.secret_hash) is None:
-            raise NotFound(f"there is no invitation for {name!r}")
+            raise NotFound(f"there is no invitation for {name!r:.300}")
         await self._server.revoke_client(name, readmit=False)
         log.info("%s revoked the invitation of %r", administrator, name)
         return Response(status_code=204)
@@ -114,8 +116,8 @@ def _describe(client: RegisteredClient, invitation: Invitation) -> dict[str, Any
 
 
 def _validate_name(name: str | None) -> str:
-    if not name or len(name) > MAX_IDENTITY_CHARS or not name.isprintable():
-        raise MalformedRequest(f"the name must be 1 to {MAX_IDENTITY_CHARS} printable characters")
+    if name is None or not is_valid_name(name):
+        raise MalformedRequest(f"the name must be {NAME_RULE}")
     return name
 
 

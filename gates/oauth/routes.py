@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -205,15 +205,20 @@ def create_oauth_routes(server: AuthorizationServer, paths: PathsConfig) -> APIR
     return router
 
 
-def create_sharing_routes(server: AuthorizationServer, permissions: Permissions) -> APIRouter:
-    """Create the routes for invitations and sessions. They check their callers themselves, so their paths are open."""
+def create_sharing_routes(
+    server: AuthorizationServer, permissions: Permissions, session_keys: Sequence[bytes]
+) -> APIRouter:
+    """Create the routes for invitations and sessions. They check their callers themselves, so their paths are open.
+
+    `session_keys` are as for `SessionEndpoints`.
+    """
     router = APIRouter(tags=["oauth"], responses={204: {"description": "No Content"}})
     invitations = InvitationEndpoints(server)
     invitation_form = _describe_form("name", "role", "expires_in")
     _add_route_also_under_secure_path(router, INVITATIONS_URL_PATH, "POST", invitations.invite, invitation_form)
     _add_route_also_under_secure_path(router, INVITATIONS_URL_PATH, "GET", invitations.list_invitations)
     _add_route_also_under_secure_path(router, INVITATIONS_URL_PATH, "DELETE", invitations.revoke_invitation)
-    sessions = SessionEndpoints(server, permissions)
+    sessions = SessionEndpoints(server, permissions, session_keys)
     login_form = _describe_form("client_id", "client_secret", "invitation")
     _add_route(router, f"{SESSION_URL_PATH}/start", "POST", sessions.start_session, login_form)
     _add_route(router, f"{SESSION_URL_PATH}/renew", "POST", sessions.renew_session, _describe_form())

@@ -3,20 +3,17 @@
 The session is in a cookie that scripts cannot read. It authorizes nothing but these endpoints, which exchange it for an
 ordinary access token. All other requests carry that token in a header, so other sites cannot forge them. These
 endpoints refuse the pages of every other origin, whatever `http.allowed_origins` says.
-
-The cookie has no Path attribute. A browser then sends it only below the folder of the URL that set it (RFC 6265,
-5.1.4), which is also right behind a proxy that adds a prefix.
 """
 
 from __future__ import annotations
 
 import logging
 import time
+from collections.abc import Sequence
 
 from fastapi import Request, Response
 
 from triplewire.broker.errors import Forbidden, RequestError, Unauthorized
-from triplewire.broker.rights import hash_token
 from triplewire.broker.security.invitations import Invitation, read_invited_name
 from triplewire.broker.security.permissions import Permissions
 from triplewire.broker.security.sessions import SESSION_IDLE_S, Session, verify_session
@@ -26,6 +23,7 @@ from triplewire.gates.http.parameters import UrlParameters
 from .endpoints import get_client_address, get_form_field, read_form
 from .responses import CACHE_CONTROL_NO_STORE, build_json_response
 from .server import AuthorizationServer
+from .session_cookie import SessionCookie
 
 log = logging.getLogger("triplewire.gates.oauth")
 
@@ -33,9 +31,13 @@ SESSION_URL_PATH = "/oauth/session"
 
 
 class SessionEndpoints:
-    """The route handlers for the sessions of the broker's own web interface."""
+    """The route handlers for the sessions of the broker's own web interface.
 
-    def __init__(self, server: AuthorizationServer, permissions: Permissions) -> None:
+    The first of the `session_keys` signs sessions. A session from any other is valid too, and is signed anew when used.
+    """
+
+    def __init__(self, server: AuthorizationServer, permissions: Permissions, session_keys: Sequence[bytes]) -> None:
+        self._session_keys = session_keys
         self._server = server
         self._components = server.components
         self._clients = server.components.client_database
@@ -58,7 +60,7 @@ class SessionEndpoints:
     async def renew_session(self, request: Request) -> Response:
         """Return a new token for the browser's session, and extend the session. Respond 204 if there is none."""
         await self._read_form(request)
-        if _name_cookie(request) not in request.cookies:
+        if not self._read_cookies(request):
             return _build_empty_response()
         await self._server.catch_up()
         return await self._server.database_thread_pool.run(self._renew_blocking, request)
@@ -70,12 +72,18 @@ class SessionEndpoints:
         if session is not None and token is not None:
             await self._revoke_own_token(session, token)
         response = _build_empty_response()
-        _set_cookie(request, response, "", 0)
+        for key in self._session_keys:
+            SessionCookie.for_request(request, key).write(response, "", 0)
         return response
 
     async def _read_form(self, request: Request) -> UrlParameters:
         _require_same_origin(request)
         return await read_form(request, self._components.body_timeout_s)
+
+    def _read_cookies(self, request: Request) -> list[tuple[str, bytes]]:
+        """Return the text of each session cookie in a request, with the session key that must have signed it."""
+        cookies = ((SessionCookie.for_request(request, key).read(request), key) for key in self._session_keys)
+        return [(text, key) for text, key in cookies if text is not None]
 
     async def _accept_invitation(self, code: str) -> tuple[str, str]:
         """Use up a link, and return the ID and the new `secret_hash` of its client."""
@@ -97,12 +105,12 @@ class SessionEndpoints:
         return client.client_id, accepted.format()
 
     async def _end_current_session(self, request: Request) -> Session | None:
-        if _name_cookie(request) not in request.cookies:
+        if not self._read_cookies(request):
             return None
         await self._server.catch_up()
         session = await self._server.database_thread_pool.run(self._find_session, request)
         if session is not None:
-            expires = time.time() + SESSION_IDLE_S
+            expires = session.compute_extended_expiry(time.time())
             await self._server.revoke_token_by_id(session.client.client_id, session.session_id, expires)
         return session
 
@@ -117,26 +125,29 @@ class SessionEndpoints:
     # The following methods run on the database's thread, so that no token is issued after its client's revocation.
 
     def _find_session(self, request: Request) -> Session | None:
-        return verify_session(request.cookies[_name_cookie(request)], self._clients, time.time())
+        text, key = self._read_cookies(request)[0]
+        return verify_session(text, key, self._clients, time.time())
 
     def _start_blocking(self, request: Request, client_id: str, secret_hash: str) -> Response:
-        if self._components.registration_policy.is_test_client(client_id):
-            return self._issue_token(client_id, None)  # it is not stored, so it cannot have a session
+        if self._components.registration_policy.is_test_client(client_id):  # not stored, so it can have no session
+            return self._issue_token(client_id, None, self._clients.get_token_generation(client_id))
         client = self._clients.find_active_client(client_id)
         if client is None or client.secret_hash != secret_hash:
             raise _wrong_secret_error()
-        return self._extend_session(request, Session.start(client, time.time()))
+        generation = self._clients.get_token_generation(client_id)
+        return self._extend_session(request, Session.start(client, generation, time.time()))
 
     def _renew_blocking(self, request: Request) -> Response:
         session = self._find_session(request)
         return _build_empty_response() if session is None else self._extend_session(request, session)
 
     def _extend_session(self, request: Request, session: Session) -> Response:
-        response = self._issue_token(session.client.client_id, Invitation.parse(session.client.secret_hash))
-        _set_cookie(request, response, session.encode(time.time()), int(SESSION_IDLE_S))
+        client, key = session.client, self._session_keys[0]
+        response = self._issue_token(client.client_id, Invitation.parse(client.secret_hash), session.generation)
+        SessionCookie.for_request(request, key).write(response, session.encode(key, time.time()), int(SESSION_IDLE_S))
         return response
 
-    def _issue_token(self, client_id: str, invitation: Invitation | None) -> Response:
+    def _issue_token(self, client_id: str, invitation: Invitation | None, generation: float) -> Response:
         """Issue a new token, whatever `security.token_while_valid` says, because a page forgets it at each reload."""
         policy = self._components.registration_policy
         role = None if invitation is None else invitation.role
@@ -147,7 +158,9 @@ class SessionEndpoints:
             scopes, rights = self._permissions.get_role_scopes_and_rights(role)
         if not scopes:
             raise RequestError("the permissions do not allow this client anything", code="invalid_scope")
-        token = self._components.token_issuer.issue(client_id, scopes, policy.token_lifetime_s(client_id), role)
+        token = self._components.token_issuer.issue(
+            client_id, scopes, policy.token_lifetime_s(client_id), role, generation=generation
+        )
         metrics.TOKENS_ISSUED.inc()
         return build_json_response(
             {
@@ -165,29 +178,16 @@ class SessionEndpoints:
 def _require_same_origin(request: Request) -> None:
     """Raise `Forbidden` if a page of another origin has sent the request. Scripts can set neither header."""
     site, origin = request.headers.get("sec-fetch-site"), request.headers.get("origin")
-    if site is not None:
-        is_own_page = site == "same-origin"
-    else:
-        is_own_page = origin is None or origin.partition("://")[2] == request.headers.get("host")
-    if not is_own_page:
-        raise Forbidden("only the broker's own web interface may use a session", code="origin_not_allowed")
-
-
-def _is_https(request: Request) -> bool:
-    """Return whether the browser uses TLS, which a proxy may have ended."""
-    return request.headers.get("origin", "").startswith("https:") or request.scope["scheme"] == "https"
-
-
-def _name_cookie(request: Request) -> str:
-    """Return a name that differs between origins, because the ports of a host share their cookies (RFC 6265, 8.5)."""
-    suffix = hash_token(request.headers.get("origin", "")).hex()[:8]
-    return f"{'__Secure-' if _is_https(request) else ''}triplewire-session-{suffix}"
-
-
-def _set_cookie(request: Request, response: Response, text: str, max_age_s: int) -> None:
-    response.set_cookie(
-        _name_cookie(request), text, max_age_s, path=None, secure=_is_https(request), httponly=True, samesite="strict"
-    )
+    host = request.headers.get("host")
+    reason = "only the broker's own web interface may use a session"
+    if site not in {None, "same-origin"}:
+        raise Forbidden(reason, code="origin_not_allowed")
+    if site is None and origin is not None and origin.partition("://")[2] != host:
+        raise Forbidden(
+            f"{reason}, but the Origin {origin!r:.100} does not match the Host header {host!r:.100}; a proxy must pass "
+            "on the browser's Host header with its port (nginx: `proxy_set_header Host $http_host`)",
+            code="origin_not_allowed",
+        )
 
 
 def _build_empty_response() -> Response:

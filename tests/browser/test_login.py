@@ -138,7 +138,7 @@ def test_login_survives_a_reload_until_any_window_logs_out(page, secured):
     expect(page.locator("#user")).to_contain_text("Logged in as all")
     [cookie] = page.context.cookies()
     assert (cookie["httpOnly"], cookie["secure"], cookie["sameSite"]) == (True, True, "Strict")
-    assert cookie["path"] == "/oauth/session"
+    assert cookie["name"].startswith("__Host-")
     other_window = page.context.new_page()
     other_window.goto(secured.running.https)
     with other_window.expect_response("**/oauth/session/end"):

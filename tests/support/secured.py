@@ -47,7 +47,9 @@ scopes = []
 class SecuredBroker:
     """Secured broker process with its files in `directory`; `settings` have the form `section.key=value`."""
 
-    def __init__(self, directory: Path, *settings: str, permissions: str | None = PERMISSIONS) -> None:
+    def __init__(
+        self, directory: Path, *settings: str, permissions: str | None = PERMISSIONS, env: dict[str, str] | None = None
+    ) -> None:
         self.authority = LocalAuthority(directory)
         self.permissions = directory / "permissions.toml"
         self.security_directory = directory / "security"
@@ -62,7 +64,7 @@ class SecuredBroker:
             self.permissions.write_text(permissions, encoding="utf-8")
             given.append(f"security.permissions={self.permissions}")
         arguments = (part for setting in given for part in ("--set", setting))
-        self.running = RunningBroker.start(*self.authority.settings(), *arguments)
+        self.running = RunningBroker.start(*self.authority.settings(), *arguments, env=env)
         self.tokens: list[str] = []
         self._secrets: dict[str, str] = {}
         self.http = httpx.Client(base_url=self.running.https, verify=self.authority.context(), timeout=30)

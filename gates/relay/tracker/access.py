@@ -178,7 +178,7 @@ class TrackerSecurity:
 class _NoRevocations:
     """An empty revocation list, for a server that is not notified of revoked tokens."""
 
-    def is_revoked(self, client_id: str, jti: str, issued_at: float) -> bool:
+    def is_revoked(self, client_id: str, jti: str, generation: float) -> bool:
         """Return False for every token."""
         return False
 

@@ -30,12 +30,15 @@ class FakeBackend:
     def is_listed_for_registration(self, _):
         return True
 
-    def issue(self, _, scopes, life_s):
-        self.issued += 1
-        return IssuedToken(f"token {self.issued}", f"jti {self.issued}", self.now + life_s, life_s, scopes)
+    def get_token_generation(self, _):
+        return 0.0
 
-    def is_revoked(self, client_id, jti, issued_at):
-        return jti in self.revoked or (client_id, issued_at) in self.revoked
+    def issue(self, _, scopes, life_s, generation):
+        self.issued += 1
+        return IssuedToken(f"token {self.issued}", f"jti {self.issued}", self.now + life_s, life_s, scopes, generation)
+
+    def is_revoked(self, client_id, jti, generation):
+        return jti in self.revoked or (client_id, generation) in self.revoked
 
     def clock(self):
         return self.now
@@ -78,7 +81,7 @@ def test_token_reuse_policy_issues_a_new_token_one_second_before_the_old_one_exp
     assert grants.grant("b").issued_token.token == "token 3"
 
 
-@pytest.mark.parametrize("revoked", ["jti 1", ("a", NOW)])
+@pytest.mark.parametrize("revoked", ["jti 1", ("a", 0.0)])
 @pytest.mark.parametrize("policy", ["same", "refuse"])
 def test_revoked_token_is_replaced_by_a_new_one(backend, policy, revoked):
     grants = make_grants(backend, token_while_valid=policy)

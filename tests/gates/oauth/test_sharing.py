@@ -14,7 +14,8 @@ from support.waiting import wait_until
 
 from triplewire.broker.security.roles import DASHBOARDS_GRAPH
 
-INSERT = "INSERT DATA { <urn:a> <urn:p> 1 }"
+from .browsers import INSERT, Browser, bearer, query, revoke
+
 SAVE_DASHBOARD = f"INSERT DATA {{ GRAPH <{DASHBOARDS_GRAPH}> {{ <urn:d> <urn:p> 1 }} }}"
 
 
@@ -25,43 +26,9 @@ def secured(tmp_path_factory):
         yield broker
 
 
-class Browser:
-    """An HTTP client with its own cookies."""
-
-    def __init__(self, secured, cookies=None):
-        self.secured = secured
-        self.cookies = dict(cookies or {})
-
-    def post(self, action, headers=None, **fields):
-        headers = {
-            "Content-Type": "application/x-www-form-urlencoded",
-            "Cookie": "; ".join(f"{name}={value}" for name, value in self.cookies.items()) or "other=1",
-            **(headers or {}),
-        }
-        response = self.secured.http.post(f"/oauth/session/{action}", data=fields, headers=headers)
-        self.cookies |= dict(response.cookies)
-        self.secured.tokens += response.cookies.values()  # must not be logged
-        return response
-
-    def accept(self, link):
-        return self.post("start", invitation=link.rpartition("=")[2])
-
-
-def bearer(response):
-    return {"Authorization": f"Bearer {response.json()['access_token']}"}
-
-
-def query(secured, headers, text="ASK {}"):
-    return secured.http.post("/query", data={"query": text}, headers=headers)
-
-
 def list_states(secured):
     invitations = secured.http.get("/oauth/invitations", headers=secured.owner_headers()).json()["invitations"]
     return {invitation["name"]: invitation["state"] for invitation in invitations}
-
-
-def revoke(secured, name):
-    return secured.http.delete("/oauth/invitations", params={"name": name}, headers=secured.owner_headers())
 
 
 @pytest.mark.parametrize(("role", "write_status"), [("viewer", 403), ("editor", 200)])
