@@ -310,6 +310,10 @@ class StoreError(EngineError):
     code = "store_error"
 
 
+class DirectoryInUse(StoreError):
+    """Another process has locked a data directory."""
+
+
 class EndpointError(EngineError):
     """The remote SPARQL endpoint refused the request, or could not be reached."""
 

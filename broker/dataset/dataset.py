@@ -30,6 +30,7 @@ from triplewire.broker.model import JournalReplayRequest, QuadDelta, QuadMatcher
 from triplewire.broker.readers.forking import acquire_lock_cancelably, run_job_in_forked_process
 from triplewire.broker.readers.query import CancelCheck
 from triplewire.broker.runtime.deletion_clock import DeletionClock
+from triplewire.broker.runtime.file_guard import guard_file
 
 from .churn import DeletedQuadTracker
 from .compaction import MemoryStoreCompactor
@@ -94,6 +95,7 @@ class Dataset:
         )
         self._maintenance_scheduler = DatasetMaintenance(deleted_quad_tracker, self._compactor, self._durable_writer)
         self._maintenance_lock = threading.Lock()
+        self._file_check_lock = threading.Lock()
         self._background_read_lock = threading.Lock()
         self._write_listeners: list[Callable[[QuadDelta], None]] = [self._maintenance_scheduler.record_write]
         self.store_lock = self._store_holder.store_lock
@@ -103,6 +105,8 @@ class Dataset:
         self.record_listener: RecordListener | None = None
         self.maintenance_stats = self._maintenance_scheduler.stats
         self.last_sequence_number = 0 if persistent_storage is None else persistent_storage.journal.last_sequence_number
+        if persistent_storage is not None:
+            guard_file(self, is_first=True)  # because it locks the directory in which the other files are
 
     @property
     def store(self) -> pyoxigraph.Store:
@@ -284,6 +288,15 @@ class Dataset:
             if not self._store_holder.is_closing:
                 self._maintenance_scheduler.run_due_tasks()
 
+    def restore_if_lost(self) -> str:
+        """Implement `GuardedFile`: write a snapshot if the data directory no longer has the whole dataset."""
+        with self._file_check_lock:
+            writer = self._durable_writer
+            if writer is None or not writer.may_have_lost_files():
+                return ""
+            with self._maintenance_lock:
+                return "" if self._store_holder.is_closing else writer.restore_lost_files()
+
     def flush(self) -> None:
         """Make the files of an on-disk store durable now. Raise `StoreError` if the disk fails."""
         if self._durable_writer is not None:
@@ -379,7 +392,7 @@ class Dataset:
             StoreError: The disk failed.
         """
         self._store_holder.is_closing = True
-        with self._background_read_lock, self._maintenance_lock:
+        with self._background_read_lock, self._file_check_lock, self._maintenance_lock:
             persistence = self._durable_writer
             self._durable_writer = None
             self.persistent_storage = None

@@ -7,20 +7,26 @@ rejected may still be in its log, and become visible on reopening at the latest.
    already visible, stop serving reads.
 2. Reopen the files, and replay the journal from the last position that was known to be flushed.
 3. Undo the rejected delta.
+
+If the store's folder was deleted or replaced, step 2 rebuilds it from the newest snapshot and the journal.
 """
 
 from __future__ import annotations
 
 import gc
 import logging
+import os
+import shutil
 import time
 from pathlib import Path
 
 import pyoxigraph
 
-from triplewire.broker.errors import StoreError
+from triplewire.broker.errors import JournalDamaged, StoreError
 from triplewire.broker.journal.journal import Journal
+from triplewire.broker.journal.recovery import recover
 from triplewire.broker.model import QuadDelta
+from triplewire.broker.runtime.file_guard import describe_file_loss
 
 from . import store_files
 from .current_store import OxigraphStoreHolder
@@ -54,6 +60,17 @@ class DiskStoreManager:
         self._last_flushed_sequence_number = -1
         self._failed_write_delta: QuadDelta | None = None  # may be in the files all the same
         self._sequence_number_before_failure = 0  # the files certainly have the records up to this one
+        self._store_lock_path = directory / "store" / "LOCK"  # RocksDB keeps this file open
+        self._store_lock_status: os.stat_result | None = self._store_lock_path.stat()
+
+    def describe_loss(self) -> str:
+        """Say that the store's folder was deleted or replaced, or return "" if it is still the same."""
+        if self._store_lock_status is not None and not describe_file_loss(
+            self._store_lock_path, self._store_lock_status
+        ):
+            return ""
+        self._store_lock_status = None  # after closing, another file can get the same inode
+        return f"{self._store_lock_path.parent} was deleted or replaced"
 
     def write(self, delta: QuadDelta) -> None:
         """Write a delta to the store. If that fails, reopen the store and try once more.
@@ -117,6 +134,9 @@ class DiskStoreManager:
         if time.monotonic() < self._next_reopen_at:
             raise StoreError(self._reopen_error_message)
         path = self._directory / "store"
+        if self.describe_loss():
+            self._rebuild(path)
+            return
         try:
             store_files.check_free_space(path)
         except OSError as error:
@@ -144,6 +164,31 @@ class DiskStoreManager:
         if store is None:  # otherwise the replay stopped midway, and the files hold an outdated state
             self._store_holder.store = self._discard_store_with_failed_write(store_files.open_read_only(path))
         store = None  # closes the files
+        self._next_reopen_at = time.monotonic() + _REOPEN_DELAY_TO_DURATION_RATIO * (time.monotonic() - started_at)
+        raise StoreError(self._reopen_error_message)
+
+    def _rebuild(self, path: Path) -> None:
+        loss = self._journal.find_loss()
+        if self._journal.write_error_message or (loss is not None and loss.endangers_dataset):
+            raise StoreError(f"{path} is lost, and the journal must be restored first")  # from the open store
+        started_at = time.monotonic()
+        self._store_holder.store = None
+        gc.collect()  # the files close when the last reference goes
+        try:
+            store_files.remove_journal_position_file(self._directory)
+            shutil.rmtree(path, ignore_errors=True)
+            store = store_files.open_store(path)
+            # The record of a write in progress is not committed, and its writer applies it afterwards.
+            recover(self._directory, store, self._journal.committed_sequence_number)
+            self._store_lock_status = self._store_lock_path.stat()
+        except (StoreError, JournalDamaged, OSError) as error:
+            self._reopen_error_message = f"{path} is lost, and cannot be rebuilt: {error}"
+        else:
+            self._store_holder.replace_store(store)
+            self.needs_reopening = False
+            self._failed_write_delta = None
+            self._last_flushed_sequence_number = -1
+            return
         self._next_reopen_at = time.monotonic() + _REOPEN_DELAY_TO_DURATION_RATIO * (time.monotonic() - started_at)
         raise StoreError(self._reopen_error_message)
 
@@ -180,7 +225,7 @@ class DiskStoreManager:
 
     def record_clean_shutdown(self) -> None:
         """Record that the next start can trust the store's files, unless they may hold part of a failed write."""
-        if self._failed_write_delta is None:
+        if self._failed_write_delta is None and not self.describe_loss():
             store_files.write_journal_position(
                 self._directory, self._last_flushed_sequence_number, is_clean_shutdown=True
             )

@@ -137,6 +137,8 @@ class DatasetMaintenance:
             self._next_write_recovery_at = _compute_next_run_time(now, _WRITE_RECOVERY_RETRY_S)
             if not persistence.has_write_failure:  # whatever made the other tasks fail is gone too
                 self._next_flush_at = self._next_snapshot_at = self._next_compaction_at = 0.0
+        if persistence.is_directory_in_doubt:
+            return
         if storage.flush_interval_s is not None and now >= self._next_flush_at:
             succeeded = self._run_task("flushes", "flushing the store", persistence.flush_store)
             self._next_flush_at = (

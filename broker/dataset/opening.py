@@ -158,7 +158,7 @@ def _restore_disk_store(directory: Path, journal: Journal, config: JournalConfig
             take_snapshot(journal, store, config, now)
         write_journal_position(directory, journal.last_sequence_number)
         return store
-    if position is None or not path.is_dir() or position.sequence < journal.first_sequence_number - 1:
+    if position is None or not (path / "CURRENT").exists() or position.sequence < journal.first_sequence_number - 1:
         return _rebuild_disk_store(directory, path, journal)
     if position.sequence > journal.last_sequence_number:
         return _restart_journal_from_store(directory, position.sequence, journal)

@@ -78,6 +78,8 @@ class DurableWriter:
             else DiskStoreManager(store_holder, storage.directory, storage.journal, count)
         )
         self._last_write_error_message = ""  # why the last update could not be written
+        self._unreported_loss = ""
+        self._must_replace_journal_files = False
 
     def write(self, delta: QuadDelta, client: str) -> int:
         """Write a delta to the journal and the store, and return its sequence number. The caller holds `write_lock`.
@@ -111,6 +113,11 @@ class DurableWriter:
         needs_reopening = self.disk_store_manager is not None and self.disk_store_manager.needs_reopening
         return bool(self._last_write_error_message or needs_reopening or self._journal.write_error_message)
 
+    @property
+    def is_directory_in_doubt(self) -> bool:
+        """Whether files were lost and are not restored yet, so that the directory may be another broker's."""
+        return self._must_replace_journal_files
+
     def recover_from_write_failure(self) -> None:
         """Try to make the journal and the store writable again. `has_write_failure` shows the outcome."""
         try:
@@ -128,6 +135,8 @@ class DurableWriter:
     def _restart_journal(self) -> None:
         """Write a snapshot and start a new segment, because a failed journal's content on disk is unknown."""
         current, journal = self._store_holder, self._journal
+        if self._must_replace_journal_files:
+            journal.restore_lock()
         with current.store_lock:  # waits for the write in progress; the failed journal accepts no others
             sequence = journal.committed_sequence_number
         draft = current.write_snapshot_draft(self.storage.directory, current.require_store(), sequence)
@@ -137,8 +146,69 @@ class DurableWriter:
             draft.discard()
             raise
         with current.write_lock:
+            if self._must_replace_journal_files:
+                try:
+                    journal.rely_on_new_snapshot(sequence)
+                except OSError as error:
+                    raise StoreError(f"the journal's old files cannot be set aside: {error}") from error
+                self._must_replace_journal_files = False
             journal.resume_after_failure()
         log.warning("the journal continues after a snapshot of record %d", sequence)
+
+    def may_have_lost_files(self) -> bool:
+        """Return whether `restore_lost_files` may have work. This does not wait for maintenance tasks."""
+        try:
+            self._unreported_loss = self._journal.restore_lock() or self._unreported_loss
+        except StoreError:
+            return True
+        disk = self.disk_store_manager
+        if self._unreported_loss or (disk is not None and disk.describe_loss()):
+            return True
+        if self._journal.find_loss() is None:
+            return False
+        with self._store_holder.write_lock:  # an append during the first check looks like a changed segment
+            return self._journal.find_loss() is not None
+
+    def restore_lost_files(self) -> str:
+        """Save the dataset again if files were deleted or replaced, and describe them. No other task may be running.
+
+        If the next start would lack updates, new ones are refused until a snapshot has been written.
+
+        Raises:
+            StoreError, OSError: The dataset cannot be saved at the moment.
+        """
+        journal = self._journal
+        try:
+            self._unreported_loss = journal.restore_lock() or self._unreported_loss
+        except StoreError as error:
+            with self._store_holder.write_lock:
+                self._refuse_writes_until_saved(error.description)
+            raise
+        with self._store_holder.write_lock:
+            if self.disk_store_manager is not None and (description := self.disk_store_manager.describe_loss()):
+                self._unreported_loss = self._unreported_loss or description
+                self.disk_store_manager.needs_reopening = True
+            if (loss := journal.find_loss()) is not None:
+                self._unreported_loss = self._unreported_loss or loss.description
+                if loss.endangers_dataset or self._must_replace_journal_files:
+                    self._refuse_writes_until_saved(loss.description)
+                else:
+                    journal.forget_lost_segments()
+        if self._unreported_loss and self.has_write_failure:
+            self.recover_from_write_failure()
+            if self.has_write_failure:
+                raise StoreError(
+                    f"{self._unreported_loss}, and the dataset cannot be saved: {self._last_write_error_message}; "
+                    "do not stop the broker before you have corrected that, or made a dump"
+                )
+        description = self._unreported_loss
+        self._unreported_loss = ""
+        return description
+
+    def _refuse_writes_until_saved(self, loss: str) -> None:
+        self._unreported_loss = self._unreported_loss or loss
+        self._must_replace_journal_files = True
+        self._journal.block_appending(f"{loss}; updates are refused until the dataset has been saved again")
 
     def flush_store(self) -> None:
         """Make the files of an on-disk store durable. Do nothing for an in-memory store."""

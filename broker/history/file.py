@@ -7,11 +7,13 @@ import json
 import sys
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
 from itertools import chain
 from pathlib import Path
 
 from triplewire.broker.errors import StoreError
 from triplewire.broker.rights import GraphSet
+from triplewire.broker.runtime.guarded_database import GuardedDatabase
 from triplewire.broker.runtime.sqlite import translate_sqlite_errors
 
 from .future_points import move_future_points
@@ -46,9 +48,9 @@ class HistoryFile:
         self._has_moved_points = False  # in the current transaction
         self.recorded_point_count = 0
         self._series_ids: dict[str, int] = {}
-        with self._translate_errors():
-            self._connection = connect_for_writing(path)
-            self.fingerprint, graphs, sequence, time_ms, commit_count = self._connection.execute(
+        with translate_sqlite_errors(StoreError, str(path)):
+            self._database = GuardedDatabase(path, partial(connect_for_writing, path))
+            self.fingerprint, graphs, sequence, time_ms, commit_count = self._database.execute(
                 "SELECT definition, graphs, sequence, record_time_ms, commit_count FROM state"
             ).fetchone()
         self.position = None if sequence is None else Position(sequence, time_ms)
@@ -62,8 +64,8 @@ class HistoryFile:
 
     def count_key_columns(self) -> int | None:
         """Return the number of terms in the stored keys, or None if there are no keys."""
-        with self._translate_errors():
-            row = self._connection.execute("SELECT key FROM series LIMIT 1").fetchone()
+        with self._use_connection():
+            row = self._database.execute("SELECT key FROM series LIMIT 1").fetchone()
         return None if row is None else int(row[0].count("\t")) + 1
 
     # --- recording ----------------------------------------------------------------------------------------------
@@ -76,14 +78,14 @@ class HistoryFile:
             self._store_position(position)
             if rows or self._has_moved_points:
                 number = self.recent_points.prepare_commit(rows)
-                self._connection.execute("UPDATE state SET commit_count = ?", (number,))
+                self._database.execute("UPDATE state SET commit_count = ?", (number,))
         self.recent_points.confirm_commit(expires_cursors=self._has_moved_points)
         self.position = position
         self.recorded_point_count += len(rows)
 
     def _apply_changes(self, changes: Iterable[Change]) -> list[_PointRow]:
         """Store all but the points of the changes, and return the rows of those."""
-        execute = self._connection.execute
+        execute = self._database.execute
         stamp_ms, stamp_us = execute("SELECT stamp_ms, stamp_us FROM state").fetchone()
         rows: list[_PointRow] = []
         self._has_moved_points = False
@@ -114,7 +116,7 @@ class HistoryFile:
         self.recorded_point_count += self._insert_points(rows, "REPLACE")
         self._has_moved_points |= bool(rows)  # a cursor would miss them
         rows.clear()
-        last_us = move_future_points(self._connection, corrected_us, int(self._read_latest_s() * 10**6))
+        last_us = move_future_points(self._database.connection, corrected_us, int(self._read_latest_s() * 10**6))
         self._has_moved_points |= last_us is not None
         return last_us or 0
 
@@ -127,7 +129,7 @@ class HistoryFile:
             while size > len(rows) - start:  # only powers of two, so that the statements stay in the cache
                 size //= 2
             values = [*chain.from_iterable(rows[start : start + size])]
-            count += self._connection.execute(insert + ", (?, ?, ?, ?, ?)" * (size - 1), values).rowcount
+            count += self._database.execute(insert + ", (?, ?, ?, ?, ?)" * (size - 1), values).rowcount
             start += size
         return count
 
@@ -135,11 +137,11 @@ class HistoryFile:
         series = self._series_ids.get(key)
         if series is not None:
             return series
-        execute = self._connection.execute
+        execute = self._database.execute
         row = execute("SELECT id FROM series WHERE key = ?", (key,)).fetchone()
         series = int(row[0] if row else execute("INSERT INTO series VALUES (NULL, ?, 0)", (key,)).lastrowid or 0)
         if row is None:
-            self._connection.executemany("INSERT INTO key_terms VALUES (?, ?, ?)", _list_key_terms(key, series))
+            self._database.executemany("INSERT INTO key_terms VALUES (?, ?, ?)", _list_key_terms(key, series))
         if len(self._series_ids) >= _MAX_CACHED_SERIES:
             self._series_ids.clear()
         if len(key) <= _MAX_CACHED_KEY_CHARS:
@@ -147,17 +149,17 @@ class HistoryFile:
         return series
 
     def _store_position(self, position: Position) -> None:
-        self._connection.execute("UPDATE state SET sequence = ?, record_time_ms = ?", position)
+        self._database.execute("UPDATE state SET sequence = ?, record_time_ms = ?", position)
 
     # --- reconciling --------------------------------------------------------------------------------------------
 
     def begin_reconciliation(self, graphs: GraphSet) -> None:
         """Note that the file must be reconciled, and that points may now also come from `graphs`."""
         with self._transaction():
-            if self._connection.execute("SELECT 1 FROM points").fetchone() is not None:
+            if self._database.execute("SELECT 1 FROM points").fetchone() is not None:
                 graphs = None if graphs is None or self.graphs is None else graphs | self.graphs
             names = json.dumps(None if graphs is None else sorted(graphs))
-            self._connection.execute("UPDATE state SET definition = '', graphs = ?", (names,))
+            self._database.execute("UPDATE state SET definition = '', graphs = ?", (names,))
         self.fingerprint = ""
         self.graphs = graphs
 
@@ -170,8 +172,8 @@ class HistoryFile:
 
     def read_latest_values(self) -> dict[str, Value]:
         """Return the newest value of each key that has points."""
-        with self._translate_errors():
-            rows = self._connection.execute(
+        with self._use_connection():
+            rows = self._database.execute(
                 "SELECT key, type, number, text FROM series CROSS JOIN points "
                 "ON series = id AND time = (SELECT max(time) FROM points WHERE series = id)"
             )
@@ -181,8 +183,8 @@ class HistoryFile:
         self, change: Change, row_counts: Counter[str], position: Position, fingerprint: str
     ) -> None:
         """Store the change that leads to the query's present rows, and the number of those for each key."""
-        execute = self._connection.execute
         with self._transaction():
+            execute = self._database.execute
             # The present values must be the newest, even if the journal has lost its last records.
             change.time_ms = max(change.time_ms, execute("SELECT stamp_ms FROM state").fetchone()[0])
             count = self._insert_points(self._apply_changes([change]), "REPLACE")
@@ -202,9 +204,9 @@ class HistoryFile:
 
         Return the number of deleted points, and the series to continue with, or None after the last one.
         """
-        execute = self._connection.execute
         count = 0
         with self._transaction():
+            execute = self._database.execute
             (next_series,) = execute(
                 "SELECT (SELECT id FROM series WHERE id >= ? ORDER BY id LIMIT 1 OFFSET ?)",
                 (first_series, _SERIES_PER_DELETION),
@@ -226,12 +228,12 @@ class HistoryFile:
             return count, next_series
 
     def _delete_series_if_unused(self, series: int, key: str) -> None:
-        if self._connection.execute(
+        if self._database.execute(
             "DELETE FROM series WHERE id = ? AND NOT row_count AND NOT EXISTS (SELECT 1 FROM points WHERE series = id)",
             (series,),
         ).rowcount:
             self._series_ids.pop(key, None)
-            self._connection.executemany(
+            self._database.executemany(
                 "DELETE FROM key_terms WHERE text = ? AND position = ? AND series = ?", _list_key_terms(key, series)
             )
 
@@ -240,28 +242,30 @@ class HistoryFile:
     def limit_write_ahead_log(self) -> None:
         """Wait briefly for the readers and empty the log, if reads that always overlap have let it grow."""
         if _read_size(Path(f"{self.path}-wal")) > 2 * MAX_WAL_BYTES:
-            with self._translate_errors():
-                self._connection.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()
+            with self._use_connection():
+                self._database.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()
 
     def close(self) -> None:
         """Close the file."""
-        self._connection.close()
+        self._database.close()
 
     @contextlib.contextmanager
     def _transaction(self) -> Iterator[None]:
-        with self._translate_errors():
+        with self._use_connection():
             try:
-                self._connection.execute("BEGIN IMMEDIATE")
+                self._database.execute("BEGIN IMMEDIATE")
                 yield
-                self._connection.execute("COMMIT")
+                self._database.execute("COMMIT")
             except BaseException:
                 self._series_ids.clear()
                 self.recent_points.cancel_commit()
-                self._connection.rollback()
+                self._database.connection.rollback()
                 raise
 
-    def _translate_errors(self) -> contextlib.AbstractContextManager[None]:
-        return translate_sqlite_errors(StoreError, str(self.path))
+    @contextlib.contextmanager
+    def _use_connection(self) -> Iterator[None]:
+        with self._database.use(), translate_sqlite_errors(StoreError, str(self.path)):
+            yield
 
 
 def _list_key_terms(key: str, series: int) -> list[tuple[str, int, int]]:

@@ -11,8 +11,9 @@ from pathlib import Path
 from typing import Any
 
 from triplewire.broker.config import Config
-from triplewire.broker.journal.journal import DirectoryLock
+from triplewire.broker.journal.lock import DirectoryLock
 from triplewire.broker.model import JournalReplayRequest, QuadDelta, Query
+from triplewire.broker.runtime.file_guard import guard_file
 from triplewire.broker.runtime.files import fsync_folder
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.spu.analysis.analysis import QueryAnalysis
@@ -66,7 +67,9 @@ class HistoryRecorder:
             source = RecordSource.from_own_journal(dataset.persistent_storage.journal)
             dataset.persistent_storage.journal.get_first_needed_sequence = self._find_first_needed_sequence
         assert source is not None
-        self._resources.callback(DirectoryLock(self._directory).release)
+        lock = DirectoryLock(self._directory)
+        self._resources.callback(lock.release)
+        guard_file(lock)
         fsync_folder(self._directory.parent)
         for definition in self._definitions:
             history = await History.open(definition, self._directory, self._store, source)

@@ -9,9 +9,7 @@ other threads.
 from __future__ import annotations
 
 import contextlib
-import fcntl
 import logging
-import os
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -24,6 +22,8 @@ from triplewire.broker.runtime.clock import seconds_since_boot
 from triplewire.broker.runtime.files import fsync_folder
 from triplewire.broker.telemetry import metrics
 
+from .lock import DirectoryLock
+from .lost_files import JournalLoss, LostFileFinder
 from .reader import JournalReader
 from .receipts import read_checkpoint_sequence_number
 from .record import JournalRecord, encode_record
@@ -38,9 +38,6 @@ log = logging.getLogger("triplewire.broker.journal")
 _MIN_CLOCK_JUMP_MS = 5_000
 # A clock that goes back further than this was wrong before, unless it now precedes all retained records.
 _MAX_CLOCK_SETBACK_MS = 24 * 3600 * 1000
-# A forked child shares the directory lock until it has closed its inherited files. If the broker is killed just after a
-# fork, the lock therefore outlives it for a moment.
-_INHERITED_LOCK_WAIT_S = 5.0
 # A snapshot's cost grows with its quads. Above this number, so does the amount of changes between two snapshots.
 _QUADS_PER_SNAPSHOT_INTERVAL = 1_000_000
 
@@ -76,6 +73,7 @@ class Journal:
             if snapshot_sequence < self._last_sequence_number
             else 0
         )
+        self._lost_file_finder = LostFileFinder(directory)
         self._snapshot_quad_count = 0
         with contextlib.suppress(JournalDamaged):
             self._snapshot_quad_count = Snapshot.open(directory, snapshot_sequence).manifest.quads
@@ -109,6 +107,7 @@ class Journal:
         self._segment_files.close_without_sync()
         quarantine_all_segments(self.directory)
         self._segment_files = SegmentFiles(self.directory, self._config)
+        self._lost_file_finder = LostFileFinder(self.directory)
         self._last_sequence_number = self._committed_sequence_number = sequence
         self._uncommitted_bytes = 0
         self._appended_record_count = self._appended_bytes = self._synced_bytes = 0
@@ -196,6 +195,44 @@ class Journal:
         self._last_sequence_number = self._committed_sequence_number
         self._uncommitted_bytes = 0
         self._synced_bytes = self._appended_bytes
+
+    def find_loss(self) -> JournalLoss | None:
+        """Check whether a segment or the newest snapshot was deleted or replaced. Any thread may call this.
+
+        A concurrent append or snapshot can look like a loss, so the caller must prevent both before it acts.
+        """
+        return self._lost_file_finder.find_loss(self._segment_files, self._last_sequence_number)
+
+    def block_appending(self, reason: str) -> None:
+        """Make `reason` the `write_error_message`. The caller must prevent concurrent appends."""
+        self._segment_files.block_appending(reason)
+
+    def restore_lock(self) -> str:
+        """Lock the directory again if it or its lock was deleted or replaced, and describe that loss.
+
+        Raises:
+            StoreError: Another broker has locked the directory, or it is not writable.
+        """
+        return self._lock.restore_if_lost()
+
+    def forget_lost_segments(self) -> None:
+        """Keep only the segments after the newest lost one, and set the other files aside.
+
+        A snapshot must hold every record up to those segments. The caller must prevent concurrent appends.
+
+        Raises:
+            OSError: A file cannot be renamed.
+        """
+        self._segment_files.forget_lost_segments()
+
+    def rely_on_new_snapshot(self, sequence: int) -> None:
+        """After a loss, set aside all files that do not fit the snapshot `sequence`, which has every record.
+
+        Raises:
+            OSError: A file cannot be renamed.
+        """
+        self._segment_files.forget_lost_segments()
+        self._lost_file_finder.set_aside_other_snapshots(sequence, self.first_sequence_number)
 
     def commit_last_record(self) -> None:
         """Mark the last appended record as applied to the store, which makes the record visible to readers."""
@@ -317,58 +354,6 @@ class JournalStatistics:
     unsynced_bytes: int
     bytes_since_snapshot: int
     torn_bytes: int
-
-
-class DirectoryLock:
-    """Exclusive lock on a data directory, held until `release` or until the process ends for any reason."""
-
-    def __init__(self, directory: Path) -> None:
-        """Acquire the lock on `DIR/lock`.
-
-        Raises:
-            StoreError: Another process holds the lock, or the directory is not writable.
-        """
-        path = directory / "lock"
-        try:
-            directory.mkdir(parents=True, exist_ok=True)
-            self._fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
-        except OSError as error:
-            raise StoreError(f"{directory} is not writable: {error.strerror}") from error
-        self._owner_pid = os.getpid()
-        deadline = time.monotonic() + _INHERITED_LOCK_WAIT_S
-        while lock_error := self._try_lock():
-            holder_pid = os.pread(self._fd, 32, 0).decode("ascii", "replace").strip() or "unknown"
-            if not _has_process_ended(holder_pid) or time.monotonic() > deadline:
-                os.close(self._fd)
-                raise StoreError(f"{directory} is in use by another broker (process {holder_pid})") from lock_error
-            time.sleep(0.02)
-        os.ftruncate(self._fd, 0)
-        os.pwrite(self._fd, f"{self._owner_pid}\n".encode(), 0)
-
-    def _try_lock(self) -> OSError | None:
-        """Lock the file without blocking. Return the error if that fails."""
-        try:
-            fcntl.flock(self._fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except OSError as error:
-            return error
-        return None
-
-    def release(self) -> None:
-        """Release the lock, so that another process can open the directory."""
-        if self._fd >= 0:
-            if os.getpid() == self._owner_pid:
-                fcntl.flock(self._fd, fcntl.LOCK_UN)  # closing is not enough while a child shares the lock
-            os.close(self._fd)
-            self._fd = -1
-
-
-def _has_process_ended(pid: str) -> bool:
-    """Return whether `pid` is the number of a process that does not exist."""
-    try:
-        os.kill(int(pid), 0)
-    except (OSError, ValueError, OverflowError) as error:
-        return isinstance(error, ProcessLookupError)
-    return False
 
 
 class _RecordTimestampClock:

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from triplewire.broker.errors import JournalDamaged
-from triplewire.broker.runtime.files import fsync_folder, write_and_fsync
+from triplewire.broker.runtime.files import fsync_folder, set_aside, write_and_fsync
 
 from .segment import (
     SEGMENT_HEADER_BYTES,
@@ -141,12 +141,3 @@ def _split_damaged_segment(directory: Path, first: int, offset: int, later_segme
     ]
     fsync_folder(directory / SEGMENTS_FOLDER)
     return findings
-
-
-def set_aside(path: Path) -> Path:
-    """Rename a file or folder to a free name that ends in `.aside`, and return that path. Raises `OSError`."""
-    number = 0
-    while (target := path.with_name(f"{path.name}.{number}.aside")).exists():
-        number += 1
-    path.rename(target)
-    return target

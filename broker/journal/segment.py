@@ -309,6 +309,10 @@ class SegmentWriter:
             if self._fd >= 0:  # a closed segment was synced before closing
                 fsync_descriptor(self._fd)
 
+    def stat(self) -> os.stat_result:
+        """Return the status of the open file, which may no longer be at `path`."""
+        return os.fstat(self._fd)
+
     def close(self) -> None:
         """Close the segment file."""
         with self._sync_lock:

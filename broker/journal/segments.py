@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import threading
 from collections.abc import Sequence
 from contextlib import closing
@@ -12,7 +13,8 @@ from typing import NamedTuple
 
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.errors import JournalDamaged, StoreError
-from triplewire.broker.runtime.files import fsync_folder
+from triplewire.broker.runtime.file_guard import describe_file_loss
+from triplewire.broker.runtime.files import fsync_folder, set_aside
 from triplewire.broker.telemetry import metrics
 
 from .quad_lines import OXIGRAPH_VERSION
@@ -34,6 +36,13 @@ class StoredSegment(NamedTuple):
     first_sequence_number: int
     first_record_time_ms: int
     size: int
+
+
+class LostSegment(NamedTuple):
+    """What has happened to a segment, and the first record of the next one, or None if there is no next one."""
+
+    description: str
+    next_sequence_number: int | None
 
 
 def count_deletable_segments(
@@ -236,6 +245,58 @@ class SegmentFiles:
         self._start_segment(sequence, time_ms)
         self._write_error_message = ""
 
+    def block_appending(self, reason: str) -> None:
+        """Refuse to append or sync until `resume_after_failure` is called."""
+        self._write_error_message = reason
+
+    def find_newest_lost_segment(self) -> LostSegment | None:
+        """Return the newest segment whose file was deleted, replaced or changed in size, if there is one."""
+        with self._segments_lock:
+            open_status = None if self._writer is None else self._writer.stat()
+        next_sequence_number = None
+        for segment in reversed(self.list_segments()):
+            path = segment_path(self._directory, segment.first_sequence_number)
+            if description := _describe_segment_loss(path, segment.size, open_status):
+                return LostSegment(description, next_sequence_number)
+            next_sequence_number = segment.first_sequence_number
+            open_status = None
+        return None
+
+    def describe_folder_change(self) -> str:
+        """Say that the segments' folder is gone or has a segment that is not the journal's, or return ""."""
+        folder = self._directory / SEGMENTS_FOLDER
+        if not folder.is_dir():
+            return f"{folder} was deleted"
+        return next((f"{path} was added" for path in self._list_foreign_segments()), "")
+
+    def _list_foreign_segments(self) -> list[Path]:
+        own_starts = {segment.first_sequence_number for segment in self.list_segments()}
+        starts = list_segment_start_sequences(self._directory)
+        return [segment_path(self._directory, first) for first in starts if first not in own_starts]
+
+    def forget_lost_segments(self) -> None:
+        """Keep only the segments after the newest lost one, and set all other segment files aside.
+
+        Raises:
+            OSError: A file cannot be renamed.
+        """
+        if (lost_segment := self.find_newest_lost_segment()) is not None:
+            first_kept = lost_segment.next_sequence_number
+            if first_kept is None:
+                self.close_without_sync()
+            with self._segments_lock:
+                self._stored_segments = [
+                    segment
+                    for segment in self._stored_segments
+                    if first_kept is not None and segment.first_sequence_number >= first_kept
+                ]
+        folder = self._directory / SEGMENTS_FOLDER
+        folder.mkdir(exist_ok=True)
+        for path in self._list_foreign_segments():
+            set_aside(path)
+        fsync_folder(folder)
+        fsync_folder(self._directory)
+
     def apply_retention(self, covered_sequence: int, now_ms: int) -> int:
         """Delete the segments up to `covered_sequence` that exceed the retention limits, and return their number."""
         return self._delete_oldest(
@@ -293,3 +354,12 @@ class SegmentFiles:
         if dropped:
             fsync_folder(self._directory / SEGMENTS_FOLDER)
         return len(dropped)
+
+
+def _describe_segment_loss(path: Path, size: int, open_status: os.stat_result | None) -> str:
+    if open_status is not None and (description := describe_file_loss(path, open_status)):
+        return description
+    try:
+        return "" if path.stat().st_size == size else f"{path} was changed"
+    except (FileNotFoundError, NotADirectoryError):
+        return f"{path} was deleted"

@@ -50,6 +50,15 @@ def _fsync_path(path: Path) -> None:
         os.close(descriptor)
 
 
+def set_aside(path: Path) -> Path:
+    """Rename a file or folder to a free name that ends in `.aside`, and return that path. Raises `OSError`."""
+    number = 0
+    while (target := path.with_name(f"{path.name}.{number}.aside")).exists():
+        number += 1
+    path.rename(target)
+    return target
+
+
 def write_and_fsync(path: Path, data: bytes) -> None:
     """Write a file and make its content durable. Its name is durable only after `fsync_folder`."""
     with path.open("wb") as file:

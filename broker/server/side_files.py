@@ -18,17 +18,16 @@ from pathlib import Path, PurePath
 
 from triplewire.broker.config import Config
 from triplewire.broker.history.schema import FILE_SUFFIX, HISTORY_FOLDER, connect_for_reading
-from triplewire.broker.journal.journal import DirectoryLock
+from triplewire.broker.journal.lock import DirectoryLock
 from triplewire.broker.journal.receipts import (
     RECEIPT_CHECKPOINT_FILE_NAME,
     read_receipt_checkpoint,
     write_receipt_checkpoint,
 )
 from triplewire.broker.journal.repair import repair as repair_journal
-from triplewire.broker.journal.repair import set_aside
 from triplewire.broker.runtime.deletion_clock import CLOCK_FILE_NAME, ClockState
 from triplewire.broker.runtime.file_copies import check_database, copy_locked_database, list_database_files
-from triplewire.broker.runtime.files import fsync_folder
+from triplewire.broker.runtime.files import fsync_folder, set_aside
 
 SHARED_STATE_FILE_NAME = "shared-state.jsonl.gz"  # only in a backup of brokers on Kafka
 

@@ -12,6 +12,7 @@ from triplewire.broker.config import Config
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.engine.subscriptions import SubscriptionRegistry
 from triplewire.broker.runtime.clock import ClockJumpDetector
+from triplewire.broker.runtime.file_guard import FileGuard
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.telemetry import metrics
 from triplewire.broker.telemetry.health import HealthMonitor, check_file_descriptors
@@ -71,6 +72,7 @@ class BrokerStatus:
         self._started_at = time.time()
         self._clock_jump_detector = ClockJumpDetector()
         self._monitoring_errors: dict[Callable[[], Mapping[str, Any]], str] = {}  # by the function that has failed
+        self.file_guard = FileGuard()  # `serve_broker` replaces it with the one that has the files
         self.health_monitor = HealthMonitor(self._find_component_problems)
 
     def health(self) -> dict[str, Any]:
@@ -181,7 +183,11 @@ class BrokerStatus:
         return {part: reason for part, reason in problems.items() if reason}
 
     def _find_system_problems(self) -> dict[str, str]:
-        return {"clock": self._clock_jump_detector.describe_jump(), "files": check_file_descriptors()}
+        return {
+            "clock": self._clock_jump_detector.describe_jump(),
+            "files": check_file_descriptors(),
+            "storage": self.file_guard.describe_problem(),
+        }
 
     def _find_stream_problems(self) -> dict[str, str]:
         streams = self._broker.streams

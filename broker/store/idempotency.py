@@ -29,6 +29,7 @@ from triplewire.broker.journal.receipts import (
     RECEIPT_CHECKPOINT_FILE_NAME,
     decode_receipt_from_record,
     encode_receipt_for_record,
+    read_checkpoint_sequence_number,
     read_receipt_checkpoint,
     write_receipt_checkpoint,
 )
@@ -42,6 +43,7 @@ from triplewire.broker.model import (
     Update,
 )
 from triplewire.broker.rights import strip_issuer
+from triplewire.broker.runtime.file_guard import guard_file
 
 from .receipt_table import IdempotencyReceiptTable
 
@@ -74,6 +76,7 @@ class IdempotencyTracker:
         self._first_own_sequence_number = math.inf  # of the first receipt that this process has written
         if dataset.persistent_storage is not None:
             self._load_receipts(dataset.persistent_storage)
+            guard_file(self)
 
     def check_not_already_applied(self, request: Update | GraphStoreWrite) -> None:
         """Check that a request with an idempotency key has not been applied yet.
@@ -191,6 +194,18 @@ class IdempotencyTracker:
             and not self._dataset.store_lock.locked()  # a request that hangs must not hold up the stop
         ):
             self._checkpoint(storage)
+
+    def restore_if_lost(self) -> str:
+        """Implement `GuardedFile`: save all idempotency keys if the checkpoint, or records after it, are gone."""
+        storage = self._dataset.persistent_storage
+        with self._checkpoint_lock:
+            sequence = self._checkpoint_sequence_number
+            if storage is None or sequence is None:
+                return ""
+            is_file_lost = read_checkpoint_sequence_number(storage.directory) != sequence
+        if is_file_lost or storage.journal.first_sequence_number > sequence + 1:
+            self._checkpoint(storage)
+        return f"{storage.directory / RECEIPT_CHECKPOINT_FILE_NAME} was deleted or replaced" if is_file_lost else ""
 
     def _checkpoint(self, storage: PersistentStorage) -> None:
         try:

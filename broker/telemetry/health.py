@@ -24,6 +24,7 @@ HEALTH_COMPONENTS = (
     "queries",
     "endpoint",
     "files",
+    "storage",
     "flushes",
     "snapshots",
     "renewals",

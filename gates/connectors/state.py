@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import weakref
 from collections.abc import Iterator
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import contextmanager
 from pathlib import Path
 
 from triplewire.broker.errors import StoreError
+from triplewire.broker.runtime.guarded_database import GuardedDatabase
 from triplewire.broker.runtime.shared_state import StateSession
 from triplewire.broker.runtime.sqlite import connect_exclusively, translate_sqlite_errors
 
@@ -24,14 +26,18 @@ class ConnectorStateFile:
 
     def __init__(self, path: Path | None, schema: str, session: StateSession | None = None) -> None:
         self._path = str(path) if path is not None else ":memory:"
-        with self._translate_sqlite_errors():
-            self._database = connect_exclusively(self._path, self)
-            self._database.executescript(schema)
+        name, owner = self._path, weakref.ref(self)  # without a cycle, so that the file is unlocked at once
+        with translate_sqlite_errors(StoreError, self._path):
+            # On Kafka, the file is only a working copy of the shared state.
+            self._database = GuardedDatabase(
+                path if session is None else None, lambda: connect_exclusively(name, owner())
+            )
+            self._database.connection.executescript(schema)
         self._session = session
         self._shared_tables: SharedTables | None = None
         if session is not None:
             with self._transaction("NORMAL"):
-                self._shared_tables = SharedTables(self._database, session.initial_entries)
+                self._shared_tables = SharedTables(self._database.connection, session.initial_entries)
 
     async def wait_until_shared(self) -> None:
         """Wait until a later writer would find all transactions so far.
@@ -45,20 +51,21 @@ class ConnectorStateFile:
         """Close the database and release its lock."""
         self._database.close()
 
-    def _translate_sqlite_errors(self) -> AbstractContextManager[None]:
-        return translate_sqlite_errors(StoreError, self._path)
+    @contextmanager
+    def _translate_sqlite_errors(self) -> Iterator[None]:
+        with self._database.use(), translate_sqlite_errors(StoreError, self._path):
+            yield
 
     @contextmanager
     def _transaction(self, synchronous: str) -> Iterator[None]:
-        try:
-            with self._translate_sqlite_errors():
+        with self._translate_sqlite_errors():
+            try:
                 self._database.execute(f"PRAGMA synchronous = {synchronous}")
                 self._database.execute("BEGIN IMMEDIATE")
                 yield
                 changes = {} if self._shared_tables is None else self._shared_tables.take_changes()
                 self._database.execute("COMMIT")
-            if self._session is not None:
-                self._session.put(changes)
-        finally:
-            if self._database.in_transaction:
-                self._database.execute("ROLLBACK")
+            finally:
+                self._database.connection.rollback()
+        if self._session is not None:
+            self._session.put(changes)

@@ -26,7 +26,8 @@ from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
 from triplewire.broker.errors import ProtocolError, StoreError
-from triplewire.broker.runtime.files import atomic_writer, fsync_descriptor, fsync_folder
+from triplewire.broker.runtime.file_guard import describe_file_loss, guard_file
+from triplewire.broker.runtime.files import atomic_writer, fsync_descriptor, fsync_folder, set_aside
 from triplewire.broker.wire.event_reader import EventReader
 from triplewire.broker.wire.items import EventSizeLimits, encode_event
 from triplewire.gates.stream.entry import StreamEntry
@@ -60,6 +61,8 @@ class HistoryFile:
         # Held during an append and during the last step of a rewrite.
         self._lock = threading.Lock()
         self._has_partial_record = False
+        self._is_closed = False
+        guard_file(self)
 
     @classmethod
     def open(cls, path: Path, source_id: str) -> tuple[HistoryFile, HistoryContents]:
@@ -148,9 +151,26 @@ class HistoryFile:
             draft.unlink(missing_ok=True)
             raise _to_store_error(self.path, error) from error
 
+    def restore_if_lost(self) -> str:
+        """Implement `GuardedFile`: copy the open file to its path, and append to the copy from now on."""
+        with self._lock:
+            loss = "" if self._is_closed else describe_file_loss(self.path, os.fstat(self._fd))
+            if loss:
+                self.path.parent.mkdir(parents=True, exist_ok=True)
+                if self.path.exists():
+                    set_aside(self.path)
+                with atomic_writer(self.path, private=True) as copy:  # a rewrite may be using the usual draft
+                    self._copy_records_from_offset(copy.fileno(), 0)
+                    os.fchmod(copy.fileno(), os.fstat(self._fd).st_mode)
+                fd = os.open(self.path, os.O_RDWR | os.O_APPEND | os.O_CLOEXEC)
+                os.close(self._fd)
+                self._fd = fd
+            return loss
+
     def close(self) -> None:
         """Close the file."""
         with self._lock:
+            self._is_closed = True
             os.close(self._fd)
 
     def _copy_records_from_offset(self, fd: int, offset: int) -> None:
