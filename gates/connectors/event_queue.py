@@ -18,6 +18,7 @@ from .events import (
     OutputEvent,
     OutputMessageRows,
     QueryResultsChange,
+    omit_rows_with_counterparts,
     split_change_by_key_and_size,
     split_rows_by_size,
     total_body_bytes,
@@ -72,7 +73,7 @@ class UndeliveredEventQueue(ConnectorStateFile):
             **(template_variables or {}),
             **({config.key: "key"} if config.key else {}),
         }
-        self._has_placeholders = bool(template_variables)
+        self._uses_templates = bool(config.body or config.body_removed or template_variables)
         self._dead_letter_file_path = path.with_suffix(".set-aside.jsonl") if path is not None else None
         self._event_id_prefix = uuid.uuid4().hex[:12]
         with self._transaction("FULL"):
@@ -87,7 +88,7 @@ class UndeliveredEventQueue(ConnectorStateFile):
             )
         self.subscription_id: str = spuid
         self._last_event_sequence_number = int(sequence)  # of the newest event
-        self._result_variables: tuple[str, ...] = tuple(json.loads(columns))
+        self.result_variables: tuple[str, ...] = tuple(json.loads(columns))
         self.event_count, self.queued_bytes = int(count), int(size)  # of the undelivered events
 
     @property
@@ -111,14 +112,13 @@ class UndeliveredEventQueue(ConnectorStateFile):
         """
         events: list[OutputEvent] = []
         now = datetime.now(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
-        variables = self._result_variables
+        variables = self.result_variables
         with self._transaction("FULL"):
             for change in changes:
                 self._check_required_query_variables(change)
-                for delta in self._compute_result_deltas_to_send(
+                for delta in self._store_change(
                     change, variables, is_first=self._last_event_sequence_number + len(events) < 0
                 ):
-                    self._update_stored_query_results(delta)
                     for part in self._split_change_into_messages(delta):
                         sequence = self._last_event_sequence_number + len(events) + 1
                         body = part.encode_body(delta.vars, self.subscription_id, sequence)
@@ -137,7 +137,7 @@ class UndeliveredEventQueue(ConnectorStateFile):
             self._database.executemany("INSERT INTO events VALUES (?, ?, ?, ?, ?, ?)", events)
             last_sequence = self._last_event_sequence_number + len(events)
             self._database.execute("UPDATE output SET sequence = ?, vars = ?", (last_sequence, json.dumps(variables)))
-        self._result_variables = variables
+        self.result_variables = variables
         self._last_event_sequence_number = last_sequence
         self.event_count += len(events)
         self.queued_bytes += total_body_bytes(events)
@@ -251,7 +251,7 @@ class UndeliveredEventQueue(ConnectorStateFile):
     def _split_change_into_messages(self, change: QueryResultsChange) -> Iterator[OutputMessageRows]:
         config = self.config
         has_body = bool(config.body or config.body_removed)
-        if not has_body and not self._has_placeholders:
+        if not self._uses_templates:
             return split_change_by_key_and_size(change, config.key, config.message_bytes)
         # A template renders one row per request.
         sends_added = config.body or not has_body
@@ -262,24 +262,42 @@ class UndeliveredEventQueue(ConnectorStateFile):
             if (part.added and sends_added) or (part.removed and sends_removed)
         )
 
-    def _compute_result_deltas_to_send(
+    def _store_change(
         self, change: QueryResultsChange, previous_variables: tuple[str, ...], *, is_first: bool
-    ) -> Iterator[QueryResultsChange]:
-        """Yield the added and removed rows that the receiver needs in order to catch up with `change`.
+    ) -> list[QueryResultsChange]:
+        """Update the stored results, and return the changes that the receiver needs in order to catch up.
 
         The complete results of a new subscription are reduced to their difference from the stored results.
         """
-        if not change.is_initial_results:
-            if change:
-                yield change
-            return
-        stored_rows = Counter(dict(self._database.execute("SELECT row, count FROM answer")))
-        if stored_rows and previous_variables != change.vars:  # the query has changed
-            yield QueryResultsChange(previous_variables, Counter(), stored_rows)
-            stored_rows = Counter()
-        delta = QueryResultsChange(change.vars, change.added - stored_rows, stored_rows - change.added)
-        if delta or is_first:
-            yield delta
+        if change.is_initial_results:
+            stored_rows = Counter(dict(self._database.execute("SELECT row, count FROM answer")))
+            if stored_rows and previous_variables != change.vars:
+                self._database.execute("DELETE FROM answer")
+                self._update_stored_query_results(change)
+                return self._compare_with_previous_query(previous_variables, stored_rows, change)
+            change = QueryResultsChange(change.vars, change.added - stored_rows, stored_rows - change.added)
+        self._update_stored_query_results(change)
+        return [change] if change or is_first else []
+
+    def _compare_with_previous_query(
+        self, old_variables: tuple[str, ...], old_rows: Counter[str], results: QueryResultsChange
+    ) -> list[QueryResultsChange]:
+        """Return the changes from results with other columns, in which no row that still holds is only removed.
+
+        A template sends each row on its own, so its receiver would take a removal for an all-clear, and is not told.
+        The receiver of notifications may keep a copy of the results, and gets both forms of the row in one change.
+        """
+        new_rows = results.added
+        common_variables = [name for name in old_variables if name in results.vars]
+        if common_variables and self._uses_templates:
+            old_rows, new_rows = omit_rows_with_counterparts(old_rows, new_rows, common_variables)
+        elif common_variables:
+            all_variables = tuple(dict.fromkeys((*results.vars, *old_variables)))
+            change = QueryResultsChange(all_variables, new_rows - old_rows, old_rows - new_rows)
+            return [change] if change else []
+        removal = QueryResultsChange(old_variables, Counter(), old_rows)
+        addition = QueryResultsChange(results.vars, new_rows, Counter())
+        return [change for change in (removal, addition) if change]
 
     def _update_stored_query_results(self, change: QueryResultsChange) -> None:
         self._database.executemany(

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
@@ -54,6 +54,19 @@ def _serialize_rows(variables: tuple[str, ...], rows: Mapping[Row, int]) -> Coun
         members = ",".join([name + encode_term(term) for name, term in terms if term is not None])
         texts["{" + members + "}"] = count
     return texts
+
+
+def omit_rows_with_counterparts(
+    old_rows: Counter[str], new_rows: Counter[str], variables: Sequence[str]
+) -> tuple[Counter[str], Counter[str]]:
+    """Return the old and the new rows that agree with no row of the other side in the values of `variables`."""
+    values_by_row = {row: json.dumps([*map(json.loads(row).get, variables)]) for row in (*old_rows, *new_rows)}
+    shared_values = {values_by_row[row] for row in old_rows} & {values_by_row[row] for row in new_rows}
+    old_rows, new_rows = (
+        Counter({row: count for row, count in rows.items() if values_by_row[row] not in shared_values})
+        for rows in (old_rows, new_rows)
+    )
+    return old_rows, new_rows
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import subprocess
 import sys
 from collections import Counter
@@ -89,6 +90,50 @@ def test_changed_query_removes_the_rows_of_the_previous_query():
     _, gone, come = parse_events(queue.peek(10))
     assert (gone.delta.vars, len(gone.delta.removed), len(gone.delta.added)) == (("v",), 1, 0)
     assert (come.delta.vars, len(come.delta.removed), len(come.delta.added)) == (("w",), 0, 1)
+
+
+def results_of(columns, *rows):
+    """Return initial results with one-letter variables, and a one-letter value for each."""
+    terms = [
+        {name: {"type": "literal", "value": value} for name, value in zip(columns, row, strict=True)} for row in rows
+    ]
+    texts = Counter(json.dumps(row, separators=(",", ":")) for row in terms)
+    return QueryResultsChange(tuple(columns), texts, Counter(), is_initial_results=True)
+
+
+def drain_rows(queue):
+    """Return the removed and the added rows of each queued event, in the notation of `results_of`."""
+    return [
+        tuple(["".join(term["value"] for term in row.values()) for row in rows] for rows in sides)
+        for _, *sides in (event.parse_added_and_removed_rows() for event in drain(queue))
+    ]
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "expected"),
+    [
+        (("v", "a", "b"), ("vw", "a1", "a2", "c3"), [(["b"], []), ([], ["c3"])]),
+        (("vw", "a1", "a2", "b3"), ("v", "a"), [(["b3"], [])]),
+        (("vw", "a1"), ("wv", "1a"), []),
+    ],
+    ids=["added", "removed", "reordered"],
+)
+def test_edited_columns_send_a_template_only_the_rows_that_came_or_went(old, new, expected):
+    queue = UndeliveredEventQueue(None, OutputConfig(body="alarm $v", body_removed="all clear $v"))
+    queue.enqueue_result_changes([results_of(*old)])
+    drain(queue)
+    queue.enqueue_result_changes([results_of(*new), results_of(*new)])
+    assert drain_rows(queue) == expected
+    queue.enqueue_result_changes([results_of(new[0])])
+    assert drain_rows(queue) == [([row], []) for row in sorted(new[1:])]
+
+
+def test_edited_columns_send_both_forms_of_a_row_in_one_notification():
+    queue = UndeliveredEventQueue(None, OutputConfig(key="v"))
+    queue.enqueue_result_changes([results_of("v", "a", "b")])
+    drain(queue)
+    queue.enqueue_result_changes([results_of("vw", "a1", "c3")])
+    assert drain_rows(queue) == [(["a"], ["a1"]), (["b"], []), ([], ["c3"])]
 
 
 def test_failed_append_leaves_the_queue_unchanged(tmp_path):
