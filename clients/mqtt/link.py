@@ -42,6 +42,9 @@ logger = logging.getLogger("triplewire.clients.mqtt")
 
 _DUMMY_UNSUBSCRIBE_TOPIC = "triplewire/unused"
 _WINDOW_SAMPLE_INTERVAL_S = 0.5
+# This many interruptions within the period suggest a second client. Two clients take turns at least once a minute.
+_SUSPICIOUS_INTERRUPTION_COUNT = 3
+_INTERRUPTION_PERIOD_S = 180.0
 
 
 @dataclass(slots=True, eq=False)
@@ -105,6 +108,23 @@ class ReconnectingMqttSubscriber:
         self._recently_processed_messages: deque[MqttMessage] = deque()
         self._watches_server_queue = watches_server_queue
         self._server_queue_detector: ServerQueueDetector | None = None
+        self._last_accepted_attempt_number: int | None = None
+        self._interruption_times: deque[float] = deque(maxlen=_SUSPICIOUS_INTERRUPTION_COUNT)
+
+    @property
+    def second_client_warning(self) -> str:
+        """A warning if another client seems to use the same client ID, or an empty string.
+
+        A server closes a connection when another one has the same ID (MQTT 5, 3.1.4), often without giving a reason.
+        Unlike after an outage, it then accepts the next attempt and resumes the session.
+        """
+        times = self._interruption_times
+        if len(times) < _SUSPICIOUS_INTERRUPTION_COUNT or time.monotonic() - times[0] > _INTERRUPTION_PERIOD_S:
+            return ""
+        return (
+            f"the connection keeps being closed; a second client with the ID {self._settings.client_id}, such as a "
+            "copy of this broker, may be taking messages away"
+        )
 
     @property
     def server_holding_since(self) -> float | None:
@@ -124,7 +144,8 @@ class ReconnectingMqttSubscriber:
                 await self._connect_and_wait_until_closed()
             except aiomqtt.MqttError as error:
                 # Log a string: a stored log record would keep the error's frames alive, and the socket in them.
-                reason = self.last_connection_error = str(error)
+                self.last_connection_error = str(error)
+                reason = "; ".join(filter(None, (self.last_connection_error, self.second_client_warning)))
                 logger.warning("no connection to MQTT at %s:%s: %s", self._settings.host, self._settings.port, reason)
             # Only a lasting connection resets the delay, because another client may be using the same session.
             if loop.time() - started_at >= self._reconnect_backoff.max_s:
@@ -149,6 +170,9 @@ class ReconnectingMqttSubscriber:
         try:
             client = await self._connection_factory.connect()
             self._set_current_client(client)
+            if client.has_resumed_session and self._last_accepted_attempt_number == self._connection_attempt_number - 1:
+                self._interruption_times.append(time.monotonic())
+            self._last_accepted_attempt_number = self._connection_attempt_number
             await finish_before_cancel(self._subscribe(client))
             logger.info("connected to MQTT at %s:%s", self._settings.host, self._settings.port)
             self.connected_event.set()
