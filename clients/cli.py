@@ -48,6 +48,7 @@ COMMANDS_BY_HELP_SECTION = {
         "relay": LazyCommand(f"{_SERVER_COMMANDS_PACKAGE}.relay", "Serve streams of other brokers and relays"),
         "tracker": LazyCommand(f"{_SERVER_COMMANDS_PACKAGE}.serve", "Connect relays with each other"),
         "config": LazyCommand(f"{_SERVER_COMMANDS_PACKAGE}.config", "Print the settings"),
+        "connectors": LazyCommand(".connectors", "Retry the messages that inputs have refused"),
     },
     "Stream commands": {
         "publish": LazyCommand(".streams.publish", "Publish events to a stream"),

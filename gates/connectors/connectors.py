@@ -1,48 +1,74 @@
-"""Creation and supervision of the outputs and inputs that a broker's settings configure."""
+"""Creation and supervision of the outputs and inputs that a broker's settings configure.
+
+A configured connector does not run while that could lose or repeat messages: if it may be the new name of orphaned
+state (`stored_states.py`), or if this broker is a follower and its leader has the same one (`leader_connectors.py`).
+"""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
 import logging
-from collections.abc import AsyncIterator, Callable, Iterator
-from dataclasses import replace
+from collections.abc import AsyncIterator, Iterator
+from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any
 
 from triplewire.broker.config import Config
 from triplewire.broker.config.connectors import InputConfig, OutputConfig
 from triplewire.broker.config.topic_address import TopicAddress
 from triplewire.broker.engine.scheduler import Scheduler
-from triplewire.broker.errors import ConfigError, IdempotencyKeyOutOfOrder, Overloaded
+from triplewire.broker.errors import (
+    BrokerError,
+    ConfigError,
+    Conflict,
+    IdempotencyKeyOutOfOrder,
+    NotFound,
+    NotTheJournalWriter,
+    Overloaded,
+)
 from triplewire.broker.model import CoreRequest, Update, UpdateResult
 from triplewire.broker.runtime.extras import describe_missing_extra
 from triplewire.broker.runtime.shared_state import SharedState, StateSession
+from triplewire.broker.runtime.tasks import finish_before_cancel
 from triplewire.gates.sparql.idempotency import BROKER_REQUEST_FINGERPRINT
 from triplewire.gates.sparql.update import WriteExecutor
 from triplewire.gates.subscribers.internal_subscription import load_configured_query
+from triplewire.jsap.forced_bindings import format_similar_or_all_names_hint
 
 from .input_state import InputConnectorStateFile
 from .message import MessageSource
+from .names import SECTIONS, ConnectorName, list_configured_connectors
 from .output import OutputConnector
 from .sink import OutputSink
+from .stored_states import OrphanedState, StoredStates
 
 if TYPE_CHECKING:
     from .input import InputConnector
+    from .leader_connectors import LeaderConnectors
+    from .retry import SetAsideRetrier
     from .template import MessageToUpdateConverter
 
 log = logging.getLogger("triplewire.gates.connectors")
 
 _RESTART_DELAY_S = 1.0
+_LEADER_POLL_INTERVAL_S = 2.0
+_INPUT_COUNTERS = ("taken", "refused", "unchanged", "skipped", "lost", "waiting", "set_aside")
 
-_StateLocation: TypeAlias = tuple[Path | None, StateSession | None]
+
+@dataclass(slots=True)
+class _Supervision:
+    """What an open connector needs in order to be stopped."""
+
+    session: StateSession | None
+    task: asyncio.Task[None] | None = None
 
 
 class Connectors:
     """All MQTT, Kafka and webhook connectors of a broker.
 
     Outputs subscribe through `scheduler`, and inputs submit updates to `writes`. Brokers on Kafka pass their
-    `shared_state`, and enter `running` once for each term as the writer.
+    `shared_state`, and enter `running` once for each term as the writer. A follower passes its `leader`.
     """
 
     def __init__(
@@ -51,12 +77,19 @@ class Connectors:
         scheduler: Scheduler,
         writes: WriteExecutor,
         shared_state: SharedState | None = None,
+        leader: LeaderConnectors | None = None,
     ) -> None:
         self._config = config
+        self._configured = list_configured_connectors(config)
         self._scheduler = scheduler
         self._update_executor = writes if shared_state is None else _WriterInputExecutor(scheduler)
-        self._shared_state = shared_state
-        self._sessions: list[StateSession] = []
+        self._states = StoredStates(config, shared_state)
+        self._leader = leader
+        self._is_running = False
+        self._lock = asyncio.Lock()  # held while connectors start or stop
+        self._orphans: list[OrphanedState] = []
+        self._start_errors: dict[ConnectorName, str] = {}
+        self._supervisions: dict[ConnectorName, _Supervision] = {}
         self._output_connectors: dict[str, OutputConnector] = {}
         self._input_connectors: dict[str, InputConnector] = {}
         self._message_converters: dict[str, MessageToUpdateConverter] = {}
@@ -69,83 +102,171 @@ class Connectors:
             ConfigError: A connector's settings are invalid.
             StoreError: A connector's state file cannot be read.
         """
-        tasks: list[asyncio.Task[None]] = []
-        try:
-            self._create_connectors(self._locate_state)
-            # The names under which the connectors log in must survive a takeover.
-            await self._flush_sessions()
-            tasks += [asyncio.create_task(_run_with_restarts(connector)) for connector in self._all_connectors()]
+        if not self._config.connectors.enabled:
             yield
-        finally:
-            for task in tasks:
-                task.cancel()
-            await asyncio.gather(*tasks, return_exceptions=True)
-            await self._close_connectors()
+            return
+        async with contextlib.AsyncExitStack() as stack:
+            stack.push_async_callback(self._stop_all)
+            if self._leader is not None and self._configured:
+                stack.push_async_callback(self._leader.close)
+                await self._leader.compare()
+            self._orphans = self._states.find_orphans()
+            for orphan in self._orphans:
+                log.warning("%s", orphan.describe())
+            await self._start(self._list_startable())
+            self._is_running = True
+            if self._leader is not None and self._configured:
+                task = asyncio.create_task(self._watch_leader(self._leader))
+                stack.push_async_callback(lambda: asyncio.gather(task, return_exceptions=True))
+                stack.callback(task.cancel)
+            yield
 
     async def check_settings(self) -> None:
         """Raise `ConfigError` if `running` would, without connecting to any server or opening any state."""
         try:
-            self._create_connectors(lambda *_: (None, None))
+            for name in self._configured:
+                self._open(name, None, None)
         finally:
-            await self._close_connectors()
-
-    def _create_connectors(
-        self, locate_state: Callable[[str, str, OutputConfig | InputConfig], _StateLocation]
-    ) -> None:
-        for name, output in self._config.outputs.items():
-            if output.url:
-                self._output_connectors[name] = self._create_output(
-                    name, output, *locate_state("outputs", name, output)
-                )
-        for name, input_ in self._config.inputs.items():
-            if input_.url:
-                self._input_connectors[name] = self._create_input(name, input_, *locate_state("inputs", name, input_))
-
-    async def _close_connectors(self) -> None:
-        connectors = self._all_connectors()
-        self._output_connectors = {}
-        self._input_connectors = {}
-        try:
-            await asyncio.gather(*(connector.close() for connector in connectors))
-            with contextlib.suppress(Overloaded):  # the next writer then repeats the last events
-                await self._flush_sessions()
-        finally:
-            self._sessions.clear()
-
-    async def _flush_sessions(self) -> None:
-        await asyncio.gather(*(session.flush() for session in self._sessions))
-
-    def _locate_state(self, section: str, name: str, config: OutputConfig | InputConfig) -> _StateLocation:
-        session = None
-        if self._shared_state is not None:
-            session = self._shared_state.open_session(f"{section}/{name}")
-            self._sessions.append(session)
-        return self._prepare_state_file_path(section, name, config), session
+            await self._stop_all()
 
     def health(self) -> dict[str, Any]:
         """Return the counters and current error of each connector by name, with totals for outputs and inputs."""
         outputs = {name: connector.health() for name, connector in self._output_connectors.items()}
         inputs = {name: connector.health() for name, connector in self._input_connectors.items()}
-        return {
+        health = {
             "outputs": _add_counter_totals_to_health(outputs, "sent", "waiting", "waiting_bytes", "set_aside"),
             "inputs": {
-                "lag_s": max((state["lag_s"] for state in inputs.values()), default=0),
-                **_add_counter_totals_to_health(inputs, "taken", "refused", "unchanged", "skipped", "lost", "waiting"),
+                **{age: max((state[age] for state in inputs.values()), default=0) for age in ("lag_s", "silence_s")},
+                **_add_counter_totals_to_health(inputs, *_INPUT_COUNTERS),
             },
         }
+        if self._leader is not None:
+            for section in SECTIONS:
+                health[section]["at_leader"] = sorted(name for kind, name in self._leader.repeated if kind == section)
+        return health
 
     def describe_failing_connectors(self) -> dict[str, str]:
-        """Return the name and error of the first failing connector under "outputs" and "inputs", or "" if none."""
+        """Return the problems of the "outputs" and of the "inputs", or "" if there are none.
+
+        Each text has the first connector that fails, those that cannot start, and the orphaned state.
+        """
         return {
-            section: next(
-                (f"{name}: {state['trouble']}" for name, state in section_health["of"].items() if state["trouble"]),
-                "",
-            )
+            section: ". ".join(self._list_problems(section, section_health["of"]))
             for section, section_health in self.health().items()
         }
 
-    def _all_connectors(self) -> list[OutputConnector | InputConnector]:
-        return [*self._output_connectors.values(), *self._input_connectors.values()]
+    def get_retrier(self, input_name: str) -> SetAsideRetrier:
+        """Return the access to an input's set-aside messages. Raise `BrokerError` if the input does not run here."""
+        self._check_is_running()
+        if input_name in self._input_connectors:
+            return self._input_connectors[input_name].retrier
+        if ConnectorName("inputs", input_name) in self._configured:
+            raise Conflict(f"the input {input_name} does not run on this broker; /health has the reason")
+        hint = format_similar_or_all_names_hint(input_name, self._input_connectors)
+        raise NotFound(f"there is no input {input_name!r:.120}{hint}")
+
+    async def forget_orphan(self, name: ConnectorName) -> None:
+        """Delete orphaned state, and start the connectors that have waited because of it.
+
+        Raises:
+            BrokerError: There is no such orphaned state, or it cannot be deleted.
+        """
+        async with self._lock:
+            self._check_is_running()
+            orphans = [orphan for orphan in self._orphans if orphan.name == name]
+            if not orphans:
+                hint = format_similar_or_all_names_hint(str(name), [str(orphan.name) for orphan in self._orphans])
+                raise NotFound(f"there is no orphaned state {str(name)!r:.120}{hint}")
+            for orphan in orphans:
+                await self._states.delete(orphan)
+                self._orphans.remove(orphan)
+                log.warning("deleted the orphaned state %s", orphan.location)
+            await self._start_late()
+
+    def _check_is_running(self) -> None:
+        if not self._config.connectors.enabled:
+            raise Conflict("this broker was started without connectors")
+        if not self._is_running:
+            if self._config.journal.kafka:
+                raise NotTheJournalWriter("only the writer runs connectors; /health has its URL as following.leader")
+            raise Overloaded("the connectors are not running at the moment")
+
+    def _list_problems(self, section: str, health_by_name: dict[str, dict[str, Any]]) -> list[str]:
+        names = [name for name in self._configured if name.section == section]
+        if names and not self._config.connectors.enabled:
+            return ["none of them runs, because of --no-connectors or connectors.enabled = false"]
+        problems = [f"{name}: {state['trouble']}" for name, state in health_by_name.items() if state["trouble"]][:1]
+        if names and self._leader is not None and self._leader.problem:
+            problems.append(self._leader.problem)
+        problems += [f"{name.name}: {self._start_errors[name]}" for name in names if name in self._start_errors]
+        return problems + [orphan.describe() for orphan in self._orphans if orphan.name.section == section]
+
+    def _list_startable(self) -> list[ConnectorName]:
+        """Return the configured connectors that do not run, but may."""
+        excluded = {*self._supervisions, *(name for orphan in self._orphans for name in orphan.waiting_connectors)}
+        if self._leader is not None:
+            excluded |= self._configured.keys() if self._leader.problem else self._leader.repeated
+        return [name for name in self._configured if name not in excluded]
+
+    async def _watch_leader(self, leader: LeaderConnectors) -> None:
+        """Stop each connector that the leader gets too, as when the two are restarted in turn with new settings."""
+        while self._configured.keys() - leader.repeated:
+            await asyncio.sleep(_LEADER_POLL_INTERVAL_S)
+            await leader.compare()
+            async with self._lock:
+                await finish_before_cancel(self._stop([name for name in self._supervisions if name in leader.repeated]))
+                await self._start_late()
+
+    async def _start_late(self) -> None:
+        """Start the connectors that may run now. An error can no longer stop the broker, and goes to `/health`."""
+        self._start_errors = {}
+        for name in self._list_startable():
+            try:
+                await self._start([name])
+            except (ConfigError, BrokerError) as error:
+                self._start_errors[name] = f"cannot start: {error}"
+                await self._stop([name] if name in self._supervisions else [])
+
+    async def _start(self, names: list[ConnectorName]) -> None:
+        connectors = {name: self._open(name, *self._states.locate(name)) for name in names}
+        # The names under which the connectors log in must survive a takeover.
+        await _flush_sessions([self._supervisions[name] for name in names])
+        for name, connector in connectors.items():
+            self._supervisions[name].task = asyncio.create_task(_run_with_restarts(connector))
+
+    async def _stop_all(self) -> None:
+        self._is_running = False
+        async with self._lock:
+            self._orphans = []
+            self._start_errors = {}
+            await self._stop(list(self._supervisions))
+
+    async def _stop(self, names: list[ConnectorName]) -> None:
+        supervisions = [self._supervisions.pop(name) for name in names]
+        tasks = [supervision.task for supervision in supervisions if supervision.task is not None]
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+        connectors: list[OutputConnector | InputConnector] = [
+            self._input_connectors.pop(name) if section == "inputs" else self._output_connectors.pop(name)
+            for section, name in names
+        ]
+        await asyncio.gather(*(connector.close() for connector in connectors))
+        with contextlib.suppress(Overloaded):  # the next writer then repeats the last events
+            await _flush_sessions(supervisions)
+
+    def _open(
+        self, name: ConnectorName, state_path: Path | None, session: StateSession | None
+    ) -> OutputConnector | InputConnector:
+        """Create a connector without running it."""
+        config = self._configured[name]
+        connector: OutputConnector | InputConnector
+        if isinstance(config, OutputConfig):
+            connector = self._output_connectors[name.name] = self._create_output(name.name, config, state_path, session)
+        else:
+            connector = self._input_connectors[name.name] = self._create_input(name.name, config, state_path, session)
+        self._supervisions[name] = _Supervision(session)
+        return connector
 
     def _create_output(
         self, name: str, config: OutputConfig, state_path: Path | None, session: StateSession | None
@@ -181,26 +302,15 @@ class Connectors:
         path = f"inputs.{name}"
         if name not in self._message_converters:  # only once, because it logs warnings about the settings
             self._message_converters[name] = MessageToUpdateConverter(path, config, self._config)
-        state = InputConnectorStateFile(state_path, config.in_flight, session)
+        state = InputConnectorStateFile(state_path, config.in_flight, session, config.client_id)
         return InputConnector(
             name,
             (_create_mqtt_or_kafka_source(path, config, state), state),
             self._message_converters[name],
             self._update_executor,
             config,
+            recognizes_keys=not self._config.store.query_endpoint,
         )
-
-    def _prepare_state_file_path(self, section: str, name: str, config: OutputConfig | InputConfig) -> Path | None:
-        """Return the path of a connector's state file, creating its folder.
-
-        Return None if the broker is not persistent.
-        """
-        folder = config.directory or self._config.store.data
-        if not folder:
-            return None
-        section_folder = Path(folder) / section
-        section_folder.mkdir(parents=True, exist_ok=True)
-        return section_folder / f"{name}.db"
 
 
 class _WriterInputExecutor:
@@ -215,6 +325,11 @@ class _WriterInputExecutor:
             return await self._scheduler.submit(replace(request, request_digest=BROKER_REQUEST_FINGERPRINT), bulk=bulk)
         except IdempotencyKeyOutOfOrder:  # a later message of the same partition was applied, so this one was too
             return UpdateResult(was_already_applied=True)
+
+
+async def _flush_sessions(supervisions: list[_Supervision]) -> None:
+    sessions = [supervision.session for supervision in supervisions if supervision.session is not None]
+    await asyncio.gather(*(session.flush() for session in sessions))
 
 
 def _add_counter_totals_to_health(connectors: dict[str, dict[str, Any]], *counters: str) -> dict[str, Any]:

@@ -1,7 +1,7 @@
 """An input: each message of a topic becomes an update, and is acknowledged after that update was applied.
 
-An update is retried for as long as the broker is overloaded or cannot write. A message that can never become an update
-is refused: the input counts it, logs the reason, and continues with the next message.
+An update is retried for as long as the broker is overloaded or cannot write. A message that cannot become an update is
+refused: the input sets it aside (`set_aside.py`) before it applies a later one, and then acknowledges it.
 
 The messages that are waiting are prepared together, and one transaction persists their idempotency keys.
 Their updates are submitted strictly one after the other, because the store takes a key's number as
@@ -16,43 +16,36 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
+import uuid
 from collections import deque
-from collections.abc import Iterable, Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from dataclasses import asdict, dataclass, replace
-from typing import Any
+from functools import partial
+from typing import Any, TypeVar
 
 from triplewire.broker.config.connectors import InputConfig
-from triplewire.broker.errors import (
-    EndpointError,
-    Forbidden,
-    Overloaded,
-    RequestError,
-    StoreError,
-    Unauthorized,
-)
+from triplewire.broker.errors import BrokerError, StoreError
 from triplewire.broker.model import Update, UpdateResult
 from triplewire.broker.runtime.backoff import Backoff
-from triplewire.broker.sparql.lexer import replace_text_spans, tokens
-from triplewire.broker.sparql.prologue import end_of_declarations
 from triplewire.gates.sparql.update import WriteExecutor
 
+from .combined_update import combine_updates
 from .input_state import IdempotencyKey, InputConnectorStateFile
 from .message import InputMessage, MessageSource, SourceUnavailable
+from .refusals import RefusalMonitor, describe_refusal, is_broker_trouble, is_message_fault
+from .retry import SetAsideRetrier
+from .set_aside import Refusal
 from .template import MessageConversionResult, MessageToUpdateConverter
 
 log = logging.getLogger("triplewire.gates.connectors")
 
-# Errors that are not caused by the message. The last two come from a leader that does not accept this broker.
-_TEMPORARY_ERRORS = (Overloaded, StoreError, EndpointError, Unauthorized, Forbidden)
+_T = TypeVar("_T")
 _MAX_ATTEMPTS_AFTER_INTERNAL_ERROR = 3
 
 
 @dataclass(slots=True)
 class _InputMessageStatistics:
     taken: int = 0  # messages that were processed, including the refused ones
-    refused: int = 0
-    last_refusal: str = ""
     unchanged: int = 0
     last_unchanged: str = ""  # a topic
     skipped: int = 0  # elements that lack a value, and unwanted retained messages
@@ -69,7 +62,8 @@ class _MessageWithPendingUpdates:
 class InputConnector:
     """A connector that converts MQTT or Kafka messages to SPARQL updates and submits them.
 
-    It converts them with `message_converter`, and submits the updates to `update_executor`.
+    It converts them with `message_converter`, and submits the updates to `update_executor`, whose store may or may not
+    be one that `recognizes_keys`. `retrier` gives access to the messages that were set aside.
     """
 
     def __init__(
@@ -79,6 +73,8 @@ class InputConnector:
         message_converter: MessageToUpdateConverter,
         update_executor: WriteExecutor,
         config: InputConfig,
+        *,
+        recognizes_keys: bool = True,
     ) -> None:
         self.name = f"the input {name}"
         self._statistics = _InputMessageStatistics()
@@ -86,13 +82,18 @@ class InputConnector:
         self._message_source, self._state_file = origin
         self._message_converter = message_converter
         self._update_executor = update_executor
-        self._batch_size = config.batch
-        self._max_lag_s = config.max_lag_s
+        self._config = config
+        self._recognizes_keys = recognizes_keys
+        self._refusals = RefusalMonitor(name, config.set_aside_bytes)
+        self._refused_indexes: set[int] = set()  # within the messages that were received together
+        self._last_message_at = time.monotonic()
         self._unprocessed_messages: deque[InputMessage] = deque()
         # Stands in for the age of the source's next message, so that the lag does not drop between two receives.
         self._next_message_waiting_since: float | None = None
         self._backoff = Backoff()
-        self._conversion_thread_pool = ThreadPoolExecutor(1, f"input {name}")
+        self.retrier = SetAsideRetrier(
+            self._state_file, message_converter, update_executor, on_emptied=self._refusals.forget_outcomes
+        )
 
     def health(self) -> dict[str, Any]:
         """Return the connector's message counters, its backlog and its current problem, for `/health`."""
@@ -102,19 +103,31 @@ class InputConnector:
         times = [message.waiting_since for message in self._unprocessed_messages]
         times += [since for since in (backlog.waiting_since, self._next_message_waiting_since) if since is not None]
         lag_s = round(time.monotonic() - min(times), 3) if times else 0
+        silence_s = 0 if waiting_count else round(time.monotonic() - self._last_message_at, 3)
+        set_aside = self._state_file.set_aside.summary
+        refusal_problem = self._refusals.describe_problem(set_aside)
         problem = self._last_error or source.last_error
-        is_behind = not problem and lag_s > self._max_lag_s
+        is_behind = not problem and lag_s > self._config.max_lag_s
         if is_behind:
             at_server = ", and more at the server" if backlog.has_uncounted_messages else ""
             problem = f"{lag_s:.0f} s behind; waiting messages: {waiting_count}{at_server}"
+        elif not problem and 0 < self._config.max_silence_s < silence_s:
+            problem = f"no message for {silence_s:.0f} s (max_silence_s)"
         return {
             **asdict(self._statistics),
+            "refused": self._refusals.refused_count,
+            "last_refusal": self._refusals.last_refusal,
+            "set_aside": set_aside.message_count,
+            "set_aside_bytes": set_aside.size_bytes,
+            "set_aside_lost": set_aside.dropped_count,
             "lost": source.dropped_message_count,
             "waiting": waiting_count,
             "more_waiting": backlog.has_uncounted_messages,
             "lag_s": lag_s,
-            "behind": is_behind,
-            "trouble": problem,
+            "behind": is_behind and not refusal_problem,
+            "silence_s": silence_s,
+            "client_id": self._state_file.mqtt_or_kafka_client_name,
+            "trouble": "; ".join(filter(None, (problem, refusal_problem))),
         }
 
     async def run(self) -> None:
@@ -124,6 +137,8 @@ class InputConnector:
                 messages = await self._message_source.receive()
                 self._unprocessed_messages = deque(messages)
                 self._next_message_waiting_since = None
+                if not all(message.is_mqtt_retained for message in messages):  # those may be of any age
+                    self._last_message_at = time.monotonic()
                 if messages:
                     await self._process_messages(messages)
             except (SourceUnavailable, StoreError) as error:
@@ -135,14 +150,15 @@ class InputConnector:
     async def close(self) -> None:
         """Disconnect from the MQTT or Kafka server, and close the connector's state file."""
         await self._message_source.close()
-        await asyncio.get_running_loop().run_in_executor(self._conversion_thread_pool, self._state_file.close)
-        self._conversion_thread_pool.shutdown(wait=False)
+        await self.retrier.close()
+        await self._state_file.call(self._state_file.close)
 
     async def _process_messages(self, messages: Sequence[InputMessage]) -> None:
         acknowledged_count = 0
+        self._refused_indexes.clear()
         pending = await self._convert_messages_to_updates(messages)
         self._unprocessed_messages = deque(item.message for item in pending)
-        for batch in _group_messages_into_batches(pending, self._batch_size):
+        for batch in _group_messages_into_batches(pending, self._config.batch):
             await self._apply_update_batch(batch)
             for _ in batch:
                 self._unprocessed_messages.popleft()
@@ -150,54 +166,81 @@ class InputConnector:
                 end = batch[-1].index_in_received_batch + 1
                 await self._message_source.acknowledge(messages[acknowledged_count:end])
                 acknowledged_count = end
+        await self._record_outcomes(len(messages))
         if self._message_source.backlog.message_count:
             self._next_message_waiting_since = messages[-1].waiting_since
         await self._message_source.acknowledge(messages[acknowledged_count:])
 
     async def _convert_messages_to_updates(self, messages: Sequence[InputMessage]) -> list[_MessageWithPendingUpdates]:
-        """Convert messages to SPARQL updates with idempotency keys. Messages that yield no update are only counted."""
-        loop = asyncio.get_running_loop()
-        while True:
-            try:
-                converted = await loop.run_in_executor(
-                    self._conversion_thread_pool, self._assign_keys_and_convert_messages, messages
-                )
-                break
-            except StoreError as error:  # the source has moved on, so these messages must not be given up
-                await self._log_error_and_back_off(error)
+        """Convert messages to SPARQL updates with idempotency keys, and set aside those for which that fails."""
+        converted = await self._use_state_file(self._assign_keys_and_convert_messages, messages)
         pending = []
+        refusals = {}
         for index, (conversion, key) in enumerate(converted):
             message = messages[index]
-            if isinstance(conversion, Exception):
-                self._record_rejected_message(message, conversion)
-                continue
-            self._statistics.skipped += conversion.skipped_element_count
-            if conversion.updates:
-                pending.append(_MessageWithPendingUpdates(index, message, key, conversion.updates))
-                continue
-            self._statistics.taken += 1
-            if not conversion.skipped_element_count:
-                self._count_message_without_effect(message)
+            if conversion is None:
+                self._statistics.taken += 1
+                self._refused_indexes.add(index)
+            elif isinstance(conversion, Exception):
+                if await self._was_applied(key):  # with the settings from before a restart
+                    self._statistics.taken += 1
+                else:
+                    refusals[index] = Refusal(message, describe_refusal(conversion), key.text)
+            else:
+                self._statistics.skipped += conversion.skipped_element_count
+                if conversion.updates:
+                    pending.append(_MessageWithPendingUpdates(index, message, key, conversion.updates))
+                    continue
+                self._statistics.taken += 1
+                if not conversion.skipped_element_count:
+                    self._count_message_without_effect(message)
+        if refusals:
+            await self._set_aside(refusals)
         return pending
 
     def _assign_keys_and_convert_messages(
         self, messages: Sequence[InputMessage]
-    ) -> list[tuple[MessageConversionResult | Exception, IdempotencyKey]]:
-        """Persist an idempotency key for each message, and convert it to updates. Runs on a worker thread."""
-        converted: list[tuple[MessageConversionResult | Exception, IdempotencyKey]] = []
-        for message, key in zip(messages, self._state_file.assign_idempotency_keys(messages), strict=True):
+    ) -> list[tuple[MessageConversionResult | Exception | None, IdempotencyKey]]:
+        """Persist an idempotency key for each message, and convert it to updates. Runs on the state file's thread.
+
+        The result for a message is None if an earlier delivery of it was set aside.
+        """
+        keys = self._state_file.assign_idempotency_keys(messages)
+        set_aside_keys = self._state_file.set_aside.find_deliveries(
+            [key.text for key in keys if key.is_from_earlier_delivery]
+        )
+        converted: list[tuple[MessageConversionResult | Exception | None, IdempotencyKey]] = []
+        for message, key in zip(messages, keys, strict=True):
             try:
-                converted.append((self._message_converter.convert(message), key))
+                conversion = None if key.text in set_aside_keys else self._message_converter.convert(message)
+                converted.append((conversion, key))
             except Exception as error:  # noqa: BLE001 - one bad message must not affect the others
                 converted.append((error, key))
         return converted
+
+    async def _was_applied(self, key: IdempotencyKey) -> bool:
+        """Return whether an earlier delivery of a message was applied.
+
+        The store looks a key up before it runs an update, and does not remember the key of an update that fails. So an
+        update that must fail asks for the key without using it.
+        """
+        if not key.is_from_earlier_delivery or not self._recognizes_keys:
+            return False
+        probe = Update(f"DROP GRAPH <{uuid.uuid4().urn}>", idempotency_key=key.text)
+        try:
+            result = await self._outlast_broker_trouble(partial(self._update_executor.submit, probe))
+        except BrokerError:
+            return False
+        return result is not None and result.was_already_applied
 
     async def _apply_update_batch(self, batch: Sequence[_MessageWithPendingUpdates]) -> None:
         try:
             result = await self._submit_with_retries(batch)
         except Exception as error:  # noqa: BLE001 - no message may stop the input
             if len(batch) == 1:
-                self._record_rejected_message(batch[0].message, error)
+                (item,) = batch
+                refusal = Refusal(item.message, describe_refusal(error), item.idempotency_key.text)
+                await self._set_aside({item.index_in_received_batch: refusal})
             else:  # nothing was applied, and the culprit is unknown
                 for pending in batch:
                     await self._apply_update_batch([pending])
@@ -219,27 +262,50 @@ class InputConnector:
         internal_errors = 0
         while True:
             try:
-                result = await self._update_executor.submit(update)
-            except _TEMPORARY_ERRORS as error:
-                await self._log_error_and_back_off(error)
+                return await self._outlast_broker_trouble(partial(self._update_executor.submit, update))
             except Exception as error:
                 internal_errors += 1
-                if isinstance(error, RequestError) or internal_errors == _MAX_ATTEMPTS_AFTER_INTERNAL_ERROR:
+                if is_message_fault(error) or internal_errors == _MAX_ATTEMPTS_AFTER_INTERNAL_ERROR:
+                    raise
+                await self._log_error_and_back_off(error)
+
+    async def _set_aside(self, refusals_by_index: dict[int, Refusal]) -> None:
+        """Store refused messages so that they survive a crash or a takeover, and count them."""
+        refusals = list(refusals_by_index.values())
+        if max_bytes := self._config.set_aside_bytes:
+            await self._use_state_file(partial(self._state_file.set_aside.add, max_bytes=max_bytes), refusals)
+            await self._outlast_broker_trouble(self._state_file.wait_until_shared)
+        self._statistics.taken += len(refusals)
+        self._refused_indexes.update(refusals_by_index)
+        for refusal in refusals:
+            self._refusals.record_refusal(refusal)
+
+    async def _record_outcomes(self, message_count: int) -> None:
+        """Count the messages that were received together as recent ones, and persist it if too many were refused."""
+        is_urgent = False
+        for index in range(message_count):
+            is_refused = index in self._refused_indexes
+            self._refusals.record_outcome(is_refused=is_refused)
+            is_urgent = is_urgent or (is_refused and self._refusals.is_refusing_most)
+        if is_urgent and self._config.set_aside_bytes:
+            await self._use_state_file(self._state_file.set_aside.mark_urgent)
+
+    async def _use_state_file(self, function: Callable[..., _T], *arguments: object) -> _T:
+        """Run a function on the state file's thread until it succeeds, since the source has moved past the messages."""
+        return await self._outlast_broker_trouble(partial(self._state_file.call, function, *arguments))
+
+    async def _outlast_broker_trouble(self, attempt: Callable[[], Awaitable[_T]]) -> _T:
+        """Repeat an attempt for as long as it fails for a reason that has nothing to do with the messages."""
+        while True:
+            try:
+                result = await attempt()
+            except Exception as error:
+                if not is_broker_trouble(error):
                     raise
                 await self._log_error_and_back_off(error)
             else:
                 self._last_error = ""
                 return result
-
-    def _record_rejected_message(self, message: InputMessage, error: Exception) -> None:
-        statistics = self._statistics
-        statistics.taken += 1
-        statistics.refused += 1
-        reason = error.description if isinstance(error, RequestError) else repr(error)
-        refusal = f"{message.topic:.200}: {reason:.300}"
-        if refusal != statistics.last_refusal:  # a device repeats its mistake with every message
-            log.warning("%s refused the message %r of %s", self.name, message.body[:100], refusal)
-        statistics.last_refusal = refusal
 
     def _count_message_without_effect(self, message: InputMessage) -> None:
         statistics = self._statistics
@@ -286,29 +352,3 @@ def _group_messages_into_batches(
         count += len(item.updates)
     if batch:
         yield batch
-
-
-def combine_updates(updates: Sequence[Update]) -> Update:
-    """Join updates filled in from the same template into one atomic update that applies them in order."""
-    if len(updates) == 1:
-        return updates[0]
-    first = updates[0].sparql
-    first_tokens = list(tokens(first, end_of_declarations(first)))
-    # Values never stand in the prologue or after the last operation, so these are the same in each instance.
-    start = first_tokens[0].start_offset
-    tail = len(first) - first_tokens[-2 if first_tokens[-1].text == ";" else -1].end_offset
-    operations = [
-        _rename_blank_nodes(update.sparql[start : len(update.sparql) - tail], number)
-        for number, update in enumerate(updates)
-    ]
-    return replace(updates[0], sparql=first[:start] + " ;\n".join(operations))
-
-
-def _rename_blank_nodes(text: str, number: int) -> str:
-    """Make blank node labels unique, because operations of one request cannot share them (SPARQL 1.1, 19.6)."""
-    if "_:" not in text:
-        return text
-    return replace_text_spans(
-        text,
-        [(token.end_offset, token.end_offset, f"_{number}") for token in tokens(text) if token.kind == "bnode"],
-    )

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
 import uuid
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar, TypeVarTuple
 
 from triplewire.broker.runtime.shared_state import StateSession
 
 from .message import InputMessage
+from .set_aside import SET_ASIDE_SCHEMA, SetAsideMessages
 from .state import ConnectorStateFile
 
 _SQLITE_SCHEMA = """
@@ -18,6 +21,9 @@ _SQLITE_SCHEMA = """
     CREATE TABLE IF NOT EXISTS subscriptions (topic TEXT PRIMARY KEY, is_confirmed INTEGER);
 """
 _MIN_RETAINED_IDEMPOTENCY_KEYS = 10_000
+
+_Result = TypeVar("_Result")
+_Arguments = TypeVarTuple("_Arguments")
 
 
 class IdempotencyKey(NamedTuple):
@@ -31,27 +37,54 @@ class IdempotencyKey(NamedTuple):
 
 
 class InputConnectorStateFile(ConnectorStateFile):
-    """An SQLite file with the idempotency keys of recently received messages, and the subscribed MQTT topics.
+    """An SQLite file with the idempotency keys of recent messages, the subscribed topics, and the refused messages.
 
     The store applies an update with a known key only once, even after a crash. A message's key is persisted before its
     update is submitted, so a redelivered message gets the same key.
     """
 
-    def __init__(self, path: Path | None, in_flight: int = 0, session: StateSession | None = None) -> None:
+    def __init__(
+        self, path: Path | None, in_flight: int = 0, session: StateSession | None = None, client_id: str = ""
+    ) -> None:
         """Open or create the file. Up to `in_flight` messages can be unacknowledged, and thus be redelivered.
+
+        A new file gets `client_id`, or else a random one. An existing file keeps its own.
 
         Raises:
             StoreError: If the file cannot be used, or another process has it open.
         """
         self.is_persistent = path is not None or session is not None
-        super().__init__(path, _SQLITE_SCHEMA, session)
+        super().__init__(path, _SQLITE_SCHEMA + SET_ASIDE_SCHEMA, session)
         self._max_retained_idempotency_keys = max(_MIN_RETAINED_IDEMPOTENCY_KEYS, in_flight + 1000)
         self._idempotency_key_prefix = uuid.uuid4().hex
         with self._transaction("FULL"):
             if self._database.execute("SELECT COUNT(*) FROM input").fetchone() == (0,):
-                self._database.execute("INSERT INTO input VALUES (?)", (f"triplewire-{uuid.uuid4().hex[:16]}",))
+                client_id = client_id or f"triplewire-{uuid.uuid4().hex[:16]}"
+                self._database.execute("INSERT INTO input VALUES (?)", (client_id,))
             (name,) = self._database.execute("SELECT name FROM input").fetchone()
         self.mqtt_or_kafka_client_name: str = name  # the input's MQTT client ID or Kafka consumer group
+        self.set_aside = SetAsideMessages(self._database, self._transaction, self._max_retained_idempotency_keys)
+        self._executor = ThreadPoolExecutor(1, "input")
+
+    async def call(self, function: Callable[[*_Arguments], _Result], *arguments: *_Arguments) -> _Result:
+        """Run a function on the file's thread, which orders all uses of the file and keeps them off the event loop."""
+        return await asyncio.get_running_loop().run_in_executor(self._executor, function, *arguments)
+
+    def close(self) -> None:
+        """Close the database, and let the file's thread end."""
+        super().close()
+        self._executor.shutdown(wait=False)
+
+    def list_topics(self) -> set[str]:
+        """Return the MQTT topic filters or the Kafka topic that the input has last read.
+
+        Raises:
+            StoreError: If the file cannot be read.
+        """
+        with self._translate_sqlite_errors():
+            filters = {topic for (topic,) in self._database.execute("SELECT topic FROM subscriptions")}
+            last_delivery = self._database.execute("SELECT mark FROM taken ORDER BY place DESC LIMIT 1")
+            return filters or {mark.partition(" ")[0] for (mark,) in last_delivery}  # Kafka's ID starts with the topic
 
     def assign_idempotency_keys(self, messages: Sequence[InputMessage]) -> list[IdempotencyKey]:
         """Return an idempotency key for each message. A redelivered message gets the key that it had before.

@@ -28,6 +28,7 @@ _MIN_PRODUCER_REQUEST_LIMIT_BYTES = 1024 * 1024
 _MAX_RECORDS_PER_POLL = 500
 _POLL_TIMEOUT_MS = 1000
 _END_OFFSET_INTERVAL_S = 1.0
+_MAX_SURVEYS_WITHOUT_ALL_PARTITIONS = 5  # a rebalance, as for a new partition, ends sooner
 
 
 class KafkaSink:
@@ -160,10 +161,21 @@ class KafkaSource:
         self._timeout_s = config.timeout_s
         self._client_options = client_options(path, config, address, config.timeout_s)
         self._consumer: AIOKafkaConsumer | None = None
-        self.last_error = ""
+        self._connection_error = ""
+        self._surveys_without_all_partitions = 0
         self.dropped_message_count = 0
         self._backlog_tracker = KafkaBacklogTracker()
         self._end_offset_task: asyncio.Task[None] | None = None
+
+    @property
+    def last_error(self) -> str:
+        """The reason why Kafka cannot be read, or only some of the partitions, or an empty string."""
+        if not self._connection_error and self._surveys_without_all_partitions > _MAX_SURVEYS_WITHOUT_ALL_PARTITIONS:
+            return (
+                f"{self._address.display_url}: not all partitions are assigned to this input; a second client in the "
+                f"group {self._group_id}, such as a copy of this broker, may be taking messages away"
+            )
+        return self._connection_error
 
     @property
     def backlog(self) -> Backlog:
@@ -185,7 +197,7 @@ class KafkaSource:
         except Exception as error:
             # Whatever failed, the consumer may have moved past records. A new one starts at the committed offset.
             raise await self._close_after_error(error) from error
-        self.last_error = ""
+        self._connection_error = ""
         messages = [
             _convert_record_to_input_message(record, self._backlog_tracker)
             for records in records_by_partition.values()
@@ -234,7 +246,12 @@ class KafkaSource:
 
     async def _watch_end_offsets(self, consumer: AIOKafkaConsumer) -> None:
         """Keep the backlog current, also while the input is busy and fetches nothing."""
+        self._surveys_without_all_partitions = 0
         while True:
+            if len(consumer.assignment()) < len(consumer.partitions_for_topic(self._address.topic) or ()):
+                self._surveys_without_all_partitions += 1
+            else:
+                self._surveys_without_all_partitions = 0
             # `receive` reports an outage. A rebalance can take the partitions away in between.
             with contextlib.suppress(KafkaError, TimeoutError, OSError):
                 if partitions := consumer.assignment():
@@ -247,8 +264,8 @@ class KafkaSource:
 
     async def _close_after_error(self, error: Exception) -> SourceUnavailable:
         await self.close()
-        self.last_error = f"{self._address.display_url}: {str(error) or 'no answer in time'}"
-        return SourceUnavailable(self.last_error)
+        self._connection_error = f"{self._address.display_url}: {str(error) or 'no answer in time'}"
+        return SourceUnavailable(self._connection_error)
 
 
 def _convert_record_to_input_message(record: Any, backlog_tracker: KafkaBacklogTracker) -> InputMessage:

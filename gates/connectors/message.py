@@ -78,7 +78,7 @@ class MessageSource(Protocol):
 
     @property
     def last_error(self) -> str:
-        """The reason why no messages can be received, or an empty string."""
+        """The reason why no messages, or not all, can be received, or an empty string."""
 
     @property
     def dropped_message_count(self) -> int:

@@ -17,7 +17,6 @@ from paho.mqtt.reasoncodes import ReasonCode
 from triplewire.broker.config.connectors import ConnectorConfig, InputConfig, OutputConfig
 from triplewire.broker.config.topic_address import TopicAddress
 from triplewire.broker.runtime.server_login import load_tls_context, read_password
-from triplewire.broker.runtime.tasks import finish_before_cancel
 from triplewire.clients.mqtt.client import MqttClient, MqttConnectionFactory
 from triplewire.clients.mqtt.link import MqttMessage, ReconnectingMqttSubscriber
 from triplewire.clients.mqtt.settings import MqttSettings, MqttTlsFiles
@@ -202,15 +201,16 @@ class MqttSource:
             ConfigError: If a file that the settings name cannot be used.
             StoreError: If the state cannot be written.
         """
+        # Without a state file or a configured ID, the next process has another ID and cannot resume the session.
+        is_resumable = state_file.is_persistent or bool(config.client_id)
         settings = replace(
             _connection_settings(path, config, address),
             topics=(address.topic,),
             client_id=state_file.mqtt_or_kafka_client_name,
             in_flight=config.in_flight,
             max_queued_qos0_messages=config.in_flight,
-            # Without a state file, the next process has another name and cannot resume the session.
-            session_expiry_s=_PERSISTENT_SESSION_EXPIRY_S if state_file.is_persistent else _TRANSIENT_SESSION_EXPIRY_S,
-            clean_session=not state_file.is_persistent,
+            session_expiry_s=_PERSISTENT_SESSION_EXPIRY_S if is_resumable else _TRANSIENT_SESSION_EXPIRY_S,
+            clean_session=not is_resumable,
         )
         self._address = address
         self._state_file = state_file
@@ -229,9 +229,7 @@ class MqttSource:
         if self._connection_task is None:
             self._connection_task = asyncio.create_task(self._mqtt_connection.run())
         if self._mqtt_connection.is_subscribed and not self._is_subscription_confirmed:
-            await finish_before_cancel(
-                asyncio.to_thread(self._state_file.confirm_mqtt_subscription, self._address.topic)
-            )
+            await self._state_file.call(self._state_file.confirm_mqtt_subscription, self._address.topic)
             self._is_subscription_confirmed = True
         queue = self._mqtt_connection.received_message_queue
         received = []
@@ -262,8 +260,8 @@ class MqttSource:
 
     @property
     def last_error(self) -> str:
-        """The reason why the MQTT connection is down, or an empty string."""
-        reason = self._mqtt_connection.last_connection_error
+        """The reason why the MQTT connection is down or keeps ending, or an empty string."""
+        reason = self._mqtt_connection.second_client_warning or self._mqtt_connection.last_connection_error
         return f"{self._address.display_url}: {reason}" if reason else ""
 
     @property

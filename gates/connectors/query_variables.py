@@ -15,24 +15,24 @@ _COLUMNS_BY_QUERY_FORM = {"ASK": {"boolean"}, "CONSTRUCT": _TRIPLE_COLUMNS, "DES
 
 
 class QueryVariables:
-    """The variables of a query. `names` has those in its text and those in its results."""
+    """The variables of a query. `columns` has those in its results, and `names` also those in its text."""
 
     def __init__(self, sparql: str) -> None:
         in_text = set(scan_variables(sparql).variable_names())
         try:
             query = parse_query(sparql).syntax_tree
         except RequestError:  # the subscription reports the error
-            self._columns = in_text
+            self.columns = in_text
         else:
-            self._columns = _COLUMNS_BY_QUERY_FORM.get(query.form) or variables_in_scope(query) & in_text
-        self.names = in_text | self._columns
+            self.columns = _COLUMNS_BY_QUERY_FORM.get(query.form) or variables_in_scope(query) & in_text
+        self.names = in_text | self.columns
 
     def check_selected(self, path: str, settings_by_variable: Mapping[str, str]) -> None:
         """Raise `ConfigError` if a setting of the output `path` uses a variable that the query's results lack."""
         for name, setting in settings_by_variable.items():
-            if name in self._columns:
+            if name in self.columns:
                 continue
             if name in self.names:
                 raise ConfigError(f"{path}.{setting} uses ?{name}, but the query does not select it")
-            hint = format_similar_or_all_names_hint(name, self._columns)
+            hint = format_similar_or_all_names_hint(name, self.columns)
             raise ConfigError(f"{path}.{setting} uses ?{name}, but the query's results have no such variable{hint}")

@@ -2,6 +2,9 @@
 
 Each row is one entry. Its key is the JSON array of the table's name and the row's primary key, and its value is the
 JSON object of the other columns. Temporary triggers note the rows that a transaction changes.
+
+Version 0.3.0 fails on an entry of a table that it does not know. Newer tables therefore have a second namespace, which
+such a broker preserves without reading it.
 """
 # ruff: noqa: S608 - the names of tables and columns come from the connectors' own schemas
 
@@ -13,7 +16,31 @@ import sqlite3
 from collections.abc import Mapping
 from typing import Any
 
-from triplewire.broker.runtime.shared_state import StateChanges
+from triplewire.broker.runtime.shared_state import SharedState, StateChanges
+
+_SET_ASIDE_ENTRY_PREFIX = '["set_aside'
+
+
+class ConnectorSession:
+    """The `StateSession` of a connector, which spans its two namespaces.
+
+    Only the changes to one of the namespaces are committed atomically.
+    """
+
+    def __init__(self, shared_state: SharedState, namespace: str) -> None:
+        self._main = shared_state.open_session(namespace)
+        self._set_aside = shared_state.open_session(f"{namespace}/set-aside")
+        self.initial_entries: Mapping[str, str] = {**self._main.initial_entries, **self._set_aside.initial_entries}
+
+    def put(self, changes: StateChanges) -> None:
+        """Queue changes, each in the namespace of its table."""
+        set_aside = {key: value for key, value in changes.items() if key.startswith(_SET_ASIDE_ENTRY_PREFIX)}
+        self._main.put({key: value for key, value in changes.items() if key not in set_aside})
+        self._set_aside.put(set_aside)
+
+    async def flush(self) -> None:
+        """Wait until the queued changes are committed. Raise `Overloaded` if this broker is no longer the writer."""
+        await self._main.flush()  # one commit takes the changes of all namespaces
 
 
 class SharedTables:
@@ -57,14 +84,18 @@ class SharedTables:
         return changes
 
     def _load(self, entries: Mapping[str, str]) -> None:
-        for table in self._columns:
-            self._database.execute(f"DELETE FROM {table}")
+        rows_by_table: dict[str, list[tuple[Any, ...]]] = {table: [] for table in self._columns}
         for entry_key, text in entries.items():
-            (table, row_key), row = json.loads(entry_key), json.loads(text)
-            columns = self._columns[table]
-            self._database.execute(
+            table, row_key = json.loads(entry_key)
+            if table in self._columns:  # a later version may have more tables
+                row = json.loads(text)
+                values = (_decode_value(row.get(column)) for column in self._columns[table][1:])
+                rows_by_table[table].append((row_key, *values))
+        for table, columns in self._columns.items():
+            self._database.execute(f"DELETE FROM {table}")
+            self._database.executemany(
                 f"INSERT INTO {table} ({', '.join(columns)}) VALUES ({', '.join('?' * len(columns))})",
-                (row_key, *(_decode_value(row.get(column)) for column in columns[1:])),
+                rows_by_table[table],
             )
 
 

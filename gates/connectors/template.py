@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from decimal import Decimal
 from typing import Any, NamedTuple
 
@@ -95,9 +95,17 @@ class MessageToUpdateConverter:
             if self._find_json_elements is not None:
                 return self._convert_each_json_element(message, document, self._find_json_elements(document))
             values = self._extract_variable_values(MessagePathContext(message, document, document))
-            return MessageConversionResult([self._profile.update(self._update_id, values)])
-        except (ProfileError, ValueError) as error:
+            return MessageConversionResult([self._fill_update(values)])
+        except ValueError as error:
             raise MalformedRequest(f"{error}{json_error}") from error
+
+    def _fill_update(self, values: Mapping[str, object]) -> Update:
+        """Give the update's variables their values. Raise ValueError, which names the variable, if one is invalid."""
+        try:
+            return self._profile.update(self._update_id, values)
+        except ProfileError as error:
+            variable = error.path.partition(".forcedBindings.")[2]
+            raise ValueError(f"?{variable}: {error.description}" if variable else error.description) from error
 
     def _compile_variable_value_path(self, path: str, name: str) -> MessageValuePath:
         source = self._config.bindings.get(name, name)
@@ -125,8 +133,8 @@ class MessageToUpdateConverter:
                 if absent := [variable for variable in required if values[variable] is None]:
                     missing = absent[0]
                 else:
-                    updates.append(self._profile.update(self._update_id, values))
-            except (ProfileError, ValueError) as error:
+                    updates.append(self._fill_update(values))
+            except ValueError as error:
                 raise ValueError(f"element {name!r:.50}: {error}") from error
         if not updates and missing is not None:
             raise ValueError(f"no element has all required values; ?{missing} needs a value")

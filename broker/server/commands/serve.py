@@ -81,6 +81,7 @@ def defer_sighup() -> Iterator[None]:
 @click.option("--tls-stream-port", type=int, metavar="PORT", help="Port for streams over TLS.  [8444]")
 @click.option("--engine-jpar", type=click.Path(path_type=Path), help="Read the settings of a SEPA engine.")
 @click.option("--endpoint-jpar", type=click.Path(path_type=Path), help="Read the SPARQL endpoint of a SEPA engine.")
+@click.option("--no-connectors", is_flag=True, help="Run no inputs and outputs, as for trying a copy of the data.")
 @click.option("--repair", is_flag=True, help="Set damaged data aside, and start without it.")
 @config_override_option
 @defer_sighup()
@@ -103,6 +104,7 @@ def serve(
     tls_stream_port: int | None,
     engine_jpar: Path | None,
     endpoint_jpar: Path | None,
+    no_connectors: bool,
     repair: bool,
     settings: tuple[str, ...],
 ) -> None:
@@ -127,6 +129,7 @@ def serve(
         "stream.workers": stream_workers,
         "store.data": "" if memory else data,
         "follow.url": follow,
+        "connectors.enabled": "false" if no_connectors else None,
     }
     from triplewire.broker import config
     from triplewire.broker.config.locations import locate_invalid_setting

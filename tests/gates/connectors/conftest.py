@@ -10,6 +10,7 @@ from types import SimpleNamespace
 
 import pytest
 from support.npm import install_npm_packages
+from support.numbered_readings import READINGS_QUERY
 from support.requirements import program
 from support.scheduling import SchedulerHarness
 from support.webhooks import WebhookServer
@@ -74,3 +75,28 @@ def aedes(aedes_folder):
             yield SimpleNamespace(port=int(process.stdout.readline()))
         finally:
             process.kill()
+
+
+@pytest.fixture
+def run_connectors(engine, tmp_path):
+    """Run the connectors of some settings, and yield their `Connectors`. Their state outlives the block."""
+
+    @asynccontextmanager
+    async def run(writes=None, **sections):
+        config = build_section(Config, {"store": {"data": str(tmp_path / "data")}, **sections})
+        check_config(config)
+        connectors = Connectors(config, engine.scheduler, writes or engine.scheduler)
+        async with connectors.running():
+            yield connectors
+
+    return run
+
+
+@pytest.fixture
+def readings(engine):
+    """Return the numbers of the readings in the dataset, sorted and with any repetitions."""
+
+    async def read():
+        return sorted(int(number.value) for (number,) in await engine.whole(READINGS_QUERY))
+
+    return read

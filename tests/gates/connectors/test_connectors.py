@@ -37,7 +37,8 @@ async def test_health_is_empty_without_configured_connectors(broker):
         assert configured.health() == {
             "outputs": {"sent": 0, "waiting": 0, "waiting_bytes": 0, "set_aside": 0, "of": {}},
             "inputs": {
-                **dict.fromkeys(("taken", "refused", "unchanged", "skipped", "lost", "waiting", "lag_s"), 0),
+                **dict.fromkeys(("taken", "refused", "unchanged", "skipped", "lost", "waiting", "set_aside"), 0),
+                **dict.fromkeys(("lag_s", "silence_s"), 0),
                 "of": {},
             },
         }

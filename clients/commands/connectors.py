@@ -1,0 +1,163 @@
+"""The command `triplewire connectors`, for the set-aside messages and the orphaned state of a running broker."""
+
+from __future__ import annotations
+
+import json
+import re
+import sys
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import Any, TypeVar
+from urllib.parse import quote
+
+import click
+
+from triplewire.broker.errors import ConnectionLost, format_reason
+from triplewire.broker.runtime.tls import client_context
+from triplewire.clients.protocol.addresses import EndpointUrls
+from triplewire.clients.protocol.authorization import as_token_source
+
+from .common import CredentialAndTlsOptions, broker_url_option, credential_and_tls_options
+from .help import SectionedCommand, format_examples
+
+C = TypeVar("C", bound="Callable[..., object]")
+
+_NUMBERS_PATTERN = re.compile(r"([0-9]{1,18})(?:-([0-9]{1,18}))?")
+
+
+@click.group()
+def connectors() -> None:
+    """Deal with the messages that a running broker's inputs have set aside, and with orphaned state."""
+
+
+def _parse_numbers(_: click.Context, __: click.Parameter, texts: tuple[str, ...]) -> list[dict[str, int]]:
+    ranges = []
+    for text in texts:
+        match = _NUMBERS_PATTERN.fullmatch(text)
+        if match is None or int(match[2] or match[1]) < int(match[1]):
+            raise click.BadParameter(f"{text!r} is neither a number nor a range such as 10-25")
+        ranges.append({"first": int(match[1]), "last": int(match[2] or match[1])})
+    return ranges
+
+
+def _broker_options(command: C) -> C:
+    return broker_url_option("The broker; on Kafka, the writer.")(credential_and_tls_options(command))
+
+
+def _message_arguments(command: C) -> C:
+    numbers = click.argument("numbers", nargs=-1, callback=_parse_numbers)
+    return click.argument("name", metavar="INPUT")(numbers(command))
+
+
+@connectors.command(
+    "list",
+    cls=SectionedCommand,
+    short_help="Print the messages that an input has set aside",
+    epilog=format_examples("triplewire connectors list sensors"),
+)
+@_message_arguments
+@_broker_options
+def list_messages(name: str, numbers: list[dict[str, int]], url: str, access: CredentialAndTlsOptions) -> None:
+    """Print the messages that an input has set aside, oldest first, as lines of JSON.
+
+    NUMBERS select messages, as in `7 10-25`. The default is all.
+    """
+    for page in _request_pages("GET", url, access, _build_messages_path(name), numbers):
+        for message in page["messages"]:
+            print(json.dumps(message))
+
+
+@connectors.command(
+    cls=SectionedCommand,
+    short_help="Apply the messages that an input has set aside",
+    epilog=format_examples("triplewire connectors retry sensors", "triplewire connectors retry sensors 7 10-25"),
+)
+@_message_arguments
+@_broker_options
+def retry(name: str, numbers: list[dict[str, int]], url: str, access: CredentialAndTlsOptions) -> None:
+    """Apply the messages that an input has set aside, oldest first, with its current settings.
+
+    Each is applied once, even if the command is interrupted or repeated. Those that are refused again stay, and the
+    exit status is then 1. NUMBERS select messages; the default is all.
+
+    An update that replaces a value will replace a newer one too, unless it compares the times.
+    """
+    totals: Counter[str] = Counter()
+    last_refusal = ""
+    for page in _request_pages("POST", url, access, _build_messages_path(name), numbers):
+        totals.update({count: page[count] for count in ("applied", "unchanged", "refused")})
+        last_refusal = page["last_refusal"] or last_refusal
+    unchanged = f", of which {totals['unchanged']} changed nothing" if totals["unchanged"] else ""
+    print(f"applied {totals['applied']} messages{unchanged}", file=sys.stderr)
+    if totals["refused"]:
+        raise click.ClickException(
+            f"{totals['refused']} messages were refused again and stay set aside; the last: {last_refusal!r}"
+        )
+
+
+@connectors.command(
+    cls=SectionedCommand,
+    short_help="Delete messages that an input has set aside",
+    epilog=format_examples("triplewire connectors discard sensors 7 10-25"),
+)
+@_message_arguments
+@click.option("--all", "is_all", is_flag=True, help="Delete all, and end the report of those that were lost.")
+@_broker_options
+def discard(
+    name: str, numbers: list[dict[str, int]], url: str, access: CredentialAndTlsOptions, *, is_all: bool
+) -> None:
+    """Delete the set-aside messages with these NUMBERS. This cannot be undone."""
+    if is_all == bool(numbers):
+        raise click.UsageError("give either the numbers of messages or --all")
+    pages = _request_pages("DELETE", url, access, _build_messages_path(name), numbers)
+    print(f"discarded {sum(page['discarded'] for page in pages)} messages", file=sys.stderr)
+
+
+@connectors.command(
+    cls=SectionedCommand,
+    short_help="Delete the state of an input or output that no longer exists",
+    epilog=format_examples("triplewire connectors forget inputs.sensors"),
+)
+@click.argument("state")
+@_broker_options
+def forget(state: str, url: str, access: CredentialAndTlsOptions) -> None:
+    """Delete the orphaned STATE that /health names, with the messages that wait in it. This cannot be undone."""
+    section, _, name = state.partition(".")
+    if section not in {"inputs", "outputs"} or not name:
+        raise click.UsageError("STATE must be inputs.NAME or outputs.NAME")
+    for _page in _request_pages("DELETE", url, access, f"{section}/{quote(name, safe='')}", []):
+        print(f"deleted the state of {state}", file=sys.stderr)
+
+
+def _build_messages_path(input_name: str) -> str:
+    return f"inputs/{quote(input_name.removeprefix('inputs.'), safe='')}/set-aside"
+
+
+def _request_pages(
+    method: str, url: str, access: CredentialAndTlsOptions, path: str, ranges: Sequence[Mapping[str, int]]
+) -> Iterator[dict[str, Any]]:
+    """Send a request for each range of numbers, or one without a range, and follow each response's `next`."""
+    import httpx
+
+    tokens = as_token_source(access.create_token_source(EndpointUrls.from_url(url)))
+    settings = access.apply_tls_options()
+    timeout = httpx.Timeout(settings.timeout_s, read=None)  # a page of updates can take long
+    with httpx.Client(verify=client_context(settings.ca_file, verify=settings.verify), timeout=timeout) as http:
+        for first_page in ranges or [{}]:
+            parameters: Mapping[str, int] | None = first_page
+            while parameters is not None:
+                token = tokens.token().text
+                headers = {"Authorization": f"Bearer {token}"} if token else {}
+                try:
+                    response = http.request(
+                        method, f"{url.rstrip('/')}/connectors/{path}", params=parameters, headers=headers
+                    )
+                    document = response.json()
+                    if not response.is_success:
+                        raise click.ClickException(document["error_description"])
+                    parameters = document.get("next")
+                except (httpx.HTTPError, httpx.InvalidURL) as error:
+                    raise ConnectionLost(f"{url} can't be reached: {format_reason(error)}") from error
+                except (ValueError, KeyError, TypeError, AttributeError):
+                    raise click.ClickException(f"{url} answered {response.status_code} {response.text:.200}") from None
+                yield document

@@ -1,0 +1,36 @@
+"""Joins the updates of several messages, or of the elements of one message, into one update."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from triplewire.broker.model import Update
+from triplewire.broker.sparql.lexer import replace_text_spans, tokens
+from triplewire.broker.sparql.prologue import end_of_declarations
+
+
+def combine_updates(updates: Sequence[Update]) -> Update:
+    """Join updates filled in from the same template into one atomic update that applies them in order."""
+    if len(updates) == 1:
+        return updates[0]
+    first = updates[0].sparql
+    first_tokens = list(tokens(first, end_of_declarations(first)))
+    # Values never stand in the prologue or after the last operation, so these are the same in each instance.
+    start = first_tokens[0].start_offset
+    tail = len(first) - first_tokens[-2 if first_tokens[-1].text == ";" else -1].end_offset
+    operations = [
+        _rename_blank_nodes(update.sparql[start : len(update.sparql) - tail], number)
+        for number, update in enumerate(updates)
+    ]
+    return replace(updates[0], sparql=first[:start] + " ;\n".join(operations))
+
+
+def _rename_blank_nodes(text: str, number: int) -> str:
+    """Make blank node labels unique, because operations of one request cannot share them (SPARQL 1.1, 19.6)."""
+    if "_:" not in text:
+        return text
+    return replace_text_spans(
+        text,
+        [(token.end_offset, token.end_offset, f"_{number}") for token in tokens(text) if token.kind == "bnode"],
+    )

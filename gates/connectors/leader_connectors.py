@@ -1,0 +1,77 @@
+"""Finds out which of a follower's inputs and outputs its leader has too, so that they do not run twice."""
+
+from __future__ import annotations
+
+import logging
+
+import httpx
+
+from triplewire.broker.config import Config
+from triplewire.broker.errors import ClientError, format_reason
+from triplewire.broker.runtime.tls import client_context
+
+from .fingerprints import compute_fingerprints
+from .names import CONNECTORS_URL_PATH, ConnectorName, list_configured_connectors
+
+log = logging.getLogger("triplewire.gates.connectors")
+
+
+class LeaderConnectors:
+    """A follower's knowledge of its leader's connectors. `auth` logs the follower in there.
+
+    Attributes:
+        repeated: The follower's connectors that the leader has had too, at any time since the follower's start.
+        problem: Why the leader has not answered a first time, or an empty string.
+    """
+
+    def __init__(self, config: Config, auth: httpx.Auth | None) -> None:
+        self.repeated: set[ConnectorName] = set()
+        self.problem = ""
+        self._url = f"{config.follow.url.rstrip('/')}{CONNECTORS_URL_PATH}"
+        self._fingerprints = {
+            name: compute_fingerprints(name, connector)
+            for name, connector in list_configured_connectors(config).items()
+        }
+        self._follow_config = config.follow
+        self._auth = auth
+        self._client: httpx.AsyncClient | None = None
+        self._has_answer = False
+
+    async def compare(self) -> None:
+        """Ask the leader for its connectors, and update the attributes."""
+        if self._client is None:
+            config = self._follow_config
+            self._client = httpx.AsyncClient(
+                timeout=config.timeout_s, verify=client_context(config.ca), auth=self._auth
+            )
+        try:
+            response = await self._client.get(self._url)
+            if response.is_server_error or response.status_code == httpx.codes.TOO_MANY_REQUESTS:
+                response.raise_for_status()
+        except (httpx.HTTPError, ClientError, AttributeError) as error:  # anyio raises AttributeError on an early close
+            if not self._has_answer:
+                self.problem = f"none starts until the leader has named its own: {format_reason(error):.200}"
+            return
+        self.problem = ""
+        try:
+            leader_fingerprints = set(response.json()["fingerprints"])
+        except (ValueError, KeyError, TypeError):
+            leader_fingerprints = set()
+            if not self._has_answer:
+                log.warning(
+                    "%s answered %d, as before version 0.4.0, so this follower runs all its inputs and outputs; "
+                    "any that the leader has too will repeat each message",
+                    self._url,
+                    response.status_code,
+                )
+        self._has_answer = True
+        for name, fingerprints in self._fingerprints.items():
+            if name not in self.repeated and not leader_fingerprints.isdisjoint(fingerprints):
+                self.repeated.add(name)
+                log.warning("%s does not run on this follower, because the leader has it too", name)
+
+    async def close(self) -> None:
+        """Close the connection to the leader."""
+        if self._client is not None:
+            await self._client.aclose()
+            self._client = None

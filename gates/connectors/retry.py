@@ -1,0 +1,153 @@
+"""Applies an input's set-aside messages again, each exactly once.
+
+A message gets a numbered idempotency key, which is persisted before its update is submitted. After the update, the
+message is deleted. If the broker is killed in between, the next attempt uses the same key, and the store recognizes it.
+
+The store takes a key's number as proof that all lower numbers with the same name were applied. So a name is used for
+another message only after the previous one was deleted, or has given its key back.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import uuid
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+
+from triplewire.broker.errors import ShuttingDown
+from triplewire.broker.model import Update
+from triplewire.gates.sparql.update import WriteExecutor
+
+from .combined_update import combine_updates
+from .input_state import InputConnectorStateFile
+from .refusals import describe_refusal, is_broker_trouble
+from .set_aside import SetAsideMessage
+from .template import MessageToUpdateConverter
+
+
+@dataclass(slots=True)
+class RetryReport:
+    """The outcome for one page of messages. `unchanged` counts those of the `applied` ones that changed nothing."""
+
+    applied: int = 0
+    unchanged: int = 0
+    refused: int = 0
+    last_refusal: str = ""
+    last_number: int = 0  # 0 if there was no message
+
+
+class SetAsideRetrier:
+    """The executor of the requests to list, apply and discard an input's set-aside messages, one at a time.
+
+    It calls `on_emptied` when a request has removed the last message.
+
+    The methods raise `Overloaded` if the input stops, and `StoreError` if its file cannot be used.
+    """
+
+    def __init__(
+        self,
+        state_file: InputConnectorStateFile,
+        converter: MessageToUpdateConverter,
+        update_executor: WriteExecutor,
+        *,
+        on_emptied: Callable[[], None],
+    ) -> None:
+        self._state_file = state_file
+        self._messages = state_file.set_aside
+        self._converter = converter
+        self._update_executor = update_executor
+        self._on_emptied = on_emptied
+        self._lock = asyncio.Lock()
+        self._is_closed = False
+        self._reusable_key_name = ""
+        self._key_numbers = itertools.count(1)
+
+    @property
+    def last_number(self) -> int:
+        """The highest number that a message has had."""
+        return self._messages.summary.last_number
+
+    async def read_page(self, numbers: range) -> list[SetAsideMessage]:
+        """Return the oldest of the messages with these numbers."""
+        self._check_is_open()
+        return await self._state_file.call(self._messages.read_page, numbers)
+
+    async def retry_page(self, numbers: range) -> RetryReport:
+        """Apply the oldest of the messages with these numbers, and keep those that are refused again.
+
+        Raises:
+            BrokerError: The broker cannot apply updates. The remaining messages stay set aside.
+        """
+        report = RetryReport()
+        async with self._lock:
+            for stored in await self.read_page(numbers):
+                self._check_is_open()
+                await self._retry_message(stored, report)
+                report.last_number = stored.number
+            await self._state_file.wait_until_shared()
+        return report
+
+    async def discard(self, numbers: range) -> int:
+        """Delete the messages with these numbers, and return their count."""
+        async with self._lock:
+            self._check_is_open()
+            count = await self._delete(numbers)
+            await self._state_file.wait_until_shared()
+        return count
+
+    async def close(self) -> None:
+        """Refuse further requests, and wait for the message that is being applied."""
+        self._is_closed = True
+        async with self._lock:
+            pass
+
+    def _check_is_open(self) -> None:
+        if self._is_closed:
+            raise ShuttingDown("the input is stopping; the remaining messages stay set aside")
+
+    async def _retry_message(self, stored: SetAsideMessage, report: RetryReport) -> None:
+        try:
+            conversion = await self._state_file.call(self._converter.convert, stored.message)
+        except Exception as error:  # noqa: BLE001 - one bad message must not affect the others
+            await self._keep(stored, error, report)
+            return
+        if not conversion.updates:
+            await self._remove(stored, report, has_effect=False)
+        elif stored.retry_key:
+            await self._apply(stored, combine_updates(conversion.updates), stored.retry_key, report)
+        else:
+            key_name = self._reusable_key_name or uuid.uuid4().hex
+            self._reusable_key_name = ""  # an exception leaves the message with its key
+            key = f"{key_name}:{next(self._key_numbers)}"
+            await self._state_file.call(self._messages.record_retry, stored.number, key)
+            await self._apply(stored, combine_updates(conversion.updates), key, report)
+            self._reusable_key_name = key_name
+
+    async def _apply(self, stored: SetAsideMessage, update: Update, key: str, report: RetryReport) -> None:
+        try:
+            result = await self._update_executor.submit(replace(update, idempotency_key=key))
+        except Exception as error:
+            if is_broker_trouble(error):
+                raise
+            await self._keep(stored, error, report)
+        else:
+            is_noop = result is not None and result.delta is not None and not result.delta
+            await self._remove(stored, report, has_effect=not is_noop or bool(stored.retry_key))
+
+    async def _keep(self, stored: SetAsideMessage, error: Exception, report: RetryReport) -> None:
+        reason = describe_refusal(error)
+        await self._state_file.call(self._messages.record_failure, stored.number, reason, stored.retry_key)
+        report.refused += 1
+        report.last_refusal = f"{stored.message.topic:.200}: {reason}"
+
+    async def _remove(self, stored: SetAsideMessage, report: RetryReport, *, has_effect: bool) -> None:
+        await self._delete(range(stored.number, stored.number + 1))
+        report.applied += 1
+        report.unchanged += not has_effect
+
+    async def _delete(self, numbers: range) -> int:
+        count = await self._state_file.call(self._messages.remove, numbers)
+        if count and not self._messages.summary.message_count:
+            self._on_emptied()
+        return count

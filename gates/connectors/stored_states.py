@@ -1,0 +1,226 @@
+"""Where connectors store their state, and which state is *orphaned*: stored, but not owned by any connector.
+
+A rename orphans an output's queue, or the ID under which a server keeps an input's messages. If the renamed input began
+a second session, both sessions would collect each new message, and no remedy could apply it only once. So a connector
+without state waits while there is orphaned state that looks like its own, until a person decides.
+"""
+
+from __future__ import annotations
+
+import json
+import sqlite3
+from collections.abc import Iterator
+from contextlib import closing
+from dataclasses import dataclass
+from pathlib import Path
+
+from triplewire.broker.config import Config
+from triplewire.broker.config.connectors import InputConfig, OutputConfig
+from triplewire.broker.config.topic_address import TopicAddress
+from triplewire.broker.errors import StoreError
+from triplewire.broker.runtime.shared_state import SharedState, StateSession
+from triplewire.broker.wire.mqtt_topics import strip_shared_subscription_prefix
+from triplewire.gates.subscribers.internal_subscription import load_configured_query
+
+from .event_queue import UndeliveredEventQueue
+from .input_state import InputConnectorStateFile
+from .names import SECTIONS, ConnectorName, list_configured_connectors
+from .shared_tables import ConnectorSession
+
+
+@dataclass(frozen=True, slots=True)
+class _Place:
+    """The name of a state, and the directory of its file. The state that brokers on Kafka share has no directory."""
+
+    name: ConnectorName
+    directory: Path | None
+
+    @property
+    def path(self) -> Path | None:
+        return None if self.directory is None else self.directory / self.name.section / f"{self.name.name}.db"
+
+
+@dataclass(frozen=True, slots=True)
+class OrphanedState:
+    """State that no connector owns.
+
+    Attributes:
+        path: Its file, or None on Kafka.
+        contents: A description of what may be waiting in it.
+        settings: The settings with which a connector would own it, in TOML.
+        waiting_connectors: The connectors that it may belong to, which therefore do not start.
+    """
+
+    name: ConnectorName
+    path: Path | None
+    contents: str
+    settings: str
+    waiting_connectors: tuple[ConnectorName, ...]
+
+    @property
+    def location(self) -> str:
+        """The path of the file, or else the name."""
+        return str(self.path or self.name)
+
+    def describe(self) -> str:
+        """Return a description of the problem, with its remedies."""
+        problem = f"the state {self.location} ({self.contents}) is orphaned"
+        owner = "the section that it belongs to"
+        if self.waiting_connectors:
+            problem += f", so {' and '.join(map(str, self.waiting_connectors))} did not start"
+            owner = " or ".join(f"[{name}]" for name in self.waiting_connectors)
+        return (
+            f"{problem}: to continue with it, set {self.settings} in {owner} and restart; "
+            f"to give up its messages, run `triplewire connectors forget {self.name}`"
+        )
+
+
+class StoredStates:
+    """The states of a broker's connectors: files, or namespaces of `shared_state` if the broker is on Kafka."""
+
+    def __init__(self, config: Config, shared_state: SharedState | None) -> None:
+        self._data_directory = config.store.data
+        self._configured = list_configured_connectors(config)
+        self._shared_state = shared_state
+
+    def locate(self, connector: ConnectorName) -> tuple[Path | None, StateSession | None]:
+        """Return the path of a connector's file, whose folder this creates, and its session. Either may be None."""
+        place = self._find_file_place(connector)
+        if place.path is not None:
+            place.path.parent.mkdir(parents=True, exist_ok=True)
+        return place.path, self._open_session(place.name)
+
+    def find_orphans(self) -> list[OrphanedState]:
+        """Return the state that no connector owns, or that is for another `client_id`. Call this while none runs."""
+        places = list(self._list_places())
+        owners = {self._find_place(connector): connector for connector in self._configured}
+        newcomers = [connector for place, connector in owners.items() if place not in places]
+        orphans = (
+            self._check_client_id(place, owners[place]) if place in owners else self._inspect(place, newcomers)
+            for place in places
+        )
+        return [orphan for orphan in orphans if orphan is not None]
+
+    async def delete(self, orphan: OrphanedState) -> None:
+        """Delete orphaned state. Raise `StoreError` or `Overloaded` if that fails."""
+        # On Kafka, a local copy would become the shared state of the next connector with this name.
+        paths = [orphan.path] if orphan.path else [_Place(orphan.name, each).path for each in self._list_directories()]
+        for path in paths:
+            _delete_database(path)
+        if (session := self._open_session(orphan.name)) is not None:
+            session.put(dict.fromkeys(session.initial_entries))
+            await session.flush()
+
+    def _find_file_place(self, connector: ConnectorName) -> _Place:
+        config = self._configured[connector]
+        directory = config.directory or self._data_directory
+        name = connector._replace(name=config.state_name or connector.name)
+        return _Place(name, Path(directory).resolve() if directory else None)
+
+    def _find_place(self, connector: ConnectorName) -> _Place:
+        place = self._find_file_place(connector)
+        return place if self._shared_state is None else _Place(place.name, None)
+
+    def _list_directories(self) -> list[Path]:
+        directories = (self._data_directory, *(config.directory for config in self._configured.values()))
+        return sorted({Path(directory).resolve() for directory in directories if directory})
+
+    def _list_places(self) -> Iterator[_Place]:
+        if self._shared_state is not None:
+            for section, *rest in (namespace.split("/") for namespace in sorted(self._shared_state.list_namespaces())):
+                if section in SECTIONS and len(rest) == 1:
+                    yield _Place(ConnectorName(section, rest[0]), None)
+            return
+        for directory in self._list_directories():
+            for section in SECTIONS:
+                for path in sorted((directory / section).glob("*.db")):
+                    if _is_state_file(path, section):
+                        yield _Place(ConnectorName(section, path.stem), directory)
+
+    def _open_session(self, name: ConnectorName) -> StateSession | None:
+        return None if self._shared_state is None else ConnectorSession(self._shared_state, "/".join(name))
+
+    def _check_client_id(self, place: _Place, owner: ConnectorName) -> OrphanedState | None:
+        config = self._configured[owner]
+        if not isinstance(config, InputConfig) or not config.client_id:
+            return None
+        contents, client_id, _ = self._read_input_state(place)
+        if client_id == config.client_id:
+            return None
+        return OrphanedState(place.name, place.path, contents, f"client_id = {json.dumps(client_id)}", (owner,))
+
+    def _inspect(self, place: _Place, newcomers: list[ConnectorName]) -> OrphanedState:
+        """Describe orphaned state, and find out which of the connectors without state it may belong to."""
+        inspect = self._inspect_input if place.name.section == "inputs" else self._inspect_output
+        try:
+            contents, heirs = inspect(place, newcomers)
+        except StoreError as error:
+            contents, heirs = error.description, []
+        settings = f"state_name = {json.dumps(place.name.name)}"
+        if any(self._find_place(heir).directory != place.directory for heir in heirs):
+            settings += f" and directory = {json.dumps(str(place.directory), ensure_ascii=False)}"
+        return OrphanedState(place.name, place.path, contents, settings, tuple(heirs))
+
+    def _read_input_state(self, place: _Place) -> tuple[str, str, set[str]]:
+        """Return a description of an input's state, its client ID, and its topics."""
+        with closing(InputConnectorStateFile(place.path, session=self._open_session(place.name))) as state:
+            client_id = state.mqtt_or_kafka_client_name
+            count = state.set_aside.summary.message_count
+            contents = f"{count} messages are set aside, and more may wait at the server for the client {client_id}"
+            return contents, client_id, state.list_topics()
+
+    def _inspect_input(self, place: _Place, newcomers: list[ConnectorName]) -> tuple[str, list[ConnectorName]]:
+        contents, client_id, topics = self._read_input_state(place)
+        return contents, [
+            name
+            for name in newcomers
+            if isinstance(config := self._configured[name], InputConfig)
+            and (
+                config.client_id == client_id
+                or any(_filters_overlap(topic, TopicAddress.parse(config.url).topic) for topic in topics)
+            )
+        ]
+
+    def _inspect_output(self, place: _Place, newcomers: list[ConnectorName]) -> tuple[str, list[ConnectorName]]:
+        from .query_variables import QueryVariables
+
+        session = self._open_session(place.name)
+        with closing(UndeliveredEventQueue(place.path, OutputConfig(), session=session)) as queue:
+            stored_columns = set(queue.result_variables)
+            contents = f"{queue.event_count} messages are queued"
+        heirs = []
+        for name in newcomers:
+            if stored_columns and isinstance(config := self._configured[name], OutputConfig):
+                columns = QueryVariables(load_configured_query(str(name), config).sparql).columns
+                if columns <= stored_columns or stored_columns <= columns:
+                    heirs.append(name)
+        return contents, heirs
+
+
+def _delete_database(path: Path | None) -> None:
+    try:
+        for suffix in ("-wal", "-shm", "") if path else ():
+            Path(f"{path}{suffix}").unlink(missing_ok=True)
+    except OSError as error:
+        raise StoreError(f"{error.filename} can't be deleted: {error.strerror}") from error
+
+
+def _is_state_file(path: Path, section: str) -> bool:
+    """Return whether a file has a connector's state, and is not in use by another broker that shares the directory."""
+    try:
+        with closing(sqlite3.connect(f"{path.as_uri()}?mode=rw", uri=True, timeout=0)) as database:
+            query = "SELECT 1 FROM sqlite_master WHERE name = ?"
+            return bool(database.execute(query, (section.removesuffix("s"),)).fetchall())
+    except sqlite3.Error as error:
+        return error.sqlite_errorcode != sqlite3.SQLITE_BUSY
+
+
+def _filters_overlap(first: str, second: str) -> bool:
+    """Return whether a topic can match both MQTT filters. A Kafka topic counts as a filter without wildcards."""
+    first_levels, second_levels = (strip_shared_subscription_prefix(each).split("/") for each in (first, second))
+    for levels in zip(first_levels, second_levels, strict=False):
+        if "#" in levels:
+            return True
+        if "+" not in levels and levels[0] != levels[1]:
+            return False
+    return len(first_levels) == len(second_levels)
