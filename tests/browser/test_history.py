@@ -450,10 +450,10 @@ def test_chart_needs_a_login_and_stops_at_the_logout(browser, tmp_path):
         ) as page,
     ):
         secured.update("INSERT DATA { <urn:a> <urn:value> 7 }", secured.headers()).raise_for_status()
-        choose_file(page, "dashboard-file", "a.json", json.dumps({"tiles": [history_tile("All keys", "values")]}))
         page.get_by_label("Client ID").fill("reader")
         page.get_by_label("Secret", exact=True).fill(secured.secret("reader"))
         click_button(page, "Log in")
+        choose_file(page, "dashboard-file", "a.json", json.dumps({"tiles": [history_tile("All keys", "values")]}))
         expect_chart(tile(page, "All keys"), "1 point, 7 to 7,")
         click_button(page, "Log out")
         expect(page.locator(".tile[data-state=live]")).to_have_count(0)

@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-import json
 import re
 
 import pytest
 from browser.actions import (
     PANEL,
-    choose_file,
-    query_problem,
     query_status,
     result_cells,
     select_tab,
@@ -17,6 +14,7 @@ from browser.actions import (
     subscribe,
 )
 from browser.audit import find_violations, save_screenshots
+from browser.dashboards import build_storing_update
 from playwright.sync_api import expect
 from support.pages import open_page
 from support.secured import SecuredBroker
@@ -42,8 +40,6 @@ def page(browser, secured):
 
 def log_in(page, secured, identity):
     """Log in with a client's credentials."""
-    select_tab(page, "Login")
-    expect(page.get_by_label("Client ID")).to_be_visible()
     page.get_by_label("Client ID").fill(identity)
     page.get_by_label("Secret", exact=True).fill(secured.secret(identity))
     page.get_by_role("button", name="Log in").click()
@@ -75,13 +71,9 @@ def test_all_tabs_work_after_login_and_credentials_are_not_stored(page, secured)
     )
     assert secured.secret("admin") not in page_data
     assert re.search(r"eyJ[\w-]+\.", page_data) is None
-    select_tab(page, "Login")
     page.get_by_role("button", name="Log out").click()
     expect(page.locator("#login-state")).to_have_text("Logged out.")
-    select_tab(page, "Query")
-    expect(query_status(page)).to_have_text("Stopped")
-    page.get_by_role("button", name="Run", exact=True).click()
-    expect(query_problem(page)).to_contain_text("token")
+    expect(page.get_by_role("navigation")).to_be_hidden()
 
 
 def test_link_opened_without_a_token_shows_the_login_and_then_runs_its_query(browser, secured):
@@ -100,17 +92,16 @@ def test_link_opened_without_a_token_shows_the_login_and_then_runs_its_query(bro
 
 def test_dashboard_becomes_live_after_the_login(page, secured):
     assert secured.update("INSERT DATA { <urn:a> <urn:tile> 8 }").status_code == 200
-    expect(page.locator("#panel-login")).to_be_visible()
-    select_tab(page, "Dashboards")
     tiles = [{"sparql": "SELECT ?o { ?s <urn:tile> ?o }"}, {"sparql": "ASK { ?s <urn:tile> 8 }"}]
-    choose_file(page, "dashboard-file", "secured.json", json.dumps({"tiles": tiles}))
+    assert secured.update(build_storing_update("home", {"title": "Home", "tiles": tiles})).status_code == 200
+    page.goto(f"{secured.running.https}/#dashboards?stored=home")
     page.get_by_label("Token", exact=True).fill(secured.token("all"))
     page.get_by_role("button", name="Use token").click()
     expect(page.locator(".tile[data-state=live] tbody")).to_have_text(["8", "true"])
 
 
 def test_login_forms_are_accessible_and_reject_bad_input_but_accept_a_token(page, secured, axe):
-    select_tab(page, "Login")
+    expect(page.locator("#panel-login")).to_be_visible()
     save_screenshots(page, "login", full_page=True)
     assert find_violations(page, axe) == []
 
@@ -123,13 +114,14 @@ def test_login_forms_are_accessible_and_reject_bad_input_but_accept_a_token(page
     page.get_by_label("Token", exact=True).fill("no token \u2026")
     page.get_by_role("button", name="Use token").click()
     expect(page.locator("#login-state.error")).to_contain_text("not a bearer token")
+    page.get_by_label("Token", exact=True).fill("made-up")
+    page.get_by_role("button", name="Use token").click()
+    expect(page.locator("#login-state.error")).not_to_contain_text("not a bearer token")
     page.get_by_label("Token", exact=True).fill(secured.token("reader"))
     page.get_by_role("button", name="Use token").click()
     expect(page.locator("#login-state")).to_have_text("Logged in as reader.")
     expect(page.get_by_label("Token", exact=True)).to_have_value("")
-    expect(page.locator("#tabs").get_by_role("tab")).to_have_text(
-        ["Data", "Query", "Dashboards", "JSAP", "Streams", "Login"]
-    )
+    expect(page.locator("#tabs").get_by_role("tab")).to_have_text(["Data", "Query", "Dashboards", "JSAP", "Login"])
 
 
 def test_login_survives_a_reload_until_any_window_logs_out(page, secured):

@@ -71,12 +71,12 @@ def test_three_commands_give_a_phone_a_live_read_only_dashboard(browser, axe, sh
     with open_page(browser, url, route, expected=expected, ignore_https_errors=True, **PHONE) as phone:
         phone.on("response", lambda response: response.ok or problems.append(response.url))
         expect(phone.get_by_role("heading", name="Welcome, ann")).to_be_visible()
-        assert secret not in phone.url
         save_screenshots(phone, "invitation-phone")
         assert find_violations(phone, axe) == []
         click_button(phone, "Log in")
         tile = phone.locator(".tile[data-state=live]")
         expect(tile).to_contain_text("21.5")
+        assert secret not in phone.url
         set_temperature(22.5)
         expect(tile).to_contain_text("22.5")
         expect(phone.locator("#tabs").get_by_role("tab")).to_have_text(["Data", "Query", "Dashboards"])
@@ -131,3 +131,55 @@ def test_editor_updates_and_cannot_use_the_link_again_after_logging_out(browser,
         assert find_violations(page, axe) == []
         click_button(page, "Log in another way")
         expect(page.get_by_label("Client ID")).to_be_visible()
+
+
+@pytest.fixture(scope="module")
+def secured(tmp_path_factory):
+    """Start a broker with security enabled."""
+    with SecuredBroker(tmp_path_factory.mktemp("secured")) as broker:
+        yield broker
+
+
+@pytest.fixture
+def page(browser, secured):
+    """Open the secured broker's page without logging in."""
+    with open_page(browser, secured.running.https, expected=("Failed to load",), ignore_https_errors=True) as opened:
+        expect(opened.locator("#panel-login")).to_be_visible()
+        yield opened
+
+
+def test_used_link_continues_after_a_failed_first_renewal(page, secured):
+    link = secured.invite("display")
+    accept_invitation(page, link)
+    page.goto("about:blank")
+    page.route("**/oauth/session/renew", lambda route: route.fulfill(status=502), times=1)
+    page.goto(link)
+    expect(page.locator("#panel-dashboards")).to_be_visible()
+    assert "invitation" not in page.url
+
+
+def test_second_tab_with_the_same_link_continues_when_the_first_logs_in(page, secured):
+    link = secured.invite("twice")
+    second_tab = page.context.new_page()
+    second_tab.goto(link)
+    expect(second_tab.get_by_role("heading", name="Welcome, twice")).to_be_visible()
+    accept_invitation(page, link)
+    expect(second_tab.locator("#user")).to_contain_text("twice")
+
+
+def test_link_survives_a_reload_until_it_is_used(page, secured):
+    link = secured.invite("late")
+    page.goto(link)
+    expect(page.get_by_role("heading", name="Welcome, late")).to_be_visible()
+    page.reload()
+    expect(page.get_by_role("heading", name="Welcome, late")).to_be_visible()
+    assert page.url == link
+    click_button(page, "Log in")
+    expect(page.locator("#user")).to_contain_text("late")
+
+
+def test_link_of_another_person_replaces_the_login(page, secured):
+    accept_invitation(page, secured.invite("first"))
+    accept_invitation(page, secured.invite("second"))
+    expect(page.locator("#user")).to_contain_text("second")
+    expect(page).to_have_url(f"{secured.running.https}/#dashboards")

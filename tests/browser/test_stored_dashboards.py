@@ -367,7 +367,7 @@ def test_update_is_applied_once_although_responses_are_lost(page, broker, counte
     assert select_values(broker, COUNTED) == [[TRICKY_TEXT]]
 
 
-def test_broker_refuses_the_edit_and_the_button_of_a_client_without_the_right(browser, tmp_path):
+def test_client_without_the_right_cannot_edit_and_the_broker_refuses_its_button(browser, tmp_path):
     permissions = """
         [clients.all]
         scopes = ["query", "update"]
@@ -396,7 +396,4 @@ def test_broker_refuses_the_edit_and_the_button_of_a_client_without_the_right(br
         click_button(page, "Count")
         click_button(page.get_by_role("dialog"), "Count")
         expect(page.locator("#toast")).to_contain_text("refused")
-        start_renaming(page, "Counters", "Mine")
-        click_button(page.get_by_role("dialog"), "Save")
-        expect(page.locator("dialog output.error")).to_contain_text(GRAPH)
-        expect(titles(page)).to_have_text(["Counters"])
+        expect(page.get_by_role("button", name="Add tile")).to_be_hidden()

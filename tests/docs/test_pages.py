@@ -81,7 +81,7 @@ def _save_dashboard_and_acknowledge(page, block):
 
 def _log_in_again(page, link):
     """Paste an invitation into a tab that was open before the broker required a login."""
-    expect(page.get_by_role("tab", name="Login", selected=True)).to_be_visible()
+    expect(page.get_by_role("heading", name="Log in")).to_be_visible()
     page.goto(link)
     click_button(page.locator(".invitation"), "Log in")
     _expect_live_tiles(page)

@@ -1,10 +1,9 @@
 // Entry point of the web interface: creates the tabs, the theme switch and the health indicator.
 
 import { isValidationEnabled } from "./api/settings.js";
-import { invitedRole } from "./api/session.js";
 import { pollHealth } from "./shell/health.js";
-import { signInAtStart } from "./shell/login_link.js";
-import { installLoginRedirect } from "./shell/login_redirect.js";
+import { logInAtStart } from "./shell/login_start.js";
+import { installUserFrame } from "./shell/user_frame.js";
 import { navigate } from "./ui/router.js";
 import { Tabs } from "./ui/tabs.js";
 import { createThemeSwitch } from "./ui/theme.js";
@@ -20,7 +19,9 @@ import { createUpdateView } from "./update/update_view.js";
 import { ValidationView } from "./validation/validation_view.js";
 
 document.querySelector("footer").append(createThemeSwitch());
-const wantsLogin = await signInAtStart(document.querySelector("main"));
+pollHealth(document.getElementById("health"));
+const loginView = createLoginView();
+await logInAtStart(document.querySelector("main"), loginView);
 const [dashboardsView, updateView, jsapView] = [new DashboardsView(), createUpdateView(), createJsapView()];
 const dataView = createDataView({
   query: async file => navigate("query", { sparql: await file.text() }),
@@ -42,13 +43,9 @@ const tabs = new Tabs(document.getElementById("tabs"), document.querySelector("m
   ...(isValidationEnabled ? [new ValidationView()] : []),
   createStreamsView(),
   createOperationsView(),
-  createLoginView(),
+  loginView,
 ]);
-tabs.setAvailable("login", false);
-pollHealth(document.getElementById("health"), requiresLogin =>
-  tabs.setAvailable("login", requiresLogin && !invitedRole()),
-);
-installLoginRedirect(tabs, wantsLogin);
+installUserFrame(tabs);
 installWarningDismissal();
 
 // Import a file wherever it is dropped. Otherwise the browser would navigate to it, or an editor would insert its text.

@@ -1,6 +1,7 @@
 // HTTP requests to the broker. An error response is thrown as an Error with the broker's description and `status`.
 
 import { formatNumber } from "../ui/format.js";
+import { describePasswordProxy } from "./login_requests.js";
 import { authorizationHeader, session } from "./session.js";
 import { isValidationEnabled, paths } from "./settings.js";
 
@@ -120,7 +121,8 @@ export async function getText(path, accept) {
 /** Send a GET request, and return { text, type, headers }. `parameters` maps names to lists of values. */
 export async function get(path, accept, parameters = {}, signal = undefined) {
   const headers = { ...authorizationHeader(), Accept: accept };
-  return readResponse(await fetch(buildUrl(path, parameters), { headers, signal }));
+  // The browser's cache would keep the data beyond the login.
+  return readResponse(await fetch(buildUrl(path, parameters), { headers, signal, cache: "no-store" }));
 }
 
 export async function sendDelete(path) {
@@ -141,7 +143,7 @@ function buildUrl(path, parameters) {
 async function readResponse(response) {
   const text = await readLimitedBody(response);
   if (response.status === 401) session.dispatchEvent(new Event("unauthorized"));
-  if (!response.ok) throw createError(text, response.status);
+  if (!response.ok) throw createError(describePasswordProxy(response) ?? text, response.status);
   return { text, type: response.headers.get("Content-Type") ?? "", headers: response.headers };
 }
 

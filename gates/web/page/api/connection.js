@@ -2,8 +2,9 @@
 //
 // Each subscription has an alias, which the broker repeats in its notifications and errors. The token is sent inside
 // the messages, because a browser cannot set WebSocket headers and a token must not appear in a URL.
+// With an outer login, the handshake's cookies admit the socket instead, so only a new socket has a new login.
 
-import { authorizationMember, hasToken, session } from "./session.js";
+import { authorizationMember, hasOwnToken, session } from "./session.js";
 import { paths } from "./settings.js";
 
 const INITIAL_RETRY_MS = 500;
@@ -14,6 +15,7 @@ const PING_SPUID = "urn:triplewire:ping"; // a script cannot send ping frames, s
 const UNSUBSCRIBE_ALIAS = "unsubscribe"; // so that an error in reply is not taken for that of a subscription
 const CLOSE_NORMAL = 1000; // the broker ends the subscriptions
 const CLOSE_RESUMABLE = 4000; // the broker retains them for a while
+const CLOSE_HANDSHAKE_TOKEN_ENDED = 4010;
 
 /** Return the delay before a retry. It is partly random, so that many pages do not retry in step. */
 export const retryDelayMs = failures =>
@@ -27,6 +29,7 @@ class Connection {
     this.failures = 0;
     session.addEventListener("change", () => this.handleTokenChange());
     session.addEventListener("renew", () => this.handleTokenChange());
+    session.addEventListener("logout", () => this.disconnect(CLOSE_NORMAL));
   }
 
   get subscriptions() {
@@ -61,7 +64,8 @@ class Connection {
     this.socket = new WebSocket(url);
     this.socket.onopen = () => this.subscriptions.forEach(subscription => subscription.sendSubscribe());
     this.socket.onmessage = event => this.handleMessage(JSON.parse(event.data));
-    this.socket.onclose = () => this.reconnect();
+    this.socket.onclose = ({ code }) =>
+      code === CLOSE_HANDSHAKE_TOKEN_ENDED ? this.replaceSocket() : this.reconnect();
     this.silentHeartbeats = 0;
     this.heartbeatTimer = setInterval(() => this.checkConnection(), HEARTBEAT_MS);
   }
@@ -82,6 +86,14 @@ class Connection {
     for (const subscription of this.subscriptions) subscription.handleDisconnect();
   }
 
+  /** Continue on a new socket at once. The subscriptions count as interrupted only if that fails. */
+  replaceSocket() {
+    if (this.socket === null) return;
+    this.disconnect(CLOSE_RESUMABLE);
+    for (const subscription of this.subscriptions) subscription.isActive = false;
+    this.connect();
+  }
+
   /** Detect a connection that died without closing, which would leave stale results marked as live. */
   checkConnection() {
     this.silentHeartbeats += 1;
@@ -90,7 +102,7 @@ class Connection {
   }
 
   handleTokenChange() {
-    if (!hasToken()) return;
+    if (!hasOwnToken()) return this.replaceSocket();
     if (this.subscriptions.some(({ isActive }) => isActive)) this.send({ renew: authorizationMember() });
     for (const subscription of this.subscriptions) if (subscription.isWaitingForToken) subscription.sendSubscribe();
   }
@@ -110,7 +122,9 @@ class Connection {
     } else if (message.error) {
       if (subscription) subscription.handleError(message);
       else if (!alias && !spuid) this.handleConnectionError(message);
-      if (message.status_code === 401) session.dispatchEvent(new Event("unauthorized"));
+      if (message.status_code !== 401) return;
+      session.dispatchEvent(new Event("unauthorized"));
+      if (!hasOwnToken() && this.socket !== null) this.reconnect();
     }
   }
 

@@ -1,80 +1,169 @@
-// The page's login: its access token, and the session from which it gets new tokens.
+// The page's login: who the user is, what the user may do, and the token that proves it. There are three kinds.
 //
-// The token is held only in this module's memory. The session is a cookie that scripts cannot read, and that only the
-// broker's session endpoints accept. The page exchanges it for a token when it loads, and before each token expires.
+// - A session is a cookie that scripts cannot read, and that only the broker's session endpoints accept. The page
+//   exchanges it for a token when it loads, and before each token expires.
+// - A pasted token is not renewed.
+// - An outer login is that of a proxy or a host application. The page has no token, and the browser's cookies admit its
+//   requests. A broker without authentication counts as an outer login without a name.
+//
+// A token is held only in this module's memory. The page asks the broker regularly whether the login still holds.
+//
+// One load of the page serves one user. When the login ends or the user changes, this module emits "logout" and accepts
+// no other login, and the shell reloads the page. So no view or cache has to forget what it has shown.
 
-import { loadValue, saveValue } from "../ui/storage.js";
-import { paths } from "./settings.js";
+import { loadBrowserValue, saveBrowserValue } from "../ui/storage.js";
+import { fetchJson } from "./login_requests.js";
+import { brokerUrl, paths } from "./settings.js";
 
-const SCOPES = ["query", "subscribe", "update", "publish", "admin"];
 const RENEWAL_FRACTION = 0.75; // of a token's lifetime
 const RETRY_MS = 5000;
-const REQUEST_TIMEOUT_MS = 15_000;
+const CHECK_INTERVAL_MS = 5000;
 const MAX_TIMER_MS = 2 ** 31 - 1;
 const PENDING_LOGOUT_KEY = `pending-logout:${paths.session}`;
 
-/** The current { token, name, scopes, role, writableGraphs, hasSession }, or null. Null members mean no known limit. */
+/**
+ * The current { name, authenticatedBy, token, hasSession, scopes, role, writableGraphs, streams }, or null. A missing
+ * right means no known limit.
+ */
 let login = null;
+let hasEnded = false;
 let renewalTimer = null;
 let renewal = null; // the promise of the running renewal
 let renewalStartedAt = 0;
-let renewalDueAt = 0;
+let isChecking = false;
 let wasRefused = false; // whether the broker has refused the current token
-let generation = 0; // rises when the user logs in or out, which outdates a running renewal
-const otherWindows = new BroadcastChannel(`triplewire-session:${paths.session}`);
+let generation = 0; // rises when the login is replaced, which outdates a running renewal or check
+const otherWindows = new BroadcastChannel(`triplewire-session:${brokerUrl}`);
 
 /**
  * Source of these events:
  *
- * - "change": the user or the rights have changed, or a token that the broker refused was replaced.
+ * - "change": the user has logged in, the rights have changed, or a token that the broker refused was replaced.
  * - "renew": the token was replaced in time, and nothing else has changed.
- * - "expire": the session has expired or was revoked. "change" follows.
- * - "logout": the user logged out, so subscriptions must stop. "change" follows.
- * - "unauthorized": the broker rejected a request that had no valid token.
+ * - "logout": the login is over. The `detail` has the `reason`, which is "logout", "expiry" or "other-user", and the
+ *   promise `finished`, which resolves when the page may be reloaded.
+ * - "unauthorized": a request was rejected for lack of a valid login.
  */
 export const session = new EventTarget();
 
-export const hasToken = () => login !== null;
+/** Return whether the broker serves the page's requests, with or without a login. */
+export const isAdmitted = () => login !== null;
+/** Return whether the user is logged in, with a token or with an outer login in its place. */
+export const hasToken = () => Boolean(login?.name);
+/** Return whether the page sends a token itself. */
+export const hasOwnToken = () => Boolean(login?.token);
 export const clientName = () => login?.name ?? "";
+/** Return a text that identifies the user, or null if there is none. */
+export const userId = () => identify(login);
 /** Return "viewer" or "editor" for a person who signed in with a link, and otherwise null. */
 export const invitedRole = () => login?.role ?? null;
-export const authorizationHeader = () => (login === null ? {} : { Authorization: `Bearer ${login.token}` });
+export const authorizationHeader = () => createHeader(login?.token);
 /** Return the token as the member of a WebSocket message. */
-export const authorizationMember = () => (login === null ? {} : { authorization: `Bearer ${login.token}` });
+export const authorizationMember = () => (hasOwnToken() ? { authorization: `Bearer ${login.token}` } : {});
 
 /** Return whether the client has a scope, such as "update". If that is unknown, return true: the broker decides. */
 export const may = scope => login?.scopes?.includes(scope) ?? true;
 /** Return whether the client may change a graph, in the same way. The default graph is "". */
 export const mayWriteGraph = iri => may("update") && (login?.writableGraphs?.includes(iri) ?? true);
+/** Return whether the client may consume any stream, in the same way. */
+export const mayConsumeStreams = () => may("subscribe") && invitedRole() === null && login?.streams?.length !== 0;
 
 /** Start a session with a client's secret, which is not retained. */
 export const logIn = (clientId, secret) => startSession({ client_id: clientId, client_secret: secret });
 /** Start a session with the code of a sign-in link, which uses the link up. */
 export const acceptInvitation = code => startSession({ invitation: code });
 
-/** Continue the browser's session, if it has one. If the broker does not respond, keep trying in the background. */
+/** Continue the browser's session, if it has one. Until the user is logged in, keep trying in the background. */
 export async function resumeSession() {
   if (!paths.session) return;
-  await (loadValue(PENDING_LOGOUT_KEY) ? endSession() : renew());
+  if (loadBrowserValue(PENDING_LOGOUT_KEY)) await endSession();
+  await renew();
 }
 
-/** Use a token from elsewhere for all further requests. It is neither renewed nor stored. */
-export function setToken(token) {
-  const { client_id: clientId, azp, username, sub, scope } = readClaims(token);
-  const scopes = SCOPES.filter(name => String(scope).split(" ").includes(name));
-  const name = String(clientId ?? username ?? azp ?? sub ?? "");
-  replaceLogin({ token, name, scopes: scopes.length ? scopes : null });
-  emit("change");
+/** Use the outer login. Throw the broker's error if there is none, or if the broker does not respond. */
+export async function resumeOuterLogin() {
+  const identity = await fetchIdentity().catch(error => {
+    // A proxy or an application may pass only the paths that it knows.
+    if (paths.session || ![403, 404].includes(error.status)) throw error;
+    return { name: null, isUncheckable: true };
+  });
+  if (isAdmitted()) return;
+  useLogin(identity);
+  if (hasToken()) otherWindows.postMessage("login");
 }
 
-/** Forget the token, and end the session in all windows of this browser. */
-export async function logOut() {
-  const token = login?.hasSession ? login.token : "";
-  clearLogin("logout");
-  if (!paths.session) return;
+/** Use a token from elsewhere for all further requests. It is neither renewed nor stored. Throw if it is refused. */
+export async function setToken(token) {
+  const identity = await fetchIdentity(token);
+  // The token would not survive the reload that a change of user needs.
+  if (isAdmitted() && identify(identity) !== userId()) throw new Error("this token is another user's: log out first");
+  clearTimeout(renewalTimer);
+  wasRefused = true; // the previous token may have been
+  useLogin({ ...identity, token });
+}
+
+/** End the login in all windows of this browser. */
+export function logOut() {
+  endLogin("logout", paths.session ? endSession(login?.hasSession ? login.token : "") : null);
   otherWindows.postMessage("logout");
-  await endSession(token);
 }
+
+const identify = identity => (identity?.name ? `${identity.authenticatedBy}:${identity.name}` : null);
+const createHeader = token => (token ? { Authorization: `Bearer ${token}` } : {});
+const emit = (eventType, detail = null) => session.dispatchEvent(new CustomEvent(eventType, { detail }));
+
+/** Make `newLogin` the current login, or end the current one if that is another user's. */
+function useLogin(newLogin) {
+  if (hasEnded) return;
+  if (isAdmitted() && identify(newLogin) !== userId()) return endLogin("other-user");
+  const describeRights = rights => JSON.stringify({ ...rights, token: null });
+  const hasChanged = wasRefused || describeRights(newLogin) !== describeRights(login);
+  if (!hasChanged && newLogin.token === login.token) return;
+  login = newLogin;
+  wasRefused = false;
+  generation += 1;
+  emit(hasChanged ? "change" : "renew");
+}
+
+function endLogin(reason, finished = null) {
+  if (hasEnded) return;
+  hasEnded = true;
+  login = null;
+  generation += 1;
+  clearTimeout(renewalTimer);
+  emit("logout", { reason, finished });
+}
+
+// Checks
+
+async function fetchIdentity(token = null) {
+  const identity = await fetchJson(paths.whoami, { headers: createHeader(token) });
+  const { name, authenticated_by: authenticatedBy, scopes, writable_graphs: writableGraphs, streams } = identity;
+  return { name, authenticatedBy, scopes, writableGraphs, streams };
+}
+
+/** Ask the broker whether the login still holds, and follow any change of the user or the rights. */
+async function checkLogin() {
+  if (isChecking || !isAdmitted() || login.isUncheckable) return;
+  isChecking = true;
+  const startGeneration = generation;
+  const { token, hasSession } = login;
+  const { identity, error } = await fetchIdentity(token).then(
+    identity => ({ identity }),
+    error => ({ error }),
+  );
+  isChecking = false;
+  if (generation !== startGeneration) return;
+  if (!error?.needsLogin) {
+    if (identity && !hasSession) useLogin({ ...identity, token });
+  } else if (hasSession) {
+    renew(); // the session gives a new token, or turns out to be over
+  } else {
+    endLogin("expiry");
+  }
+}
+
+// Sessions
 
 async function startSession(fields) {
   if (!paths.session)
@@ -82,20 +171,19 @@ async function startSession(fields) {
       "this broker issues no tokens: use one from its identity provider, or reload the page if its settings have changed",
     );
   const grant = await post("start", fields);
-  saveValue(PENDING_LOGOUT_KEY, null); // the broker has ended the previous session
+  saveBrowserValue(PENDING_LOGOUT_KEY, null); // the broker has ended the previous session
   useGrant(grant);
-  emit("change");
   otherWindows.postMessage("login");
 }
 
 /** End the session at the broker. Only the broker can delete the cookie, so a failure is retried, also after a reload. */
 async function endSession(token = "") {
-  saveValue(PENDING_LOGOUT_KEY, true);
+  saveBrowserValue(PENDING_LOGOUT_KEY, true);
   try {
     await post("end", { token });
-    saveValue(PENDING_LOGOUT_KEY, null);
+    saveBrowserValue(PENDING_LOGOUT_KEY, null);
   } catch {
-    setTimeout(() => loadValue(PENDING_LOGOUT_KEY) && endSession(token), RETRY_MS);
+    setTimeout(() => loadBrowserValue(PENDING_LOGOUT_KEY) && endSession(token), RETRY_MS);
   }
 }
 
@@ -107,91 +195,52 @@ function renew() {
 }
 
 async function fetchNewToken() {
+  if (hasEnded || !paths.session) return;
+  if (loadBrowserValue(PENDING_LOGOUT_KEY)) return login?.hasSession ? endLogin("logout") : scheduleRenewal(RETRY_MS);
   const startGeneration = generation;
-  renewalStartedAt = Date.now();
-  const grant = await post("renew").catch(error => (error.status === 400 ? null : undefined));
+  renewalStartedAt = performance.now();
+  // Null means that there is no session, and undefined that the broker is restarting or the network is down.
+  const grant = await post("renew").catch(error => (error.status === 400 || error.needsLogin ? null : undefined));
   if (generation !== startGeneration) return;
-  if (grant === undefined) return scheduleRenewal(RETRY_MS); // the broker is restarting, or the network is down
-  if (grant === null) {
-    if (!hasToken()) return;
-    clearLogin("expire");
-    return emit("unauthorized");
-  }
-  if (hasToken() && grant.client_id !== login.name) clearLogin("logout"); // another window has logged in
-  const describeRights = () => JSON.stringify({ ...login, token: null });
-  const previousRights = wasRefused ? null : describeRights();
-  useGrant(grant);
-  emit(describeRights() === previousRights ? "renew" : "change");
+  if (grant) useGrant(grant);
+  else if (grant === null && login?.hasSession) endLogin("expiry");
+  else if (!isAdmitted() || login.hasSession) scheduleRenewal(RETRY_MS);
 }
 
 function scheduleRenewal(delayMs) {
   clearTimeout(renewalTimer);
-  renewalDueAt = Date.now() + delayMs;
-  renewalTimer = setTimeout(renew, Math.min(delayMs, MAX_TIMER_MS));
+  renewalTimer = setTimeout(() => (!isAdmitted() || login.hasSession) && renew(), Math.min(delayMs, MAX_TIMER_MS));
 }
 
 function useGrant({ access_token: token, client_id: name, scope, role, writable_graphs: writableGraphs, expires_in }) {
-  replaceLogin({ token, name, scopes: scope.split(" "), role, writableGraphs, hasSession: true });
   scheduleRenewal(expires_in * 1000 * RENEWAL_FRACTION);
+  const scopes = scope.split(" ");
+  useLogin({ name, authenticatedBy: "broker", token, hasSession: true, scopes, role, writableGraphs });
 }
 
-function replaceLogin(newLogin) {
-  clearTimeout(renewalTimer);
-  login = newLogin;
-  wasRefused = false;
-  generation += 1;
-}
-
-function clearLogin(eventType) {
-  replaceLogin(null);
-  emit(eventType);
-  emit("change");
-}
-
-function emit(eventType) {
-  session.dispatchEvent(new Event(eventType));
-}
-
-/** Send a form to a session endpoint. Return its JSON, or null for a response without content. */
-async function post(action, fields = {}) {
-  const response = await fetch(`${paths.session}/${action}`, {
+function post(action, fields = {}) {
+  return fetchJson(`${paths.session}/${action}`, {
     method: "POST",
     body: new URLSearchParams(fields),
     keepalive: action === "end", // the user may close the window right after logging out
-    signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS),
   });
-  if (response.ok) return response.status === 204 ? null : response.json();
-  const { error_description: description } = await response.json().catch(() => ({}));
-  const { status } = response;
-  throw Object.assign(new Error(description ?? `the broker responded with status ${status}`), { status });
 }
 
-/** Read the claims of a JWT (RFC 7519), for display only. Return {} for any other token. */
-function readClaims(jwt) {
-  try {
-    const payload = atob(jwt.split(".")[1].replaceAll("-", "+").replaceAll("_", "/"));
-    const bytes = Uint8Array.from(payload, character => character.charCodeAt(0));
-    return JSON.parse(new TextDecoder().decode(bytes)) ?? {};
-  } catch {
-    return {};
-  }
-}
-
-// A token can expire while the device sleeps, or be revoked. The session then gives a new one, or turns out to be over.
+// A token can expire while the device sleeps, or be revoked. A session then gives a new one, or turns out to be over.
 session.addEventListener("unauthorized", () => {
-  if (!login?.hasSession || wasRefused) return;
+  if (!login?.hasSession) return checkLogin();
+  if (wasRefused) return;
   wasRefused = true;
-  scheduleRenewal(renewalStartedAt + RETRY_MS - Date.now());
+  scheduleRenewal(renewalStartedAt + RETRY_MS - performance.now());
 });
 
 otherWindows.onmessage = ({ data }) => {
-  if (hasToken() && !login.hasSession) return;
-  if (data === "login") renew();
-  else if (hasToken()) clearLogin("logout");
-  else replaceLogin(null); // stop any attempt to resume the session
+  if (data === "logout") {
+    if (hasOwnToken()) endLogin("logout");
+  } else if (isAdmitted() && !hasOwnToken()) checkLogin();
+  else renew();
 };
 
-// Timers stand still while a phone sleeps.
-document.addEventListener("visibilitychange", () => {
-  if (!document.hidden && login?.hasSession && Date.now() >= renewalDueAt) renew();
-});
+setInterval(() => hasToken() && checkLogin(), CHECK_INTERVAL_MS);
+// Timers stand still while a phone sleeps, and are slowed in a hidden window.
+document.addEventListener("visibilitychange", () => !document.hidden && hasToken() && checkLogin());

@@ -15,6 +15,7 @@ export const paths = Object.freeze({
   session: resolve(settings.session), // empty if the broker issues no tokens
   graphs: resolve(settings.graphs),
   health: resolve("/health"),
+  whoami: resolve("/whoami"),
   history: resolve("/history"),
   explain: resolve("/explain"),
   filePreview: resolve("/import/preview"),

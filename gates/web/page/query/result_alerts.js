@@ -1,5 +1,6 @@
 // "Notify me": a count of unseen changes to live results, and a desktop notification about them.
 
+import { session } from "../api/session.js";
 import { requestLabel } from "../rdf/labels.js";
 import { isMeasurement } from "../rdf/terms.js";
 import { describeRow } from "../results/change_log.js";
@@ -11,6 +12,9 @@ import { queryTitle } from "./query_title.js";
 const MAX_LINES = 3;
 const MIN_INTERVAL_MS = 5000; // changes in between are combined into one desktop notification
 const LABEL_WAIT_MS = 500;
+
+const notificationsByTag = new Map();
+session.addEventListener("logout", () => notificationsByTag.forEach(notification => notification.close()));
 
 /** Whether this browser may show desktop notifications: "granted", "denied", "default" or "unavailable". */
 export const desktopPermission = () =>
@@ -100,6 +104,7 @@ export class ResultAlerts {
     if (desktopPermission() !== "granted") return;
     try {
       const notification = new Notification(title, { body: lines.join("\n"), tag: this.tag, renotify: true });
+      notificationsByTag.set(this.tag, notification);
       notification.onclick = () => {
         window.focus();
         this.onReveal();

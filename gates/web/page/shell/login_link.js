@@ -1,42 +1,44 @@
 // Sign-in links. A link is any route with the parameter `invitation`, whose code works once.
 //
-// The code is in the fragment, which reaches no server, and is removed from the address bar before anything else runs.
-// It is sent only when the person clicks, so a program that opens the link for a preview does not use it up.
+// The code is in the fragment, which reaches no server. It is sent only when the person clicks, so a program that opens
+// the link for a preview does not use it up. Until then it stays in the address, so that the person can reload the page
+// or open it in another browser.
 
-import { acceptInvitation, clientName, hasToken, resumeSession } from "../api/session.js";
+import { acceptInvitation, clientName, hasToken, session } from "../api/session.js";
 import { button, el, preventOverlap, statusLine } from "../ui/dom.js";
 import { currentRoute, recordRoute } from "../ui/router.js";
 
 const PARAMETER = "invitation";
 
-/**
- * Resume the browser's session, or let the person sign in with the link that opened the page.
- *
- * Return whether the person wants to log in another way.
- */
-export async function signInAtStart(container) {
-  const code = takeCode();
-  // A link that is pasted into an open page changes only the fragment.
+/** Reload the page when a link is pasted into it, which changes only the fragment. */
+export function installLinkReload() {
   addEventListener("popstate", event => {
     if (!currentRoute().parameters.has(PARAMETER)) return;
     event.stopImmediatePropagation();
     location.reload();
   });
-  await resumeSession();
-  if (code === null) return false;
-  const name = readName(code);
-  if (hasToken() && clientName() === name) return false; // the person has opened the used link again
-  await new Promise(resolve => container.append(createWelcome(code, name, resolve)));
-  container.replaceChildren();
-  return !hasToken();
 }
 
-function takeCode() {
+/** If a link has opened the page, offer to log in with it. Return when the person has done so, or has declined. */
+export async function welcomeInvitedPerson(container) {
+  const code = currentRoute().parameters.get(PARAMETER);
+  if (code === null) return;
+  const name = readName(code);
+  await new Promise(resolve => {
+    // The link may have been used already, by this window or by another one.
+    const continueIfLoggedIn = () => hasToken() && clientName() === name && resolve();
+    session.addEventListener("change", continueIfLoggedIn);
+    continueIfLoggedIn();
+    container.append(createWelcome(code, name, resolve));
+  });
+  container.replaceChildren();
+  removeCode();
+}
+
+function removeCode() {
   const { id, parameters } = currentRoute();
-  const code = parameters.get(PARAMETER);
   parameters.delete(PARAMETER);
-  if (code !== null) recordRoute(id, { parameters }, true);
-  return code;
+  recordRoute(id, { parameters }, true);
 }
 
 function readName(code) {
@@ -56,7 +58,7 @@ function createWelcome(code, name, onDone) {
   const signIn = async () => {
     try {
       await acceptInvitation(code);
-      onDone();
+      if (hasToken()) onDone(); // otherwise another user was logged in, and the page is about to reload
     } catch (error) {
       status.show(error.status ? error.message : "The broker does not respond. Try again.", true);
       if (error.status !== 400) return;
@@ -73,5 +75,5 @@ function createWelcome(code, name, onDone) {
   );
   const heading = el("h2", {}, name ? `Welcome, ${name}` : "Welcome");
   const card = el("div", { class: "card" }, heading, explanation, status.element, signInButton, skipButton);
-  return el("section", { class: "invitation-page" }, el("div", { class: "view login invitation" }, card));
+  return el("section", { class: "entry-page invitation-page" }, el("div", { class: "view login invitation" }, card));
 }

@@ -1,9 +1,17 @@
-// The Login tab, for a broker that requires tokens. The secret is sent once and discarded.
+// The login forms, for a broker that requires tokens. The secret is sent once and discarded.
 
 import { announce } from "../ui/announce.js";
 import { field } from "../ui/controls.js";
-import { el, statusLine } from "../ui/dom.js";
+import { button, el, statusLine } from "../ui/dom.js";
 import { clientName, hasToken, logIn, session, setToken } from "../api/session.js";
+import { confirmDialog } from "../ui/dialog.js";
+import { deleteUserStorage, hasUserStorage } from "../ui/storage.js";
+import { readEndedLogin } from "./login_end.js";
+
+const MESSAGE_BY_END_REASON = {
+  logout: "Logged out.",
+  expiry: "Your session has ended. Log in again, or ask for a new link.",
+};
 
 export function createLoginView() {
   const status = statusLine("login-state");
@@ -35,17 +43,15 @@ export function createLoginView() {
   const tokenForm = createForm("With a token", [tokenField], "Use token", () => {
     const token = tokenField.input.value.trim();
     if (!/^[A-Za-z0-9._~+/-]+=*$/.test(token)) throw new Error("this is not a bearer token (RFC 6750, 2.1)");
-    setToken(token);
+    return setToken(token);
   });
   const showClient = () => hasToken() && status.show(`Logged in${clientName() && ` as ${clientName()}`}.`);
   session.addEventListener("change", showClient);
-  showClient();
-  const report = message => {
-    status.show(message);
-    announce(message);
-  };
-  session.addEventListener("logout", () => report("Logged out."));
-  session.addEventListener("expire", () => report("Your session has ended. Log in again, or ask for a new link."));
+  const { reason, owner } = readEndedLogin();
+  if (reason in MESSAGE_BY_END_REASON) {
+    status.show(MESSAGE_BY_END_REASON[reason]);
+    announce(MESSAGE_BY_END_REASON[reason]);
+  }
   const element = el(
     "div",
     { class: "view login" },
@@ -56,6 +62,7 @@ export function createLoginView() {
       el("p", { class: "muted" }, "Open the sign-in link that you were sent, or log in here."),
       status.element,
     ),
+    reason === "logout" && hasUserStorage(owner) && createSavedWorkNotice(owner),
     credentialsForm,
     tokenForm,
     el(
@@ -64,7 +71,26 @@ export function createLoginView() {
       "With credentials, this browser stays logged in until you log out. The secret is not stored. A token is forgotten when you close or reload the page.",
     ),
   );
-  return { id: "login", title: "Login", icon: "LogIn", element };
+  return { id: "login", title: "Login", icon: "LogIn", element, showError: text => status.show(text, true) };
+}
+
+/** Create the offer to delete what the user who has just logged out has saved in this browser. */
+function createSavedWorkNotice(owner) {
+  const deleteWork = async () => {
+    const content = [el("p", {}, "This cannot be undone. Dashboards in the broker are not affected.")];
+    if (!(await confirmDialog({ title: "Delete your saved work?", content, action: "Delete", isDestructive: true })))
+      return;
+    deleteUserStorage(owner);
+    notice.remove();
+  };
+  const notice = el(
+    "div",
+    { class: "card saved-work" },
+    "This browser keeps your queries and dashboards for your next login.",
+    button("Delete them", deleteWork),
+  );
+  session.addEventListener("change", () => notice.remove());
+  return notice;
 }
 
 function createField(id, label, type) {

@@ -1,6 +1,13 @@
 // The page's routes. A route is a tab and its parameters in the URL's fragment, as in #query?sparql=...&live=1.
 // Each route is an entry in the browser's history, so Back works and the URL can be shared.
 
+let owner = null;
+
+/** Name the user in the state of all further entries, as `owner`. */
+export function setRouteOwner(userId) {
+  owner = userId;
+}
+
 /** Return the current route as { id, parameters, state }. */
 export function currentRoute() {
   const [id, queryString = ""] = location.hash.slice(1).split(/\?(.*)/s);
@@ -16,8 +23,9 @@ export function routeHref(id, parameters = {}) {
 /** Write a route to the browser's history without showing it. With `replace`, overwrite the current entry. */
 export function recordRoute(id, { parameters = {}, state = null } = {}, replace = false) {
   const href = routeHref(id, parameters);
-  if (replace || location.hash === href) history.replaceState(state, "", href);
-  else history.pushState(state, "", href);
+  const entryState = owner === null ? state : { ...state, owner };
+  if (replace || location.hash === href) history.replaceState(entryState, "", href);
+  else history.pushState(entryState, "", href);
 }
 
 /** Show a route, as if the user had followed a link to it. */
