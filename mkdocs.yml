@@ -125,6 +125,7 @@ nav:
       - run/service.md
       - run/stores.md
       - run/proxies.md
+      - run/single-sign-on.md
       - run/sharing.md
       - run/security.md
       - run/oauth.md
