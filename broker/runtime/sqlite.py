@@ -32,3 +32,8 @@ def translate_sqlite_errors(error_class: Callable[[str], Exception], file_descri
     except sqlite3.Error as error:
         reason = "another program has locked it" if "locked" in str(error) else error
         raise error_class(f"{file_description} can't be used: {reason}") from error
+
+
+def is_database_damage(error: BaseException | None) -> bool:
+    """Return whether `error` is SQLite's report of a corrupt file, rather than of a lock or a failing disk."""
+    return type(error) is sqlite3.DatabaseError

@@ -9,18 +9,17 @@ import time
 from collections.abc import AsyncIterator, Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
-from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias
 
 from triplewire.broker.config import Config, LimitsConfig, SchedulerConfig
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.opening import open_dataset
-from triplewire.broker.errors import StoreError
-from triplewire.broker.journal.repair import repair as repair_journal
+from triplewire.broker.errors import ConfigError, StoreError
 from triplewire.broker.readers.launchers import DiskStoreReaderProcessLauncher, ForkedReaderProcessLauncher
 from triplewire.broker.readers.pool import ReaderProcessPool
 from triplewire.broker.runtime.clock import seconds_since_boot
 from triplewire.broker.runtime.deletion_clock import DeletionClock
+from triplewire.broker.runtime.sqlite import is_database_damage
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.store.evaluator import TimeLimitedQueryEvaluator
 from triplewire.broker.store.protocol import Store
@@ -245,7 +244,7 @@ async def _repeat_periodically(
 
 
 def run(config: Config, *, repair: bool = False) -> None:
-    """Set up the process and run a broker until it is stopped. With `repair`, repair a damaged journal first.
+    """Set up the process and run a broker until it is stopped. With `repair`, set damaged data aside first.
 
     Raises:
         StoreError: The store cannot be opened.
@@ -253,7 +252,16 @@ def run(config: Config, *, repair: bool = False) -> None:
         OSError: A port cannot be opened.
     """
     programs.configure_server_process(config.log)
-    if repair and config.store.data:
-        for finding in repair_journal(Path(config.store.data)).findings:
+    if repair:
+        from .side_files import repair_files
+
+        for finding in repair_files(config):
             log.warning("repair: %s", finding)
-    programs.run(serve_broker(config, repair=repair), lambda broker: format_startup_banner(config, broker.addresses))
+    try:
+        programs.run(
+            serve_broker(config, repair=repair), lambda broker: format_startup_banner(config, broker.addresses)
+        )
+    except (StoreError, ConfigError) as error:
+        if is_database_damage(error.__cause__):
+            raise StoreError(f"{error}; restore a backup, or set the file aside with --repair") from error
+        raise

@@ -176,7 +176,10 @@ def list_outside_locations(config: Config) -> list[OutsideLocation]:
     for section, connectors in (("inputs", config.inputs), ("outputs", config.outputs)):
         locations += [
             OutsideLocation(
-                f"{section}.{name}.directory", Path(connector.directory, section), (f"{name}.*",), PurePath(section)
+                f"{section}.{name}.directory",
+                Path(connector.directory, section),
+                tuple(f"{connector.state_name or name}{suffix}" for suffix in (".db", ".set-aside.*")),
+                PurePath(section),
             )
             for name, connector in connectors.items()
             if connector.url and connector.directory

@@ -9,6 +9,8 @@ from pathlib import Path
 
 import pytest
 from support.deltas import replacement
+from support.running import RunningBroker
+from support.value_histories import VALUES, read_values, set_value
 
 from triplewire.broker import config
 from triplewire.broker.config import JournalConfig, SecurityConfig, StoreConfig
@@ -156,18 +158,18 @@ def test_state_outside_the_directory_is_copied_and_other_files_of_the_settings_a
     create_clients_and_keys(tmp_path / "security")
     (tmp_path / "security/permissions.toml").touch()
     (tmp_path / "queues/outputs").mkdir(parents=True)
-    for name in ("b", "of-another-broker"):
+    for name in ("b", "b.of-another-broker"):
         UndeliveredEventQueue(tmp_path / f"queues/outputs/{name}.db", OutputConfig()).close()
     settings = [
         *("--set=security.enabled=true", f"--set=security.directory={tmp_path}/security"),
         f"--set=security.permissions={tmp_path}/security/permissions.toml",
-        *("--set=outputs.b.url=http://127.0.0.1:1/", "--set=outputs.b.query=ASK {}"),
-        f"--set=outputs.b.directory={tmp_path}/queues",
+        *("--set=outputs.c.url=http://127.0.0.1:1/", "--set=outputs.c.query=ASK {}", "--set=outputs.c.state_name=b"),
+        f"--set=outputs.c.directory={tmp_path}/queues",
     ]
     out = tmp_path / "backup"
     assert run("backup", "--complete", data, out, *settings) == 0
     report = capsys.readouterr().err
-    assert all(text in report for text in ("security.directory", "outputs.b.directory", "permissions.toml"))
+    assert all(text in report for text in ("security.directory", "outputs.c.directory", "permissions.toml"))
     assert list_files(out / "outputs") == {"a.db", "b.db"}
     assert list_files(out / "keys") == list_files(tmp_path / "security/keys") - {".lock"}
     with closing(OAuthClientDatabase(out)) as clients:
@@ -232,3 +234,19 @@ def test_backup_fails_if_no_snapshot_is_intact(data, tmp_path):
         (snapshot_path(data, dataset.write_snapshot()) / MANIFEST_NAME).unlink()
     assert list_segment_start_sequences(data)[0] > 1
     assert run("backup", data, tmp_path / "backup") == 1
+
+
+@pytest.mark.slow
+def test_broker_starts_with_repair_after_its_history_was_damaged(tmp_path):
+    arguments = ("--data", str(tmp_path), *VALUES)
+    broker = RunningBroker.start(*arguments, memory=False)
+    set_value(broker, "a", 1)
+    assert broker.stop() == 0
+    fill_with_zeros(tmp_path, "history/values.sqlite")
+    with pytest.raises(RuntimeError, match="--repair"):
+        RunningBroker.start(*arguments, memory=False)
+    broker = RunningBroker.start(*arguments, "--repair", memory=False)
+    try:
+        assert read_values(broker) == [("a", "1")]
+    finally:
+        broker.stop()
