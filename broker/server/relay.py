@@ -10,16 +10,19 @@ import contextlib
 import time
 from collections.abc import AsyncIterator, Callable
 from dataclasses import asdict, dataclass
+from pathlib import Path
 from typing import Any
 
 from triplewire.broker.config import Config
 from triplewire.broker.errors import ConfigError
+from triplewire.broker.runtime.deletion_clock import DeletionClock
 from triplewire.broker.security.authority import Authority
 from triplewire.broker.telemetry.health import HealthMonitor
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.relay.replication import ReplicatedStreamFeed, replicate_stream
 from triplewire.gates.relay.tracker.access import create_tracker_security
 from triplewire.gates.stream.stream import (
+    STREAMS_FOLDER,
     Stream,
     configured_heartbeat_interval_s,
     ensure_stream_folder,
@@ -29,6 +32,7 @@ from triplewire.gates.stream.stream import (
 from triplewire.gates.tls import ServerCertificate
 
 from . import programs
+from .clock_keeping import describe_held_deletions, resume_from_directory, save_in_directory
 from .credentials import ReloadableCredentials
 from .overlay_node import MonitoredRelayNode, StreamPortAddresses
 from .stream_port import EventStreamPort
@@ -50,6 +54,7 @@ class RelayServer:
         self._config = config
         self._tls = tls
         self._credentials = credentials
+        self._deletion_clock = DeletionClock(config.store.confirmed_date)
         self._health_monitor = HealthMonitor(self._find_problems)
         self._started_at = time.time()
         self._streams: dict[str, Stream] = {}
@@ -82,7 +87,7 @@ class RelayServer:
         """
         try:
             self._open_streams()
-            async with self._stream_port_server.serve(self._tls) as (plain_address, tls_address):
+            async with self._keep_clock(), self._stream_port_server.serve(self._tls) as (plain_address, tls_address):
                 links_url = await self._overlay_node.start(self._stream_port_server.public_url)
                 yield StreamPortAddresses(plain_address, tls_address, links_url)
                 self._stream_port_server.stop_accepting()
@@ -108,6 +113,7 @@ class RelayServer:
         return {
             **self._health_monitor.report(),
             **self._credentials.health(),
+            "deletions": self._deletion_clock.health(),
             "uptime_s": round(time.time() - self._started_at, 1),
             "streams": streams | self._stream_port_server.health(),
             "relay": self._overlay_node.relay_node.health(),
@@ -116,18 +122,28 @@ class RelayServer:
     def _find_problems(self) -> dict[str, str]:
         errors = ((name, stream.history.last_persistence_error) for name, stream in self._streams.items())
         problems = self._credentials.health_problems() | {
+            "deletions": describe_held_deletions(self._deletion_clock, self._config),
             "streams": next((f"{name}: {error}" for name, error in errors if error), ""),
             "trackers": self._overlay_node.relay_node.health()["tracker_trouble"],
         }
         return {part: reason for part, reason in problems.items() if reason}
 
+    def _keep_clock(self) -> contextlib.AbstractAsyncContextManager[None]:
+        config = self._config
+        if config.store.data and any(config.streams[name].keep for name in self.stream_names):
+            return save_in_directory(self._deletion_clock, Path(config.store.data))
+        return contextlib.nullcontext()
+
     def _open_streams(self) -> None:
+        if self._config.store.data:
+            resume_from_directory(self._deletion_clock, Path(self._config.store.data), f"{STREAMS_FOLDER}/*")
         loop = asyncio.get_running_loop()
         for name in self.stream_names:
             config = self._config.streams[name]
             folder = ensure_stream_folder(self._config, config)
             heartbeat_s = configured_heartbeat_interval_s(self._config, config)
             stream = open_stream(name, config, loop, folder=folder, heartbeat_after_s=heartbeat_s)
+            stream.history.clock_for_max_age = self._deletion_clock.read_s
             self._streams[name] = stream
             self._replicated_feeds_by_stream[name] = replicate_stream(
                 stream, stream, self._overlay_node.relay_node, self._config.relay, folder

@@ -11,6 +11,7 @@ from triplewire.broker.config import Config
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.model import Query
 from triplewire.broker.rights import GraphSet
+from triplewire.broker.runtime.deletion_clock import DeletionClock
 from triplewire.broker.security.authority import Authority
 from triplewire.gates.origins import OriginPolicy
 from triplewire.gates.quotas import Quotas
@@ -50,6 +51,7 @@ class BrokerEventStreams:
         quotas: Quotas | None = None,
         *,
         origin_policy: OriginPolicy | None = None,
+        deletion_clock: DeletionClock | None = None,
     ) -> None:
         """Set up the event streams and their port. `writes` applies the updates that save events in the RDF store.
 
@@ -57,7 +59,7 @@ class BrokerEventStreams:
         """
         self._config = config
         self._authority = authority
-        self._hub = StreamHub(config, scheduler, writes, partial(list_query_graphs, config))
+        self._hub = StreamHub(config, scheduler, writes, partial(list_query_graphs, config), deletion_clock)
         self._stream_port_server = EventStreamPort(
             config,
             self._hub.feeds_by_stream_name,

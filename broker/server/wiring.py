@@ -173,6 +173,7 @@ class Broker:
             access_control.token_authority,
             self.quotas,
             origin_policy=self.origin_policy,
+            deletion_clock=store.dataset.deletion_clock if isinstance(store, EmbeddedStore) else None,
         )
         shared_state = None if self.cluster is None else self.cluster.shared_state
         self.connectors = Connectors(config, self.scheduler, self.write_executor, shared_state)

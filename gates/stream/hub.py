@@ -16,6 +16,7 @@ from triplewire.broker.config import Config, StreamConfig
 from triplewire.broker.config.stream_checks import check_stream, check_stream_dependencies
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import ConfigError, MalformedRequest, NotFound, RequestError, ShuttingDown, StoreError
+from triplewire.broker.runtime.deletion_clock import DeletionClock
 from triplewire.gates.relay.replication import ReplicatedStreamFeed, Replicator, replicate_stream
 from triplewire.gates.sparql.update import WriteExecutor
 from triplewire.gates.stream.filters.configured import build_configured_filter
@@ -71,9 +72,11 @@ class StreamHub:
         scheduler: Scheduler,
         graph_writer: WriteExecutor,
         list_query_graphs: QueryGraphLister = lambda _: None,
+        deletion_clock: DeletionClock | None = None,
     ) -> None:
         """Create the registry. Without `list_query_graphs`, a stream's query counts as reading all graphs."""
         self._list_query_graphs = list_query_graphs
+        self._deletion_clock = deletion_clock or DeletionClock(config.store.confirmed_date)
         self.feeds_by_stream_name: dict[str, Feed] = {}
         self._config = config
         self._scheduler = scheduler
@@ -229,6 +232,7 @@ class StreamHub:
         except StoreError:
             stream.close()
             raise
+        stream.history.clock_for_max_age = self._deletion_clock.read_s
         managed = _ManagedStream(stream, stream if config.kind == "publish" else ReadOnlyDerivedFeed(stream))
         target: Feed = stream
         if config.store_graph:

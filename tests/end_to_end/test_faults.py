@@ -13,7 +13,6 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
-from pathlib import Path
 
 import httpx
 import pytest
@@ -26,9 +25,9 @@ from support.faults import (
     logged_tracebacks,
     small_disk,
 )
-from support.requirements import missing
 from support.running import RunningBroker, RunningOxigraph, free_port
 from support.waiting import wait_until
+from support.wrong_clock import WrongClock
 
 pytestmark = pytest.mark.slow
 
@@ -208,26 +207,16 @@ def test_compaction_fails_on_a_full_temp_disk_only_if_the_broker_has_no_data_dir
 
 @pytest.mark.parametrize("ahead", ["+400d", pytest.param("+1h", marks=pytest.mark.soak)])
 def test_clock_jump_is_reported_and_does_not_affect_later_timestamps(tmp_path, brokers_to_stop, ahead):
-    clock = tmp_path / "clock"
-    clock.write_text("+0")
-    library = next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"), None)
-    if library is None:
-        missing("libfaketime")
-    env = {
-        "LD_PRELOAD": str(library),
-        "FAKETIME_TIMESTAMP_FILE": str(clock),
-        "FAKETIME_NO_CACHE": "1",
-        "FAKETIME_DONT_FAKE_MONOTONIC": "1",
-    }
-    broker = start_broker(tmp_path / "data", env=env)
+    clock = WrongClock(tmp_path / "clock")
+    broker = start_broker(tmp_path / "data", env=clock.env)
     brokers_to_stop.append(broker)
     with SingleConnectionClient(broker) as client:
         assert client.insert(0)
-        clock.write_text(ahead)
+        clock.set(ahead)
         assert client.insert(1)
         wait_until(lambda: "clock" in client.problems())
         assert client.insert(2)
-        clock.write_text("+0")
+        clock.set("+0")
         for number in range(3, 12):
             assert client.insert(number)
         wait_until(lambda: client.health()["status"] == "ok")

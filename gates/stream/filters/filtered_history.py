@@ -55,7 +55,7 @@ class MatchedEventPool:
         while heap and (
             len(heap) > config.max_history_events
             or self._size_bytes > config.history_bytes
-            or (config.history_s and heap[0][1].accepted_at < self.full_history.clock() - config.history_s)
+            or (config.history_s and heap[0][1].accepted_at < self.full_history.clock_for_max_age() - config.history_s)
         ):
             number, entry = heapq.heappop(heap)
             self._size_bytes -= len(encode_event(entry.event))

@@ -42,6 +42,7 @@ class StreamHistory:
         self._max_bytes = config.history_bytes
         self._max_age_s = config.history_s  # 0 means no limit
         self.clock = clock
+        self.clock_for_max_age = clock  # a server replaces it with one that holds deletions after a step
         # Entries before `_first_retained_index` are evicted, and are deleted from the list from time to time.
         self._entries: list[StreamEntry] = []
         self._first_retained_index = 0
@@ -176,7 +177,7 @@ class StreamHistory:
 
         Events after the number that `get_last_evictable_event_number` returns are never evicted.
         """
-        cutoff = self.clock() - self._max_age_s
+        cutoff = self.clock_for_max_age() - self._max_age_s
         max_evictable = self.get_last_evictable_event_number()
         while (
             len(self)

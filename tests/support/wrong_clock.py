@@ -1,0 +1,31 @@
+"""A system clock that a test sets for the programs that it starts, through libfaketime."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from .requirements import missing
+
+
+class WrongClock:
+    """The offset in the file `path`. Programs that get the variables `env` follow it at once."""
+
+    def __init__(self, path):
+        library = next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"), None)
+        if library is None:
+            missing("libfaketime")
+        self._path = path
+        self.env = {
+            "LD_PRELOAD": str(library),
+            "FAKETIME_TIMESTAMP_FILE": str(path),
+            "FAKETIME_NO_CACHE": "1",
+            "FAKETIME_DONT_FAKE_MONOTONIC": "1",
+            "NO_FAKE_STAT": "1",
+        }
+        self.set("+0")
+
+    def set(self, offset):
+        """Set the offset from the true time, such as `+10y`."""
+        draft = self._path.with_suffix(".draft")
+        draft.write_text(offset)
+        draft.replace(self._path)
