@@ -66,6 +66,14 @@ groups:
           summary: "An input of {{ $labels.instance }} is {{ $value | humanizeDuration }} behind"
           description: "Messages arrive faster than they are applied, so results and alarms are late. /health names the input."
 
+      - alert: TriplewireInputRefusing
+        expr: triplewire_input_messages_set_aside > 0
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Inputs of {{ $labels.instance }} have set {{ $value }} messages aside"
+          description: "The messages could not become updates. /health names the input, and `triplewire connectors list` shows the reasons."
+
       - alert: TriplewireInputLosing
         expr: increase(triplewire_input_messages_lost_total[10m]) > 0
         labels: {severity: ticket}

@@ -9,12 +9,13 @@ recent ones, even after they were applied or discarded, so that the input can ig
 
 from __future__ import annotations
 
-import sqlite3
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import astuple, dataclass, replace
 from datetime import datetime
 from typing import NamedTuple
+
+from triplewire.broker.runtime.guarded_database import GuardedDatabase
 
 from .message import InputMessage
 
@@ -83,7 +84,7 @@ class SetAsideMessages:
 
     def __init__(
         self,
-        database: sqlite3.Connection,
+        database: GuardedDatabase,
         transaction: Callable[[str], AbstractContextManager[None]],
         max_delivery_keys: int,
     ) -> None:

@@ -3,7 +3,7 @@
 import { showDialog } from "../ui/dialog.js";
 import { button, el } from "../ui/dom.js";
 import { routeHref } from "../ui/router.js";
-import { badge, formatCount, formatSeconds } from "./figures.js";
+import { badge, formatCount, formatSeconds, formatUptime } from "./figures.js";
 import { PolledTable } from "./polled_table.js";
 
 // For each section of /health, a function that maps an entry to the table's columns.
@@ -12,6 +12,7 @@ const READERS = {
     type: "Input",
     processed: entry.taken,
     failed: entry.refused + entry.lost,
+    kept: entry.set_aside,
     lastFailure: entry.last_refusal,
   }),
   outputs: entry => ({
@@ -31,7 +32,9 @@ const COLUMNS = [
   ["Processed", row => row.processed, "number"],
   ["Queued", row => formatCount(row.waiting ?? null) + (row.more_waiting ? "+" : ""), "number"],
   ["Lag", row => (row.lag_s === 0 ? "0 s" : formatSeconds(row.lag_s ?? null)), "number"],
+  ["Silent for", row => (row.silence_s === undefined ? "–" : formatUptime(row.silence_s)), "number"],
   ["Failed", row => row.failed, "number"],
+  ["To retry", row => formatCount(row.kept ?? null), "number"],
   ["Last problem", row => row.trouble || row.lastFailure || "–", "prose"],
 ];
 const EXAMPLE_SETTINGS = `# Apply an update for each MQTT message.
