@@ -27,7 +27,9 @@ from triplewire.broker.security.authority import AllowAllAuthority
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.store.preconditions import check_precondition
 from triplewire.gates import journal_feed
+from triplewire.gates.connectors import gate as connectors_gate
 from triplewire.gates.connectors.connectors import Connectors
+from triplewire.gates.connectors.names import CONNECTORS_URL_PATH
 from triplewire.gates.history import paths as history_paths
 from triplewire.gates.http import echo
 from triplewire.gates.http.asgi import AsgiApplication
@@ -153,14 +155,17 @@ class Broker:
         self.update_forwarder: UpdateForwarder | ElectedWriterRouter
         self.cluster: KafkaCluster | None = None  # set if brokers share a journal in Kafka
         self.writer_role = WriterRole(is_writer=not config.follow.url)
+        leader_connectors = None
         if config.follow.url and isinstance(store, EmbeddedStore):
             from triplewire.broker.replication.follower import Follower
             from triplewire.broker.replication.forwarder import UpdateForwarder
+            from triplewire.gates.connectors.leader_connectors import LeaderConnectors
 
             self.follower = Follower(config.follow, config.paths, store.dataset)
             self.update_forwarder = UpdateForwarder(
                 config.follow, config.paths, self.follower.auth, self.follower.applied_record_tracker
             )
+            leader_connectors = LeaderConnectors(config, self.follower.auth)
         if config.journal.kafka and isinstance(store, EmbeddedStore):
             self.cluster = _create_kafka_cluster(config, store, self.scheduler, access_control)
             self.follower = replica = self.cluster.replica
@@ -176,7 +181,7 @@ class Broker:
             deletion_clock=store.dataset.deletion_clock if isinstance(store, EmbeddedStore) else None,
         )
         shared_state = None if self.cluster is None else self.cluster.shared_state
-        self.connectors = Connectors(config, self.scheduler, self.write_executor, shared_state)
+        self.connectors = Connectors(config, self.scheduler, self.write_executor, shared_state, leader_connectors)
 
     def _choose_query_analyzer(self) -> Callable[[Query], QueryAnalysis] | None:
         """Return the function that analyzes queries, or None if every query must be evaluated after each update."""
@@ -287,6 +292,13 @@ class Broker:
             self.operations_monitor.subscriber_connections,
         )
         router.add_route(whoami.WHOAMI_URL_PATH, whoami.WhoamiGate(config.security.provider), whoami.METHODS, None)
+        router.add_route(
+            CONNECTORS_URL_PATH,
+            connectors_gate.ConnectorsGate(config, self.connectors),
+            connectors_gate.METHODS,
+            Scope.ADMIN,
+            with_subpaths=True,
+        )
         # A scope of None means that the gate checks the scope of each operation.
         wrap = self._wrap_write_gate
         router.add_route(paths.graph_store, wrap(graph_store_gate), graph_store.METHODS, None, with_subpaths=True)
