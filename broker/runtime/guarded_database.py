@@ -13,6 +13,7 @@ from typing import Any
 
 from triplewire.broker.errors import StoreError
 
+from .file_copies import list_database_files
 from .file_guard import describe_file_loss, guard_file
 from .files import fsync_folder, set_aside
 
@@ -74,7 +75,7 @@ class GuardedDatabase:
 
     def _remember_own_files(self, path: Path) -> None:
         self.connection.execute("SELECT 1 FROM sqlite_master").fetchall()  # creates the log
-        self._own_statuses = {file: file.stat() for file in _list_database_files(path) if file.exists()}
+        self._own_statuses = {file: file.stat() for file in list_database_files(path) if file.exists()}
 
     def restore_if_lost(self) -> str:
         """Implement `GuardedFile`: copy the database from the open connection to its path, and connect to the copy."""
@@ -105,7 +106,7 @@ class GuardedDatabase:
         try:
             with contextlib.closing(sqlite3.connect(draft)) as copy:
                 self.connection.backup(copy)
-            for file in filter(Path.exists, _list_database_files(path)):
+            for file in filter(Path.exists, list_database_files(path)):
                 if file not in self._own_statuses or describe_file_loss(file, self._own_statuses[file]):
                     set_aside(file)
                 elif file != path:
@@ -124,7 +125,3 @@ class GuardedDatabase:
         with self._lock:
             self._path = None
             self.connection.close()
-
-
-def _list_database_files(path: Path) -> list[Path]:
-    return [path.with_name(path.name + suffix) for suffix in ("", "-wal", "-shm")]

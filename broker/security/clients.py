@@ -18,11 +18,12 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
-from threading import Lock
 from typing import Protocol
 
 from triplewire.broker.errors import ConfigError, EngineError, NotFound, Overloaded, Unauthorized
+from triplewire.broker.runtime.guarded_database import GuardedDatabase
 
 from .authority import RevocationList
 from .invitations import Invitation
@@ -103,8 +104,11 @@ class OAuthClientDatabase:
         max_token_lifetime_s: float = 3600.0,
         lock_timeout_s: float = 5.0,
         wall_clock: Callable[[], float] = time.time,
+        is_temporary: bool = False,
     ) -> None:
         """Open or create the database in `directory`, waiting up to `lock_timeout_s` for another broker to release it.
+
+        Unless it `is_temporary`, the file is written again if someone deletes it.
 
         Raises:
             ConfigError: The file cannot be opened, has a newer schema, or is in use by another broker.
@@ -112,14 +116,14 @@ class OAuthClientDatabase:
         self._max_clients = max_clients
         self._revocation_retention_s = max(max_token_lifetime_s, MIN_REVOCATION_RETENTION_S)
         self._wall_clock = wall_clock
-        self._lock = Lock()
         self._path = directory / DATABASE_FILE_NAME
         try:
             directory.mkdir(mode=0o700, parents=True, exist_ok=True)
             # SQLite gives its auxiliary files the same mode.
             os.close(os.open(self._path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600))
             self._path.chmod(0o600)
-            self._database = _open_database(self._path, lock_timeout_s)
+            connect = partial(_open_database, self._path, lock_timeout_s)
+            self._database = GuardedDatabase(None if is_temporary else self._path, connect)
         except (OSError, sqlite3.Error) as error:
             raise ConfigError(f"security.directory: {self._path} can't be used: {error}") from error
         self._revoked_clients: set[str] = set()
@@ -136,12 +140,11 @@ class OAuthClientDatabase:
         rows = self._database.execute("SELECT client_id FROM clients WHERE revoked_at IS NOT NULL")
         self._revoked_clients = {client_id for (client_id,) in rows}
         self._revoked_token_expiry_by_id = dict(self._database.execute("SELECT jti, expires FROM revoked_tokens"))
-        self._token_revocation_cutoff_by_client = _select_cutoffs(self._database)
+        self._token_revocation_cutoff_by_client = _select_cutoffs(self._database.connection)
 
     def close(self) -> None:
         """Close the database and release its lock."""
-        with self._lock:
-            self._database.close()
+        self._database.close()
 
     def is_revoked(self, client_id: str, jti: str, generation: float) -> bool:
         """Return whether a token or its client was revoked, using only three lookups in memory."""
@@ -156,8 +159,8 @@ class OAuthClientDatabase:
 
     def find_client(self, client_id: str) -> RegisteredClient | None:
         """Return the client with this ID, even if it was revoked, or None if it is not registered."""
-        with self._lock:
-            return _select_client(self._database, client_id)
+        with self._database.use():
+            return _select_client(self._database.connection, client_id)
 
     def find_active_client(self, client_id: str) -> RegisteredClient | None:
         """Return the client with this ID, or None if it is not registered or was revoked."""
@@ -179,8 +182,10 @@ class OAuthClientDatabase:
         Raises:
             Unauthorized: The identity is already registered, or was revoked.
         """
-        with self._lock:
-            check_may_register(_select_client(self._database, identity), allow_reregistration=allow_reregistration)
+        with self._database.use():
+            check_may_register(
+                _select_client(self._database.connection, identity), allow_reregistration=allow_reregistration
+            )
 
     def register_client(self, identity: str, secret_hash: str, *, allow_reregistration: bool = False) -> None:
         """Store a new client with the ID `identity`. With `allow_reregistration`, replace an existing client's secret.
@@ -209,7 +214,7 @@ class OAuthClientDatabase:
 
     def list_clients(self, after: str = "", limit: int = 1000) -> list[RegisteredClient]:
         """Return up to `limit` clients with IDs greater than `after`, in order, including revoked clients."""
-        with self._lock:
+        with self._database.use():
             rows = self._database.execute(
                 f"{_SELECT_CLIENTS} WHERE client_id > ? ORDER BY client_id LIMIT ?", (after, limit)
             ).fetchall()
@@ -289,9 +294,9 @@ class OAuthClientDatabase:
             EngineError: The disk is full, or the file is damaged.
         """
         try:
-            with self._lock, self._database:
+            with self._database.use(), self._database.connection:
                 self._database.execute("BEGIN IMMEDIATE")
-                yield self._database
+                yield self._database.connection
         except sqlite3.Error as error:
             raise EngineError(
                 "cannot write to the database of registered clients", code="storing_credentials"

@@ -20,7 +20,8 @@ from pathlib import Path
 
 import jwt
 
-from triplewire.broker.errors import ConfigError
+from triplewire.broker.errors import ConfigError, StoreError
+from triplewire.broker.runtime.file_guard import guard_file
 from triplewire.broker.runtime.files import write_atomically
 
 from .claims import GENERATION_CLAIM
@@ -103,6 +104,29 @@ def load_session_key(directory: Path, clients: ClientRegistry) -> bytes:
     if len(key) < 2 * _SESSION_KEY_BYTES:
         raise ConfigError(f"{path} is damaged: restore it, or delete it, which ends all logins in the web interface")
     return key
+
+
+class SessionKeyCheck:
+    """A `GuardedFile` that only reports a lost session key, because deleting that key is how to end all logins."""
+
+    def __init__(self, directory: Path, key: bytes) -> None:
+        self._path = directory / _SESSION_KEY_PATH
+        self._key: bytes | None = key
+        guard_file(self)
+
+    def restore_if_lost(self) -> str:
+        """Raise `StoreError` unless the file has the key that is in use."""
+        key = self._key
+        if key is not None and not (self._path.exists() and self._path.read_bytes().strip() == key):
+            raise StoreError(
+                f"{self._path} is missing or was replaced, so the next start ends all logins in the web interface: "
+                "unless you want that, copy its folder back from a backup"
+            )
+        return ""
+
+    def close(self) -> None:
+        """Stop checking the file."""
+        self._key = None
 
 
 def _create_session_key(path: Path) -> bytes:

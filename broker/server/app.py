@@ -19,6 +19,7 @@ from triplewire.broker.readers.launchers import DiskStoreReaderProcessLauncher, 
 from triplewire.broker.readers.pool import ReaderProcessPool
 from triplewire.broker.runtime.clock import seconds_since_boot
 from triplewire.broker.runtime.deletion_clock import DeletionClock
+from triplewire.broker.runtime.file_guard import FileGuard
 from triplewire.broker.runtime.sqlite import is_database_damage
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.store.evaluator import TimeLimitedQueryEvaluator
@@ -156,7 +157,8 @@ async def serve_broker(
         OSError: A port cannot be opened.
     """
     tls = ServerCertificate(config.tls) if config.tls.certificate else None
-    with contextlib.ExitStack() as stack:
+    file_guard = FileGuard()
+    with file_guard.collecting(), contextlib.ExitStack() as stack:
         access_control = stack.enter_context(open_access_control(config))
         deletion_clock = DeletionClock(config.store.confirmed_date, clock, monotonic_clock)
         store = open_store(config, deletion_clock)
@@ -168,6 +170,7 @@ async def serve_broker(
         await broker.connectors.check_settings()
         credentials = ReloadableCredentials(tls, access_control.reload_permissions)
         broker.status_reporter.credentials = credentials
+        broker.status_reporter.file_guard = file_guard
         async with (
             run_dataset_with_clock(broker, deletion_clock),  # first, so that no port opens before the dataset is loaded
             broker.run_automation(),
@@ -188,6 +191,7 @@ async def serve_broker(
                     broker.status_reporter.health_monitor.poll_component_failures,
                 ),
                 broker.run_connectors(),
+                file_guard.running(),  # last, so that its final check finds all files still open
             ):
                 yield RunningServer(addresses, credentials.reload)
             await broker.close()

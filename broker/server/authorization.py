@@ -22,7 +22,7 @@ from triplewire.broker.security.provider import IdentityProvider
 from triplewire.broker.security.provider_kind import find_provider_kind, warn_of_unapplied_sections
 from triplewire.broker.security.registration import RegistrationPolicy
 from triplewire.broker.security.secrets import FailedAttemptLimiter, SecretHasher
-from triplewire.broker.security.sessions import OLD_SESSION_KEY, load_session_key
+from triplewire.broker.security.sessions import OLD_SESSION_KEY, SessionKeyCheck, load_session_key
 from triplewire.broker.security.token_authority import TokenAuthority
 from triplewire.broker.security.tokens import ClusterTokenIssuer, TokenGranter, TokenIssuer
 from triplewire.gates.oauth.routes import create_oauth_routes, create_sharing_routes
@@ -56,14 +56,20 @@ def _open_local_clients_and_keys(
     """Return the clients, the signing keys and the session key of a broker that shares them with no other."""
     security = config.security
     # With only an external provider, no clients or tokens are created here, so a temporary directory is enough.
-    directory = Path(
-        security.directory
-        or config.store.data
-        or stack.enter_context(tempfile.TemporaryDirectory(prefix="triplewire-"))
+    permanent_directory = security.directory or config.store.data
+    directory = Path(permanent_directory or stack.enter_context(tempfile.TemporaryDirectory(prefix="triplewire-")))
+    clients = OAuthClientDatabase(
+        directory,
+        max_token_lifetime_s=security.token_s,
+        max_clients=security.clients,
+        is_temporary=not permanent_directory,
     )
-    clients = OAuthClientDatabase(directory, max_token_lifetime_s=security.token_s, max_clients=security.clients)
     stack.callback(clients.close)
-    return clients, SigningKeyStore(directory, security), load_session_key(directory, clients)
+    signing_keys = SigningKeyStore(directory, security)
+    session_key = load_session_key(directory, clients)
+    if permanent_directory:
+        stack.callback(SessionKeyCheck(directory, session_key).close)
+    return clients, signing_keys, session_key
 
 
 def _build_access_control(config: Config, stack: contextlib.ExitStack) -> AccessControl:
