@@ -80,7 +80,6 @@ class PlaceholderTriplePattern:
     object: PatternTerm
     graph_context: GraphContext
     key_variables: set[str] = field(default_factory=set)
-    is_in_repeated_path: bool = False
     depends_on_graph_existence: bool = False
     has_blank_subject: bool = False
     variable_names: tuple[str | None, ...] = ()  # of subject, predicate and object, including blank nodes
@@ -480,7 +479,7 @@ class TriplePatternCollector:
             *property_path_to_join_edges(last, repetition, object_, context),
         ]
         for pattern in part.triple_patterns:
-            pattern.key_variables, pattern.is_in_repeated_path = set(), True
+            pattern.key_variables = set()
             pattern.enclosing_join_scopes = [JoinScope(None, edges), JoinScope(None, result.join_edges)]
         result.triple_patterns += part.triple_patterns
         result.zero_length_path_ends += part.zero_length_path_ends
@@ -499,10 +498,10 @@ class TriplePatternCollector:
         """
         ends = [end for end in (subject, object_) if isinstance(end, Constant)]
         if not ends:
-            result.triple_patterns.append(PlaceholderTriplePattern(None, None, None, context, is_in_repeated_path=True))
+            result.triple_patterns.append(PlaceholderTriplePattern(None, None, None, context))
         for end in ends:
-            result.triple_patterns.append(PlaceholderTriplePattern(end, None, None, context, is_in_repeated_path=True))
-            result.triple_patterns.append(PlaceholderTriplePattern(None, None, end, context, is_in_repeated_path=True))
+            result.triple_patterns.append(PlaceholderTriplePattern(end, None, None, context))
+            result.triple_patterns.append(PlaceholderTriplePattern(None, None, end, context))
 
     @staticmethod
     def _add_pattern(

@@ -1,12 +1,11 @@
-"""The analysis of a query: which quads its results depend on, and which rows a quad can change.
+"""The analysis of a query: which quads its results depend on, and whether they depend on time.
 
     analysis = analyze_query(Query("SELECT ?value WHERE { ?sensor :value ?value ; :room <urn:kitchen> }"))
     analysis.triple_patterns[0].match_quad(quad)    # Can adding or removing this quad change the results?
-    analysis.triple_patterns[0].key_variables       # (?sensor, ?value): the changed rows agree with the quad on these.
     analysis.find_anchors()                         # A quad matters only if its subject is in the kitchen.
 
-The analysis is sound: a quad that matches no pattern changes nothing, and rows that disagree with the keys do not
-change. If a query is not understood, `is_affected_by_every_write` is true.
+The analysis is sound: a quad that matches no pattern changes nothing. If a query is not understood,
+`is_affected_by_every_write` is true. The dataflow's planner, and not this analysis, decides how changes are computed.
 """
 
 from __future__ import annotations
@@ -77,15 +76,14 @@ class KeyRestrictedQuery(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class QueryAnalysis:
-    """The facts about a query that decide which writes affect it and how its result changes can be computed.
+    """The facts about a query that decide which writes affect it.
 
     Attributes:
         query: The analyzed query.
         form: The query form, or None if the query is not understood.
         projected_variables: The columns of the results.
-        always_bound_variables: The variables that are bound in every row.
         triple_patterns: The query's triple patterns.
-        full_evaluation_reasons: The reasons why changed rows cannot be found by key. Empty if they can.
+        full_evaluation_reasons: The query's features that can make it need full evaluation.
         nondeterminism_reasons: Those of the reasons that can change the results without any matching quad.
         analysis_failure_reason: The reason why the query is not understood.
         shape: The query's text without `constant_texts`, if the query is understood.
@@ -94,7 +92,6 @@ class QueryAnalysis:
     query: Query
     form: QueryForm | None
     projected_variables: tuple[Variable, ...] = ()
-    always_bound_variables: frozenset[Variable] = frozenset()
     triple_patterns: tuple[AnalyzedTriplePattern, ...] = ()
     full_evaluation_reasons: tuple[FullEvaluationReason, ...] = ()
     nondeterminism_reasons: tuple[FullEvaluationReason, ...] = ()
@@ -282,7 +279,6 @@ def _build_analysis(shape: SparqlTextShape, resolver: ConstantResolver, defaults
         resolver.query,
         QueryForm(select.form),
         _to_variables(shape_analysis.result_columns),
-        frozenset(_to_variables(shape_analysis.always_bound_variables)),
         tuple(_build_triple_pattern(pattern, resolver) for pattern in root.triple_patterns),
         (*root.full_evaluation_reasons, *root.nondeterminism_reasons),
         tuple(root.nondeterminism_reasons),
@@ -305,7 +301,6 @@ def _build_triple_pattern(pattern: PlaceholderTriplePattern, resolver: ConstantR
         resolver.resolve_pattern_term(pattern.object),
         resolver.resolve_graphs(pattern.graph_context),
         keys,
-        pattern.is_in_repeated_path,
         pattern.depends_on_graph_existence,
         pattern.has_blank_subject,
     )

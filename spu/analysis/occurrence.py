@@ -90,6 +90,7 @@ class AnalyzedTriplePattern:
     """A triple pattern of a query, with the key variables that identify the rows a matching quad can change.
 
     Every row that a matching quad changes agrees with the quad on `key_variables`. Without any, any row can change.
+    Triggers use these variables to find the runs that cannot affect each other.
     """
 
     subject: TriplePatternTerm
@@ -97,8 +98,6 @@ class AnalyzedTriplePattern:
     object: TriplePatternTerm
     graphs: GraphSet
     key_variables: tuple[Variable, ...] = ()
-    # The pattern is inside a path with `*`, `+` or `?`, or represents the nodes that a zero-length path matches.
-    is_in_repeated_path: bool = False
     # Creating or dropping even an empty graph can change the results.
     depends_on_graph_existence: bool = False
     has_blank_subject: bool = False  # only blank subjects match; DESCRIBE follows those

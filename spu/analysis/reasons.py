@@ -6,7 +6,7 @@ from enum import Enum
 
 
 class FullEvaluationReason(Enum):
-    """A feature of a query that prevents evaluating only the rows that a write affects.
+    """A feature of a query for which the changed rows may not follow from the changed quads.
 
     Each value is the description that `/explain` shows.
     """

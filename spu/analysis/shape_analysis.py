@@ -30,7 +30,6 @@ class QueryShapeAnalysis:
     where_clause_analysis: GroupPatternAnalysis
     result_columns: tuple[str, ...]
     substitutable_variables: frozenset[str]  # the variables that may be keys
-    always_bound_variables: frozenset[str]
     anchor_paths: tuple[JoinPath | None, ...]  # for each pattern, the path to a constant of the query
 
 
@@ -56,9 +55,6 @@ def _build_shape_analysis(shape: SparqlTextShape, defaults: Prologue) -> QuerySh
     select = parsed.syntax_tree
     root = TriplePatternCollector().analyze_query(select)
     columns = _list_result_columns(parsed)
-    certain = {name for name in root.always_bound_variables if not name.startswith("_:")}
-    if select.form == "SELECT":
-        certain &= set(columns)
     anchor_paths = tuple(
         find_anchor_path(filter(None, pattern.variable_names), pattern.enclosing_join_scopes)
         if len(root.triple_patterns) <= _MAX_PATTERNS_WITH_ANCHORS and not pattern.names_resource
@@ -74,7 +70,6 @@ def _build_shape_analysis(shape: SparqlTextShape, defaults: Prologue) -> QuerySh
         root,
         columns,
         frozenset(_find_substitutable_variables(select, root, columns)),
-        frozenset(certain),
         anchor_paths,
     )
 

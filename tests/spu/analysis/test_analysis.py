@@ -191,13 +191,10 @@ def test_unparsable_query_is_affected_by_every_write():
 # --- columns --------------------------------------------------------------------------------------------------------
 
 
-def test_analysis_reports_query_form_projected_variables_and_always_bound_variables():
+def test_analysis_reports_query_form_and_projected_variables():
     assert analyze_text("ASK { ?s ?p ?o }").form is QueryForm.ASK
     assert analyze_text("SELECT * { ?s :p ?o OPTIONAL { ?a :p ?b } }").projected_variables == tuple(
         map(Variable, "soab")
-    )
-    assert analyze_text("SELECT * { ?s :p ?o OPTIONAL { ?a :p ?b } }").always_bound_variables == set(
-        map(Variable, "so")
     )
 
 
