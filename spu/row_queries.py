@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from functools import cache
 
-from pyoxigraph import BlankNode, QuerySolutions, Store, Triple
+from pyoxigraph import BlankNode, NamedNode, Quad, QuerySolutions, Store, Triple
 
 from triplewire.broker.model import Row, Term
 from triplewire.broker.sparql.prologue import Prologue
@@ -14,6 +15,7 @@ from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 
 _EMPTY_STORE = Store()
 _ROWS_PER_QUERY = 1000
+_HAS_VALUE = NamedNode("urn:value")
 # A row query runs on the core thread and cannot be stopped. With these functions, time or memory can grow
 # exponentially.
 _UNBOUNDED_FUNCTIONS = frozenset({"REGEX", "REPLACE", "CONCAT", "ENCODE_FOR_URI", "TRIPLE"})
@@ -58,6 +60,22 @@ class RowQuery:
             assert isinstance(solutions, QuerySolutions), "the query is a SELECT"
             results += map(tuple, solutions)
         return results
+
+
+def aggregate_values(function: str, values: Iterable[Term], *, is_distinct: bool) -> Term | None:
+    """Return an aggregate such as "SUM" of some values, or None if that is an error."""
+    store = Store()
+    store.extend(Quad(BlankNode(), _HAS_VALUE, value) for value in values)
+    solutions = run_translated_query(store, _build_aggregate_query(function, is_distinct))
+    assert isinstance(solutions, QuerySolutions), "the query is a SELECT"
+    result: Term | None = next(solutions)[0]
+    return result
+
+
+@cache
+def _build_aggregate_query(function: str, is_distinct: bool) -> str:
+    sparql = f"SELECT ({function}({'DISTINCT ' * is_distinct}?value) AS ?result) {{ ?row {_HAS_VALUE} ?value }}"
+    return translate_query_for_oxigraph(sparql, Prologue.get_cached()).build_text()
 
 
 def _to_expression(term: Term) -> str:

@@ -7,11 +7,14 @@ import os
 import random
 import signal
 import sysconfig
+import tempfile
+import uuid
 from functools import cache
 
 import httpx._transports.default
 import pytest
 from hypothesis import settings
+from support import mistakes
 from support.examples import ignore_source_constants
 from support.requirements import missing, require_data, summarize_missing
 from support.running import RunningBroker, RunningOxigraph
@@ -33,6 +36,16 @@ if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
 if sysconfig.get_config_var("Py_GIL_DISABLED"):
     os.environ["AIOKAFKA_NO_EXTENSIONS"] = "1"  # its C extensions would re-enable the GIL
     os.environ["MIMALLOC_PURGE_DELAY"] = "0"  # as docs/install.md recommends
+
+os.environ[mistakes.PATH_VARIABLE] = f"{tempfile.gettempdir()}/triplewire-mistakes-{uuid.uuid4()}"
+mistakes.record_mistakes()
+
+
+@pytest.fixture(autouse=True)
+def _fail_on_noticed_mistakes():
+    """Fail a test in which a broker has corrected a wrong change, because the results alone would hide that."""
+    yield
+    assert not mistakes.take_mistakes()
 
 
 @pytest.fixture(scope="module")

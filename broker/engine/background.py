@@ -7,8 +7,9 @@ Either of two things can be slow:
   meantime are deferred and merged in, so the subscriber receives results that are current when they arrive.
 - The changes as well. The subscriptions move to a `BackgroundQueryGroup`, and a `FullEvaluationTask` evaluates the
   whole query whenever a write has affected it. No publisher waits for that, and the changes of several updates can
-  arrive as one notification. After a delay, which doubles each time, the subscriptions return to the core for another
-  try.
+  arrive as one notification. After a delay, the subscriptions return to the core for another try, even while
+  updates continue: they wait for initial results like new ones, and get the difference from the rows that they have.
+  The delay doubles each time, until the query has stayed on the core for a while.
 
 This module runs on the core thread and starts no threads. After each request the core calls
 `collect_messages_and_tasks`, and the write queue then delivers the messages and runs the new tasks.
@@ -21,6 +22,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager, nullcontext
+from dataclasses import dataclass
 from functools import partial
 
 from triplewire.broker.errors import BrokerError, CannotRunOnCore, ShuttingDown, TooManyRequests
@@ -40,6 +42,7 @@ from triplewire.broker.model import (
 )
 from triplewire.broker.runtime.backoff import Backoff
 from triplewire.spu.instances import UNPARAMETERIZED_QUERY_INSTANCE, QueryTemplateInstance
+from triplewire.spu.mistakes import InconsistentState, report_mistake
 from triplewire.spu.units.naive import NaiveSpu
 
 from .background_tasks import (
@@ -50,17 +53,27 @@ from .background_tasks import (
     SnapshotStore,
 )
 from .query_group import BackgroundQueryGroup, QueryGroup
+from .result_cache import CachedResults
 from .subscriptions import SubscriptionRegistry
 
 log = logging.getLogger("triplewire.broker.core")
 
 # Time that a query stays in the background before the core tries it again.
-_FIRST_CORE_RETRY_DELAY_S = 10.0
+_FIRST_CORE_RETRY_DELAY_S = 2.0
 _MAX_CORE_RETRY_DELAY_S = 3600.0
+_MIN_HEALTHY_DURATION_S = 30.0  # after this time on the core, the delay starts afresh
 _MAX_REMEMBERED_QUERY_BACKOFFS = 1000
 # Limits on snapshots that wait for an evaluator thread. Above the first, groups share a snapshot where they can.
 _SNAPSHOT_SHARING_THRESHOLD = 8
 _MAX_WAITING_SNAPSHOTS = 32
+
+
+@dataclass(slots=True)
+class _CoreRetries:
+    """The delays between a slow query's tries on the core thread, and the time of its return if it is there now."""
+
+    backoff: Backoff
+    returned_at: float | None = None
 
 
 class BackgroundQueryCoordinator:
@@ -71,11 +84,18 @@ class BackgroundQueryCoordinator:
         subscriptions: The core's registry of subscriptions.
         timeout_s: The time limit for evaluating one query.
         max_concurrent_tasks: The maximum number of tasks that run at the same time.
+        clock: The monotonic clock for the delays before a query returns to the core, in seconds.
     """
 
     def __init__(
-        self, store: SnapshotStore, subscriptions: SubscriptionRegistry, timeout_s: float, max_concurrent_tasks: int
+        self,
+        store: SnapshotStore,
+        subscriptions: SubscriptionRegistry,
+        timeout_s: float,
+        max_concurrent_tasks: int,
+        clock: Callable[[], float] = time.monotonic,
     ) -> None:
+        self._clock = clock
         self._store = store
         self._subscriptions = subscriptions
         self._timeout_s = timeout_s
@@ -90,7 +110,7 @@ class BackgroundQueryCoordinator:
         self._pending_subscribe_requests: dict[str, SubscribeRequest] = {}
         self._loading_task_by_subscription: dict[str, InitialResultsTask] = {}
         self._sent_results_by_subscription: dict[str, NaiveSpu] = {}
-        self._retry_backoffs_by_query: dict[Query, Backoff] = {}
+        self._retries_by_query: dict[Query, _CoreRetries] = {}
         # Output since the last call of `collect_messages_and_tasks`.
         self._tasks_to_start: list[OffloadedWork] = []
         self._new_tasks_by_snapshot: dict[tuple[bool, int], FullEvaluationTask] = {}
@@ -295,7 +315,9 @@ class BackgroundQueryCoordinator:
             if task.error is not None:
                 raise task.error
             results = task.bring_results_up_to_date(self._store)
-        except CannotRunOnCore:  # catching up with the deferred changes is too slow for the core
+        except CannotRunOnCore as error:  # the state is too large, or the core cannot apply the deferred changes
+            if isinstance(error, InconsistentState):
+                report_mistake(subscriptions[0].query)
             for group in self._move_subscriptions_to_background(subscriptions, None):
                 group.request_evaluation()
             return
@@ -305,15 +327,32 @@ class BackgroundQueryCoordinator:
                 self._subscriptions.end_if_exists(subscription.spuid)
             return
         self._subscriptions.cache_initial_results(subscriptions[0], results)
+        self._start_on_core_thread(subscriptions, results)
+
+    def _start_on_core_thread(self, subscriptions: Iterable[Subscription], results: BindingsDelta) -> None:
+        """Send current results to new subscriptions, and only the difference to those that return to the core."""
+        changes: dict[NaiveSpu, BindingsDelta] = {}
         for subscription in subscriptions:
+            self._loading_task_by_subscription.pop(subscription.spuid, None)
+            spu = self._sent_results_by_subscription.pop(subscription.spuid, None)
+            if spu is not None and (retries := self._retries_by_query.get(subscription.query)) is not None:
+                retries.returned_at = self._clock()
             if subscription.spuid in self._pending_subscribe_requests:
                 self._send_initial_results(subscription, results)
-            else:  # the subscription is returning to the core, and only needs the difference
-                del self._loading_task_by_subscription[subscription.spuid]
-                delivered = self._sent_results_by_subscription.pop(subscription.spuid).current_results(self._store)
-                self._notify_subscribers(
-                    [subscription], BindingsDelta.between(delivered.vars, delivered.bag(), results.added)
-                )
+                continue
+            assert spu is not None, "an established subscription has come from a background group"
+            if spu not in changes:
+                delivered = spu.current_results(self._store)
+                changes[spu] = BindingsDelta.between(delivered.vars, delivered.bag(), results.added)
+            self._notify_subscribers([subscription], changes[spu])
+
+    def correct_results(self, entry: CachedResults) -> None:
+        """Evaluate a query whose subscribers have the wrong rows in `entry`, and send them the difference."""
+        delivered = Bindings(entry.results.vars, tuple(entry.results.added.elements()))
+        subscriptions = list(entry.group.subscriptions_of_instance(entry.instance))
+        for group in self._move_subscriptions_to_background(subscriptions, delivered):
+            group.request_evaluation()
+        self.cancel_unneeded_tasks()
 
     # --- slow changes -------------------------------------------------------------------------------------------
 
@@ -415,8 +454,8 @@ class BackgroundQueryCoordinator:
     def _deliver_reevaluated_results(self, group: BackgroundQueryGroup, task: FullEvaluationTask) -> None:
         """Send the outcome of a background evaluation to subscribers: the changed rows, or all rows to new ones.
 
-        Then schedule another evaluation if the results are already stale, or return the group to the core thread if a
-        retry is due.
+        Then return the group to the core thread if a retry is due, or else schedule another evaluation if the results
+        are already stale.
         """
         task.pass_timestamps_to_query_clock(group)
         subscriptions = group.subscriptions
@@ -431,10 +470,12 @@ class BackgroundQueryCoordinator:
             if subscription.spuid in pending and is_recent_enough:
                 results = results or BindingsDelta.first(group.spu.current_results(self._store))
                 self._send_initial_results(subscription, results)
-        if not group.has_current_results:
-            group.request_evaluation()
-        elif group.subscriptions_by_instance and time.monotonic() > group.retry_on_core_thread_at:
+        # A return takes a snapshot, so the groups of a shared task must not all return at once.
+        can_start_task = len(self._result_handlers_by_task) < self._max_concurrent_tasks
+        if subscriptions and can_start_task and self._clock() >= group.retry_on_core_thread_at:
             self._return_group_to_core_thread(group)
+        if group.subscriptions_by_instance and not group.has_current_results:
+            group.request_evaluation()
 
     def _return_group_to_core_thread(self, group: BackgroundQueryGroup) -> None:
         """Move a group's subscriptions from background evaluation back to the core thread, if it is fast enough."""
@@ -448,25 +489,26 @@ class BackgroundQueryCoordinator:
         subscriptions = group.subscriptions
         for subscription in subscriptions:
             self._subscriptions.move_to_query_group(subscription, core_group, instance)
+            self._sent_results_by_subscription[subscription.spuid] = group.spu
             if task is not None:
-                self._sent_results_by_subscription[subscription.spuid] = group.spu
+                task.is_return = True
                 self._attach_subscription_to_task(subscription, task)
         if results is not None:
-            delivered = group.spu.current_results(self._store)
-            self._notify_subscribers(
-                subscriptions, BindingsDelta.between(delivered.vars, delivered.bag(), results.bag())
-            )
+            self._start_on_core_thread(subscriptions, BindingsDelta.first(results))
 
     def _postpone_retry_on_core_thread(self, group: BackgroundQueryGroup) -> None:
-        """Set when a slow query is next tried on the core thread. The delay doubles with each attempt."""
-        backoffs = self._retry_backoffs_by_query
-        backoff = backoffs.pop(group.query, None) or Backoff(
-            _FIRST_CORE_RETRY_DELAY_S, _MAX_CORE_RETRY_DELAY_S, jitter=False
+        """Set when a slow query is next tried on the core thread. The delay doubles unless it has been healthy."""
+        now = self._clock()
+        retries = self._retries_by_query.pop(group.query, None) or _CoreRetries(
+            Backoff(_FIRST_CORE_RETRY_DELAY_S, _MAX_CORE_RETRY_DELAY_S, jitter=False)
         )
-        while len(backoffs) >= _MAX_REMEMBERED_QUERY_BACKOFFS:
-            del backoffs[next(iter(backoffs))]
-        backoffs[group.query] = backoff
-        group.retry_on_core_thread_at = time.monotonic() + backoff.next_delay_s()
+        if retries.returned_at is not None and now - retries.returned_at >= _MIN_HEALTHY_DURATION_S:
+            retries.backoff.reset()
+        retries.returned_at = None
+        while len(self._retries_by_query) >= _MAX_REMEMBERED_QUERY_BACKOFFS:
+            del self._retries_by_query[next(iter(self._retries_by_query))]
+        self._retries_by_query[group.query] = retries
+        group.retry_on_core_thread_at = now + retries.backoff.next_delay_s()
 
     # --- messages -----------------------------------------------------------------------------------------------
 

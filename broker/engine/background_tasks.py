@@ -23,8 +23,9 @@ from triplewire.broker.errors import (
 from triplewire.broker.model import BindingsDelta, DatasetView, QuadDelta, Query, Subscription, Term
 from triplewire.broker.sparql.lexer import tokens
 from triplewire.spu.instances import QueryTemplateInstance
+from triplewire.spu.mistakes import InconsistentState, can_apply_change
 from triplewire.spu.query_clock import QueryClock
-from triplewire.spu.units.unit import Spu
+from triplewire.spu.units.unit import BackgroundLoad, Spu
 
 from .query_group import BackgroundQueryGroup
 
@@ -106,6 +107,7 @@ class InitialResultsTask(BackgroundQueryTask):
 
     Attributes:
         waiting_subscriptions: The subscriptions that have waited for these results. Some may have ended since.
+        is_return: Whether one of them returns from background evaluation.
     """
 
     def __init__(  # noqa: PLR0917 - four identify the results, and two are for the base class
@@ -128,6 +130,7 @@ class InitialResultsTask(BackgroundQueryTask):
         if query_clock is not None:
             query_clock.pause()
         self.waiting_subscriptions: list[Subscription] = []
+        self.is_return = False
         self._spu = spu
         self._instance = instance
         self._loaded_result_state: Any = None
@@ -136,7 +139,8 @@ class InitialResultsTask(BackgroundQueryTask):
         self._last_deferred_change: BindingsDelta | None = None
 
     def _evaluate(self, snapshot: DatasetSnapshot) -> None:
-        self._loaded_result_state = self._spu.load_initial_state(self._query, self._instance, snapshot)
+        load = BackgroundLoad(self._raise_if_canceled_or_timed_out, self.is_return)
+        self._loaded_result_state = self._spu.load_initial_state(self._query, self._instance, snapshot, load)
         if (results := self._spu.get_loaded_results(self._loaded_result_state)) is not None:
             self._loaded_results = BindingsDelta.first(results)  # counting many rows would hold up the core
         if self._query_clock is not None:
@@ -170,7 +174,10 @@ class InitialResultsTask(BackgroundQueryTask):
         if self._loaded_results is None:
             return BindingsDelta.first(results)
         if self._changes_since_snapshot is not None:
-            self._changes_since_snapshot.net_delta().apply_in_place(self._loaded_results.added)
+            change = self._changes_since_snapshot.net_delta()
+            if not can_apply_change(change, self._loaded_results.added):
+                raise InconsistentState
+            change.apply_in_place(self._loaded_results.added)
         return self._loaded_results
 
     def resume_query_clock(self) -> None:

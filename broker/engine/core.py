@@ -65,12 +65,14 @@ from triplewire.broker.store.protocol import BeforeWriteCallback, Store
 from triplewire.broker.telemetry import metrics
 from triplewire.broker.telemetry.tracing import SpanAttribute, Trace
 from triplewire.spu.instances import QueryTemplateInstance
+from triplewire.spu.mistakes import report_mistake
 from triplewire.spu.query_clock import QueryClock
 from triplewire.spu.units.unit import StateUnavailable
 
 from .background import BackgroundQueryCoordinator
 from .inline import InlineUpdatePolicy
 from .query_group import QueryGroup, ResultChangesWithSubscriptions
+from .result_cache import InconsistentCachedResults
 from .subscriptions import SubscriptionRegistry
 
 log = logging.getLogger("triplewire.broker.core")
@@ -303,6 +305,7 @@ class Core:
 
     def _notify_after_write(self, group: QueryGroup, delta: QuadDelta | None) -> _AddressedMessages:
         """Return the notifications that a write causes for the subscriptions that share one query evaluation."""
+        self._subscriptions.write_budget.start_turn()
         if group.query_clock is not None:
             group.query_clock.advance_unless_deadline_passed(self._request_time_ns)
         messages, errors = self._notify_query_group(group, partial(group.after_write, delta, self._store))
@@ -452,7 +455,13 @@ class Core:
 
         Return None if those are too slow for the core.
         """
-        cached = self._subscriptions.result_cache.find(request.query)
+        try:
+            cached = self._subscriptions.result_cache.find(request.query)
+        except InconsistentCachedResults as mistake:
+            cached = None
+            report_mistake(request.query)
+            if self._background is not None:
+                self._background.correct_results(mistake.entry)
         if cached is not None:
             return self._subscriptions.add(cached.group, cached.instance, request), cached.results
         group, instance = self._subscriptions.find_or_create_query_group(request.query)
@@ -479,9 +488,9 @@ class Core:
         try:
             with self._background.prefer_background_for(group):
                 return group.initial_results(query, instance, self._store)
-        except CannotRunOnCore as error:
-            if isinstance(error, StateUnavailable):
-                raise
+        except StateUnavailable:
+            raise
+        except CannotRunOnCore:
             return None
 
     def _unsubscribe(self, request: UnsubscribeRequest) -> CoreRequestOutcome:

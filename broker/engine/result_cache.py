@@ -19,6 +19,7 @@ from pyoxigraph import Literal
 from triplewire.broker.model import BindingsDelta, Query, new_row_counter
 from triplewire.spu.analysis.analysis import ResultOrder
 from triplewire.spu.instances import QueryTemplateInstance
+from triplewire.spu.mistakes import InconsistentState, can_apply_change
 
 from .query_group import QueryGroup
 
@@ -42,6 +43,14 @@ class CachedResults:
     result_bytes: int
     later_changes: list[BindingsDelta] = field(default_factory=list)
     change_bytes: int = 0
+
+
+class InconsistentCachedResults(InconsistentState):
+    """A change has removed a row that a query's subscribers lacked. `entry` has the rows that they have now."""
+
+    def __init__(self, entry: CachedResults) -> None:
+        super().__init__()
+        self.entry = entry
 
 
 class InitialResultCache:
@@ -83,17 +92,26 @@ class InitialResultCache:
         self._grow(size)
 
     def find(self, query: Query) -> CachedResults | None:
-        """Return the entry of a query with its results brought up to date, or None."""
+        """Return the entry of a query with its results brought up to date, or None.
+
+        Raises:
+            InconsistentCachedResults: The changes do not fit the results. The entry is dropped.
+        """
         entry = self._entries_by_query.get(query)
         if entry is None:
             return None
         self._entries_by_query.move_to_end(query)
         if entry.later_changes:
             rows = entry.results.added.copy()  # earlier subscribers may not have received the old rows yet
+            is_consistent = True
             for change in entry.later_changes:
+                is_consistent = is_consistent and can_apply_change(change, rows)
                 change.apply_in_place(rows)
             entry.results = BindingsDelta(entry.results.vars, rows, new_row_counter())
             entry.later_changes = []
+            if not is_consistent:
+                self.discard(entry.group, entry.instance)
+                raise InconsistentCachedResults(entry)
         return entry
 
     def record_change(self, group: QueryGroup, instance: QueryTemplateInstance, change: BindingsDelta) -> None:

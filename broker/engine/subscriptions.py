@@ -33,6 +33,7 @@ from triplewire.broker.model import (
     Subscription,
 )
 from triplewire.broker.runtime.gc import GcFreezePolicy
+from triplewire.broker.runtime.write_budget import WriteBudget
 from triplewire.broker.sparql.guard import check_query_limits
 from triplewire.broker.sparql.long_texts import contains_any
 from triplewire.broker.sparql.now import format_date_time
@@ -68,7 +69,7 @@ class SubscriptionRegistry:
         analyze_query: A function that analyzes a query. Without it, every write affects every query.
         has_exact_deltas: Whether the store reports exact deltas. If it does not, every query needs full evaluation.
         timetable: The schedule for groups whose results change with time.
-        evaluation_s: The time after which a query moves to the background, if it can. It limits the dataflow's steps.
+        write_budget: The time after which queries move to the background, or None if they cannot.
     """
 
     def __init__(
@@ -79,14 +80,16 @@ class SubscriptionRegistry:
         *,
         has_exact_deltas: bool = True,
         timetable: QueryDeadlineSchedule | None = None,
-        evaluation_s: float | None = None,
+        write_budget: WriteBudget | None = None,
     ) -> None:
         self._limits = limits
         self._create_full_spu = create_full_spu
         self._analyze_query = analyze_query
         self._has_exact_deltas = has_exact_deltas
         self.query_deadline_schedule = timetable or QueryDeadlineSchedule()
-        self.network = Network(DataflowLimits.from_config(limits, evaluation_s))
+        self.write_budget = write_budget or WriteBudget()
+        dataflow_limits = DataflowLimits.from_config(limits, has_background=write_budget is not None)
+        self.network = Network(dataflow_limits, self.write_budget)
         self._plan_cache = PlanCache()
         self._neighbor_cache = NeighborCache()
         self.result_cache = InitialResultCache()
@@ -125,6 +128,7 @@ class SubscriptionRegistry:
 
     def begin_write(self, delta: QuadDelta | None, dataset: DatasetView) -> None:
         """Bring the shared caches up to date with a delta that the store has written, and show it to the groups."""
+        self.write_budget.begin_write()
         if delta is not None:
             self._neighbor_cache.invalidate(delta)
             self.network.begin_write(delta, dataset)
@@ -132,6 +136,7 @@ class SubscriptionRegistry:
     def end_write(self) -> None:
         """Forget the delta once the groups have processed it. Call this even if `begin_write` has failed."""
         self.network.end_write()
+        self.write_budget.end_write()
 
     def find_or_create_query_group(
         self, query: Query, *, include_background: bool = True, include_dataflow: bool = True

@@ -115,7 +115,7 @@ class Broker:
                 config.limits,
                 analyze_query=self._choose_query_analyzer(),
                 timetable=timetable,
-                evaluation_s=None if store.query_evaluator is None else config.scheduler.evaluation_s,
+                write_budget=None if store.query_evaluator is None else store.query_evaluator.write_budget,
             )
             if store.query_evaluator is not None:
                 background = BackgroundQueryCoordinator(

@@ -152,7 +152,7 @@ class EmbeddedStore:
         Raises:
             RequestError: The query can't be evaluated.
             StoreError: Oxigraph failed.
-            TimeBudgetExceeded: The query takes too long for the core thread.
+            CannotRunOnCore: The query must be evaluated in the background.
         """
         validated = self._validate_query_with_now(self.now_ns, query)
         with self._measure_evaluation():

@@ -30,11 +30,14 @@ from triplewire.broker.readers.engine_errors import translate_query_errors
 from triplewire.broker.readers.pool import ReaderProcessPool
 from triplewire.broker.readers.process import PointInTimeReaderProcess
 from triplewire.broker.readers.query import CancelCheck, ValidatedQuery
+from triplewire.broker.readers.wire import CANCEL_CHECK_INTERVAL_S
+from triplewire.broker.runtime.write_budget import WriteBudget
 from triplewire.broker.sparql.budget import QueryTimeBudget, query_fingerprint
 from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 from triplewire.broker.update.plan import evaluate_select_query
 
 from .rows import ResultRowCollector, collect_bindings, evaluate_with_variable_values, limit_cpu_time
+from .snapshot_lookups import SnapshotLookups
 
 _MAX_CORE_THREAD_RESULT_BYTES = 1024 * 1024
 # On a busy machine a process waits for a processor, so its wall time may be this multiple of its processor time.
@@ -53,6 +56,9 @@ class TimeLimitedQueryEvaluator:
         reader_pool: The reader processes for queries that may be slow.
         limits: The limits on results and on the duration of updates.
         budget_s: The time that one evaluation may take on the core thread.
+
+    Attributes:
+        write_budget: The time that the evaluations of one write share with the rules of the dataflow.
     """
 
     def __init__(self, dataset: Dataset, reader_pool: ReaderProcessPool, limits: LimitsConfig, budget_s: float) -> None:
@@ -60,6 +66,7 @@ class TimeLimitedQueryEvaluator:
         self._dataset = dataset
         self._limits = limits
         self._time_budget = QueryTimeBudget(budget_s)
+        self.write_budget = WriteBudget(budget_s)
         # Set while an update runs on the event loop. Only work that is known to be short may start then.
         self.is_on_event_loop = False
         self._is_declining_slow_queries = False
@@ -82,22 +89,26 @@ class TimeLimitedQueryEvaluator:
             raise CannotRunInline
         if self._is_declining_slow_queries and not is_short and live_quads >= MIN_QUADS_TO_DECLINE_QUERIES:
             raise BackgroundPreferred("the query may take too long")
+        max_cpu_s = 0.0 if is_short else self.write_budget.grant_reader_time()
         clock = budget.choose_timing_clock(cost_key) if is_short else time.perf_counter
         started_at = clock()
         try:
             if is_short:
                 return evaluate_with_variable_values(query, given, as_values, self._evaluate_on_core_thread)
-            limited_query = replace(query, max_cpu_s=budget.limit_s)
-            deadline = started_at + _MAX_WALL_TO_CPU_TIME_RATIO * budget.limit_s
+            limited_query = replace(query, max_cpu_s=max_cpu_s)
+            check_deadline = _create_wait_limit(_MAX_WALL_TO_CPU_TIME_RATIO * budget.limit_s)
             return evaluate_with_variable_values(
                 limited_query,
                 given,
                 as_values,
-                lambda variant: self._evaluate_in_reader_process(variant, deadline),
+                lambda variant: self._evaluate_in_reader_process(variant, check_deadline),
             )
         finally:
             is_exact = clock is time.thread_time or not is_short
-            budget.record_duration(cost_key, value_count, live_quads, clock() - started_at, certain=is_exact)
+            duration_s = clock() - started_at
+            budget.record_duration(cost_key, value_count, live_quads, duration_s, certain=is_exact)
+            if not is_short:
+                self.write_budget.count_reader_wait(min(duration_s, max_cpu_s))
 
     @contextlib.contextmanager
     def decline_slow_queries(self) -> Iterator[None]:
@@ -165,7 +176,7 @@ class TimeLimitedQueryEvaluator:
             self._run_in_reader_process(
                 ValidatedQuery(sparql, oxigraph_dataset_options=options, is_update_dry_run=is_dry_run),
                 collector,
-                deadline,
+                partial(_check_deadline, deadline),
             )
             return collector.parse_dry_run_rows() if is_dry_run else collector.parse_bindings(sys.maxsize).rows
         except EvaluationTooSlow as error:
@@ -181,24 +192,45 @@ class TimeLimitedQueryEvaluator:
             result = run_translated_query(self._dataset.store, query.text, query.build_oxigraph_options())
             return collect_bindings(result, self._limits.result_rows, self._time_budget.limit_s)
 
-    def _evaluate_in_reader_process(self, query: ValidatedQuery, deadline: float) -> Bindings:
+    def _evaluate_in_reader_process(self, query: ValidatedQuery, check_deadline: CancelCheck) -> Bindings:
         collector = ResultRowCollector(_MAX_CORE_THREAD_RESULT_BYTES)
         try:
             with translate_query_errors(query):
-                self._run_in_reader_process(query, collector, deadline)
+                self._run_in_reader_process(query, collector, check_deadline)
         except RequestTooLarge as error:
             raise TooManyRowsForCore("the results are too large for the core thread") from error
         return collector.parse_bindings(self._limits.result_rows)
 
-    def _run_in_reader_process(self, query: ValidatedQuery, collector: ResultRowCollector, deadline: float) -> None:
+    def _run_in_reader_process(
+        self, query: ValidatedQuery, collector: ResultRowCollector, check_deadline: CancelCheck
+    ) -> None:
         """Run a query in a reader process, and wait for it with the store lock released."""
-
-        def check_deadline() -> None:
-            if time.perf_counter() > deadline:
-                raise EvaluationTooSlow("the query takes too long")
-
         with self.release_store_lock():
             self.reader_pool.run_query(query, collector.choose_format, collector, check_deadline)
+
+
+def _check_deadline(deadline: float) -> None:
+    if time.perf_counter() > deadline:
+        raise EvaluationTooSlow("the query takes too long")
+
+
+def _create_wait_limit(limit_s: float) -> CancelCheck:
+    """Return a function that raises EvaluationTooSlow once its caller has waited for `limit_s`.
+
+    A long gap between two calls means that the machine has paused, and the reader process with it. So that gap counts
+    only as much as a usual one.
+    """
+    checked_at, waited_s = time.perf_counter(), 0.0
+
+    def check() -> None:
+        nonlocal checked_at, waited_s
+        now = time.perf_counter()
+        waited_s += min(now - checked_at, 2 * CANCEL_CHECK_INTERVAL_S)
+        checked_at = now
+        if waited_s > limit_s:
+            raise EvaluationTooSlow("the query takes too long")
+
+    return check
 
 
 class PointInTimeDatasetView:
@@ -217,15 +249,19 @@ class PointInTimeDatasetView:
     ) -> None:
         self._validate_query = validate_query
         self._reader_process = reader_process
-        self._limits = limits
-        self._check_canceled = check_canceled
         self.now_ns = now_ns
-        self.close = reader_process.close
+        self._run_query = partial(_run_on_snapshot, reader_process, limits, check_canceled)
+        self._lookups = SnapshotLookups(self._run_query)
+
+    def close(self) -> None:
+        """Release the reader process."""
+        self._lookups.clear()
+        self._reader_process.close()
 
     @property
     def match_quads(self) -> QuadMatcher:
-        """An unsupported attribute that raises `AssertionError`: this view evaluates queries, not quad patterns."""
-        raise AssertionError("a frozen dataset evaluates only queries")
+        """A function that finds quads by subject, predicate, object and graph. It raises like `evaluate`."""
+        return self._lookups.match_quads
 
     def evaluate(
         self, query: Query, given: Sequence[VariableValues] | None = None, as_values: bool = False
@@ -237,10 +273,13 @@ class PointInTimeDatasetView:
             StoreError: Oxigraph failed.
         """
         validated = self._validate_query(query)
-        return evaluate_with_variable_values(validated, given, as_values, self._run_in_reader_process)
+        return evaluate_with_variable_values(validated, given, as_values, self._run_query)
 
-    def _run_in_reader_process(self, validated: ValidatedQuery) -> Bindings:
-        collector = ResultRowCollector(self._limits.subscription_bytes)
-        with translate_query_errors(validated):
-            self._reader_process.run_query(validated, collector.choose_format, collector, self._check_canceled)
-        return collector.parse_bindings(self._limits.result_rows)
+
+def _run_on_snapshot(
+    reader_process: PointInTimeReaderProcess, limits: LimitsConfig, check_canceled: CancelCheck, query: ValidatedQuery
+) -> Bindings:
+    collector = ResultRowCollector(limits.subscription_bytes)
+    with translate_query_errors(query):
+        reader_process.run_query(query, collector.choose_format, collector, check_canceled)
+    return collector.parse_bindings(limits.result_rows)

@@ -193,6 +193,9 @@ _SLOW_SUBSCRIBERS = _labeled_counter("slow_subscribers_total", "Subscribers that
 STREAM_EVENT_BYTES_ACCEPTED = Counter(
     "triplewire_stream_items_bytes_total", "Stored size of the events that streams have accepted"
 )
+SUBSCRIPTION_MISTAKES = Counter(
+    "triplewire_subscription_mistakes_total", "Wrong changes of results that the broker has noticed and corrected"
+)
 _TRACE_SPANS = _labeled_counter("trace_spans_total", "Trace spans that were sent, failed or were dropped", "outcome")
 
 JOURNAL_APPEND_FAILURES, JOURNAL_FSYNC_FAILURES = (_JOURNAL_FAILURES.labels(label) for label in ("append", "sync"))
@@ -224,6 +227,7 @@ ALL_METRICS: tuple[Counter | LabeledCounter | Histogram, ...] = (
     _ACCESS_TOKEN_COUNTERS,
     _SLOW_SUBSCRIBERS,
     STREAM_EVENT_BYTES_ACCEPTED,
+    SUBSCRIPTION_MISTAKES,
     _TRACE_SPANS,
 )
 

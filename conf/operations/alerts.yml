@@ -218,6 +218,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} had internal errors; see its log"
 
+      - alert: TriplewireSubscriptionMistakes
+        expr: increase(triplewire_subscription_mistakes_total[10m]) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} has computed a wrong change of results, and corrected it; see its log"
+
       - alert: TriplewireFilesRunningOut
         expr: process_open_fds > 0.8 * process_max_fds and on (job, instance) triplewire_healthy
         for: 5m

@@ -25,13 +25,20 @@ run again, for fewer instances or for the sum of several writes.
 changed rows of one rule, and is a table for later rules. A plan runs its operators in order, so subscribers never see
 an intermediate state.
 
-**Initial results** come from Oxigraph, like the first state of the operators, in the background if they are large. The
-writes since the snapshot are then applied as one delta. A further instance of a running plan first tries its rules.
+**Initial results** come from Oxigraph, like the first state of the operators (`loading`), in the background if they are
+large. The writes since the snapshot are then applied as one delta. A further instance of a running plan first tries its
+rules. `unit` has the life cycle of an instance.
+
+**Free choices.** SPARQL allows some operators several results, such as any of the rows that tie at a limit. Their stage
+says so in `chooses_freely`. Oxigraph could choose differently in each query, so it is never asked for rows that depend
+on such an operator (`Plan.depends_on_choice`). The rules compute those from the operator's own rows, also at the start.
 
 **Exactness.** Oxigraph defines the results. The planner refuses a query whose results depend on the order in which
 Oxigraph evaluates it, and `NaiveSpu` serves it. Python computes an expression only where the value is beyond doubt,
 and asks Oxigraph otherwise (`functions`).
 
-**Bounds.** Each rule has a budget of steps for each write (`run`), and the state of operators has limits. An instance
-that exceeds either continues in the background, by full evaluation.
+**Bounds.** Rules count their steps, and read the clock every so many (`run`). All rules of a write share one budget of
+time (`broker/runtime/write_budget.py`), and the state of operators has limits. An instance that exceeds either
+continues in the background, by full evaluation, and the other instances of its plan stay (`isolation`). Where there is
+no background, as for a history, a generous number of steps replaces the time.
 """

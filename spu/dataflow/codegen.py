@@ -20,9 +20,9 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import count
 from typing import Any, NamedTuple, TypeAlias
 
-from triplewire.broker.errors import CannotRunOnCore
 from triplewire.broker.model import Term
 from triplewire.broker.sparql.tree import MIRRORED_OPERATORS
+from triplewire.spu.units.unit import StateUnavailable
 
 from .expression_code import ExpressionWriter, create_store_function
 from .functions import BOOLEANS, create_time_test
@@ -68,6 +68,10 @@ _MAX_NESTED_LOOPS = 16  # Python allows 20 in one function
 _MAX_INDENTATION = 90  # and 100 levels of indentation
 _EXPRESSION_PARTS_PER_STEP = 4
 _STATE_ARGUMENT = "state"
+
+
+class JoinTooComplex(StateUnavailable):
+    """A join has no order in which its items can run, or is nested more deeply than Python allows."""
 
 
 class Step(NamedTuple):
@@ -246,7 +250,7 @@ class _FunctionWriter:
             self._check_thresholds_early()
             position, cost = self._order.choose([step.item for step in self._steps], self.names.keys())
             if cost == math.inf or self._indentation > _MAX_INDENTATION:
-                raise CannotRunOnCore("the join cannot be compiled")
+                raise JoinTooComplex("the join cannot be compiled")
             self._write_step(self._steps.pop(position))
 
     def _write_step(self, step: Step) -> None:

@@ -14,10 +14,11 @@ A term is compiled when it is first needed.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
-from functools import partial
-from typing import Any, TypeAlias
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
+from functools import cached_property, partial
+from typing import Any, NamedTuple, TypeAlias, TypeVar
 
+from triplewire.broker.errors import BrokerError
 from triplewire.broker.model import Row
 
 from .codegen import Compiler, JoinFunction, Step
@@ -38,13 +39,15 @@ from .rules import (
     TimeTest,
     Union,
 )
-from .run import NEW, OLD, Run, WeightedRows
+from .run import NEW, OLD, STEPS_PER_CHECK, Run, WeightedRows
 
 # For each row, which starts with its `ParameterRow`, the change of its number of copies. Some changes are zero.
 RowChanges: TypeAlias = dict[tuple[Any, ...], int]
 
 DUE_TIMESTAMPS = "due timestamps"  # their key in `Run.changes`
 _MAX_REMEMBERED_KEY_SETS = 16
+
+_T = TypeVar("_T")
 
 
 class _Term:
@@ -59,6 +62,14 @@ class _Term:
         self.steps: list[Step] = []
         self.function: JoinFunction | None = None
         self.function_for_instance: JoinFunction | None = None
+        self.function_to_instances: JoinFunction | None = None
+
+
+class TermPart(NamedTuple):
+    """A term with some of the rows at which it starts, or with all if `rows` is None."""
+
+    term: _Term
+    rows: WeightedRows | None
 
 
 class _TermSum:
@@ -76,12 +87,7 @@ class _TermSum:
     def compute(self, run: Run) -> RowChanges:
         """Run the terms whose tables have changed, and return the sum of their rows."""
         out: RowChanges = {}
-        terms = self._terms_by_changed_keys.get(run.changed_keys)
-        if terms is None:
-            terms = list(dict.fromkeys(term for key in run.changed_keys for term in self.terms_by_key.get(key, ())))
-            if len(self._terms_by_changed_keys) < _MAX_REMEMBERED_KEY_SETS:
-                self._terms_by_changed_keys[run.changed_keys] = terms
-        for term in terms:
+        for term in self.find_changed_terms(run):
             rows = term.read_start(run)
             if not rows:
                 continue
@@ -89,11 +95,31 @@ class _TermSum:
                 term.function = term.function or self._compiler.compile_join(term.start, term.steps, self._head)
                 term.function(run, rows, out)
             else:
-                term.function_for_instance = term.function_for_instance or self._compiler.compile_join(
-                    (INSTANCE, *term.start), term.steps, self._head
-                )
-                term.function_for_instance(run, [((run.instance, *row), weight) for row, weight in rows], out)
+                self._run_for_instance(term, run, rows, out)
         return out
+
+    def compute_parts(self, run: Run, parts: Iterable[TermPart]) -> RowChanges:
+        """Run parts of terms for `run.instance`, and return the sum of their rows."""
+        out: RowChanges = {}
+        for term, rows in parts:
+            self._run_for_instance(term, run, term.read_start(run) if rows is None else rows, out)
+        return out
+
+    def find_changed_terms(self, run: Run) -> list[_Term]:
+        """Return the terms whose tables have changed."""
+        terms = self._terms_by_changed_keys.get(run.changed_keys)
+        if terms is None:
+            terms = list(dict.fromkeys(term for key in run.changed_keys for term in self.terms_by_key.get(key, ())))
+            if len(self._terms_by_changed_keys) < _MAX_REMEMBERED_KEY_SETS:
+                self._terms_by_changed_keys[run.changed_keys] = terms
+        return terms
+
+    def _run_for_instance(self, term: _Term, run: Run, rows: WeightedRows, out: RowChanges) -> None:
+        run.budget.spend(len(rows))
+        term.function_for_instance = term.function_for_instance or self._compiler.compile_join(
+            (INSTANCE, *term.start), term.steps, self._head
+        )
+        term.function_for_instance(run, [((run.instance, *row), weight) for row, weight in rows], out)
 
     def _list_terms(self, body: Body, context: Sequence[Step]) -> Iterator[_Term]:
         for position, item in enumerate(body):
@@ -161,30 +187,69 @@ def _find_time_changes(compiler: Compiler, item: TimeTest, run: Run) -> Weighted
 
 
 class CompiledRule:
-    """A rule that can run. Its methods raise BrokerError, such as CannotRunOnCore, and change nothing."""
+    """A rule that can run. Its methods raise BrokerError, such as EvaluationTooSlow, and change nothing."""
 
     def __init__(self, compiler: Compiler, rule: Rule) -> None:
         self._compiler = compiler
         self._body: Body = (*rule.body, _PARAMETER_LOOKUP)
         self._head = (INSTANCE, *rule.head)
-        self._terms: _TermSum | None = None
         self._functions_by_key_length: dict[int, JoinFunction] = {}
 
-    def compute_changes(
-        self, run: Run, changed_keys: tuple[Hashable, ...], instance: ParameterRow | None = None
-    ) -> RowChanges:
-        """Return the change of the rule's rows, for one instance or for all.
+    @cached_property
+    def _terms(self) -> _TermSum:
+        return _TermSum(self._compiler, self._body, (), self._head)
 
-        `changed_keys` has the changed tables, and the keys of `run.changes`.
+    def compute_changes(self, run: Run, instance: ParameterRow | None = None) -> RowChanges:
+        """Return the change of the rule's rows that `run.changed_keys` cause, for one instance or for all."""
+        run.instance = instance
+        return _run_with_values(self._terms.compute, run)
+
+    def split_changes(self, run: Run) -> tuple[list[TermPart], dict[ParameterRow, list[TermPart]]]:
+        """Divide the work of `compute_changes` into the parts for all instances, and further parts for each.
+
+        A changed row is left to all instances unless a few steps find those that it can reach. This raises no error.
         """
-        terms = self._terms = self._terms or _TermSum(self._compiler, self._body, (), self._head)
-        run.changed_keys, run.instance = changed_keys, instance
-        run.missing_values.clear()
-        while True:
-            changes = terms.compute(run)
-            if not run.missing_values:
-                return changes
-            _fetch_missing_values(run)
+        run.instance = None
+        common_parts: list[TermPart] = []
+        own_parts: dict[ParameterRow, list[TermPart]] = {}
+        for term in self._terms.find_changed_terms(run):
+            try:
+                rows = _run_with_values(term.read_start, run)
+                rows_by_instance = self._group_by_reached_instance(term, rows, run)
+            except BrokerError:
+                common_parts.append(TermPart(term, None))
+                continue
+            for instance, own_rows in rows_by_instance.items():
+                parts = common_parts if instance is None else own_parts.setdefault(instance, [])
+                parts.append(TermPart(term, own_rows))
+        return common_parts, own_parts
+
+    def _group_by_reached_instance(
+        self, term: _Term, rows: WeightedRows, run: Run
+    ) -> Mapping[ParameterRow | None, WeightedRows]:
+        """Return the start rows from which a term can reach each instance. The key None has the undecided rows."""
+        if term.function_to_instances is None:
+            steps = [step._replace(is_required=isinstance(step.item, ParameterLookup)) for step in term.steps]
+            term.function_to_instances = self._compiler.compile_join(term.start, steps, (INSTANCE,))
+        join = term.function_to_instances
+
+        def find_instances(row: tuple[Any, ...]) -> RowChanges | None:
+            instances: RowChanges = {}
+            run.missing_values.clear()
+            join(run, [(row, 1)], instances)
+            return None if run.missing_values else instances
+
+        rows_by_instance: dict[ParameterRow | None, list[tuple[tuple[Any, ...], int]]] = {}
+        for row, weight in rows:
+            instances = run.budget.attempt(STEPS_PER_CHECK, partial(find_instances, row))
+            for (instance,) in [(None,)] if instances is None else instances:
+                rows_by_instance.setdefault(instance, []).append((row, weight))
+        return rows_by_instance
+
+    def compute_parts(self, run: Run, instance: ParameterRow, parts: Sequence[TermPart]) -> RowChanges:
+        """Return the change of the rule's rows for one instance, from the parts that `split_changes` gave it."""
+        run.instance = instance
+        return _run_with_values(partial(self._terms.compute_parts, parts=parts), run)
 
     def evaluate(self, run: Run, instance: ParameterRow, key: Row = ()) -> RowChanges:
         """Return the rows that the rule now has for one instance, and that start with the values `key`."""
@@ -192,19 +257,26 @@ class CompiledRule:
         if len(key) not in functions:
             steps = [Step(item, NEW) for item in self._body]
             functions[len(key)] = self._compiler.compile_join(self._head[: 1 + len(key)], steps, self._head)
-        run.missing_values.clear()
-        while True:
+
+        def find_rows(run: Run) -> RowChanges:
             rows: RowChanges = {}
+            run.evaluated_rows = rows
             functions[len(key)](run, [((instance, *key), 1)], rows)
-            if not run.missing_values:
-                return rows
-            _fetch_missing_values(run)
+            return rows
+
+        return _run_with_values(find_rows, run)
 
 
 _PARAMETER_LOOKUP = ParameterLookup()
 
 
-def _fetch_missing_values(run: Run) -> None:
-    missing_values, run.missing_values = run.missing_values, {}
-    for function, rows in missing_values.items():
-        function.ask(run, rows)
+def _run_with_values(compute: Callable[[Run], _T], run: Run) -> _T:
+    """Call `compute` again until the store has given all values of expressions that it needs."""
+    run.missing_values.clear()
+    while True:
+        result = compute(run)
+        if not run.missing_values:
+            return result
+        missing_values, run.missing_values = run.missing_values, {}
+        for function, rows in missing_values.items():
+            function.ask(run, rows)

@@ -14,16 +14,17 @@ from pyoxigraph import Quad
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.model import DatasetView, QuadDelta, QuadMatcher
+from triplewire.broker.runtime.write_budget import WriteBudget
 
 from .paths import PathTable
-from .rules import PathSource, QuadSource, list_links
-from .run import Budget
+from .rules import PathSource, Plan, QuadSource, Source, list_links
+from .run import Allowance, Budget
 from .tables import MAX_CACHED_BUCKET_SIZE, QuadTable
 
 _MAX_CACHED_TERMS = 200_000  # about 35 MB; the caches start afresh when they are full
 _MAX_STORED_CHANGES = 200_000  # the rows of a larger delta would take far more memory than its compressed quads
-_STEPS_PER_SECOND = 2_000_000
-_STEPS_PER_CHANGED_QUAD = 50  # a few times the cost of writing it
+_MIN_STEPS_WITHOUT_BACKGROUND = 2_000_000
+_STEPS_PER_CHANGED_QUAD, _EXTRA_S_PER_CHANGED_QUAD = 50, 0.0001  # a few times the cost of writing it
 _STEPS_PER_INSTANCE = 20
 _ANY_PREDICATE = ""
 
@@ -45,23 +46,24 @@ class DataflowLimits:
     result_rows: int
 
     @classmethod
-    def from_config(cls, limits: LimitsConfig, evaluation_s: float | None = None) -> DataflowLimits:
-        """Create the limits for a core that gives one query `evaluation_s` before it moves it to the background.
+    def from_config(cls, limits: LimitsConfig, *, has_background: bool = False) -> DataflowLimits:
+        """Create the limits. If a query can move to the background, the clock limits its rules instead of steps.
 
-        Without background evaluation, a query that exceeds a limit would fail. So only its results are limited then.
+        Otherwise a query that exceeds a limit fails. So its state has no limit then, and its outcome does not depend on
+        the speed of the machine.
         """
-        if evaluation_s is None:
-            steps = max(limits.result_rows, _STEPS_PER_SECOND)
-            return cls(steps, math.inf, math.inf, limits.result_rows)
-        return cls(evaluation_s * _STEPS_PER_SECOND, limits.state_rows, limits.state_rows_per_query, limits.result_rows)
+        if has_background:
+            return cls(math.inf, limits.state_rows, limits.state_rows_per_query, limits.result_rows)
+        return cls(max(limits.result_rows, _MIN_STEPS_WITHOUT_BACKGROUND), math.inf, math.inf, limits.result_rows)
 
-    def count_steps(self, changed_quad_count: int, instance_count: int) -> float:
-        """Return the steps that one rule may take for a write of this size."""
-        return self.base_steps + _STEPS_PER_CHANGED_QUAD * changed_quad_count + _STEPS_PER_INSTANCE * instance_count
+    def grant_allowance(self, changed_quad_count: int, instance_count: int) -> Allowance:
+        """Return what one rule may take for a write of this size."""
+        steps = self.base_steps + _STEPS_PER_CHANGED_QUAD * changed_quad_count + _STEPS_PER_INSTANCE * instance_count
+        return Allowance(steps, _EXTRA_S_PER_CHANGED_QUAD * changed_quad_count)
 
 
 class Network:
-    """The shared tables. Only the core thread may use them.
+    """The shared tables. Only one thread may use them. Without a `write_budget`, rules have no limit on time.
 
     Attributes:
         changed_tables: The tables that the write in progress has changed.
@@ -71,10 +73,10 @@ class Network:
 
     _dataset: DatasetView
 
-    def __init__(self, limits: DataflowLimits) -> None:
+    def __init__(self, limits: DataflowLimits, write_budget: WriteBudget | None = None) -> None:
         self.limits = limits
         self.changed_tables: tuple[QuadTable | PathTable, ...] = ()
-        self.budget = Budget(math.inf)
+        self.budget = Budget(math.inf, write_budget)
         self.cached_term_count = 0
         self.state_row_count = 0
         self._quad_tables: dict[str, dict[QuadSource, QuadTable]] = {}  # by their predicate's IRI
@@ -92,8 +94,18 @@ class Network:
         """The number of tables that plans use."""
         return len(self._user_counts)
 
-    def acquire(self, source: QuadSource | PathSource) -> QuadTable | PathTable:
-        """Return the table for a source, which exists until it is released as often."""
+    def acquire_tables(self, plan: Plan) -> dict[Source, QuadTable | PathTable]:
+        """Return the tables that a plan reads. Each exists until it has been released as often as acquired."""
+        sources = dict.fromkeys(lookup.source for lookup in plan.list_lookups())
+        return {source: self._acquire(source) for source in sources if isinstance(source, QuadSource | PathSource)}
+
+    def release_tables(self, tables: Iterable[Source]) -> None:
+        """Undo one call of `acquire_tables`."""
+        for source in tables:
+            assert isinstance(source, QuadSource | PathSource)
+            self._release(source)
+
+    def _acquire(self, source: QuadSource | PathSource) -> QuadTable | PathTable:
         if isinstance(source, QuadSource):
             return self._acquire_quad_table(source)
         self._user_counts[source] += 1
@@ -111,8 +123,7 @@ class Network:
             tables[source] = QuadTable(source, self)
         return tables[source]
 
-    def release(self, source: QuadSource | PathSource) -> None:
-        """Undo one call of `acquire`."""
+    def _release(self, source: QuadSource | PathSource) -> None:
         self._user_counts[source] -= 1
         if self._user_counts[source]:
             return
@@ -129,7 +140,7 @@ class Network:
         table.clear_caches()
         for link, link_table in table.link_tables.items():
             del self._paths_by_link[link_table][table]
-            self.release(link)
+            self._release(link)
 
     def connect(self, dataset: DatasetView) -> None:
         """Let the next lookups read `dataset`."""
@@ -167,7 +178,7 @@ class Network:
 
     def _open(self, delta: QuadDelta, dataset: DatasetView) -> None:
         self.connect(dataset)
-        self.budget.steps = math.inf
+        self.budget.restart(math.inf, math.inf)
         changed_quads: list[QuadTable] = []
         changed_paths: dict[PathTable, None] = {}
         is_huge = len(delta.inserted) + len(delta.deleted) > _MAX_STORED_CHANGES
@@ -197,8 +208,11 @@ class Network:
 
     def trim_caches(self) -> None:
         """Empty the caches if they are full."""
-        if self.cached_term_count <= _MAX_CACHED_TERMS:
-            return
+        if self.cached_term_count > _MAX_CACHED_TERMS:
+            self.clear_caches()
+
+    def clear_caches(self) -> None:
+        """Empty the caches."""
         for path_table in self._path_tables.values():
             path_table.clear_caches()
         for tables in self._quad_tables.values():

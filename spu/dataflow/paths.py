@@ -14,9 +14,9 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
-from triplewire.broker.errors import CannotRunOnCore
 from triplewire.broker.model import Term
 
 from .rules import Chain, Choice, GraphMode, Link, Path, PathSource, QuadSource, Repetition, list_links, reverse_path
@@ -145,19 +145,14 @@ class PathTable:
         allowance = _FIRST_ALLOWANCE_STEPS
         while True:
             for origin in (_END, _START):
-                budget = Budget(min(allowance, self.store.budget.steps))
-                granted_steps = budget.steps
-                try:
-                    return self._compare_states(origin, graph, budget)
-                except CannotRunOnCore:
-                    continue
-                finally:
-                    self.store.budget.spend(int(granted_steps - budget.steps))
+                changes = self.store.budget.attempt(allowance, partial(self._compare_states, origin, graph))
+                if changes is not None:
+                    return changes
             allowance *= _ALLOWANCE_GROWTH
 
-    def _compare_states(self, origin: int, graph: _Graph, budget: Budget) -> WeightedRows:
+    def _compare_states(self, origin: int, graph: _Graph) -> WeightedRows:
         path = self._paths_by_origin[origin]
-        old, new = (_Search(self.link_tables, graph, state, budget) for state in (OLD, NEW))
+        old, new = (_Search(self.link_tables, graph, state, self.store.budget) for state in (OLD, NEW))
         changes = []
         for term in new.find_affected_starts(path):
             old_ends, new_ends = old.follow(path, [term]), new.follow(path, [term])

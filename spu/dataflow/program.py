@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import math
-from collections.abc import Callable, Hashable, Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import cached_property, lru_cache
 from typing import TypeAlias
@@ -11,9 +10,11 @@ from typing import TypeAlias
 from triplewire.broker.errors import BrokerError, RequestTooLarge
 from triplewire.broker.model import DatasetView, Query, Row
 from triplewire.spu.analysis.analysis import QueryAnalysis, QueryAnalyzer
+from triplewire.spu.mistakes import InconsistentState
 
 from .codegen import Compiler
 from .deltas import CompiledRule, RowChanges
+from .isolation import compute_changes_separately
 from .operators.aggregate import AggregateOperator
 from .operators.distinct import ConstructOperator, DistinctOperator
 from .operators.operator import Operator, QueryState, RowBag, RowWeights
@@ -29,14 +30,12 @@ from .rules import (
     DistinctStage,
     Lookup,
     OperatorSource,
-    PathSource,
     Plan,
-    QuadSource,
     RankingStage,
     Source,
     Stage,
 )
-from .run import Run
+from .run import Allowance, Run
 from .tables import QuadTable
 
 ChangesByInstance: TypeAlias = dict[ParameterRow, list[tuple[Row, int]]]
@@ -74,8 +73,6 @@ class Program:
         tables: The shared tables that the rules read.
         analyze: The function that analyzes queries.
         max_changed_rows: The limit on the rows of one change of results.
-
-    Any thread may run a program without tables, for the rules that read only operators.
     """
 
     def __init__(
@@ -93,6 +90,7 @@ class Program:
         self._compiler = Compiler(plan, parameters, tables)
         self._rules = [CompiledRule(self._compiler, rule) for rule in plan.rules]
         self._has_operator_as_output = has_operator_as_output(plan)
+        self.depends_on_choice = [plan.depends_on_choice(stage.rule) for stage in plan.stages]
 
     def close(self) -> None:
         """Free the compiled functions."""
@@ -111,47 +109,41 @@ class Program:
         """Return one instance's rows of a rule that start with `key`. The output is rule -1. Raises BrokerError."""
         return _group_by_instance(self._rules[number].evaluate(run, instance, key)).get(instance, [])
 
-    def create_state(self, query: Query, instance: ParameterRow, run: Run, steps: float | None) -> QueryState:
+    def create_state(self, query: Query, instance: ParameterRow, run: Run, *, use_store: bool) -> QueryState:
         """Give an instance its operators, and fill them. Raises BrokerError.
 
-        The rules may take `steps`. If that is None, the store computes all rows that depend on the dataset, except
-        those of the results.
+        With `use_store`, the store computes the rows of each rule for which `Plan.is_loaded_by_store` holds. If that is
+        the output rule, the caller must add the results.
         """
         operators = [_create_operator(stage, query) for stage in self._plan.stages]
         results = operators[-1].rows if self._has_operator_as_output else RowBag()
         state = instance.state = QueryState(query, operators, results)
-        run.budget.steps = math.inf if steps is None else steps
         for number, rule in enumerate(self._plan.rules):
-            needs_store = steps is None and rule.reads(QuadSource, PathSource)
+            is_loaded_by_store = use_store and self._plan.is_loaded_by_store(rule)
             if number < len(operators):
                 inputs = _Inputs(self, number, instance, run)
-                if needs_store:
+                if is_loaded_by_store:
                     operators[number].load(inputs)
                 else:
                     operators[number].apply(inputs.read_rows(), inputs)
                 operators[number].commit()
-            elif not needs_store and not self._has_operator_as_output:
+            elif not is_loaded_by_store and not self._has_operator_as_output:
                 results.update(self.evaluate(number, instance, run))
         return state
 
     # --- changes ------------------------------------------------------------------------------------------------
 
-    def propagate(
-        self, run: Run, keys: tuple[Hashable, ...], steps: float, only: ParameterRow | None = None
-    ) -> Outcome:
-        """Update the operators and the stored results, for all instances or `only` one. Each rule may take `steps`.
-
-        `keys` has the changed tables, and the keys of `run.changes`.
-        """
+    def propagate(self, run: Run, allowance: Allowance, only: ParameterRow | None = None) -> Outcome:
+        """Update the operators and the stored results after `run.changed_keys`, for all instances or `only` one."""
         outcome = Outcome({}, {}, {})
         changed_operators: list[Operator] = []
         for number in range(len(self._plan.stages)):
-            outcome.changes, inputs = {}, self._run_rule(number, run, keys, steps, only, outcome.errors)
+            outcome.changes, inputs = {}, self._run_rule(number, run, allowance, only, outcome.errors)
             for instance, rows in inputs.items():
                 assert instance.state is not None, "the plan has operators"
                 outcome.changed_states[instance] = None
                 changed_operators.append(operator := instance.state.operators[number])
-                run.budget.steps = steps
+                run.budget.restart(*allowance)
                 try:
                     if change := operator.apply(rows, _Inputs(self, number, instance, run)):
                         outcome.changes[instance] = list(change.items())
@@ -161,52 +153,58 @@ class Program:
                 run.changes[number] = [
                     ((instance, *row), weight) for instance, rows in outcome.changes.items() for row, weight in rows
                 ]
-                keys += (number,)
+                run.changed_keys += (number,)
         if not self._has_operator_as_output:
-            outcome.changes = self._run_rule(-1, run, keys, steps, only, outcome.errors)
-            for instance, rows in outcome.changes.items() if self._plan.stages else ():
-                assert instance.state is not None, "the plan has operators"
-                instance.state.results.update(rows)
+            outcome.changes = self._run_rule(-1, run, allowance, only, outcome.errors)
+            if self._plan.stages:
+                _update_stored_results(outcome)
         for operator in changed_operators:
             operator.commit()
         return outcome
 
-    def _run_rule(  # noqa: PLR0917 - these are the variables of `propagate`
+    def _run_rule(
         self,
         number: int,
         run: Run,
-        keys: tuple[Hashable, ...],
-        steps: float,
+        allowance: Allowance,
         only: ParameterRow | None,
         errors: dict[ParameterRow, BrokerError],
     ) -> ChangesByInstance:
         """Return the changed rows of a rule. Add the instances for which they cannot be found to `errors`."""
         rule = self._rules[number]
-        run.budget.steps = steps
+        run.budget.restart(*allowance)
         try:
-            all_rows = rule.compute_changes(run, keys, only)
+            all_rows = rule.compute_changes(run, only)
             if not all_rows:
                 return {}
             changes = _group_by_instance(all_rows)
         except BrokerError as error:
-            # The join may be large only for some constants, or for constants that no instance has. So each
-            # instance tries by itself, with its part of another budget.
-            changes, instances = {}, [only] if only is not None else list(self._parameters.rows.values())
-            for instance in instances:
-                if len(instances) == 1:
-                    errors[instance] = error.with_traceback(None)
-                    continue
-                run.budget.steps = steps / len(instances)
-                try:
-                    changes |= _group_by_instance(rule.compute_changes(run, keys, instance))
-                except BrokerError as own_error:
-                    errors[instance] = own_error.with_traceback(None)
+            instances = [only] if only is not None else list(self._parameters.rows.values())
+            if len(instances) == 1:
+                errors.setdefault(instances[0], error.with_traceback(None))
+                return {}
+            changes, healthy = {}, [instance for instance in instances if instance not in errors]
+            for instance, result in compute_changes_separately(rule, run, healthy, allowance):
+                if isinstance(result, BrokerError):
+                    errors[instance] = result
+                else:
+                    changes |= _group_by_instance(result)
         for instance, rows in changes.items():
             if len(rows) > self._max_changed_rows and instance.state is None:
                 errors[instance] = RequestTooLarge(
                     f"more than {self._max_changed_rows} rows of the results changed (limits.result_rows)"
                 )
         return {instance: rows for instance, rows in changes.items() if instance not in errors} if errors else changes
+
+
+def _update_stored_results(outcome: Outcome) -> None:
+    for instance, rows in list(outcome.changes.items()):
+        assert instance.state is not None, "the plan has operators"
+        try:
+            instance.state.results.apply_change(rows)
+        except InconsistentState as error:
+            outcome.errors[instance] = error.with_traceback(None)
+            del outcome.changes[instance]
 
 
 @dataclass(slots=True)
@@ -222,7 +220,19 @@ class _Inputs:
     def dataset(self) -> DatasetView:
         return self.run.dataset
 
+    @property
+    def depends_on_choice(self) -> bool:
+        return self.program.depends_on_choice[self.number]
+
+    @property
+    def needs_large_reserves(self) -> bool:
+        return self.run.needs_large_reserves
+
+    def spend(self) -> None:
+        self.run.budget.spend()
+
     def get_source(self) -> SelectSource:
+        assert not self.depends_on_choice, "the store might choose other rows than the earlier operators have"
         assert self.instance.state is not None, "the plan has operators"
         return _find_sources(self.instance.state.query, self.program.analyze)[self.number]
 
@@ -240,8 +250,8 @@ def _find_sources(query: Query, analyze: Callable[[Query], QueryAnalysis]) -> tu
 
 def _create_operator(stage: Stage, query: Query) -> Operator:
     match stage:
-        case AggregateStage(_, key_count, calls, is_reproducible):
-            return AggregateOperator(key_count, _get_aggregate_plan(calls), is_reproducible=is_reproducible)
+        case AggregateStage(_, key_count, calls):
+            return AggregateOperator(key_count, _get_aggregate_plan(calls))
         case DistinctStage():
             return DistinctOperator()
         case RankingStage(rule, window):

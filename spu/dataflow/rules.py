@@ -298,40 +298,55 @@ class Rule:
 
 
 @dataclass(frozen=True, slots=True)
-class AggregateStage:
+class _Stage:
+    """An operator, and the rule whose rows it takes."""
+
+    rule: Rule
+
+    @property
+    def chooses_freely(self) -> bool:
+        """Whether SPARQL allows the operator several results for the same rows, so that the store's can differ."""
+        return False
+
+
+@dataclass(frozen=True, slots=True)
+class AggregateStage(_Stage):
     """Aggregates for each group. A row of the rule has the group's keys, and then the arguments.
 
     `calls` has each function's name and the number of its argument, or None for `*`. A row of the operator has the
-    keys, and then one value for each call. The rule `is_reproducible` unless it reads an operator whose rows can differ
-    from the store's, by a tie or by the last digit of a sum.
+    keys, and then one value for each call.
     """
 
-    rule: Rule
     key_count: int
     calls: tuple[tuple[str, int | None], ...]
-    is_reproducible: bool
+
+    @property
+    def chooses_freely(self) -> bool:
+        """Whether an aggregate has a choice: of the order in which it adds doubles, or between `1` and `1.0`."""
+        return not all(function.startswith("COUNT") for function, _ in self.calls)
 
 
 @dataclass(frozen=True, slots=True)
-class DistinctStage:
+class DistinctStage(_Stage):
     """The rule's rows, each once."""
 
-    rule: Rule
-
 
 @dataclass(frozen=True, slots=True)
-class RankingStage:
+class RankingStage(_Stage):
     """The rows at some positions of an order. A row of the rule has the columns, and then the sort keys."""
 
-    rule: Rule
     window: WindowSpec
+
+    @property
+    def chooses_freely(self) -> bool:
+        """True, because any of the rows that tie at an end of the window may be in it."""
+        return True
 
 
 @dataclass(frozen=True, slots=True)
-class ConstructStage:
+class ConstructStage(_Stage):
     """The triples of a template. A row of the rule has the template's variables, which `template_tokens` numbers."""
 
-    rule: Rule
     template_tokens: tuple[str, ...]
 
 
@@ -367,6 +382,20 @@ class Plan:
     def rules(self) -> list[Rule]:
         """The rule of each stage, and then that of the results."""
         return [*(stage.rule for stage in self.stages), self.output]
+
+    def depends_on_choice(self, rule: Rule) -> bool:
+        """Check whether a rule reads an operator that chooses freely, directly or through other operators.
+
+        The store might choose differently, so it must never be asked for the rows of such a rule.
+        """
+        lookups = [item for item in walk_items(rule.body) if isinstance(item, Lookup)]
+        numbers = {lookup.source.number for lookup in lookups if isinstance(lookup.source, OperatorSource)}
+        stages = [self.stages[number] for number in numbers]
+        return any(stage.chooses_freely or self.depends_on_choice(stage.rule) for stage in stages)
+
+    def is_loaded_by_store(self, rule: Rule) -> bool:
+        """Check whether a query to the store gives the first rows of a rule. Otherwise the rule itself must run."""
+        return rule.reads(QuadSource, PathSource) and not self.depends_on_choice(rule)
 
     def list_lookups(self) -> list[Lookup]:
         """List the lookups of all rules."""

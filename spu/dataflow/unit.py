@@ -1,36 +1,67 @@
-"""The SPU that serves all queries with one plan."""
+"""The SPU that serves all queries with one plan.
+
+Life cycle
+----------
+
+The SPU holds a compiled program and the network's tables from its first instance until its last one is removed. All
+methods run on the core thread, except for `load_initial_state` in a background task. An instance starts in one of two
+ways, and no write may happen between the calls of one line:
+
+    on the core         initial_results, add_template_instance
+    in the background   take a snapshot, add_template_instance      the instance is *loading*
+                        load_initial_state, on the snapshot         writes continue
+                        install_initial_state                       the instance is *running*
+
+Each write is then `Network.begin_write`, `after_write`, `take_abandoned_instances` and `Network.end_write`. The passing
+of time is `after_time_passed` and `take_abandoned_instances`. What these do for an instance depends on the plan:
+
+                without operators                               with operators
+    loading     return the changes, which the caller defers     collect the quads, which `install_initial_state` applies
+    running     return the changes                              update the operators and the results, return the changes
+
+An instance that exceeds a limit is *abandoned*. Its operators are then unusable, but `delivered_results` still has the
+rows of its subscribers. The caller must remove the instance before the next write. `remove_template_instance` ends an
+instance in any state.
+
+If a change does not fit an instance's state (`spu/mistakes.py`), the SPU loads that state anew and returns the
+difference of the results. It abandons the instance if the load fails.
+"""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Hashable, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from pyoxigraph import Quad
 
-from triplewire.broker.errors import BrokerError, CannotRunOnCore, DeadlineExceeded, RequestError
+from triplewire.broker.errors import BrokerError, CannotRunOnCore, TooManyRowsForCore
 from triplewire.broker.model import Bindings, BindingsDelta, DatasetView, QuadDelta, Query, Row, Term, new_row_counter
 from triplewire.broker.sparql.long_texts import contains_any
 from triplewire.spu.analysis.analysis import QueryAnalyzer, ResultOrder
 from triplewire.spu.instances import QueryTemplateInstance
+from triplewire.spu.mistakes import InconsistentState, report_mistake
 from triplewire.spu.pattern_index import WildcardQuadPattern, list_graph_masks
-from triplewire.spu.units.unit import Spu, StateUnavailable, order_stored_rows
+from triplewire.spu.units.unit import BackgroundLoad, Spu, StateUnavailable, order_stored_rows
 
 from .deltas import DUE_TIMESTAMPS
 from .description import choose_label, describe_plan
+from .loading import StateLoader
 from .network import Network
 from .operators.operator import QueryState
 from .operators.ranking import RankingOperator
+from .operators.sorting import sort_by_columns
 from .parameters import ParameterRow, ParameterTable
 from .paths import PathTable
 from .program import Outcome, Program, has_operator_as_output
 from .rules import GraphMode, PathSource, Plan, QuadSource, RankingStage, Source, list_links
-from .run import Budget, Run
+from .run import Run
 from .tables import QuadTable
 
 _MAX_INITIAL_STEPS = 5000  # for the rules of a new instance; after that the store is faster
+_MAX_UNCOUNTED_QUADS = 20  # in a larger write, only the quads that a plan reads add to its allowance
 _MAX_MISSED_QUADS = 50_000  # applying these stops the core for about half a second
 # Join orders depend on the number of instances, so the rules are compiled again when that has changed by this factor.
 _RECOMPILATION_FACTOR = 4
@@ -109,9 +140,7 @@ class DataflowSpu(Spu):
         count = len(self._parameters.rows) + 1
         if self._program is None:
             self._parameters = ParameterTable(instance.parameter_values)
-            sources = [lookup.source for lookup in self.plan.list_lookups()]
-            shared = {source: None for source in sources if isinstance(source, QuadSource | PathSource)}
-            self._tables = {source: self._network.acquire(source) for source in shared}
+            self._tables = self._network.acquire_tables(self.plan)
         elif self._parameters.admit(instance.parameter_values):
             self._program.close()
         elif 1 / _RECOMPILATION_FACTOR < count / self._compiled_instance_count < _RECOMPILATION_FACTOR:
@@ -128,9 +157,7 @@ class DataflowSpu(Spu):
     def _stop_if_unused(self) -> None:
         if self._program is not None and not self._parameters.rows and not self._missed_writes:
             self._program.close()
-            for source in self._tables:
-                assert isinstance(source, QuadSource | PathSource)
-                self._network.release(source)
+            self._network.release_tables(self._tables)
             self._program, self._tables = None, {}
 
     def _list_watched_patterns(self) -> Iterator[WildcardQuadPattern]:
@@ -166,46 +193,40 @@ class DataflowSpu(Spu):
 
     def _evaluate_by_rules(self, query: Query, instance: QueryTemplateInstance, dataset: DatasetView) -> Bindings:
         self._network.connect(dataset)
-        program, row, run = (
-            self._admit(instance),
-            ParameterRow(instance.parameter_values),
-            _create_run(dataset, self._network.budget),
-        )
+        program, row = self._admit(instance), ParameterRow(instance.parameter_values)
+        run = Run.start(dataset, self._network.budget)
+        run.budget.restart(_MAX_INITIAL_STEPS)
         if self.plan.stages:
-            state = program.create_state(query, row, run, _MAX_INITIAL_STEPS)
+            state = program.create_state(query, row, run, use_store=False)
             return self.install_initial_state(instance, _LoadedQuery(query, None, state), dataset)
-        run.budget.steps = _MAX_INITIAL_STEPS
         rows = Counter(dict(program.evaluate(-1, row, run)))
         if rows.total() > self._network.limits.result_rows:
-            raise CannotRunOnCore("the store reports the limit")
+            raise TooManyRowsForCore("the store reports the limit")
         return Bindings(instance.column_names, tuple(rows.elements()))
 
-    def load_initial_state(self, query: Query, instance: QueryTemplateInstance, dataset: DatasetView) -> _LoadedQuery:
-        """Let the store compute a query's results, and the state of its operators unless they have it already.
+    def load_initial_state(
+        self,
+        query: Query,
+        instance: QueryTemplateInstance,
+        dataset: DatasetView,
+        background: BackgroundLoad | None = None,
+    ) -> _LoadedQuery:
+        """Compute a query's results, and the state of its operators unless they have it already.
 
         Raises:
             StateUnavailable: The query is valid, but its state exceeds a limit.
         """
-        reads_dataset = self.plan.output.reads(QuadSource, PathSource) or not self.plan.stages
-        needs_results = reads_dataset or not self._is_validated or self._needs_order_from_store(query)
-        evaluated = dataset.evaluate(query) if needs_results else None
+        needs_store = not self.plan.stages or not self._is_validated or self._needs_order_from_store(query)
+        is_needed = needs_store or self.plan.is_loaded_by_store(self.plan.output)
+        evaluated = dataset.evaluate(query) if is_needed else None
         row = self._parameters.rows.get(instance.parameter_values)
         if not self.plan.stages or (row is not None and instance in row.instances):
             return _LoadedQuery(query, evaluated, None)
-        program = Program(
-            self.plan, ParameterTable(instance.parameter_values), {}, self._analyze, self._network.limits.result_rows
-        )
-        try:
-            state = program.create_state(
-                query, ParameterRow(instance.parameter_values), _create_run(dataset, Budget(0)), None
-            )
-        except (RequestError, DeadlineExceeded) as error:
-            raise StateUnavailable(error.description) from error
-        finally:
-            program.close()
-        if reads_dataset and evaluated is not None:
-            state.results.update(evaluated.bag().items())
+        state = self._create_loader().load(query, instance.parameter_values, dataset, evaluated, background)
         return _LoadedQuery(query, evaluated, state)
+
+    def _create_loader(self) -> StateLoader:
+        return StateLoader(self.plan, self._analyze, self._network.limits, self._network.budget.write_budget)
 
     def get_loaded_results(self, state: _LoadedQuery) -> Bindings | None:
         """Return the store's results, unless the plan has operators, which keep the results current."""
@@ -235,14 +256,14 @@ class DataflowSpu(Spu):
 
     def _catch_up(self, row: ParameterRow, missed: _MissedWrites, program: Program, dataset: DatasetView) -> None:
         if not missed.is_complete:
-            raise CannotRunOnCore("too much has changed since the snapshot")
-        steps = self._network.limits.count_steps(len(missed.inserted) + len(missed.deleted), 1)
+            raise TooManyRowsForCore("too much has changed since the snapshot")
+        allowance = self._network.limits.grant_allowance(len(missed.inserted) + len(missed.deleted), 1)
         with self._network.replay(QuadDelta(missed.inserted, missed.deleted), dataset):
-            errors = program.propagate(
-                _create_run(dataset, self._network.budget), self._network.changed_tables, steps, row
-            ).errors
-        if errors:
-            raise CannotRunOnCore(errors[row].description)
+            run = Run.start(dataset, self._network.budget)
+            run.changed_keys = self._network.changed_tables
+            error = program.propagate(run, allowance, row).errors.get(row)
+        if error is not None:
+            raise error if isinstance(error, CannotRunOnCore) else StateUnavailable(error.description)
 
     def _count_state(self, state: QueryState) -> None:
         """Count a query's state toward the limits, or raise StateUnavailable if it has grown beyond one."""
@@ -262,7 +283,9 @@ class DataflowSpu(Spu):
         if loaded.evaluated is None or not self._needs_order_from_store(loaded.query):
             return Bindings(instance.column_names, tuple(state.results.find((), ())))
         select = self._analyze(loaded.query).parse().syntax_tree
-        return order_stored_rows(loaded.evaluated, Counter(state.results.counts), select.group_by_variables)
+        stored_rows = Counter(state.results.counts)
+        results = order_stored_rows(loaded.evaluated, stored_rows, select.group_by_variables)
+        return results if stored_rows == loaded.evaluated.bag() else sort_by_columns(results, select.order_by)
 
     def delivered_results(self, instance: QueryTemplateInstance) -> Bindings | None:
         """Return the rows that the subscribers of a query have, if the plan stores them."""
@@ -280,11 +303,12 @@ class DataflowSpu(Spu):
         assert delta is not None, "the dataflow is only used with a store that reports exact deltas"
         for missed in self._missed_writes.values():
             missed.add(self._select_relevant(delta.inserted), self._select_relevant(delta.deleted))
-        return self._propagate(
-            _create_run(dataset, self._network.budget),
-            self._network.changed_tables,
-            len(delta.inserted) + len(delta.deleted),
-        )
+        run = Run.start(dataset, self._network.budget)
+        run.changed_keys = self._network.changed_tables
+        quad_count = len(delta.inserted) + len(delta.deleted)
+        if quad_count > _MAX_UNCOUNTED_QUADS and not any(isinstance(source, PathSource) for source in self._tables):
+            quad_count = sum(len(table.read_changes()) for table in self._tables.values())
+        return self._propagate(run, quad_count)
 
     def _select_relevant(self, quads: Iterable[Quad]) -> Iterable[Quad]:
         predicates = {pattern.predicate for pattern in self.watched_patterns or ()}
@@ -297,18 +321,20 @@ class DataflowSpu(Spu):
         for missed in self._missed_writes.values():
             missed.is_complete = False  # the clock is paused during a load, unless the system's clock was set back
         self._network.connect(dataset)
-        run = _create_run(dataset, self._network.budget)
+        run = Run.start(dataset, self._network.budget)
         run.times_ns = previous_ns, dataset.now_ns
+        run.changed_keys = (DUE_TIMESTAMPS,)
         timestamps = run.changes[DUE_TIMESTAMPS] = [((term,), 1) for term in set(due_timestamps)]
-        return self._propagate(run, (DUE_TIMESTAMPS,), len(timestamps))
+        return self._propagate(run, len(timestamps))
 
-    def _propagate(
-        self, run: Run, changed_keys: tuple[Hashable, ...], quad_count: int
-    ) -> dict[QueryTemplateInstance, BindingsDelta]:
+    def _propagate(self, run: Run, quad_count: int) -> dict[QueryTemplateInstance, BindingsDelta]:
         assert self._program is not None, "the SPU has instances"
-        steps = self._network.limits.count_steps(quad_count, len(self._parameters.rows))
-        outcome = self._program.propagate(run, changed_keys, steps)
+        allowance = self._network.limits.grant_allowance(quad_count, len(self._parameters.rows))
+        outcome = self._program.propagate(run, allowance)
         self._network.trim_caches()
+        if outcome.errors:
+            for row in [row for row, error in outcome.errors.items() if isinstance(error, InconsistentState)]:
+                self._correct_mistake(row, outcome, run.dataset)
         for row in outcome.changed_states:
             assert row.state is not None
             try:
@@ -318,6 +344,25 @@ class DataflowSpu(Spu):
         if outcome.errors:
             self._errors = {instance: error for row, error in outcome.errors.items() for instance in row.instances}
         return _build_deltas(outcome) if outcome.changes else {}
+
+    def _correct_mistake(self, row: ParameterRow, outcome: Outcome, dataset: DatasetView) -> None:
+        """Load an instance's state anew, and put the difference of its results into `outcome`, or else the error."""
+        old_state = row.state
+        assert old_state is not None, "only stored rows can show a mistake"
+        report_mistake(old_state.query)
+        self._network.clear_caches()  # the mistake may have come from a cache
+        try:
+            state = row.state = self._create_loader().load(old_state.query, row.values, dataset)
+        except BrokerError as error:
+            outcome.errors[row] = error.with_traceback(None)
+            return
+        state.counted_size = old_state.counted_size
+        del outcome.errors[row]
+        outcome.changed_states[row] = None
+        difference = Counter(state.results.counts)
+        difference.subtract(old_state.results.counts)
+        if rows := [(result_row, weight) for result_row, weight in difference.items() if weight]:
+            outcome.changes[row] = rows
 
     def take_abandoned_instances(self) -> Mapping[QueryTemplateInstance, BrokerError]:
         """Return the queries that have exceeded a limit, and forget them."""
@@ -335,10 +380,6 @@ class DataflowSpu(Spu):
             return describe_plan(self.plan)
         reason = "ORDER BY has values of a type, or of a mix of types, that only the store can sort"
         return f"full: {reason}" if all(sorted_by_store) else f"{describe_plan(self.plan)}; for some queries, {reason}"
-
-
-def _create_run(dataset: DatasetView, budget: Budget) -> Run:
-    return Run(dataset, budget, (dataset.now_ns, dataset.now_ns), {}, {}, {})
 
 
 def _build_deltas(outcome: Outcome) -> dict[QueryTemplateInstance, BindingsDelta]:

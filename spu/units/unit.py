@@ -12,9 +12,9 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from enum import Enum
-from typing import Any
+from typing import Any, NamedTuple
 
 from triplewire.broker.errors import BrokerError, CannotRunOnCore
 from triplewire.broker.model import Bindings, BindingsDelta, DatasetView, QuadDelta, Query, Row, Term
@@ -37,6 +37,18 @@ class EvaluationStrategy(Enum):
 
 class StateUnavailable(CannotRunOnCore):
     """The state that an SPU needs for a query exceeds a limit, so the query must be fully evaluated."""
+
+
+class BackgroundLoad(NamedTuple):
+    """The circumstances in which a background task loads a query's state.
+
+    Attributes:
+        check_canceled: A function that raises BrokerError if the task was canceled or has timed out.
+        is_return: Whether the query returns from background evaluation, and so has been too slow for the core.
+    """
+
+    check_canceled: Callable[[], None]
+    is_return: bool
 
 
 class Spu(ABC):
@@ -87,14 +99,19 @@ class Spu(ABC):
         """Return the current results of `query` for a new subscriber, in the query's order."""
         return self.install_initial_state(instance, self.load_initial_state(query, instance, dataset), dataset)
 
-    def load_initial_state(self, query: Query, instance: QueryTemplateInstance, dataset: DatasetView) -> Any:
+    def load_initial_state(
+        self,
+        query: Query,
+        instance: QueryTemplateInstance,
+        dataset: DatasetView,
+        background: BackgroundLoad | None = None,
+    ) -> Any:
         """Read the data that is needed for one query's initial results, and return it for `install_initial_state`.
 
-        Any thread may call this method.
-
-        If `dataset` is a snapshot, the instance must have been added when the snapshot was taken.
+        With `background`, any thread may call this method. `dataset` is then a snapshot, and the instance must have
+        been added when the snapshot was taken.
         """
-        del instance
+        del instance, background
         return dataset.evaluate(query)
 
     def get_loaded_results(self, state: Any) -> Bindings | None:

@@ -285,6 +285,19 @@ tests:
           - exp_labels: {severity: ticket, job: j, instance: a}
             exp_annotations: {summary: "a has 850 files open, close to its limit"}
 
+  - name: a wrong change of results is noticed once
+    interval: 1m
+    input_series:
+      - {series: 'triplewire_subscription_mistakes_total{instance="a"}', values: "0x4 1x30"}
+    alert_rule_test:
+      - {alertname: TriplewireSubscriptionMistakes, eval_time: 3m}
+      - alertname: TriplewireSubscriptionMistakes
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: ticket, instance: a}
+            exp_annotations: {summary: "a has computed a wrong change of results, and corrected it; see its log"}
+      - {alertname: TriplewireSubscriptionMistakes, eval_time: 20m}
+
   - name: an input stays behind; elsewhere one works off a burst
     interval: 15s
     input_series:

@@ -73,6 +73,7 @@ def test_dashboard_shows_every_exported_metric_except_a_known_list_of_omissions(
         "triplewire_build_info",
         "triplewire_uptime_seconds",
         "triplewire_units",
+        "triplewire_subscription_mistakes_total",
         "triplewire_core_busy_seconds",
         "triplewire_certificate_remaining_seconds",
         "triplewire_deletions_behind_seconds",

@@ -12,7 +12,7 @@ from triplewire.broker.engine.background import BackgroundQueryCoordinator
 from triplewire.broker.engine.core import Core
 from triplewire.broker.engine.subscriptions import SubscriptionRegistry
 from triplewire.broker.engine.timetable import QueryDeadlineSchedule
-from triplewire.broker.errors import BrokerError, RequestError, TimeBudgetExceeded
+from triplewire.broker.errors import BrokerError, EvaluationTooSlow, RequestError
 from triplewire.broker.model import (
     Failure,
     Notification,
@@ -25,6 +25,7 @@ from triplewire.broker.model import (
 from triplewire.broker.server.app import open_store
 from triplewire.broker.store.rows import evaluate_with_variable_values
 from triplewire.spu.analysis.analysis import analyze_query
+from triplewire.spu.dataflow.run import Allowance
 from triplewire.spu.units.naive import NaiveSpu
 
 from .stores import embedded
@@ -59,7 +60,7 @@ class InProcessSnapshot:
         for graph in graphs:
             inner.dataset.store.add_graph(graph)
         inner.now_ns = self.now_ns = now
-        self.evaluate, self.close = inner.evaluate, inner.close
+        self.evaluate, self.match_quads, self.close = inner.evaluate, inner.match_quads, inner.close
 
 
 class _ErraticLimits:
@@ -74,8 +75,8 @@ class _ErraticLimits:
         rng = self._core.rng
         return rng.choice(small_values) if rng.random() < self._core.timeout_probability else 10**6
 
-    def count_steps(self, *_):
-        return self._choose([1, 10, 110, 200]) if self._core.steps is None else self._core.steps
+    def grant_allowance(self, *_):
+        return Allowance(self._choose([1, 10, 110, 200]) if self._core.steps is None else self._core.steps, 0.0)
 
     @property
     def state_rows_per_query(self):
@@ -89,11 +90,12 @@ class RandomlyDeferringCore:
     is busy. `real_timeouts=False` prevents that by using readers for snapshots only.
     """
 
-    def __init__(self, seed, *, forks, real_timeouts=True, clock=time.time_ns):
+    def __init__(self, seed, *, forks, real_timeouts=True, clock=time.time_ns, write_budget=None):
         uses_readers = forks and real_timeouts
         self.rng = Random(seed)
         self.timeout_probability = 0.3
         self.steps = None  # that each plan may take for a write, if they are not to be random
+        self.now_s = 0.0  # the time for the delays before a query returns from the background
         self.store = open_store(Config())
         if not forks:
             self.store.take_snapshot = lambda _, undo=None: InProcessSnapshot(
@@ -103,10 +105,12 @@ class RandomlyDeferringCore:
             self.store.query_evaluator._time_budget.is_query_known_fast = lambda *_: True
         analyze = partial(analyze_query, base_iri="http://localhost/", prefixes=SparqlConfig().prefixes)
         self.subscriptions = SubscriptionRegistry(
-            LimitsConfig(), analyze_query=analyze, timetable=QueryDeadlineSchedule(clock)
+            LimitsConfig(), analyze_query=analyze, timetable=QueryDeadlineSchedule(clock), write_budget=write_budget
         )
         self.subscriptions.network.limits = _ErraticLimits(self)
-        self.background = BackgroundQueryCoordinator(self.store, self.subscriptions, 60, max_concurrent_tasks=2)
+        self.background = BackgroundQueryCoordinator(
+            self.store, self.subscriptions, 60, max_concurrent_tasks=2, clock=lambda: self.now_s
+        )
         self.core = Core(self.store, self.subscriptions, self.background)
         self.tasks = []
         self.pending_subscribes = {}
@@ -116,7 +120,7 @@ class RandomlyDeferringCore:
 
         def sometimes(query, given, as_values):
             if self.rng.random() < self.timeout_probability:
-                raise TimeBudgetExceeded("simulated timeout")
+                raise EvaluationTooSlow("simulated timeout")
             return evaluate(query, given, as_values) if uses_readers else here(query, given, as_values)
 
         self.store.query_evaluator.evaluate = sometimes

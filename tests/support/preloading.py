@@ -107,6 +107,8 @@ def adopt_process_state(request, files) -> None:
 
 if __name__ == "__main__":
     preload()
+    if "TEST_MISTAKES_FILE" in os.environ:
+        runpy.run_path(str(Path(__file__).with_name("mistakes.py")))["record_mistakes"]()
     module, *arguments = serve(socket.socket(fileno=int(sys.argv[1])))["argv"]
     sys.path.append(str(Path(__file__).parents[1]))  # some programs are modules of the tests
     sys.argv = [module, *arguments]

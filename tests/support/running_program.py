@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from . import preloaded
+from .mistakes import record_logged_mistakes
 
 
 class StartedProgram(NamedTuple):
@@ -92,5 +93,7 @@ class RunningProgram:
         self.log_path.unlink(missing_ok=True)
 
     def _close(self) -> None:
+        if self.log_path.exists():
+            record_logged_mistakes(self.log)
         if self.process.stdout is not None:
             self.process.stdout.close()

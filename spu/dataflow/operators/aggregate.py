@@ -1,9 +1,8 @@
 """The operator for aggregates, which updates each group's counts, sums and extremes from the changed solutions.
 
 The millionth solution of a group therefore costs as much as the tenth. If a value cannot be derived that way
-(`StoreEvaluationRequired`), the store evaluates the affected groups (`group_reader.py`). If the store might see other
-solutions than the rule, later changes would not fit its totals. The totals then come from the rule, and the store
-gives only the row.
+(`StoreEvaluationRequired`), the store evaluates the affected groups (`group_reader.py`). If the solutions depend on an
+earlier operator's free choice, the rule finds them instead, and Oxigraph only aggregates their values.
 
 Each group's row is stored as subscribers received it, because another evaluation could differ: a sum of doubles in its
 last digit, or the minimum of `1` and `1.0`.
@@ -12,10 +11,10 @@ last digit, or the minimum of `1` and `1.0`.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import replace
 from operator import itemgetter
 
 from triplewire.broker.model import Row
+from triplewire.spu.mistakes import InconsistentState
 from triplewire.spu.term_order import StoreEvaluationRequired
 
 from .group_reader import GroupReader, Groups
@@ -30,11 +29,10 @@ _BY_WEIGHT = itemgetter(1)
 class AggregateOperator(Operator):
     """The groups of one query. A row of its rule has `key_count` keys, and then the arguments."""
 
-    def __init__(self, key_count: int, plan: AggregatePlan, *, is_reproducible: bool) -> None:
+    def __init__(self, key_count: int, plan: AggregatePlan) -> None:
         super().__init__()
         self._key_count = key_count
         self._plan = plan
-        self._is_reproducible = is_reproducible
         self._groups: Groups = {}
         self._value_count = 0
         self._reader: GroupReader | None = None  # most queries never need it after they are loaded
@@ -47,7 +45,7 @@ class AggregateOperator(Operator):
     def load(self, inputs: OperatorInputs) -> None:
         """Let the store evaluate all groups. If there are many, the totals of each are read when it first changes."""
         reader, groups = self._create_reader(inputs), None
-        if self._is_reproducible and reader.can_select_groups and not self._plan.has_only_counts:
+        if reader.can_select_groups and not self._plan.has_only_counts:
             groups = reader.read_groups(None, inputs.dataset, with_totals=False)
         if groups is None or len(groups) <= _MAX_GROUPS_TO_PRELOAD_TOTALS:
             groups = reader.read_groups(None, inputs.dataset)
@@ -65,39 +63,50 @@ class AggregateOperator(Operator):
         for row, weight in changes:
             changes_by_key.setdefault(row[:key_count], []).append((row[key_count:], weight))
         change: dict[Row, int] = {}
-        groups_to_read: Groups = {}
+        keys_to_read: list[Row] = []
         for key, solutions in changes_by_key.items():
             group = groups.pop(key, None) or self._plan.empty_group()
             self._count_group(group, -1, change)
-            is_updated = self._try_update_group(key, group, solutions)
-            if not is_updated and not self._is_reproducible:
-                group = self._plan.empty_group()
-                all_solutions = [(row[key_count:], weight) for row, weight in inputs.read_rows(key)]
-                is_updated = self._try_update_group(key, group, all_solutions)
-            if is_updated:
+            was_empty = group.solution_count == 0
+            if self._try_update_group(key, group, solutions, inputs):
                 self._store_group(key, group, change)
+            elif inputs.depends_on_choice:
+                all_solutions = (
+                    solutions if was_empty else [(row[key_count:], weight) for row, weight in inputs.read_rows(key)]
+                )
+                self._store_group(key, self._build_group(key, all_solutions, inputs), change)
             else:
-                groups_to_read[key] = group
-        if groups_to_read:
-            self._read_groups(groups_to_read, inputs, change)
+                keys_to_read.append(key)
+        if keys_to_read:
+            self._reader = self._reader or self._create_reader(inputs)
+            read_groups = self._reader.read_groups(keys_to_read, inputs.dataset)
+            for key in keys_to_read:
+                self._store_group(key, read_groups.get(key, StoredAggregateGroup()), change)
         return change
 
-    def _read_groups(self, groups: Groups, inputs: OperatorInputs, change: dict[Row, int]) -> None:
-        self._reader = self._reader or self._create_reader(inputs)
-        read_groups = self._reader.read_groups(list(groups), inputs.dataset, with_totals=self._is_reproducible)
-        for key, group in groups.items():
-            read_group = read_groups.get(key, StoredAggregateGroup())
-            self._store_group(key, read_group if self._is_reproducible else replace(group, row=read_group.row), change)
+    def _build_group(self, key: Row, solutions: list[tuple[Row, int]], inputs: OperatorInputs) -> StoredAggregateGroup:
+        """Return the group that has exactly these solutions."""
+        group = self._plan.empty_group()
+        if not self._try_update_group(key, group, solutions, inputs):
+            group.row = (*key, *self._plan.aggregate_solutions(group, solutions))
+        return group
 
-    def _try_update_group(self, key: Row, group: StoredAggregateGroup, solutions: list[tuple[Row, int]]) -> bool:
+    def _try_update_group(
+        self, key: Row, group: StoredAggregateGroup, solutions: list[tuple[Row, int]], inputs: OperatorInputs
+    ) -> bool:
         """Update a group's totals and its row. Return False if the totals do not give the row."""
         if group.solution_count is None:
             return False
         # Additions come first, so that no value appears to be the last one for a moment.
         for values, weight in sorted(solutions, key=_BY_WEIGHT, reverse=True):
+            inputs.spend()
             group.solution_count += weight
             for totals, term in zip(group.running_totals, values, strict=True):
                 totals.add_or_remove_value(term, weight)
+                if not 0 <= totals.bound_value_count <= group.solution_count:
+                    raise InconsistentState
+        if group.solution_count < 0:
+            raise InconsistentState
         has_row = group.solution_count or not self._key_count
         try:
             group.row = (*key, *self._plan.compute_aggregates(group)) if has_row else None

@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 
 from triplewire.broker.model import Query, Row
+from triplewire.spu.mistakes import InconsistentState
 from triplewire.spu.numbers import parse_count
 from triplewire.spu.units.construct_template import ConstructTemplate, split_construct_query
 
@@ -37,6 +38,8 @@ class DistinctOperator(Operator):
         change: dict[Row, int] = {}
         for row, weight in changes:
             count = add_weight(self._counts, row, weight)
+            if count < 0:
+                raise InconsistentState
             if step := bool(count) - bool(count - weight):
                 add_weight(change, row, step)
         return change
@@ -69,16 +72,19 @@ class ConstructOperator(DistinctOperator):
 
     def _compute_change(self, changes: RowWeights, inputs: OperatorInputs) -> Mapping[Row, int]:
         self._template.parse_template_triples(inputs.dataset)
-        return super()._compute_change(self._fill_template(changes), inputs)
+        return super()._compute_change(self._fill_template(changes, inputs), inputs)
 
-    def _fill_template(self, solutions: RowWeights) -> Iterator[tuple[Row, int]]:
+    def _fill_template(self, solutions: RowWeights, inputs: OperatorInputs) -> Iterator[tuple[Row, int]]:
         template = self._template
         for solution, weight in solutions:
+            inputs.spend()
             values = dict(zip(template.variables, solution, strict=True))
             if not template.has_blank_nodes:
                 yield from ((triple, weight) for triple in template.instantiate(values, 0))
                 continue
             count = add_weight(self._solution_counts, solution, weight)
+            if count < 0:
+                raise InconsistentState
             fewer, more = sorted((count, count - weight))
             for copy in range(fewer + 1, more + 1):
                 yield from ((triple, 1 if weight > 0 else -1) for triple in template.instantiate(values, copy))

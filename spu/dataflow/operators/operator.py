@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Protocol, TypeAlias
 
 from triplewire.broker.model import DatasetView, Query, Row
 from triplewire.spu.analysis.analysis import QueryAnalysis
 from triplewire.spu.dataflow.run import NEW
+from triplewire.spu.mistakes import InconsistentState
 
 from .sources import SelectSource
 
@@ -43,6 +44,13 @@ class RowBag:
             add_weight(self.counts, row, weight)
             for positions, index in self._indexes.items():
                 _add_to_index(index, positions, row, weight)
+
+    def apply_change(self, change: Collection[tuple[Row, int]]) -> None:
+        """Change the counts of distinct rows. If one would be negative, only raise InconsistentState."""
+        for row, weight in change:
+            if weight < 0 and self.counts.get(row, 0) < -weight:
+                raise InconsistentState
+        self.update(change)
 
     def find_counts(self, positions: tuple[int, ...], key: Row) -> Mapping[Row, int]:
         """Return the rows that have the values `key` at these positions, with their counts."""
@@ -80,8 +88,19 @@ class OperatorInputs(Protocol):
     def dataset(self) -> DatasetView:
         """The dataset in its current state."""
 
+    @property
+    def depends_on_choice(self) -> bool:
+        """Whether the input depends on an earlier operator's free choice. Only `read_rows` can then provide it."""
+
+    @property
+    def needs_large_reserves(self) -> bool:
+        """Whether the query has been too slow for the core, so that `load` should make another read unlikely."""
+
+    def spend(self) -> None:
+        """Count the work for one row toward the query's budget."""
+
     def get_source(self) -> SelectSource:
-        """Return the part of the query from which the store can compute the operator's state."""
+        """Return the part of the query from which the store can compute the state, unless that `depends_on_choice`."""
 
     def analyze(self, query: Query) -> QueryAnalysis:
         """Analyze a query that was built from the source."""
@@ -117,10 +136,11 @@ class Operator(ABC):
     def apply(self, changes: RowWeights, inputs: OperatorInputs) -> Mapping[Row, int]:
         """Take changed rows of the operator's rule, and return the change of its own rows. Raises BrokerError.
 
-        Until `commit`, lookups in the old state do not see that change.
+        Until `commit`, lookups in the old state do not see that change. After an error, `rows` is unchanged. The error
+        is InconsistentState if a removed row cannot have been added.
         """
         change = {row: weight for row, weight in self._compute_change(changes, inputs).items() if weight}
-        self.rows.update(change.items())
+        self.rows.apply_change(change.items())
         self._last_change = change or None
         return change
 

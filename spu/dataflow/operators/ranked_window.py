@@ -18,6 +18,7 @@ from operator import attrgetter
 from typing import Any, Generic, NamedTuple, TypeVar
 
 from triplewire.broker.model import Row
+from triplewire.spu.mistakes import InconsistentState
 from triplewire.spu.term_order import StoreEvaluationRequired, to_order_key
 
 ItemT = TypeVar("ItemT", bound=Hashable)
@@ -42,6 +43,19 @@ class _Descending:
 
     def __lt__(self, other: _Descending) -> bool:
         return other.value < self.value
+
+
+def make_sort_key(sort_terms: Row, descending: Sequence[bool]) -> tuple[tuple[str, ...], tuple[Any, ...]]:
+    """Return the kinds of some terms, and a key that sorts them among terms of those kinds.
+
+    Raises:
+        StoreEvaluationRequired: Only the store can order one of the terms.
+    """
+    keys = list(map(to_order_key, sort_terms))
+    values = [
+        _Descending(key.sort_value) if flag else key.sort_value for key, flag in zip(keys, descending, strict=True)
+    ]
+    return tuple([key.kind for key in keys]), tuple(values)
 
 
 @dataclass(slots=True, eq=False)
@@ -106,8 +120,11 @@ class RankedWindow(Generic[ItemT]):
 
         Raises:
             StoreEvaluationRequired: The item cannot be compared with the others. Nothing has changed.
+            InconsistentState: A removed item would have to be stored, but is not.
         """
         entry = self._entries.get((item, sort_terms))
+        if count < 0 and (entry is None or entry.count < -count) and self._stores_all_copies(sort_terms):
+            raise InconsistentState
         if entry is None:
             if count <= 0:
                 return
@@ -129,6 +146,15 @@ class RankedWindow(Generic[ItemT]):
         elif growth:
             self._record_shift(index, growth, changes)
             del self._positions[index : index - growth]
+
+    def _stores_all_copies(self, sort_terms: Row) -> bool:
+        """Check whether every item of the bag that has these sort terms is stored."""
+        if self._cutoff is None:
+            return True
+        try:
+            return self._make_sort_key(sort_terms) < self._cutoff
+        except StoreEvaluationRequired:
+            return False
 
     def _record_shift(self, index: int, growth: int, changes: Counter[ItemT] | None) -> None:
         """Record the effect on the window of adding or removing positions at `index`, while they are in the list."""

@@ -2,10 +2,11 @@
 
 The changed rows go into a `RankedWindow`. When removals have used up the reserve, the top rows are read again with a
 larger reserve. They come from the store, unless they depend on another operator, whose rows can differ from the
-store's in the last digit of a sum.
+store's.
 
 If a sort key has values that Python cannot compare (`spu/term_order.py`), the store evaluates the ranking whenever its
-rows have changed. After twice as many changes each time, the operator checks whether those values are gone.
+rows have changed, or only sorts the rule's rows if they depend on a free choice (`sorting.py`). After twice as
+many changes each time, the operator checks whether those values are gone.
 """
 
 from __future__ import annotations
@@ -24,6 +25,7 @@ from triplewire.spu.term_order import StoreEvaluationRequired, literal_kind_expr
 
 from .operator import Operator, OperatorInputs, RowWeights
 from .ranked_window import RankedWindow, WindowSpec
+from .sorting import rank_by_store
 from .sources import format_variables
 
 _FIRST_RESERVE, _MAX_RESERVE, _RESERVE_GROWTH = 32, 2048, 8
@@ -60,6 +62,8 @@ class RankingOperator(Operator):
 
     def load(self, inputs: OperatorInputs) -> None:
         """Let the store find the top rows."""
+        if inputs.needs_large_reserves:
+            self._reserve = _MAX_RESERVE
         self._read_window_from_store(inputs)
         self._evaluate_unless_in_window(inputs)
         self.rows.update((row, 1) for row in self.ordered_rows)
@@ -68,38 +72,46 @@ class RankingOperator(Operator):
         change: Counter[Row] = Counter()
         if self._window is None:
             self._changes_without_window += 1
-        elif self._try_update(self._window, sorted(changes, key=_BY_WEIGHT), change):
+        elif self._try_update(self._window, sorted(changes, key=_BY_WEIGHT), change, inputs):
             if not self._window.is_exhausted:
                 return change
             self._reserve = min(self._reserve * _RESERVE_GROWTH, _MAX_RESERVE)
         change.subtract(self.ordered_rows)
         if self._changes_without_window.bit_count() <= 1 and self._reads_operators:
-            self._window = self._fill_window(inputs.read_rows())
+            self._window = self._fill_window(inputs.read_rows(), inputs)
         elif self._changes_without_window.bit_count() <= 1:
             self._read_window_from_store(inputs)
         self._evaluate_unless_in_window(inputs)
         change.update(self.ordered_rows)
         return change
 
-    def _try_update(self, window: RankedWindow[Row], rows: RowWeights, change: Counter[Row] | None) -> bool:
+    def _try_update(
+        self, window: RankedWindow[Row], rows: RowWeights, change: Counter[Row] | None, inputs: OperatorInputs
+    ) -> bool:
         """Add or remove rows. Stop and return False at a row that cannot be compared with the others."""
         try:
             for row, weight in rows:
+                inputs.spend()
                 window.update(row[: -self._key_count], row[-self._key_count :], weight, change)
         except StoreEvaluationRequired:
             return False
         return True
 
-    def _fill_window(self, rows: RowWeights) -> RankedWindow[Row] | None:
+    def _fill_window(self, rows: RowWeights, inputs: OperatorInputs) -> RankedWindow[Row] | None:
         """Return a new window with these rows, or None if Python cannot compare them."""
-        # Rows that tie keep the order in which they are added, so start with those that subscribers already have.
-        positions = {row: position for position, row in enumerate(self.ordered_rows)}
-        ordered = sorted(rows, key=lambda item: positions.get(item[0][: -self._key_count], math.inf))
         window: RankedWindow[Row] = RankedWindow(self._spec, self._reserve)
-        return window if self._try_update(window, ordered, None) else None
+        return window if self._try_update(window, self._put_current_rows_first(rows), None, inputs) else None
+
+    def _put_current_rows_first(self, rows: RowWeights) -> RowWeights:
+        """Start with the rows that subscribers already have, because rows that tie keep their order."""
+        positions = {row: position for position, row in enumerate(self.ordered_rows)}
+        return sorted(rows, key=lambda item: positions.get(item[0][: -self._key_count], math.inf))
 
     def _evaluate_unless_in_window(self, inputs: OperatorInputs) -> None:
-        if self._window is None:
+        if self._window is None and inputs.depends_on_choice:
+            rows = self._put_current_rows_first(inputs.read_rows())
+            self._evaluated_rows = rank_by_store(rows, self._spec, inputs)
+        elif self._window is None:
             self._evaluated_rows = inputs.dataset.evaluate(inputs.get_source().build_ranking()).rows
         else:
             self._evaluated_rows, self._changes_without_window = (), 0
@@ -118,8 +130,14 @@ class RankingOperator(Operator):
         results = inputs.dataset.evaluate(query)
         positions = list(map(results.vars.index, (*source.columns, *sort_columns)))
         window = self._fill_window(
-            (tuple([row[position] for position in positions]), parse_count(row[-1]) if self._spec.is_distinct else 1)
-            for row in results.rows
+            (
+                (
+                    tuple([row[position] for position in positions]),
+                    parse_count(row[-1]) if self._spec.is_distinct else 1,
+                )
+                for row in results.rows
+            ),
+            inputs,
         )
         self._window = window if len(results.rows) < limit else None
         if window is not None and self._window is None:

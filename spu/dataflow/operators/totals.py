@@ -8,7 +8,7 @@ evaluates the group.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import chain
@@ -17,7 +17,9 @@ from pyoxigraph import Literal
 
 from triplewire.broker.model import Row, Term
 from triplewire.broker.sparql.tree import FunctionCall
+from triplewire.spu.mistakes import InconsistentState
 from triplewire.spu.numbers import parse_count
+from triplewire.spu.row_queries import aggregate_values
 from triplewire.spu.term_order import StoreEvaluationRequired, literal_kind_expression
 
 from .ranked_window import RankedWindow, WindowSpec
@@ -107,6 +109,8 @@ class RunningTotals:
         self.bound_value_count += count
         if self.value_counts is not None:
             self.value_counts[term] += count
+            if self.value_counts[term] < 0:
+                raise InconsistentState
             if not self.value_counts[term]:
                 del self.value_counts[term]
         if self.running_sum is not None:
@@ -206,3 +210,18 @@ class AggregatePlan:
             Literal(size) if argument is None else group.running_totals[argument].compute_aggregate(function, size)
             for function, argument in self._calls
         ]
+
+    def aggregate_solutions(
+        self, group: StoredAggregateGroup, solutions: Sequence[tuple[Row, int]]
+    ) -> Iterator[Term | None]:
+        """Yield the aggregates of a group. Oxigraph computes from `solutions` those that the totals do not give."""
+        size = sum(count for _, count in solutions)
+        for function, argument in self._calls:
+            if argument is None:
+                yield Literal(size)
+                continue
+            try:
+                yield group.running_totals[argument].compute_aggregate(function, size)
+            except StoreEvaluationRequired:
+                values = [value for row, count in solutions for value in [row[argument]] * count if value is not None]
+                yield aggregate_values(function.removesuffix(" DISTINCT"), values, is_distinct=" " in function)

@@ -156,12 +156,6 @@ class _QueryPlanner(GroupPlanner):
         self._stages.append(stage)
         self._sources.append(solutions.source)
 
-    def _list_read_stages(self, rule: Rule) -> list[Stage]:
-        """List the operators on whose rows a rule depends, directly or not."""
-        lookups = [item for item in walk_items(rule.body) if isinstance(item, Lookup)]
-        stages = [self._stages[item.source.number] for item in lookups if isinstance(item.source, OperatorSource)]
-        return [*stages, *(inner for stage in stages for inner in self._list_read_stages(stage.rule))]
-
     # --- SELECT -------------------------------------------------------------------------------------------------
 
     def plan_sub_select(self, select: tree.Select, context: Context) -> Fragment:
@@ -248,13 +242,12 @@ class _QueryPlanner(GroupPlanner):
             )
         arguments = [self.plan_value(argument, fragment, context).slot for argument in grouping.arguments]
         rule = self._create_rule(fragment, [*solutions.graph_slots, *(key.slot for key in keys), *arguments])
-        is_reproducible = not any(map(_can_differ_from_store, self._list_read_stages(rule)))
         calls = tuple((name_aggregate_function(call), grouping.find_argument(call)) for call in grouping.calls)
         key_slots = [self.create_slot(name) for name, _ in grouping.keys]
         self.aggregate_slots.update({call: self.create_slot() for call in grouping.calls})
         solutions.source = replace(solutions.source, grouping=grouping)
         self._add_stage(
-            AggregateStage(rule, len(solutions.graph_slots) + len(keys), calls, is_reproducible),
+            AggregateStage(rule, len(solutions.graph_slots) + len(keys), calls),
             solutions,
             [*solutions.graph_slots, *key_slots, *(self.aggregate_slots[call] for call in grouping.calls)],
             _ESTIMATED_OPERATOR_ROWS if keys else 1,
@@ -400,13 +393,6 @@ def _tests_if_bound(node: tree.TreeNode, names: Container[str]) -> bool:
     return (
         isinstance(node, tree.FunctionCall) and node.name == "BOUND" and any(name in names for name in node.variables)
     )
-
-
-def _can_differ_from_store(stage: Stage) -> bool:
-    """Check whether an operator's rows can differ from Oxigraph's, by a tie or by the last digit of a sum."""
-    if isinstance(stage, AggregateStage):
-        return not all(function.startswith("COUNT") for function, _ in stage.calls)
-    return isinstance(stage, RankingStage)
 
 
 def _parse_position(constant: tree.Constant) -> int:

@@ -1,0 +1,52 @@
+"""The search for the instances that have made a rule exceed its budget.
+
+One run of a rule serves all instances of a plan, so its failure does not tell which of them is heavy. The join may even
+be large only for constants that no instance has. The rule is therefore run again, for each instance by itself.
+
+First each changed row is followed only as far as the instances that it can reach, so that an instance pays only for its
+own rows. Then the instances run in rounds, with more steps in each. The cheap ones thus finish before the heavy ones
+have used up the time.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Collection, Iterator
+from functools import partial
+
+from triplewire.broker.errors import BrokerError
+
+from .deltas import CompiledRule, RowChanges
+from .parameters import ParameterRow
+from .run import STEPS_PER_CHECK, Allowance, Run
+
+_ALLOWANCE_GROWTH = 4
+_EXTRA_S_PER_INSTANCE = 0.0001  # less than moving the instance to the background would cost
+
+
+def compute_changes_separately(
+    rule: CompiledRule, run: Run, instances: Collection[ParameterRow], allowance: Allowance
+) -> Iterator[tuple[ParameterRow, RowChanges | BrokerError]]:
+    """Yield each instance that the changes can affect, with the change of the rule's rows or with its error."""
+    budget = run.budget
+    budget.restart(*allowance)
+    common_parts, own_parts = rule.split_changes(run)
+    pending = [instance for instance in instances if common_parts or instance in own_parts]
+    budget.restart(2 * allowance.steps, allowance.extra_s + _EXTRA_S_PER_INSTANCE * len(pending))
+    steps: float = STEPS_PER_CHECK  # so the first round does not depend on the clock
+    while pending:
+        unfinished = []
+        for instance in pending:
+            parts = [*common_parts, *own_parts.get(instance, ())]
+            compute = partial(rule.compute_parts, run, instance, parts)
+            try:
+                changes = budget.attempt(steps if len(pending) > 1 else math.inf, compute)
+            except BrokerError as error:
+                yield instance, error.with_traceback(None)
+                continue
+            if changes is None:
+                unfinished.append(instance)
+            else:
+                yield instance, changes
+        pending = unfinished
+        steps *= _ALLOWANCE_GROWTH

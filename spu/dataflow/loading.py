@@ -1,0 +1,85 @@
+"""The first state of a query's operators, and its first results.
+
+The store computes what it would compute exactly as the rules do. A rule that depends on a free choice of an operator
+runs here instead, on the rows that this operator has chosen. Such a rule reads tables of its own, because the dataset
+may be a snapshot and the thread need not be the core's.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import NamedTuple
+
+from triplewire.broker.errors import DeadlineExceeded, RequestError
+from triplewire.broker.model import Bindings, DatasetView, Query, Term
+from triplewire.broker.runtime.write_budget import WriteBudget
+from triplewire.spu.analysis.analysis import QueryAnalyzer
+from triplewire.spu.units.unit import BackgroundLoad, StateUnavailable
+
+from .network import DataflowLimits, Network
+from .operators.operator import QueryState
+from .parameters import ParameterRow, ParameterTable
+from .program import Program
+from .rules import Plan
+from .run import Run, TooManySteps
+
+_MAX_STEPS = 20_000_000
+_MAX_RULE_ROWS = 1_000_000
+
+
+class StateLoader(NamedTuple):
+    """A loader of the state of one plan's queries. `core_budget` limits the loads on the core thread."""
+
+    plan: Plan
+    analyze: QueryAnalyzer
+    limits: DataflowLimits
+    core_budget: WriteBudget
+
+    def load(
+        self,
+        query: Query,
+        values: tuple[Term, ...],
+        dataset: DatasetView,
+        evaluated: Bindings | None = None,
+        background: BackgroundLoad | None = None,
+    ) -> QueryState:
+        """Return the state of the query with these parameter values. `evaluated` are the store's results, if known.
+
+        Raises:
+            StateUnavailable: The query is valid, but its state exceeds a limit.
+            CannotRunOnCore: The state must be loaded in the background.
+        """
+        network = Network(self.limits, self.core_budget if background is None else None)
+        network.connect(dataset)
+        tables = network.acquire_tables(self.plan)
+        program = Program(self.plan, ParameterTable(values), tables, self.analyze, self.limits.result_rows)
+        run = Run.start(dataset, network.budget)
+        run.needs_large_reserves = background is not None and background.is_return
+        run.budget.restart(_MAX_STEPS)
+        run.budget.on_check = _create_guard(run, network, None if background is None else background.check_canceled)
+        try:
+            state = program.create_state(query, ParameterRow(values), run, use_store=True)
+        except (RequestError, DeadlineExceeded, TooManySteps) as error:
+            raise StateUnavailable(error.description) from error
+        finally:
+            run.budget.on_check = None
+            program.close()
+            network.release_tables(tables)
+        if self.plan.is_loaded_by_store(self.plan.output):
+            state.results.update((evaluated or dataset.evaluate(query)).bag().items())
+        elif sum(state.results.counts.values()) > self.limits.result_rows:
+            raise StateUnavailable("the results have too many rows (limits.result_rows)")
+        return state
+
+
+def _create_guard(run: Run, network: Network, check_canceled: Callable[[], None] | None) -> Callable[[], None]:
+    """Return a function that bounds the memory of a load, and lets a background task cancel the load."""
+
+    def guard() -> None:
+        network.trim_caches()
+        if len(run.evaluated_rows) > _MAX_RULE_ROWS:
+            raise StateUnavailable("a rule has too many rows")
+        if check_canceled is not None:
+            check_canceled()
+
+    return guard

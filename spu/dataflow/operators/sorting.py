@@ -1,0 +1,81 @@
+"""The order of rows that the store cannot find by itself, because they depend on an operator's free choice."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import chain, islice, repeat
+from operator import itemgetter
+from typing import Any
+
+from pyoxigraph import BlankNode, NamedNode, Triple
+
+from triplewire.broker.model import Bindings, Query, Row, Term
+from triplewire.broker.sparql.tree import SortKey, Variable
+from triplewire.spu.numbers import parse_count
+from triplewire.spu.term_order import StoreEvaluationRequired
+
+from .operator import OperatorInputs, RowWeights
+from .ranked_window import WindowSpec, make_sort_key
+
+
+def sort_by_columns(results: Bindings, keys: Sequence[SortKey]) -> Bindings:
+    """Sort results by the keys of ORDER BY, if those are columns whose values Python can compare."""
+    names = [key.expression.name if isinstance(key.expression, Variable) else "" for key in keys]
+    if not set(names) <= set(results.vars):
+        return results
+    positions, descending = list(map(results.vars.index, names)), [key.descending for key in keys]
+    try:
+        sort_keys = [make_sort_key(tuple([row[at] for at in positions]), descending) for row in results.rows]
+    except StoreEvaluationRequired:
+        return results
+    if any(len(set(kinds) - {""}) > 1 for kinds in zip(*(kinds for kinds, _ in sort_keys), strict=True)):
+        return results
+    numbers = sorted(range(len(sort_keys)), key=lambda number: sort_keys[number][1])
+    return Bindings(results.vars, tuple(results.rows[number] for number in numbers))
+
+
+def rank_by_store(rows: RowWeights, spec: WindowSpec, inputs: OperatorInputs) -> list[Row]:
+    """Return the rows in a window, without the sort keys at their ends. Rows that tie keep their order.
+
+    Raises:
+        BrokerError: The store cannot sort the rows.
+    """
+    key_count = len(spec.descending)
+    candidates = _select_candidates(rows, spec, inputs)
+    names = [f"?key{position}" for position in range(key_count)]
+    values = " ".join(
+        f"({number} {' '.join(map(_format_sort_term, row[-key_count:]))})" for number, (row, _) in enumerate(candidates)
+    )
+    order = " ".join(f"DESC({name})" if flag else name for name, flag in zip(names, spec.descending, strict=True))
+    # This is a query to the store, and no `RowQuery`, because sorting such values can abort the process.
+    query = Query(f"SELECT ?number {{ VALUES (?number {' '.join(names)}) {{ {values} }} }} ORDER BY {order} ?number")
+    ranked = [candidates[parse_count(number)] for (number,) in inputs.dataset.evaluate(query).rows]
+    copies = chain.from_iterable(repeat(row[:-key_count], 1 if spec.is_distinct else count) for row, count in ranked)
+    return list(islice(copies, spec.start, spec.end))
+
+
+def _select_candidates(rows: RowWeights, spec: WindowSpec, inputs: OperatorInputs) -> list[tuple[Row, int]]:
+    """Drop the rows that are beyond the window even among the rows whose sort keys have the same kinds."""
+    weighted_rows = list(rows)
+    numbers: list[int] = []
+    keys_by_kinds: dict[tuple[str, ...], list[tuple[Any, int]]] = {}
+    for number, (row, _) in enumerate(weighted_rows):
+        inputs.spend()
+        try:
+            kinds, sort_key = make_sort_key(row[-len(spec.descending) :], spec.descending)
+        except StoreEvaluationRequired:
+            numbers.append(number)
+        else:
+            keys_by_kinds.setdefault(kinds, []).append((sort_key, number))
+    for keys in keys_by_kinds.values():
+        numbers += [number for _, number in sorted(keys, key=itemgetter(0))[: spec.end]]
+    return [weighted_rows[number] for number in sorted(numbers)]
+
+
+def _format_sort_term(term: Term | None) -> str:
+    """Write a term that sorts like `term`. VALUES cannot hold blank nodes, so all resources become other IRIs."""
+    if isinstance(term, BlankNode | NamedNode):
+        return f"<urn:{int(isinstance(term, NamedNode))}:{term.value.encode().hex()}>"
+    if isinstance(term, Triple):
+        return f"<<( {' '.join(map(_format_sort_term, (term.subject, term.predicate, term.object)))} )>>"
+    return "UNDEF" if term is None else str(term)
