@@ -26,7 +26,7 @@ APPLICATION = """
 from fastapi import FastAPI, HTTPException
 from triplewire.broker.asgi import Grant, create_app
 
-RIGHTS = {"viewer": {"read": "*"}, "editor": {"read": "*", "write": "*"}, "guest": {"read": "default"}}
+RIGHTS = {"viewer": {"read": "*"}, "editor": {"read": "*", "write": "*"}, "guest": {"read": "default"}, "none": {}}
 
 async def authorize(connection):
     user, _, role = connection.cookies.get("login", "").partition(".")
@@ -89,6 +89,13 @@ def test_change_of_user_clears_the_page(page, mounted_url):
     expect(page.get_by_text("confidential")).to_have_count(0)
     expect(page.locator("#user")).to_contain_text("bob")
     assert "salary" not in page.content() + page.url
+
+
+def test_loss_of_all_rights_clears_the_page(page, mounted_url):
+    run_query(page, SALARIES)
+    expect(result_cells(page)).to_have_text(["confidential"])
+    set_login(page, mounted_url, "ann.none")
+    expect(page.get_by_text("confidential")).to_have_count(0)
 
 
 def test_logout_at_the_application_leads_to_its_login_and_then_back_to_the_dashboard(page, mounted_url):

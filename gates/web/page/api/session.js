@@ -112,10 +112,11 @@ const identify = identity => (identity?.name ? `${identity.authenticatedBy}:${id
 const createHeader = token => (token ? { Authorization: `Bearer ${token}` } : {});
 const emit = (eventType, detail = null) => session.dispatchEvent(new CustomEvent(eventType, { detail }));
 
-/** Make `newLogin` the current login, or end the current one if that is another user's. */
+/** Make `newLogin` the current login, or end the current one if the user has changed or may no longer read. */
 function useLogin(newLogin) {
   if (hasEnded) return;
   if (isAdmitted() && identify(newLogin) !== userId()) return endLogin("other-user");
+  if (isAdmitted() && may("query") && !newLogin.scopes.includes("query")) return endLogin("expiry");
   const describeRights = rights => JSON.stringify({ ...rights, token: null });
   const hasChanged = wasRefused || describeRights(newLogin) !== describeRights(login);
   if (!hasChanged && newLogin.token === login.token) return;
