@@ -223,7 +223,7 @@ class Connectors:
         for name in self._list_startable():
             try:
                 await self._start([name])
-            except (ConfigError, BrokerError) as error:
+            except (ConfigError, BrokerError, OSError) as error:
                 self._start_errors[name] = f"cannot start: {error}"
                 await self._stop([name] if name in self._supervisions else [])
 

@@ -84,7 +84,7 @@ class InputConnector:
         self._update_executor = update_executor
         self._config = config
         self._recognizes_keys = recognizes_keys
-        self._refusals = RefusalMonitor(name, config.set_aside_bytes)
+        self._refusals = RefusalMonitor(name, config.set_aside_bytes, is_persistent=self._state_file.is_persistent)
         self._refused_indexes: set[int] = set()  # within the messages that were received together
         self._last_message_at = time.monotonic()
         self._unprocessed_messages: deque[InputMessage] = deque()

@@ -50,11 +50,12 @@ def describe_refusal(error: Exception) -> str:
 class RefusalMonitor:
     """The statistics and the log of one input's refusals."""
 
-    def __init__(self, input_name: str, max_set_aside_bytes: int) -> None:
+    def __init__(self, input_name: str, max_set_aside_bytes: int, *, is_persistent: bool) -> None:
         self.refused_count = 0
         self.last_refusal = ""
         self._input_name = input_name
         self._max_set_aside_bytes = max_set_aside_bytes
+        self._is_persistent = is_persistent
         self._recent_outcomes: deque[bool] = deque(maxlen=_RECENT_MESSAGE_COUNT)  # True for a refusal
         self._next_log_at = 0.0
 
@@ -106,4 +107,5 @@ class RefusalMonitor:
         if not summary.message_count:
             return "; ".join([*facts, f"{discard} ends this report"])
         remedy = f"correct the cause and run `triplewire connectors retry {name}`, then {discard} for the rest"
-        return "; ".join([*facts, f"{summary.message_count} messages are set aside: {remedy}"])
+        place = "" if self._is_persistent else " in memory, where a restart loses them"
+        return "; ".join([*facts, f"{summary.message_count} messages are set aside{place}: {remedy}"])

@@ -20,15 +20,17 @@ def build_input_settings(url, path="$body", **more):
     return {"url": url, "update": _UPDATE, "bindings": bindings, "types": {"n": "xsd:integer"}, **more}
 
 
-def format_overrides(prefix, settings):
-    """Return nested settings as `KEY=VALUE` texts."""
+def format_overrides(section, connectors_by_name):
+    """Return the settings of inputs or outputs as `KEY=VALUE` texts."""
     return [
-        override
-        for name, value in settings.items()
-        for override in (
-            format_overrides(f"{prefix}.{name}", value) if isinstance(value, dict) else [f"{prefix}.{name}={value}"]
-        )
+        f"{section}.{name}.{setting}={_format_table(value) if isinstance(value, dict) else value}"
+        for name, settings in connectors_by_name.items()
+        for setting, value in settings.items()
     ]
+
+
+def _format_table(table):
+    return ",".join(f"{key}={value}" for key, value in table.items())
 
 
 def publish_readings(mosquitto, numbers, topic="readings/a"):
