@@ -8,7 +8,7 @@ import logging
 from collections.abc import AsyncIterator, Awaitable, Callable
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from triplewire.broker.config import Config
 from triplewire.broker.runtime.deletion_clock import (
@@ -21,15 +21,30 @@ from triplewire.broker.runtime.deletion_clock import (
 from triplewire.broker.runtime.shared_state import SharedState, StateChanges
 
 if TYPE_CHECKING:
-    from .wiring import Broker
+    from triplewire.broker.replication.writer_role import WriterRole
+
+    from .cluster import KafkaCluster
+    from .histories import BrokerHistories
 
 log = logging.getLogger("triplewire.broker.clock")
 
 _NAMESPACE, _KEY = "clock", "state"
 
 
+class BrokerWithDataset(Protocol):
+    """The parts of a broker that decide where the clock's state is kept."""
+
+    config: Config
+    cluster: KafkaCluster | None
+    histories: BrokerHistories | None
+    writer_role: WriterRole
+
+    def run_dataset(self) -> contextlib.AbstractAsyncContextManager[None]:
+        """Load the dataset, and keep it current while the block runs."""
+
+
 @contextlib.asynccontextmanager
-async def run_dataset_with_clock(broker: Broker, clock: DeletionClock) -> AsyncIterator[None]:
+async def run_dataset_with_clock(broker: BrokerWithDataset, clock: DeletionClock) -> AsyncIterator[None]:
     """Enter `broker.run_dataset`, and keep the clock's state in the place that this kind of broker has for it."""
     store, cluster = broker.config.store, broker.cluster
     directory = store.data or (store.history_directory if broker.histories is not None else "")

@@ -68,7 +68,7 @@ class IdempotencyTracker:
             JournalDamaged, StoreError: The journal can't be read, or the checkpoint can't be corrected.
         """
         self._dataset = dataset
-        self._receipts = IdempotencyReceiptTable(config)
+        self._receipts = IdempotencyReceiptTable(config, dataset.deletion_clock.read_s)
         self._checkpoint_sequence_number: int | None = None  # None until a request has a key
         self._journal_bytes_at_checkpoint = 0  # the journal's `appended_bytes` at the checkpoint
         self._next_checkpoint_retry_at = 0.0
@@ -121,7 +121,7 @@ class IdempotencyTracker:
             request.idempotency_key,
             request.request_digest,
             dataset.last_sequence_number + 1,
-            int(time.time() * 1000),
+            self._read_time_ms(),
             has_changed_dataset=bool(delta),
             was_graph_created=created_graph is not None,
             created_graph_iri=created_graph if created_graph and len(created_graph) <= _MAX_GRAPH_NAME_CHARS else "",
@@ -139,7 +139,7 @@ class IdempotencyTracker:
 
     def apply_replicated_receipt(self, change: JournalReplayRequest) -> None:
         """Remember the idempotency key of a change that another broker made, or forget it if the change is undone."""
-        receipt = decode_receipt_from_record(change.origin_client_id, change.sequence_number, int(time.time() * 1000))
+        receipt = decode_receipt_from_record(change.origin_client_id, change.sequence_number, self._read_time_ms())
         if receipt is not None:
             (self._receipts.remove if change.is_rollback else self._receipts.add)(receipt)
 
@@ -217,6 +217,10 @@ class IdempotencyTracker:
         except StoreError as error:
             log.warning("saving the idempotency keys failed: %s", error.description)
             self._next_checkpoint_retry_at = time.monotonic() + _CHECKPOINT_RETRY_S
+
+    def _read_time_ms(self) -> int:
+        """Return the time for a new receipt, which must not expire when a clock that is behind is corrected."""
+        return int(self._dataset.deletion_clock.read_latest_s() * 1000)
 
     def _write_checkpoint(self, storage: PersistentStorage, sequence: int, receipts: list[IdempotencyReceipt]) -> None:
         try:
