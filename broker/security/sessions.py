@@ -81,7 +81,7 @@ def verify_session(text: str, session_key: bytes, clients: ClientRegistry, now: 
         claims = jwt.decode(text, key, [_ALGORITHM], options={"verify_exp": False, "verify_iat": False})
     except (jwt.InvalidTokenError, RecursionError):
         return None
-    generation = claims.get(GENERATION_CLAIM, claims.get("iat"))  # version 0.3.0 wrote only the time
+    generation = claims[GENERATION_CLAIM if GENERATION_CLAIM in claims else "iat"]  # version 0.3.0 wrote only the time
     if claims["exp"] <= now or clients.is_revoked(client_id, claims["jti"], generation):
         return None
     return Session(client, claims["jti"], min(generation, clients.get_token_generation(client_id)), claims["exp"])
