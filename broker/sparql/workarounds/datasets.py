@@ -40,6 +40,9 @@ from triplewire.broker.sparql.tree import (
 from .paths import format_triples, may_match_absent_constant
 from .patterns import GroupContext, list_basic_graph_patterns, replace_basic_graph_pattern
 
+# Oxigraph moves filters into a DISTINCT, where a random one would give each copy a chance. It does not pass a LIMIT.
+_FILTER_BARRIER = f"LIMIT {2**63 - 1}"
+
 
 class BasicGraphPatternRewriter:
     """A rewriter of a query's triple patterns, for merged default graphs and for the workaround in `paths`.
@@ -60,13 +63,16 @@ class BasicGraphPatternRewriter:
         self._distinct_as_whole: set[int] = set()
         self._inside_distinct: set[int] = set()
         self._distinct_by_pattern: set[int] = set()
+        self._distinct_modifier = ""
 
     def plan_merged_default_graph(self) -> None:
         """Choose the places for DISTINCT, so that a triple which is in several default graphs matches once."""
         if self._query.is_construct_where or _reuses_blank_node_label(self._query):
             return  # the first has no place for it, and Oxigraph must refuse the second
         for node in walk(self._query, services=False):
-            if isinstance(node, Select) and node.where_end_offset:
+            if isinstance(node, Filter) and _calls_volatile_function(node):
+                self._distinct_modifier = _FILTER_BARRIER
+            elif isinstance(node, Select) and node.where_end_offset:
                 groups = list(_find_joined_groups(node.written_where))
                 merged = {
                     group.start_offset
@@ -123,7 +129,8 @@ class BasicGraphPatternRewriter:
         """Return the texts before and after patterns that remove repeated solutions, and then the hidden variables."""
         names = sorted({name for pattern in patterns for name in variables_in_scope(pattern)})
         columns = " ".join(f"?{name}" for name in names if not name.startswith("_:"))
-        return f"SELECT {columns or f'?{next(self._new_names)}'} {{ SELECT DISTINCT * {{", "} }"
+        closing = f"}} {self._distinct_modifier} }}"
+        return f"SELECT {columns or f'?{next(self._new_names)}'} {{ SELECT DISTINCT * {{", closing
 
 
 def _find_joined_groups(group: GroupGraphPattern) -> Iterator[GroupGraphPattern]:

@@ -33,6 +33,7 @@ PATTERNS = [
     "{ SELECT DISTINCT * { ?s :p [] } }",
     "?s :p ?o MINUS { ?s :q [] } FILTER EXISTS { ?o ?p [] . ?s ?p ?y }",
     "?s :p ?o BIND(ISIRI(UUID()) AS ?x)",
+    "?s :p ?o OPTIONAL { ?o :q ?x } FILTER(RAND() < 2)",
     "?s :p ?o LATERAL { SELECT ?o (COUNT(*) AS ?x) { ?o :q ?y } GROUP BY ?o }",
     "<< ?s :p [] >> :q ?o",
 ]
@@ -134,8 +135,16 @@ def test_subscriptions_agree_with_queries(updates):
         assert core.take(Update(f"{PROLOGUE} {keyword} DATA {{ GRAPH :{graph} {{ {data} }} }}"))
 
 
-def test_triple_in_several_graphs_has_one_chance_to_pass_a_random_filter_inside_exists():
+@pytest.mark.parametrize(
+    "pattern",
+    [
+        ":a :n ?n FILTER(RAND() < 0.5)",
+        "{ SELECT ?n { :a :n ?n } } FILTER(RAND() < 0.5)",
+        ":a :n ?n FILTER EXISTS { FILTER(RAND() < 0.5 + 0 * ?n) }",
+        ":a :n ?n BIND(EXISTS { FILTER(RAND() < 0.5 + 0 * ?n) } AS ?passes) FILTER(?passes)",
+    ],
+)
+def test_triple_in_several_graphs_has_one_chance_to_pass_a_random_filter(pattern):
     graphs, numbers = [f":g{number}" for number in range(6)], ", ".join(map(str, range(300)))
     store = filled(" ".join(f"GRAPH {graph} {{ :a :n {numbers} }}" for graph in graphs))
-    query = f"SELECT ?n FROM {' FROM '.join(graphs)} {{ :a :n ?n FILTER EXISTS {{ FILTER(RAND() < 0.5 + 0 * ?n) }} }}"
-    assert 75 < len(ask(store, query)) < 225
+    assert 75 < len(ask(store, f"SELECT ?n FROM {' FROM '.join(graphs)} {{ {pattern} }}")) < 225
