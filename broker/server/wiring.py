@@ -155,17 +155,14 @@ class Broker:
         self.update_forwarder: UpdateForwarder | ElectedWriterRouter
         self.cluster: KafkaCluster | None = None  # set if brokers share a journal in Kafka
         self.writer_role = WriterRole(is_writer=not config.follow.url)
-        leader_connectors = None
         if config.follow.url and isinstance(store, EmbeddedStore):
             from triplewire.broker.replication.follower import Follower
             from triplewire.broker.replication.forwarder import UpdateForwarder
-            from triplewire.gates.connectors.leader_connectors import LeaderConnectors
 
             self.follower = Follower(config.follow, config.paths, store.dataset)
             self.update_forwarder = UpdateForwarder(
                 config.follow, config.paths, self.follower.auth, self.follower.applied_record_tracker
             )
-            leader_connectors = LeaderConnectors(config, self.follower.auth)
         if config.journal.kafka and isinstance(store, EmbeddedStore):
             self.cluster = _create_kafka_cluster(config, store, self.scheduler, access_control)
             self.follower = replica = self.cluster.replica
@@ -180,8 +177,18 @@ class Broker:
             origin_policy=self.origin_policy,
             deletion_clock=store.dataset.deletion_clock if isinstance(store, EmbeddedStore) else None,
         )
+        self.connectors = self._create_connectors()
+
+    def _create_connectors(self) -> Connectors:
         shared_state = None if self.cluster is None else self.cluster.shared_state
-        self.connectors = Connectors(config, self.scheduler, self.write_executor, shared_state, leader_connectors)
+        leader = None
+        if self.config.follow.url:
+            from triplewire.broker.replication.follower import Follower
+            from triplewire.gates.connectors.leader_connectors import LeaderConnectors
+
+            assert isinstance(self.follower, Follower)
+            leader = LeaderConnectors(self.config, self.follower.auth)
+        return Connectors(self.config, self.scheduler, self.write_executor, shared_state, leader)
 
     def _choose_query_analyzer(self) -> Callable[[Query], QueryAnalysis] | None:
         """Return the function that analyzes queries, or None if every query must be evaluated after each update."""

@@ -105,7 +105,8 @@ class MessageToUpdateConverter:
             return self._profile.update(self._update_id, values)
         except ProfileError as error:
             variable = error.path.partition(".forcedBindings.")[2]
-            raise ValueError(f"?{variable}: {error.description}" if variable else error.description) from error
+            prefix = f"?{variable}: " if variable and f"?{variable}" not in error.description else ""
+            raise ValueError(prefix + error.description) from error
 
     def _compile_variable_value_path(self, path: str, name: str) -> MessageValuePath:
         source = self._config.bindings.get(name, name)

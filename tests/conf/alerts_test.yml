@@ -313,6 +313,21 @@ tests:
               summary: "An input of a is 1m 34s behind"
               description: "Messages arrive faster than they are applied, so results and alarms are late. /health names the input."
 
+  - name: an input keeps refused messages until they are retried
+    interval: 1m
+    input_series:
+      - {series: 'triplewire_input_messages_set_aside{instance="a"}', values: "0x4 7x15 0x10"}
+    alert_rule_test:
+      - {alertname: TriplewireInputRefusing, eval_time: 10m}
+      - alertname: TriplewireInputRefusing
+        eval_time: 17m
+        exp_alerts:
+          - exp_labels: {severity: ticket, instance: a}
+            exp_annotations:
+              summary: "Inputs of a have set 7 messages aside"
+              description: "The messages could not become updates. /health names the input, and `triplewire connectors list` shows the reasons."
+      - {alertname: TriplewireInputRefusing, eval_time: 25m}
+
   - name: an input drops messages once
     interval: 1m
     input_series:
