@@ -101,7 +101,7 @@ def load_session_key(directory: Path, clients: ClientRegistry) -> bytes:
         return _create_session_key(path)
     except OSError as error:
         raise ConfigError(f"security.directory: cannot read the session key: {error}") from error
-    if len(key) < 2 * _SESSION_KEY_BYTES:
+    if not is_session_key_intact(key):
         raise ConfigError(f"{path} is damaged: restore it, or delete it, which ends all logins in the web interface")
     return key
 
@@ -127,6 +127,11 @@ class SessionKeyCheck:
     def close(self) -> None:
         """Stop checking the file."""
         self._key = None
+
+
+def is_session_key_intact(key: bytes) -> bool:
+    """Return whether a key file's content is long enough, and has none of the zeros that a failing disk leaves."""
+    return len(key.strip()) >= 2 * _SESSION_KEY_BYTES and b"\0" not in key
 
 
 def _create_session_key(path: Path) -> bytes:

@@ -53,6 +53,7 @@ class FileKind(Enum):
     OUTPUT = "outputs/*.db"
     CLIENTS = "clients.db"
     SIGNING_KEY = "keys/[0-9]*-*.pem"
+    SESSION_KEY = "keys/session.key"
     STREAM = "/streams/*.items"
     RECEIPTS = f"/{RECEIPT_CHECKPOINT_FILE_NAME}"
     SHARED_STATE = f"/{SHARED_STATE_FILE_NAME}"
@@ -66,7 +67,8 @@ _LOSS_BY_KIND = {
     FileKind.INPUT: "unless it has a client_id, the input starts a new session, without the messages of the old one",
     FileKind.OUTPUT: "the output's waiting messages are lost, and it sends its complete results again",
     FileKind.CLIENTS: "all clients must register again, and all people need new invitations",
-    FileKind.SIGNING_KEY: "the tokens and sessions that this key signed are no longer valid",
+    FileKind.SIGNING_KEY: "the tokens that this key signed are no longer valid",
+    FileKind.SESSION_KEY: "all logins in the web interface end",
     FileKind.RECEIPTS: "only the idempotency keys in the journal are known",
     FileKind.CLOCK: "the clock is compared with the time of the journal's last record",
 }
@@ -119,6 +121,11 @@ class SideFile:
                 from triplewire.broker.security.keys import SigningKey
 
                 SigningKey.from_pem(self.path.read_bytes(), 0)
+            case FileKind.SESSION_KEY:
+                from triplewire.broker.security.sessions import is_session_key_intact
+
+                if not is_session_key_intact(self.path.read_bytes()):
+                    raise ValueError("expected a key")
             case FileKind.STREAM:
                 from triplewire.gates.stream.history.file import check_history_file
 

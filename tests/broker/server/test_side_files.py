@@ -24,6 +24,7 @@ from triplewire.broker.journal.segment import list_segment_start_sequences, segm
 from triplewire.broker.journal.snapshot import MANIFEST_NAME, snapshot_path
 from triplewire.broker.security.clients import OAuthClientDatabase
 from triplewire.broker.security.keys import SigningKeyStore
+from triplewire.broker.security.sessions import load_session_key
 from triplewire.broker.server.backup import BrokerFileCopier
 from triplewire.broker.server.side_files import repair_files
 from triplewire.clients import cli
@@ -32,7 +33,15 @@ from triplewire.gates.connectors.input_state import InputConnectorStateFile
 from triplewire.gates.stream.history.file import HistoryFile
 
 SMALL_JOURNAL = JournalConfig(segment_bytes=500, keep_bytes=0, snapshots_kept=1, fsync="never")
-COMMON_FILES = ["history/a.sqlite", "inputs/a.db", "outputs/a.db", "clients.db", "keys/*.pem", "clock.json"]
+COMMON_FILES = [
+    "history/a.sqlite",
+    "inputs/a.db",
+    "outputs/a.db",
+    "clients.db",
+    "keys/*.pem",
+    "keys/session.key",
+    "clock.json",
+]
 
 
 def run(*arguments):
@@ -49,8 +58,9 @@ def list_files(directory):
 
 def create_clients_and_keys(directory):
     with closing(OAuthClientDatabase(directory)) as clients:
+        SigningKeyStore(directory, SecurityConfig(algorithm="ES256"))
+        load_session_key(directory, clients)
         clients.register_client(directory.name, "hash")
-    SigningKeyStore(directory, SecurityConfig(algorithm="ES256"))
 
 
 @pytest.fixture
