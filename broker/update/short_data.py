@@ -17,7 +17,6 @@ import pyoxigraph
 from pyoxigraph import NamedNode, RdfFormat
 
 from triplewire.broker.config import SparqlConfig
-from triplewire.broker.derived_graphs import is_derived_graph
 from triplewire.broker.model import QuadDelta, Update
 from triplewire.broker.rights import ALL_RIGHTS, graph_name_for_rights
 from triplewire.broker.sparql.guard import JENA_EXTENSION_IRI_SUBSTRINGS
@@ -79,7 +78,7 @@ class ShortInsertDataPlanner:
         if named_graph_block is None and update.rights is ALL_RIGHTS:
             return QuadDelta(new_quads, _NO_QUADS)
         graph = quads[0].graph_name
-        if not update.rights.may_append(graph_name_for_rights(graph)) or is_derived_graph(graph):
+        if not update.rights.may_append(graph_name_for_rights(graph)):
             return None
         if isinstance(graph, NamedNode) and not store.contains_named_graph(graph):
             return QuadDelta(new_quads, _NO_QUADS, implicitly_created_graphs=frozenset({graph}))
