@@ -11,7 +11,6 @@ commands for a stopped broker, `guard_file` does nothing.
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import logging
 import os
@@ -19,7 +18,7 @@ import sqlite3
 import threading
 import time
 import weakref
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Protocol
 
@@ -28,7 +27,6 @@ from triplewire.broker.errors import DirectoryInUse, StoreError
 log = logging.getLogger("triplewire.broker.files")
 
 LOSS_REPORT_S = 3600.0  # how long /health mentions a loss after the file has been written again
-_CHECK_INTERVAL_S = 1.0
 _MAX_REPORTED_LOSSES = 5
 
 _active_guards: list[FileGuard] = []
@@ -88,22 +86,9 @@ class FileGuard:
             self._files = [reference for reference in self._files if reference() is not None]
             self._files.insert(0 if is_first else len(self._files), weakref.ref(file))
 
-    @contextlib.asynccontextmanager
-    async def running(self) -> AsyncIterator[None]:
-        """Check the files periodically during the block, and once more at its end."""
-        task = asyncio.create_task(self._check_periodically())
-        try:
-            yield
-        finally:
-            task.cancel()
-            if self._files:
-                await asyncio.to_thread(self.check)
-
-    async def _check_periodically(self) -> None:
-        while True:
-            await asyncio.sleep(_CHECK_INTERVAL_S)
-            if self._files:
-                await asyncio.to_thread(self.check)
+    def has_files(self) -> bool:
+        """Return whether `check` may have work."""
+        return bool(self._files)
 
     def check(self) -> None:
         """Have each owner restore its lost files. This blocks while they are written."""

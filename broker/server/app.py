@@ -44,6 +44,7 @@ _MAX_REMOTE_ENDPOINT_WAIT_S = 0.5  # after this time, a subscription is evaluate
 
 _STORE_MAINTENANCE_INTERVAL_S = 0.25  # how often to check whether a snapshot or a compaction is due
 _HEALTH_CHECK_INTERVAL_S = 1.0
+_FILE_CHECK_INTERVAL_S = 1.0
 
 GateOpener: TypeAlias = Callable[
     [Broker, ServerCertificate | None], contextlib.AbstractAsyncContextManager[ListeningAddresses]
@@ -191,7 +192,7 @@ async def serve_broker(
                     broker.status_reporter.health_monitor.poll_component_failures,
                 ),
                 broker.run_connectors(),
-                file_guard.running(),  # last, so that its final check finds all files still open
+                _check_files_periodically(file_guard),  # last, so that its final check finds all files still open
             ):
                 yield RunningServer(addresses, credentials.reload)
             await broker.close()
@@ -220,6 +221,20 @@ async def run_periodic_tasks(store: Store, fsync_s: float, check_health: Callabl
     finally:
         for task in tasks:
             task.cancel()
+        pool.shutdown(wait=False)
+
+
+@contextlib.asynccontextmanager
+async def _check_files_periodically(guard: FileGuard) -> AsyncIterator[None]:
+    """Have deleted or replaced files restored while the block runs, and once more at its end."""
+    pool = ThreadPoolExecutor(1, "files")
+    task = asyncio.create_task(_repeat_periodically(_FILE_CHECK_INTERVAL_S, guard.check, guard.has_files, pool))
+    try:
+        yield
+    finally:
+        task.cancel()
+        if guard.has_files():
+            await asyncio.get_running_loop().run_in_executor(pool, guard.check)
         pool.shutdown(wait=False)
 
 
