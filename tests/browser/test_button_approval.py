@@ -37,8 +37,8 @@ def show(page, broker):
         rooms = ROOMS | {"action": {"title": "Set", "update": update}, **members}
         dashboard = {"title": "Team", "range": "PT1H", "variables": variables, "tiles": [rooms]}
         post_update(broker, build_storing_update("team", dashboard))
+        page.goto("about:blank")
         page.goto(f"{broker.http}/#dashboards?{urlencode({'stored': 'team', **dict(link)})}")
-        page.reload()
         expect(table_rows(page, "Rooms")).to_have_count(2)
         expect(page.locator(".selection-bar")).not_to_contain_text("Loading")
 
@@ -57,13 +57,13 @@ def approve(page):
     expect(dialog).to_be_visible()
     for checkbox in dialog.get_by_role("checkbox").all():
         checkbox.check()
-    click_button(dialog, "Set")
+    click_button(dialog, "Run update")
     expect(page.locator("#toast")).to_contain_text("done")
 
 
 def test_only_an_explicit_approval_covers_other_rows(page, show, broker):
     show()
-    click_button(click_row(page), "Set")
+    click_button(click_row(page), "Run update")
     expect(page.locator("#toast")).to_contain_text("done")
     expect(click_row(page, 1)).to_contain_text("<urn:hall>")
     page.get_by_label("Do not ask again").check()
@@ -118,12 +118,12 @@ def test_button_always_asks_if_a_row_could_redirect_it(page, show, update):
 def test_repeated_request_is_the_one_that_the_dialog_shows(page, show, broker):
     show(variables=[PLAN, MODE | {"sparql": 'SELECT ?m { VALUES ?m { "eco" "open" } }'}])
     page.route("**/update?*", lambda route: route.abort())
-    click_button(click_row(page), "Set")
+    click_button(click_row(page), "Run update")
     expect(page.locator("#toast")).to_contain_text("did not confirm")
     page.unroute_all()
     page.get_by_label("mode", exact=True).select_option("open")
     expect(click_row(page).locator("pre")).to_contain_text('"eco"')
-    click_button(page.get_by_role("dialog"), "Set")
+    click_button(page.get_by_role("dialog"), "Run update")
     expect(page.locator("#toast")).to_contain_text("done")
     assert select_values(broker, WRITTEN) == [["urn:g:setpoints", "urn:attic", "eco"]]
 
@@ -144,7 +144,7 @@ def test_long_update_runs_only_after_all_of_it_was_in_view(page, show, broker):
     hidden_operation = "; INSERT DATA { GRAPH <urn:g> { <urn:a> <urn:mode> 1 } }"
     show(f"INSERT {{ ?room <urn:seen> 1 }} WHERE {{}} {padding}{hidden_operation}{padding}")
     dialog = click_row(page)
-    click_button(dialog, "Set")  # jumps to the end
+    click_button(dialog, "Run update")  # jumps to the end
     expect(dialog.locator("output.error")).to_be_visible()
     assert select_values(broker, WRITTEN) == []
     dialog.evaluate("""async dialog => {
@@ -153,7 +153,7 @@ def test_long_update_runs_only_after_all_of_it_was_in_view(page, show, broker):
             await new Promise(resolve => requestAnimationFrame(() => requestAnimationFrame(resolve)));
         }
     }""")
-    click_button(dialog, "Set")
+    click_button(dialog, "Run update")
     expect(page.locator("#toast")).to_contain_text("done")
 
 

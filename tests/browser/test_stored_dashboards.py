@@ -327,7 +327,7 @@ def test_button_shows_its_update_first_and_again_after_a_change(page, broker, co
     assert select_values(broker, COUNTED) == []
     counters.first.click()
     page.get_by_label("Do not ask again").check()
-    click_button(page.get_by_role("dialog"), "Count")
+    click_button(page.get_by_role("dialog"), "Run update")
     expect(page.locator("#toast")).to_contain_text("done")
     assert select_values(broker, COUNTED) == [[TRICKY_TEXT]]
     page.reload()
@@ -358,11 +358,11 @@ def test_update_is_applied_once_although_responses_are_lost(page, broker, counte
 
     page.route("**/update?*", lose_response)
     counters.first.click()
-    click_button(page.get_by_role("dialog"), "Count")
+    click_button(page.get_by_role("dialog"), "Run update")
     expect(page.locator("#toast")).to_contain_text("did not confirm")
     page.unroute("**/update?*")
     counters.first.click()
-    click_button(page.get_by_role("dialog"), "Count")
+    click_button(page.get_by_role("dialog"), "Run update")
     expect(page.locator("#toast")).to_contain_text("done")
     assert select_values(broker, COUNTED) == [[TRICKY_TEXT]]
 
@@ -394,6 +394,6 @@ def test_client_without_the_right_cannot_edit_and_the_broker_refuses_its_button(
         page.get_by_label("Token", exact=True).fill(secured.token("limited"))
         click_button(page, "Use token")
         click_button(page, "Count")
-        click_button(page.get_by_role("dialog"), "Count")
+        click_button(page.get_by_role("dialog"), "Run update")
         expect(page.locator("#toast")).to_contain_text("refused")
         expect(page.get_by_role("button", name="Add tile")).to_be_hidden()

@@ -69,6 +69,37 @@ def display(browser, wall_broker):
         yield page
 
 
+def describe_permissions(graphs, scopes=("query", "subscribe")):
+    """Return a permissions file in which the display has these rights."""
+    return f"""
+        [clients.all]
+        scopes = ["query", "update"]
+        read = ["*"]
+        write = ["*"]
+        [clients.wall]
+        scopes = {json.dumps(scopes)}
+        read = {json.dumps(graphs)}
+    """
+
+
+@pytest.fixture
+def secured(tmp_path):
+    settings = (*HISTORY_SETTINGS, f"store.data={tmp_path / 'data'}")
+    with SecuredBroker(tmp_path, *settings, permissions=describe_permissions(["default", GRAPH])) as running:
+        running.update(build_update(1)).raise_for_status()
+        yield running
+
+
+def open_dashboard(page, secured):
+    """Log in as the display, and wait until the dashboard is live."""
+    page.get_by_label("Client ID").fill("wall")
+    page.get_by_label("Secret", exact=True).fill(secured.secret("wall"))
+    click_button(page, "Log in")
+    expect(page.locator("#user")).to_be_visible()
+    page.goto(f"{secured.running.https}/#{ROUTE}")
+    expect_live(page, 1)
+
+
 def test_display_returns_after_a_restart(browser, tmp_path):
     port = ("--http-port", str(free_port()))
     running = start_broker(tmp_path, *port)
@@ -85,34 +116,13 @@ def test_display_returns_after_a_restart(browser, tmp_path):
         running.stop()
 
 
-def test_display_follows_reloaded_permissions(browser, tmp_path):
-    def describe_permissions(graphs, scopes=("query", "subscribe")):
-        return f"""
-            [clients.all]
-            scopes = ["query", "update"]
-            read = ["*"]
-            write = ["*"]
-            [clients.wall]
-            scopes = {json.dumps(scopes)}
-            read = {json.dumps(graphs)}
-        """
-
+def test_display_follows_reloaded_permissions(browser, secured):
     def reload_permissions(*arguments):
         secured.permissions.write_text(describe_permissions(*arguments), encoding="utf-8")
         secured.running.process.send_signal(signal.SIGHUP)
 
-    settings = (*HISTORY_SETTINGS, f"store.data={tmp_path / 'data'}")
-    with (
-        SecuredBroker(tmp_path, *settings, permissions=describe_permissions(["default", GRAPH])) as secured,
-        open_page(browser, secured.running.https, expected=EXPECTED_CONSOLE_ERRORS, ignore_https_errors=True) as page,
-    ):
-        secured.update(build_update(1)).raise_for_status()
-        page.get_by_label("Client ID").fill("wall")
-        page.get_by_label("Secret", exact=True).fill(secured.secret("wall"))
-        click_button(page, "Log in")
-        expect(page.locator("#user")).to_be_visible()
-        page.goto(f"{secured.running.https}/#{ROUTE}")
-        expect_live(page, 1)
+    with open_page(browser, secured.running.https, expected=EXPECTED_CONSOLE_ERRORS, ignore_https_errors=True) as page:
+        open_dashboard(page, secured)
         for value, rights in enumerate([([GRAPH],), (["default", GRAPH], ["update"])], start=2):
             reload_permissions(*rights)
             expect(table_rows(page, "Now")).to_have_count(0)
@@ -153,30 +163,18 @@ def test_display_returns_after_errors_of_a_proxy(display, wall_broker, status):
     expect_live(display, 2)
 
 
-def test_reply_to_a_heartbeat_does_not_end_a_subscription_that_waits(browser, wall_broker):
-    def connect(socket):
-        def forward(message):
-            if '"subscribe"' in message:
-                held_messages.append((server, message))
-            else:
-                server.send(message)
-
-        server = socket.connect_to_server()
-        socket.on_message(forward)
-        server.on_message(lambda message: (socket.send(message), replies.append(message)))
-
-    held_messages, replies = [], []
-    with open_page(browser, wall_broker.http, ROUTE, expected=EXPECTED_CONSOLE_ERRORS) as page:
+def test_heartbeat_of_an_idle_display_causes_no_error(browser, secured):
+    replies = []
+    with open_page(browser, secured.running.https, expected=EXPECTED_CONSOLE_ERRORS, ignore_https_errors=True) as page:
         page.clock.install()
-        page.route_web_socket("**/subscribe", connect)
+        page.on("websocket", lambda socket: socket.on("framereceived", lambda frame: replies.append(json.loads(frame))))
         page.reload()
-        until_handled(page, lambda: held_messages)
+        open_dashboard(page, secured)
+        replies.clear()
         page.clock.run_for(31_000)
         until_handled(page, lambda: replies)
-        for server, message in held_messages:
-            server.send(message)
-        post_update(wall_broker, build_update(2))
-        expect(page.get_by_role("heading", name="Wall 2")).to_be_visible()
+        assert [reply for reply in replies if "error" in reply] == []
+        expect_live(page, 1)
 
 
 @pytest.mark.parametrize("error_ms", [40 * DAY_MS, -40 * DAY_MS])

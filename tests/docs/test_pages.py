@@ -75,7 +75,7 @@ def _save_dashboard_and_acknowledge(page, block):
     page.mouse.move(0, 0)
     save_screenshots(page, "building")
     click_button(alarms, "Acknowledge")
-    click_button(page.get_by_role("dialog"), "Acknowledge")
+    click_button(page.get_by_role("dialog"), "Run update")
     expect(alarms).to_have_count(0)
 
 

@@ -11,7 +11,6 @@ const INITIAL_RETRY_MS = 500;
 const MAX_RETRY_MS = 8000;
 const HEARTBEAT_MS = 15_000;
 const MAX_SILENT_HEARTBEATS = 4;
-const PING_SPUID = "urn:triplewire:ping"; // a script cannot send ping frames, so it unsubscribes from this
 const UNSUBSCRIBE_ALIAS = "unsubscribe"; // so that an error in reply is not taken for that of a subscription
 const CLOSE_NORMAL = 1000; // the broker ends the subscriptions
 const CLOSE_RESUMABLE = 4000; // the broker retains them for a while
@@ -57,6 +56,10 @@ class Connection {
     this.send({ unsubscribe: { spuid, alias: UNSUBSCRIBE_ALIAS, ...authorizationMember() } });
   }
 
+  renewToken() {
+    this.send({ renew: authorizationMember() });
+  }
+
   connect() {
     clearTimeout(this.retryTimer);
     const url = new URL(paths.subscribe, location.href);
@@ -98,12 +101,12 @@ class Connection {
   checkConnection() {
     this.silentHeartbeats += 1;
     if (this.silentHeartbeats > MAX_SILENT_HEARTBEATS) this.reconnect();
-    else if (this.silentHeartbeats > 1) this.unsubscribe(PING_SPUID);
+    else if (this.silentHeartbeats > 1) this.renewToken(); // a script cannot send ping frames
   }
 
   handleTokenChange() {
     if (!hasOwnToken()) return this.replaceSocket();
-    if (this.subscriptions.some(({ isActive }) => isActive)) this.send({ renew: authorizationMember() });
+    if (this.subscriptions.some(({ isActive }) => isActive)) this.renewToken();
     for (const subscription of this.subscriptions) if (subscription.isWaitingForToken) subscription.sendSubscribe();
   }
 

@@ -4,7 +4,6 @@
 // change the data chooses the row's values. But the viewer's rights apply. So an approval leaves only the row's values
 // open, and only where they can neither choose a graph nor be read as anything but a term.
 
-import { clientName, session } from "../api/session.js";
 import { brokerUrl } from "../api/settings.js";
 import { tokenize, upperText } from "../rdf/tokenizer.js";
 import { loadValue, saveValue } from "../ui/storage.js";
@@ -15,7 +14,7 @@ const MAX_STORED_CHARACTERS = 500_000; // the browser's storage also holds the v
 const KEYWORDS_BEFORE_GRAPH = new Set(["GRAPH", "SERVICE", "SILENT"]);
 
 const loadApprovals = () => [loadValue(STORAGE_KEY) ?? []].flat();
-const identify = subject => JSON.stringify([brokerUrl, clientName(), subject]);
+const identify = subject => JSON.stringify([brokerUrl, subject]); // brokers below one origin share the storage
 
 /** Return whether the viewer has approved exactly this subject, which is any JSON value. */
 export const isApproved = subject => loadApprovals().includes(identify(subject));
@@ -52,6 +51,3 @@ export function isAmbiguous(sparql) {
     return (followsOperand || previous?.text === "<") && /['#()]/.test(text);
   });
 }
-
-// An approval contains queries and values that the login has shown.
-for (const eventType of ["logout", "expire"]) session.addEventListener(eventType, () => saveValue(STORAGE_KEY, null));

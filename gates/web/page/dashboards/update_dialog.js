@@ -41,7 +41,7 @@ export async function confirmUpdate({ title, sparql, rowValues, mayRemember }) {
       mayRemember && el("label", { class: "remember-approval" }, checkbox, "Do not ask again for this button"),
       el("p", { class: "muted" }, note),
     ],
-    action: /cancel/i.test(title) ? "Run update" : title, // the dialog has its own Cancel button
+    action: "Run update", // not the title, which could be "Go back"
     onSubmit() {
       if (!hasBeenShown()) throw new Error("You have not seen the whole update. Scroll through it from its start.");
     },
