@@ -1,8 +1,8 @@
 """Lookups of quads in a snapshot that a reader process holds, and that answers only queries.
 
-A query for one lookup costs about as much as reading fifty quads. So whenever the lookups of a predicate have grown
-several times in number, all quads of that predicate are read, unless they would cost more than those lookups did. Later
-lookups then find the quads in memory.
+A query for one lookup costs about as much as reading fifty quads. So after some lookups of a predicate, all its quads
+are read, and later lookups find them in memory. If the quads are too many, that is tried again with a higher limit once
+the lookups have cost about as much.
 """
 
 from __future__ import annotations
@@ -21,8 +21,7 @@ from triplewire.broker.readers.query import ValidatedQuery
 # A subject, a predicate, an object and a graph. None matches anything.
 _Pattern: TypeAlias = tuple[Term | None, NamedNode | None, Term | None, GraphName | None]
 
-_QUADS_PER_LOOKUP = 50
-_PRELOAD_AT_LOOKUP_COUNTS = frozenset({64, 512, 4096})
+_MAX_PRELOADED_QUADS_BY_LOOKUP_COUNT = {32: 20_000, 2000: 200_000}
 _FIRST_PAGE_QUADS = 100  # most callers stop early in a long list of quads
 _VARIABLES = tuple(map(Variable, "spo"))
 
@@ -41,8 +40,9 @@ class SnapshotLookups:
     ) -> Iterable[Quad]:
         """Return the quads that have these terms. None matches anything."""
         self._lookup_counts[predicate] += 1
-        if predicate not in self._preloaded and self._lookup_counts[predicate] in _PRELOAD_AT_LOOKUP_COUNTS:
-            self._try_preload(predicate, self._lookup_counts[predicate] * _QUADS_PER_LOOKUP)
+        limit = _MAX_PRELOADED_QUADS_BY_LOOKUP_COUNT.get(self._lookup_counts[predicate])
+        if limit is not None and predicate not in self._preloaded:
+            self._try_preload(predicate, limit)
         index = self._preloaded.get(predicate)
         if index is None:
             return self._read_in_pages((subject, predicate, object_, graph))

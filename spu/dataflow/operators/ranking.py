@@ -1,8 +1,7 @@
 """The operator for ORDER BY with LIMIT or OFFSET, which stores the top rows and a reserve of their successors.
 
 The changed rows go into a `RankedWindow`. When removals have used up the reserve, the top rows are read again with a
-larger reserve. They come from the store, unless they depend on another operator, whose rows can differ from the
-store's.
+larger reserve. They come from the store, unless they depend on another operator.
 
 If a sort key has values that Python cannot compare (`spu/term_order.py`), the store evaluates the ranking whenever its
 rows have changed, or only sorts the rule's rows if they depend on a free choice (`sorting.py`). After twice as
