@@ -113,8 +113,9 @@ class Connectors:
             self._orphans = self._states.find_orphans()
             for orphan in self._orphans:
                 log.warning("%s", orphan.describe())
-            await self._start(self._list_startable())
             self._is_running = True
+            async with self._lock:
+                await self._start(self._list_startable())
             if self._leader is not None and self._configured:
                 task = asyncio.create_task(self._watch_leader(self._leader))
                 stack.push_async_callback(lambda: asyncio.gather(task, return_exceptions=True))
