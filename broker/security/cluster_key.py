@@ -38,7 +38,8 @@ class ClusterKey:
             )
         self._entry_cipher = _derive_cipher(secret, "entries")
         self._peer_cipher = _derive_cipher(secret, f"peers of {topic}")
-        self.session_key = _derive_key(secret, f"sessions of {topic}")
+        # A backup is restored into another topic. A session is still bound to its client's secret.
+        self.session_key = _derive_key(secret, "sessions")
 
     def encrypt(self, name: str, value: Any) -> str:
         """Encrypt the JSON value of the entry `name`. The result is not valid for any other entry."""
