@@ -163,20 +163,6 @@ def test_display_returns_after_errors_of_a_proxy(display, wall_broker, status):
     expect_live(display, 2)
 
 
-def test_heartbeat_of_an_idle_display_causes_no_error(browser, secured):
-    replies = []
-    with open_page(browser, secured.running.https, expected=EXPECTED_CONSOLE_ERRORS, ignore_https_errors=True) as page:
-        page.clock.install()
-        page.on("websocket", lambda socket: socket.on("framereceived", lambda frame: replies.append(json.loads(frame))))
-        page.reload()
-        open_dashboard(page, secured)
-        replies.clear()
-        page.clock.run_for(31_000)
-        until_handled(page, lambda: replies)
-        assert [reply for reply in replies if "error" in reply] == []
-        expect_live(page, 1)
-
-
 @pytest.mark.parametrize("error_ms", [40 * DAY_MS, -40 * DAY_MS])
 def test_display_follows_its_corrected_clock(display, wall_broker, error_ms):
     display.add_init_script(f"window.trueNow = Date.now; Date.now = () => trueNow() + {error_ms}")

@@ -11,6 +11,7 @@ const INITIAL_RETRY_MS = 500;
 const MAX_RETRY_MS = 8000;
 const HEARTBEAT_MS = 15_000;
 const MAX_SILENT_HEARTBEATS = 4;
+const PING = { unsubscribe: { spuid: "urn:triplewire:ping" } }; // a script cannot send ping frames
 const UNSUBSCRIBE_ALIAS = "unsubscribe"; // so that an error in reply is not taken for that of a subscription
 const CLOSE_NORMAL = 1000; // the broker ends the subscriptions
 const CLOSE_RESUMABLE = 4000; // the broker retains them for a while
@@ -56,10 +57,6 @@ class Connection {
     this.send({ unsubscribe: { spuid, alias: UNSUBSCRIBE_ALIAS, ...authorizationMember() } });
   }
 
-  renewToken() {
-    this.send({ renew: authorizationMember() });
-  }
-
   connect() {
     clearTimeout(this.retryTimer);
     const url = new URL(paths.subscribe, location.href);
@@ -101,12 +98,12 @@ class Connection {
   checkConnection() {
     this.silentHeartbeats += 1;
     if (this.silentHeartbeats > MAX_SILENT_HEARTBEATS) this.reconnect();
-    else if (this.silentHeartbeats > 1) this.renewToken(); // a script cannot send ping frames
+    else if (this.silentHeartbeats > 1) this.send(PING);
   }
 
   handleTokenChange() {
     if (!hasOwnToken()) return this.replaceSocket();
-    if (this.subscriptions.some(({ isActive }) => isActive)) this.renewToken();
+    if (this.subscriptions.some(({ isActive }) => isActive)) this.send({ renew: authorizationMember() });
     for (const subscription of this.subscriptions) if (subscription.isWaitingForToken) subscription.sendSubscribe();
   }
 
