@@ -63,9 +63,14 @@ def show_salaries(page):
     expect(result_cells(page)).to_have_text([f"{SECRET} value"])
 
 
+def assert_no_secret(page):
+    assert SECRET not in page.content() + page.url
+    assert page.get_by_text(SECRET).count() == 0  # this also searches the shadow trees of the editors
+
+
 def expect_login_form_without_secret(page):
     expect(page.get_by_label("Client ID")).to_be_visible()
-    assert SECRET not in page.content() + page.url
+    assert_no_secret(page)
 
 
 def test_logout_removes_results_and_labels_from_all_windows(page, secured):
@@ -99,9 +104,10 @@ def test_next_user_finds_nothing_in_the_address_or_with_the_back_button(page, se
     page.go_back()
     expect_login_form_without_secret(page)
     log_in(page, secured, "some")
-    page.go_back()
-    expect(page.locator("#user")).to_contain_text("some")
-    assert SECRET not in page.content() + page.url
+    for _ in range(2):  # the query, and then the resource
+        page.go_back()
+        expect(page.locator("#user")).to_contain_text("some")
+        assert_no_secret(page)
 
 
 def test_saved_work_is_only_its_users_and_can_be_deleted(page, secured, axe):
@@ -115,7 +121,7 @@ def test_saved_work_is_only_its_users_and_can_be_deleted(page, secured, axe):
     log_in(page, secured, "some")
     select_tab(page, "Dashboards")
     select_tab(page, "Query")
-    assert SECRET not in page.content()
+    assert_no_secret(page)
 
     select_tab(page, "Login")  # a change of user without a logout
     log_in(page, secured, "all")
