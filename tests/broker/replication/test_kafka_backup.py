@@ -36,6 +36,18 @@ def pager():
     server.stop()
 
 
+def copy_with_truncated_state(backup, copy):
+    shutil.copytree(backup, copy)
+    (state,) = copy.glob("shared-state.*")
+    state.write_bytes(state.read_bytes()[:-1])
+    return copy
+
+
+def replace_histories(histories, backup):
+    shutil.rmtree(histories)
+    shutil.copytree(backup / "history", histories)
+
+
 def test_restored_topics_continue_with_clients_connectors_and_histories(sharing, mosquitto, pager, tmp_path):
     def send_readings(numbers):
         publish.multiple([("rooms", format_reading(number), 1) for number in numbers], "127.0.0.1", mosquitto.port)
@@ -76,13 +88,10 @@ def test_restored_topics_continue_with_clients_connectors_and_histories(sharing,
         assert stat.S_IMODE(backup.stat().st_mode) == 0o700
         assert run("restore-kafka", backup) == 1  # the old topics stay as they are
         sharing.configure(f"journal.topic={sharing.topic}-restored")
-        shutil.copytree(backup, tmp_path / "truncated")
-        (state,) = (tmp_path / "truncated").glob("shared-state.*")
-        state.write_bytes(state.read_bytes()[:-1])
-        assert [run("restore-kafka", state.parent), cli.run(["journal", "verify", str(state.parent)])] == [1, 1]
+        truncated = copy_with_truncated_state(backup, tmp_path / "truncated")
+        assert [run("restore-kafka", truncated), cli.run(["journal", "verify", str(truncated)])] == [1, 1]
         assert run("restore-kafka", backup) == 0
-        shutil.rmtree(histories)
-        shutil.copytree(backup / "history", histories)
+        replace_histories(histories, backup)
 
         broker = sharing.start()
         wait_until(lambda: 44 in read_counts(broker, operator))
