@@ -1,4 +1,4 @@
-"""Bringing a history's file up to the dataset when the broker starts, before anything else may write."""
+"""Bringing a history's file up to the dataset when it is opened, while nothing else may write."""
 
 from __future__ import annotations
 
@@ -60,6 +60,23 @@ async def _read_own_records(journal: Journal, first: int, last: int, _: int) -> 
     raise Gone(f"the journal lacks record {last}")
 
 
+def check_query(definition: HistoryDefinition, store: EmbeddedStore) -> None:
+    """Raise `InvalidSetting` if a history's query cannot be evaluated."""
+    try:  # on no graph at all, Oxigraph only checks the query, as for functions that it lacks
+        store.scan_query(replace(definition.query, readable_graphs=frozenset()), lambda _: None)
+    except RequestError as error:
+        raise InvalidSetting(f"history.{definition.name}.query", error.description) from error
+
+
+def check_key_columns(definition: HistoryDefinition, file: HistoryFile) -> None:
+    """Raise `InvalidSetting` if the stored keys have another number of columns than the definition's."""
+    if (column_count := file.count_key_columns()) not in {None, len(definition.key_indexes)}:
+        raise InvalidSetting(
+            f"history.{definition.name}.key",
+            f"the keys in {file.path} have {column_count} columns; rename the history, or delete that file",
+        )
+
+
 @dataclass(slots=True)
 class CatchUp:
     """The start of one history."""
@@ -101,16 +118,9 @@ class CatchUp:
             self._reconcile(Change(present_ms, missing_period=missing_period), end)
 
     def _adopt_definition(self) -> None:
-        name, column_count = self.definition.name, self.file.count_key_columns()
-        try:  # on no graph at all, Oxigraph only checks the query, as for functions that it lacks
-            self.store.scan_query(replace(self.definition.query, readable_graphs=frozenset()), lambda _: None)
-        except RequestError as error:
-            raise InvalidSetting(f"history.{name}.query", error.description) from error
-        if column_count not in {None, len(self.definition.key_indexes)}:
-            raise InvalidSetting(
-                f"history.{name}.key",
-                f"the keys in {self.file.path} have {column_count} columns; rename the history, or delete that file",
-            )
+        name = self.definition.name
+        check_query(self.definition, self.store)
+        check_key_columns(self.definition, self.file)
         if self.file.fingerprint:
             log.warning("history %s has a new query, key, value or time; its earlier points remain", name)
         self.file.begin_reconciliation(self.definition.graphs)

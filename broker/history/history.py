@@ -17,6 +17,11 @@ from .tracker import PointTracker
 from .writer import HistoryWriter
 
 
+def locate_history_file(directory: Path, name: str) -> Path:
+    """Return the path of a history's file."""
+    return directory / f"{name}{FILE_SUFFIX}"
+
+
 class History:
     """A history that has caught up with the dataset. Create it with `open`."""
 
@@ -33,6 +38,7 @@ class History:
         self.tracker = tracker
         self.writer = writer
         self.clock = clock
+        self.is_closed = False
 
     @classmethod
     async def open(
@@ -45,7 +51,7 @@ class History:
         """
         clock = store.dataset.deletion_clock
         read_latest_s = clock.read_latest_s if definition.time_index is None else None
-        file = HistoryFile(directory / f"{definition.name}{FILE_SUFFIX}", read_latest_s)
+        file = HistoryFile(locate_history_file(directory, definition.name), read_latest_s)
         tracker = PointTracker(definition)
         try:
             await CatchUp(definition, file, tracker, store, source).run()
@@ -76,6 +82,9 @@ class History:
         }
 
     def close(self) -> None:
-        """Commit the waiting points, and close the file."""
+        """Commit the waiting points, and close the file, unless that has been done."""
+        if self.is_closed:
+            return
+        self.is_closed = True
         self.writer.close()
         self.file.close()

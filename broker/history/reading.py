@@ -12,7 +12,7 @@ from typing import NamedTuple, TypeAlias
 
 from pyoxigraph import BlankNode, Literal, NamedNode
 
-from triplewire.broker.errors import DeadlineExceeded, Gone, RequestTooLarge, StoreError
+from triplewire.broker.errors import DeadlineExceeded, Gone, Overloaded, RequestTooLarge, StoreError
 from triplewire.broker.namespaces import XSD
 from triplewire.broker.runtime.sqlite import translate_sqlite_errors
 
@@ -114,6 +114,7 @@ def open_snapshot(history: History, deadline: ReadDeadline) -> Iterator[HistoryS
 
     Raises:
         DeadlineExceeded: The block takes too long.
+        Overloaded: A reload has closed the history.
         StoreError: The file cannot be read.
     """
     is_complete = history.writer.flush(deadline.remaining_s)
@@ -124,7 +125,10 @@ def open_snapshot(history: History, deadline: ReadDeadline) -> Iterator[HistoryS
     ):
         connection.set_progress_handler(lambda: deadline.remaining_s < 0, _STEPS_PER_DEADLINE_CHECK)
         try:
-            yield HistorySnapshot(history, connection, deadline.check, is_complete=is_complete)
+            snapshot = HistorySnapshot(history, connection, deadline.check, is_complete=is_complete)
+            if history.is_closed:  # the file may already have points from graphs that the client may not read
+                raise Overloaded(f"the settings of the history {history.definition.name} are being changed")
+            yield snapshot
         except sqlite3.OperationalError:
             deadline.check()
             raise

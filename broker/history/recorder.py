@@ -3,27 +3,29 @@
 from __future__ import annotations
 
 import contextlib
+import sys
 import threading
 import time
 from collections import deque
-from collections.abc import Callable
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeAlias
 
-from triplewire.broker.config import Config
+from triplewire.broker.config import StoreConfig
 from triplewire.broker.journal.lock import DirectoryLock
-from triplewire.broker.model import JournalReplayRequest, QuadDelta, Query
+from triplewire.broker.model import JournalReplayRequest, QuadDelta
 from triplewire.broker.runtime.file_guard import guard_file
 from triplewire.broker.runtime.files import fsync_folder
 from triplewire.broker.store.embedded import EmbeddedStore
-from triplewire.spu.analysis.analysis import QueryAnalysis
 
-from .catch_up import RecordSource
+from .catch_up import RecordSource, check_key_columns, check_query
 from .definition import HistoryDefinition
-from .history import History
+from .file import HistoryFile
+from .history import History, locate_history_file
 from .points import Change, Period, Position
 from .schema import HISTORY_FOLDER
 from .views import PresentView
+
+_Changes: TypeAlias = dict[History, Change | None]
 
 _HEALTH_TOTALS = ("recorded", "waiting", "skipped", "deleted", "failures", "size")
 
@@ -31,64 +33,102 @@ _HEALTH_TOTALS = ("recorded", "waiting", "skipped", "deleted", "failures", "size
 class HistoryRecorder:
     """The dataset's `RecordListener`, which gives each history the change of each committed record.
 
-    Attributes:
-        histories: The histories by name, once they are open.
+    Histories can be opened and closed while the broker runs. The dataset must not change during those calls, and on
+    Kafka all its records must be committed. Without any history, the recorder is detached from the dataset.
 
-    Raises:
-        InvalidSetting: The settings of a history are invalid.
+    Attributes:
+        histories: The open histories by name. The dictionary is replaced and never changed, so any thread may read it.
     """
 
-    def __init__(self, config: Config, store: EmbeddedStore, analyze_query: Callable[[Query], QueryAnalysis]) -> None:
+    def __init__(self, config: StoreConfig, store: EmbeddedStore) -> None:
         self.histories: dict[str, History] = {}
-        self._definitions = [
-            HistoryDefinition(name, config, analyze_query)
-            for name, settings in config.history.items()
-            if settings.is_enabled
-        ]
-        self._directory = Path(config.store.history_directory or Path(config.store.data, HISTORY_FOLDER))
+        self._directory = Path(config.history_directory or Path(config.data, HISTORY_FOLDER))
         self._store = store
         self._view = PresentView(store)
-        self._resources = contextlib.ExitStack()
+        self._directory_lock: DirectoryLock | None = None
         # On Kafka, this broker's own records wait here for their commit. The event loop and the core share the lock.
         self._commit_lock = threading.Lock()
-        self._uncommitted_records: deque[tuple[Position, list[Change | None]]] = deque()
+        self._uncommitted_records: deque[tuple[Position, _Changes]] = deque()
         self._committed_sequence = 0
 
-    async def open(self, source: RecordSource | None) -> None:
-        """Bring all files up to the dataset, and start recording. Without `source`, read the broker's own journal.
+    def has_file(self, name: str) -> bool:
+        """Return whether a history has been recorded under this name, now or earlier."""
+        return locate_history_file(self._directory, name).exists()
 
-        Call `close` afterwards, also after an error.
+    def check_definition(self, definition: HistoryDefinition) -> None:
+        """Raise as `open_history` would for a query or an existing file that cannot be used, but change nothing."""
+        check_query(definition, self._store)
+        if (history := self.histories.get(definition.name)) is not None:
+            check_key_columns(definition, history.file)
+        elif self.has_file(definition.name):
+            with contextlib.closing(HistoryFile(locate_history_file(self._directory, definition.name))) as file:
+                check_key_columns(definition, file)
+
+    async def open_history(self, definition: HistoryDefinition, source: RecordSource | None) -> None:
+        """Bring a history's file up to the dataset, and record into it, in place of an open history of the same name.
+
+        Without `source`, read the broker's own journal. After an error, no history of that name is open.
 
         Raises:
-            InvalidSetting, StoreError: A file does not fit the settings, or cannot be used.
+            InvalidSetting, StoreError: The file does not fit the settings, or cannot be used.
         """
         dataset = self._store.dataset
         if dataset.persistent_storage is not None:
             source = RecordSource.from_own_journal(dataset.persistent_storage.journal)
-            dataset.persistent_storage.journal.get_first_needed_sequence = self._find_first_needed_sequence
         assert source is not None
-        lock = DirectoryLock(self._directory)
-        self._resources.callback(lock.release)
-        guard_file(lock)
-        fsync_folder(self._directory.parent)
-        for definition in self._definitions:
+        try:
+            self._attach()
+            # The earlier history stays listed meanwhile, so that the journal keeps its records.
+            if (earlier := self.histories.get(definition.name)) is not None:
+                earlier.close()
             history = await History.open(definition, self._directory, self._store, source)
-            self._resources.callback(history.close)
-            self.histories[definition.name] = history
+        except BaseException:
+            self.close_history(definition.name)
+            raise
+        self.histories = {**self.histories, definition.name: history}
+
+    def close_history(self, name: str) -> None:
+        """Commit the waiting points of a history, if it is open, and close its file. The file stays."""
+        try:
+            if (history := self.histories.get(name)) is not None:
+                history.close()
+        finally:
+            self.histories = {other: history for other, history in self.histories.items() if other != name}
+            if not self.histories:
+                self._detach()
+
+    def close(self) -> None:
+        """Commit the waiting points, and close all files."""
+        self._store.dataset.record_listener = None
+        with contextlib.ExitStack() as stack:
+            for name in self.histories:
+                stack.callback(self.close_history, name)
+
+    def _attach(self) -> None:
+        if self._directory_lock is not None:
+            return
+        self._directory_lock = DirectoryLock(self._directory)
+        guard_file(self._directory_lock)
+        fsync_folder(self._directory.parent)
+        dataset = self._store.dataset
         self._committed_sequence = dataset.last_sequence_number
+        if dataset.persistent_storage is not None:
+            dataset.persistent_storage.journal.get_first_needed_sequence = self._find_first_needed_sequence
         if dataset.shared_journal_queue is not None:
             dataset.shared_journal_queue.on_commit = self._release_committed_records
         dataset.record_listener = self
 
-    def close(self) -> None:
-        """Commit the waiting points, and close the files."""
+    def _detach(self) -> None:
         self._store.dataset.record_listener = None
-        self._resources.close()
+        if self._directory_lock is not None:
+            self._directory_lock.release()
+            self._directory_lock = None
 
     def _find_first_needed_sequence(self) -> int:
-        """Return the oldest record that the next start would read."""
+        """Return the oldest record that the next start would read, or that a history which is being opened may."""
         positions = [history.file.position for history in self.histories.values()]
-        return min((position.sequence for position in positions if position is not None), default=0)
+        sequences = [position.sequence for position in positions if position is not None]
+        return min(sequences, default=sys.maxsize if self._directory_lock is None else 0)
 
     # --- on the core thread -------------------------------------------------------------------------------------
 
@@ -122,17 +162,18 @@ class HistoryRecorder:
         if request.allows_sequence_gap:
             if is_unchanged:
                 return
-            for index, history in enumerate(self.histories.values()):
-                change = changes[index] = changes[index] or Change(time_ms)
+            for history in changes:
+                change = changes[history] = changes[history] or Change(time_ms)
                 last_ms = history.writer.position.time_ms
                 change.missing_period = Period.between_records(min(last_ms, time_ms), time_ms)
         self._add_changes(Position(request.sequence_number, request.time_ms), changes)
 
-    def _compute_changes(self, delta: QuadDelta, time_ms: int) -> list[Change | None]:
-        return [history.tracker.compute_change(delta, self._view, time_ms) for history in self.histories.values()]
+    def _compute_changes(self, delta: QuadDelta, time_ms: int) -> _Changes:
+        histories = self.histories.values()
+        return {history: history.tracker.compute_change(delta, self._view, time_ms) for history in histories}
 
-    def _add_changes(self, position: Position, changes: list[Change | None]) -> None:
-        for history, change in zip(self.histories.values(), changes, strict=True):
+    def _add_changes(self, position: Position, changes: _Changes) -> None:
+        for history, change in changes.items():
             history.writer.add(change, position)
 
     # --- on the event loop --------------------------------------------------------------------------------------
@@ -144,14 +185,14 @@ class HistoryRecorder:
                 self._add_changes(*self._uncommitted_records.popleft())
 
     def health(self) -> dict[str, Any]:
-        """Return the `history` section of the health report."""
+        """Return the `history` section of the health report, if there are histories."""
         states = {name: history.health() for name, history in self.histories.items()}
         totals = {name: sum(state[name] for state in states.values()) for name in _HEALTH_TOTALS}
-        return {"history": {**totals, "of": states}}
+        return {"history": {**totals, "of": states}} if states else {}
 
     def health_problems(self) -> dict[str, str]:
         """Return the names and errors of the failing histories, as one component. An empty text is no problem."""
-        states = self.health()["history"]["of"]
+        states = {name: history.health() for name, history in self.histories.items()}
         return {
             "history": "; ".join(f"{name}: {state['trouble']}" for name, state in states.items() if state["trouble"])
         }

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from triplewire.broker.config import Config
 from triplewire.broker.history.catch_up import RecordSource
+from triplewire.broker.history.definition import HistoryDefinition
 from triplewire.broker.history.recorder import HistoryRecorder
 from triplewire.broker.model import Query
 from triplewire.broker.store.embedded import EmbeddedStore
@@ -23,8 +24,13 @@ class BrokerHistories:
     """The recorder and the gate of a broker's histories. Raises `InvalidSetting` if one of them is invalid."""
 
     def __init__(self, config: Config, store: EmbeddedStore, analyze_query: Callable[[Query], QueryAnalysis]) -> None:
-        self.recorder = HistoryRecorder(config, store, analyze_query)
-        self.gate = HistoryGate(self.recorder.histories, config.scheduler, config.limits)
+        self._definitions = [
+            HistoryDefinition(name, config, analyze_query)
+            for name, settings in config.history.items()
+            if settings.is_enabled
+        ]
+        self.recorder = HistoryRecorder(config.store, store)
+        self.gate = HistoryGate(lambda: self.recorder.histories, config.scheduler, config.limits)
 
     @contextlib.asynccontextmanager
     async def record(self, follower: Follower | KafkaReplica | None) -> AsyncIterator[None]:
@@ -38,5 +44,6 @@ class BrokerHistories:
             last_record_time_ms = follower.replication_state.last_applied_record_time_ms
             source = RecordSource(follower.read_past_records, last_record_time_ms, is_shared=True)
         with contextlib.closing(self.recorder), contextlib.closing(self.gate):
-            await self.recorder.open(source)
+            for definition in self._definitions:
+                await self.recorder.open_history(definition, source)
             yield

@@ -38,8 +38,10 @@ _NO_STORE_HEADER = ("Cache-Control", "no-store")
 class HistoryGate:
     """The HTTP handler of /history and the paths below it. It reads on threads of its own, so call `close`."""
 
-    def __init__(self, histories: Mapping[str, History], scheduler: SchedulerConfig, limits: LimitsConfig) -> None:
-        self._histories = histories
+    def __init__(
+        self, get_histories: Callable[[], Mapping[str, History]], scheduler: SchedulerConfig, limits: LimitsConfig
+    ) -> None:
+        self._get_histories = get_histories
         self._timeout_s = limits.query_s
         self._threads = ThreadPoolExecutor(scheduler.readers, "history-reader")
         self._max_pending_reads = scheduler.readers + scheduler.reader_queue_size
@@ -52,7 +54,7 @@ class HistoryGate:
             BrokerError: The request is invalid or exceeds a limit, or the file cannot be read.
         """
         rights = request.client_access.rights
-        histories = {name: history for name, history in self._histories.items() if history.is_readable_with(rights)}
+        histories = {name: each for name, each in self._get_histories().items() if each.is_readable_with(rights)}
         name = read_history_name(request, histories)
         parameters = request.url_parameters()
         if name is None:
