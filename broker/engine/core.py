@@ -67,7 +67,7 @@ from triplewire.broker.telemetry.tracing import SpanAttribute, Trace
 from triplewire.spu.instances import QueryTemplateInstance
 from triplewire.spu.mistakes import report_mistake
 from triplewire.spu.query_clock import QueryClock
-from triplewire.spu.units.unit import StateUnavailable
+from triplewire.spu.units.unit import EvaluationStrategy, StateUnavailable
 
 from .background import BackgroundQueryCoordinator
 from .inline import InlineUpdatePolicy
@@ -305,7 +305,8 @@ class Core:
 
     def _notify_after_write(self, group: QueryGroup, delta: QuadDelta | None) -> _AddressedMessages:
         """Return the notifications that a write causes for the subscriptions that share one query evaluation."""
-        self._subscriptions.write_budget.start_turn()
+        if group.spu.evaluation_strategy is EvaluationStrategy.FULL:  # the dataflow starts a turn for each rule
+            self._subscriptions.write_budget.start_turn()
         if group.query_clock is not None:
             group.query_clock.advance_unless_deadline_passed(self._request_time_ns)
         messages, errors = self._notify_query_group(group, partial(group.after_write, delta, self._store))

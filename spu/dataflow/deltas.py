@@ -87,7 +87,7 @@ class _TermSum:
     def compute(self, run: Run) -> RowChanges:
         """Run the terms whose tables have changed, and return the sum of their rows."""
         out: RowChanges = {}
-        for term in self.find_changed_terms(run):
+        for term in self._terms_by_changed_keys.get(run.changed_keys) or self.find_changed_terms(run):
             rows = term.read_start(run)
             if not rows:
                 continue

@@ -29,10 +29,11 @@ def compute_changes_separately(
 ) -> Iterator[tuple[ParameterRow, RowChanges | BrokerError]]:
     """Yield each instance that the changes can affect, with the change of the rule's rows or with its error."""
     budget = run.budget
-    budget.restart(*allowance)
+    max_steps, extra_s = allowance
+    budget.restart(max_steps, extra_s)
     common_parts, own_parts = rule.split_changes(run)
     pending = [instance for instance in instances if common_parts or instance in own_parts]
-    budget.restart(2 * allowance.steps, allowance.extra_s + _EXTRA_S_PER_INSTANCE * len(pending))
+    budget.restart(2 * max_steps, extra_s + _EXTRA_S_PER_INSTANCE * len(pending))
     steps: float = STEPS_PER_CHECK  # so the first round does not depend on the clock
     while pending:
         unfinished = []

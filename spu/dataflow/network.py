@@ -59,7 +59,7 @@ class DataflowLimits:
     def grant_allowance(self, changed_quad_count: int, instance_count: int) -> Allowance:
         """Return what one rule may take for a write of this size."""
         steps = self.base_steps + _STEPS_PER_CHANGED_QUAD * changed_quad_count + _STEPS_PER_INSTANCE * instance_count
-        return Allowance(steps, _EXTRA_S_PER_CHANGED_QUAD * changed_quad_count)
+        return steps, _EXTRA_S_PER_CHANGED_QUAD * changed_quad_count
 
 
 class Network:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Collection, Hashable
 from dataclasses import dataclass
-from typing import Any, NamedTuple, Protocol, TypeAlias, TypeVar
+from typing import Any, Protocol, TypeAlias, TypeVar
 
 from triplewire.broker.errors import CannotRunOnCore
 from triplewire.broker.model import DatasetView, Row, Term
@@ -17,6 +17,9 @@ OLD, NEW = 0, 1
 # Rows with the change of their number of copies. A row can also hold a `ParameterRow`.
 WeightedRows: TypeAlias = Collection[tuple[tuple[Any, ...], int]]
 
+# The steps that one rule may take for a write, and the seconds that it gets for the size of that write.
+Allowance: TypeAlias = tuple[float, float]
+
 STEPS_PER_CHECK = 128  # between two readings of the clock; a step takes 0.2 to 10 microseconds
 
 _T = TypeVar("_T")
@@ -24,13 +27,6 @@ _T = TypeVar("_T")
 
 class TooManySteps(CannotRunOnCore):
     """A rule has used up its steps."""
-
-
-class Allowance(NamedTuple):
-    """The steps that one rule may take for a write, and the time that it gets for the size of that write."""
-
-    steps: float
-    extra_s: float
 
 
 class Budget:
@@ -56,7 +52,10 @@ class Budget:
 
     def restart(self, steps: float, extra_s: float = 0.0) -> None:
         """Allow `steps` from now on, and start a turn of the write's budget of time."""
-        self._set_limit(self._countdown_end - self._countdown + steps)
+        step_count = self._countdown_end - self._countdown  # this repeats `_set_limit`, because it is on the hot path
+        self._limit = step_count + steps
+        self._countdown = countdown = min(steps, STEPS_PER_CHECK)
+        self._countdown_end = step_count + countdown
         self.write_budget.start_turn(extra_s)
 
     def spend(self, steps: int = 1) -> None:

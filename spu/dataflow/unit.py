@@ -303,8 +303,8 @@ class DataflowSpu(Spu):
         assert delta is not None, "the dataflow is only used with a store that reports exact deltas"
         for missed in self._missed_writes.values():
             missed.add(self._select_relevant(delta.inserted), self._select_relevant(delta.deleted))
-        run = Run.start(dataset, self._network.budget)
-        run.changed_keys = self._network.changed_tables
+        network, now_ns = self._network, dataset.now_ns
+        run = Run(dataset, network.budget, (now_ns, now_ns), {}, {}, {}, network.changed_tables)
         quad_count = len(delta.inserted) + len(delta.deleted)
         if quad_count > _MAX_UNCOUNTED_QUADS and not any(isinstance(source, PathSource) for source in self._tables):
             quad_count = sum(len(table.read_changes()) for table in self._tables.values())

@@ -25,7 +25,6 @@ from triplewire.broker.model import (
 from triplewire.broker.server.app import open_store
 from triplewire.broker.store.rows import evaluate_with_variable_values
 from triplewire.spu.analysis.analysis import analyze_query
-from triplewire.spu.dataflow.run import Allowance
 from triplewire.spu.units.naive import NaiveSpu
 
 from .stores import embedded
@@ -76,7 +75,7 @@ class _ErraticLimits:
         return rng.choice(small_values) if rng.random() < self._core.timeout_probability else 10**6
 
     def grant_allowance(self, *_):
-        return Allowance(self._choose([1, 10, 110, 200]) if self._core.steps is None else self._core.steps, 0.0)
+        return self._choose([1, 10, 110, 200]) if self._core.steps is None else self._core.steps, 0.0
 
     @property
     def state_rows_per_query(self):
