@@ -13,7 +13,7 @@ All of this happens only during a *term*, while the broker is the writer.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Container, Iterable, Mapping
 from dataclasses import replace
 from functools import partial
 from typing import Any
@@ -45,6 +45,7 @@ from .loops import NO_CHAIN, TriggerChain
 from .retention import RetentionPolicy
 from .retry import RetrySchedule, find_earliest, is_due
 from .runner import TriggerRunner
+from .trigger_update import TriggerUpdate
 
 _DERIVING_COMPONENTS = {DerivedKind.INFERRED: "inference", DerivedKind.REPORT: "validation"}
 _TRIGGER_TOTALS = ("runs", "solutions", "waiting", "remaining", "failures", "stopped")
@@ -66,14 +67,10 @@ class Automation:
         self._core = core
         self._store = store
         self._runner = TriggerRunner(core, store, config, self._record_trigger_write)
-        prologue = Prologue.get_cached(config.sparql.base_iri, config.sparql.prefixes)
-        self._policies = [
-            RetentionPolicy(name, policy, prologue, store)
-            for name, policy in config.retention.items()
-            if policy.is_enabled
-        ]
-        for policy in self._policies:
-            core.add_write_check(AppendGuard(policy).check_write)
+        self._policies: list[RetentionPolicy] = []
+        self._guards: dict[RetentionPolicy, AppendGuard] = {}
+        self._replace_policies(config, ())
+        core.add_write_check(self._check_write)
         # By policy, the runs that have written expired times which it has yet to delete.
         self._chains_of_expired_times: dict[str, TriggerChain] = {}
         # The derived graphs that come from another writer, which may have had other settings. None: not listed yet.
@@ -136,6 +133,10 @@ class Automation:
             result = replace(result, notification_count=len(messages))
         return CoreRequestOutcome(result, messages, self._runner.take_follow_up())
 
+    def _check_write(self, delta: QuadDelta, request: Update | GraphStoreWrite) -> None:
+        for guard in self._guards.values():
+            guard.check_write(delta, request)
+
     def _make_own_updates(self, request: CoreRequest) -> None:
         if isinstance(request, ClockTick):
             self._do_scheduled_work()
@@ -145,6 +146,65 @@ class Automation:
                 while policy.is_outpaced:
                     self._expire_batch(policy)
             self._runner.run_triggers(includes_backlog=False)
+
+    # --- changes of the settings, on the core thread ------------------------------------------------------------
+
+    def reconfigure(
+        self,
+        config: Config,
+        trigger_updates: Mapping[str, TriggerUpdate],
+        unchanged_sections: Container[str],
+        outcome: CoreRequestOutcome,
+    ) -> CoreRequestOutcome:
+        """Continue with other triggers and policies, and start the new ones before the next request.
+
+        Args:
+            config: The new settings.
+            trigger_updates: The update of each enabled trigger in those settings.
+            unchanged_sections: The sections that continue undisturbed, such as `triggers.alarm`.
+            outcome: The outcome of the write that has adapted the derived graphs to the same settings.
+
+        Returns:
+            That outcome, without the triggers' messages, and followed by the notifications of their updates.
+        """
+        messages = self._runner.receive_request_outcome(outcome)
+        kept_triggers = {name for name in trigger_updates if f"triggers.{name}" in unchanged_sections}
+        self._runner.replace_triggers(trigger_updates, config.triggers, kept_triggers)
+        self._replace_policies(config, unchanged_sections)
+        self._chains_of_expired_times = {
+            name: chain
+            for name, chain in self._chains_of_expired_times.items()
+            if f"retention.{name}" in unchanged_sections
+        }
+        if self._stale_kinds:  # the new settings may have other kinds, and may correct the failure
+            self.mark_derived_graphs_stale()
+        if self._term is not self._announced_term:
+            self._switch_term()
+        if self._term is not None:
+            self._make_own_updates(ClockTick())
+        self._schedule_next_work()
+        return CoreRequestOutcome(outcome.update_result, messages, self._runner.take_follow_up())
+
+    def mark_derived_graphs_stale(self) -> None:
+        """Recompute the derived graphs as soon as this broker is the writer."""
+        self._stale_kinds = None
+        self._recompute_retry.reset()
+
+    def _replace_policies(self, config: Config, unchanged_sections: Container[str]) -> None:
+        guards = {}
+        for policy, guard in self._guards.items():
+            if f"retention.{policy.name}" in unchanged_sections:
+                guards[policy] = guard
+            else:
+                policy.detach()
+        policies = {policy.name: policy for policy in guards}
+        prologue = Prologue.get_cached(config.sparql.base_iri, config.sparql.prefixes)
+        for name, section in config.retention.items():
+            if section.is_enabled and name not in policies:
+                policy = policies[name] = RetentionPolicy(name, section, prologue, self._store)
+                guards[policy] = AppendGuard(policy)
+        self._guards = guards
+        self._policies = [policies[name] for name in config.retention if name in policies]
 
     # --- scheduled work -----------------------------------------------------------------------------------------
 

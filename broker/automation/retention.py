@@ -97,6 +97,11 @@ class RetentionPolicy:
         self._window.reset()
         self._lagging_since_ns = None
 
+    def detach(self) -> None:
+        """End the scan, and stop following the dataset, because the policy is no longer in force."""
+        self.reset()
+        self._store.dataset.remove_change_listener(self._record_write)
+
     def advance_scan(self, now_ns: int) -> None:
         """Start a scan for the times that expire soon if one is due, and take the result of one that has ended."""
         self._window.advance(now_ns)

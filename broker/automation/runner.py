@@ -14,12 +14,12 @@ through a time that is due at once, and through the deletion of a time that had 
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Container, Mapping
 from functools import partial
 from itertools import count
 from typing import TypeAlias
 
-from triplewire.broker.config import Config
+from triplewire.broker.config import Config, TriggerConfig
 from triplewire.broker.engine.core import Core
 from triplewire.broker.engine.core_thread import call_core_catching_errors
 from triplewire.broker.errors import BrokerError
@@ -43,7 +43,7 @@ from .batches import choose_batch
 from .loops import NO_CHAIN, TriggerChain
 from .retry import is_due
 from .trigger import Cause, Trigger
-from .trigger_update import load_trigger_update
+from .trigger_update import TriggerUpdate, load_trigger_update
 
 _AddressedMessages: TypeAlias = tuple[tuple[SubscriberId, CoreOutputMessage], ...]
 
@@ -112,8 +112,23 @@ class TriggerRunner:
     def reset(self) -> None:
         """End the triggers' subscriptions, and forget their solutions."""
         for trigger in self.triggers.values():
-            trigger.reset()
-            self._execute_own_request(trigger, SubscriberLeft(trigger.name))
+            self._unsubscribe(trigger)
+
+    def replace_triggers(
+        self, updates: Mapping[str, TriggerUpdate], configs: Mapping[str, TriggerConfig], kept_names: Container[str]
+    ) -> None:
+        """Continue with the triggers in `updates`. Those in `kept_names` keep their subscriptions and solutions."""
+        for trigger in self.triggers.values():
+            if trigger.name not in kept_names:
+                self._unsubscribe(trigger)
+        self.triggers = {  # a new dictionary, because the event loop reads it
+            name: self.triggers[name] if name in kept_names else Trigger(name, update, configs[name].max_depth)
+            for name, update in updates.items()
+        }
+
+    def _unsubscribe(self, trigger: Trigger) -> None:
+        trigger.reset()
+        self._execute_own_request(trigger, SubscriberLeft(trigger.name))
 
     def retry_due_work(self, now_ns: int) -> None:
         """Make the solutions pending whose retry is due, and start the subscriptions that are missing."""

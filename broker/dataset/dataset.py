@@ -164,6 +164,10 @@ class Dataset:
         if on_store_replaced is not None:
             self._store_holder.store_replaced_callbacks.append(on_store_replaced)
 
+    def remove_change_listener(self, on_write: Callable[[QuadDelta], None]) -> None:
+        """Stop calling a function from `add_change_listener`. Call this on the core thread, between writes."""
+        self._write_listeners.remove(on_write)
+
     def ensure_writable(self) -> None:
         """Raise unless the dataset accepts writes, after trying to reopen an on-disk store that has failed.
 

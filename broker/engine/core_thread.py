@@ -59,16 +59,25 @@ log = logging.getLogger("triplewire.broker.scheduler")
 
 _ResultT = TypeVar("_ResultT")
 
+_THREAD_EXIT_TIMEOUT_S = 1.0
+
+
+@dataclass(frozen=True, slots=True)
+class CoreCall:
+    """A function that the core thread runs between two requests. Its outcome is delivered like that of a request."""
+
+    run: Callable[[], CoreRequestOutcome]
+
+
 # The broker makes these requests itself, and its state would be inconsistent if one were dropped.
 _REQUESTS_WITHOUT_TIMEOUT = (SubscriberLeft, JournalReplayRequest, OffloadedTaskDone, ClockTick)
-_THREAD_EXIT_TIMEOUT_S = 1.0
 
 
 @dataclass(slots=True)
 class CoreJob:
     """A request for the core, with the future through which its sender receives the result."""
 
-    request: CoreRequest
+    request: CoreRequest | CoreCall
     result_future: asyncio.Future[UpdateResult | None]
     enqueued_at: float
     trace: Trace | None = None
@@ -81,6 +90,7 @@ class CoreThread:
     """The thread that executes writes and subscribe requests in order, and an optional one that syncs to disk.
 
     Attributes:
+        executor: The core, or what wraps it. Only a `CoreCall` may replace it.
         finished_jobs: The jobs that are ready for delivery, each with its outcome or error, in the core's order.
     """
 
@@ -88,7 +98,7 @@ class CoreThread:
         self, core: RequestExecutor, store: Store, config: SchedulerConfig, on_finished: Callable[[], None]
     ) -> None:
         """Start the threads. `on_finished` is called on the event loop, and must empty `finished_jobs`."""
-        self._core = core
+        self.executor = core
         self._store = store
         self._config = config
         self._on_finished = on_finished
@@ -163,12 +173,14 @@ class CoreThread:
 
     def _execute_job_request(self, job: CoreJob, waited_s: float) -> CoreRequestOutcome | BrokerError:
         """Pass a job's request to the core, unless it has timed out in the queue."""
+        if isinstance(job.request, CoreCall):
+            return call_core_catching_errors("a call on the core thread", job.request.run)
         if job.trace is not None:
             job.trace.end_span("wait")
         timeout_s = self._config.timeout_s
         if waited_s > timeout_s and not isinstance(job.request, _REQUESTS_WITHOUT_TIMEOUT):
             return DeadlineExceeded(f"the request waited more than {timeout_s} s (scheduler.timeout_s)")
-        execute = self._core.execute_request
+        execute = self.executor.execute_request
         if job.trace is not None:
             execute = partial(execute, trace=job.trace)
         return call_core_catching_errors(f"{type(job.request).__name__} request", partial(execute, job.request))
@@ -202,7 +214,7 @@ class CoreThread:
             # The refusal may rest on data that is out of date, so the next writer decides.
             outcome = NotTheJournalWriter("this broker is no longer the writer; nothing has changed")
         self._jobs_awaiting_rollback.append((job, outcome))
-        if ends_rollback(job.request):
+        if not isinstance(job.request, CoreCall) and ends_rollback(job.request):
             self._finish_jobs_after_rollback()
 
     def _finish_jobs_after_rollback(self) -> None:

@@ -23,6 +23,8 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
+from collections.abc import Callable
+from contextlib import AbstractContextManager
 from dataclasses import replace
 from functools import partial
 
@@ -31,6 +33,7 @@ from triplewire.broker.errors import ShuttingDown
 from triplewire.broker.model import (
     Bindings,
     CoreRequest,
+    CoreRequestOutcome,
     GraphStoreWrite,
     JournalReplayRequest,
     Query,
@@ -46,7 +49,7 @@ from triplewire.broker.store.protocol import Store
 from triplewire.broker.telemetry.tracing import CURRENT_TRACE
 
 from .core import RequestExecutor
-from .core_thread import call_core_catching_errors
+from .core_thread import CoreCall, call_core_catching_errors
 from .counters import SchedulerStatistics
 from .query_pool import QueryThreadPool
 from .result_stream import QueryResultStream
@@ -143,6 +146,25 @@ class Scheduler:
     def enqueue_replicated_delta(self, change: JournalReplayRequest) -> asyncio.Future[UpdateResult | None]:
         """Queue a change replicated from another broker, without a timeout. The caller limits how many are pending."""
         return self._write_queue.enqueue(change)
+
+    # --- changes of the settings --------------------------------------------------------------------------------
+
+    async def call_on_core(self, function: Callable[[], CoreRequestOutcome] = CoreRequestOutcome) -> None:
+        """Run a function on the core thread, and wait until its outcome and all earlier ones have been delivered.
+
+        Raises:
+            BrokerError: The function failed, its write could not be synced, or the broker is shutting down.
+        """
+        self._raise_if_closing()
+        await self._write_queue.enqueue(CoreCall(function))
+
+    def replace_executor(self, executor: RequestExecutor) -> None:
+        """Pass all further requests to another wrapper of the same core. Only `call_on_core`'s function may do this."""
+        self._core = self._write_queue.core_thread.executor = executor
+
+    def hold_writes(self, max_s: float) -> AbstractContextManager[None]:
+        """Return a context in which new writes wait, for at most `max_s`, while subscribe requests go ahead."""
+        return self._write_queue.hold_writes(max_s)
 
     # --- subscribers --------------------------------------------------------------------------------------------
 

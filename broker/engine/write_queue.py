@@ -19,7 +19,9 @@ The queue also feeds the core with its own jobs: an `OffloadedTaskDone` for each
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import time
+from collections.abc import Iterator
 from concurrent.futures import Future
 from dataclasses import replace
 from functools import partial
@@ -27,15 +29,19 @@ from functools import partial
 from triplewire.broker.config import SchedulerConfig
 from triplewire.broker.errors import BrokerError, ShuttingDown, TooManyRequests
 from triplewire.broker.model import (
+    ClockTick,
     CoreOutputMessage,
     CoreRequest,
     CoreRequestOutcome,
     FollowUp,
+    GraphStoreWrite,
+    JournalReplayRequest,
     OffloadedTaskDone,
     OffloadedWork,
     SubscribeRequest,
     SubscriberId,
     SubscriptionResumePoint,
+    Update,
     UpdateResult,
 )
 from triplewire.broker.runtime.threads import WorkerThreads
@@ -44,11 +50,13 @@ from triplewire.broker.telemetry import metrics
 from triplewire.broker.telemetry.tracing import CURRENT_TRACE
 
 from .core import RequestExecutor
-from .core_thread import CoreJob, CoreThread
+from .core_thread import CoreCall, CoreJob, CoreThread
 from .counters import SchedulerStatistics
 from .result_stream import call_on_loop
 from .send_queues import SendQueueRegistry
 from .tick_timer import ClockTickTimer
+
+_REQUESTS_THAT_MAY_WRITE = (Update, GraphStoreWrite, JournalReplayRequest, ClockTick)
 
 
 class WriteQueue:
@@ -75,12 +83,13 @@ class WriteQueue:
         self._loop = asyncio.get_running_loop()
         self.core_thread = CoreThread(core, store, config, self._deliver_finished_job_outcomes)
         self._clock_tick_timer = ClockTickTimer(
-            self._loop, lambda: core.next_clock_tick_at_ns, self.enqueue, core.clock
+            self._loop, lambda: self.core_thread.executor.next_clock_tick_at_ns, self.enqueue, core.clock
         )
         self._background_query_threads = WorkerThreads(config.evaluators, "evaluator")
         self._background_tasks: set[OffloadedWork] = set()
         self._jobs_awaiting_initial_results: dict[int, CoreJob] = {}  # by the id() of the request
         self._jobs_awaiting_remote_write: dict[object, CoreJob] = {}  # by the future of the remote write
+        self._held_jobs: list[tuple[CoreJob, bool]] | None = None  # each with whether it is a bulk job
         self.pending_job_count = 0
         self._last_progress_at = 0.0
         self.drained_event = asyncio.Event()
@@ -102,7 +111,7 @@ class WriteQueue:
             raise TooManyRequests(f"Too many pending requests: {pending_count} (scheduler.queue_size)")
 
     def enqueue(
-        self, request: CoreRequest, *, bulk: bool = False, resumes_from: SubscriberId | None = None
+        self, request: CoreRequest | CoreCall, *, bulk: bool = False, resumes_from: SubscriberId | None = None
     ) -> asyncio.Future[UpdateResult | None]:
         """Queue a request without checking the capacity, and return the future of its result.
 
@@ -126,7 +135,28 @@ class WriteQueue:
             self._last_progress_at = time.monotonic()
         self.pending_job_count += 1
         self.drained_event.clear()
-        self.core_thread.submit(job, bulk=bulk)
+        if self._held_jobs is not None and isinstance(job.request, _REQUESTS_THAT_MAY_WRITE):
+            self._held_jobs.append((job, bulk))
+        else:
+            self.core_thread.submit(job, bulk=bulk)
+
+    @contextlib.contextmanager
+    def hold_writes(self, max_s: float) -> Iterator[None]:
+        """Let new requests that may write wait until the block ends, or for `max_s`. Blocks must not overlap."""
+        assert self._held_jobs is None
+        self._held_jobs = []
+        timer = self._loop.call_later(max_s, self._release_held_jobs)
+        try:
+            yield
+        finally:
+            timer.cancel()
+            self._release_held_jobs()
+
+    def _release_held_jobs(self) -> None:
+        jobs = self._held_jobs or []
+        self._held_jobs = None
+        for job, bulk in jobs:
+            self.core_thread.submit(job, bulk=bulk)
 
     def _decrement_pending_jobs(self) -> None:
         self.pending_job_count -= 1
@@ -270,7 +300,7 @@ class WriteQueue:
 
         Subscribe requests that wait for a background evaluation do not count.
         """
-        return self.pending_job_count <= len(self._jobs_awaiting_initial_results)
+        return self.pending_job_count <= len(self._jobs_awaiting_initial_results) and self._held_jobs is None
 
     @property
     def is_half_full(self) -> bool:

@@ -98,8 +98,21 @@ class RuleReasoner:
         else:
             self._list_named_graphs()
             self._triple_count = self._count_inferred_triples() if stamp.triple_count is None else stamp.triple_count
+        self.write_stamp()
+
+    def write_stamp(self) -> None:
+        """Let the next start skip the recomputation, because the inferred triples now agree with the rules."""
         if self._stamp is not None and not self._graphs.generalized:
             self._stamp.write(self._triple_count)
+
+    def remove_stamp(self) -> None:
+        """Make the next start recompute, because other rules are about to write. Raise `StoreError` if that fails."""
+        if self._stamp is not None:
+            self._stamp.remove()
+
+    def detach(self) -> None:
+        """Stop following the dataset."""
+        self._dataset.remove_change_listener(self._record_write)
 
     def close(self) -> None:
         """Leave the number of inferred triples for the next start. No write may follow."""

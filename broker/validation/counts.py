@@ -42,6 +42,10 @@ class ResultCounts:
         """The number of results in all reports. Any thread may read it."""
         return sum(self.by_severity.copy().values())
 
+    def detach(self) -> None:
+        """Stop following the dataset."""
+        self._dataset.remove_change_listener(self._record_write)
+
     def recount(self) -> None:
         """Count the results in the store."""
         store = self._dataset.store

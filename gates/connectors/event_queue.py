@@ -68,12 +68,7 @@ class UndeliveredEventQueue(ConnectorStateFile):
             StoreError: If the file cannot be used, or another process has it open.
         """
         super().__init__(path, _SQLITE_SCHEMA, session)
-        self.config = config
-        self._required_query_variables = {
-            **(template_variables or {}),
-            **({config.key: "key"} if config.key else {}),
-        }
-        self._uses_templates = bool(config.body or config.body_removed or template_variables)
+        self.configure(config, template_variables)
         self._dead_letter_file_path = path.with_suffix(".set-aside.jsonl") if path is not None else None
         self._event_id_prefix = uuid.uuid4().hex[:12]
         with self._transaction("FULL"):
@@ -90,6 +85,15 @@ class UndeliveredEventQueue(ConnectorStateFile):
         self._last_event_sequence_number = int(sequence)  # of the newest event
         self.result_variables: tuple[str, ...] = tuple(json.loads(columns))
         self.event_count, self.queued_bytes = int(count), int(size)  # of the undelivered events
+
+    def configure(self, config: OutputConfig, template_variables: Mapping[str, str] | None) -> None:
+        """Apply the settings of an output to the events that are queued from now on."""
+        self.config = config
+        self._required_query_variables = {
+            **(template_variables or {}),
+            **({config.key: "key"} if config.key else {}),
+        }
+        self._uses_templates = bool(config.body or config.body_removed or template_variables)
 
     @property
     def is_full(self) -> bool:

@@ -95,6 +95,12 @@ class InputConnector:
             self._state_file, message_converter, update_executor, on_emptied=self._refusals.forget_outcomes
         )
 
+    def reconfigure(self, config: InputConfig, message_converter: MessageToUpdateConverter) -> None:
+        """Treat further messages by new settings. Those of the connection and the state file must be the same."""
+        self._config = config
+        self._message_converter = self.retrier.converter = message_converter
+        self._refusals.max_set_aside_bytes = config.set_aside_bytes
+
     def health(self) -> dict[str, Any]:
         """Return the connector's message counters, its backlog and its current problem, for `/health`."""
         source = self._message_source
@@ -182,7 +188,7 @@ class InputConnector:
                 self._statistics.taken += 1
                 self._refused_indexes.add(index)
             elif isinstance(conversion, Exception):
-                if await self._was_applied(key):  # with the settings from before a restart
+                if await self._was_applied(key):  # with the settings from before a restart or a reload
                     self._statistics.taken += 1
                 else:
                     refusals[index] = Refusal(message, describe_refusal(conversion), key.text)

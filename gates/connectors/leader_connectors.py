@@ -37,6 +37,12 @@ class LeaderConnectors:
         self._client: httpx.AsyncClient | None = None
         self._has_answer = False
 
+    def copy_for(self, config: Config) -> LeaderConnectors:
+        """Return an instance for new settings, which knows only what the leader has had of the unchanged connectors."""
+        copy = LeaderConnectors(config, self._auth)
+        copy.repeated = {name for name in self.repeated if copy._fingerprints.get(name) == self._fingerprints[name]}
+        return copy
+
     async def compare(self) -> None:
         """Ask the leader for its connectors, and update the attributes."""
         if self._client is None:

@@ -60,7 +60,7 @@ class OutputConnector(InternalSubscription):
         self.dead_letter_count = 0
         self._last_dead_letter_description = ""
         self._consecutive_rejection_count = 0  # of the oldest queued event
-        self._is_receiver_permanently_gone = False
+        self.is_receiver_permanently_gone = False
         self._delivery_error = ""
         self._undelivered_events, self._sink = queue_and_sink
         self._events_queued_signal = asyncio.Event()
@@ -69,6 +69,8 @@ class OutputConnector(InternalSubscription):
         self._backoff = Backoff()
         self._shared_event_count = 0  # of the oldest queued events, which a new writer would find
         self._share_again_at = 0.0
+        self._delivery_task: asyncio.Task[None] | None = None
+        self._is_delivery_stopped = self._keeps_queue = False
         self._queue_file_executor = ThreadPoolExecutor(1, f"output {name}")
 
     def health(self) -> dict[str, Any]:
@@ -86,12 +88,25 @@ class OutputConnector(InternalSubscription):
         """Run the subscription and the delivery loop until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(super().run())
-            tasks.create_task(self._run_delivery_loop())
+            self._delivery_task = tasks.create_task(self._run_delivery_loop())
+
+    async def stop_delivery(self) -> None:
+        """Send nothing more, after a short wait for the message in flight. Changes are still queued."""
+        self._is_delivery_stopped = True
+        if self._delivery_task is not None:
+            self._delivery_task.cancel()
+            await asyncio.wait({self._delivery_task})
+
+    def keep_queue(self) -> UndeliveredEventQueue:
+        """Return the queue, which `close` then leaves open for another output."""
+        self._keeps_queue = True
+        return self._undelivered_events
 
     async def close(self) -> None:
         """Close the sink and the queue file. Undelivered events are sent by the next run."""
         await self._sink.close()
-        await self._run_on_queue_file_thread(self._undelivered_events.close)
+        # In either case, this waits for the thread's earlier work.
+        await self._run_on_queue_file_thread(lambda: None if self._keeps_queue else self._undelivered_events.close())
         self._queue_file_executor.shutdown(wait=False)
 
     async def wait_for_room_for_results(self) -> None:
@@ -114,7 +129,7 @@ class OutputConnector(InternalSubscription):
             )
 
     async def _run_delivery_loop(self) -> None:
-        while not self._is_receiver_permanently_gone:
+        while not (self.is_receiver_permanently_gone or self._is_delivery_stopped):
             self._events_queued_signal.clear()
             wait_s = 0.0
             try:
@@ -125,8 +140,8 @@ class OutputConnector(InternalSubscription):
                     # A shutdown between sending and dropping the events would send them twice.
                     await finish_before_cancel(self._send_events(events), _SHUTDOWN_GRACE_S)
             except ReceiverPermanentlyGoneError as error:
-                self._record_delivery_failure(f"{error}; nothing more is sent until the broker restarts", 0.0)
-                self._is_receiver_permanently_gone = True
+                self._record_delivery_failure(f"{error}; nothing more is sent until the next reload or restart", 0.0)
+                self.is_receiver_permanently_gone = True
             except EventDeliveryError as error:
                 wait_s = self._record_delivery_failure(str(error), error.retry_after_s)
             except (StoreError, Overloaded) as error:

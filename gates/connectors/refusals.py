@@ -54,7 +54,7 @@ class RefusalMonitor:
         self.refused_count = 0
         self.last_refusal = ""
         self._input_name = input_name
-        self._max_set_aside_bytes = max_set_aside_bytes
+        self.max_set_aside_bytes = max_set_aside_bytes
         self._is_persistent = is_persistent
         self._recent_outcomes: deque[bool] = deque(maxlen=_RECENT_MESSAGE_COUNT)  # True for a refusal
         self._next_log_at = 0.0
@@ -95,11 +95,11 @@ class RefusalMonitor:
         facts = []
         if self.is_refusing_most:
             facts.append(f"most of the recent messages were refused, the last on {self.last_refusal}")
-        if not self._max_set_aside_bytes and not summary.message_count:
+        if not self.max_set_aside_bytes and not summary.message_count:
             return "".join(facts)
         if summary.dropped_count:
             facts.append(f"{summary.dropped_count} refused messages were lost because set_aside_bytes was reached")
-        elif summary.size_bytes > self._max_set_aside_bytes // 2:
+        elif summary.size_bytes > self.max_set_aside_bytes // 2:
             facts.append("refused messages fill more than half of set_aside_bytes")
         if not facts and not summary.has_urgent_messages:
             return ""

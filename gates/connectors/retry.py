@@ -55,7 +55,7 @@ class SetAsideRetrier:
     ) -> None:
         self._state_file = state_file
         self._messages = state_file.set_aside
-        self._converter = converter
+        self.converter = converter
         self._update_executor = update_executor
         self._on_emptied = on_emptied
         self._lock = asyncio.Lock()
@@ -108,7 +108,7 @@ class SetAsideRetrier:
 
     async def _retry_message(self, stored: SetAsideMessage, report: RetryReport) -> None:
         try:
-            conversion = await self._state_file.call(self._converter.convert, stored.message)
+            conversion = await self._state_file.call(self.converter.convert, stored.message)
         except Exception as error:  # noqa: BLE001 - one bad message must not affect the others
             await self._keep(stored, error, report)
             return

@@ -56,6 +56,19 @@ class InternalSubscription:
         self._query = query
         self._scheduler = scheduler
         self._limits = limits
+        self._send_queue: BoundedSendQueue | None = None  # of the current subscription
+        self._requested_event = asyncio.Event()
+        self._ended_event = asyncio.Event()
+
+    async def wait_until_requested(self) -> None:
+        """Wait until the first subscribe request is queued, so that the subscription sees every later write."""
+        await self._requested_event.wait()
+
+    async def finish_current_subscription(self) -> None:
+        """Handle the notifications that have arrived, and end the current subscription, if there is one."""
+        if self._send_queue is not None:
+            self._send_queue.finish()
+            await self._ended_event.wait()
 
     @property
     def is_stopped(self) -> bool:
@@ -90,6 +103,9 @@ class InternalSubscription:
     async def _subscribe_and_consume(self) -> None:
         send_queue = BoundedSendQueue(self._limits)
         subscriber = self._scheduler.add_subscriber(send_queue)
+        self._send_queue = send_queue
+        self._ended_event.clear()
+        self._requested_event.set()  # no other task runs before `submit` has queued the request
         try:
             await self._scheduler.submit(SubscribeRequest(self._query, subscriber))
             self.successful_subscribe_count += 1
@@ -97,6 +113,8 @@ class InternalSubscription:
             await send_queue.run_send_loop(self._handle_message_batch)
         finally:
             self._scheduler.remove_subscriber(subscriber)
+            self._send_queue = None
+            self._ended_event.set()
 
     async def _handle_message_batch(self, batch: MessageBatch) -> None:
         notifications = [(message, text) for message, text in batch if isinstance(message, Notification)]

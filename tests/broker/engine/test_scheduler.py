@@ -228,3 +228,21 @@ async def test_subscribers_beyond_the_socket_limit_are_refused_and_ids_are_never
         engine.scheduler.add_subscriber(Inbox())
     engine.scheduler.remove_subscriber(first)
     assert engine.scheduler.add_subscriber(Inbox()) not in {first, second}
+
+
+async def test_held_writes_follow_later_subscribes_and_calls_in_their_own_order(running):
+    engine = running()
+    with engine.scheduler.hold_writes(60):
+        writes = [asyncio.create_task(engine.scheduler.submit(insert(number))) for number in range(3)]
+        await let_tasks_start()
+        send_queue, _ = await engine.subscribed()
+        await engine.scheduler.call_on_core()
+        assert not any(write.done() for write in writes)
+    await asyncio.gather(*writes)
+    assert [values(message.delta.added) for message in send_queue.messages] == [[], [0], [1], [2]]
+
+
+async def test_hold_of_writes_ends_after_its_time(running):
+    engine = running()
+    with engine.scheduler.hold_writes(0.01):
+        assert await engine.scheduler.submit(insert(1)) == UpdateResult()
