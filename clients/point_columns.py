@@ -9,6 +9,7 @@ the distinct cells are parsed.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
@@ -110,7 +111,8 @@ def _to_number(term: Term) -> float | None:
 def _to_text_unless_double(term: Term) -> str | None:
     """Return the text of a value that is not a number, or of which a double may not hold all digits."""
     text = _to_text(term)
-    if _to_number(term) is None:
+    number = _to_number(term)
+    if number is None or math.isnan(number):  # pandas cannot tell NaN from a removed value
         return text
     is_long = len(text.replace(".", "").strip("+-0")) > _MAX_EXACT_DOUBLE_DIGITS
     return text if is_long and not isinstance(to_python_value(term), float) else None

@@ -7,9 +7,10 @@ import json
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from datetime import date, datetime, timedelta, tzinfo
+from datetime import date, datetime, timedelta, timezone, tzinfo
 from typing import Any, NamedTuple, TypeAlias, TypedDict
 from urllib.parse import urljoin
+from zoneinfo import ZoneInfo
 
 from pyoxigraph import Literal, NamedNode, Triple
 
@@ -185,8 +186,16 @@ def _format_time_options(options: Mapping[str, object]) -> Iterator[tuple[str, s
     for option, parameter in _PARAMETER_BY_OPTION.items():
         if (value := convert_rdflib_or_numpy_value(options.get(option))) is not None:
             yield parameter, value if isinstance(value, str) else to_lexical_form(value, None)[0]
-    if (timezone := options.get("timezone")) is not None:
-        yield "timezone", str(timezone)
+    if (zone := options.get("timezone")) is not None:
+        yield "timezone", _format_zone(zone)
+
+
+def _format_zone(zone: object) -> str:
+    """Write a zone as its offset if that never changes, because such a zone can have any name or none."""
+    offset = zone.utcoffset(None) if isinstance(zone, tzinfo) and not isinstance(zone, ZoneInfo) else None
+    if offset is None:
+        return str(zone)
+    return str(timezone(offset)).removeprefix("UTC") or "UTC"
 
 
 def _format_keys(selection: object) -> Iterator[tuple[str, str]]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Sequence
-from datetime import UTC, tzinfo
+from datetime import UTC, timedelta, timezone, tzinfo
 from itertools import product
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
@@ -25,6 +25,9 @@ _FORMATS_BY_NAME = {format_.oxigraph_format.name.rpartition(" ")[2].lower(): for
 _TERM_PATTERN = re.compile(r'<[^<>\s]*>|_:[\w.-]+|"(?>[^"\\]|\\.)*+"(?:@[\w-]+|\^\^<[^<>\s]*>)?')
 _WEEKS_PATTERN = re.compile(r"P([0-9]+)W")
 _PAGE_PATTERN = re.compile(r"([0-9]{1,18})\.([0-9]{1,10})\.(-?[0-9]{1,18})")
+# In a URL, a + that is not escaped stands for a space. So a space before an offset without a sign is its plus sign.
+_SPACED_TIME_PATTERN = re.compile(r"([0-9-]+)[T ]([0-9:.]+)(?: ?(Z|[+-][0-9:]+)| {1,2}([0-9:]+))?")
+_OFFSET_PATTERN = re.compile(r"([ +-])([01][0-9]|2[0-3]):([0-5][0-9])")
 _MAX_DURATION_CHARS = 40
 _MAX_LAST_COUNT = 10**9
 
@@ -93,20 +96,32 @@ def _parse_term(name: str, text: str) -> KeyTerm:
 
 
 def _parse_zone(name: str | None) -> tzinfo:
+    if match := _OFFSET_PATTERN.fullmatch(name or ""):
+        offset = timedelta(hours=int(match[2]), minutes=int(match[3]))
+        return timezone(-offset if match[1] == "-" else offset)
     try:
         return UTC if name in {None, "UTC"} else ZoneInfo(name or "")
     except (ZoneInfoNotFoundError, ValueError, OSError) as error:
-        raise _invalid("timezone", name, "the name of a time zone, such as Europe/Rome") from error
+        raise _invalid("timezone", name, "a zone such as Europe/Rome, or an offset such as +01:00") from error
 
 
 def _parse_time(parameters: UrlParameters, name: str, zone: tzinfo, default_us: int) -> int:
     text = parameters.get_single(name)
     if text is None:
         return default_us
-    time_us = parse_time(text.replace(" ", "+"), zone)  # in a URL, the + of an offset stands for a space
+    time_us = parse_time(_remove_spaces(text), zone)
     if time_us is None:
         raise _invalid(name, text, "a time such as 2026-05-04T10:00:00Z, or a date")
     return min(max(time_us, MIN_TIME_US), MAX_TIME_US)
+
+
+def _remove_spaces(text: str) -> str:
+    """Rewrite a time that has a space after its date or before its offset. Return any other text unchanged."""
+    match = _SPACED_TIME_PATTERN.fullmatch(text)
+    if match is None:
+        return text
+    day, time_of_day, offset, unsigned_offset = match.groups(default="")
+    return f"{day}T{time_of_day}{f'+{unsigned_offset}' if unsigned_offset else offset}"
 
 
 def _parse_count(parameters: UrlParameters, name: str, maximum: int) -> int | None:

@@ -1,6 +1,6 @@
 """Tests of reading a history into a pandas DataFrame."""
 
-from datetime import timedelta
+from datetime import timedelta, timezone
 
 import pandas as pd
 import pytest
@@ -75,3 +75,12 @@ def test_timestamps_and_cells_of_a_frame_select_points(recording):
 def test_missing_period_raises(recording):
     with pytest.raises(HistoryIncomplete):
         points(recording.follower, "observations")
+
+
+@pytest.mark.parametrize("zone", [timezone(timedelta(hours=5, minutes=30)), timezone(timedelta(hours=-4), "EDT")])
+def test_days_start_at_midnight_of_a_fixed_offset(recording, zone):
+    readings = points(recording.leader, "observations", key=KEYS[0], timezone=zone)
+    days = points(recording.leader, "observations", key=KEYS[0], every="P1D", timezone=zone)
+
+    expected = readings.resample("D", on="time")["value"].count()
+    assert dict(zip(days["time"], days["count"], strict=True)) == expected.to_dict()
