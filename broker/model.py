@@ -71,7 +71,8 @@ class Update:
 
     An update with an idempotency `idempotency_key` is applied once, however often it is sent
     (`broker/store/idempotency.py`). The broker sets `sender_client_id`, the client that owns the key, and
-    `request_digest`, a digest of the request. The scheduler sets `is_bulk` if the update is part of a load.
+    `request_digest`, a digest of the request. The scheduler sets `is_bulk` if the update is part of a load. With
+    `must_change`, the embedded store refuses an update that changes nothing, and so does not use up its key.
     """
 
     sparql: Final[str]
@@ -82,6 +83,7 @@ class Update:
     sender_client_id: Final[str] = ""
     request_digest: Final[str] = ""
     is_bulk: Final[bool] = False
+    must_change: Final[bool] = False
 
 
 class GraphStoreOperation(Enum):

@@ -94,3 +94,4 @@ class InputConfig(ConnectorConfig):
     max_silence_s: float = 0.0
     set_aside_bytes: int = 64 * 1024 * 1024
     client_id: str = ""
+    must_change: bool = False

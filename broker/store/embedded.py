@@ -29,7 +29,7 @@ from triplewire.broker.config import IdempotencyConfig, LimitsConfig, SparqlConf
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.delta_writer import add_implicitly_created_graphs
 from triplewire.broker.derived_graphs import DerivedKind, refuse_derived_graphs
-from triplewire.broker.errors import StoreError
+from triplewire.broker.errors import Conflict, StoreError
 from triplewire.broker.model import (
     Bindings,
     GraphStoreWrite,
@@ -283,6 +283,8 @@ class EmbeddedStore:
         if update.idempotency_key:
             self.idempotency_tracker.check_not_already_applied(update)
         delta = self._compute_update_delta(update)
+        if update.must_change and not delta:
+            raise Conflict("the update changed nothing: its WHERE clause has no match, or the data is already there")
         self._write_delta(delta, before_write, update)
         return delta
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from decimal import Decimal
 from typing import Any, NamedTuple
 
@@ -102,11 +103,12 @@ class MessageToUpdateConverter:
     def _fill_update(self, values: Mapping[str, object]) -> Update:
         """Give the update's variables their values. Raise ValueError, which names the variable, if one is invalid."""
         try:
-            return self._profile.update(self._update_id, values)
+            update = self._profile.update(self._update_id, values)
         except ProfileError as error:
             variable = error.path.partition(".forcedBindings.")[2]
             prefix = f"?{variable}: " if variable and f"?{variable}" not in error.description else ""
             raise ValueError(prefix + error.description) from error
+        return replace(update, must_change=True) if self._config.must_change else update
 
     def _compile_variable_value_path(self, path: str, name: str) -> MessageValuePath:
         source = self._config.bindings.get(name, name)
