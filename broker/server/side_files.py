@@ -267,5 +267,18 @@ def _repair_side_file(file: SideFile) -> Iterator[str]:
     aside_paths = [set_aside(path) for path in reversed(list_database_files(file.path)) if path.exists()]
     if file.kind is FileKind.RECEIPTS:  # without a checkpoint, a start would not look for keys in the journal
         write_receipt_checkpoint(file.path.parent, 0, [])
+    loss = _LOSS_BY_KIND[file.kind]
+    if file.kind is FileKind.INPUT and _recreate_input_state(file.path):
+        loss = "the input keeps its session, but its set-aside messages are gone"
     fsync_folder(file.path.parent)
-    yield f"{file.path} is now {aside_paths[-1].name}, because {damage}; {_LOSS_BY_KIND[file.kind]}"
+    yield f"{file.path} is now {aside_paths[-1].name}, because {damage}; {loss}"
+
+
+def _recreate_input_state(path: Path) -> bool:
+    """Create an empty state with the input's previous client ID, and return whether that ID is known."""
+    from triplewire.gates.connectors.copies import read_noted_client_id
+    from triplewire.gates.connectors.input_state import InputConnectorStateFile
+
+    if client_id := read_noted_client_id(path):
+        InputConnectorStateFile(path, client_id=client_id).close()
+    return bool(client_id)

@@ -1,7 +1,8 @@
 """Creation and supervision of the outputs and inputs that a broker's settings configure.
 
 A configured connector does not run while that could lose or repeat messages: if it may be the new name of orphaned
-state (`stored_states.py`), or if this broker is a follower and its leader has the same one (`leader_connectors.py`).
+state (`stored_states.py`), if this broker is a follower and its leader has the same one (`leader_connectors.py`), or if
+this broker runs on a copy of another one's directory (`copies.py`).
 """
 
 from __future__ import annotations
@@ -36,6 +37,7 @@ from triplewire.gates.sparql.update import WriteExecutor
 from triplewire.gates.subscribers.internal_subscription import load_configured_query
 from triplewire.jsap.forced_bindings import format_similar_or_all_names_hint
 
+from .copies import write_origin_note
 from .input_state import InputConnectorStateFile
 from .message import MessageSource
 from .names import SECTIONS, ConnectorName, list_configured_connectors
@@ -86,6 +88,7 @@ class Connectors:
         self._states = StoredStates(config, shared_state)
         self._leader = leader
         self._is_running = False
+        self._running_original: Path | None = None
         self._lock = asyncio.Lock()  # held while connectors start or stop
         self._orphans: list[OrphanedState] = []
         self._start_errors: dict[ConnectorName, str] = {}
@@ -103,6 +106,11 @@ class Connectors:
             StoreError: A connector's state file cannot be read.
         """
         if not self._config.connectors.enabled:
+            yield
+            return
+        self._running_original = self._states.find_running_original()
+        if self._running_original is not None:
+            log.warning("inputs and outputs: %s", self._describe_copy())
             yield
             return
         async with contextlib.AsyncExitStack() as stack:
@@ -187,15 +195,25 @@ class Connectors:
     def _check_is_running(self) -> None:
         if not self._config.connectors.enabled:
             raise Conflict("this broker was started without connectors")
+        if self._running_original is not None:
+            raise Conflict(f"inputs and outputs: {self._describe_copy()}")
         if not self._is_running:
             if self._config.journal.kafka:
                 raise NotTheJournalWriter("only the writer runs connectors; /health has its URL as following.leader")
             raise Overloaded("the connectors are not running at the moment")
 
+    def _describe_copy(self) -> str:
+        return (
+            f"none of them runs, because this broker has a copy of {self._running_original}, which another broker was "
+            "using at the start; to replace that broker, stop it and restart this one"
+        )
+
     def _list_problems(self, section: str, health_by_name: dict[str, dict[str, Any]]) -> list[str]:
         names = [name for name in self._configured if name.section == section]
         if names and not self._config.connectors.enabled:
             return ["none of them runs, because of --no-connectors or connectors.enabled = false"]
+        if names and self._running_original is not None:
+            return [self._describe_copy()]
         problems = [f"{name}: {state['trouble']}" for name, state in health_by_name.items() if state["trouble"]][:1]
         if names and self._leader is not None and self._leader.problem:
             problems.append(self._leader.problem)
@@ -304,6 +322,8 @@ class Connectors:
         if name not in self._message_converters:  # only once, because it logs warnings about the settings
             self._message_converters[name] = MessageToUpdateConverter(path, config, self._config)
         state = InputConnectorStateFile(state_path, config.in_flight, session, config.client_id)
+        if state_path is not None and session is None:
+            write_origin_note(state_path, config.url, state.mqtt_or_kafka_client_name)
         return InputConnector(
             name,
             (_create_mqtt_or_kafka_source(path, config, state), state),

@@ -22,6 +22,7 @@ from triplewire.broker.runtime.shared_state import SharedState, StateSession
 from triplewire.broker.wire.mqtt_topics import strip_shared_subscription_prefix
 from triplewire.gates.subscribers.internal_subscription import load_configured_query
 
+from .copies import NOTE_SUFFIX, find_running_original
 from .event_queue import UndeliveredEventQueue
 from .input_state import InputConnectorStateFile
 from .names import SECTIONS, ConnectorName, list_configured_connectors
@@ -89,6 +90,14 @@ class StoredStates:
         if place.path is not None:
             place.path.parent.mkdir(parents=True, exist_ok=True)
         return place.path, self._open_session(place.name)
+
+    def find_running_original(self) -> Path | None:
+        """Return an input's state file that another broker is using, if this broker has a copy of it."""
+        for name, config in self._configured.items():
+            path = self._find_place(name).path
+            if name.section == "inputs" and path and (original := find_running_original(path, config.url)):
+                return original
+        return None
 
     def find_orphans(self) -> list[OrphanedState]:
         """Return the state that no connector owns, or that is for another `client_id`. Call this while none runs."""
@@ -201,6 +210,8 @@ def _delete_database(path: Path | None) -> None:
     try:
         for suffix in ("-wal", "-shm", "") if path else ():
             Path(f"{path}{suffix}").unlink(missing_ok=True)
+        if path:
+            path.with_suffix(NOTE_SUFFIX).unlink(missing_ok=True)
     except OSError as error:
         raise StoreError(f"{error.filename} can't be deleted: {error.strerror}") from error
 
