@@ -63,6 +63,12 @@ def forget_epochs(directory: Path) -> None:
     (directory / _EPOCHS_FILE).unlink(missing_ok=True)
 
 
+def read_sequence_at_last_opening(directory: Path) -> int:
+    """Return the number of the last record that the journal had when it was last opened, or 0 if that is unknown."""
+    epochs = _read_epochs(directory / _EPOCHS_FILE)
+    return epochs[-1][1] if epochs else 0
+
+
 def _read_epochs(path: Path) -> list[tuple[str, int]]:
     try:
         return [(str(name), int(last)) for name, last in json.loads(path.read_bytes())]

@@ -19,7 +19,9 @@ from triplewire.broker.config import JournalConfig, StoreConfig
 from triplewire.broker.errors import JournalDamaged
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.reader import JournalReader
+from triplewire.broker.journal.receipts import read_checkpoint_sequence_number
 from triplewire.broker.journal.recovery import check_is_not_incomplete_backup, recover
+from triplewire.broker.journal.segment import SEGMENTS_FOLDER, list_segment_start_sequences
 from triplewire.broker.journal.snapshot import Snapshot, list_snapshot_sequence_numbers, remove_snapshot
 from triplewire.broker.journal.snapshot_writer import take_snapshot, write_snapshot_draft
 from triplewire.broker.runtime.deletion_clock import ClockState, DeletionClock, load_clock_state, save_clock_state
@@ -27,7 +29,7 @@ from triplewire.broker.runtime.deletion_clock import ClockState, DeletionClock, 
 from .churn import DeletedQuadTracker
 from .copying import copy_store
 from .dataset import Dataset
-from .epochs import JournalEpochHistory
+from .epochs import JournalEpochHistory, read_sequence_at_last_opening
 from .persistence import PersistentStorage
 from .quad_count import find_quad_count
 from .shared_journal_queue import SharedJournalQueue
@@ -90,6 +92,19 @@ def open_dataset(config: StoreConfig, journal_config: JournalConfig, clock: Dele
         PersistentStorage(directory, journal, epochs, journal_config, flush_s, continued_epoch_id),
         deletion_clock=clock,
     )
+
+
+def describe_missing_journal(directory: Path) -> str:
+    """Describe a journal that is gone although other files show that it had records, or return an empty string."""
+    sequence = max(read_sequence_at_last_opening(directory), read_checkpoint_sequence_number(directory) or 0)
+    if (
+        not sequence
+        or list_segment_start_sequences(directory)
+        or sequence <= max(list_snapshot_sequence_numbers(directory), default=0)
+        or (directory / "store").is_dir()
+    ):
+        return ""
+    return f"{directory / SEGMENTS_FOLDER} is missing or empty, but had records up to number {sequence} at least"
 
 
 def _resume_clock(clock: DeletionClock, directory: Path, journal: Journal) -> None:

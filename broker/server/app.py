@@ -9,11 +9,12 @@ import time
 from collections.abc import AsyncIterator, Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
+from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias
 
 from triplewire.broker.config import Config, LimitsConfig, SchedulerConfig
 from triplewire.broker.dataset.dataset import Dataset
-from triplewire.broker.dataset.opening import open_dataset
+from triplewire.broker.dataset.opening import describe_missing_journal, open_dataset
 from triplewire.broker.errors import ConfigError, StoreError
 from triplewire.broker.readers.launchers import DiskStoreReaderProcessLauncher, ForkedReaderProcessLauncher
 from triplewire.broker.readers.pool import ReaderProcessPool
@@ -276,11 +277,15 @@ def run(config: Config, *, repair: bool = False) -> None:
 
         for finding in repair_files(config):
             log.warning("repair: %s", finding)
+    elif config.store.data and (loss := describe_missing_journal(Path(config.store.data))):
+        # Outputs would report the lost rows as removed, and inputs would use up their waiting messages.
+        raise StoreError(f"{loss}; put it back, restore a backup, or start without those updates with --repair")
     try:
         programs.run(
             serve_broker(config, repair=repair), lambda broker: format_startup_banner(config, broker.addresses)
         )
     except (StoreError, ConfigError) as error:
         if is_database_damage(error.__cause__):
-            raise StoreError(f"{error}; restore a backup, or set the file aside with --repair") from error
+            remedy = "replace this file with the one from a backup, or set it aside with --repair"
+            raise StoreError(f"{error}; {remedy}") from error
         raise

@@ -47,6 +47,7 @@ def verify(directory: Path, config_path: Path | None, settings: tuple[str, ...])
 
     With the broker's settings, this includes the state that they place outside DIR.
     """
+    from triplewire.broker.dataset.opening import describe_missing_journal
     from triplewire.broker.journal import inspection, recovery
     from triplewire.broker.server.side_files import list_side_files
 
@@ -59,6 +60,9 @@ def verify(directory: Path, config_path: Path | None, settings: tuple[str, ...])
     if report.gap_problem:
         print(report.gap_problem)
     problems = list(report.problems)
+    if loss := describe_missing_journal(directory):
+        print(loss)
+        problems.append(loss)
     for file in list_side_files(directory, _load_settings_for_directory(directory, config_path, settings)):
         if problem := file.find_problem():
             problems.append(problem)
