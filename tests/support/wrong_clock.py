@@ -20,6 +20,7 @@ class WrongClock:
             "FAKETIME_TIMESTAMP_FILE": str(path),
             "FAKETIME_NO_CACHE": "1",
             "FAKETIME_DONT_FAKE_MONOTONIC": "1",
+            "FAKETIME_FORCE_MONOTONIC_FIX": "0",  # otherwise threads spin while they wait for the GIL
             "NO_FAKE_STAT": "1",
         }
         self.set("+0")
