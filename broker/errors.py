@@ -49,6 +49,7 @@ A `BrokerError` has the code, the HTTP status and the description that the clien
     ProtocolError                          malformed bytes; a gate turns this into MalformedRequest
     ConfigError                            an invalid setting
       InvalidSetting                       one whose line in the settings file can be found
+      InvalidSettings                      several, which were found together
     ProfileError                           an invalid JSAP file
     JournalDamaged                         a corrupt journal file
     ClientError                            raised by the clients
@@ -409,6 +410,14 @@ class InvalidSetting(ConfigError):
         super().__init__(f"{setting}: {reason}")
         self.setting = setting
         self.line_in_value = line_in_value
+
+
+class InvalidSettings(ConfigError):
+    """Several settings are invalid. The message has a line for each of the `errors`."""
+
+    def __init__(self, errors: list[ConfigError]) -> None:
+        super().__init__("\n".join(" ".join(str(error).split()) for error in errors))
+        self.errors = errors
 
 
 class ProfileError(Exception):

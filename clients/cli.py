@@ -17,6 +17,7 @@ from triplewire.broker.errors import (
     ClientError,
     ConfigError,
     ConnectionLost,
+    InvalidSettings,
     JournalDamaged,
     ProfileError,
 )
@@ -110,7 +111,7 @@ def main() -> None:
 
 
 def run(arguments: list[str]) -> int:
-    """Run a command and return its exit code. An error is printed as one line on standard error."""
+    """Run a command and return its exit code. Each error is printed as one line on standard error."""
     if arguments and not arguments[0].startswith("-"):
         import logging
 
@@ -161,6 +162,7 @@ def _describe_refusal(error: BrokerRefused) -> str:
 def _report_error(error: Exception | str, code: int) -> int:
     from .prefixes import escape_control_characters
 
-    message = error.message if isinstance(error, click.ClickException) else str(error)
-    print(f"triplewire: {escape_control_characters(' '.join(message.split()))}", file=sys.stderr)
+    for problem in error.errors if isinstance(error, InvalidSettings) else [error]:
+        message = problem.message if isinstance(problem, click.ClickException) else str(problem)
+        print(f"triplewire: {escape_control_characters(' '.join(message.split()))}", file=sys.stderr)
     return code

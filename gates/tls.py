@@ -38,8 +38,8 @@ class ServerCertificate:
             ConfigError: The files are not a certificate and its key.
         """
         self.config = config
-        self._last_loaded_ssl_context = _create_context(config)
-        self.context = _create_context(config)
+        self._last_loaded_ssl_context = create_server_context(config)
+        self.context = create_server_context(config)
         self._validities = _read_validities(config)
         self.reload_error = ""
         # A context in use cannot replace its certificate and key atomically, but each handshake can switch to
@@ -53,7 +53,7 @@ class ServerCertificate:
         are not affected.
         """
         try:
-            self._last_loaded_ssl_context = _create_context(self.config)
+            self._last_loaded_ssl_context = create_server_context(self.config)
         except ConfigError as error:
             self.reload_error = str(error)
             log.error("keeping the previous certificate: %s", error)  # noqa: TRY400 - a traceback adds nothing
@@ -88,8 +88,12 @@ class ServerCertificate:
         connection.context = self._last_loaded_ssl_context
 
 
-def _create_context(config: TlsConfig) -> ssl.SSLContext:
-    """Create a server context for TLS 1.2 and 1.3 with Python's default ciphers (RFC 9325, 3.1 and 4.2)."""
+def create_server_context(config: TlsConfig) -> ssl.SSLContext:
+    """Create a server context for TLS 1.2 and 1.3 with Python's default ciphers (RFC 9325, 3.1 and 4.2).
+
+    Raises:
+        ConfigError: The files are not a certificate and its key.
+    """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.set_alpn_protocols(["http/1.1"])

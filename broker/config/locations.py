@@ -3,43 +3,103 @@
 from __future__ import annotations
 
 import contextlib
+import os
+import re
 import tomllib
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from triplewire.broker.errors import ConfigError, InvalidSetting
 from triplewire.broker.text_files import decode_text
 
+from .problems import ProblemCollector, list_problems
+from .sources import parse_setting_override, read_settings_from_environment
+
+_SETTING_PATTERN = re.compile(r"[^\s:]+")
+
+
+class _Span(NamedTuple):
+    """The lines of a setting's value, or of a section's header. A string can start a line after its key."""
+
+    first_line: int
+    first_line_of_text: int
+    last_line: int
+
 
 @contextlib.contextmanager
-def locate_invalid_setting(path: Path | None) -> Iterator[None]:
-    """Add the file and the line to an `InvalidSetting` from the block, if the settings file `path` has that setting."""
+def locate_invalid_setting(path: Path | None, overrides: Iterable[str] = ()) -> Iterator[None]:
+    """Add the file and the line to each problem of a `ConfigError` from the block, if the file `path` has its setting.
+
+    A setting that the environment or one of `overrides` replaces is not blamed on the file.
+    """
     try:
         yield
-    except InvalidSetting as error:
-        if path is not None and path.is_file() and (line := _find_line(decode_text(path.read_bytes()), error)):
-            raise ConfigError(f"{path}, line {line}: {error}") from error
-        raise
+    except ConfigError as error:
+        if path is None or not path.is_file():
+            raise
+        spans, overridden = _find_spans(path), _list_overridden_settings(overrides)
+        problems = ProblemCollector()
+        for problem in list_problems(error):
+            if line := _find_line(problem, spans, overridden):
+                located = ConfigError(f"{path}, line {line}: {problem}")
+                located.__cause__ = problem
+                problems.add(located)
+            else:
+                problems.add(problem)
+        problems.raise_if_any()
 
 
-def _find_line(text: str, error: InvalidSetting) -> int | None:
-    """Return the line of an error.
+def _find_line(error: ConfigError, spans: dict[str, _Span], overridden: set[str]) -> int | None:
+    """Return the line of the setting with which the message starts, or else that of its section."""
+    match = _SETTING_PATTERN.match(str(error))
+    setting = error.setting if isinstance(error, InvalidSetting) else match[0] if match else ""
+    if setting in overridden:
+        return None
+    if span := spans.get(setting):
+        line_in_value = error.line_in_value if isinstance(error, InvalidSetting) else 1
+        return min(span.first_line_of_text + line_in_value - 1, span.last_line)
+    span = spans.get(setting.rpartition(".")[0])
+    return None if span is None else span.first_line
 
-    `tomllib` reports no positions, so parse ever more lines until the setting appears.
+
+def _find_spans(path: Path) -> dict[str, _Span]:
+    """Return the lines of each setting and section, by dotted name.
+
+    `tomllib` reports no positions, so parse each statement alone, with ever more lines until it is complete.
     """
-    lines = text.split("\n")
-    first_line = 1
-    for last_line in range(1, len(lines) + 1):
+    try:
+        text = decode_text(path.read_bytes())
+        tomllib.loads(text)
+    except (OSError, ValueError, RecursionError):
+        return {}
+    spans: dict[str, _Span] = {}
+    header = statement = ""
+    for last_line, line in enumerate(text.split("\n"), 1):
+        statement += f"{line}\n"
+        is_header = statement.lstrip().startswith("[")
         try:
-            value: Any = tomllib.loads("\n".join(lines[:last_line]) + "\n")
-        except tomllib.TOMLDecodeError:  # within a value of several lines
+            table = tomllib.loads(statement if is_header else header + statement)
+        except tomllib.TOMLDecodeError:
             continue
-        for key in error.setting.split("."):
-            value = value.get(key) if isinstance(value, dict) else None
-        if isinstance(value, str):
-            return max(first_line, last_line - value.count("\n") + error.line_in_value - 1)
-        if value is not None:
-            return first_line
-        first_line = last_line + 1
-    return None
+        first_line = last_line - statement.count("\n") + 1
+        for name, value in _walk_table(table):
+            text_line = last_line - value.count("\n") if isinstance(value, str) else first_line
+            spans.setdefault(name, _Span(first_line, max(first_line, text_line), last_line))
+        header, statement = statement if is_header else header, ""
+    return spans
+
+
+def _list_overridden_settings(overrides: Iterable[str]) -> set[str]:
+    tables = []
+    with contextlib.suppress(ConfigError):
+        tables.append(read_settings_from_environment(os.environ))
+        tables.extend(map(parse_setting_override, overrides))
+    return {name for table in tables for name, value in _walk_table(table) if not isinstance(value, dict)}
+
+
+def _walk_table(table: dict[str, Any], prefix: str = "") -> Iterator[tuple[str, Any]]:
+    for key, value in table.items():
+        yield prefix + key, value
+        if isinstance(value, dict):
+            yield from _walk_table(value, f"{prefix}{key}.")

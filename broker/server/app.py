@@ -28,6 +28,7 @@ from triplewire.broker.store.protocol import Store
 from triplewire.gates.tls import ServerCertificate
 
 from . import programs
+from .checked_settings import CheckedSettings, check_settings
 from .clock_keeping import run_dataset_with_clock
 from .credentials import ReloadableCredentials
 from .derivers import start_derivers
@@ -52,13 +53,16 @@ GateOpener: TypeAlias = Callable[
 ]
 
 
-def open_store(config: Config, deletion_clock: DeletionClock | None = None) -> EmbeddedStore | EndpointStore:
-    """Open the embedded or remote store that the settings specify.
+def open_store(
+    config: Config, deletion_clock: DeletionClock | None = None, settings: CheckedSettings | None = None
+) -> EmbeddedStore | EndpointStore:
+    """Open the embedded or remote store that `config` specifies. Without `settings`, check `config` first.
 
     Raises:
-        ConfigError: The rules of inference or the shapes are invalid.
+        ConfigError: A setting is invalid, or the results of the rules or shapes exceed a limit.
         StoreError: The store cannot be opened.
     """
+    settings = settings or check_settings(config)
     if config.store.query_endpoint:
         from triplewire.broker.remote_store.store import EndpointStore
 
@@ -74,7 +78,7 @@ def open_store(config: Config, deletion_clock: DeletionClock | None = None) -> E
         evaluators = TimeLimitedQueryEvaluator(dataset, pool, limits, scheduler.evaluation_s)
     store = EmbeddedStore(dataset, config.sparql, limits, readers, evaluators, idempotency=config.idempotency)
     try:
-        start_derivers(store, config)
+        start_derivers(store, settings)
     except BaseException:
         store.close()
         raise
@@ -154,22 +158,21 @@ async def serve_broker(
     and `monotonic_clock` as for `DeletionClock`.
 
     Raises:
-        ConfigError: The certificate or a security setting is invalid.
+        ConfigError: A setting, or a file that it names, is invalid.
         StoreError: The store cannot be opened.
         OSError: A port cannot be opened.
     """
+    settings = check_settings(config)
     tls = ServerCertificate(config.tls) if config.tls.certificate else None
     file_guard = FileGuard()
     with file_guard.collecting(), contextlib.ExitStack() as stack:
         access_control = stack.enter_context(open_access_control(config))
         deletion_clock = DeletionClock(config.store.confirmed_date, clock, monotonic_clock)
-        store = open_store(config, deletion_clock)
+        store = open_store(config, deletion_clock, settings)
         stack.callback(store.close)
-        broker = Broker(config, store, access_control, clock)
+        broker = Broker(config, store, access_control, clock, settings)
         if broker.cluster is not None:
             broker.cluster.replica.skips_damage = repair
-        # A mistake must show before the ports open, and not only when a broker on Kafka takes over.
-        await broker.connectors.check_settings()
         credentials = ReloadableCredentials(tls, access_control.reload_permissions)
         broker.status_reporter.credentials = credentials
         broker.status_reporter.file_guard = file_guard

@@ -6,10 +6,11 @@ import contextlib
 from collections.abc import Iterator
 from functools import partial
 
-from triplewire.broker.config import Config
 from triplewire.broker.derived_graphs import DerivedKind
 from triplewire.broker.errors import InvalidSetting, RequestTooLarge
 from triplewire.broker.store.embedded import EmbeddedStore
+
+from .checked_settings import CheckedSettings
 
 # For each kind, the setting that turns it on, and what to correct if it exceeds a limit.
 _SETTINGS_AND_CULPRITS = {
@@ -18,25 +19,23 @@ _SETTINGS_AND_CULPRITS = {
 }
 
 
-def start_derivers(store: EmbeddedStore, config: Config) -> None:
+def start_derivers(store: EmbeddedStore, settings: CheckedSettings) -> None:
     """Give the store what maintains its derived graphs, and make the stored ones agree with the settings.
 
     Raises:
-        ConfigError: The rules or shapes are invalid, or their results exceed a limit.
+        InvalidSetting: The results of the rules or shapes exceed a limit.
     """
+    config = settings.config
     reasoner = None
-    if config.inference.rules:
+    if config.inference.rules and not config.follow.url:
         from triplewire.broker.inference.reasoner import RuleReasoner
-        from triplewire.broker.inference.rules import load_rules
 
-        rules = load_rules(config.inference.rules, config.sparql, config.limits)
-        if not config.follow.url:
-            reasoner = RuleReasoner(rules, store.dataset, config, store.query_evaluator)
-            store.reasoner = store.derivers[DerivedKind.INFERRED] = reasoner
-    if config.validation.shapes:
+        reasoner = RuleReasoner(settings.rules, store.dataset, config, store.query_evaluator)
+        store.reasoner = store.derivers[DerivedKind.INFERRED] = reasoner
+    if settings.shapes is not None:
         from triplewire.broker.validation.validator import ShapeValidator
 
-        store.validator = ShapeValidator(store.dataset, config, store.query_evaluator)
+        store.validator = ShapeValidator(store.dataset, config, store.query_evaluator, settings.shapes)
         store.derivers[DerivedKind.REPORT] = store.validator
     # A leader's records include the derived graphs. On Kafka, each new writer recomputes them (`Automation`).
     if config.follow.url or config.journal.kafka:

@@ -17,7 +17,7 @@ from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.engine.subscriptions import SubscriptionRegistry
 from triplewire.broker.engine.timetable import QueryDeadlineSchedule
 from triplewire.broker.errors import ConfigError
-from triplewire.broker.model import ClockTick, Query
+from triplewire.broker.model import ClockTick
 from triplewire.broker.replication import restricted_writes
 from triplewire.broker.replication.last_record import LastRecordGate
 from triplewire.broker.replication.writer_role import WriterRole
@@ -45,11 +45,11 @@ from triplewire.gates.web import file_import, whoami
 from triplewire.gates.web.assets import public_paths
 from triplewire.gates.web.monitor import OperationsMonitor
 from triplewire.gates.websocket.gate import WebSocketGate
-from triplewire.spu.analysis.analysis import QueryAnalysis, analyze_query
-from triplewire.spu.analysis.remote import analyze_query_for_remote_store
 
 from .access_control import AccessControl
+from .checked_settings import CheckedSettings, check_settings
 from .derivers import check_derived_graph_limits
+from .query_analyzers import choose_query_analyzer
 from .query_explainer import QueryExplainer
 from .status import BrokerStatus
 from .streams import BrokerEventStreams
@@ -100,8 +100,10 @@ class Broker:
         store: EmbeddedStore | EndpointStore,
         access_control: AccessControl,
         clock: Callable[[], int] = time.time_ns,
+        settings: CheckedSettings | None = None,
     ) -> None:
         self.config = config
+        self.settings = settings or check_settings(config)
         self.store = store
         self.access_control = access_control
         self.quotas = Quotas(config.limits)
@@ -113,7 +115,7 @@ class Broker:
         if isinstance(store, EmbeddedStore):
             self.subscriptions = SubscriptionRegistry(
                 config.limits,
-                analyze_query=self._choose_query_analyzer(),
+                analyze_query=choose_query_analyzer(self.config),
                 timetable=timetable,
                 write_budget=None if store.query_evaluator is None else store.query_evaluator.write_budget,
             )
@@ -127,7 +129,7 @@ class Broker:
             self.subscriptions = SubscriptionRegistry(
                 config.limits,
                 EndpointSubscriptionUnit,
-                self._choose_query_analyzer(),
+                choose_query_analyzer(self.config),
                 has_exact_deltas=False,
                 timetable=timetable,
             )
@@ -188,25 +190,21 @@ class Broker:
 
             assert isinstance(self.follower, Follower)
             leader = LeaderConnectors(self.config, self.follower.auth)
-        return Connectors(self.config, self.scheduler, self.write_executor, shared_state, leader)
-
-    def _choose_query_analyzer(self) -> Callable[[Query], QueryAnalysis] | None:
-        """Return the function that analyzes queries, or None if every query must be evaluated after each update."""
-        sparql, store = self.config.sparql, self.config.store
-        if isinstance(self.store, EmbeddedStore):
-            analyze = partial(analyze_query, union_default_graph=sparql.union_default_graph)
-        elif store.endpoint_routing:
-            analyze = partial(analyze_query_for_remote_store, separate_graphs=store.endpoint_separate_graphs)
-        else:
-            return None
-        return partial(analyze, base_iri=sparql.base_iri, prefixes=sparql.prefixes)
+        return Connectors(
+            self.config,
+            self.scheduler,
+            self.write_executor,
+            shared_state,
+            leader,
+            message_converters=self.settings.message_converters,
+        )
 
     def _create_histories(self) -> BrokerHistories | None:
         if not any(history.is_enabled for history in self.config.history.values()):
             return None
         from .histories import BrokerHistories
 
-        analyze_query = self._choose_query_analyzer()
+        analyze_query = choose_query_analyzer(self.config)
         assert isinstance(self.store, EmbeddedStore), "the settings exclude a remote store"
         assert analyze_query is not None
         return BrokerHistories(self.config, self.store, analyze_query)
@@ -326,7 +324,7 @@ class Broker:
         if self.cluster is not None:
             self.cluster.add_routes(router, query_gate)
         self._add_history_route(router)
-        explainer = QueryExplainer(config, self.scheduler, self._choose_query_analyzer())
+        explainer = QueryExplainer(config, self.scheduler, choose_query_analyzer(self.config))
         router.add_route(
             explain.EXPLAIN_URL_PATH, explain.ExplainGate(explainer.explain), explain.METHODS, Scope.SUBSCRIBE
         )

@@ -31,7 +31,7 @@ from triplewire.broker.update.quad_sets import amend_quad_set
 
 from .counts import ResultCounts
 from .dependencies import DependencyIndex
-from .reader import load_shapes
+from .reader import LoadedShapes
 from .refusal import find_refusal
 from .revision import ReportChange, ReportRevision, ValidationSetup
 from .vocabulary import SUBCLASS_OF, sh
@@ -41,14 +41,12 @@ _MAX_UNSUPPORTED_IN_HEALTH = 100
 
 
 class ShapeValidator:
-    """The `Validator` for the shapes that the settings name. Only the core uses it, with the store lock held.
+    """The `Validator` for the shapes that the settings name. Only the core uses it, with the store lock held."""
 
-    Raises:
-        InvalidSetting: The shapes cannot be used.
-    """
-
-    def __init__(self, dataset: Dataset, config: Config, evaluator: WhereClauseEvaluator | None) -> None:
-        shapes, self._unsupported = load_shapes(config.validation, config.limits)
+    def __init__(
+        self, dataset: Dataset, config: Config, evaluator: WhereClauseEvaluator | None, loaded_shapes: LoadedShapes
+    ) -> None:
+        shapes, self._unsupported = loaded_shapes
         self._shape_count = len(shapes)
         self._config = config.validation
         self._timeout_s = config.limits.update_s

@@ -10,14 +10,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from triplewire.broker.config import Config
 from triplewire.broker.config.connectors import InputConfig, OutputConfig
-from triplewire.broker.config.topic_address import TopicAddress
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import (
     BrokerError,
@@ -29,7 +28,6 @@ from triplewire.broker.errors import (
     Overloaded,
 )
 from triplewire.broker.model import CoreRequest, Update, UpdateResult
-from triplewire.broker.runtime.extras import describe_missing_extra
 from triplewire.broker.runtime.shared_state import SharedState, StateSession
 from triplewire.broker.runtime.tasks import finish_before_cancel
 from triplewire.gates.sparql.idempotency import BROKER_REQUEST_FINGERPRINT
@@ -39,11 +37,11 @@ from triplewire.jsap.forced_bindings import format_similar_or_all_names_hint
 
 from .copies import write_origin_note
 from .input_state import InputConnectorStateFile
-from .message import MessageSource
 from .names import SECTIONS, ConnectorName, list_configured_connectors
 from .output import OutputConnector
 from .sink import OutputSink
 from .stored_states import OrphanedState, StoredStates
+from .transports import create_mqtt_or_kafka_sink, create_mqtt_or_kafka_source
 
 if TYPE_CHECKING:
     from .input import InputConnector
@@ -71,6 +69,7 @@ class Connectors:
 
     Outputs subscribe through `scheduler`, and inputs submit updates to `writes`. Brokers on Kafka pass their
     `shared_state`, and enter `running` once for each term as the writer. A follower passes its `leader`.
+    `message_converters` has those of the inputs that were built already, by name.
     """
 
     def __init__(
@@ -80,6 +79,8 @@ class Connectors:
         writes: WriteExecutor,
         shared_state: SharedState | None = None,
         leader: LeaderConnectors | None = None,
+        *,
+        message_converters: Mapping[str, MessageToUpdateConverter] | None = None,
     ) -> None:
         self._config = config
         self._configured = list_configured_connectors(config)
@@ -95,7 +96,7 @@ class Connectors:
         self._supervisions: dict[ConnectorName, _Supervision] = {}
         self._output_connectors: dict[str, OutputConnector] = {}
         self._input_connectors: dict[str, InputConnector] = {}
-        self._message_converters: dict[str, MessageToUpdateConverter] = {}
+        self._message_converters = dict(message_converters or {})
 
     @contextlib.asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
@@ -129,14 +130,6 @@ class Connectors:
                 stack.push_async_callback(lambda: asyncio.gather(task, return_exceptions=True))
                 stack.callback(task.cancel)
             yield
-
-    async def check_settings(self) -> None:
-        """Raise `ConfigError` if `running` would, without connecting to any server or opening any state."""
-        try:
-            for name in self._configured:
-                self._open(name, None, None)
-        finally:
-            await self._stop_all()
 
     def health(self) -> dict[str, Any]:
         """Return the counters and current error of each connector by name, with totals for outputs and inputs."""
@@ -307,7 +300,7 @@ class Connectors:
             queue = UndeliveredEventQueue(state_path, config, webhook.template_variables, session)
         else:
             queue = UndeliveredEventQueue(state_path, config, session=session)
-            sink = _create_mqtt_or_kafka_sink(
+            sink = create_mqtt_or_kafka_sink(
                 path, source, config, f"triplewire-{queue.subscription_id.rpartition('/')[2]}"
             )
         return OutputConnector(name, query, (queue, sink), self._scheduler, self._config.limits)
@@ -326,7 +319,7 @@ class Connectors:
             write_origin_note(state_path, config.url, state.mqtt_or_kafka_client_name)
         return InputConnector(
             name,
-            (_create_mqtt_or_kafka_source(path, config, state), state),
+            (create_mqtt_or_kafka_source(path, config, state), state),
             self._message_converters[name],
             self._update_executor,
             config,
@@ -356,40 +349,6 @@ async def _flush_sessions(supervisions: list[_Supervision]) -> None:
 def _add_counter_totals_to_health(connectors: dict[str, dict[str, Any]], *counters: str) -> dict[str, Any]:
     totals = {counter: sum(state[counter] for state in connectors.values()) for counter in counters}
     return {**totals, "of": connectors}
-
-
-def _create_mqtt_or_kafka_sink(path: str, source: str, config: OutputConfig, transactional_id: str) -> OutputSink:
-    address = TopicAddress.parse(config.url)
-    with _explain_missing_dependency(path, address):
-        if address.is_mqtt:
-            from .mqtt import MqttSink
-
-            return MqttSink(path, source, config, address)
-        from .kafka import KafkaSink
-
-        return KafkaSink(path, source, config, address, transactional_id)
-
-
-def _create_mqtt_or_kafka_source(path: str, config: InputConfig, state: InputConnectorStateFile) -> MessageSource:
-    address = TopicAddress.parse(config.url)
-    with _explain_missing_dependency(path, address):
-        if address.is_mqtt:
-            from .mqtt import MqttSource
-
-            return MqttSource(path, config, address, state)
-        from .kafka import KafkaSource
-
-        return KafkaSource(path, config, address, state.mqtt_or_kafka_client_name)
-
-
-@contextlib.contextmanager
-def _explain_missing_dependency(path: str, address: TopicAddress) -> Iterator[None]:
-    """Turn an ImportError of the MQTT or Kafka library into a ConfigError that names the extra to install."""
-    try:
-        yield
-    except ImportError as error:
-        extra = "mqtt" if address.is_mqtt else "kafka"
-        raise ConfigError(describe_missing_extra(f"{path}.url", extra)) from error
 
 
 async def _run_with_restarts(connector: OutputConnector | InputConnector) -> None:

@@ -65,7 +65,7 @@ class Template(NamedTuple):
 
 
 class TemplateParser:
-    """A parser for the templates of one output."""
+    """A parser for the templates of one output. `warnings` collects what may be a mistake in them."""
 
     def __init__(self, path: str, zone: str = "", query_variables: Collection[str] = ()) -> None:
         """Create the filters.
@@ -82,6 +82,7 @@ class TemplateParser:
             self._zone = ZoneInfo(zone) if zone else None
         except (ZoneInfoNotFoundError, ValueError, OSError) as error:
             raise ConfigError(f"{path}.zone = {zone!r} is not a time zone such as Europe/Berlin or UTC") from error
+        self.warnings: list[str] = []
         self._query_variables = query_variables
         self._filters: dict[str, TermFilter] = {"localname": _extract_local_name, "localtime": self._format_local_time}
 

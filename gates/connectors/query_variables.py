@@ -21,7 +21,7 @@ class QueryVariables:
         in_text = set(scan_variables(sparql).variable_names())
         try:
             query = parse_query(sparql).syntax_tree
-        except RequestError:  # the subscription reports the error
+        except RequestError:  # the dialect of a remote store
             self.columns = in_text
         else:
             self.columns = _COLUMNS_BY_QUERY_FORM.get(query.form) or variables_in_scope(query) & in_text

@@ -6,7 +6,6 @@ path, or add a parameter or a header. The URL and the headers can contain secret
 
 from __future__ import annotations
 
-import logging
 import re
 import string
 from urllib.parse import quote, unquote
@@ -16,8 +15,6 @@ import httpx
 from triplewire.broker.errors import ConfigError
 
 from .placeholders import SparqlJsonRow, Template, TemplateParser
-
-log = logging.getLogger("triplewire.gates.connectors")
 
 # Servers should accept a URL of this length (RFC 9110, 4.1), and many have the same limit for a header.
 _MAX_FILLED_CHARACTERS = 8000
@@ -110,7 +107,7 @@ def _parse_if_template(path: str, text: str, parser: TemplateParser, start: int 
             raise ConfigError(f"{problem}; write $$ for a $")
         return parser.parse(path, text, start)
     if position is not None:
-        log.warning("%s, so it is sent as it is", problem)
+        parser.warnings.append(f"{problem}, so it is sent as it is")
     return Template((), text[start:])
 
 

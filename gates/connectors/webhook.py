@@ -86,6 +86,7 @@ class WebhookSink:
             for name, text in (("body", config.body), ("body_removed", config.body_removed))
             if text
         }
+        self.template_warnings = parser.warnings
         self.template_variables = {
             **dict.fromkeys(self._url.variables, "url"),
             **{variable: f"headers.{name}" for name, header in self._headers.items() for variable in header.variables},

@@ -35,15 +35,20 @@ def config(
 ) -> None:
     """Print every setting with its default and its meaning, as a file for `triplewire serve --config`.
 
-    With any of the options, print the values that `triplewire serve` would use with the same options. Those that differ
-    from the default are marked.
+    With any of the options, check the settings and the files that they name, and print the values that
+    `triplewire serve` would use with the same options. Those that differ from the default are marked. If anything is
+    invalid, list the problems and exit with 2. The check opens no data and no connection, so a broker may be running.
     """
     if not (effective or config_path or engine_jpar or endpoint_jpar or settings):
         print(files("triplewire.conf").joinpath("broker.toml").read_text(encoding="utf-8"), end="")
         return
-    # Imported here, because printing the default file needs neither.
+    # Imported here, because printing the default file needs none of them.
     from triplewire.broker.config import Config, load
+    from triplewire.broker.config.locations import locate_invalid_setting
     from triplewire.broker.config.toml import as_toml
+    from triplewire.broker.server.checked_settings import check_settings
 
-    effective_config = load(config_path, overrides=settings, engine_jpar=engine_jpar, endpoint_jpar=endpoint_jpar)
+    with locate_invalid_setting(config_path, settings):
+        effective_config = load(config_path, overrides=settings, engine_jpar=engine_jpar, endpoint_jpar=endpoint_jpar)
+        check_settings(effective_config)
     print(as_toml(effective_config, Config()), end="")

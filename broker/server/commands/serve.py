@@ -135,10 +135,11 @@ def serve(
     from triplewire.broker.config.locations import locate_invalid_setting
     from triplewire.broker.server import app
 
-    with locate_invalid_setting(config_path):
+    overrides = build_config_overrides(option_values, settings)
+    with locate_invalid_setting(config_path, overrides):
         loaded = config.load(
             path=config_path,
-            overrides=build_config_overrides(option_values, settings),
+            overrides=overrides,
             engine_jpar=engine_jpar,
             endpoint_jpar=endpoint_jpar,
         )
@@ -151,7 +152,7 @@ def serve(
         ports["--https-port"] = (loaded.tls.host, loaded.tls.https_port)
         ports["--wss-port"] = (loaded.tls.host, loaded.tls.wss_port)
         ports["--tls-stream-port"] = (loaded.tls.host, loaded.tls.stream_port)
-    with explain_ports_in_use(ports), locate_invalid_setting(config_path):
+    with explain_ports_in_use(ports), locate_invalid_setting(config_path, overrides):
         app.run(loaded, repair=repair)
 
 

@@ -14,8 +14,10 @@ from hypothesis import strategies as st
 from support.waiting import until
 from support.webhooks import accumulate_notifications
 
+from triplewire.broker.config import Config, build_section
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.model import Update
+from triplewire.broker.server.checked_settings import check_settings
 from triplewire.gates.connectors.placeholders import TemplateParser
 from triplewire.gates.connectors.request_head import HeaderTemplate, UnusableValueError, UrlTemplate
 
@@ -181,6 +183,8 @@ async def test_dollar_signs_without_a_placeholder_are_sent_as_they_are(connector
     (request,) = receiver.came
     assert (request.target, request.headers["token"]) == ("/hook/$batch?$filter=a$$&b=$", "$2a$10$hidden$$")
     assert base64.b64decode(request.headers["authorization"].removeprefix("Basic ")) == b"me:pa$$w$v"
+    output = {"url": url, "query": QUERY, "headers": {"Token": "$2a$10$hidden$$"}}
+    check_settings(build_section(Config, {"outputs": {"a": output}}))
     assert "outputs.a.url" in caplog.text
     assert "outputs.a.headers.Token" in caplog.text
     assert "hidden" not in caplog.text

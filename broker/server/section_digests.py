@@ -1,0 +1,93 @@
+"""Digests of the sections that program a broker, by which a reload and the brokers on Kafka see what differs.
+
+A digest covers what a section means: its settings, the contents of its files, and the prefixes that it uses. There are
+two for each section. The *local* one covers everything, and never leaves the process. The *shared* one leaves out the
+secrets, and whatever may differ between the machines of a cluster: paths, logins, timeouts and buffer sizes.
+
+Brokers of different versions compare their shared digests. So these are computed only from texts that the operator has
+written, and omit the settings that have their default. A new setting then changes no digest.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import re
+from collections.abc import Iterable
+from dataclasses import asdict
+from pathlib import Path
+from typing import Any
+
+from triplewire.broker.config import Config, InputConfig, OutputConfig
+from triplewire.broker.config.topic_address import TopicAddress
+
+_SECRET_FILE_SETTINGS = ("secret", "ca", "certificate", "certificate_key")
+_LOCAL_SETTINGS = frozenset(
+    {
+        *_SECRET_FILE_SETTINGS,
+        *("rules", "shapes", "jsap", "id", "directory"),  # the contents count instead
+        *("sasl", "token_url", "token_scope", "sasl_extensions", "mqtt_version"),
+        *("timeout_s", "not_found_s", "max_lag_s", "max_silence_s"),
+        *("batch", "in_flight", "waiting_bytes", "set_aside_bytes"),
+    }
+)
+_USER_OR_QUERY_PATTERN = re.compile(r"(?<=://)[^/]*@|\?.*")
+
+
+class SectionDigests:
+    """The digests of one broker's sections, by names such as `inputs.sensors` and `inference`."""
+
+    def __init__(self, config: Config) -> None:
+        self.local: dict[str, str] = {}
+        self.shared: dict[str, str] = {}
+        self._sparql = config.sparql
+
+    def add(self, name: str, section: Any, contents: object = None, *, sparql: Iterable[str] | None = None) -> None:
+        """Compute the digests of a section.
+
+        Args:
+            name: The section's name.
+            section: The section's settings.
+            contents: What the section has read from files, as a value for JSON.
+            sparql: The texts that the section interprets with the settings in `[sparql]`, if any.
+        """
+        defaults = asdict(type(section)())
+        settings = {key: value for key, value in asdict(section).items() if value != defaults[key]}
+        meaning = [contents, None if sparql is None else self._describe_sparql_context("\n".join(sparql))]
+        secrets = [digest_file(settings[key]) for key in _SECRET_FILE_SETTINGS if key in settings]
+        self.local[name] = _digest([settings, meaning, secrets])
+        shared_settings = {key: value for key, value in settings.items() if key not in _LOCAL_SETTINGS}
+        if isinstance(section, InputConfig | OutputConfig):
+            shared_settings["url"] = _remove_secrets_from_url(section.url)
+        if "headers" in shared_settings:  # their values are often tokens
+            shared_settings["headers"] = sorted(shared_settings["headers"])
+        self.shared[name] = _digest([shared_settings, meaning])
+
+    def _describe_sparql_context(self, text: str) -> object:
+        sparql = self._sparql
+        used_prefixes = {
+            name: iri
+            for name, iri in sparql.prefixes.items()
+            if re.search(rf"(?<![A-Za-z]){re.escape(name)}:" if name else ":", text)
+        }
+        return [sparql.base_iri, sparql.union_default_graph, used_prefixes]
+
+
+def digest_file(file: str) -> str:
+    """Return a digest of a file's contents, or "" if it cannot be read. A pipe is left to its real reader."""
+    path = Path(file)
+    try:
+        return hashlib.blake2b(path.read_bytes(), digest_size=16).hexdigest() if path.is_file() else ""
+    except (OSError, ValueError):
+        return ""
+
+
+def _remove_secrets_from_url(url: str) -> object:
+    if url.startswith(("http://", "https://")):
+        return _USER_OR_QUERY_PATTERN.sub("", url)
+    address = TopicAddress.parse(url)
+    return [address.is_mqtt, sorted(address.hosts), address.topic]
+
+
+def _digest(value: object) -> str:
+    return hashlib.blake2b(json.dumps(value, sort_keys=True).encode(), digest_size=16).hexdigest()
