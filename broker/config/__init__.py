@@ -9,9 +9,11 @@ field declares its bounds or choices (see `schema.py`).
 """
 
 import os
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 from typing import Any
+
+from triplewire.broker.errors import ConfigError
 
 from .automation import InferenceConfig, RetentionConfig, TriggerConfig
 from .checks import check_config
@@ -19,6 +21,7 @@ from .connectors import InputConfig, OutputConfig
 from .history import HistoryConfig
 from .jpar import read_endpoint_jpar, read_engine_jpar
 from .overlay import RelayConfig, TrackerConfig
+from .problems import ProblemCollector, remove_invalid_sections
 from .schema import build_section
 from .sections import (
     Config,
@@ -87,8 +90,12 @@ def load(
     overrides: Iterable[str] = (),
     engine_jpar: Path | None = None,
     endpoint_jpar: Path | None = None,
+    check_remainder: Callable[[Config], object] | None = None,
 ) -> Config:
     """Read, merge and validate the settings from all sources. Each of `overrides` is `section.key=value`.
+
+    If only some inputs, triggers or similar sections are invalid, `check_remainder` is called with the settings without
+    them, so that its `ConfigError` is reported together with theirs.
 
     Raises:
         ConfigError: A file cannot be read, a key is unknown, or a value has the wrong type or is out of range.
@@ -102,9 +109,37 @@ def load(
         layers.append(read_settings_from_file(path))
     layers.append(read_settings_from_environment(os.environ if environment is None else environment))
     layers.extend(parse_setting_override(override) for override in overrides)
-    config = build_section(Config, merge_settings_sources(layers))
+    table = merge_settings_sources(layers)
+    try:
+        return _build_config(table)
+    except ConfigError as error:
+        raise _add_remaining_problems(error, table, check_remainder) from None
+
+
+def _build_config(table: dict[str, Any]) -> Config:
+    config = build_section(Config, table)
     check_config(config)
     return config
+
+
+def _add_remaining_problems(
+    error: ConfigError, table: dict[str, Any], check_remainder: Callable[[Config], object] | None
+) -> ConfigError:
+    """Remove the invalid sections and check the rest, until that passes or has a problem that concerns all sections."""
+    problems = ProblemCollector()
+    problems.add(error)
+    while remove_invalid_sections(table, error):
+        try:
+            remainder = _build_config(table)
+        except ConfigError as next_error:
+            error = next_error
+            problems.add(error)
+        else:
+            if check_remainder is not None:
+                with problems.collect():
+                    check_remainder(remainder)
+            break
+    return problems.combine()
 
 
 def load_with_keywords(path: Path | None, settings: Mapping[str, object]) -> Config:

@@ -1,9 +1,8 @@
-"""Validate the settings: each against its bounds, then the rules that involve several of them."""
+"""Check the rules that involve several settings."""
 
 from __future__ import annotations
 
 import re
-from dataclasses import fields
 from datetime import date
 from ipaddress import ip_network
 
@@ -13,7 +12,7 @@ from .connector_checks import check_connectors, check_server_login_settings
 from .derived import select_source_graphs
 from .origins import check_allowed_origins
 from .overlay import RelayConfig, TrackerConfig
-from .schema import check_setting_constraints
+from .problems import ProblemCollector
 from .sections import Config, StoreConfig
 from .stream_checks import check_streams
 from .topic_address import TopicAddress
@@ -25,28 +24,31 @@ _HISTORY_NAME_PATTERN = re.compile(r"[A-Za-z0-9_-]{1,100}")
 
 
 def check_config(config: Config) -> None:
-    """Raise `ConfigError` if a setting is out of range or conflicts with another."""
-    for name in (section.name for section in fields(config)):
-        section = getattr(config, name)
-        if isinstance(section, dict):
-            for key, subsection in section.items():
-                check_setting_constraints(f"{name}.{key}", subsection)
-        else:
-            check_setting_constraints(name, section)
-    _check_store(config.store)
-    _check_network_exposure(config)
-    _check_security(config)
-    _check_proxies(config)
-    check_allowed_origins(config.http.allowed_origins)
-    _check_tracker(config.tracker)
-    _check_relay(config.relay)
-    _check_advertised_addresses(config)
-    _check_kafka_journal_settings(config)
-    check_streams(config)
-    check_connectors(config)
-    _check_automation(config)
-    _check_validation(config)
-    _check_histories(config)
+    """Raise `ConfigError` if settings conflict with each other. `build_section` has checked each one alone."""
+    problems = ProblemCollector()
+    for check in (
+        lambda config: _check_store(config.store),
+        _check_network_exposure,
+        _check_security,
+        _check_proxies,
+        lambda config: check_allowed_origins(config.http.allowed_origins),
+        lambda config: _check_tracker(config.tracker),
+        lambda config: _check_relay(config.relay),
+        _check_advertised_addresses,
+        _check_kafka_journal_settings,
+        check_streams,
+        check_connectors,
+        _check_automation,
+        _check_validation,
+        _check_histories,
+        _check_follower,
+    ):
+        with problems.collect():
+            check(config)
+    problems.raise_if_any()
+
+
+def _check_follower(config: Config) -> None:
     if config.follow.url and (config.store.data or config.store.query_endpoint):
         raise ConfigError(
             "follow.url excludes store.data and store.query_endpoint: a follower copies its leader's dataset"

@@ -41,13 +41,11 @@ def locate_invalid_setting(path: Path | None, overrides: Iterable[str] = ()) -> 
         spans, overridden = _find_spans(path), _list_overridden_settings(overrides)
         problems = ProblemCollector()
         for problem in list_problems(error):
-            if line := _find_line(problem, spans, overridden):
-                located = ConfigError(f"{path}, line {line}: {problem}")
-                located.__cause__ = problem
-                problems.add(located)
-            else:
-                problems.add(problem)
-        problems.raise_if_any()
+            line = _find_line(problem, spans, overridden)
+            problems.add(ConfigError(f"{path}, line {line}: {problem}") if line else problem)
+        if (located := problems.combine()) is error:
+            raise
+        raise located from error
 
 
 def _find_line(error: ConfigError, spans: dict[str, _Span], overridden: set[str]) -> int | None:

@@ -4,8 +4,12 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterator
+from typing import Any
 
 from triplewire.broker.errors import ConfigError, InvalidSettings
+
+# No other section depends on one of these, so leaving one out causes no further problems.
+_INDEPENDENT_SECTION_KINDS = ("inputs", "outputs", "triggers", "retention", "history")
 
 
 class ProblemCollector:
@@ -27,13 +31,33 @@ class ProblemCollector:
         except ConfigError as error:
             self.add(error)
 
-    def raise_if_any(self) -> None:
-        """Raise the only recorded error, or `InvalidSettings` if there are several."""
+    def combine(self) -> ConfigError:
+        """Return the only recorded error, or `InvalidSettings` if there are several."""
         errors = list(self._errors.values())
-        if errors:
-            raise errors[0] if len(errors) == 1 else InvalidSettings(errors)
+        return errors[0] if len(errors) == 1 else InvalidSettings(errors)
+
+    def raise_if_any(self) -> None:
+        """Raise the combination of the recorded errors, if there are any."""
+        if self._errors:
+            raise self.combine()
 
 
 def list_problems(error: ConfigError) -> list[ConfigError]:
     """Return the errors that `error` combines, or else the error itself."""
     return error.errors if isinstance(error, InvalidSettings) else [error]
+
+
+def remove_invalid_sections(table: dict[str, Any], error: ConfigError) -> bool:
+    """Remove the inputs, triggers and similar sections that `error` blames, and return whether there were any."""
+    sections = [
+        (kind, name) for kind in _INDEPENDENT_SECTION_KINDS if isinstance(table.get(kind), dict) for name in table[kind]
+    ]
+    messages = [str(problem) for problem in list_problems(error)]
+    invalid = [
+        (kind, name)
+        for kind, name in sections
+        if any(message.startswith(tuple(f"{kind}.{name}{end}" for end in ".: ")) for message in messages)
+    ]
+    for kind, name in invalid:
+        del table[kind][name]
+    return bool(invalid)

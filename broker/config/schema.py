@@ -8,11 +8,14 @@ from __future__ import annotations
 
 import contextlib
 import difflib
-from collections.abc import Callable
+import math
+from collections.abc import Callable, Collection
 from dataclasses import fields, is_dataclass
 from typing import Annotated, Any, NamedTuple, TypeVar, get_args, get_origin
 
 from triplewire.broker.errors import ConfigError
+
+from .problems import ProblemCollector
 
 T = TypeVar("T")
 
@@ -50,47 +53,58 @@ HttpUrl = Annotated[str, url_with_scheme("http", "https")._replace(requirement_t
 
 
 def check_setting_constraints(path: str, section: Any) -> None:
-    """Raise `ConfigError` if a setting in `section` is negative or violates a constraint annotated on its type.
+    """Raise `ConfigError` if settings in `section` are negative or violate a constraint annotated on their type.
 
     `path` is the section's name, for the error message.
     """
+    problems = ProblemCollector()
     for setting in fields(section):
-        name = f"{path}.{setting.name}"
-        value = getattr(section, setting.name)
-        if isinstance(value, int | float) and value < 0:
-            raise ConfigError(f"{name} must not be negative: {value}")
-        for bound in getattr(setting.type, "__metadata__", ()):
-            if not bound.is_satisfied(value):
-                raise ConfigError(f"{name} must {bound.requirement_text}, not {value!r:.200}")
+        with problems.collect():
+            _check_constraints(setting.type, getattr(section, setting.name), f"{path}.{setting.name}")
+    problems.raise_if_any()
+
+
+def _check_constraints(field_type: Any, value: Any, path: str) -> None:
+    if isinstance(value, float) and math.isnan(value):
+        raise ConfigError(f"{path} must be a number, not nan")
+    if isinstance(value, int | float) and value < 0:
+        raise ConfigError(f"{path} must not be negative: {value}")
+    for bound in getattr(field_type, "__metadata__", ()):
+        if not bound.is_satisfied(value):
+            raise ConfigError(f"{path} must {bound.requirement_text}, not {value!r:.200}")
 
 
 def build_section(cls: type[T], table: Any, path: str = "") -> T:
     """Build the settings dataclass `cls` from a table. Strings from the environment or command line are converted.
 
     Raises:
-        ConfigError: A key is unknown or a value has the wrong type. The message names the key.
+        ConfigError: Keys are unknown, or values have the wrong type or are out of range. The message names each key.
     """
     if not isinstance(table, dict):
         raise ConfigError(f"{path or 'the configuration'} must be a table")
     field_types = {setting.name: setting.type for setting in fields(cls)}  # type: ignore[arg-type]  # it is a dataclass
-    for key in table:
-        if key not in field_types:
-            similar = difflib.get_close_matches(str(key), field_types, 1)
-            hint = (
-                f"did you mean {_join_setting_path(path, similar[0])}?"
-                if similar
-                else f"there are {', '.join(sorted(field_types))}"
-            )
-            raise ConfigError(f"{_join_setting_path(path, key)} is not a setting; {hint}")
-    values = {
-        key: _convert_setting_value(field_types[key], value, _join_setting_path(path, key))
-        for key, value in table.items()
-    }
+    problems = ProblemCollector()
+    values = {}
+    for key, value in table.items():
+        name = _join_setting_path(path, key)
+        with problems.collect():
+            if key not in field_types:
+                raise ConfigError(f"{name} is not a setting; {_suggest_setting(path, key, field_types)}")
+            values[key] = _convert_setting_value(field_types[key], value, name)
+            _check_constraints(field_types[key], values[key], name)
+    problems.raise_if_any()
     for key, value in values.items():
         if isinstance(value, dict):
             # A table extends its default: declaring the prefix ex: must not remove rdf:.
             values[key] = getattr(cls(), key) | value
     return cls(**values)
+
+
+def _suggest_setting(path: str, key: str, names: Collection[str]) -> str:
+    similar = difflib.get_close_matches(str(key).lower(), names, 1)
+    return (
+        f"did you mean {_join_setting_path(path, similar[0])}?" if similar else f"there are {', '.join(sorted(names))}"
+    )
 
 
 def _join_setting_path(path: str, key: str) -> str:
@@ -144,4 +158,12 @@ def _convert_string_table(value: Any, path: str) -> dict[str, str]:
 def _convert_subsections(section_type: Any, value: Any, path: str) -> dict[str, Any]:
     if not isinstance(value, dict):
         raise ConfigError(f"{path} must be a table of tables: [{path}.NAME]")
-    return {name: build_section(section_type, table, _join_setting_path(path, name)) for name, table in value.items()}
+    problems = ProblemCollector()
+    sections = {}
+    for name, table in value.items():
+        with problems.collect():
+            if not isinstance(table, dict):
+                raise ConfigError(f"{path}.{name} must be a table; put settings below a header [{path}.NAME]")
+            sections[name] = build_section(section_type, table, _join_setting_path(path, name))
+    problems.raise_if_any()
+    return sections

@@ -8,6 +8,7 @@ from collections.abc import Collection, Mapping
 from triplewire.broker.errors import ConfigError
 
 from .connectors import OutputConfig
+from .problems import ProblemCollector
 from .schema import check_setting_constraints
 from .sections import Config, StreamConfig
 
@@ -43,13 +44,18 @@ def check_streams(config: Config) -> None:
         raise ConfigError(
             f"streams: {len(active_names)} are configured, but the limit is {config.stream.streams} (stream.streams)"
         )
+    problems = ProblemCollector()
     for name, stream in config.streams.items():
-        check_stream(name, stream)
-        check_stream_dependencies(name, stream, config, active_names)
+        with problems.collect():
+            check_stream(name, stream)
+            check_stream_dependencies(name, stream, config, active_names)
         if stream.overlay and stream.store_graph and config.store.data and not stream.keep:
             # The store outlives the process, but the stream would forget which events of other relays it has
             # stored.
-            raise ConfigError(f"streams.{name}.keep is required when overlay, store_graph and store.data are all set")
+            problems.add(
+                ConfigError(f"streams.{name}.keep is required when overlay, store_graph and store.data are all set")
+            )
+    problems.raise_if_any()
     _check_stream_dependency_cycles(config.streams)
 
 

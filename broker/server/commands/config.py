@@ -49,6 +49,12 @@ def config(
     from triplewire.broker.server.checked_settings import check_settings
 
     with locate_invalid_setting(config_path, settings):
-        effective_config = load(config_path, overrides=settings, engine_jpar=engine_jpar, endpoint_jpar=endpoint_jpar)
+        effective_config = load(
+            config_path,
+            overrides=settings,
+            engine_jpar=engine_jpar,
+            endpoint_jpar=endpoint_jpar,
+            check_remainder=check_settings,
+        )
         check_settings(effective_config)
     print(as_toml(effective_config, Config()), end="")

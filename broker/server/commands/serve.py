@@ -134,6 +134,7 @@ def serve(
     from triplewire.broker import config
     from triplewire.broker.config.locations import locate_invalid_setting
     from triplewire.broker.server import app
+    from triplewire.broker.server.checked_settings import check_settings
 
     overrides = build_config_overrides(option_values, settings)
     with locate_invalid_setting(config_path, overrides):
@@ -142,6 +143,7 @@ def serve(
             overrides=overrides,
             engine_jpar=engine_jpar,
             endpoint_jpar=endpoint_jpar,
+            check_remainder=check_settings,
         )
     ports = {
         "--http-port": (loaded.http.host, loaded.http.port),

@@ -158,6 +158,27 @@ def test_all_problems_are_reported_at_once(capsys):
     assert sorted(line.split()[4].rstrip(":") for line in capsys.readouterr().err.splitlines()) == sorted(typos)
 
 
+def test_unknown_keys_and_bad_values_hide_neither_each_other_nor_the_other_sections(capsys):
+    edit("broker.toml", "time_property =", "time_prop = 1\nproperty =")
+    edit("broker.toml", "[triggers.warm]", "[triggers.warm]\nmax_depth = 0")
+    edit("broker.toml", 'id = "OPEN"', "")
+    edit("broker.toml", '["sensor"]', '["sensr"]')
+    assert cli.run(["config", "--config", "broker.toml"]) == 2
+    assert [line.split()[4].rstrip(":") for line in capsys.readouterr().err.splitlines()] == [
+        "triggers.warm.max_depth",
+        "retention.old.time_prop",
+        "retention.old.property",
+        "inputs.doors",
+        "history.t.key",
+    ]
+
+
+def test_all_invalid_values_of_the_general_sections_are_reported(capsys):
+    Path("broker.toml").write_text("[http]\nprot = 1\nport = 'a'\n[log]\nlevel = 'LOUD'\n[limits]\nquery_s = nan\n[a]")
+    assert cli.run(["config", "--config", "broker.toml"]) == 2
+    assert [line.split()[3] for line in capsys.readouterr().err.splitlines()] == ["2:", "3:", "5:", "7:", "8:"]
+
+
 def test_setting_from_the_command_line_is_not_blamed_on_the_file(capsys):
     assert cli.run(["config", "--config", "broker.toml", "--set", "retention.old.max_age=1H"]) == 2
     assert capsys.readouterr().err.startswith("triplewire: retention.old.max_age")
