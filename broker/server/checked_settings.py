@@ -7,7 +7,7 @@ another has failed. A feature's modules are imported only if the settings use it
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field, replace
+from dataclasses import astuple, dataclass, field, replace
 from pkgutil import resolve_name
 from typing import TYPE_CHECKING
 
@@ -168,8 +168,8 @@ class _SettingsChecker:
 
         path = f"inputs.{name}"
         with self._problems.collect():
-            converter = self._result.message_converters[name] = MessageToUpdateConverter(path, input_, self._config)
-            contents = converter.describe_update() if input_.jsap else None
+            contents = _describe_jsap_update(path, input_, self._config) if input_.jsap else None
+            self._result.message_converters[name] = MessageToUpdateConverter(path, input_, self._config)
             self._digests.add(path, input_, contents, sparql=[input_.update, *input_.types.values(), str(contents)])
         check_source(path, input_)
 
@@ -185,6 +185,16 @@ class _SettingsChecker:
             from triplewire.gates.stream.sources.relay import upstream_url
 
             upstream_url(name, stream)
+
+
+def _describe_jsap_update(path: str, input_: InputConfig, config: Config) -> list[object]:
+    """Return all that an input takes from its JSAP file, as a value for JSON."""
+    from triplewire.gates.connectors.configured_update import load_configured_update
+
+    profile, update_id = load_configured_update(path, input_, config)
+    entry = profile.updates[update_id]
+    variables = {name: astuple(variable) for name, variable in entry.forced_bindings.items()}
+    return [entry.sparql, variables, dict(profile.namespaces), entry.graphs.update_dataset(profile.graphs)]
 
 
 def _check_filter_plugin(setting: str, reference: str) -> None:
