@@ -1,14 +1,15 @@
 """The clock of a query group: the time that its results refer to, and when time alone can change them next.
 
-If a query compares stored timestamps with NOW(), its results change only when one of those timestamps is due,
-because no other comparison flips. So the clock passes the due timestamps to the SPU.
+A *deadline* is a time at which the comparison of a stored timestamp with NOW() can change its result. The timestamp is
+*due* once that time has come. If a query uses NOW() only in such comparisons, time changes its results only through the
+due timestamps, so the clock passes just those to the SPU.
 
-Every evaluation of an SPU uses the group's own time as NOW(). That time advances with each request that
-involves the group, but never past a deadline that a tick has not processed yet.
+Every evaluation of an SPU uses the group's own time as NOW(). That time advances with each request that involves the
+group, but never past a deadline that the core has not processed yet.
 
-A new query reads the stored timestamps once. If it links their subjects to a constant, as in `?o :by :s1 ; :at ?t`, it
-reads only the timestamps of those subjects. The clock then also watches for new links, which can make an old timestamp
-relevant.
+A new query reads the stored timestamps once. If the query links their subjects to a constant, as in `?o :by :s1 ; :at
+?t`, it reads only the timestamps of those subjects. The clock then also watches for new `:by` quads, which can make an
+old timestamp relevant.
 """
 
 from __future__ import annotations
@@ -135,7 +136,10 @@ class QueryClock:
     # --- stored timestamps ---------------------------------------------------------------------------------------
 
     def watch_links_of(self, analysis: QueryAnalysis) -> None:
-        """Let queries like the analyzed one read only the timestamps linked to their constants. Call this first."""
+        """Watch the predicates that link a query's timestamps to its constants, such as `:by` in the module's example.
+
+        Queries with those predicates then read only their own timestamps. Call this before any timestamps are read.
+        """
         self._watched_links = {link for _, link, _ in self._find_linked_sources(analysis) if link is not None}
 
     def _find_linked_sources(
@@ -194,11 +198,9 @@ class QueryClock:
         self.add_deadlines_for_timestamps(all_timestamps, dataset.now_ns)
 
     def add_deadlines_for_timestamps(self, timestamps: Iterable[Term], read_at_ns: int) -> None:
-        """Schedule a check of the query's results for each time at which NOW() overtakes one of `timestamps`.
+        """Schedule the next deadline of each timestamp.
 
-        The query's offsets apply. `read_at_ns` is the time at which the timestamps were read from the dataset.
-
-        Deadlines up to that time count as processed.
+        `read_at_ns` is the value of NOW() at which the timestamps were read. Deadlines up to then count as processed.
         """
         self.has_loaded_dataset_timestamps = True
         for timestamp in timestamps:

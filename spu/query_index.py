@@ -1,9 +1,12 @@
 """An index that finds, among any number of analyzed queries, those that a write can affect.
 
-A quad finds the triple patterns that it matches by their constants (`pattern_index.py`). That does not tell apart the
-queries about different things: every new observation matches `?o :value ?v`, whichever sensor the query names
-elsewhere. So a pattern with an anchor (`spu/analysis/join_paths.py`) is indexed by its route instead. The route is
-followed once from the quad, however many queries have it, and only the queries whose constant it reaches are affected.
+The index first finds the triple patterns that a changed quad matches (`pattern_index.py`). That does not tell apart
+queries about different things: every new observation matches `?o :value ?v`, whichever sensor the query names in `?o
+:by :s1`. Here :s1 is the pattern's *anchor*, and following `:by` from the quad's subject is the *route* to it
+(`spu/analysis/join_paths.py`). The index follows each route once, however many queries have it, and returns only the
+queries whose anchor it has reached.
+
+The dataflow does not use anchors. It registers plain patterns with `add_patterns`.
 """
 
 from __future__ import annotations

@@ -23,7 +23,7 @@ _CONTEXT_DEPENDENT_FUNCTIONS = VOLATILE_FUNCTIONS | {"NOW", "IRI", "URI"}
 
 
 def is_cheap_function(name: str) -> bool:
-    """Check that a function or an operator depends only on its arguments, and is certain to be cheap."""
+    """Check whether a function or an operator depends only on its arguments, and is certain to be cheap."""
     is_extension = FunctionCall(name, ()).is_extension_function
     return not is_extension and name not in _UNBOUNDED_FUNCTIONS | _CONTEXT_DEPENDENT_FUNCTIONS
 

@@ -1,12 +1,17 @@
 """The time that all subscribed queries together may add to one write.
 
-The work for one query is a *turn*. A short turn is free, so a cheap query succeeds whatever its neighbors have used.
-Beyond that, turns draw on a pool that the whole write shares. A turn may take `scheduler.evaluation_s`, but only half
-of what the pool has left. Any number of heavy queries therefore add only a few times that setting to a write.
+The work for a write is divided into *turns*. A turn is the full evaluation of one query, or one run of a rule or an
+operator of the dataflow. With *limit* for the setting `scheduler.evaluation_s`:
 
-The clock is the thread's processor time, which does not advance while the machine is busy with something else. It does
-advance during a garbage collection, while a rule is compiled, and when a virtual machine is suspended. So the longest
-interval between two checks of a turn does not count.
+- The first 4% of the limit is free in each turn, so a cheap query succeeds whatever other queries have used.
+- Further time is charged to a *pool*, which holds three times the limit at the start of each write.
+- A turn may be charged at most the limit, and at most half of what the pool had left at the turn's first check.
+
+Any number of expensive queries therefore take only a few times the limit from the pool, besides their free time.
+
+The clock is the thread's processor time, which does not advance while the machine is busy with something else. But it
+does advance during a garbage collection, while a rule is compiled, and when a virtual machine is suspended. So that one
+such pause cannot end a turn, the longest interval between two checks of the turn is not counted.
 """
 
 from __future__ import annotations
@@ -17,7 +22,7 @@ from collections.abc import Callable
 
 from triplewire.broker.errors import EvaluationTooSlow
 
-# These are multiples of the limit for one query.
+# These are multiples of `limit_s`.
 _POOL_SIZE = 3
 _FREE_TURN = 0.04
 _MIN_READER_TIME = 0.25  # a reader process has overhead, and killing it is expensive
@@ -28,7 +33,7 @@ class WriteBudget:
     """The time limits of the write in progress. Outside a write, each turn has the whole limit. Not thread-safe.
 
     Args:
-        limit_s: The time that one query may take.
+        limit_s: The time that one turn may take.
         clock: A function that returns the processor time of the calling thread, in seconds.
     """
 
@@ -39,21 +44,25 @@ class WriteBudget:
         self.start_turn()
 
     def begin_write(self) -> None:
-        """Fill the pool."""
+        """Fill the pool that the turns of a write share."""
         self._pool_s = _POOL_SIZE * self._limit_s
 
     def end_write(self) -> None:
-        """Lift the limits that the write's turns have in common."""
+        """Make the pool unlimited until the next write."""
         self._pool_s = math.inf
 
     def start_turn(self, extra_s: float = 0.0) -> None:
-        """Start counting the time of another query. `extra_s` is free too, for work that any query would have."""
+        """Start a turn. `extra_s` adds to its free time, for work that any query would have, as in a large write."""
         self._extra_s = extra_s
         self._checked_at: float | None = None  # most turns end before their first check, and never read the clock
         self._reader_wait_s = 0.0
 
     def check(self) -> None:
-        """Count the time since the turn's last check. Raise EvaluationTooSlow if the turn is over."""
+        """Charge the time since the turn's previous check. The first check of a turn only starts the clock.
+
+        Raises:
+            EvaluationTooSlow: The turn has used up its time.
+        """
         previous, now = self._checked_at, self._clock()
         self._checked_at = now
         if previous is None:
@@ -61,6 +70,7 @@ class WriteBudget:
             self._share_s = self._compute_share()
             self._longest_interval_s = 0.0
             return
+        # A new longest interval is exempt, and the previous longest is charged in its place.
         elapsed_s, self._longest_interval_s = sorted((now - previous, self._longest_interval_s))
         charged_s = max(elapsed_s - self._free_s, 0.0)
         self._free_s -= elapsed_s - charged_s
@@ -70,13 +80,17 @@ class WriteBudget:
             raise EvaluationTooSlow("finding the changed rows takes too long (scheduler.evaluation_s)")
 
     def grant_reader_time(self) -> float:
-        """Return the processor time for a query in a reader process. Raise EvaluationTooSlow if the turn is over."""
+        """Return the seconds of processor time that the turn's next query may take in a reader process.
+
+        Raises:
+            EvaluationTooSlow: A write is in progress, and this turn has already waited too long for reader processes.
+        """
         if self._pool_s < math.inf and self._reader_wait_s >= _MAX_READER_WAIT_PER_TURN * self._limit_s:
             raise EvaluationTooSlow("the store's queries take too long together (scheduler.evaluation_s)")
         return max(self._compute_share(), _MIN_READER_TIME * self._limit_s)
 
     def count_reader_wait(self, seconds: float) -> None:
-        """Count the time for which the core has waited for a reader process."""
+        """Charge the turn and the pool for the time that the core thread has waited for a reader process."""
         self._reader_wait_s += seconds
         self._pool_s -= max(seconds - _FREE_TURN * self._limit_s, 0.0)
 

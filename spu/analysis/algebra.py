@@ -11,9 +11,11 @@ agree with it on all variables of the pattern. Each enclosing operator then rest
     A FILTER EXISTS B  Likewise, but A is the whole group.
     SELECT             The projected variables remain; with GROUP BY the group keys; with LIMIT or OFFSET none.
 
-Keys are passed to the store as substitutions, which replace a variable everywhere. So a variable is *unsafe*
-as a key if its name also denotes something else, or if a part of the query in which it may be unbound would then see
-it bound.
+Triggers use the keys to find the runs that cannot affect each other. The dataflow does not use them.
+
+A value is passed to the store as a substitution, which replaces a variable everywhere. So a variable is
+*unsubstitutable* if its name also denotes something else, or if a part of the query in which it may be unbound would
+then see it bound. Such a variable is never a key, and the dataflow cannot select an aggregate's groups by it.
 """
 
 from __future__ import annotations

@@ -224,7 +224,7 @@ def analyze_query(
     *,
     union_default_graph: bool = False,
 ) -> QueryAnalysis:
-    """Find out which writes can affect a query's results, and how the changed rows can be found.
+    """Find out which writes can affect a query's results.
 
     This never raises. A query that is not understood counts as affected by every write.
 

@@ -202,7 +202,7 @@ class _NowUsageFinder:
 def _match_date_part_function(expression: Expression) -> tuple[str | None, Expression | None]:
     """Match an expression such as `HOURS(time)`, and return its calendar unit and its `time` argument.
 
-    The period is None for a function of the zone. Both are None for any other expression.
+    The unit is None for a function of the time zone. Both are None for any other expression.
     """
     match expression:
         case FunctionCall(name, [time]) if name in _CALENDAR_UNIT_BY_FUNCTION or name in _TIME_ZONE_FUNCTIONS:

@@ -1,22 +1,19 @@
-"""Join paths, which lead from a changed quad outward to the keys of the rows that it can change.
+"""Join paths, which lead from a triple pattern through the query's other patterns to a constant, its *anchor*.
 
-The key of `{ ?d a :Device OPTIONAL { ?d :state ?s . ?s :value ?v } }` is ?d. A quad that matches `?s :value
-?v` does not contain ?d, but following `?d :state ?s` backward from ?s finds it.
+In `{ ?o :by :s1 ; :value ?v }`, a quad that matches `?o :value ?v` matters only if following `:by` from its subject
+leads to :s1. `spu/query_index.py` uses this to skip the full evaluation of queries that a write cannot affect.
 
-A join path is a chain of edges. Each edge is a triple pattern or property path between two variables, in the
-quad's own group or in an enclosing one. The chain can pass from a group to the enclosing group only through a
-variable on which the inner solution agrees with the row.
+A join path is a chain of edges. Each edge is a triple pattern or property path, in the pattern's own group or in an
+enclosing one. The chain can pass from a group to the enclosing group only through a variable that the inner group
+*exports*: one on which each inner solution agrees with the outer solutions that it affects. The chain may end in any
+group, because a quad that changes no solution of a group changes nothing outside that group either.
 
-This finds every row that changes. Take such a row in the state, old or new, in which it occurs more often,
-and the triples of the outermost group that produce it. If one of those triples was added or removed, that quad finds
-the row, and all the other triples existed together with it. If not, they exist in both states, and a solution of a
-nested part (OPTIONAL, MINUS, EXISTS, UNION or sub-SELECT) has changed. That solution agrees with the row on the
-exported variables, and the same argument applies to it. So all triples of the path existed together, before or after
-the update. Searching both states, and ignoring some triples, can find too many keys but never too few.
-
-A join path can also end at a constant of the query, an *anchor*. In `{ ?o :by :s1 ; :value ?v }`, a quad that matches
-`?o :value ?v` matters only if following `:by` from its subject leads to :s1. Such a path may end in any group, because
-a quad that changes no solution of a group changes nothing outside it either.
+No affected query is missed. Take a solution that changes, in the state, old or new, in which it occurs more often, and
+the triples of the outermost group that produce it. If one of those triples was added or removed, all the others existed
+together with it. If not, they exist in both states, and a solution of a nested part (OPTIONAL, MINUS, EXISTS, UNION or
+sub-SELECT) has changed. That solution agrees with the outer one on the exported variables, and the same argument
+applies to it. So for some changed quad, all triples of its path existed together, before or after the update. Searching
+both states, and ignoring some patterns, can reach too many anchors but never too few.
 """
 
 from __future__ import annotations
@@ -103,7 +100,7 @@ class JoinScope(NamedTuple):
 
 
 class JoinPath(NamedTuple):
-    """A route through a query's patterns, from one pattern's variable to a key variable or to a constant."""
+    """A route through a query's patterns, from one pattern's variable to a constant, or to a variable on the way."""
 
     start_variable: str
     edges: tuple[JoinEdge, ...]

@@ -20,7 +20,10 @@ _PLACEHOLDER_IRI = NamedNode("urn:x-triplewire:any")
 
 
 class UnsupportedQuery(Exception):
-    """The query uses something that the analysis does not support, so any update may affect it."""
+    """The analysis or the dataflow's planner cannot handle a query. The message is the reason.
+
+    The query then needs full evaluation. If the analysis has failed, every write also counts as affecting the query.
+    """
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,42 +3,47 @@
 Theory of operation
 -------------------
 
-**Plans.** `planner` turns a query into *rules* (`rules`). A rule is a join of tables, with filters and computed values.
-OPTIONAL, MINUS, EXISTS, UNION and paths are parts of a rule, and store nothing. Variables are numbered, and most
-constants become *parameters*. So queries that differ only in names, spelling or constants have equal plans. They share
-one `DataflowSpu` (`unit`), in which each combination of constants is a row of one more table (`parameters`).
+**Plans.** `planner` turns a query into a *plan*, which consists of rules and operators (`rules` has an example). A
+*rule* is a join of tables, with filters and computed values. OPTIONAL, MINUS, EXISTS, UNION and paths are parts of a
+rule, and need no state for each query. Variables are numbered, and most constants become *parameters*. So queries that
+differ only in names, spelling or constants have equal plans. Each such query is an *instance* of the plan, and all
+instances share one `DataflowSpu` (`unit`). Their parameter values are the rows of one more table (`parameters`), which
+every rule joins. One run of a rule therefore serves all instances.
 
-**Tables.** The tables are views of the store (`tables`, `paths`), with hash indexes that all plans share. An index is a
-bounded cache, which can be emptied at any time. The dataflow runs after a write has succeeded, so the caches show the
-dataset as it is. A second view of each index takes the write back, and shows the dataset as it was.
+**Tables.** The tables are views of the store (`tables`, `paths`), with hash indexes that all plans share (`network`).
+An index is a bounded cache, which can be emptied at any time. The dataflow runs after a write has succeeded, so the
+caches show the *new* state of the dataset. A second view of each index undoes the write, and shows the *old* state.
 
-**Deltas.** The change of a join is a sum with one term for each of its tables:
+**Deltas.** A change is a collection of rows with weights. The *weight* is the number of copies that were added, and is
+negative for removed copies. The change of a join is a sum with one term for each of its tables:
 
     Δ(A ⋈ B ⋈ C)  =  ΔA ⋈ old B ⋈ old C  +  new A ⋈ ΔB ⋈ old C  +  new A ⋈ new B ⋈ ΔC
 
-Each term starts at the changed rows of one table, whose weights are 1 or -1, and looks up the other tables. `deltas`
-lists the terms, `join_order` orders their lookups, and `codegen` writes a Python function of nested loops for each.
-The weighted rows of all terms add up to the exact change. Since a rule reads only the store and the delta, it can be
-run again, for fewer instances or for the sum of several writes.
+Each term starts at the changed rows of one table, and looks up the other tables. `deltas` lists the terms, `join_order`
+orders their lookups, and `codegen` writes a Python function of nested loops for each. The weighted rows of all terms
+add up to the exact change. Running a rule changes no state, so the rule can run again for fewer instances, or run once
+for the sum of several writes.
 
-**Operators.** Aggregates, rankings, CONSTRUCT and some DISTINCT need state (`operators`). Each operator takes the
-changed rows of one rule, and is a table for later rules. A plan runs its operators in order, so subscribers never see
-an intermediate state.
+**Operators.** Aggregates (including the count behind ASK), ORDER BY with LIMIT or OFFSET, CONSTRUCT and some DISTINCT
+need state for each instance (`operators`). An *operator* takes the changed rows of one rule, and is a table for later
+rules. `program` runs the rules and operators in order, so subscribers never see an intermediate state.
 
-**Initial results** come from Oxigraph, like the first state of the operators (`loading`), in the background if they are
-large. The writes since the snapshot are then applied as one delta. A further instance of a running plan first tries its
-rules. `unit` has the life cycle of an instance.
+**Initial results** and the first state of the operators (`loading`) come from Oxigraph, in the background if that takes
+long. For a further instance of a running plan, the SPU first tries to find them with a few steps of the plan's rules.
+The docstring of `unit` describes the life cycle of an instance.
 
-**Free choices.** SPARQL allows some operators several results, such as any of the rows that tie at a limit. Their stage
-says so in `chooses_freely`. Oxigraph could choose differently in each query, so it is never asked for rows that depend
-on such an operator (`Plan.depends_on_choice`). The rules compute those from the operator's own rows, also at the start.
+**Free choices.** For some operators SPARQL allows several results, such as any of the rows that tie at a LIMIT. Their
+stage in the plan has `chooses_freely` set. Oxigraph could choose differently in each query, so the dataflow never asks
+it for rows that depend on such an operator (`Plan.depends_on_choice`). The rules compute those rows from the operator's
+own rows, even for the initial results.
 
 **Exactness.** Oxigraph defines the results. The planner refuses a query whose results depend on the order in which
-Oxigraph evaluates it, and `NaiveSpu` serves it. Python computes an expression only where the value is beyond doubt,
-and asks Oxigraph otherwise (`functions`).
+Oxigraph evaluates it, and `NaiveSpu` serves that query. Python computes an expression only where it is certain to get
+Oxigraph's value, and asks Oxigraph otherwise (`functions`).
 
-**Bounds.** Rules count their steps, and read the clock every so many (`run`). All rules of a write share one budget of
-time (`broker/runtime/write_budget.py`), and the state of operators has limits. An instance that exceeds either
-continues in the background, by full evaluation, and the other instances of its plan stay (`isolation`). Where there is
-no background, as for a history, a generous number of steps replaces the time.
+**Limits.** Rules count their *steps*, which are roughly iterations of a loop, and read the clock at intervals of steps
+(`run`). All rules of a write share one time budget (`broker/runtime/write_budget.py`), and the state of operators has a
+maximum size. An instance that exceeds either limit continues in the background, by full evaluation, and the other
+instances of its plan stay (`isolation`). Where there is no background evaluation, as for a history, a generous limit on
+steps replaces both limits.
 """

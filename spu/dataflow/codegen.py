@@ -75,7 +75,14 @@ class JoinTooComplex(StateUnavailable):
 
 
 class Step(NamedTuple):
-    """An item, and the state of the dataset in which it is evaluated. Only required steps must run."""
+    """An item of a join that is being compiled. This is unrelated to the steps that `Budget` counts.
+
+    Attributes:
+        item: The item.
+        state: `OLD`, `NEW`, or the name of the generated function's argument that holds one of them.
+        is_required: Whether the join must include the item. Other items are included only while a slot of the join's
+            result has no value.
+    """
 
     item: Item
     state: int | str
@@ -83,7 +90,11 @@ class Step(NamedTuple):
 
 
 class Compiler:
-    """The compiler of one plan's joins. Its functions are valid while no further parameter varies."""
+    """The compiler of one plan's joins.
+
+    The functions contain `parameters.common_values` as constants, so they become invalid when a further parameter
+    varies.
+    """
 
     def __init__(self, plan: Plan, parameters: ParameterTable, tables: Mapping[Source, QuadTable | PathTable]) -> None:
         self.plan = plan
@@ -106,7 +117,10 @@ class Compiler:
         return name
 
     def compile_join(self, start: Sequence[Slot], steps: Iterable[Step], head: Sequence[Slot]) -> JoinFunction:
-        """Return the function for a join that starts at rows with values for the slots `start`."""
+        """Return a function that joins weighted rows with `steps`, and adds up the resulting rows of `head`.
+
+        Each input row has one value for each slot in `start`. Raises JoinTooComplex.
+        """
         writer = _FunctionWriter(self, "run, rows, out")
         writer.write("spend(len(rows))")
         writer.write_loop(start, "rows", is_free=True, suffix=", weight")
@@ -115,7 +129,11 @@ class Compiler:
         return self._define(writer.finish("{}"))  # type: ignore[no-any-return]  # the code has this signature
 
     def compile_body(self, item: Union | Exists | Distinct, given: tuple[Slot, ...]) -> BodyFunction:
-        """Return a function that yields the values of an item's other slots, for each solution of its bodies."""
+        """Return a generator function for the solutions of the bodies that are nested in an item.
+
+        The function takes a run, a state of the dataset, and the values of the slots `given`. For each solution, it
+        yields the values of the other slots in `item.slots`, except for constants. Raises JoinTooComplex.
+        """
         if (id(item), given) not in self._body_functions:
             wanted = [slot for slot in item.slots if slot not in given and slot not in self.constants]
             branches = [self._compile_branch(body, given, wanted) for body in list_inner_bodies(item)]
@@ -165,10 +183,10 @@ def _concatenate(branches: Sequence[BodyFunction]) -> BodyFunction:
 
 
 class _FunctionWriter:
-    """A writer of one function.
+    """A writer of the source code of one generated function. Each loop encloses all lines that are written after it.
 
     Attributes:
-        names: The name of each slot that has a value at the current line.
+        names: The Python variable of each slot that has a value at the current line.
     """
 
     def __init__(self, compiler: Compiler, arguments: str) -> None:
@@ -225,8 +243,17 @@ class _FunctionWriter:
         is_free: bool = False,
         suffix: str = "",
     ) -> None:
-        """Write a loop over tuples with a value for each slot, or over the items of a bucket. None skips a value."""
+        """Write the header of a loop that gives values to slots, or compares the values of slots that have one.
+
+        Args:
+            slots: The slot for each column of a row, or None to ignore the column.
+            rows: The code for the rows.
+            is_bucket: Whether a row with one column is a bare value and not a tuple, as in an index's bucket.
+            is_free: Whether the iterations do not count as steps of the budget.
+            suffix: Code for further loop variables, such as ", weight".
+        """
         if self._loop_count == _MAX_NESTED_LOOPS:
+            # The remaining loops go into an inner function. `finish` writes its call.
             function = next(self._new_names)
             self._inner_function_calls.append((self._indentation, function))
             self.write(f"def {function}():")
@@ -305,7 +332,7 @@ class _FunctionWriter:
             else:
                 rows = f"{self.names[INSTANCE]}.state.operators[{source.number}].find({step.state}, {arguments})"
             self.write_loop([None if position in known else slot for position, slot in enumerate(slots)], rows)
-        elif not unknown and _is_set(source):
+        elif not unknown and _has_distinct_rows(source):
             # A path is searched from its variable end, from which it usually reaches few terms.
             probed = 0 if isinstance(source, PathSource) and slots[0] < 0 else 1
             known.remove(probed)
@@ -313,7 +340,8 @@ class _FunctionWriter:
         elif self._is_selective_backward_lookup(step, unknown) and (
             others := [other for other in self._steps if self._is_selective_backward_lookup(other, unknown)]
         ):
-            # Either object can be a hub. The smallest bucket gives the subjects, and all lookups then check them.
+            # Several lookups can find the subject, and any of their objects may have very many subjects. So the code
+            # iterates over the smallest bucket, and all these lookups remain as steps that check the subject.
             buckets = ", ".join(self._format_bucket(candidate, known=None) for candidate in (step, *others))
             self.write_loop(unknown, f"min({buckets}, key=len)", is_bucket=True)
             self._steps.append(step._replace(is_required=True))
@@ -321,12 +349,15 @@ class _FunctionWriter:
             self.write_loop(unknown, self._format_bucket(step, known), is_bucket=True)
 
     def _is_selective_backward_lookup(self, step: Step, unknown: list[Slot]) -> bool:
-        """Check whether a step finds the values of `unknown`, one subject, without reading a whole class."""
+        """Check whether a step looks up subjects by their object, where the subject is the only slot in `unknown`.
+
+        A lookup of the members of a class does not count, because it is expected to find too many.
+        """
         item = step.item
         return (
             isinstance(item, Lookup)
             and isinstance(item.source, QuadSource)
-            and _is_set(item.source)
+            and _has_distinct_rows(item.source)
             and [slot for slot in item.slots if slot not in self.names] == unknown == [item.slots[0]]
             and self._order.estimate(item, self.names.keys()) < MEMBERS_OF_CLASS
         )
@@ -342,6 +373,7 @@ class _FunctionWriter:
     # --- parameters ---------------------------------------------------------------------------------------------
 
     def _write_parameter_lookup(self) -> None:
+        """Write a loop over the matching instances unless `INSTANCE` is known, and read their varying parameters."""
         varying = self._order.varying_positions
         known = {} if INSTANCE in self.names else {slot: at for slot, at in varying.items() if slot in self.names}
         if INSTANCE not in self.names and not varying:
@@ -372,7 +404,10 @@ class _FunctionWriter:
         return None
 
     def _check_thresholds_early(self) -> None:
-        """Drop a value that no instance accepts before it is joined, if the instances differ only in a threshold."""
+        """Write a test that skips a value which no instance's threshold accepts, before further lookups are made.
+
+        This applies only if that threshold is the single parameter that varies.
+        """
         if self._has_checked_thresholds or INSTANCE in self.names or len(self._order.varying_positions) != 1:
             return
         has_parameters = any(isinstance(step.item, ParameterLookup) for step in self._steps)
@@ -382,5 +417,6 @@ class _FunctionWriter:
             self._write_skip_if(f"not {self._format_instances({})}")
 
 
-def _is_set(source: QuadSource | PathSource) -> bool:
+def _has_distinct_rows(source: QuadSource | PathSource) -> bool:
+    """Check whether a table has each row at most once, so that a membership test can replace a loop."""
     return isinstance(source, PathSource) or source.mode is not GraphMode.UNION

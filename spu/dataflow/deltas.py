@@ -1,15 +1,18 @@
-"""The terms whose sum is the change of a rule. The package's docstring has the formula.
+"""The computation of a rule's change, as a sum of joins. The package's docstring has the formula.
 
-A term starts at the changes of one item:
+In this module, a *term* is a summand of that formula, and not an RDF term. Each term starts at the changed rows of one
+item of the rule's body. It joins them with the earlier items in the new state, and the later items in the old state.
 
-- A lookup has the changed rows of its table.
-- A union changes by the changes of its branches, so each branch takes the union's place in turn.
-- EXISTS and DISTINCT change where their body gains its first solution or loses its last. The terms of the body give
-  the candidates, and each candidate is tested in the old and the new state. If the body needs values from the rest of
-  the rule, as for `NOT EXISTS { … FILTER(?later > ?time) }`, those terms continue into the rest until they have them.
-- A comparison with NOW() changes for the timestamps that are due.
+- A lookup starts at the changed rows of its table.
+- A union changes by the changes of its branches, so it contributes the terms of each branch.
+- EXISTS and DISTINCT change for the values with which their body gains its first solution or loses its last. The terms
+  of that body give the candidate values, and each candidate is tested in the old and the new state. If the body needs
+  values from the rest of the rule, as for `NOT EXISTS { … FILTER(?later > ?time) }`, those terms also join as many of
+  the rule's other items as it takes to get the values.
+- A comparison with NOW() starts at the timestamps that are *due*, which are those whose result may have changed.
 
-A term is compiled when it is first needed.
+A *change key* names something that has changed: it is a table object, the number of an operator, or `DUE_TIMESTAMPS`.
+Only the terms for the keys in `Run.changed_keys` run. A term is compiled when it is first needed.
 """
 
 from __future__ import annotations
@@ -41,7 +44,9 @@ from .rules import (
 )
 from .run import NEW, OLD, STEPS_PER_CHECK, Run, WeightedRows
 
-# For each row, which starts with its `ParameterRow`, the change of its number of copies. Some changes are zero.
+# The weight of each changed row. A row starts with the `ParameterRow` of its instance, and then has the head. If a
+# sensor's value goes from 20 to 21, the changes are `{(instance, sensor, 20): -1, (instance, sensor, 21): 1}`. Weights
+# that cancel out stay in the dictionary as zero.
 RowChanges: TypeAlias = dict[tuple[Any, ...], int]
 
 DUE_TIMESTAMPS = "due timestamps"  # their key in `Run.changes`
@@ -50,15 +55,25 @@ _MAX_REMEMBERED_KEY_SETS = 16
 _T = TypeVar("_T")
 
 
-class _Term:
-    """A join that starts at the rows which `read_start` returns, with values for the slots `start`."""
+class _DeltaTerm:
+    """One summand of a rule's change: a join that starts at the changed rows of one item.
+
+    Attributes:
+        start: The slots to which a changed row gives values.
+        read_start: A function that returns the changed rows.
+        keys: The change keys without which `read_start` has no rows.
+        steps: The other items of the join.
+        function: The compiled join for all instances.
+        function_for_instance: The compiled join for one instance, which the caller prepends to each changed row.
+        function_to_instances: The part of the join that finds the instances which a changed row can affect.
+    """
 
     def __init__(
         self, start: Sequence[Slot], read_start: Callable[[Run], WeightedRows], keys: Iterable[Hashable]
     ) -> None:
         self.start = start
         self.read_start = read_start
-        self.keys = keys  # of the tables whose changes can give it rows
+        self.keys = keys
         self.steps: list[Step] = []
         self.function: JoinFunction | None = None
         self.function_for_instance: JoinFunction | None = None
@@ -68,18 +83,21 @@ class _Term:
 class TermPart(NamedTuple):
     """A term with some of the rows at which it starts, or with all if `rows` is None."""
 
-    term: _Term
+    term: _DeltaTerm
     rows: WeightedRows | None
 
 
 class _TermSum:
-    """The terms of a body that is joined with the steps of a `context`."""
+    """The terms whose sum is the change of a body. Each term yields rows with values for the slots `head`.
+
+    `context` is empty for a rule's own body. For a nested body, it has the other items of the enclosing bodies.
+    """
 
     def __init__(self, compiler: Compiler, body: Body, context: Sequence[Step], head: Sequence[Slot]) -> None:
         self._compiler = compiler
         self._head = head
-        self._terms_by_changed_keys: dict[tuple[Hashable, ...], list[_Term]] = {}
-        self.terms_by_key: dict[Hashable, list[_Term]] = {}
+        self._terms_by_changed_keys: dict[tuple[Hashable, ...], list[_DeltaTerm]] = {}
+        self.terms_by_key: dict[Hashable, list[_DeltaTerm]] = {}
         for term in self._list_terms(body, context):
             for key in term.keys:
                 self.terms_by_key.setdefault(key, []).append(term)
@@ -105,7 +123,7 @@ class _TermSum:
             self._run_for_instance(term, run, term.read_start(run) if rows is None else rows, out)
         return out
 
-    def find_changed_terms(self, run: Run) -> list[_Term]:
+    def find_changed_terms(self, run: Run) -> list[_DeltaTerm]:
         """Return the terms whose tables have changed."""
         terms = self._terms_by_changed_keys.get(run.changed_keys)
         if terms is None:
@@ -114,14 +132,14 @@ class _TermSum:
                 self._terms_by_changed_keys[run.changed_keys] = terms
         return terms
 
-    def _run_for_instance(self, term: _Term, run: Run, rows: WeightedRows, out: RowChanges) -> None:
+    def _run_for_instance(self, term: _DeltaTerm, run: Run, rows: WeightedRows, out: RowChanges) -> None:
         run.budget.spend(len(rows))
         term.function_for_instance = term.function_for_instance or self._compiler.compile_join(
             (INSTANCE, *term.start), term.steps, self._head
         )
         term.function_for_instance(run, [((run.instance, *row), weight) for row, weight in rows], out)
 
-    def _list_terms(self, body: Body, context: Sequence[Step]) -> Iterator[_Term]:
+    def _list_terms(self, body: Body, context: Sequence[Step]) -> Iterator[_DeltaTerm]:
         for position, item in enumerate(body):
             if not isinstance(item, Lookup | Union | Exists | Distinct | TimeTest):
                 continue
@@ -134,16 +152,16 @@ class _TermSum:
                 term.steps = steps
                 yield term
 
-    def _create_term(self, item: Lookup | Exists | Distinct | TimeTest, steps: Sequence[Step]) -> _Term | None:
+    def _create_term(self, item: Lookup | Exists | Distinct | TimeTest, steps: Sequence[Step]) -> _DeltaTerm | None:
         compiler = self._compiler
         match item:
             case Lookup(QuadSource() | PathSource() as source, slots):
                 table = compiler.tables[source]
-                return _Term(slots, lambda _: table.read_changes(), [table])
+                return _DeltaTerm(slots, lambda _: table.read_changes(), [table])
             case Lookup(OperatorSource(number), slots):
-                return _Term((INSTANCE, *slots), lambda run: run.changes[number], [number])
+                return _DeltaTerm((INSTANCE, *slots), lambda run: run.changes[number], [number])
             case TimeTest(target, timestamp):
-                return _Term((timestamp, target), partial(_find_time_changes, compiler, item), [DUE_TIMESTAMPS])
+                return _DeltaTerm((timestamp, target), partial(_find_time_changes, compiler, item), [DUE_TIMESTAMPS])
             case Exists() | Distinct():
                 inputs = tuple(slot for slot in item.slots if slot not in compiler.constants)
                 # Joining the parameters spares the tests of candidates that no instance has.
@@ -154,14 +172,20 @@ class _TermSum:
                 ]
                 candidates = _TermSum(compiler, item.body, context, inputs)
                 start = (*inputs, item.target) if isinstance(item, Exists) else inputs
-                return _Term(start, partial(_find_flips, compiler, item, inputs, candidates), candidates.terms_by_key)
+                return _DeltaTerm(
+                    start, partial(_find_flips, compiler, item, inputs, candidates), candidates.terms_by_key
+                )
         return None  # VALUES never changes
 
 
 def _find_flips(
     compiler: Compiler, item: Exists | Distinct, inputs: tuple[Slot, ...], candidates: _TermSum, run: Run
 ) -> WeightedRows:
-    """Return the changes of an item, for the inputs whose body has gained its first solution or lost its last."""
+    """Return the changed rows of an EXISTS or DISTINCT item.
+
+    Those are the values of `inputs` for which the item's body has gained its first solution or lost its last. For
+    EXISTS, each gives two rows, which end with the old result (weight -1) and the new result (weight 1).
+    """
     changes: list[tuple[tuple[Any, ...], int]] = []
     candidate_rows = candidates.compute(run)
     if not candidate_rows:
@@ -178,6 +202,7 @@ def _find_flips(
 
 
 def _find_time_changes(compiler: Compiler, item: TimeTest, run: Run) -> WeightedRows:
+    """Return the changed rows `(timestamp, result)` of a comparison with NOW()."""
     test, changes = compiler.get_time_test(item), []
     for (timestamp,), _ in run.changes[DUE_TIMESTAMPS]:
         old, new = test(run, OLD, timestamp), test(run, NEW, timestamp)
@@ -187,7 +212,10 @@ def _find_time_changes(compiler: Compiler, item: TimeTest, run: Run) -> Weighted
 
 
 class CompiledRule:
-    """A rule that can run. Its methods raise BrokerError, such as EvaluationTooSlow, and change nothing."""
+    """A rule that can run. Its methods change no operator, so they can be repeated after an error.
+
+    Except for `split_changes`, the methods raise BrokerError if the budget is used up or the store fails.
+    """
 
     def __init__(self, compiler: Compiler, rule: Rule) -> None:
         self._compiler = compiler
@@ -202,19 +230,21 @@ class CompiledRule:
     def compute_changes(self, run: Run, instance: ParameterRow | None = None) -> RowChanges:
         """Return the change of the rule's rows that `run.changed_keys` cause, for one instance or for all."""
         run.instance = instance
-        return _run_with_values(self._terms.compute, run)
+        return _repeat_until_complete(self._terms.compute, run)
 
     def split_changes(self, run: Run) -> tuple[list[TermPart], dict[ParameterRow, list[TermPart]]]:
-        """Divide the work of `compute_changes` into the parts for all instances, and further parts for each.
+        """Divide the work of `compute_changes` by instance, for `compute_parts`.
 
-        A changed row is left to all instances unless a few steps find those that it can reach. This raises no error.
+        Returns:
+            The parts that every instance must run, and the further parts of each instance. A changed row is in the
+                former unless a few steps suffice to find the instances that it can affect.
         """
         run.instance = None
         common_parts: list[TermPart] = []
         own_parts: dict[ParameterRow, list[TermPart]] = {}
         for term in self._terms.find_changed_terms(run):
             try:
-                rows = _run_with_values(term.read_start, run)
+                rows = _repeat_until_complete(term.read_start, run)
                 rows_by_instance = self._group_by_reached_instance(term, rows, run)
             except BrokerError:
                 common_parts.append(TermPart(term, None))
@@ -225,9 +255,9 @@ class CompiledRule:
         return common_parts, own_parts
 
     def _group_by_reached_instance(
-        self, term: _Term, rows: WeightedRows, run: Run
+        self, term: _DeltaTerm, rows: WeightedRows, run: Run
     ) -> Mapping[ParameterRow | None, WeightedRows]:
-        """Return the start rows from which a term can reach each instance. The key None has the undecided rows."""
+        """Group a term's changed rows by the instances that they can affect, or under None if those are unknown."""
         if term.function_to_instances is None:
             steps = [step._replace(is_required=isinstance(step.item, ParameterLookup)) for step in term.steps]
             term.function_to_instances = self._compiler.compile_join(term.start, steps, (INSTANCE,))
@@ -249,10 +279,10 @@ class CompiledRule:
     def compute_parts(self, run: Run, instance: ParameterRow, parts: Sequence[TermPart]) -> RowChanges:
         """Return the change of the rule's rows for one instance, from the parts that `split_changes` gave it."""
         run.instance = instance
-        return _run_with_values(partial(self._terms.compute_parts, parts=parts), run)
+        return _repeat_until_complete(partial(self._terms.compute_parts, parts=parts), run)
 
     def evaluate(self, run: Run, instance: ParameterRow, key: Row = ()) -> RowChanges:
-        """Return the rows that the rule now has for one instance, and that start with the values `key`."""
+        """Return the rule's current rows for one instance, or only those whose head starts with the values `key`."""
         functions = self._functions_by_key_length
         if len(key) not in functions:
             steps = [Step(item, NEW) for item in self._body]
@@ -264,14 +294,17 @@ class CompiledRule:
             functions[len(key)](run, [((instance, *key), 1)], rows)
             return rows
 
-        return _run_with_values(find_rows, run)
+        return _repeat_until_complete(find_rows, run)
 
 
 _PARAMETER_LOOKUP = ParameterLookup()
 
 
-def _run_with_values(compute: Callable[[Run], _T], run: Run) -> _T:
-    """Call `compute` again until the store has given all values of expressions that it needs."""
+def _repeat_until_complete(compute: Callable[[Run], _T], run: Run) -> _T:
+    """Call `compute` until it needs no value that the store has yet to compute, and return its last result.
+
+    `StoreFunction` postpones most of its queries, and returns None meanwhile. This function sends those in batches.
+    """
     run.missing_values.clear()
     while True:
         result = compute(run)

@@ -17,7 +17,7 @@ _INFIX_OPERATORS = frozenset({"&&", "||", *COMPARISONS, *ARITHMETIC_OPERATORS})
 
 
 def is_computed_in_python(expression: Expression) -> bool:
-    """Check whether an expression needs Oxigraph only for unusual operands."""
+    """Check whether Python computes all calls in an expression itself, except when their operands are unusual."""
     return all(_is_python_call(part) for part in walk_expression(expression) if isinstance(part, Call))
 
 
@@ -27,9 +27,11 @@ def _is_python_call(call: Call) -> bool:
 
 
 def create_store_function(call: Call, arguments: list[Expression], base_declaration: str) -> StoreFunction:
-    """Return a function by which Oxigraph computes a call.
+    """Return a function by which Oxigraph computes a call, and append the function's arguments to `arguments`.
 
-    It takes the parts of the call that are in `arguments`. The call's other slots are appended to that list.
+    The parts of the call that are in `arguments` already become the first arguments, even if they are calls. Each other
+    slot of the call becomes a further one. For `STRLEN(CONCAT(slot 4, slot -3))` and an empty list, the function
+    computes `STRLEN(CONCAT(?a0, ?a1))`, and the list becomes `[4, -3]`.
     """
 
     def format_part(part: Expression) -> str:

@@ -1,10 +1,12 @@
 """The functions that generated code calls to evaluate expressions. None is an unbound variable or an error.
 
-Oxigraph defines every expression. Python computes only logic, and the comparisons, arithmetic and parts of terms whose
-result is beyond doubt. For anything else, a `StoreFunction` asks Oxigraph and remembers the answer.
+Oxigraph defines the value of every expression. Python computes only the logical operators, and those comparisons,
+arithmetic operations and parts of terms for which it is certain to get the same value. For anything else, a
+`StoreFunction` sends Oxigraph a query, and caches the answer.
 
-A question costs as much as a hundred steps, but a thousand rows in one question cost little more. So only the first few
-of a run are asked at once. The others are collected, and the rule runs again when they have been answered.
+Such a query costs about a hundred steps, and each row of arguments in it only about ten. So a run sends only its first
+few queries at once. After that, a `StoreFunction` records its arguments in `Run.missing_values` and returns None.
+`deltas` then discards the rule's rows, has all those values computed in batches, and runs the rule again.
 """
 
 from __future__ import annotations
@@ -86,7 +88,7 @@ class StoreFunction:
         self._row_query: RowQuery | None = None  # most are never needed
 
     def __call__(self, run: Run, *arguments: Term | None) -> Term | None:
-        """Return the value, or None for now if the question is put off. Raises BrokerError."""
+        """Return the expression's value, or None if it fails or if its query is postponed. Raises BrokerError."""
         key = self, arguments
         for values in (_remembered_values, run.values):
             if (value := values.get(key, self)) is not self:
@@ -124,10 +126,11 @@ class StoreFunction:
 
 @lru_cache(maxsize=1024)
 def get_store_function(text: str, arity: int, base_declaration: str | None = None) -> StoreFunction:
-    """Return the function for an expression, which all plans share.
+    """Return the function for an expression over `?a0`, `?a1` and so on. All plans share the function.
 
-    Give `base_declaration` for an expression that may be slow, or that needs more than its arguments. The store then
-    evaluates it like a query, within its time limit.
+    Without `base_declaration`, the expression is evaluated in this thread, and cannot be interrupted. Pass the query's
+    BASE declaration, even an empty one, if the expression may be slow or depends on more than its arguments. The store
+    then evaluates the expression like any other query, within its time limit.
     """
     return StoreFunction(text, arity, base_declaration)
 
@@ -180,13 +183,14 @@ def is_in(run: Run, term: Term | None, *candidates: Term | None) -> Truth:
 
 
 class _Value(NamedTuple):
-    """The value of a term.
+    """The value of a term, in the form that comparisons and arithmetic need.
 
     Attributes:
         kind: The kind of literals among which `key` is comparable (see `term_order`), or "" if Python cannot tell.
-        key: For integers and decimals, the number times `DECIMAL_SCALE`.
+        key: The value to compare. For integers and decimals, it is the number times `DECIMAL_SCALE`.
         is_ordered: Whether `<` is defined for the kind. Booleans and tagged strings only have a sort order.
         approximation: For numbers, the value as a double.
+        is_decimal: Whether the datatype is xsd:decimal.
     """
 
     kind: str = ""

@@ -1,11 +1,11 @@
-"""The search for the instances that have made a rule exceed its budget.
+"""The search for the instances that have made a rule fail, usually by exceeding its budget.
 
-One run of a rule serves all instances of a plan, so its failure does not tell which of them is heavy. The join may even
-be large only for constants that no instance has. The rule is therefore run again, for each instance by itself.
+One run of a rule serves all instances of a plan, so its failure does not tell which instance is expensive. The join may
+even be large only for constants that no instance has. The rule is therefore run again for each instance by itself.
 
-First each changed row is followed only as far as the instances that it can reach, so that an instance pays only for its
-own rows. Then the instances run in rounds, with more steps in each. The cheap ones thus finish before the heavy ones
-have used up the time.
+First, each changed row is joined only until the instances that it can affect are known, so that an instance spends
+steps only on its own rows. Then the instances run in rounds. Each round has a higher limit on steps, and starts the
+unfinished instances from the beginning. The cheap instances thus finish before the expensive ones use up the time.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""The order in which the items of a body run: always the one that is expected to yield the fewest rows.
+"""The order in which the items of a body run: the next item is always the one that should yield the fewest rows.
 
-The estimates are fixed guesses, apart from those for the parameters. A bad guess costs steps, but never changes the
-results.
+The estimates are fixed guesses, and use no statistics of the dataset. Only the estimate for the parameter table comes
+from its actual rows. A bad guess costs steps, but never changes the results.
 """
 
 from __future__ import annotations
@@ -103,7 +103,7 @@ class JoinOrder:
         return math.inf
 
     def is_selective(self, body: Body, given: AbstractSet[Slot]) -> bool:
-        """Check whether a body starts from a constant, and not by reading a whole predicate or class."""
+        """Check whether a body's first lookup is expected to find few rows, and not a whole predicate or class."""
         costs = (
             cost for item, cost in self._list_costs(body, set(given)) if isinstance(item, Lookup | Union | Distinct)
         )

@@ -1,8 +1,8 @@
-"""The first state of a query's operators, and its first results.
+"""The loading of a query's initial state: the contents of its operators, and its results.
 
-The store computes what it would compute exactly as the rules do. A rule that depends on a free choice of an operator
-runs here instead, on the rows that this operator has chosen. Such a rule reads tables of its own, because the dataset
-may be a snapshot and the thread need not be the core's.
+Each operator queries the store for its own state. But the store must not be asked for rows that depend on an earlier
+operator's free choice, so the rules compute those from that operator's rows. The loader compiles the rules for a
+`Network` of its own, because the dataset may be a snapshot, and the thread need not be the core thread.
 """
 
 from __future__ import annotations

@@ -47,27 +47,31 @@ class DataflowLimits:
 
     @classmethod
     def from_config(cls, limits: LimitsConfig, *, has_background: bool = False) -> DataflowLimits:
-        """Create the limits. If a query can move to the background, the clock limits its rules instead of steps.
+        """Create the limits for a dataflow with or without background evaluation.
 
-        Otherwise a query that exceeds a limit fails. So its state has no limit then, and its outcome does not depend on
-        the speed of the machine.
+        With `has_background`, a query that exceeds a limit moves to the background. The `WriteBudget` then limits the
+        time of its rules, and their steps are unlimited. Without it, such a query fails. Its state is then unlimited,
+        and its rules are limited by steps, so that the outcome does not depend on the speed of the machine.
         """
         if has_background:
             return cls(math.inf, limits.state_rows, limits.state_rows_per_query, limits.result_rows)
         return cls(max(limits.result_rows, _MIN_STEPS_WITHOUT_BACKGROUND), math.inf, math.inf, limits.result_rows)
 
     def grant_allowance(self, changed_quad_count: int, instance_count: int) -> Allowance:
-        """Return what one rule may take for a write of this size."""
+        """Return the steps and the extra seconds that one rule may take for a write of this size."""
         steps = self.base_steps + _STEPS_PER_CHANGED_QUAD * changed_quad_count + _STEPS_PER_INSTANCE * instance_count
         return steps, _EXTRA_S_PER_CHANGED_QUAD * changed_quad_count
 
 
 class Network:
-    """The shared tables. Only one thread may use them. Without a `write_budget`, rules have no limit on time.
+    """The tables that the plans of one dataset share. Only one thread may use a network.
+
+    Without a `write_budget`, rules have no limit on time.
 
     Attributes:
         changed_tables: The tables that the write in progress has changed.
-        budget: The budget of the rule that is running, which also pays for the lookups that it causes.
+        budget: The budget of the rule that is running. Tables count their lookups in the store toward it.
+        cached_term_count: An estimate of what the tables have cached since `clear_caches` was last called.
         state_row_count: The rows that the operators of all plans store.
     """
 
@@ -143,12 +147,15 @@ class Network:
             self._release(link)
 
     def connect(self, dataset: DatasetView) -> None:
-        """Let the next lookups read `dataset`."""
+        """Set the dataset from which the tables read, and empty the caches if they are full."""
         self._dataset = dataset
         self.trim_caches()
 
     def begin_write(self, delta: QuadDelta, dataset: DatasetView) -> None:
-        """Bring the caches up to date with a delta that the store has written, and show it to the plans."""
+        """Update the caches with a delta that the store has just written, and set `changed_tables`.
+
+        Call this for every write, even one that affects no query, and call `end_write` once the plans have run.
+        """
         if not self._quad_tables:
             return
         self._open(delta, dataset)
@@ -168,7 +175,11 @@ class Network:
 
     @contextmanager
     def replay(self, delta: QuadDelta, dataset: DatasetView) -> Iterator[None]:
-        """Show the plans a delta that the store and the caches have had for a while."""
+        """Present earlier writes as the write in progress, for an instance that has missed them.
+
+        `delta` is the net change from a snapshot to the current dataset. The caches already include it, so only the
+        tables' changes and old views are set during the block.
+        """
         assert not self.changed_tables, "no write is in progress"
         try:
             self._open(delta, dataset)
@@ -177,13 +188,14 @@ class Network:
             self.end_write()
 
     def _open(self, delta: QuadDelta, dataset: DatasetView) -> None:
+        """Give each table its part of a delta, and set `changed_tables`. This applies no change to the caches."""
         self.connect(dataset)
         self.budget.restart(math.inf, math.inf)
         changed_quads: list[QuadTable] = []
         changed_paths: dict[PathTable, None] = {}
         is_huge = len(delta.inserted) + len(delta.deleted) > _MAX_STORED_CHANGES
         quads_by_predicate = self._group_by_predicate(delta, is_huge=is_huge)
-        for predicate in sorted(quads_by_predicate):  # rules remember their terms by the list of tables
+        for predicate in sorted(quads_by_predicate):  # a stable order, because `changed_tables` is a key of caches
             for table in self._quad_tables[predicate].values():
                 table.open(quads_by_predicate[predicate], is_huge=is_huge)
                 if table.changes:
@@ -226,7 +238,10 @@ def _get_predicate_iri(source: QuadSource) -> str:
 
 
 def _find_new_subjects(delta: QuadDelta, match_quads: QuadMatcher) -> set[Any]:
-    """Return the subjects that got a few quads from a write, and had none. One lookup spares one for each table."""
+    """Return the subjects that had no quads before a write, and have a few now.
+
+    This costs one lookup in the store for each subject, and saves one for each table in which rules look it up.
+    """
     counts: dict[Any, int] = {}
     for quad in delta.inserted:
         subject = quad.subject

@@ -1,8 +1,12 @@
 """The table of a plan's subscribed instances, which every rule joins.
 
-A parameter in which all instances agree is compiled as a constant. The others *vary*, and are columns of this table.
-Its indexes find the instances by the parameters that a join has reached. If a varying parameter is compared with a
-value, as in `?v > 30`, each bucket is also sorted by it, so that a value finds only the instances that may accept it.
+The table has one `ParameterRow` for each combination of parameter values. A parameter in which all rows have agreed so
+far is compiled as a constant. The other parameters *vary*, and rules read them from the rows.
+
+An index of the table finds the rows by the values of some varying parameters. For `?s :room ROOM ; :value ?v FILTER(?v
+> LIMIT)`, a join knows the room of a changed sensor, and looks up the instances for that room. LIMIT is a *threshold*:
+a parameter that a filter compares with a value. The rows with the same key are sorted by the threshold, so that the
+lookup skips the instances which would reject ?v.
 """
 
 from __future__ import annotations
@@ -26,10 +30,13 @@ _SAMPLE_SIZE = 256
 
 @dataclass(slots=True, eq=False)
 class ParameterRow:
-    """The parameters of some queries, which differ only in the names of their variables.
+    """One combination of parameter values, which queries share if they differ only in the names of their columns.
+
+    Rules, operators and `Program` never see those names, so the "instance" in their code is a `ParameterRow`. Rows
+    compare by identity.
 
     Attributes:
-        values: One term for each parameter of the plan.
+        values: One term for each slot in `Plan.parameters`.
         state: The operators and the results, if the plan has operators.
         instances: The queries whose subscribers are notified of this row's changes.
     """
@@ -47,10 +54,12 @@ class Threshold(NamedTuple):
 
 
 class ParameterTable:
-    """The rows of one plan.
+    """The parameter rows of one plan, with their indexes.
 
     Attributes:
-        common_values: By their position, the parameters in which all rows have agreed so far.
+        rows: The rows, by their values.
+        common_values: The parameters that do not vary, by their index in `Plan.parameters`. A parameter that has begun
+            to vary never returns here.
     """
 
     def __init__(self, first_values: Sequence[Term]) -> None:
@@ -59,7 +68,10 @@ class ParameterTable:
         self._indexes: dict[tuple[Positions, Threshold | None], ParameterIndex] = {}
 
     def admit(self, values: Sequence[Term]) -> bool:
-        """Let the parameters vary in which `values` differ from the rows so far. Return whether there were any."""
+        """Mark as varying each parameter whose common value differs from `values`, and return whether there was one.
+
+        If so, the indexes are dropped, and the caller must compile the rules again.
+        """
         differing = [position for position, term in self.common_values.items() if values[position] != term]
         for position in differing:
             del self.common_values[position]
@@ -67,7 +79,7 @@ class ParameterTable:
         return bool(differing)
 
     def add(self, row: ParameterRow) -> None:
-        """Add a row whose values have been admitted."""
+        """Add a row. The caller must have passed its values to `admit`."""
         self.rows[row.values] = row
         for index in self._indexes.values():
             index.add(row)
@@ -123,7 +135,7 @@ class ParameterIndex:
             del self._entries[key]
 
     def find(self, key: Any, value: Term | None = None) -> Sequence[ParameterRow]:
-        """Return the rows with a key, except for some whose threshold rejects `value`."""
+        """Return the rows with a key. Rows whose threshold rejects `value` may be left out, but need not be."""
         entry = self._entries.get(key)
         if entry is None:
             return ()
@@ -152,7 +164,7 @@ class _SortedBucket:
             self._sorted_rows.insert(position, row)
 
     def remove(self, row: ParameterRow) -> bool:
-        """Remove a row, and return whether others are left."""
+        """Remove a row, and return whether the bucket has other rows."""
         number = self._get_number(row)
         if number is None:
             del self._other_rows[row]

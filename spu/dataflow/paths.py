@@ -1,13 +1,16 @@
 """Tables of the pairs of terms that a property path links.
 
-A lookup searches the path's links from one end, and its result is cached until a write changes one of those links. So
-the closure of a hierarchy that rarely changes, such as `rdfs:subClassOf*`, survives any number of sensor readings.
+A *link* is one step of a path, such as `:p` in `:p+/:q`, and has a `QuadTable`. A lookup searches the links from one
+end of the path, and its result is cached until a write changes one of those tables. So the closure of a hierarchy that
+rarely changes, such as `rdfs:subClassOf*`, survives any number of sensor readings.
 
-A pair can only come or go with a route through a changed link. Up to its first changed link, that route also exists in
-the new state. So the affected starts are found by searching backwards from the changed links, and the changed pairs
-by comparing where those starts lead in the old and the new state. That is right with cycles too. The same can be done
-from the other end, which is far cheaper if, say, a leaf is added to a large tree. Both ends are tried in turn, with a
-growing allowance of steps.
+A write can add or remove a pair only if some route between the pair's terms uses a changed quad. The part of that route
+before its first changed quad exists in the new state. So a search backwards from the changed quads finds all affected
+start terms. Comparing where each of those leads in the old and the new state then gives the changed pairs, even if the
+graph has cycles.
+
+The same method works on the reversed path, and one direction can be far cheaper than the other, as when a leaf is added
+to a large tree. The table tries both in turn, with a growing limit on steps, until one finishes.
 """
 
 from __future__ import annotations
@@ -76,7 +79,7 @@ class _Search:
         return ends
 
     def find_affected_starts(self, path: Path) -> set[Term]:
-        """Return the terms from which a path can take a link that the write in progress has changed."""
+        """Return the terms from which a path can reach a quad that the write in progress has changed."""
         match path:
             case Link(source, is_backwards):
                 changes = self.tables[source].changes
@@ -115,7 +118,7 @@ class PathTable:
         return self._views[positions]
 
     def open(self) -> None:
-        """Let the old views show the table without the changes of its links."""
+        """Let the old views show the table before the write in progress. The link tables must be open already."""
         self._is_open = True
         for positions, views in self._views.items():
             views[OLD] = _PathIndex(self, positions, OLD)
@@ -151,6 +154,7 @@ class PathTable:
             allowance *= _ALLOWANCE_GROWTH
 
     def _compare_states(self, origin: int, graph: _Graph) -> WeightedRows:
+        """Return the changed pairs in one graph, searching from the end of the path that `origin` names."""
         path = self._paths_by_origin[origin]
         old, new = (_Search(self.link_tables, graph, state, self.store.budget) for state in (OLD, NEW))
         changes = []
@@ -173,7 +177,7 @@ class PathTable:
                     yield row
 
     def _find_origins(self, term: Term | None, graph: Term | None, state: int) -> Collection[tuple[Term, ...]]:
-        """Complete a term and a graph to all pairs from which a search can start."""
+        """Return the tuples `(term[, graph])` from which to search. A missing term or graph takes all values."""
         if term is not None and (graph is not None or not self.has_graph_column):
             return [(term,) if graph is None else (term, graph)]
         origins = set()

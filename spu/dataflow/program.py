@@ -1,4 +1,7 @@
-"""A plan as it runs: its compiled rules, and the steps that take their rows through the operators."""
+"""A plan at run time: its compiled rules, and the code that passes their rows through the operators.
+
+Rule number `n` feeds operator number `n`. The last rule, also called rule -1, gives the query's results.
+"""
 
 from __future__ import annotations
 
@@ -38,11 +41,12 @@ from .rules import (
 from .run import Allowance, Run
 from .tables import QuadTable
 
+# Each instance's changed rows with their weights. Unlike in `RowChanges`, a row does not start with its instance.
 ChangesByInstance: TypeAlias = dict[ParameterRow, list[tuple[Row, int]]]
 
 
 def has_operator_as_output(plan: Plan) -> bool:
-    """Check whether the results of a plan are the very rows of its last operator."""
+    """Check whether a plan's output rule only copies the rows of its last operator, and so need not run."""
     match plan.output.body:
         case [Lookup(OperatorSource(), slots)]:
             return slots == plan.output.head
@@ -106,14 +110,17 @@ class Program:
         return all(self._compiler.order.is_selective(rule.body, known) for rule in self._plan.rules)
 
     def evaluate(self, number: int, instance: ParameterRow, run: Run, key: Row = ()) -> list[tuple[Row, int]]:
-        """Return one instance's rows of a rule that start with `key`. The output is rule -1. Raises BrokerError."""
+        """Return one instance's current rows of rule `number`, with their counts. Raises BrokerError.
+
+        If `key` is given, only the rows whose first columns have those values are returned.
+        """
         return _group_by_instance(self._rules[number].evaluate(run, instance, key)).get(instance, [])
 
     def create_state(self, query: Query, instance: ParameterRow, run: Run, *, use_store: bool) -> QueryState:
-        """Give an instance its operators, and fill them. Raises BrokerError.
+        """Create and fill an instance's operators, and store them in `instance.state`. Raises BrokerError.
 
-        With `use_store`, the store computes the rows of each rule for which `Plan.is_loaded_by_store` holds. If that is
-        the output rule, the caller must add the results.
+        With `use_store`, the store computes the rows of each rule for which `Plan.is_loaded_by_store` holds. If that
+        includes the output rule, the caller must add the query's results to the state's `results`.
         """
         operators = [_create_operator(stage, query) for stage in self._plan.stages]
         results = operators[-1].rows if self._has_operator_as_output else RowBag()
@@ -134,7 +141,11 @@ class Program:
     # --- changes ------------------------------------------------------------------------------------------------
 
     def propagate(self, run: Run, allowance: Allowance, only: ParameterRow | None = None) -> Outcome:
-        """Update the operators and the stored results after `run.changed_keys`, for all instances or `only` one."""
+        """Run all rules and operators for the changes in `run.changed_keys`, for all instances or for `only` one.
+
+        This method updates the operators and the stored results. Each run of a rule or an operator gets the whole
+        `allowance`. A BrokerError is not raised, but recorded in the outcome for the instances that it concerns.
+        """
         outcome = Outcome({}, {}, {})
         changed_operators: list[Operator] = []
         for number in range(len(self._plan.stages)):
@@ -170,7 +181,7 @@ class Program:
         only: ParameterRow | None,
         errors: dict[ParameterRow, BrokerError],
     ) -> ChangesByInstance:
-        """Return the changed rows of a rule. Add the instances for which they cannot be found to `errors`."""
+        """Return the changed rows of a rule, and add the instances for which the rule fails to `errors`."""
         rule = self._rules[number]
         run.budget.restart(*allowance)
         try:
@@ -198,6 +209,7 @@ class Program:
 
 
 def _update_stored_results(outcome: Outcome) -> None:
+    """Apply the changes to each instance's stored results. Replace a change that does not fit with an error."""
     for instance, rows in list(outcome.changes.items()):
         assert instance.state is not None, "the plan has operators"
         try:

@@ -1,10 +1,27 @@
-"""The plan of a query: rules, and the operators between them. Equal plans compare equal, and are shared.
+"""The data types of a plan: rules, and the operators between them. Plans are immutable, and compare by value.
 
-A rule's variables are numbered *slots*. A slot holds a term, or None for an unbound SPARQL variable. Items that have a
-slot in common are joined on it, and for them None is a value like any other. The planner has already spelled out what
-SPARQL's unbound variables mean. So the items of a body can run in any order in which their inputs are known.
+A *rule* has a *body* and a *head*. The body is a tuple of *items*, such as lookups in tables and filters. A *solution*
+of the body gives a value to each variable so that all items hold. The head lists the variables whose values form the
+rule's row for that solution.
 
-Constants and parameters are negative slots.
+Variables and constants are both represented by integers, called *slots*:
+
+    0, 1, 2, ...    variables, including those that the planner adds for intermediate values
+    -1              `INSTANCE`, the subscribed instance to which a solution belongs
+    -2              `UNBOUND`, the constant None
+    -3, -4, ...     the constants (`Plan.constants`) and the parameters (`Plan.parameters`), in any order
+
+So `slot < 0` tests whether a slot has one fixed value for a given instance. For example, the query `SELECT ?s { ?s
+:value ?v FILTER(?v > 30) }` has the slot 0 for ?s, 1 for ?v, and -3 for the parameter 30:
+
+    Rule(body=(Lookup(QuadSource(:value, ...), (0, 1)), Filter(Call(">", (1, -3)))), head=(0,))
+
+A variable's slot holds an RDF term, or None if the variable is unbound. Items that have a slot in common are joined on
+it by plain equality, so None equals only None. The planner has already translated SPARQL's rules for unbound variables
+into explicit items. The items of a body can therefore run in any order in which their inputs are known.
+
+A *source* describes a table, and a *stage* describes an operator together with the rule that feeds it. The objects that
+hold their data at run time are in `tables`, `paths` and `operators`.
 """
 
 from __future__ import annotations
@@ -30,7 +47,7 @@ UNBOUND: Slot = -2  # the constant None
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """A function or an operator, named as in SPARQL, with its arguments."""
+    """A call of a function or an operator. `name` is spelled as in SPARQL, such as "STRLEN", ">" or "NOT IN"."""
 
     name: str
     arguments: tuple[Expression, ...]
@@ -52,9 +69,10 @@ class GraphMode(Enum):
 
 @dataclass(frozen=True, slots=True)
 class QuadSource:
-    """The quads of one predicate, or of all if `predicate` is None.
+    """A table of the quads in `graphs` that have one predicate, or any predicate if `predicate` is None.
 
-    The columns are the subject and the object, then the predicate if it is not fixed, then the graph in `EACH` mode.
+    The columns are `(subject, object[, predicate][, graph])`. The predicate is a column only if it is not fixed, and
+    the graph only in `EACH` mode. DESCRIBE sets `has_only_blank_objects` to follow only the links to blank nodes.
     """
 
     predicate: NamedNode | None
@@ -103,9 +121,11 @@ Path: TypeAlias = Link | Chain | Choice | Repetition
 
 @dataclass(frozen=True, slots=True)
 class PathSource:
-    """The distinct pairs of terms that a path links, followed by the graph if its links have that column.
+    """A table of the distinct pairs of terms that a property path links.
 
-    A path that `can_be_empty` links every term with itself, so a lookup must know one end, and the graph.
+    The columns are `(start, end[, graph])`. The graph is a column if the path's links are in `EACH` mode.
+    `can_be_empty` means that the path also matches with length zero, like `:p*`. Such a path links every term with
+    itself, so a lookup must know one end, and the graph.
     """
 
     path: Path
@@ -121,7 +141,13 @@ class ValuesSource:
 
 @dataclass(frozen=True, slots=True)
 class OperatorSource:
-    """The rows of the plan's operator with this number, for one instance. Its first columns are a key."""
+    """A table of the rows that one of the plan's operators has for the current instance.
+
+    Attributes:
+        number: The operator's index in `Plan.stages`.
+        key_count: The number of leading columns that form a key: an aggregate's group keys, or else all columns.
+        estimated_row_count: A guess at the table's size, for ordering joins.
+    """
 
     number: int
     key_count: int
@@ -158,7 +184,7 @@ def reverse_path(path: Path) -> Path:
 
 @dataclass(frozen=True, slots=True)
 class Lookup:
-    """The rows of a table, with one slot for each column."""
+    """An item that matches the rows of a table. `slots` has one slot for each of the table's columns."""
 
     source: Source
     slots: tuple[Slot, ...]
@@ -166,12 +192,15 @@ class Lookup:
 
 @dataclass(frozen=True, slots=True)
 class ParameterLookup:
-    """The subscribed instances, which give `INSTANCE` and the parameters their values. Every rule has this item."""
+    """An item that matches the subscribed instances, and gives `INSTANCE` and the parameters their values.
+
+    The planner never creates this item. `CompiledRule` appends it to the body of every rule.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class Equal:
-    """Two slots that have the same value. Either gives its value to the other."""
+    """An item that requires two slots to have the same value. If only one is known, it gives its value to the other."""
 
     left: Slot
     right: Slot
@@ -179,7 +208,7 @@ class Equal:
 
 @dataclass(frozen=True, slots=True)
 class Compute:
-    """A slot that has the value of an expression, or None if the expression fails."""
+    """An item that sets `target` to the value of an expression, or to None if the expression fails."""
 
     target: Slot
     expression: Expression
@@ -187,16 +216,17 @@ class Compute:
 
 @dataclass(frozen=True, slots=True)
 class Filter:
-    """A condition that a solution must meet."""
+    """An item that keeps only the solutions for which an expression is true."""
 
     expression: Expression
 
 
 @dataclass(frozen=True, slots=True)
 class TimeTest:
-    """A slot that has the result of comparing the timestamp in another slot with NOW().
+    """An item that sets `target` to the result of comparing the value of the slot `timestamp` with NOW().
 
-    `comparison` says the same as `expression`, if Python can compute it for ordinary timestamps.
+    Unlike a `Compute`, this item can change without a write. `expression` is the comparison as the query has it.
+    `comparison` is a simplified form that Python can compute for ordinary timestamps, or None if there is none.
     """
 
     target: Slot
@@ -207,7 +237,7 @@ class TimeTest:
 
 @dataclass(frozen=True, slots=True)
 class Union:
-    """The solutions of all branches. Only `slots` are shared with the rest of the rule."""
+    """An item that has the solutions of all its branches. Only `slots` are shared with the rest of the rule."""
 
     branches: tuple[Body, ...]
     slots: tuple[Slot, ...]
@@ -215,7 +245,10 @@ class Union:
 
 @dataclass(frozen=True, slots=True)
 class Exists:
-    """A slot that says whether `body` has a solution for the values of `slots`, which it shares with the rule."""
+    """An item that sets `target` to true or false, depending on whether `body` has a solution.
+
+    `slots` are the slots that `body` shares with the rest of the rule. They must have values before the test runs.
+    """
 
     target: Slot
     body: Body
@@ -224,7 +257,7 @@ class Exists:
 
 @dataclass(frozen=True, slots=True)
 class Distinct:
-    """The values of `slots` for which `body` has a solution, each once."""
+    """An item that has each combination of values of `slots` once, if `body` has any solution with those values."""
 
     body: Body
     slots: tuple[Slot, ...]
@@ -311,10 +344,15 @@ class _Stage:
 
 @dataclass(frozen=True, slots=True)
 class AggregateStage(_Stage):
-    """Aggregates for each group. A row of the rule has the group's keys, and then the arguments.
+    """A stage that computes aggregates for each group.
 
-    `calls` has each function's name and the number of its argument, or None for `*`. A row of the operator has the
-    keys, and then one value for each call.
+    A row of the rule is `(*keys, *arguments)`, and a row of the operator is `(*keys, *aggregates)`. For `SELECT ?room
+    (AVG(?v) AS ?a) (COUNT(*) AS ?n) {...} GROUP BY ?room`, these are `(room, v)` and `(room, a, n)`, `key_count` is 1,
+    and `calls` is `(("AVG", 0), ("COUNT", None))`.
+
+    Attributes:
+        key_count: The number of group keys.
+        calls: For each aggregate, the function's name and the index of its argument, or None for `*`.
     """
 
     key_count: int
@@ -328,12 +366,15 @@ class AggregateStage(_Stage):
 
 @dataclass(frozen=True, slots=True)
 class DistinctStage(_Stage):
-    """The rule's rows, each once."""
+    """A stage that has each of its rule's rows once."""
 
 
 @dataclass(frozen=True, slots=True)
 class RankingStage(_Stage):
-    """The rows at some positions of an order. A row of the rule has the columns, and then the sort keys."""
+    """A stage for ORDER BY with LIMIT or OFFSET.
+
+    A row of the rule is `(*columns, *sort_keys)`. The operator has the `columns` of the rows that are in `window`.
+    """
 
     window: WindowSpec
 
@@ -345,7 +386,11 @@ class RankingStage(_Stage):
 
 @dataclass(frozen=True, slots=True)
 class ConstructStage(_Stage):
-    """The triples of a template. A row of the rule has the template's variables, which `template_tokens` numbers."""
+    """A stage that fills in a CONSTRUCT template, and has each resulting triple once.
+
+    A row of the rule has the values of the template's variables. `template_tokens` is the template's text, with the
+    variables renamed to `?0`, `?1` and so on. It makes the plans of queries with different templates unequal.
+    """
 
     template_tokens: tuple[str, ...]
 
@@ -394,7 +439,7 @@ class Plan:
         return any(stage.chooses_freely or self.depends_on_choice(stage.rule) for stage in stages)
 
     def is_loaded_by_store(self, rule: Rule) -> bool:
-        """Check whether a query to the store gives the first rows of a rule. Otherwise the rule itself must run."""
+        """Check whether a rule's initial rows can come from a query to the store. If not, the rule must run."""
         return rule.reads(QuadSource, PathSource) and not self.depends_on_choice(rule)
 
     def list_lookups(self) -> list[Lookup]:

@@ -1,4 +1,4 @@
-"""The context in which rules run: the dataset, the times, and the budget."""
+"""The context in which rules run: the dataset, the values of NOW(), and the limits on steps and time."""
 
 from __future__ import annotations
 
@@ -11,13 +11,14 @@ from triplewire.broker.errors import CannotRunOnCore
 from triplewire.broker.model import DatasetView, Row, Term
 from triplewire.broker.runtime.write_budget import WriteBudget
 
-# The two states of the dataset that a rule reads. They are indexes into pairs.
+# The state of the dataset before and after a write. The numbers index an `[old, new]` pair, such as `Run.times_ns`.
 OLD, NEW = 0, 1
 
-# Rows with the change of their number of copies. A row can also hold a `ParameterRow`.
+# Pairs of a row and its weight, which is the number of added copies, or negative for removed ones. A row holds terms
+# and None, and also the `ParameterRow` of its instance if it has a column for the slot `INSTANCE`.
 WeightedRows: TypeAlias = Collection[tuple[tuple[Any, ...], int]]
 
-# The steps that one rule may take for a write, and the seconds that it gets for the size of that write.
+# The arguments of `Budget.restart`: the steps that one rule may take, and its extra seconds for the size of the write.
 Allowance: TypeAlias = tuple[float, float]
 
 STEPS_PER_CHECK = 128  # between two readings of the clock; a step takes 0.2 to 10 microseconds
@@ -51,7 +52,7 @@ class Budget:
         return self._countdown_end - self._countdown
 
     def restart(self, steps: float, extra_s: float = 0.0) -> None:
-        """Allow `steps` from now on, and start a turn of the write's budget of time."""
+        """Allow `steps` further steps, and start a new turn of the `WriteBudget` with `extra_s` additional seconds."""
         step_count = self._countdown_end - self._countdown  # this repeats `_set_limit`, because it is on the hot path
         self._limit = step_count + steps
         self._countdown = countdown = min(steps, STEPS_PER_CHECK)
@@ -59,7 +60,12 @@ class Budget:
         self.write_budget.start_turn(extra_s)
 
     def spend(self, steps: int = 1) -> None:
-        """Take steps. Raise TooManySteps or EvaluationTooSlow if the budget is used up."""
+        """Count steps, and check the time after every `STEPS_PER_CHECK` of them.
+
+        Raises:
+            TooManySteps: The steps are used up.
+            EvaluationTooSlow: The time is used up.
+        """
         self._countdown -= steps
         if self._countdown < 0:
             if self.step_count > self._limit:
@@ -70,9 +76,10 @@ class Budget:
                 self.on_check()
 
     def attempt(self, steps: float, work: Callable[[], _T]) -> _T | None:
-        """Return the result of `work`, or None if it needs more than `steps`. Raise like `spend`.
+        """Call `work` and return its result, or stop it and return None once it has taken more than `steps`.
 
-        An attempt of at most `STEPS_PER_CHECK` steps never checks the time.
+        Those steps count toward the budget either way, and exceeding the whole budget raises as in `spend`. An attempt
+        of at most `STEPS_PER_CHECK` steps never checks the time.
         """
         limit = self._limit
         self._set_limit(min(limit, self.step_count + steps))
@@ -101,19 +108,20 @@ class BatchedFunction(Protocol):
 
 @dataclass(slots=True)
 class Run:
-    """One evaluation of a plan's rules.
+    """The inputs and the working data of one pass through a plan's rules.
 
     Attributes:
         dataset: The dataset in its new state.
         budget: The steps and the time that remain.
         times_ns: The old and the new value of NOW().
-        changes: By their key, the changed rows of the operators and the timestamps that are due.
-        values: The values that the store has computed for expressions during this run.
-        missing_values: The arguments for which a value is still needed. Until then, rules see None.
-        changed_keys: The changed tables, and the keys of `changes`, for the rule whose changes are being computed.
-        instance: The only `ParameterRow` for which they are computed, or None for all.
-        evaluated_rows: The rows found so far, by the latest evaluation of a whole rule.
-        needs_large_reserves: Whether new operators should store as many spare rows as they may.
+        changes: The changed rows of each operator by its number, and the due timestamps under `DUE_TIMESTAMPS`. An
+            operator's rows start with their `ParameterRow`. Tables hold their own changes.
+        values: The values that the store has computed for expressions during this run, by function and arguments.
+        missing_values: The arguments for which each function has postponed its query, and has returned None.
+        changed_keys: Everything that has changed so far: table objects, and the keys of `changes`.
+        instance: The only `ParameterRow` whose changes are being computed, or None for all.
+        evaluated_rows: The rows that `CompiledRule.evaluate` has found so far, so that a load can limit their number.
+        needs_large_reserves: Whether a new ranking should store as many successors of its top rows as it may.
     """
 
     dataset: DatasetView

@@ -1,11 +1,19 @@
 """Tables of quads, whose indexes are caches of lookups in the store.
 
-An index maps the values of some columns, its *key*, to a *bucket* with the values of the other columns. A single value
-stands for itself, and any other number of values is a tuple. A bucket is read from the store when it is first needed,
-and each write then edits it. A large bucket is not kept, but read again each time. The buckets of a subject that a
-write has created, such as an observation, come from the delta alone.
+An index maps a *key*, the values of some columns, to a *bucket*. The bucket has one *item* for each matching row, with
+the values of the other columns. A key or an item with exactly one column is a bare term, and any other is a tuple:
 
-Generated code holds the two *views* of an index, `[old, new]`. While no write has changed the table, they are the same.
+    columns                       key columns    index
+    (subject, object)             (0,)           {subject: (object, ...)}
+    (subject, object)             ()             {(): ((subject, object), ...)}
+    (subject, object, graph)      (0, 2)         {(subject, graph): (object, ...)}
+
+A bucket is read from the store when it is first needed, and cached as a tuple, which each write then updates. A bucket
+with more than `MAX_CACHED_BUCKET_SIZE` items is a `_LargeBucket`, which reads the store each time. The buckets of a
+subject that a write has created, such as an observation, are built from the delta.
+
+Generated code holds a list with the two *views* of an index, `[old, new]`. Both are the same object, except between
+`QuadTable.open` and `QuadTable.close`. Those methods replace the list's first element, but never the list itself.
 """
 
 from __future__ import annotations
@@ -47,7 +55,7 @@ class StoreAccess(Protocol):
 
 
 def make_picker(positions: Sequence[int]) -> Callable[[Any], Any]:
-    """Return a function that picks columns from a row, in the form of a key or of a bucket's item."""
+    """Return a function that picks columns from a row: a bare value for one position, or else a tuple."""
     return itemgetter(*positions) if positions else lambda _: ()
 
 
@@ -88,9 +96,13 @@ class QuadTable:
         return self.changes
 
     def open(self, quads: Iterable[tuple[Quad, int]], *, is_huge: bool = False) -> None:
-        """Let the old views show the table without these changes, which the store has. They may have other graphs.
+        """Set `changes` for a write that the store has applied, and let the old views show the table before that write.
 
-        If the delta `is_huge`, its rows are not stored, and `quads` is read again whenever they are needed.
+        Args:
+            quads: The changed quads with their weights. They must have the table's predicate, if it has a fixed one.
+                Those in other graphs are ignored.
+            is_huge: Whether to save memory by iterating over `quads` again each time that `changes` is read. A table
+                that merges several graphs stores its changes anyway.
         """
         if self._has_all_of_default_graph and not is_huge:
             self.changes = changes = []
@@ -112,7 +124,7 @@ class QuadTable:
         return ((get_row(quad), weight) for quad, weight in quads if quad.graph_name in source.graphs)
 
     def close(self) -> None:
-        """Forget the changes."""
+        """Forget the changes at the end of a write, and make the old views equal to the new ones."""
         self.changes = ()
         for index in self._indexes.values():
             index.views[OLD] = index.views[NEW]
@@ -129,7 +141,7 @@ class QuadTable:
             index.clear()
 
     def _merge_changes(self, changes: Iterable[tuple[tuple[Any, ...], int]]) -> WeightedRows:
-        """Keep the triples that have entered their first graph, or have left their last one."""
+        """Return the changes of the merged graphs: the triples that no graph had before, or that none has now."""
         net_weights: Counter[tuple[Any, ...]] = Counter()
         for row, weight in changes:
             net_weights[row] += weight
@@ -162,6 +174,7 @@ class QuadTable:
         return _drop_repeats(items) if self._merges_graphs else items
 
     def _can_match(self, terms: dict[str, Any]) -> bool:
+        """Check that each term is valid in its field. A slot may hold None or a literal that no subject can equal."""
         for name, term in terms.items():
             if name == "object":
                 is_valid = isinstance(term, BlankNode) if self.source.has_only_blank_objects else term is not None
@@ -240,7 +253,11 @@ class _Index(dict[Any, Collection[Any]]):
         return any(True for _ in self._table.match_quads(terms))
 
     def apply(self, changes: WeightedRows, new_keys: Collection[Any]) -> None:
-        """Edit the cached buckets, and create those of `new_keys`, which must have been empty and must stay small."""
+        """Apply changed rows to the cached buckets.
+
+        The buckets of `new_keys` are created from the changes alone. They must have been empty before the write, and
+        must not exceed `MAX_CACHED_BUCKET_SIZE`.
+        """
         for row, weight in changes:
             key = self.get_key(row)
             bucket = self.get(key)
@@ -281,7 +298,7 @@ class _OldIndex(dict[Any, Collection[Any]]):
         bucket = index[key]
         if (changed := self._weights_by_key.get(key)) is not None:
             is_small = type(bucket) is tuple and len(changed) <= MAX_CACHED_BUCKET_SIZE
-            bucket = tuple(_take_back(bucket, changed)) if is_small else _LargeBucket(index, key, changed)
+            bucket = tuple(_undo_changes(bucket, changed)) if is_small else _LargeBucket(index, key, changed)
         self[key] = bucket
         return bucket
 
@@ -296,7 +313,7 @@ class _LargeBucket(Collection[Any]):
 
     def __iter__(self) -> Iterator[Any]:
         items = self._index.read(self._key)
-        return _take_back(items, self._undone_weights) if self._undone_weights else items
+        return _undo_changes(items, self._undone_weights) if self._undone_weights else items
 
     def __contains__(self, item: object) -> bool:
         weight = self._undone_weights.get(item)
@@ -306,7 +323,7 @@ class _LargeBucket(Collection[Any]):
         return sys.maxsize  # only to prefer another bucket
 
 
-def _take_back(items: Iterable[Any], weights: dict[Any, int]) -> Iterator[Any]:
+def _undo_changes(items: Iterable[Any], weights: dict[Any, int]) -> Iterator[Any]:
     """Yield the items that a bucket had before each item's number of copies changed by its weight."""
     skipped: dict[Any, int] = {}
     for item in items:

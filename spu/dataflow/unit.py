@@ -3,28 +3,38 @@
 Life cycle
 ----------
 
-The SPU holds a compiled program and the network's tables from its first instance until its last one is removed. All
-methods run on the core thread, except for `load_initial_state` in a background task. An instance starts in one of two
-ways, and no write may happen between the calls of one line:
+The SPU compiles its program and acquires the network's tables for its first instance, and frees both when the last
+instance is removed. Its caller is the core thread. Only `load_initial_state` and `get_loaded_results` may also run in a
+background task. (A history has an SPU and a network of its own, and skips the initial results.)
 
-    on the core         initial_results, add_template_instance
+**Starting an instance.** The caller uses one of two sequences. No write may happen between the calls of one line.
+
+    on the core         initial_results, add_template_instance      the instance is *running*
+
     in the background   take a snapshot, add_template_instance      the instance is *loading*
-                        load_initial_state, on the snapshot         writes continue
-                        install_initial_state                       the instance is *running*
+                        load_initial_state, on the snapshot         writes continue meanwhile
+                        install_initial_state, on the core          the instance is *running*
 
-Each write is then `Network.begin_write`, `after_write`, `take_abandoned_instances` and `Network.end_write`. The passing
-of time is `after_time_passed` and `take_abandoned_instances`. What these do for an instance depends on the plan:
+Instances with the same parameter values share their operators. If those exist already, `add_template_instance` makes
+the new instance run at once, and the load builds no operators.
 
-                without operators                               with operators
-    loading     return the changes, which the caller defers     collect the quads, which `install_initial_state` applies
-    running     return the changes                              update the operators and the results, return the changes
+**Changes.** For each write, the caller calls `Network.begin_write`, then `after_write` and `take_abandoned_instances`
+on each affected SPU, and then `Network.end_write`. When time alone can have changed the results, the caller calls
+`after_time_passed` and `take_abandoned_instances`. What `after_write` does for an instance depends on the plan:
 
-An instance that exceeds a limit is *abandoned*. Its operators are then unusable, but `delivered_results` still has the
-rows of its subscribers. The caller must remove the instance before the next write. `remove_template_instance` ends an
-instance in any state.
+                without operators                     with operators
+    loading     returns the changes, which the        collects the changed quads, which
+                caller adds to the loaded results     `install_initial_state` applies as one delta
+    running     returns the changes                   updates the operators and the stored results,
+                                                      and returns the changes
 
-If a change does not fit an instance's state (`spu/mistakes.py`), the SPU loads that state anew and returns the
-difference of the results. It abandons the instance if the load fails.
+If a change removes a row that an instance's state lacks (`spu/mistakes.py`), the SPU loads that state again, and
+returns the difference between the old and the new results.
+
+**Ending an instance.** `remove_template_instance` ends an instance in any state. The SPU *abandons* an instance that
+exceeds a limit, whose rules fail, or whose state cannot be loaded again. The caller learns of that from
+`take_abandoned_instances`, and must remove the instance before the next write. Until then, `delivered_results` still
+returns the rows that the subscribers have, if the plan has operators.
 """
 
 from __future__ import annotations
@@ -61,7 +71,7 @@ from .run import Run
 from .tables import QuadTable
 
 _MAX_INITIAL_STEPS = 5000  # for the rules of a new instance; after that the store is faster
-_MAX_UNCOUNTED_QUADS = 20  # in a larger write, only the quads that a plan reads add to its allowance
+_MAX_UNCOUNTED_QUADS = 20  # in a larger write, only the quads that the plan reads raise its limits
 _MAX_MISSED_QUADS = 50_000  # applying these stops the core for about half a second
 # Join orders depend on the number of instances, so the rules are compiled again when that has changed by this factor.
 _RECOMPILATION_FACTOR = 4
@@ -69,7 +79,10 @@ _RECOMPILATION_FACTOR = 4
 
 @dataclass(slots=True)
 class _MissedWrites:
-    """The sum of the writes since the snapshot from which an instance's state is being loaded."""
+    """The net change of the quads since the snapshot from which an instance's state is being loaded.
+
+    `is_complete` becomes false if the quads are too many, or if NOW() has changed. The loaded state is then useless.
+    """
 
     inserted: set[Quad] = field(default_factory=set)
     deleted: set[Quad] = field(default_factory=set)
@@ -88,6 +101,8 @@ class _MissedWrites:
 
 
 class _LoadedQuery(NamedTuple):
+    """The result of `load_initial_state`. `state` is None if the plan has no operators, or if they exist already."""
+
     query: Query
     evaluated: Bindings | None  # the store's results, if they were needed
     state: QueryState | None
@@ -104,7 +119,7 @@ class DataflowSpu(Spu):
         self._network = network
         self._analyze = analyze
         self._is_ranking = has_operator_as_output(plan) and isinstance(plan.stages[-1], RankingStage)
-        self._is_validated = False  # by the store, which has evaluated one of the queries
+        self._is_validated = False  # whether the store has accepted one of the queries; the planner does not validate
         self._parameters = ParameterTable(())
         self._tables: dict[Source, QuadTable | PathTable] = {}
         self._program: Program | None = None
@@ -115,8 +130,8 @@ class DataflowSpu(Spu):
     # --- instances ----------------------------------------------------------------------------------------------
 
     def add_template_instance(self, instance: QueryTemplateInstance) -> None:
-        """Start computing changes for a query, or collecting the writes that its state will have missed."""
-        self._admit(instance)
+        """Start computing changes for a query. If its operators are not loaded yet, collect the writes for them."""
+        self._prepare_program(instance)
         row = self._parameters.rows.get(instance.parameter_values)
         if row is None and self.plan.stages:
             self._missed_writes[instance] = _MissedWrites()
@@ -135,8 +150,12 @@ class DataflowSpu(Spu):
                 self._network.state_row_count -= 0 if row.state is None else row.state.counted_size
         self._stop_if_unused()
 
-    def _admit(self, instance: QueryTemplateInstance) -> Program:
-        """Return a program that can serve a query's parameters too."""
+    def _prepare_program(self, instance: QueryTemplateInstance) -> Program:
+        """Return a program that can also serve an instance, and compile a new one if the current one is unsuitable.
+
+        A new program is needed for the first instance, when a further parameter varies, and when the number of
+        instances has changed greatly. This method does not add the instance to the parameter table.
+        """
         count = len(self._parameters.rows) + 1
         if self._program is None:
             self._parameters = ParameterTable(instance.parameter_values)
@@ -161,6 +180,7 @@ class DataflowSpu(Spu):
             self._program, self._tables = None, {}
 
     def _list_watched_patterns(self) -> Iterator[WildcardQuadPattern]:
+        """Yield patterns for all quads that the rules can read. A parameter that varies becomes a wildcard."""
         common = {self.plan.parameters[position]: term for position, term in self._parameters.common_values.items()}
         for lookup in self.plan.list_lookups():
             source, terms = lookup.source, list(map(common.get, lookup.slots))
@@ -176,7 +196,16 @@ class DataflowSpu(Spu):
     # --- initial results ----------------------------------------------------------------------------------------
 
     def initial_results(self, query: Query, instance: QueryTemplateInstance, dataset: DatasetView) -> Bindings:
-        """Return a query's results: the stored ones, those that the rules find quickly, or else the store's."""
+        """Return a query's current results. The caller must call `add_template_instance` next.
+
+        The results come from the stored state if another instance has the same parameter values. Otherwise the rules
+        compute them if that takes few steps, and the store does if not.
+
+        Raises:
+            StateUnavailable: The query is valid, but its state exceeds a limit.
+            CannotRunOnCore: The results must be loaded in the background.
+            BrokerError: The store cannot evaluate the query.
+        """
         needs_order = self._needs_order_from_store(query)
         if self.plan.stages and instance.parameter_values in self._parameters.rows:
             return self._get_results(
@@ -188,12 +217,14 @@ class DataflowSpu(Spu):
         return super().initial_results(query, instance, dataset)
 
     def _needs_order_from_store(self, query: Query) -> bool:
+        """Check whether a query has an ORDER BY that no final ranking operator applies."""
         is_ordered = contains_any(query.sparql, "ORDER") and self._analyze(query).result_order != ResultOrder.UNORDERED
         return bool(is_ordered) and not self._is_ranking
 
     def _evaluate_by_rules(self, query: Query, instance: QueryTemplateInstance, dataset: DatasetView) -> Bindings:
+        """Compute a query's results with the plan's rules. Raise BrokerError if that takes too many steps or rows."""
         self._network.connect(dataset)
-        program, row = self._admit(instance), ParameterRow(instance.parameter_values)
+        program, row = self._prepare_program(instance), ParameterRow(instance.parameter_values)
         run = Run.start(dataset, self._network.budget)
         run.budget.restart(_MAX_INITIAL_STEPS)
         if self.plan.stages:
@@ -211,10 +242,13 @@ class DataflowSpu(Spu):
         dataset: DatasetView,
         background: BackgroundLoad | None = None,
     ) -> _LoadedQuery:
-        """Compute a query's results, and the state of its operators unless they have it already.
+        """Compute a query's results and the state of its operators, without changing the SPU.
+
+        The state is left out if the instance already shares the operators of another instance.
 
         Raises:
             StateUnavailable: The query is valid, but its state exceeds a limit.
+            BrokerError: The store cannot evaluate the query.
         """
         needs_store = not self.plan.stages or not self._is_validated or self._needs_order_from_store(query)
         is_needed = needs_store or self.plan.is_loaded_by_store(self.plan.output)
@@ -235,7 +269,14 @@ class DataflowSpu(Spu):
     def install_initial_state(
         self, instance: QueryTemplateInstance, state: _LoadedQuery, dataset: DatasetView
     ) -> Bindings:
-        """Store a query's state, apply the writes that it has missed, and return the query's results."""
+        """Store the state that `load_initial_state` has returned, and return the query's results.
+
+        If the plan has operators, this method applies the writes since the snapshot, and returns the current results.
+        Otherwise it returns the results at the snapshot.
+
+        Raises:
+            CannotRunOnCore: The state exceeds a limit (StateUnavailable), or the missed writes cannot be applied.
+        """
         self._is_validated = True
         if not self.plan.stages:
             assert state.evaluated is not None
@@ -246,15 +287,16 @@ class DataflowSpu(Spu):
             assert state.state is not None, "the row existed when the state was loaded, and has had this instance since"
             row = ParameterRow(instance.parameter_values, state.state)
             if missed is not None:
-                self._catch_up(row, missed, self._admit(instance), dataset)
-            self._count_state(state.state)
-            self._admit(instance)
+                self._catch_up(row, missed, self._prepare_program(instance), dataset)
+            self._account_for_state(state.state)
+            self._prepare_program(instance)
             self._parameters.add(row)
         if self._missed_writes.pop(instance, None) is not None:
             row.instances += (instance,)
         return self._get_results(state, instance)
 
     def _catch_up(self, row: ParameterRow, missed: _MissedWrites, program: Program, dataset: DatasetView) -> None:
+        """Apply the writes since the snapshot to a loaded state. Raises CannotRunOnCore."""
         if not missed.is_complete:
             raise TooManyRowsForCore("too much has changed since the snapshot")
         allowance = self._network.limits.grant_allowance(len(missed.inserted) + len(missed.deleted), 1)
@@ -265,8 +307,8 @@ class DataflowSpu(Spu):
         if error is not None:
             raise error if isinstance(error, CannotRunOnCore) else StateUnavailable(error.description)
 
-    def _count_state(self, state: QueryState) -> None:
-        """Count a query's state toward the limits, or raise StateUnavailable if it has grown beyond one."""
+    def _account_for_state(self, state: QueryState) -> None:
+        """Add a query's growth to the network's total of stored rows. Raise StateUnavailable if it exceeds a limit."""
         network, size = self._network, state.size
         total = network.state_row_count + size - state.counted_size
         if size > network.limits.state_rows_per_query:
@@ -276,6 +318,11 @@ class DataflowSpu(Spu):
         network.state_row_count, state.counted_size = total, size
 
     def _get_results(self, loaded: _LoadedQuery, instance: QueryTemplateInstance) -> Bindings:
+        """Return an instance's stored results, in the query's order.
+
+        If the order comes from the store's results, the rows are still the stored ones, because the store may have made
+        other free choices than the operators.
+        """
         state = self._parameters.rows[instance.parameter_values].state
         assert state is not None, "the plan has operators"
         if self._is_ranking and isinstance(ranking := state.operators[-1], RankingOperator):
@@ -328,6 +375,7 @@ class DataflowSpu(Spu):
         return self._propagate(run, len(timestamps))
 
     def _propagate(self, run: Run, quad_count: int) -> dict[QueryTemplateInstance, BindingsDelta]:
+        """Run the program, enforce the limits on state, and record the instances that must be abandoned."""
         assert self._program is not None, "the SPU has instances"
         allowance = self._network.limits.grant_allowance(quad_count, len(self._parameters.rows))
         outcome = self._program.propagate(run, allowance)
@@ -338,7 +386,7 @@ class DataflowSpu(Spu):
         for row in outcome.changed_states:
             assert row.state is not None
             try:
-                self._count_state(row.state)
+                self._account_for_state(row.state)
             except StateUnavailable as error:
                 outcome.errors.setdefault(row, error.with_traceback(None))
         if outcome.errors:
@@ -365,7 +413,7 @@ class DataflowSpu(Spu):
             outcome.changes[row] = rows
 
     def take_abandoned_instances(self) -> Mapping[QueryTemplateInstance, BrokerError]:
-        """Return the queries that have exceeded a limit, and forget them."""
+        """Return each abandoned instance with its error, once. The caller must remove those instances."""
         errors, self._errors = self._errors, {}
         return errors
 

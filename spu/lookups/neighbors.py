@@ -1,6 +1,6 @@
-"""A cache of the terms that a predicate or a path links with a term. All SPUs share it.
+"""A cache of the terms that a predicate or a path links with a term, for following the routes to anchors.
 
-Different queries look at the same few terms around a changed quad: a sensor's class, its room, the superclasses of
+Different routes pass through the same few terms around a changed quad: a sensor's class, its room, the superclasses of
 its class. The cache reads each of these from the store once, and keeps it until a write changes it. A write drops the
 neighbors of its subjects and objects, and everything that is known about the paths over its predicates. So the closure
 of a hierarchy that rarely changes, such as `rdfs:subClassOf*`, survives any number of sensor readings.
@@ -16,7 +16,7 @@ from pyoxigraph import Literal, NamedNode, Triple
 
 from triplewire.broker.model import GraphName, QuadDelta, QuadMatcher, Term
 
-MAX_NEIGHBORS = 128  # Oxigraph joins more terms than these faster than Python does
+MAX_NEIGHBORS = 128  # a larger set of terms is not cached
 _MAX_CACHED_TERMS = 100_000  # about 20 MB; the cache starts afresh when it is full
 
 

@@ -19,7 +19,7 @@ _INVALID_SUBJECT_TERM_TYPES = (Literal, Triple)
 
 
 class LookupLimitExceeded(Exception):
-    """The search from the changed quads to the affected result rows would visit too many RDF terms."""
+    """Following a route from the changed quads would visit too many RDF terms."""
 
 
 class RouteWalker:

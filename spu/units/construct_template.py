@@ -48,7 +48,7 @@ class ConstructTemplate:
 
     def instantiate(self, values: Mapping[str, Term | None], duplicate_number: int) -> list[Row]:
         """Return the triples for one solution. `duplicate_number` tells apart the blank nodes of equal solutions."""
-        assert self._triples is not None, "load_triples must be called first"
+        assert self._triples is not None, "parse_template_triples must be called first"
         seed = ""
         if self.has_blank_nodes:
             seed = f"{duplicate_number}\n" + "\n".join(str(values.get(name)) for name in self.variables)

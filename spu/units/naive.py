@@ -1,4 +1,4 @@
-"""The reference SPU, against which all others are tested: evaluate the whole query again, and compare the results.
+"""The reference SPU, against which the dataflow is tested: evaluate the query again, and compare the results.
 
 This is SEPA's method with two corrections: results are a bag, in which a row can occur more than once, and blank nodes
 are compared by identity.

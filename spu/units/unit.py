@@ -23,7 +23,11 @@ from triplewire.spu.pattern_index import WildcardQuadPattern
 
 
 class EvaluationStrategy(Enum):
-    """The ways of keeping a query's results up to date. The values are released metric labels, and cannot change."""
+    """The ways of keeping a query's results up to date. The values are released metric labels, and cannot change.
+
+    `FULL` is `NaiveSpu` on the core thread, and `BACKGROUND` is full evaluation in the background. All others are plans
+    of the dataflow, and differ only as labels (`choose_label` in `spu/dataflow/description.py`).
+    """
 
     JOINED = "joined"
     KEYED = "keyed"
@@ -54,7 +58,8 @@ class BackgroundLoad(NamedTuple):
 class Spu(ABC):
     """Base class of subscription processing units (SPUs), which compute how writes change a query's results.
 
-    All methods but `load_initial_state` run on the core thread.
+    The methods run on the core thread, except that a background task may call `load_initial_state` and
+    `get_loaded_results`. The docstring of `spu/dataflow/unit.py` gives the order of the calls.
 
     Every method that takes a dataset raises BrokerError if the query cannot be evaluated.
 
@@ -62,7 +67,8 @@ class Spu(ABC):
         evaluation_strategy: The way in which the SPU keeps results up to date.
         can_load_results_in_background: Whether the SPU can compute an instance's changes while `load_initial_state` is
             still running.
-        watched_patterns: The quads that can affect the current instances, or None if the query's analysis tells.
+        watched_patterns: Patterns for the quads that can affect the current instances. If this is None, the caller
+            takes the patterns from the query's analysis.
     """
 
     evaluation_strategy = EvaluationStrategy.FULL
@@ -90,7 +96,7 @@ class Spu(ABC):
         return self.after_write(None, dataset)
 
     def take_abandoned_instances(self) -> Mapping[QueryTemplateInstance, BrokerError]:
-        """Return the queries that the SPU has just given up, with the reasons. They must be removed at once."""
+        """Return each query that the SPU can no longer keep up to date, with the reason. The caller must remove it."""
         return {}
 
     # --- initial results ----------------------------------------------------------------------------------------
@@ -115,7 +121,11 @@ class Spu(ABC):
         return dataset.evaluate(query)
 
     def get_loaded_results(self, state: Any) -> Bindings | None:
-        """Return the results in a loaded state, or None if `install_initial_state` brings them up to date itself."""
+        """Return the results in the value that `load_initial_state` has returned.
+
+        The caller must apply to them the changes that the SPU has returned since the snapshot. If this method returns
+        None, `install_initial_state` returns the current results instead.
+        """
         return state if isinstance(state, Bindings) else None
 
     def install_initial_state(self, instance: QueryTemplateInstance, state: Any, dataset: DatasetView) -> Bindings:

@@ -120,6 +120,7 @@ class AggregateOperator(Operator):
             self._count_group(group, 1, change)
 
     def _count_group(self, group: StoredAggregateGroup, sign: int, change: dict[Row, int]) -> None:
+        """Add a group's row to `change` and its stored values to the size, or subtract both if `sign` is -1."""
         if self._plan.stores_values:
             self._value_count += sign * group.stored_value_count
         if group.row is not None:

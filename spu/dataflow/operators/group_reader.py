@@ -58,7 +58,10 @@ class GroupReader:
         return bool(self._selectable_keys)
 
     def read_groups(self, keys: Sequence[Row] | None, dataset: DatasetView, *, with_totals: bool = True) -> Groups:
-        """Return at least the existing groups among `keys`, or all groups if that is None."""
+        """Read the groups with these keys, or all groups if `keys` is None.
+
+        The result lacks the groups that have no solutions, and can include groups that were not requested.
+        """
         key_count, width = self._key_count, self._key_count + len(self._source.calls)
         if not with_totals:
             rows = self._evaluate(self._rows_query, keys, dataset)
@@ -96,6 +99,7 @@ class GroupReader:
                     )
 
     def _read_successors(self, name: str, totals: RunningTotals, key: Row, dataset: DatasetView) -> None:
+        """Store a group's next least or greatest values, which can replace a removed minimum or maximum."""
         limit = min(totals.bound_value_count // _VALUES_PER_SUCCESSOR, _MAX_SUCCESSORS)
         for function in list(totals.extremes):
             order = f"ORDER BY {'DESC' if function == 'MAX' else 'ASC'}(?{name}) LIMIT {limit}"
@@ -103,7 +107,7 @@ class GroupReader:
             totals.set_extreme_values(function, self._count_values(name, rows))
 
     def _count_values(self, name: str, rows: Iterable[Row]) -> Counter[Term]:
-        """Return the bound values of a further key, each with the count in the last column of its row."""
+        """Return the count for each bound value of the variable `name`, from rows that were also grouped by it."""
         position = (*self._source.keys, name).index(name)
         return Counter({term: parse_count(row[-1]) for row in rows if (term := row[position]) is not None})
 

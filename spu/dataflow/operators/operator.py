@@ -14,7 +14,7 @@ from triplewire.spu.mistakes import InconsistentState
 
 from .sources import SelectSource
 
-# Rows with the change of their number of copies.
+# Pairs of a row and the number of its copies that were added, which is negative for removed copies.
 RowWeights: TypeAlias = Iterable[tuple[Row, int]]
 
 
@@ -46,7 +46,11 @@ class RowBag:
                 _add_to_index(index, positions, row, weight)
 
     def apply_change(self, change: Collection[tuple[Row, int]]) -> None:
-        """Change the counts of distinct rows. If one would be negative, only raise InconsistentState."""
+        """Change the counts of rows, each of which occurs once in `change`.
+
+        Raises:
+            InconsistentState: A count would become negative. The bag is unchanged.
+        """
         for row, weight in change:
             if weight < 0 and self.counts.get(row, 0) < -weight:
                 raise InconsistentState
@@ -82,7 +86,7 @@ def _repeat_rows(counts: Mapping[Row, int]) -> Iterable[Row]:
 
 
 class OperatorInputs(Protocol):
-    """The ways in which an operator can read its input anew. The methods raise BrokerError."""
+    """An operator's access to its whole input, through the store or through its rule. The methods raise BrokerError."""
 
     @property
     def dataset(self) -> DatasetView:
@@ -94,26 +98,29 @@ class OperatorInputs(Protocol):
 
     @property
     def needs_large_reserves(self) -> bool:
-        """Whether the query has been too slow for the core, so that `load` should make another read unlikely."""
+        """Whether a ranking should load as many successors as it may, because its query has been too slow."""
 
     def spend(self) -> None:
         """Count the work for one row toward the query's budget."""
 
     def get_source(self) -> SelectSource:
-        """Return the part of the query from which the store can compute the state, unless that `depends_on_choice`."""
+        """Return the part of the query from which the store computes the state. Not allowed if `depends_on_choice`."""
 
     def analyze(self, query: Query) -> QueryAnalysis:
         """Analyze a query that was built from the source."""
 
     def read_rows(self, key: Row = ()) -> RowWeights:
-        """Return the rows of the operator's rule that start with `key`, without a query to the store."""
+        """Run the operator's rule, and return its current rows whose first columns have the values `key`."""
 
 
 class Operator(ABC):
-    """An operator of one subscribed query. It is empty at first. After an error, it must not be used again.
+    """An operator of one subscribed query. After an error, only its `rows` may still be used.
+
+    A new operator is empty. The program fills it with `load`, or by passing all its rule's rows to `apply`. For each
+    change, the program then calls `apply`, runs the later rules, which call `find`, and calls `commit`.
 
     Attributes:
-        rows: The operator's rows, as later rules and subscribers have seen them.
+        rows: The operator's current rows.
     """
 
     def __init__(self) -> None:
@@ -134,10 +141,13 @@ class Operator(ABC):
         """The number of rows and values that the operator stores."""
 
     def apply(self, changes: RowWeights, inputs: OperatorInputs) -> Mapping[Row, int]:
-        """Take changed rows of the operator's rule, and return the change of its own rows. Raises BrokerError.
+        """Take the changed rows of the operator's rule, update `rows`, and return the weights of its changed rows.
 
-        Until `commit`, lookups in the old state do not see that change. After an error, `rows` is unchanged. The error
-        is InconsistentState if a removed row cannot have been added.
+        Until `commit`, `find` can still show the rows from before this call.
+
+        Raises:
+            InconsistentState: A removed row cannot have been added before.
+            BrokerError: The budget is used up, or the store has failed. After any error, `rows` is unchanged.
         """
         change = {row: weight for row, weight in self._compute_change(changes, inputs).items() if weight}
         self.rows.apply_change(change.items())
@@ -170,8 +180,8 @@ class QueryState:
     Attributes:
         query: The query, or another with the same plan and parameters.
         operators: One operator for each stage of the plan.
-        results: The rows that the subscribers have. They may be the very rows of the last operator.
-        counted_size: The size with which the query counts toward the limit for all queries.
+        results: The rows that the subscribers have. This can be the same object as the last operator's `rows`.
+        counted_size: The value of `size` that `Network.state_row_count` currently includes.
     """
 
     query: Query

@@ -27,7 +27,14 @@ _BY_POSITION = attrgetter("sort_key", "age")
 
 
 class WindowSpec(NamedTuple):
-    """The direction of each sort key, the window's positions as a slice, and whether equal items count once."""
+    """An order, and the *window* of positions in it that are wanted. `OFFSET 10 LIMIT 5` is the window from 10 to 15.
+
+    Attributes:
+        descending: For each sort key, whether it is descending.
+        start: The first position in the window, from 0.
+        end: The first position after the window.
+        is_distinct: Whether equal items take a single position.
+    """
 
     descending: tuple[bool, ...]
     start: int

@@ -1,11 +1,11 @@
 """The operator for ORDER BY with LIMIT or OFFSET, which stores the top rows and a reserve of their successors.
 
-The changed rows go into a `RankedWindow`. When removals have used up the reserve, the top rows are read again with a
-larger reserve. They come from the store, unless they depend on another operator.
+The changed rows go into a `RankedWindow`. When removals have used up the reserve, the operator reads the top rows again
+with a larger reserve. It gets them from the store, or from its rule if that rule reads another operator.
 
-If a sort key has values that Python cannot compare (`spu/term_order.py`), the store evaluates the ranking whenever its
-rows have changed, or only sorts the rule's rows if they depend on a free choice (`sorting.py`). After twice as
-many changes each time, the operator checks whether those values are gone.
+If a sort key has values that Python cannot compare (`spu/term_order.py`), the operator has no window. The store then
+evaluates the ranking after each change of the rule's rows, or only sorts those rows if they depend on a free choice
+(`sorting.py`). The operator tries to build a window again after 1, 2, 4, 8, ... such changes.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ class RankingOperator(Operator):
         if inputs.needs_large_reserves:
             self._reserve = _MAX_RESERVE
         self._read_window_from_store(inputs)
-        self._evaluate_unless_in_window(inputs)
+        self._evaluate_if_no_window(inputs)
         self.rows.update((row, 1) for row in self.ordered_rows)
 
     def _compute_change(self, changes: RowWeights, inputs: OperatorInputs) -> Mapping[Row, int]:
@@ -75,12 +75,13 @@ class RankingOperator(Operator):
             if not self._window.is_exhausted:
                 return change
             self._reserve = min(self._reserve * _RESERVE_GROWTH, _MAX_RESERVE)
+        # The window is missing, exhausted or partly updated, so all top rows are replaced.
         change.subtract(self.ordered_rows)
         if self._changes_without_window.bit_count() <= 1 and self._reads_operators:
             self._window = self._fill_window(inputs.read_rows(), inputs)
         elif self._changes_without_window.bit_count() <= 1:
             self._read_window_from_store(inputs)
-        self._evaluate_unless_in_window(inputs)
+        self._evaluate_if_no_window(inputs)
         change.update(self.ordered_rows)
         return change
 
@@ -106,7 +107,8 @@ class RankingOperator(Operator):
         positions = {row: position for position, row in enumerate(self.ordered_rows)}
         return sorted(rows, key=lambda item: positions.get(item[0][: -self._key_count], math.inf))
 
-    def _evaluate_unless_in_window(self, inputs: OperatorInputs) -> None:
+    def _evaluate_if_no_window(self, inputs: OperatorInputs) -> None:
+        """Let the store compute the top rows if the operator has no window. Otherwise drop the store's earlier rows."""
         if self._window is None and inputs.depends_on_choice:
             rows = self._put_current_rows_first(inputs.read_rows())
             self._evaluated_rows = rank_by_store(rows, self._spec, inputs)
@@ -116,6 +118,7 @@ class RankingOperator(Operator):
             self._evaluated_rows, self._changes_without_window = (), 0
 
     def _read_window_from_store(self, inputs: OperatorInputs) -> None:
+        """Fill a new window from the store, or set the window to None if Python cannot sort the rows."""
         source = inputs.get_source()
         new_names, limit = source.create_names(), self._spec.end + self._reserve
         rows_query, sort_columns = source.build_rows(new_names, with_sort_keys=True)

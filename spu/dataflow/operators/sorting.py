@@ -1,4 +1,4 @@
-"""The order of rows that the store cannot find by itself, because they depend on an operator's free choice."""
+"""Sorting of rows in memory, for results that the store cannot compute because of an operator's free choice."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from .ranked_window import WindowSpec, make_sort_key
 
 
 def sort_by_columns(results: Bindings, keys: Sequence[SortKey]) -> Bindings:
-    """Sort results by the keys of ORDER BY, if those are columns whose values Python can compare."""
+    """Sort results by the keys of ORDER BY. Return them unchanged if a key is no column, or Python cannot sort it."""
     names = [key.expression.name if isinstance(key.expression, Variable) else "" for key in keys]
     if not set(names) <= set(results.vars):
         return results
@@ -35,7 +35,9 @@ def sort_by_columns(results: Bindings, keys: Sequence[SortKey]) -> Bindings:
 
 
 def rank_by_store(rows: RowWeights, spec: WindowSpec, inputs: OperatorInputs) -> list[Row]:
-    """Return the rows in a window, without the sort keys at their ends. Rows that tie keep their order.
+    """Let the store sort rows of the form `(*columns, *sort_keys)`, and return the columns of those in the window.
+
+    Rows that tie keep their order.
 
     Raises:
         BrokerError: The store cannot sort the rows.
@@ -55,7 +57,10 @@ def rank_by_store(rows: RowWeights, spec: WindowSpec, inputs: OperatorInputs) ->
 
 
 def _select_candidates(rows: RowWeights, spec: WindowSpec, inputs: OperatorInputs) -> list[tuple[Row, int]]:
-    """Drop the rows that are beyond the window even among the rows whose sort keys have the same kinds."""
+    """Return the rows that can be in the window, so that the store has fewer to sort.
+
+    Python can sort rows whose sort keys have the same kinds, and keeps the first `spec.end` of each such set.
+    """
     weighted_rows = list(rows)
     numbers: list[int] = []
     keys_by_kinds: dict[tuple[str, ...], list[tuple[Any, int]]] = {}

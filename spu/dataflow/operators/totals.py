@@ -155,7 +155,13 @@ def running_totals_expressions(functions: frozenset[str], name: str) -> list[str
 
 @dataclass(slots=True, eq=False)
 class StoredAggregateGroup:
-    """One group: its keys and aggregates as a row, unless it is empty, and its size and running totals once loaded."""
+    """The stored state of one group.
+
+    Attributes:
+        row: The group's keys and aggregates, or None if the group has no row.
+        solution_count: The number of the group's solutions, or None if only the row has been loaded.
+        running_totals: The totals of each argument of the aggregates. Empty if only the row has been loaded.
+    """
 
     row: Row | None = None
     solution_count: int | None = None

@@ -25,14 +25,22 @@ _MAX_CACHED_PLANS = 1024
 
 
 class _Roles(NamedTuple):
-    """The parameters of a shape, as constants with placeholders, and the indexes of its other constants."""
+    """The division of a shape's constants into parameters and fixed constants.
+
+    Attributes:
+        parameters: The plan's parameters, each with the index of the constant that a query supplies for it.
+        fixed_indexes: The indexes of the other constants, in which two queries must agree to share the plan.
+    """
 
     parameters: tuple[Constant, ...]
     fixed_indexes: tuple[int, ...]
 
 
 class PlanCache:
-    """The plans of recently subscribed queries, which one function has analyzed. Not thread-safe."""
+    """The plans of recently subscribed queries. Not thread-safe.
+
+    The keys leave out the analyzer's settings, so all analyses must come from the same `QueryAnalyzer`.
+    """
 
     def __init__(self) -> None:
         self._roles_by_shape: dict[SparqlTextShape, _Roles] = {}

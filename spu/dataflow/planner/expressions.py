@@ -32,11 +32,13 @@ _MAX_PARTS_WITH_NOW = 64  # chained BINDs could double an expression each time
 
 
 class ExpressionPlanner(TriplePlanner, ABC):
-    """The planner layer for expressions. The items that an expression needs are added to its fragment.
+    """The planner layer for expressions. Its methods append the items that an expression needs to a given fragment.
 
     Attributes:
         aggregate_slots: The slots that hold the values of the aggregates which have been planned.
-        time_aliases: The expressions with NOW() that BIND has named. Their slots get no value; each use repeats them.
+        time_aliases: For each variable such as ?limit in `BIND(NOW() - "PT5M"^^xsd:duration AS ?limit)`, its slot and
+            its expression. The slot never gets a value. The planner substitutes the expression wherever the variable is
+            used, so that NOW() occurs only in `TimeTest` items.
     """
 
     def __init__(self, analysis: QueryAnalysis, query: Query) -> None:
@@ -76,21 +78,23 @@ class ExpressionPlanner(TriplePlanner, ABC):
             fragment.scope[name] = Binding(slot := self.create_slot(name), False)
             self.time_aliases[slot] = value
         else:
-            binding = fragment.scope[name] = self._store(value, fragment, name)
+            binding = fragment.scope[name] = self._bind_to_slot(value, fragment, name)
             if self.slot_names.get(binding.slot) == "":
                 self.slot_names[binding.slot] = name
 
     def plan_value(self, expression: tree.Expression, fragment: Fragment, context: Context) -> Binding:
         """Return the slot that has the value of an expression."""
-        return self._store(_refuse_now(self._convert(expression, fragment, context)), fragment)
+        return self._bind_to_slot(_refuse_now(self._convert(expression, fragment, context)), fragment)
 
-    def _store(self, value: Expression, fragment: Fragment, name: str = "") -> Binding:
+    def _bind_to_slot(self, value: Expression, fragment: Fragment, name: str = "") -> Binding:
+        """Return a binding for an expression's value. If the expression is a call, add an item that computes it."""
         if isinstance(value, Call):
             fragment.items.append(Compute(slot := self.create_slot(name), value))
             return Binding(slot, False)
         return Binding(value, value in self.parameters or Binding(value, True) in fragment.scope.values())
 
     def _convert(self, expression: tree.Expression, fragment: Fragment, context: Context, depth: int = 0) -> Expression:
+        """Convert an expression of the syntax tree. Each EXISTS and each comparison with NOW() becomes an item."""
         if depth > _MAX_EXPRESSION_DEPTH:
             raise UnsupportedQuery("an expression that is nested too deeply")
         match expression:

@@ -1,9 +1,12 @@
-"""The planner's layer for group graph patterns.
+"""The planner's layer for group graph patterns, which it translates as follows.
 
-A B              One slot for a variable that both sides certainly bind. Otherwise a filter for compatibility.
-A UNION B        A union, whose branches copy their variables into new slots.
-A OPTIONAL B     A, joined with the union of B and of NOT EXISTS B.
-A MINUS B        A, joined with NOT EXISTS B. The two must certainly share a variable.
+    A B              A variable that both sides certainly bind must be equal. If one side may leave it unbound, a
+                     union or a filter also accepts that case.
+    A UNION B        A `Union`, whose branches copy their variables into common slots.
+    A OPTIONAL B     A, joined with the union of B and of NOT EXISTS B.
+    A MINUS B        A, joined with NOT EXISTS B. Both sides must certainly bind some common variable.
+
+The planner raises UnsupportedQuery for any other MINUS.
 """
 
 from __future__ import annotations
@@ -103,6 +106,7 @@ class GroupPlanner(ExpressionPlanner, ABC):
         left.items += [*items, *links]
 
     def _unite(self, branches: Sequence[Fragment], first_own_slot: Slot) -> Fragment:
+        """Return the union of fragments. A variable gets a new slot unless all branches have it from the outside."""
         scope: Scope = {}
         outputs = []
         for name in dict.fromkeys(name for branch in branches for name in branch.scope):

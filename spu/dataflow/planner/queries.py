@@ -72,7 +72,9 @@ class PlannedQuery(NamedTuple):
 
 
 def plan_query(analysis: QueryAnalysis, spelling: Query | None = None) -> PlannedQuery:
-    """Plan an analyzed query, or another `spelling` of it. The query is not validated.
+    """Plan an analyzed query. The planner does not check that the store would accept the query.
+
+    `spelling` is an equivalent query whose text is planned instead, such as one with its prefixed names expanded.
 
     Raises:
         UnsupportedQuery: The query needs full evaluation, for the reason in the message.
@@ -108,6 +110,8 @@ class _Solutions:
 
 
 class _QueryPlanner(GroupPlanner):
+    """The last layer of the planner, which collects the plan's stages. An object plans a single query."""
+
     def __init__(self, analysis: QueryAnalysis, query: Query) -> None:
         super().__init__(analysis, query)
         self._query = query
@@ -150,7 +154,7 @@ class _QueryPlanner(GroupPlanner):
         return Rule(tuple(fragment.items), tuple(head))
 
     def _add_stage(self, stage: Stage, solutions: _Solutions, slots: Sequence[Slot], row_count: int) -> None:
-        """Add an operator, whose rows become the solutions with values for `slots`."""
+        """Append a stage to the plan, and replace the items of `solutions` with a lookup of its rows into `slots`."""
         key_count = stage.key_count if isinstance(stage, AggregateStage) else len(slots)
         solutions.fragment.items = [Lookup(OperatorSource(len(self._stages), key_count, row_count), tuple(slots))]
         self._stages.append(stage)
@@ -191,7 +195,7 @@ class _QueryPlanner(GroupPlanner):
         fragment = solutions.fragment
         if select.is_aggregate:
             grouping = _find_grouping(select)
-            total, total_scope = self._take_out_total(fragment, grouping)
+            total, total_scope = self._extract_overall_aggregate(fragment, grouping)
             self._add_aggregates(solutions, grouping)
             fragment.items += total
             fragment.scope |= total_scope
@@ -207,11 +211,17 @@ class _QueryPlanner(GroupPlanner):
             self._add_distinct(solutions)
         return Fragment(fragment.items, {name: fragment.scope[name] for name in columns if name in fragment.scope})
 
-    def _take_out_total(self, fragment: Fragment, grouping: Grouping) -> tuple[list[Item], dict[str, Binding]]:
-        """Remove an overall aggregate that is only a key, or the argument of MIN or MAX. Return it, and those keys.
+    def _extract_overall_aggregate(
+        self, fragment: Fragment, grouping: Grouping
+    ) -> tuple[list[Item], dict[str, Binding]]:
+        """Remove the lookup of a sub-SELECT that aggregates without GROUP BY, if it can be joined after the grouping.
 
-        Its one row is the same in all groups. Joined after the grouping, its changes cost each group instead of each
-        solution.
+        Such a sub-SELECT has one row, such as a grand total. It can be moved if its columns are not joined with
+        anything, and serve only as group keys or as arguments of MIN or MAX. A change of its row then costs one step
+        for each group instead of one for each solution. This method removes those keys and calls from `grouping`.
+
+        Returns:
+            The removed item and the bindings of the removed keys. Both are empty if nothing can be moved.
         """
         for total in fragment.items:
             if not (isinstance(total, Lookup) and isinstance(total.source, OperatorSource)) or total.source.key_count:
@@ -259,9 +269,10 @@ class _QueryPlanner(GroupPlanner):
         }
 
     def _add_distinct(self, solutions: _Solutions) -> None:
-        """Remove repeated rows, by counting them unless a row's solutions are cheap to look up.
+        """Plan DISTINCT, as a `Distinct` item that stores nothing or as an operator that counts each row's solutions.
 
-        A subject has few solutions, whereas an object, such as a class or a status, can have any number.
+        The item looks up a row's other solutions after each change. That is cheap if a column is the subject of a
+        pattern, because a subject has few solutions. An object, such as a class or a status, can have any number.
         """
         fragment, columns = solutions.fragment, solutions.source.columns
         slots = list(map(fragment.get_slot, columns))
@@ -292,7 +303,11 @@ class _QueryPlanner(GroupPlanner):
         self._add_row_stage(RankingStage(rule, window), solutions, min(end - start, _ESTIMATED_OPERATOR_ROWS))
 
     def _group_by_columns(self, solutions: _Solutions) -> list[tree.Expression]:
-        """Give each distinct row the position of its first solution, which is an aggregate. Return the sort keys."""
+        """Plan DISTINCT with a sort key that is not a column, by grouping. Return the sort keys to use instead.
+
+        In `SELECT DISTINCT ?s {...} ORDER BY DESC(?t) LIMIT 5`, each ?s has the position of its first solution. So the
+        query is planned like `GROUP BY ?s ORDER BY DESC(MAX(?t))`.
+        """
         select, columns = solutions.source.select, solutions.source.columns
         hidden_key, *other_keys = [key for key in select.order_by if not key.expression.is_function_of(columns)]
         variable = hidden_key.expression

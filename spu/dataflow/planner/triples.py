@@ -45,7 +45,7 @@ _MAX_JOINS, _MAX_NESTED_JOINS = 64, 128
 
 
 class Binding(NamedTuple):
-    """The slot of a variable, and whether every solution binds it."""
+    """The slot of a variable. The variable is *certain* if every solution binds it, so that the slot is never None."""
 
     slot: Slot
     is_certain: bool
@@ -62,7 +62,7 @@ class Fragment:
     scope: Scope = field(default_factory=dict)
 
     def get_slot(self, name: str) -> Slot:
-        """Return the slot of a variable, which need not be in scope."""
+        """Return the slot of a variable, or `UNBOUND` if the variable is not in scope."""
         return self.scope[name].slot if name in self.scope else UNBOUND
 
 
@@ -148,7 +148,10 @@ class TriplePlanner:
     def list_shared_slots(
         self, bodies: Iterable[Body], first_own_slot: Slot, outputs: Iterable[Slot] = ()
     ) -> tuple[Slot, ...]:
-        """List the slots that nested bodies share with their rule: the `outputs`, and those that are older."""
+        """List the slots that nested bodies share with their rule. Raise UnsupportedQuery if the bodies are too large.
+
+        Those are the `outputs`, and all slots below `first_own_slot` that the bodies use, including the negative ones.
+        """
         items = [item for body in bodies for item in body]
         check_size(items)
         older = [slot for item in items for slot in list_slots(item) if slot < first_own_slot]
@@ -160,7 +163,7 @@ class TriplePlanner:
         return Union(bodies, self.list_shared_slots(bodies, first_own_slot, outputs))
 
     def create_exists(self, items: Sequence[Item], first_own_slot: Slot) -> Exists:
-        """Return the test whether items have a solution."""
+        """Return an item that tests whether `items` have a solution. Its `target` is a new slot."""
         return Exists(self.create_slot(), tuple(items), self.list_shared_slots([tuple(items)], first_own_slot))
 
     # --- triples ------------------------------------------------------------------------------------------------
@@ -175,9 +178,13 @@ class TriplePlanner:
     def plan_triples(
         self, triples: Iterable[tree.Triple], required_nodes: set[tree.Constant], before: Scope, context: Context
     ) -> Fragment:
-        """Plan a block of triple patterns, with the same slots for the variables that are certain `before` it.
+        """Plan a block of triple patterns.
 
-        `required_nodes` comes from `find_required_nodes`.
+        Args:
+            triples: The patterns, from `split_paths`.
+            required_nodes: The constants that must occur in the graph, from `find_required_nodes`.
+            before: The variables in scope before the block. The block reuses the slots of the certain ones.
+            context: The block's place in the query.
         """
         fragment = Fragment()
         if isinstance(context.graph_name, str) and context.graph_name and context.graph_slot is not None:
@@ -248,7 +255,11 @@ class TriplePlanner:
             yield Link(self.create_source(None, context), is_backwards, frozenset(predicates))
 
     def _check_negated_path(self, subject: tree.SubjectOrObject, object_: tree.SubjectOrObject, at: Context) -> None:
-        """Refuse a negated path unless Oxigraph matches it once for each predicate, as it does with a free end."""
+        """Raise UnsupportedQuery for a path such as `!:p` if the number of its matches depends on the order of joins.
+
+        The plan has one match for each linking predicate. Oxigraph is sure to agree only if an end of the path is a
+        variable that nothing else binds, and the path is not matched in a merge of several graphs.
+        """
         source = self.create_source(None, at)
         is_merged = source.mode is GraphMode.MERGE and not source.graphs.is_single_graph
         if is_merged or not any(isinstance(end, str) and self._binding_counts[end] == 1 for end in (subject, object_)):
@@ -289,10 +300,14 @@ class TriplePlanner:
 
 
 def find_required_nodes(triples: Sequence[tree.Triple]) -> set[tree.Constant]:
-    """Return the constants that must be nodes of the graph for a group's paths to match with length zero.
+    """Return the constants for which the plan must test that they are a subject or an object in the graph.
 
-    A lookup links any term with itself. SPARQL does so only for nodes of the graph, and for the constant at the end of
-    a whole path. Usually another pattern of the group makes sure that one end is a node.
+    A lookup of a path such as `:p*` links any term with itself. SPARQL does so only for the nodes of the graph, and for
+    a constant at the end of a whole path. No test is needed if another pattern of the group makes sure that one end of
+    the path is a node, which is the usual case.
+
+    Raises:
+        UnsupportedQuery: Such a path has variables at both ends, and no pattern ties them to the graph.
     """
     nodes = {end for triple in triples if tree.path_always_matches_quad(triple[1]) for end in triple[::2]}
     pending = [triple for triple in triples if not tree.path_always_matches_quad(triple[1])]
