@@ -198,8 +198,8 @@ class DataflowSpu(Spu):
     def initial_results(self, query: Query, instance: QueryTemplateInstance, dataset: DatasetView) -> Bindings:
         """Return a query's current results. The caller must call `add_template_instance` next.
 
-        The results come from the stored state if another instance has the same parameter values. Otherwise the rules
-        compute them if that takes few steps, and the store does if not.
+        If operators exist for these parameter values, the results are the stored ones. Otherwise the rules compute them
+        if that takes few steps, and the store does if not.
 
         Raises:
             StateUnavailable: The query is valid, but its state exceeds a limit.
