@@ -29,7 +29,8 @@ class DirectoryLock:
         """Acquire the lock.
 
         Raises:
-            StoreError: Another process holds the lock, or the directory is not writable.
+            DirectoryInUse: Another process holds the lock.
+            StoreError: The directory is not writable.
         """
         self._directory = directory
         self._path = directory / "lock"

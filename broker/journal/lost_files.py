@@ -1,4 +1,4 @@
-"""Finding the files of an open journal that were deleted or replaced, and clearing up after them."""
+"""Detection of deleted or replaced files of an open journal, and the setting aside of unusable snapshots."""
 
 from __future__ import annotations
 
@@ -14,16 +14,19 @@ from .snapshot import MANIFEST_NAME, Snapshot, list_snapshot_sequence_numbers, s
 
 
 class JournalLoss(NamedTuple):
-    """A lost file, and whether the next start would lack updates because of it."""
+    """A description of a lost file. `endangers_dataset` is true if the next start could not restore the dataset."""
 
     description: str
     endangers_dataset: bool
 
 
 class LostFileFinder:
-    """A comparison of a data directory with the files that the journal has written there.
+    """A checker that compares a data directory with the files which the journal has written there.
 
-    No record may be appended, and no snapshot written, during a call.
+    The finder *adopts* the newest complete snapshot, which is the one that the next start needs. The loss of that
+    snapshot, or of a segment with later records, endangers the dataset.
+
+    The caller must not append a record or write a snapshot during a call.
     """
 
     def __init__(self, directory: Path) -> None:
@@ -54,7 +57,10 @@ class LostFileFinder:
         return JournalLoss(lost_segment.description, endangers_dataset=not is_covered)
 
     def set_aside_other_snapshots(self, sequence: int, first_record: int) -> None:
-        """Rely on the new snapshot `sequence`, and set aside those from which the journal does not lead to it.
+        """Adopt the new snapshot `sequence`, and rename the other snapshots that a start must not use.
+
+        An older snapshot stays if it is complete, and if the journal, which begins at the record `first_record`, has
+        all records after it.
 
         Raises:
             OSError: A snapshot cannot be renamed.
@@ -75,7 +81,7 @@ class LostFileFinder:
         self._seen_snapshots = set(sequences)
 
     def _adopt_snapshot(self, sequence: int) -> bool:
-        """Rely on a snapshot from now on if all its files exist, and return whether they do."""
+        """Adopt a snapshot if all its files exist with the right sizes, and return whether they do."""
         with contextlib.suppress(JournalDamaged):
             snapshot = Snapshot.open(self._directory, sequence)
             if _has_all_files(snapshot):

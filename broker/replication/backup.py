@@ -1,4 +1,4 @@
-"""Reading all that the journal's topics hold, and filling unused topics, without a running broker."""
+"""Backup and restore of the journal's Kafka topics, without a running broker."""
 
 from __future__ import annotations
 

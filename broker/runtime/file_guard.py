@@ -47,13 +47,16 @@ class GuardedFile(Protocol):
 
 
 def guard_file(file: GuardedFile, *, is_first: bool = False) -> None:
-    """Have the running broker check a file for as long as the object exists, if `is_first` before all others."""
+    """Register a file's owner with the running broker's guard, until the owner is garbage-collected.
+
+    With `is_first`, the guard checks this owner before all others, as the lock of the directory requires.
+    """
     for guard in _active_guards:
         guard.add(file, is_first=is_first)
 
 
 def describe_file_loss(path: Path, own_status: os.stat_result) -> str:
-    """Say that the open file with `own_status` was deleted or replaced, or return "" if it is still at `path`."""
+    """Return a message if an open file is no longer at `path`, or else "". `own_status` is that file's status."""
     try:
         return "" if os.path.samestat(path.stat(), own_status) else f"{path} was replaced"
     except (FileNotFoundError, NotADirectoryError):
@@ -73,7 +76,7 @@ class FileGuard:
 
     @contextlib.contextmanager
     def collecting(self) -> Iterator[None]:
-        """Guard the files that are opened during the block."""
+        """Register with this guard each owner that calls `guard_file` during the block."""
         _active_guards.append(self)
         try:
             yield
@@ -81,7 +84,7 @@ class FileGuard:
             _active_guards.remove(self)
 
     def add(self, file: GuardedFile, *, is_first: bool = False) -> None:
-        """Check a file for as long as the object exists."""
+        """Register an owner until it is garbage-collected. With `is_first`, it is checked before the others."""
         with self._files_lock:
             self._files = [reference for reference in self._files if reference() is not None]
             self._files.insert(0 if is_first else len(self._files), weakref.ref(file))

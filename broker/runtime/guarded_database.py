@@ -19,12 +19,14 @@ from .files import fsync_folder, set_aside
 
 
 class GuardedDatabase:
-    """The only connection that writes to a database in WAL mode. `connect` opens one, now and after a loss.
+    """The only connection that writes to an SQLite database in WAL mode. It is replaced if the file is lost.
 
-    Without a `path`, nothing is guarded.
+    Args:
+        path: The database file, or None if there is no file to guard.
+        connect: A function that opens a connection. It is called at once, and again after the file is rewritten.
 
     Attributes:
-        connection: The current connection. Use it only within `use`.
+        connection: The current connection. Use it only inside a `with database.use()` block.
     """
 
     def __init__(self, path: Path | None, connect: Callable[[], sqlite3.Connection]) -> None:
@@ -55,15 +57,19 @@ class GuardedDatabase:
                     self._check_not_overwritten(is_change_expected=True)
 
     def execute(self, statement: str, parameters: Sequence[Any] | Mapping[str, Any] = ()) -> sqlite3.Cursor:
-        """Execute a statement on the current connection, within `use`."""
+        """Execute a statement on the current connection. The caller must be inside a `use` block."""
         return self.connection.execute(statement, parameters)
 
     def executemany(self, statement: str, rows: Iterable[Sequence[Any]]) -> sqlite3.Cursor:
-        """Execute a statement for each row on the current connection, within `use`."""
+        """Execute a statement for each row on the current connection. The caller must be inside a `use` block."""
         return self.connection.executemany(statement, rows)
 
     def _check_not_overwritten(self, *, is_change_expected: bool = False) -> None:
-        """Notice a change of the database file between two uses, such as `cp` makes without replacing the file."""
+        """Record whether another program has written to the file in place, as `cp` does. `restore_if_lost` reports it.
+
+        The evidence is a modification time that changes between two `use` blocks. At the end of a block, a change is
+        expected, and the new time is only remembered.
+        """
         if self._path is None:
             return
         with contextlib.suppress(OSError):

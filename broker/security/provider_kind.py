@@ -23,7 +23,7 @@ _log = logging.getLogger("triplewire.broker.security")
 
 
 class ProviderKind(Enum):
-    """What `security.provider` is to this server. The values are those of `security.provider_kind`."""
+    """The role of `security.provider` for this server. The values are those of `security.provider_kind`."""
 
     EXTERNAL = "external"  # an identity provider beside the broker for which the permissions file was written
     BROKER = "broker"  # that broker itself, such as a follower's leader
@@ -55,7 +55,10 @@ def find_provider_kind(config: Config) -> ProviderKind:
 
 
 def warn_of_unapplied_sections(config: Config, names: list[str]) -> None:
-    """Log to which issuer's clients the sections `names` do not apply, if the settings leave that open."""
+    """Warn that the sections `[clients.NAME]` for `names` apply to the clients of only one of two issuers.
+
+    There is no warning if `security.provider_kind` is set, because the operator has then made that choice.
+    """
     security = config.security
     if not (names and security.provider) or security.provider_kind:
         return

@@ -46,7 +46,13 @@ _NO_SETTINGS_NOTE = "without --config, the backup lacks any state that a `direct
 
 @dataclass(frozen=True, slots=True)
 class BackupReport:
-    """The result of a backup, with notes on what it leaves out by design, and with the files that it failed to copy."""
+    """The outcome of a backup.
+
+    Attributes:
+        result: The outcome of copying the journal.
+        notes: Messages about what the backup leaves out by design, or what a restore must put elsewhere.
+        failures: Each file that could not be copied intact, with the reason.
+    """
 
     result: BackupResult
     notes: list[str]
@@ -55,6 +61,9 @@ class BackupReport:
 
 class BrokerFileCopier:
     """The `SideFileCopier` for a broker's files. A file that fails is left out, and the others are still copied.
+
+    The caller calls `copy_first`, `copy_before_cut`, `copy_after_cut` and `verify_copies` in that order. Unless
+    `complete` is true, the copier handles only the histories, the idempotency keys and the clock's state.
 
     Attributes:
         failures: The path of each file that was left out, with the reason.

@@ -10,7 +10,10 @@ from triplewire.gates.tls import ServerCertificate
 
 
 class ReloadableCredentials:
-    """The files that SIGHUP reloads. `reload_permissions` returns whether it has succeeded."""
+    """The certificate and the permissions, which SIGHUP reloads.
+
+    `reload_permissions` is a function that reloads the permissions, and returns whether it has succeeded.
+    """
 
     def __init__(self, tls: ServerCertificate | None, reload_permissions: Callable[[], bool]) -> None:
         self._tls = tls
@@ -18,7 +21,7 @@ class ReloadableCredentials:
         self._are_permissions_current = True
 
     def reload(self) -> None:
-        """Reload the certificate and the permissions. What is invalid stays as it was."""
+        """Reload the certificate and the permissions. If a file is invalid, its previous version stays in use."""
         if self._tls is not None:
             self._tls.reload()
         self._are_permissions_current = self._reload_permissions()

@@ -59,7 +59,10 @@ def back_up_topics(config: Config, out: Path) -> BackupReport:
 
 
 def restore_topics(config: Config, directory: Path) -> tuple[int, list[str]]:
-    """Write a backup into unused topics. Return its last sequence number, and notes on the files to put back.
+    """Write a backup into unused topics.
+
+    Returns:
+        The backup's last sequence number, and notes on the files that the operator must copy into place.
 
     Raises:
         StoreError: The backup is not one of brokers on Kafka, or the topics are in use or cannot be written.

@@ -1,8 +1,8 @@
-"""Lookups of quads in a snapshot that a reader process holds, and that answers only queries.
+"""Lookups of quads in a snapshot. A reader process holds the snapshot, so each lookup has to be a SPARQL query.
 
-A query for one lookup costs about as much as reading fifty quads. So after some lookups of a predicate, all its quads
-are read, and later lookups find them in memory. If the quads are too many, that is tried again with a higher limit once
-the lookups have cost about as much.
+A query for one lookup costs about as much as reading fifty quads. So after some lookups of a predicate, this module
+*preloads* all quads with that predicate, and answers later lookups from memory. If those quads exceed a limit, it keeps
+querying, and tries once more with a higher limit after many more lookups.
 """
 
 from __future__ import annotations
@@ -66,6 +66,7 @@ class SnapshotLookups:
                     index.setdefault((None, quad.object), []).append(quad)
 
     def _read_in_pages(self, pattern: _Pattern) -> Iterator[Quad]:
+        """Yield the matching quads. Query for a few at first, and for all only if the caller reads past those."""
         first_page = self._read(pattern, _FIRST_PAGE_QUADS)
         yield from first_page
         if len(first_page) == _FIRST_PAGE_QUADS:

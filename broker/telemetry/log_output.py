@@ -1,4 +1,4 @@
-"""Output of the log that holds up nothing, even if nobody reads it or one fault repeats without end."""
+"""Log output that never blocks the broker, even if nobody reads it, and that limits the lines of a repeating fault."""
 
 from __future__ import annotations
 

@@ -136,7 +136,14 @@ def _build_messages_path(input_name: str) -> str:
 def _request_pages(
     method: str, url: str, access: CredentialAndTlsOptions, path: str, ranges: Sequence[Mapping[str, int]]
 ) -> Iterator[dict[str, Any]]:
-    """Send a request for each range of numbers, or one without a range, and follow each response's `next`."""
+    """Yield the JSON responses for each range of message numbers, or for a request without a range if there is none.
+
+    A response whose `next` names a further range is followed by a request for that range.
+
+    Raises:
+        ConnectionLost: The broker cannot be reached.
+        click.ClickException: The broker has answered with an error, or not with the expected JSON.
+    """
     import httpx
 
     tokens = as_token_source(access.create_token_source(EndpointUrls.from_url(url)))

@@ -16,7 +16,7 @@ def combine_updates(updates: Sequence[Update]) -> Update:
         return updates[0]
     first = updates[0].sparql
     first_tokens = list(tokens(first, end_of_declarations(first)))
-    # Values never stand in the prologue or after the last operation, so these are the same in each instance.
+    # No value is filled into the prologue or after the last operation, so those parts are the same in each update.
     start = first_tokens[0].start_offset
     tail = len(first) - first_tokens[-2 if first_tokens[-1].text == ";" else -1].end_offset
     operations = [

@@ -16,10 +16,11 @@ _LOOPBACK_URL_PATTERN = re.compile(r"[^/]*//(localhost|127\.[0-9.]+|\[::1\])[:/]
 
 
 def compute_fingerprints(name: ConnectorName, config: OutputConfig | InputConfig) -> list[str]:
-    """Return a connector's fingerprints. Two connectors that share one would repeat each other's messages.
+    """Return a connector's fingerprints. Two connectors that share one would duplicate each other's messages.
 
-    They have the same URL, and either the same name or the same query or update. So it makes no difference if an edit
-    or a rename has reached only one of the brokers.
+    One fingerprint covers the URL and the connector's name, and the other the URL and its query or update. So two
+    brokers still recognize a connector if only one of them has renamed it, or has edited its SPARQL. An input with a
+    shared MQTT subscription has no fingerprints.
     """
     url = _USER_PATTERN.sub("", config.url, 1)
     if isinstance(config, InputConfig) and url.split("/")[3:4] == ["$share"]:

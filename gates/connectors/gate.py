@@ -53,7 +53,7 @@ class ConnectorsGate:
         retrier = self._connectors.get_retrier(input_name)
         if request.method == "DELETE":
             return {"discarded": await retrier.discard(numbers)}
-        # A client that keeps to these numbers comes to an end, even while further messages are refused.
+        # `next` never leads past the current last message, so paging ends even while more messages are refused.
         numbers = range(numbers.start, min(numbers.stop, retrier.last_number + 1))
         if request.method == "GET":
             page = await retrier.read_page(numbers)

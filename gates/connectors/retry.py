@@ -1,10 +1,11 @@
 """Applies an input's set-aside messages again, each exactly once.
 
-A message gets a numbered idempotency key, which is persisted before its update is submitted. After the update, the
-message is deleted. If the broker is killed in between, the next attempt uses the same key, and the store recognizes it.
+A message gets an idempotency key of the form `name:number`, which is persisted before its update is submitted. After
+the update, the message is deleted. If the broker is killed in between, the next attempt uses the same key, and the
+store recognizes it.
 
-The store takes a key's number as proof that all lower numbers with the same name were applied. So a name is used for
-another message only after the previous one was deleted, or has given its key back.
+The store takes a key as proof that all lower numbers with the same name were applied. So the retrier reuses a name only
+after the previous message with that name was deleted, or was refused and had its key cleared.
 """
 
 from __future__ import annotations

@@ -80,6 +80,11 @@ class SetAsideMessages:
     """The store of an input's refused messages. Any thread may read `summary`.
 
     The methods raise `StoreError` if the file cannot be used, and have then changed nothing.
+
+    Args:
+        database: The input's state file.
+        transaction: A function that opens a transaction, with a value for SQLite's `PRAGMA synchronous`.
+        max_delivery_keys: The number of recent messages whose idempotency keys are kept.
     """
 
     def __init__(
@@ -98,7 +103,11 @@ class SetAsideMessages:
         self._draft = self.summary  # within a transaction, the summary after it
 
     def add(self, refusals: Sequence[Refusal], max_bytes: int) -> None:
-        """Store messages durably. Drop the oldest ones, and count those, if all would take more than `max_bytes`."""
+        """Store messages durably, in at most `max_bytes` together with the stored ones.
+
+        The oldest messages are dropped to make room, and a message that exceeds `max_bytes` by itself is never stored.
+        Both count toward `dropped_count`.
+        """
         with self._change("FULL"):
             for refusal in refusals:
                 self._insert(refusal, max_bytes)
@@ -116,7 +125,7 @@ class SetAsideMessages:
             return {key for key in keys if self._database.execute(query, (key,)).fetchall()}
 
     def mark_urgent(self) -> None:
-        """Record that the input refuses most messages, so that those stored so far remain a problem until they go."""
+        """Mark all stored messages as urgent, so that /health reports a problem until they are applied or discarded."""
         with self._change("NORMAL"):
             self._draft = replace(self._draft, urgent_through=self._draft.last_number)
 

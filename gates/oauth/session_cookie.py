@@ -1,12 +1,13 @@
 """The cookie in which a browser holds its session.
 
-Any host of a domain can set a cookie for the whole domain, and could so log a visitor in under another name. With TLS,
-the prefix `__Host-` prevents that (RFC 6265bis, 4.1.3.2), and requires the path `/`. Without TLS, a request with two
-cookies of the name has no session. That cookie has no Path attribute, so a browser sends it only below the folder of
-the URL that set it (RFC 6265, 5.1.4), which is also right behind a proxy that adds a prefix.
+Any host of a domain can set a cookie for the whole domain, and could thereby log a visitor in under another name. With
+TLS, the prefix `__Host-` prevents that (RFC 6265bis, 4.1.3.2), and requires the path `/`. Without TLS, the broker
+ignores the cookie if a request has two of that name. The cookie then has no Path attribute, so a browser sends it only
+below the folder of the URL that set it (RFC 6265, 5.1.4), which also works behind a proxy that adds a prefix.
 
 The ports of a host share their cookies (RFC 6265, 8.5), and so do brokers below different paths. The name therefore
-depends on the origin and on the broker's session key.
+depends on the origin and on the broker's session key. With `OLD_SESSION_KEY`, the name depends only on the origin, and
+its prefix with TLS is `__Secure-`.
 """
 
 from __future__ import annotations

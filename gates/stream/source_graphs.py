@@ -2,7 +2,7 @@
 
 | kind of stream      | source graphs                                                              |
 |---------------------|----------------------------------------------------------------------------|
-| publish             | None of them, even with `store_graph`.                                     |
+| publish             | No graphs, even with `store_graph`.                                        |
 | subscription        | Those that its query reads.                                                |
 | join, filter        | Those of its inputs.                                                       |
 | relay, with a login | All, because the other broker does not say what it has let the login read. |
@@ -82,6 +82,7 @@ def add_earlier_source_graphs(graphs: GraphSet, history: StreamHistory, folder: 
 
 
 def _read_record(path: Path) -> tuple[GraphSet, GraphSet, int]:
+    """Return the recorded source graphs, the earlier ones, and the number of the last event from the earlier ones."""
     try:
         *lists, last_earlier_number = json.loads(path.read_bytes())
         graphs, earlier = (None if names is None else frozenset(names) for names in lists)

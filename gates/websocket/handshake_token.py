@@ -1,10 +1,11 @@
-"""The bearer token in a WebSocket handshake, which stands in for the token of messages that have none.
+"""The bearer token in a WebSocket handshake, which authenticates the messages that have no token of their own.
 
-A script in a browser cannot set that header. A login proxy derives it from a cookie, and the browser attaches the
-cookie to the WebSockets of any page. So the token counts only for the pages that may use the browser's login.
+A script in a browser cannot set the handshake's Authorization header. A login proxy derives the header from a cookie,
+and the browser attaches that cookie to the WebSockets of any page. So the gate accepts the token only from the pages
+that may use the browser's login.
 
-The client never sees the token, and so cannot renew it. When the token ends, the gate closes the connection, and the
-next handshake brings a new one.
+The client never sees the token, and so cannot renew it. When the token expires or is revoked, the gate closes the
+connection, and the next handshake brings a new token.
 """
 
 from __future__ import annotations
