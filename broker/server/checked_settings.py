@@ -35,7 +35,9 @@ if TYPE_CHECKING:
 
 @dataclass(slots=True)
 class CheckedSettings:
-    """Valid settings, and what was built from them. The tables have the enabled sections by their own names.
+    """Valid settings, and what was built from them. The dictionaries have only enabled sections.
+
+    The digests are keyed by a section's full name, such as `inputs.sensors`, and the other dictionaries by `sensors`.
 
     Attributes:
         digests: The local digest of each enabled section, by its full name (see `section_digests.py`).

@@ -1,4 +1,4 @@
-"""Digests of the sections that program a broker, by which a reload and the brokers on Kafka see what differs.
+"""Digests of the sections for rules, triggers, connectors and the like, by which a reload or a cluster finds changes.
 
 A digest covers what a section means: its settings, the contents of its files, and the prefixes that it uses. There are
 two for each section. The *local* one covers everything, and never leaves the process. The *shared* one leaves out the
@@ -74,7 +74,7 @@ class SectionDigests:
 
 
 def digest_file(file: str) -> str:
-    """Return a digest of a file's contents, or "" if it cannot be read. A pipe is left to its real reader."""
+    """Return a digest of a regular file's contents, or "" if it is unreadable. Reading a pipe would consume it."""
     path = Path(file)
     try:
         return hashlib.blake2b(path.read_bytes(), digest_size=16).hexdigest() if path.is_file() else ""

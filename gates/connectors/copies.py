@@ -1,9 +1,9 @@
 """Recognition of a copied data directory whose original is in use on this machine.
 
-A copy has the original's client IDs, so its inputs would take messages that the original never gets. Each input
-therefore notes beside its state file where that file is, and for which session. In a copy, the note leads to the
-original. A restored backup has such a note too, but its original is no longer in use. The note also lets a repair
-keep the session of a damaged state file.
+A copy has the original's client IDs, so its inputs would take messages that the original then never gets. Each input
+therefore writes a *note*, `NAME.origin`, beside its state file. The note has that file's path, the server and the
+client ID. In a copy, the path leads to the original. A restored backup has such a note too, but its original is no
+longer in use. A repair also reads the note, to keep the client ID of a damaged state file.
 """
 
 from __future__ import annotations
