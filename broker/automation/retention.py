@@ -9,6 +9,9 @@ backlog adds to a *debt*, by which the next batches grow. A request that leaves 
 
 A load can send the triples of one subject in different requests, in any order. Those that came after the subject had
 expired would stay forever, so a policy pauses until the load has ended.
+
+The *lag* counts from when a subject could first have been deleted: not before it expired, not before the backlog
+began, and not during such a pause. So the age of imported readings is no lag.
 """
 
 from __future__ import annotations
@@ -66,6 +69,7 @@ class RetentionPolicy:
         self._load_started_at_ns: int | None = None
         self._load_ends_at_ns = self._paused_until_ns = 0
         self._lagging_since_ns: int | None = None
+        self._caught_up_at_ns = 0
         self._expired_count = self._deleted_quad_count = 0
         store.dataset.add_change_listener(self._record_write)
 
@@ -104,6 +108,7 @@ class RetentionPolicy:
 
     def advance_scan(self, now_ns: int) -> None:
         """Start a scan for the times that expire soon if one is due, and take the result of one that has ended."""
+        self._note_if_caught_up(now_ns)
         self._window.advance(now_ns)
         self._update_backlog_state(now_ns)
 
@@ -179,9 +184,18 @@ class RetentionPolicy:
 
     def _measure_lag_s(self, now_ns: int) -> int:
         earliest_s = self._window.unhandled_since_s
-        return 0 if earliest_s is None else max(0, now_ns // NS_PER_SECOND - earliest_s)
+        if earliest_s is None:
+            return 0
+        deletable_since_s = max(earliest_s, max(self._caught_up_at_ns, self._paused_until_ns) // NS_PER_SECOND)
+        return max(0, now_ns // NS_PER_SECOND - deletable_since_s)
+
+    def _note_if_caught_up(self, now_ns: int) -> None:
+        """Remember the last time at which nothing was overdue, or the present time if the clock has been set back."""
+        if now_ns < self._caught_up_at_ns or not is_due(self._window.unhandled_since_s, now_ns // NS_PER_SECOND):
+            self._caught_up_at_ns = now_ns
 
     def _record_write(self, delta: QuadDelta) -> None:
+        self._note_if_caught_up(self._clock())
         self._debt += _DEBT_PER_INSERTED_TIME * self._window.record_write(delta)
         self._update_backlog_state(self._clock())
 

@@ -111,7 +111,7 @@ def test_backlog_is_deleted_in_batches_and_after_failed_writes(tmp_path):
         with broker.failing_writes():
             broker.advance()
         assert "old" in broker.core.health_problems()["retention"]
-        assert broker.core.health()["retention"]["lag_s"] == 89
+        assert broker.core.health()["retention"]["lag_s"] == 0
         broker.advance(1)
         assert not subscription.bag
         assert max(len(notification.delta.removed) for notification in subscription.notifications) <= 500
@@ -152,6 +152,24 @@ def test_only_a_lasting_lag_is_a_problem():
 
 def load(broker, triples):
     broker.execute(Update(f"{SENSOR_PREFIXES} INSERT DATA {{ {triples} }}", is_bulk=True))
+
+
+def test_lag_counts_from_the_arrival_of_an_old_time():
+    with AutomatedBroker(retention=retention()) as broker:
+        broker.advance(50)
+        broker.update(f"INSERT DATA {{ :o :at {OLD} }}")
+        broker.now += 7 * SECOND
+        assert broker.core.health()["retention"]["lag_s"] == 7
+
+
+def test_lag_counts_from_the_end_of_the_pause_for_a_load():
+    with AutomatedBroker(retention=retention()) as broker:
+        for number in range(5):
+            load(broker, f":o{number} :at {OLD}")
+            broker.advance(9)
+            assert broker.core.health()["retention"]["lag_s"] == 0
+        broker.now += 4 * SECOND
+        assert broker.core.health()["retention"]["lag_s"] == 3
 
 
 def test_observation_expires_whole_although_a_load_sends_its_triples_apart():
