@@ -130,19 +130,17 @@ class PointPager:
         for option in options:
             if option not in known_options:
                 raise TypeError(f"unknown argument {option!r}{format_similar_or_all_names_hint(option, known_options)}")
-        if not _NAME_PATTERN.fullmatch(name):
-            raise ValueError(f"the name of a history has only letters, digits, _ and -, unlike {name!r:.100}")
         if inspect.iscoroutinefunction(options.get("on_missing")):
             raise TypeError("on_missing is not awaited, so it must be a plain function")
         self.has_next_page = True
         self._requests = requests
-        self._url = f"{_locate_histories(query_url)}/{name}"
+        self._url = locate_history(query_url, name)
         self._name = name
         self._on_missing = options.get("on_missing")
         self._media_type = media_type
         self._parameters = (
-            *_format_keys(options.get("key")),
-            *_format_time_options(options),
+            *format_keys(options.get("key")),
+            *format_time_options(options),
             ("limit", str(rows_per_page)),
         )
         self._page_parameter: Parameters = ()
@@ -177,12 +175,20 @@ class PointPager:
             self._on_missing(new_periods)
 
 
+def locate_history(query_url: str, name: str) -> str:
+    """Return the URL of a history. Raise `ValueError` if `name` cannot be the name of one."""
+    if not _NAME_PATTERN.fullmatch(name):
+        raise ValueError(f"the name of a history has only letters, digits, _ and -, unlike {name!r:.100}")
+    return f"{_locate_histories(query_url)}/{name}"
+
+
 def _locate_histories(query_url: str) -> str:
     """Return the URL of a broker's list of histories, given that of its query endpoint."""
     return urljoin(query_url, "history")
 
 
-def _format_time_options(options: Mapping[str, object]) -> Iterator[tuple[str, str]]:
+def format_time_options(options: Mapping[str, object]) -> Iterator[tuple[str, str]]:
+    """Yield the URL parameters for the options that select times."""
     for option, parameter in _PARAMETER_BY_OPTION.items():
         if (value := convert_rdflib_or_numpy_value(options.get(option))) is not None:
             yield parameter, value if isinstance(value, str) else to_lexical_form(value, None)[0]
@@ -198,7 +204,8 @@ def _format_zone(zone: object) -> str:
     return str(timezone(offset)).removeprefix("UTC") or "UTC"
 
 
-def _format_keys(selection: object) -> Iterator[tuple[str, str]]:
+def format_keys(selection: object) -> Iterator[tuple[str, str]]:
+    """Yield the URL parameters for a key, a list of keys, or a mapping from variables to either."""
     if selection is None:
         return
     keys_by_parameter = {"key": selection}

@@ -18,6 +18,7 @@ from triplewire.broker.namespaces import XSD
 from triplewire.jsap.terms import expand_iri
 
 from . import senml
+from .batch_warning import warn_if_batches_lose_points
 from .configured_update import load_configured_update
 from .message import InputMessage
 from .paths import (
@@ -82,6 +83,9 @@ class MessageToUpdateConverter:
                 f"{path}: times and zone apply to variables of the datatype xsd:dateTime, "
                 f"and {config.id or f'{path}.types'} has none"
             )
+        if broker_config is not None:
+            sparql = self._profile.updates[self._update_id].sparql
+            warn_if_batches_lose_points(path, sparql, config.batch, broker_config)
 
     def convert(self, message: InputMessage) -> MessageConversionResult:
         """Build the SPARQL updates for a message by filling the configured update's variables with its values.
