@@ -9,7 +9,7 @@ from pathlib import Path
 
 from triplewire.broker.runtime.file_copies import create_private_file
 
-from .schema import connect_for_reading
+from .schema import connect_for_reading, convert_to_closed_format
 
 
 def copy_history(source: Path, target: Path) -> int | None:
@@ -25,5 +25,6 @@ def copy_history(source: Path, target: Path) -> int | None:
     ):
         sequence: int | None = history.execute("SELECT MAX(sequence) FROM state").fetchone()[0]
         history.backup(copy)
+        convert_to_closed_format(copy)
     shutil.copymode(source, target)
     return sequence

@@ -10,19 +10,19 @@ from .points import format_time
 log = logging.getLogger("triplewire.broker.history")
 
 _ALWAYS_A_JUMP_US = 86_400 * 10**6
-_TIMES_AFTER_SQL = "SELECT time FROM points WHERE series = ? AND time > ? ORDER BY time"
+_TIMES_AFTER_SQL = "SELECT time FROM merged_points WHERE series = ? AND time > ? ORDER BY time"
 # Each of these looks up one point of each series, instead of reading the table.
-_NEWEST_UNTIL_SQL = "SELECT max((SELECT max(time) FROM points WHERE series = id AND time <= ?)) FROM series"
+_NEWEST_UNTIL_SQL = "SELECT max((SELECT max(time) FROM merged_points WHERE series = id AND time <= ?)) FROM series"
 _SPANS_AFTER_SQL = (
-    "SELECT id, (SELECT min(time) FROM points WHERE series = id AND time > :time) AS first, "
-    "(SELECT max(time) FROM points WHERE series = id) FROM series WHERE first IS NOT NULL"
+    "SELECT id, (SELECT min(time) FROM merged_points WHERE series = id AND time > :time) AS first, "
+    "(SELECT max(time) FROM merged_points WHERE series = id) FROM series WHERE first IS NOT NULL"
 )
 
 
 def move_future_points(connection: sqlite3.Connection, corrected_us: int, latest_us: int) -> int | None:
     """Move the points from the future to just before a corrected time, within the caller's transaction.
 
-    The points keep their order, and their distances as far as they fit after the other points.
+    All points must be merged. They keep their order, and their distances as far as they fit after the other points.
 
     Args:
         connection: The connection to the history's file.
@@ -48,7 +48,7 @@ def move_future_points(connection: sqlite3.Connection, corrected_us: int, latest
         for (old_us,) in execute(_TIMES_AFTER_SQL, (series, present_us)):
             new_us = max(old_us - shift_us, new_us + 1)
             moves.append((new_us, series, old_us))
-        connection.executemany("UPDATE points SET time = ? WHERE series = ? AND time = ?", moves)
+        connection.executemany("UPDATE merged_points SET time = ? WHERE series = ? AND time = ?", moves)
         newest_us = max(newest_us, new_us)
     execute(
         "UPDATE missing SET start_time = min(start_time, ?), end_time = ? WHERE end_time > ?",

@@ -23,7 +23,11 @@ def locate_history_file(directory: Path, name: str) -> Path:
 
 
 class History:
-    """A history that has caught up with the dataset. Create it with `open`."""
+    """A history that has caught up with the dataset. Create it with `open`.
+
+    Attributes:
+        damage: The error with which a read has found the file damaged, or an empty string.
+    """
 
     def __init__(
         self,
@@ -39,6 +43,7 @@ class History:
         self.writer = writer
         self.clock = clock
         self.is_closed = False
+        self.damage = ""
 
     @classmethod
     async def open(
@@ -78,7 +83,7 @@ class History:
             "deleted": self.writer.deleted_point_count,
             "failures": self.writer.failure_count + self.tracker.failure_count,
             "size": self.file.size_bytes,
-            "trouble": self.writer.describe_problem() or self.tracker.error,
+            "trouble": self.damage or self.writer.describe_problem() or self.tracker.error,
         }
 
     def close(self) -> None:

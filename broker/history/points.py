@@ -31,6 +31,11 @@ _TIME_DATATYPES = frozenset(NamedNode(f"{XSD}{name}") for name in ("dateTime", "
 NO_VALUE_TYPE, _TEXT_TYPE = 0, 1
 _NUMBER_DATATYPES = {2: f"{XSD}integer", 3: f"{XSD}decimal", 4: f"{XSD}double", 5: f"{XSD}float"}
 _NUMBER_TYPES = {NamedNode(datatype): code for code, datatype in _NUMBER_DATATYPES.items()}
+# The store turns these into xsd:integer, unless they exceed 64 bits. They keep their text, and count as numbers.
+_NUMBER_TYPES |= {
+    NamedNode(f"{XSD}{name}"): _TEXT_TYPE
+    for name in ("unsignedLong", "positiveInteger", "nonNegativeInteger", "negativeInteger", "nonPositiveInteger")
+}
 _NUMBER_PATTERN = re.compile(r"[+-]?(?:\d+(?:\.\d*)?|\.\d+)(?:[eE][+-]?\d+)?", re.ASCII)
 _SHORT_FORMS: dict[Term, str] = {Literal(True): "true", Literal(False): "false"}
 
@@ -88,7 +93,8 @@ def encode_value(term: Term | None) -> Value:
         text = term.value
         number = float(text) + 0.0  # SQLite would drop the sign of -0.0
         if math.isfinite(number):
-            return (code, number, None) if _format_number(number) == text else (_TEXT_TYPE, number, str(term))
+            is_short = code != _TEXT_TYPE and _format_number(number) == text
+            return (code, number, None) if is_short else (_TEXT_TYPE, number, str(term))
     return _TEXT_TYPE, None, _SHORT_FORMS.get(term) or str(term)
 
 

@@ -14,10 +14,11 @@ from pyoxigraph import BlankNode, Literal, NamedNode
 
 from triplewire.broker.errors import DeadlineExceeded, Gone, Overloaded, RequestTooLarge, StoreError
 from triplewire.broker.namespaces import XSD
-from triplewire.broker.runtime.sqlite import translate_sqlite_errors
+from triplewire.broker.runtime.sqlite import is_database_damage, translate_sqlite_errors
 
 from .history import History
 from .intervals import Intervals, suggest_duration
+from .point_reader import PointReader
 from .points import MAX_TIME_US, MIN_TIME_US, NO_VALUE_TYPE, Period, format_double, format_time, format_value
 from .schema import connect_for_reading
 
@@ -27,14 +28,13 @@ _SERIES_PER_BATCH = 1000
 # A device that sends its local time without a zone is less far ahead.
 _MAX_LAST_POINT_AHEAD_S = 86_400
 _STEPS_PER_DEADLINE_CHECK = 200_000  # of SQLite's virtual machine; a few milliseconds
-_IN_RANGE = "FROM points WHERE series = ? AND time >= ? AND time < ?"
-_POINTS_SQL = f"SELECT time, type, number, text {_IN_RANGE} ORDER BY time"
+_IN_RANGE = "FROM merged_points WHERE series = ? AND time >= ? AND time < ?"
 _FIRST_TIME_SQL = f"SELECT min(time) {_IN_RANGE}"
-_NTH_LAST_TIME_SQL = f"SELECT time {_IN_RANGE} ORDER BY time DESC LIMIT 1 OFFSET ? - 1"
 # The first range is that of the later intervals, whose first time is the last column.
 _AGGREGATES_SQL = (
     f"SELECT sum(type != {NO_VALUE_TYPE}), min(number), max(number), avg(number), ({_FIRST_TIME_SQL}) {_IN_RANGE}"
 )
+_NUMBER_COUNT_SQL = f"SELECT count(number), total(number) {_IN_RANGE}"
 
 # A term, or a text that stands for the IRI and for all literals with that text.
 KeyTerm: TypeAlias = NamedNode | BlankNode | Literal | str
@@ -132,6 +132,10 @@ def open_snapshot(history: History, deadline: ReadDeadline) -> Iterator[HistoryS
         except sqlite3.OperationalError:
             deadline.check()
             raise
+        except sqlite3.DatabaseError as error:
+            if is_database_damage(error):
+                history.damage = f"{history.file.path} is damaged ({error}); restore it from a backup"
+            raise
 
 
 class HistorySnapshot:
@@ -143,7 +147,10 @@ class HistorySnapshot:
         self._history = history
         self._execute = connection.execute
         self._check_deadline = check_deadline
-        self._commit_count, last_record_ms = self._execute("SELECT commit_count, record_time_ms FROM state").fetchone()
+        state = history.file.start_reading(connection)
+        self.points = PointReader(connection, state.buffer.by_series)
+        self._commit_count = state.commit_count
+        last_record_ms = state.position.time_ms if state.position else 0
         self.missing_periods = [Period(*row) for row in self._execute("SELECT * FROM missing ORDER BY start_time")]
         if not is_complete:  # with times of their own, the waiting points can belong anywhere
             is_after_last_record = last_record_ms and history.definition.time_index is None
@@ -166,13 +173,7 @@ class HistorySnapshot:
 
     def find_time_span(self, series: Series | None = None) -> tuple[int, int] | None:
         """Return the times of the oldest and the newest point of a series, or of all. Return None if there is none."""
-        first_us, last_us = self._execute(
-            "SELECT min((SELECT min(time) FROM points WHERE series = id)), "  # noqa: S608 - only constants
-            "max((SELECT max(time) FROM points WHERE series = id)) FROM series"
-            + ("" if series is None else " WHERE id = ?"),
-            () if series is None else (series.id,),
-        ).fetchone()
-        return None if first_us is None else (first_us, last_us)
+        return self.points.find_time_span(None if series is None else series.id)
 
     def _match_keys(self, selection: Selection) -> set[Series] | None:
         """Return the selected series, or None for all."""
@@ -252,14 +253,13 @@ class HistorySnapshot:
         for series in self._list_series(selection, first_key):
             start_us, end_us = selection.start_us, selection.end_us
             if present_us is not None:
-                (first_us,) = self._execute(_FIRST_TIME_SQL, (series.id, start_us, present_us)).fetchone()
+                first_us = self.points.find_first_time(series.id, start_us, present_us)
                 end_us = end_us if first_us is None else present_us
             if page_start is not None and series.id == page_start.series_id:
                 start_us = page_start.time_us
             elif selection.last_count is not None:
-                parameters = (series.id, start_us, end_us, selection.last_count)
-                row = self._execute(_NTH_LAST_TIME_SQL, parameters).fetchone()
-                start_us = start_us if row is None else row[0]
+                first_us = self.points.find_nth_last_time(series.id, start_us, end_us, selection.last_count)
+                start_us = start_us if first_us is None else first_us
             yield series, start_us, end_us
 
     def _find_end_of_present(self, selection: Selection) -> int | None:
@@ -286,21 +286,32 @@ class HistorySnapshot:
         return sorted(ranges)
 
     def _read_points(self, series_id: int, start_us: int, end_us: int) -> Iterator[tuple[int, str]]:
-        for time_us, code, number, text in self._execute(_POINTS_SQL, (series_id, start_us, end_us)):
+        for time_us, code, number, text in self.points.read(series_id, start_us, end_us):
             yield time_us, format_value(code, number, text)
 
     def _aggregate_points(
         self, series_id: int, start_us: int, end_us: int, intervals: Intervals
     ) -> Iterator[tuple[int, str]]:
         """Yield the intervals that have points. GROUP BY would sort all points first, and knows no time zones."""
-        cursor = self._execute(_FIRST_TIME_SQL, (series_id, start_us, end_us))
-        (next_us,) = cursor.fetchone()
+        next_us = self.points.find_first_time(series_id, start_us, end_us)
+        unmerged = self.points.list_unmerged(series_id, start_us, end_us)
         while next_us is not None:
             self._check_deadline()
             interval_start_us, interval_end_us = intervals.find_interval(next_us)
-            count, minimum, maximum, mean, next_us = cursor.execute(
-                _AGGREGATES_SQL, (series_id, interval_end_us, end_us, series_id, next_us, min(interval_end_us, end_us))
+            bounds = (series_id, next_us, min(interval_end_us, end_us))
+            count, minimum, maximum, mean, next_us = self._execute(
+                _AGGREGATES_SQL, (series_id, interval_end_us, end_us, *bounds)
             ).fetchone()
+            if next_us is None and unmerged:
+                points = self.points.list_unmerged(*bounds)
+                unmerged = unmerged[len(points) :]
+                next_us = unmerged[0][0] if unmerged else None
+                count = (count or 0) + sum(point[1] != NO_VALUE_TYPE for point in points)
+                if numbers := [point[2] for point in points if point[2] is not None]:
+                    number_count, total = self._execute(_NUMBER_COUNT_SQL, bounds).fetchone()
+                    mean = sum(numbers, total) / (number_count + len(numbers))
+                    numbers += [minimum, maximum] if number_count else []
+                    minimum, maximum = min(numbers), max(numbers)
             cells = f"{count}\t{format_double(minimum)}\t{format_double(maximum)}\t{format_double(mean)}"
             yield interval_start_us, cells
 

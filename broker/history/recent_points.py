@@ -23,11 +23,11 @@ _MIN_POINTS_PER_COMMIT = 5  # a smaller commit is counted as this large, because
 class RecentPoints:
     """The series and times of the points of the latest commits. One thread writes, and any thread may read."""
 
-    def __init__(self, commit_count: int) -> None:
+    def __init__(self) -> None:
         self._run_id = secrets.token_hex(6)
         self._lock = threading.Lock()
         self._commits: deque[array[int]] = deque()  # series and time, alternating
-        self._forgotten_commit_count = commit_count
+        self._forgotten_commit_count = 0
         self._point_count = 0
         self._is_commit_pending = False
 

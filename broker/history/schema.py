@@ -1,4 +1,9 @@
-"""The format of a history's SQLite file, and connections to it. `docs/run/backup.md` describes the tables."""
+"""The formats of a history's SQLite file, and connections to it. `docs/run/backup.md` describes the tables.
+
+A closed file has format 1, with all points in the table `points`. While a broker records, and after it was killed, the
+file has format 2: that table is called `merged_points`, the latest points are in `new_points`, and `points` is a view
+of both. So other programs find all points under one name, and version 0.3.0 either reads all or refuses the file.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +14,7 @@ from triplewire.broker.errors import StoreError
 
 HISTORY_FOLDER = "history"  # in the data directory
 FILE_SUFFIX = ".sqlite"
-FORMAT_VERSION = 1
+_CLOSED_FORMAT, _OPEN_FORMAT = 1, 2
 _APPLICATION_ID = int.from_bytes(b"TWHi")
 MAX_WAL_BYTES = 32 * 1024 * 1024
 _BUSY_TIMEOUT_S = 2.0
@@ -17,7 +22,7 @@ _BUSY_TIMEOUT_S = 2.0
 _SCHEMA = f"""
 BEGIN;
 PRAGMA application_id = {_APPLICATION_ID};
-PRAGMA user_version = {FORMAT_VERSION};
+PRAGMA user_version = {_CLOSED_FORMAT};
 CREATE TABLE state (
     definition TEXT NOT NULL,
     graphs TEXT NOT NULL,
@@ -47,6 +52,26 @@ CREATE TABLE missing (start_time INTEGER, end_time INTEGER NOT NULL);
 COMMIT;
 """  # noqa: S608 - only constants are inserted
 
+_OPENING_SCRIPT = f"""
+BEGIN IMMEDIATE;
+PRAGMA user_version = {_OPEN_FORMAT};
+ALTER TABLE points RENAME TO merged_points;
+CREATE TABLE new_points (series INTEGER, time INTEGER, type INTEGER NOT NULL, number REAL, text TEXT);
+CREATE VIEW points AS SELECT * FROM merged_points UNION ALL
+    SELECT * FROM new_points WHERE rowid IN (SELECT max(rowid) FROM new_points GROUP BY series, time);
+COMMIT;
+"""  # noqa: S608 - only constants are inserted
+
+_CLOSING_SCRIPT = f"""
+BEGIN IMMEDIATE;
+PRAGMA user_version = {_CLOSED_FORMAT};
+REPLACE INTO merged_points SELECT * FROM new_points ORDER BY rowid;
+DROP VIEW points;
+DROP TABLE new_points;
+ALTER TABLE merged_points RENAME TO points;
+COMMIT;
+"""  # noqa: S608 - only constants are inserted
+
 
 def connect_for_writing(path: Path) -> sqlite3.Connection:
     """Open or create a history's file, in autocommit mode.
@@ -65,13 +90,25 @@ def connect_for_writing(path: Path) -> sqlite3.Connection:
         # The journal may delete a record as soon as a commit covers it.
         connection.execute("PRAGMA synchronous = FULL")
         connection.execute("PRAGMA fullfsync = ON")  # affects only macOS
-        connection.execute("PRAGMA cache_size = -16384")  # in KiB; a commit changes a page for each key
+        connection.execute("PRAGMA cache_size = -16384")  # in KiB; a merge changes a page for each key
         if is_new:
             connection.executescript(_SCHEMA)
     except BaseException:
         connection.close()
         raise
     return connection
+
+
+def convert_to_open_format(connection: sqlite3.Connection) -> None:
+    """Prepare a file for recording. Afterwards `new_points` is empty. Raises `sqlite3.Error`."""
+    convert_to_closed_format(connection)
+    connection.executescript(_OPENING_SCRIPT)
+
+
+def convert_to_closed_format(connection: sqlite3.Connection) -> None:
+    """Merge all points into the table `points`, unless they are there. Raises `sqlite3.Error`."""
+    if _read_format(connection) == _OPEN_FORMAT:
+        connection.executescript(_CLOSING_SCRIPT)
 
 
 def connect_for_reading(path: Path) -> sqlite3.Connection:
@@ -86,6 +123,9 @@ def connect_for_reading(path: Path) -> sqlite3.Connection:
 def _check_format(connection: sqlite3.Connection, path: Path) -> None:
     if connection.execute("PRAGMA application_id").fetchone()[0] != _APPLICATION_ID:
         raise StoreError(f"{path} is not a history; move it away")
-    version = connection.execute("PRAGMA user_version").fetchone()[0]
-    if version != FORMAT_VERSION:
-        raise StoreError(f"{path} has format {version}, but this broker knows only {FORMAT_VERSION}; upgrade it")
+    if (version := _read_format(connection)) not in {_CLOSED_FORMAT, _OPEN_FORMAT}:
+        raise StoreError(f"{path} has format {version}, but this broker knows only up to {_OPEN_FORMAT}; upgrade it")
+
+
+def _read_format(connection: sqlite3.Connection) -> int:
+    return int(connection.execute("PRAGMA user_version").fetchone()[0])

@@ -20,6 +20,8 @@ _BYTES_PER_POINT = 300  # in the queue, besides its texts
 BATCH_BYTES = 2 * 1024 * 1024
 MAX_QUEUE_BYTES = 32 * 1024 * 1024
 _COMMIT_INTERVAL_S = 1.0
+_SAVE_INTERVAL_S = 5.0  # how long new points may be only in memory and in the journal
+_MIN_LOG_RETRY_DELAY_S, _MAX_LOG_RETRY_DELAY_S = 60.0, 600.0
 _MAX_WRITE_DELAY_S = 10.0
 _MAX_RETRY_DELAY_S = 2.0
 _DELAY_REPORT_S = 5.0  # how long the health report mentions that a write was delayed
@@ -64,6 +66,8 @@ class HistoryWriter:
         self._last_delay_at: float | None = None
         self._last_deletion_at_us = 0
         self._series_to_clean: int | None = None  # where a deletion in progress continues
+        self._next_save_at = self._next_log_check_at = 0.0
+        self._log_backoff = Backoff(_MIN_LOG_RETRY_DELAY_S, _MAX_LOG_RETRY_DELAY_S, jitter=False)
         self._thread = threading.Thread(target=self._run, name=f"history-{definition.name}", daemon=True)
         self._thread.start()
 
@@ -139,7 +143,7 @@ class HistoryWriter:
                 point_count = self._commit_changes()
                 if not is_last_round:
                     self._delete_old_points(_POINTS_PER_DELETION + point_count)
-                    self._file.limit_write_ahead_log()
+                    self._limit_write_ahead_log()
             except Exception as error:  # noqa: BLE001 - not even a bug may end the thread
                 self._report_failure(error)
             else:
@@ -154,7 +158,10 @@ class HistoryWriter:
             changes, position, size = self._changes.copy(), self.position, self._queued_bytes
             self._is_commit_requested = self._is_closing
         if changes or position != self._file.position:
-            self._file.append(changes, position)
+            may_defer = time.monotonic() < self._next_save_at and not self._is_closing
+            self._file.append(changes, position, may_defer=may_defer)
+            if self._file.position == position:
+                self._next_save_at = time.monotonic() + _SAVE_INTERVAL_S
         with self._condition:
             del self._changes[: len(changes)]
             self._queued_bytes -= size
@@ -177,6 +184,15 @@ class HistoryWriter:
         cutoff_us = max(now_us - max_age_us, MIN_TIME_US)
         count, self._series_to_clean = self._file.delete_old_points(cutoff_us, self._series_to_clean, max_count)
         self.deleted_point_count += count
+
+    def _limit_write_ahead_log(self) -> None:
+        """Keep the log small. An attempt waits for readers, so pause after another program's long read defeats one."""
+        if time.monotonic() < self._next_log_check_at:
+            return
+        if self._file.limit_write_ahead_log():
+            self._log_backoff.reset()
+        else:
+            self._next_log_check_at = time.monotonic() + self._log_backoff.next_delay_s()
 
     def _report_failure(self, error: Exception) -> None:
         if str(error) != self._error:

@@ -214,7 +214,7 @@ def test_query_that_cannot_be_evaluated_stops_the_start_and_changes_nothing(star
     assert read_values(start("--data", tmp_path, *VALUES)) == [("a", "1"), ("a", "2")]
 
 
-@pytest.mark.parametrize("statement", ["PRAGMA user_version = 2", "PRAGMA application_id = 1", "DROP TABLE state"])
+@pytest.mark.parametrize("statement", ["PRAGMA user_version = 3", "PRAGMA application_id = 1", "DROP TABLE state"])
 def test_file_in_an_unknown_format_stops_the_start(start, tmp_path, statement):
     start("--data", tmp_path, *VALUES).stop()
     with closing(sqlite3.connect(tmp_path / "history/values.sqlite")) as connection:
