@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import logging
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Mapping
 
 import httpx
 
@@ -15,6 +15,7 @@ from triplewire.broker.replication.last_record import LastRecordGate
 from triplewire.broker.replication.leader import ChangingLeaderAuth
 from triplewire.broker.replication.replica import KafkaReplica
 from triplewire.broker.replication.replicated_state import ReplicatedState
+from triplewire.broker.replication.settings_comparison import SettingsComparison
 from triplewire.broker.rights import Scope
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.gates.http.router import Router
@@ -37,10 +38,18 @@ class _PeerAuth(httpx.Auth):
 
 
 class KafkaCluster:
-    """This broker's replica, with the state and the security that it shares with the other brokers."""
+    """This broker's replica, with the state and the security that it shares with the other brokers.
+
+    `get_digests` returns the shared digests of the settings that are in force.
+    """
 
     def __init__(
-        self, config: Config, store: EmbeddedStore, scheduler: Scheduler, access_control: AccessControl
+        self,
+        config: Config,
+        store: EmbeddedStore,
+        scheduler: Scheduler,
+        access_control: AccessControl,
+        get_digests: Callable[[], Mapping[str, str]],
     ) -> None:
         self._config = config
         self._scheduler = scheduler
@@ -48,6 +57,7 @@ class KafkaCluster:
         self._security = access_control.cluster_security
         self.replica = KafkaReplica(config, store, scheduler, self._create_writer_auth())
         self.shared_state = ReplicatedState(self.replica)
+        self.settings_comparison = SettingsComparison(self.replica, self.shared_state, get_digests)
 
     def _create_writer_auth(self) -> httpx.Auth | None:
         config = self._config
@@ -82,4 +92,6 @@ class KafkaCluster:
         problems = self.replica.health_problems()
         if self._security is not None and (problem := self._security.describe_problem()):
             problems.setdefault("updates", problem)
+        if problem := self.settings_comparison.describe_problem():
+            problems["settings"] = problem
         return problems

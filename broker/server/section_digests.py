@@ -4,8 +4,8 @@ A digest covers what a section means: its settings, the contents of its files, a
 two for each section. The *local* one covers everything, and never leaves the process. The *shared* one leaves out the
 secrets, and whatever may differ between the machines of a cluster: paths, logins, timeouts and buffer sizes.
 
-Brokers of different versions compare their shared digests. So these are computed only from texts that the operator has
-written, and omit the settings that have their default. A new setting then changes no digest.
+Brokers of different versions compare their shared digests. So these omit the settings that have their default, and a
+new setting changes no digest.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
-from triplewire.broker.config import Config, InputConfig, OutputConfig
+from triplewire.broker.config import Config, HistoryConfig, InputConfig, OutputConfig
 from triplewire.broker.config.topic_address import TopicAddress
 
 _SECRET_FILE_SETTINGS = ("secret", "ca", "certificate", "certificate_key")
@@ -56,6 +56,8 @@ class SectionDigests:
         meaning = [contents, None if sparql is None else self._describe_sparql_context("\n".join(sparql))]
         secrets = [digest_file(settings[key]) for key in _SECRET_FILE_SETTINGS if key in settings]
         self.local[name] = _digest([settings, meaning, secrets])
+        if isinstance(section, HistoryConfig):  # each broker records its own
+            return
         shared_settings = {key: value for key, value in settings.items() if key not in _LOCAL_SETTINGS}
         if isinstance(section, InputConfig | OutputConfig):
             shared_settings["url"] = _remove_secrets_from_url(section.url)

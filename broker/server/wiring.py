@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from dataclasses import astuple
 from functools import partial
 from typing import TYPE_CHECKING
@@ -166,7 +166,9 @@ class Broker:
                 config.follow, config.paths, self.follower.auth, self.follower.applied_record_tracker
             )
         if config.journal.kafka and isinstance(store, EmbeddedStore):
-            self.cluster = _create_kafka_cluster(config, store, self.scheduler, access_control)
+            self.cluster = _create_kafka_cluster(
+                config, store, self.scheduler, access_control, lambda: self.settings.shared_digests
+            )
             self.follower = replica = self.cluster.replica
             self.update_forwarder = replica.write_router
             self.writer_role = replica.writer_role
@@ -429,6 +431,7 @@ class Broker:
                 stack.callback(task.cancel)
             if self.cluster is not None:
                 await stack.enter_async_context(self.cluster.share_security())
+                await stack.enter_async_context(self.cluster.settings_comparison.running())
             yield
 
 
@@ -441,13 +444,17 @@ def _needs_automation(config: Config) -> bool:
 
 
 def _create_kafka_cluster(
-    config: Config, store: EmbeddedStore, scheduler: Scheduler, access_control: AccessControl
+    config: Config,
+    store: EmbeddedStore,
+    scheduler: Scheduler,
+    access_control: AccessControl,
+    get_digests: Callable[[], Mapping[str, str]],
 ) -> KafkaCluster:
     try:
         from .cluster import KafkaCluster
     except ModuleNotFoundError as error:
         raise ConfigError(describe_missing_extra("journal.kafka", "kafka")) from error
-    return KafkaCluster(config, store, scheduler, access_control)
+    return KafkaCluster(config, store, scheduler, access_control, get_digests)
 
 
 def _create_tracer(config: TracingConfig) -> Tracer | None:

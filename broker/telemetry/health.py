@@ -32,6 +32,7 @@ HEALTH_COMPONENTS = (
     "deletions",
     "certificate",
     "reload",
+    "settings",
     "leader",
     "streams",
     "trackers",

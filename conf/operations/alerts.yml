@@ -153,6 +153,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} could not reload its certificate or permissions, and uses the previous ones"
 
+      - alert: TriplewireSettingsDiffer
+        expr: triplewire_problem{part="settings"} == 1
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} would run with other settings after a restart or a takeover"
+
       - alert: TriplewireSyncSlow
         expr: >-
           histogram_quantile(0.99, sum by (job, instance, le) (rate(triplewire_journal_sync_seconds_bucket[5m]))) > 0.5

@@ -204,6 +204,19 @@ tests:
       - {alertname: TriplewireCertificateExpired, eval_time: 15m}
       - {alertname: TriplewireReloadFailed, eval_time: 15m}
 
+  - name: a change of settings reaches the writer in time, and a second one does not
+    interval: 1m
+    input_series:
+      - {series: 'triplewire_problem{instance="a", part="settings"}', values: "1x10 0x4 1x20"}
+    alert_rule_test:
+      - {alertname: TriplewireSettingsDiffer, eval_time: 10m}
+      - alertname: TriplewireSettingsDiffer
+        eval_time: 33m
+        exp_alerts:
+          - exp_labels: {severity: ticket, instance: a, part: settings}
+            exp_annotations:
+              summary: "a would run with other settings after a restart or a takeover"
+
   - name: a kept stream on a disk that is full
     interval: 1m
     input_series:

@@ -71,7 +71,7 @@ kind = "filter"
 of = ["warm"]
 only = ["application=a"]
 ''',
-    "rules.rq": "CONSTRUCT { ?s a ex:Sensor } WHERE { ?s ex:t ?t }",
+    "rules.rq": "CONSTRUCT { ?s a ex:Sensor } WHERE { ?s ex:t ?t ; ex:in [] }",
     "shapes.ttl": "@prefix sh: <http://www.w3.org/ns/shacl#> . "
     "<urn:S> sh:targetClass <urn:ex:Sensor> ; sh:class <urn:C> .",
     "password": "first",
@@ -237,7 +237,7 @@ def test_files_for_logins_and_plugins_are_checked(setting, overrides):
         ("broker.toml", "urn:unit:", "urn:other:", "inputs.sensors", "inputs.sensors"),
         ("broker.toml", "> 30", "> 31", "triggers.warm", "triggers.warm"),
         ("broker.toml", "PT1H", "PT2H", "retention.old", "retention.old"),
-        ("broker.toml", 'value = "t"', 'value = "t"\nmax_age = "P1D"', "history.t", "history.t"),
+        ("broker.toml", 'value = "t"', 'value = "t"\nmax_age = "P1D"', "history.t", ""),
         ("broker.toml", "too warm", "too hot", "outputs.pager", "outputs.pager"),
         ("broker.toml", "/hook?", "/other?", "outputs.pager", "outputs.pager"),
         ("broker.toml", "token=one", "token=two", "outputs.pager", ""),
@@ -249,6 +249,7 @@ def test_files_for_logins_and_plugins_are_checked(setting, overrides):
         ("broker.toml", '"app.jsap"', '"./app.jsap"', "inputs.doors", ""),
         ("password", "first", "second", "inputs.sensors", ""),
         ("hook.secret", "whsec_A", "whsec_B", "outputs.pager", ""),
+        ("rules.rq", "CONSTRUCT", "# a comment\nCONSTRUCT", "", ""),
         ("rules.rq", "ex:Sensor", "ex:Probe", "inference", "inference"),
         ("shapes.ttl", "urn:C", "urn:D", "validation", "validation"),
         ("app.jsap", "'open'", "'ajar'", "inputs.doors", "inputs.doors"),

@@ -1,0 +1,54 @@
+"""A broker on Kafka reports the sections in which it differs from the writer."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+from support.sharing import send_update
+from support.waiting import wait_until
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+
+TRIGGER = "triggers.warm.update=INSERT {{ ?s a <urn:Warm> }} WHERE {{ ?s <urn:t> ?t FILTER(?t > {}) }}"
+
+
+def list_differences(cluster, broker):
+    problem = cluster.health(broker)["problems"].get("settings", "")
+    return re.findall(r"\b(?:inference|validation|(?:triggers|retention|inputs|outputs|history)\.\w+)", str(problem))
+
+
+def test_replica_names_differing_sections_but_not_paths_secrets_or_histories(sharing, tmp_path):
+    common_settings = list(sharing.settings)
+
+    def start(machine, *settings):
+        folder = tmp_path / machine
+        folder.mkdir()
+        (folder / "rules.rq").write_text("CONSTRUCT { ?s a <urn:Sensor> } WHERE { ?s <urn:t> ?t }")
+        (folder / "secret").write_text(machine * 44)
+        sharing.settings = list(common_settings)
+        sharing.configure(f"inference.rules={folder}/rules.rq", f"outputs.pager.secret={folder}/secret")
+        sharing.configure("outputs.pager.url=http://127.0.0.1:1/", "outputs.pager.query=SELECT * { ?s a <urn:None> }")
+        sharing.configure(*settings)
+        return sharing.start()
+
+    first = start("a", TRIGGER.format(30))
+    assert send_update(first, "INSERT DATA { :a <urn:t> 1 }").status_code == 200
+    history = ["query=SELECT * { ?s <urn:t> ?t }", "key=s", "value=t"]
+    equal = start(
+        "b", TRIGGER.format(30), f"store.history_directory={tmp_path}/b", *(f"history.t.{each}" for each in history)
+    )
+    policy = ["retention.old.time_property=urn:at", "retention.old.max_age=P1D"]
+    other = start("c", TRIGGER.format(31), "inference.rules=", *policy)
+    differences = ["inference", "retention.old", "triggers.warm"]
+    wait_until(lambda: list_differences(sharing, other) == differences)
+    assert list_differences(sharing, first) == list_differences(sharing, equal) == []
+
+    for broker in (equal, first):
+        sharing.brokers.remove(broker)
+        assert broker.stop() == 0
+    assert send_update(other, "INSERT DATA { :a <urn:t> 2 }").status_code == 200
+    assert list_differences(sharing, other) == []
+    wait_until(lambda: all(name in other.log.partition("taken over")[2] for name in differences))
+    returned = start("d", TRIGGER.format(30))
+    wait_until(lambda: list_differences(sharing, returned) == differences)
