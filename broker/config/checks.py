@@ -42,6 +42,7 @@ def check_config(config: Config) -> None:
         _check_validation,
         _check_histories,
         _check_follower,
+        _check_server_urls,
     ):
         with problems.collect():
             check(config)
@@ -53,6 +54,18 @@ def _check_follower(config: Config) -> None:
         raise ConfigError(
             "follow.url excludes store.data and store.query_endpoint: a follower copies its leader's dataset"
         )
+
+
+def _check_server_urls(config: Config) -> None:
+    problems = ProblemCollector()
+    for setting, url in (
+        ("follow.url", config.follow.url),
+        ("store.query_endpoint", config.store.query_endpoint),
+        ("store.update_endpoint", config.store.update_endpoint),
+    ):
+        if url and not url.lower().startswith(("http://", "https://")):  # the URL is not shown: it can have a password
+            problems.add(ConfigError(f"{setting} must start with http:// or https://"))
+    problems.raise_if_any()
 
 
 def _check_automation(config: Config) -> None:
@@ -173,6 +186,8 @@ def _check_security(config: Config) -> None:
     if not (security.directory or config.store.data or security.provider or security.cluster_key):
         setting = "security.cluster_key" if config.journal.kafka else "security.directory"
         raise ConfigError(f"security.enabled needs {setting}, for its clients and keys, or security.provider")
+    if security.provider and security.provider == security.issuer:
+        raise ConfigError("security.issuer and security.provider must differ")
     if security.registration == "pattern" and not security.identity_pattern:
         raise ConfigError('security.registration = "pattern" needs security.identity_pattern')
     if config.store.query_endpoint and security.permissions:

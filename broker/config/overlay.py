@@ -4,7 +4,7 @@ import re
 from dataclasses import dataclass
 from typing import Annotated
 
-from .schema import AT_LEAST_ONE, PositiveInt, SettingConstraint, between, one_of, url_with_scheme
+from .schema import AT_LEAST_ONE, Port, PositiveInt, SettingConstraint, between, one_of, url_with_scheme
 
 _NODE_NAME_CONSTRAINT = SettingConstraint(
     "be up to 64 letters, digits, '_', '-' and '.'",
@@ -25,7 +25,7 @@ class RelayConfig:
     trackers: tuple[str, ...] = ()
     node: Annotated[str, _NODE_NAME_CONSTRAINT] = ""
     host: str = "127.0.0.1"
-    port: int = 8002
+    port: Port = 8002
     links_at: Annotated[str, url_with_scheme("ws", "wss")] = ""
     streams_at: Annotated[str, url_with_scheme("http", "https")] = ""
     region: str = ""
@@ -62,7 +62,7 @@ class TrackerConfig:
     """
 
     host: str = "127.0.0.1"
-    port: int = 8003
+    port: Port = 8003
     data: str = ""
     # Two neighbors make a ring. A node sends every batch once per neighbor, hence the upper bound.
     degree: Annotated[int, between(2, 32)] = 4

@@ -48,6 +48,7 @@ def url_with_scheme(*schemes: str) -> SettingConstraint:
 
 AT_LEAST_ONE = SettingConstraint("be at least 1", lambda number: number >= 1)
 PositiveInt = Annotated[int, AT_LEAST_ONE]
+Port = Annotated[int, between(0, 65535)]
 UrlPath = Annotated[str, SettingConstraint("start with /", lambda path: path.startswith("/"))]
 HttpUrl = Annotated[str, url_with_scheme("http", "https")._replace(requirement_text="be an http or https URL")]
 

@@ -9,7 +9,7 @@ from .automation import InferenceConfig, RetentionConfig, TriggerConfig
 from .connectors import ConnectorsConfig, InputConfig, OutputConfig, ServerLogin
 from .history import HistoryConfig
 from .overlay import RelayConfig, TrackerConfig
-from .schema import HttpUrl, PositiveInt, UrlPath, between, one_of
+from .schema import HttpUrl, Port, PositiveInt, UrlPath, between, one_of
 from .validation import ValidationConfig
 
 
@@ -18,7 +18,7 @@ class HttpConfig:
     """Settings of the HTTP port, which serves SPARQL, the Graph Store, subscriptions and the web interface."""
 
     host: str = "127.0.0.1"
-    port: int = 8000
+    port: Port = 8000
     keep_alive_s: float = 60.0
     header_timeout_s: float = 30.0
     body_timeout_s: float = 60.0
@@ -33,7 +33,7 @@ class WebSocketConfig:
     """Settings of WebSocket connections, on their own port and on the HTTP port."""
 
     host: str = "127.0.0.1"
-    port: int = 9000
+    port: Port = 9000
     ping_interval_s: float = 30.0
     ping_timeout_s: float = 120.0
     open_timeout_s: float = 10.0
@@ -48,9 +48,9 @@ class TlsConfig:
     certificate: str = ""
     key: str = ""
     host: str = "127.0.0.1"
-    https_port: int = 8443
-    wss_port: int = 9443
-    stream_port: int = 8444
+    https_port: Port = 8443
+    wss_port: Port = 9443
+    stream_port: Port = 8444
     handshake_s: float = 10.0
 
 
@@ -262,7 +262,7 @@ class StreamGateConfig:
     """Settings of the port that serves event streams, common to all streams. Each also has a `StreamConfig`."""
 
     host: str = "127.0.0.1"
-    port: int = 8001
+    port: Port = 8001
     url: HttpUrl = ""
     workers: int = 0
     keep_alive_s: float = 60.0

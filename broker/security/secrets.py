@@ -33,6 +33,16 @@ FAILED_ATTEMPT_WINDOW_S = 60.0
 _MAX_TRACKED_ADDRESSES = 10_000
 
 
+def check_hash_cost(memory_kib: int, rounds: int) -> None:
+    """Raise `ConfigError` if the cost of hashing a secret is too low for Argon2, or too high for a machine."""
+    if not _MIN_ARGON2_MEMORY_KIB <= memory_kib <= _MAX_ARGON2_MEMORY_KIB:
+        raise ConfigError(
+            f"security.secret_kib must be {_MIN_ARGON2_MEMORY_KIB} to {_MAX_ARGON2_MEMORY_KIB}, not {memory_kib}"
+        )
+    if not 1 <= rounds <= _MAX_HASH_ROUNDS:
+        raise ConfigError(f"security.secret_rounds must be 1 to {_MAX_HASH_ROUNDS}, not {rounds}")
+
+
 class SecretHasher:
     """Thread-safe generator, hasher and verifier of client secrets. Keep `hash` and `matches` off the event loop."""
 
@@ -42,12 +52,7 @@ class SecretHasher:
         Raises:
             ConfigError: The cost is too low for Argon2, or too high for a machine.
         """
-        if not _MIN_ARGON2_MEMORY_KIB <= memory_kib <= _MAX_ARGON2_MEMORY_KIB:
-            raise ConfigError(
-                f"security.secret_kib must be {_MIN_ARGON2_MEMORY_KIB} to {_MAX_ARGON2_MEMORY_KIB}, not {memory_kib}"
-            )
-        if not 1 <= rounds <= _MAX_HASH_ROUNDS:
-            raise ConfigError(f"security.secret_rounds must be 1 to {_MAX_HASH_ROUNDS}, not {rounds}")
+        check_hash_cost(memory_kib, rounds)
         self._argon2 = PasswordHasher(time_cost=rounds, memory_cost=memory_kib, parallelism=1)
         self._dummy_hash = self._argon2.hash(self.generate_secret())
         self._cache_digest_hmac_key = secrets.token_bytes(32)

@@ -13,8 +13,9 @@ from typing import TYPE_CHECKING
 
 from triplewire.broker.config import Config, InputConfig, OutputConfig, StreamConfig
 from triplewire.broker.config.problems import ProblemCollector
-from triplewire.broker.errors import ConfigError, InvalidSetting
-from triplewire.broker.sparql.prologue import Prologue
+from triplewire.broker.errors import ConfigError, InvalidSetting, MalformedRequest
+from triplewire.broker.sparql.prologue import Prologue, is_iri_reference
+from triplewire.broker.update.validation import parse_absolute_iri
 from triplewire.gates.connectors.names import list_configured_connectors
 from triplewire.gates.stream.filters.configured import build_configured_filter
 from triplewire.gates.subscribers.internal_subscription import load_configured_query
@@ -73,6 +74,7 @@ class _SettingsChecker:
 
     def check(self) -> CheckedSettings:
         config = self._config
+        _check_namespaces(config)  # every section's SPARQL depends on them
         if config.inference.rules:
             with self._problems.collect():
                 self._load_rules()
@@ -187,6 +189,20 @@ class _SettingsChecker:
             from triplewire.gates.stream.sources.relay import upstream_url
 
             upstream_url(name, stream)
+
+
+def _check_namespaces(config: Config) -> None:
+    """Refuse a base or a prefix whose IRI is invalid, because the store would then refuse every query."""
+    problems = ProblemCollector()
+    iris = {f"sparql.prefixes.{name}": iri for name, iri in config.sparql.prefixes.items()}
+    for setting, iri in ({"sparql.base_iri": config.sparql.base_iri} | iris).items():
+        if config.store.query_endpoint and is_iri_reference(f"<{iri}>"):  # a remote store resolves a relative one
+            continue
+        try:
+            parse_absolute_iri(iri)
+        except MalformedRequest as error:
+            problems.add(InvalidSetting(setting, f"{error}; write it in full, without angle brackets or spaces"))
+    problems.raise_if_any()
 
 
 def _describe_jsap_update(path: str, input_: InputConfig, config: Config) -> list[object]:

@@ -15,6 +15,7 @@ from triplewire.broker.sparql.prologue import Prologue, has_scheme, read_declara
 from triplewire.broker.sparql.validation import check_syntax
 from triplewire.broker.update.operations import InsertOrDeleteDataOperation, ModifyOperation, parse_operations
 from triplewire.broker.update.validation import validate_update
+from triplewire.jsap.check_entries import make_sample_binding_values
 from triplewire.jsap.forced_bindings import format_did_you_mean_hint, format_similar_or_all_names_hint
 from triplewire.jsap.lexical import XSD_DATATYPE_NAMES
 from triplewire.jsap.profile import Profile
@@ -39,7 +40,10 @@ def load_configured_update(path: str, config: InputConfig, broker_config: Config
         ConfigError: If the update is missing or invalid, or the settings do not fit its variables.
     """
     if config.jsap:
-        return ConfiguredUpdate(_load_jsap_profile(path, config), config.id)
+        profile = _load_jsap_profile(path, config)
+        if not broker_config.store.query_endpoint:
+            _check_jsap_update_syntax(path, config, profile, broker_config)
+        return ConfiguredUpdate(profile, config.id)
     profile = _build_profile(path, config, broker_config.sparql.prefixes)
     try:
         if not broker_config.store.query_endpoint:  # a remote store may have a dialect of its own
@@ -73,6 +77,26 @@ def _load_jsap_profile(path: str, config: InputConfig) -> Profile:
                 f"has no forced binding {name!r}{format_similar_or_all_names_hint(name, variables)}"
             )
     return profile
+
+
+def _check_jsap_update_syntax(path: str, config: InputConfig, profile: Profile, broker_config: Config) -> None:
+    """Refuse an update that is invalid with examples for its values, because the input would refuse every message."""
+    entry = profile.updates[config.id]
+    values = make_sample_binding_values(entry, profile.namespaces)
+    for use in scan_variables(entry.sparql).variable_uses:
+        if use.role is VariableRole.LIMIT_OR_OFFSET and use.name in values:
+            values[use.name] = "1"
+    try:
+        example = profile.update(config.id, values)
+    except ProfileError:  # the example may be at fault
+        return
+    sparql = broker_config.sparql
+    try:
+        validate_update(example.sparql, example, broker_config.limits)
+        check_syntax(example.sparql, Prologue.get_cached(sparql.base_iri, sparql.prefixes), update=True)
+    except RequestError as error:
+        reason = error.reason if isinstance(error, SparqlSyntaxError) and error.reason else error.description
+        raise InvalidSetting(f"{path}.id", f"{config.id} in {config.jsap}: {reason}") from error
 
 
 def _build_profile(path: str, config: InputConfig, prefixes: Mapping[str, str]) -> Profile:

@@ -85,6 +85,7 @@ only = ["application=a"]
         }
     ),
 }
+REMOTE_STORE = ["store.query_endpoint=http://127.0.0.1:1/q", "store.update_endpoint=http://127.0.0.1:1/u"]
 # The setting that is blamed, the file, and the text before and after the typo.
 TYPOS = [
     ("triggers.warm.update", "broker.toml", "FILTER(?t > 30)", "FILTER(?t > 30"),
@@ -92,6 +93,8 @@ TYPOS = [
     ("inputs.sensors.update", "broker.toml", "INSERT DATA { ex:a", "INSRT DATA { ex:a"),
     ("inputs.sensors.secret", "broker.toml", '"password"', '"pasword"'),
     ("inputs.doors.id", "broker.toml", '"OPEN"', '"OPN"'),
+    ("inputs.doors.id", "app.jsap", "<urn:is>", "xe:is"),
+    ("sparql.prefixes.ex", "broker.toml", '"urn:ex:"', '"<urn:ex:>"'),
     ("outputs.pager.body", "broker.toml", "${sensor}", "${sensr}"),
     ("outputs.pager.secret", "broker.toml", "hook.secret", "hook.secrt"),
     (
@@ -147,11 +150,12 @@ def test_config_command_names_the_file_line_and_setting_of_a_typo(capsys, *, set
     location, _, problem = message.removeprefix("triplewire: broker.toml, line ").partition(": ")
     assert problem.startswith(setting)
     line = Path("broker.toml").read_text().split("\n")[int(location) - 1]
-    assert (new if file == "broker.toml" else file) in line
+    assert new in line if file == "broker.toml" else file in problem
 
 
 def test_all_problems_are_reported_at_once(capsys):
-    typos = {typo[0]: typo for typo in TYPOS if typo[0] not in {"outputs.pager.body", "outputs.pager.qery"}}
+    hiding_typos = {"outputs.pager.body", "outputs.pager.qery", "sparql.prefixes.ex"}
+    typos = {typo[0]: typo for typo in TYPOS if typo[0] not in hiding_typos}
     for _, file, old, new in typos.values():
         edit(file, old, new)
     assert cli.run(["config", "--config", "broker.toml"]) == 2
@@ -204,8 +208,7 @@ async def test_start_logs_each_warning_about_the_settings_once(caplog):
 
 
 def test_remote_store_may_have_a_dialect_but_not_an_update_as_a_query(caplog):
-    remote = ["store.query_endpoint=http://127.0.0.1:1/q", "store.update_endpoint=http://127.0.0.1:1/u"]
-    remote += ["outputs.a.url=http://127.0.0.1:1/"]
+    remote = [*REMOTE_STORE, "outputs.a.url=http://127.0.0.1:1/"]
     check_settings(load(environment={}, overrides=[*remote, "outputs.a.query=SELECT * { ?s bif:contains 'a' }"]))
     assert [record.levelname for record in caplog.records] == ["WARNING"]
     with pytest.raises(ConfigError, match=r"^outputs\.a\.query"):
@@ -219,12 +222,19 @@ def test_remote_store_may_have_a_dialect_but_not_an_update_as_a_query(caplog):
         ("none.toml", ["security.enabled=true", "security.permissions=none.toml"]),
         ("security.identity_pattern", ["security.enabled=true", "security.identity_pattern=("]),
         ("security.provider", ["security.enabled=true", "security.provider=ftp://127.0.0.1"]),
+        ("security.secret_kib", ["security.enabled=true", "security.secret_kib=1"]),
+        ("security.issuer", ["security.enabled=true", "security.issuer=https://a", "security.provider=https://a"]),
+        ("store.endpoint_credentials", [*REMOTE_STORE, "store.endpoint_credentials=none"]),
+        ("store.query_endpoint", [*REMOTE_STORE, "store.query_endpoint=127.0.0.1:1/q"]),
+        ("follow.url", ["follow.url=127.0.0.1:1"]),
+        ("http.port", ["http.port=80000"]),
+        ("sparql.base_iri", ["sparql.base_iri=example.org"]),
         ("journal.secret", ["journal.kafka=kafka://ann@127.0.0.1:1", "journal.secret=none"]),
         ("follow.ca", ["follow.url=https://127.0.0.1:1", "follow.ca=none.pem"]),
         ("streams.a.python", ["streams.a.kind=filter", "streams.a.of=events", "streams.a.python=json:none"]),
     ],
 )
-def test_files_for_logins_and_plugins_are_checked(setting, overrides):
+def test_addresses_logins_and_plugins_are_checked(setting, overrides):
     with pytest.raises(ConfigError, match=setting):
         check_settings(load(environment={}, overrides=["security.directory=keys", *overrides]))
 
