@@ -125,6 +125,11 @@ export async function get(path, accept, parameters = {}, signal = undefined) {
   return readResponse(await fetch(buildUrl(path, parameters), { headers, signal, cache: "no-store" }));
 }
 
+/** Send `parameters`, as for `get`, as a form in a POST request. */
+export function postForm(path, accept, parameters, signal = undefined) {
+  return post(path, "application/x-www-form-urlencoded", encodeParameters(parameters), accept, {}, signal);
+}
+
 export async function sendDelete(path) {
   await readResponse(await fetch(path, { method: "DELETE", headers: authorizationHeader() }));
 }
@@ -134,9 +139,15 @@ async function post(path, contentType, body, accept, parameters, signal = undefi
   return readResponse(await fetch(buildUrl(path, parameters), { method: "POST", headers, body, signal }));
 }
 
-function buildUrl(path, parameters) {
+/** Encode parameters, which map names to lists of values, for a URL or a form. */
+export function encodeParameters(parameters) {
   const pairs = Object.entries(parameters).flatMap(([name, values]) => values.map(value => [name, value]));
-  return pairs.length ? `${path}?${new URLSearchParams(pairs)}` : path;
+  return new URLSearchParams(pairs).toString();
+}
+
+function buildUrl(path, parameters) {
+  const query = encodeParameters(parameters);
+  return query ? `${path}?${query}` : path;
 }
 
 /** Return the body, media type and headers of a response, or throw if its status is an error. */

@@ -1,9 +1,11 @@
 // Requests for the histories that the broker records. Errors are thrown as in broker.js.
 
-import { get } from "./broker.js";
+import { encodeParameters, get, postForm } from "./broker.js";
 import { paths } from "./settings.js";
 
 const TIMEOUT_MS = 90_000; // a connection can die without closing
+const MAX_URL_PARAMETER_BYTES = 7600; // nginx refuses a request line of more than 8 KB by default
+const RESULTS_TYPE = "application/sparql-results+json";
 
 const withTimeout = signal => AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)]);
 
@@ -16,18 +18,21 @@ export async function fetchHistories(signal, key = null) {
 /**
  * Fetch rows of a history. Each member of `parameters` is a value or a list of values, and is left out if it is null.
  *
- * @returns The `rows`, the `cursor` for the parameter `after`, whether `limit` has cut off rows (`hasMore`), and the
- *   `missingPeriods` that the broker lacks, each [start, end] in milliseconds, where either can be infinite.
+ * @returns The `variables` and `rows`, the `cursor` for the parameter `after`, whether `limit` has cut off rows
+ *   (`hasMore`), and the `missingPeriods` that the broker lacks, each [start, end] in milliseconds, where either can be
+ *   infinite.
  */
 export async function fetchHistoryRows(name, parameters, signal) {
-  const { text, headers } = await get(
-    `${paths.history}/${encodeURIComponent(name)}`,
-    "application/sparql-results+json",
-    Object.fromEntries(Object.entries(parameters).map(([parameter, value]) => [parameter, [value ?? []].flat()])),
-    withTimeout(signal),
-  );
+  const path = `${paths.history}/${encodeURIComponent(name)}`;
+  const lists = Object.fromEntries(Object.entries(parameters).map(([key, value]) => [key, [value ?? []].flat()]));
+  const { text, headers } =
+    parameters.keys || encodeParameters(lists).length > MAX_URL_PARAMETER_BYTES
+      ? await postForm(`${path}/query`, RESULTS_TYPE, lists, withTimeout(signal))
+      : await get(path, RESULTS_TYPE, lists, withTimeout(signal));
+  const { head, results } = JSON.parse(text);
   return {
-    rows: JSON.parse(text).results.bindings,
+    variables: head.vars,
+    rows: results.bindings,
     cursor: headers.get("Triplewire-Cursor"),
     hasMore: headers.has("Triplewire-Next-Page"),
     missingPeriods: headers.get("Triplewire-Missing")?.split(",").map(parsePeriod) ?? [],
