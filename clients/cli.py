@@ -49,6 +49,7 @@ COMMANDS_BY_HELP_SECTION = {
         "relay": LazyCommand(f"{_SERVER_COMMANDS_PACKAGE}.relay", "Serve streams of other brokers and relays"),
         "tracker": LazyCommand(f"{_SERVER_COMMANDS_PACKAGE}.serve", "Connect relays with each other"),
         "config": LazyCommand(f"{_SERVER_COMMANDS_PACKAGE}.config", "Print the settings"),
+        "reload": LazyCommand(".reload", "Apply edited settings to a running broker"),
         "connectors": LazyCommand(".connectors", "Retry the messages that inputs have refused"),
     },
     "Stream commands": {

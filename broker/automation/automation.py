@@ -156,7 +156,7 @@ class Automation:
         unchanged_sections: Container[str],
         outcome: CoreRequestOutcome,
     ) -> CoreRequestOutcome:
-        """Continue with other triggers and policies, and start the new ones before the next request.
+        """Continue with other triggers and policies, and subscribe the new triggers before the next request.
 
         Args:
             config: The new settings.
@@ -180,8 +180,9 @@ class Automation:
             self.mark_derived_graphs_stale()
         if self._term is not self._announced_term:
             self._switch_term()
-        if self._term is not None:
-            self._make_own_updates(ClockTick())
+        if self._term is not None and not self._list_stale_kinds():
+            self._runner.retry_due_work(self.clock())
+            self._runner.run_triggers(includes_backlog=True)
         self._schedule_next_work()
         return CoreRequestOutcome(outcome.update_result, messages, self._runner.take_follow_up())
 

@@ -119,6 +119,11 @@ class Permissions:
         )
         return True
 
+    def set_source_graphs(self, source_graphs: SourceSelections) -> None:
+        """Replace the graphs for which the right to read extends to their derived graphs."""
+        self._source_graphs = source_graphs
+        self._parsed_permissions = self._parsed_permissions.extend_rights(source_graphs)
+
     def get_client_scopes_and_rights(
         self, client_id: str, groups: Iterable[str] = (), *, provider: bool = False
     ) -> ScopesAndRights:

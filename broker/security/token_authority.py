@@ -13,6 +13,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from triplewire.broker.derived_graphs import SourceSelections
 from triplewire.broker.errors import ConfigError, Unauthorized
 from triplewire.broker.rights import Access, hash_token, qualify_client_id
 
@@ -155,6 +156,11 @@ class TokenAuthority:
             return False
         self.notify_permissions_changed()
         return True
+
+    def set_source_graphs(self, source_graphs: SourceSelections) -> None:
+        """Let the right to read a derived graph follow from new settings of inference and validation."""
+        self._permissions.set_source_graphs(source_graphs)
+        self.notify_permissions_changed()
 
     def _recompute_cached_access(self, key: bytes, entry: _CachedToken) -> bool:
         if self._is_revoked(entry.claims):

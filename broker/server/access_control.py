@@ -6,6 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from triplewire.broker.derived_graphs import SourceSelections
 from triplewire.broker.security.authority import AllowAllAuthority, Authority
 
 if TYPE_CHECKING:
@@ -24,6 +25,7 @@ class AccessControl:
         oauth_routes: The routes of the authorization server.
         unauthenticated_paths: The paths that need no token.
         reload_permissions: Reloads the permissions file, and returns whether that succeeded.
+        set_source_graphs: Names the graphs whose derived graphs their readers may read too.
         cluster_security: What the broker shares with the other brokers on Kafka, if it has a cluster key.
         authorization_server: Issues tokens, unless only an identity provider does.
         session_path: The URL path below which the web interface starts sessions, or "" if it cannot.
@@ -33,6 +35,7 @@ class AccessControl:
     oauth_routes: tuple[APIRouter, ...] = ()
     unauthenticated_paths: frozenset[str] = frozenset()
     reload_permissions: Callable[[], bool] = lambda: True
+    set_source_graphs: Callable[[SourceSelections], None] = lambda _: None
     cluster_security: ClusterSecurity | None = None
     authorization_server: AuthorizationServer | None = None
     session_path: str = ""

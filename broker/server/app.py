@@ -33,6 +33,8 @@ from .clock_keeping import run_dataset_with_clock
 from .credentials import ReloadableCredentials
 from .derivers import start_derivers
 from .ports import ListeningAddresses, bind_http_sockets, open_http_ports, open_websocket_ports
+from .reloading import SettingsReloader
+from .settings_source import SettingsSource
 from .status import format_startup_banner
 from .wiring import Broker, open_access_control
 
@@ -113,10 +115,10 @@ def _create_query_process_pool(
 
 @dataclass(frozen=True, slots=True)
 class RunningServer:
-    """A broker that is serving: its addresses, and the function that reloads its certificate and permissions."""
+    """A broker that is serving: its addresses, and the function that SIGHUP calls."""
 
     addresses: ListeningAddresses
-    reload_certificate_and_permissions: Callable[[], None]
+    reload: Callable[[], None]
 
 
 @contextlib.asynccontextmanager
@@ -147,13 +149,15 @@ async def serve_broker(
     config: Config,
     open_gates: GateOpener = _open_ports,
     *,
+    source: SettingsSource | None = None,
     repair: bool = False,
     clock: Callable[[], int] = time.time_ns,
     monotonic_clock: Callable[[], float] = seconds_since_boot,
 ) -> AsyncIterator[RunningServer]:
     """Run a broker for the duration of the block. Then finish the accepted requests, flush the store, and close it.
 
-    `open_gates` makes the broker reachable, by default on its own ports.
+    `open_gates` makes the broker reachable, by default on its own ports. A reload reads `source`; without it, only the
+    certificate and the permissions reload.
     With `repair`, a broker on Kafka starts with what is readable of damaged topics. `clock` is as for `Broker`,
     and `monotonic_clock` as for `DeletionClock`.
 
@@ -176,6 +180,8 @@ async def serve_broker(
         credentials = ReloadableCredentials(tls, access_control.reload_permissions)
         broker.status_reporter.credentials = credentials
         broker.status_reporter.file_guard = file_guard
+        reloader = None if source is None else SettingsReloader(broker, source, credentials)
+        broker.reload_settings = None if reloader is None else reloader.reload
         async with (
             run_dataset_with_clock(broker, deletion_clock),  # first, so that no port opens before the dataset is loaded
             broker.run_automation(),
@@ -196,9 +202,10 @@ async def serve_broker(
                     broker.status_reporter.health_monitor.poll_component_failures,
                 ),
                 broker.run_connectors(),
-                _check_files_periodically(file_guard),  # last, so that its final check finds all files still open
+                _check_files_periodically(file_guard),  # late, so that its final check finds all files still open
+                contextlib.nullcontext() if reloader is None else reloader.running(),
             ):
-                yield RunningServer(addresses, credentials.reload)
+                yield RunningServer(addresses, credentials.reload if reloader is None else reloader.reload_soon)
             await broker.close()
 
 
@@ -266,7 +273,7 @@ async def _repeat_periodically(
                 log.error("a background task failed: %s", error, exc_info=not is_expected)  # noqa: TRY400 - a traceback only for unexpected errors
 
 
-def run(config: Config, *, repair: bool = False) -> None:
+def run(config: Config, source: SettingsSource | None = None, *, repair: bool = False) -> None:
     """Set up the process and run a broker until it is stopped. With `repair`, set damaged data aside first.
 
     Raises:
@@ -285,7 +292,8 @@ def run(config: Config, *, repair: bool = False) -> None:
         raise StoreError(f"{loss}; put it back, restore a backup, or start without those updates with --repair")
     try:
         programs.run(
-            serve_broker(config, repair=repair), lambda broker: format_startup_banner(config, broker.addresses)
+            serve_broker(config, source=source, repair=repair),
+            lambda broker: format_startup_banner(config, broker.addresses),
         )
     except (StoreError, ConfigError) as error:
         if is_database_damage(error.__cause__):

@@ -92,7 +92,9 @@ def _build_access_control(config: Config, stack: contextlib.ExitStack) -> Access
     )
     provider = IdentityProvider(security) if security.provider else None
     authority = TokenAuthority(tokens, permissions, clients, provider, max_cached_tokens=security.token_cache_size)
-    access_control = AccessControl(authority, reload_permissions=authority.reload_permissions)
+    access_control = AccessControl(
+        authority, reload_permissions=authority.reload_permissions, set_source_graphs=authority.set_source_graphs
+    )
     if cluster is not None:
         cluster.entries.on_revocation = authority.notify_permissions_changed
         access_control = replace(

@@ -30,8 +30,8 @@ class RunningProgram(Protocol):
     """A server program that has started."""
 
     @property
-    def reload_certificate_and_permissions(self) -> Callable[[], None]:
-        """The function that reloads the program's certificate and permissions."""
+    def reload(self) -> Callable[[], None]:
+        """The function that reloads the program's certificate and permissions, and starts to reload its settings."""
 
 
 _Program = TypeVar("_Program", bound=RunningProgram)
@@ -47,7 +47,7 @@ def configure_server_process(log: LogConfig) -> None:
 
 
 def run(program: AbstractAsyncContextManager[_Program], format_banner: Callable[[_Program], Iterable[str]]) -> None:
-    """Run a server until SIGTERM or SIGINT. SIGHUP makes it reload its certificate and permissions.
+    """Run a server until SIGTERM or SIGINT. SIGHUP calls its `reload`.
 
     It runs on uvloop if that is available.
 
@@ -104,7 +104,7 @@ async def _reload_on_request(program: RunningProgram, reload_requested: asyncio.
         await reload_requested.wait()
         reload_requested.clear()
         try:
-            program.reload_certificate_and_permissions()
+            program.reload()
         except Exception:  # the next signal must still work
             log.exception("the reload failed")
 

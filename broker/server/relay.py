@@ -175,7 +175,7 @@ class RunningRelayServer:
     addresses: StreamPortAddresses
     node_name: str
     stream_names: list[str]
-    reload_certificate_and_permissions: Callable[[], None]
+    reload: Callable[[], None]
 
 
 @contextlib.asynccontextmanager

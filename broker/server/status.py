@@ -23,6 +23,7 @@ from triplewire.gates.origins import describe_exposure_to_web_pages
 from .clock_keeping import describe_held_deletions
 from .credentials import ReloadableCredentials
 from .ports import ListeningAddresses
+from .reload_report import ReloadReport
 from .streams import BrokerEventStreams
 
 if TYPE_CHECKING:
@@ -64,10 +65,12 @@ class BrokerStatus:
 
     Attributes:
         credentials: The certificate and the permissions, once the server has loaded them.
+        last_reload: The result of the last reload of the settings, if there was one.
     """
 
     def __init__(self, broker: BrokerParts) -> None:
         self.credentials = ReloadableCredentials(None, lambda: True)
+        self.last_reload: ReloadReport | None = None
         self._broker = broker
         self._started_at = time.time()
         self._clock_jump_detector = ClockJumpDetector()
@@ -82,6 +85,7 @@ class BrokerStatus:
             self._broker.store.health,
             self._broker.connectors.health,
             self.credentials.health,
+            self._report_reload,
             self._report_deletions,
             self._report_automation,
             self._report_histories,
@@ -128,6 +132,9 @@ class BrokerStatus:
             "refused": statistics.refused_request_count,
             "failed": statistics.failed_request_count,
         }
+
+    def _report_reload(self) -> dict[str, Any]:
+        return {} if self.last_reload is None else {"last_reload": self.last_reload.to_json()}
 
     def _report_deletions(self) -> dict[str, Any]:
         store = self._broker.store
@@ -179,6 +186,8 @@ class BrokerStatus:
         if broker.histories is not None:
             finders.append(broker.histories.recorder.health_problems)
         problems = self._merge_reports(*finders)
+        reload_problem = "" if self.last_reload is None else self.last_reload.describe_problem()
+        problems["settings"] = "; ".join(filter(None, (reload_problem, problems.get("settings"))))
         problems["monitoring"] = next(iter(self._monitoring_errors.values()), "")
         return {part: reason for part, reason in problems.items() if reason}
 

@@ -29,7 +29,7 @@ class RunningTrackerServer:
     """A tracker that is serving: its base URL, and the function that reloads its certificate and permissions."""
 
     url: str
-    reload_certificate_and_permissions: Callable[[], None]
+    reload: Callable[[], None]
 
 
 @contextlib.asynccontextmanager

@@ -11,6 +11,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from triplewire.broker.config import Config, PathsConfig, TracingConfig
+from triplewire.broker.config.derived import select_source_graphs
 from triplewire.broker.engine.background import BackgroundQueryCoordinator
 from triplewire.broker.engine.core import Core
 from triplewire.broker.engine.scheduler import Scheduler
@@ -26,6 +27,7 @@ from triplewire.broker.runtime.extras import describe_missing_extra
 from triplewire.broker.security.authority import AllowAllAuthority
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.store.preconditions import check_precondition
+from triplewire.broker.wire.reload import RELOAD_URL_PATH
 from triplewire.gates import journal_feed
 from triplewire.gates.connectors import gate as connectors_gate
 from triplewire.gates.connectors.connectors import Connectors
@@ -56,6 +58,8 @@ from .streams import BrokerEventStreams
 from .text_explainer import explain_patterns, explain_removals
 
 if TYPE_CHECKING:
+    from fastapi import APIRouter
+
     from triplewire.broker.automation.automation import Automation
     from triplewire.broker.remote_store.store import EndpointStore
     from triplewire.broker.replication.follower import Follower
@@ -63,6 +67,7 @@ if TYPE_CHECKING:
     from triplewire.broker.replication.replica import KafkaReplica
     from triplewire.broker.replication.shared_writes import ElectedWriterRouter
     from triplewire.broker.telemetry.trace_export import Tracer
+    from triplewire.gates.web.reload import ReloadFunction
 
     from .cluster import KafkaCluster
     from .histories import BrokerHistories
@@ -137,7 +142,7 @@ class Broker:
             background = BackgroundQueryCoordinator(
                 store, self.subscriptions, _MAX_REMOTE_ENDPOINT_OUTAGE_S, max_concurrent
             )
-        core = Core(store, self.subscriptions, background)
+        core = self.core = Core(store, self.subscriptions, background)
         self._digests: DigestReader | None = None
         if isinstance(store, EmbeddedStore):
             core.add_write_check(partial(check_precondition, store.dataset))
@@ -147,7 +152,7 @@ class Broker:
             from triplewire.broker.automation.automation import Automation
 
             self.automation = Automation(core, store, config)
-        self.histories = self._create_histories()
+        self.histories: BrokerHistories | None = None
         self.scheduler = Scheduler(self.automation or core, store, config.scheduler, config.limits)
         self.status_reporter = BrokerStatus(self)
         self.operations_monitor = OperationsMonitor(self.status_reporter.create_metrics)
@@ -157,21 +162,8 @@ class Broker:
         self.update_forwarder: UpdateForwarder | ElectedWriterRouter
         self.cluster: KafkaCluster | None = None  # set if brokers share a journal in Kafka
         self.writer_role = WriterRole(is_writer=not config.follow.url)
-        if config.follow.url and isinstance(store, EmbeddedStore):
-            from triplewire.broker.replication.follower import Follower
-            from triplewire.broker.replication.forwarder import UpdateForwarder
-
-            self.follower = Follower(config.follow, config.paths, store.dataset)
-            self.update_forwarder = UpdateForwarder(
-                config.follow, config.paths, self.follower.auth, self.follower.applied_record_tracker
-            )
-        if config.journal.kafka and isinstance(store, EmbeddedStore):
-            self.cluster = _create_kafka_cluster(
-                config, store, self.scheduler, access_control, lambda: self.settings.shared_digests
-            )
-            self.follower = replica = self.cluster.replica
-            self.update_forwarder = replica.write_router
-            self.writer_role = replica.writer_role
+        if isinstance(store, EmbeddedStore):
+            self._set_up_replication(store)
         self.streams = BrokerEventStreams(
             config,
             self.scheduler,
@@ -182,6 +174,28 @@ class Broker:
             deletion_clock=store.dataset.deletion_clock if isinstance(store, EmbeddedStore) else None,
         )
         self.connectors = self._create_connectors()
+        if self.settings.history_definitions:
+            self.get_or_create_histories()
+        self.reload_settings: ReloadFunction | None = None  # set before the ports open, if the broker can reload
+        self._pages = LazyApplication(self._create_web_application)
+
+    def _set_up_replication(self, store: EmbeddedStore) -> None:
+        config = self.config
+        if config.follow.url:
+            from triplewire.broker.replication.follower import Follower
+            from triplewire.broker.replication.forwarder import UpdateForwarder
+
+            self.follower = Follower(config.follow, config.paths, store.dataset)
+            self.update_forwarder = UpdateForwarder(
+                config.follow, config.paths, self.follower.auth, self.follower.applied_record_tracker
+            )
+        if config.journal.kafka:
+            self.cluster = _create_kafka_cluster(
+                config, store, self.scheduler, self.access_control, lambda: self.settings.shared_digests
+            )
+            self.follower = replica = self.cluster.replica
+            self.update_forwarder = replica.write_router
+            self.writer_role = replica.writer_role
 
     def _create_connectors(self) -> Connectors:
         shared_state = None if self.cluster is None else self.cluster.shared_state
@@ -201,15 +215,28 @@ class Broker:
             message_converters=self.settings.message_converters,
         )
 
-    def _create_histories(self) -> BrokerHistories | None:
-        if not any(history.is_enabled for history in self.config.history.values()):
-            return None
-        from .histories import BrokerHistories
+    def get_or_create_histories(self) -> BrokerHistories:
+        """Return the recorder and the gate of the histories, which a broker without any does not create."""
+        if self.histories is None:
+            from .histories import BrokerHistories
 
-        analyze_query = choose_query_analyzer(self.config)
-        assert isinstance(self.store, EmbeddedStore), "the settings exclude a remote store"
-        assert analyze_query is not None
-        return BrokerHistories(self.config, self.store, analyze_query)
+            assert isinstance(self.store, EmbeddedStore), "the settings exclude a remote store"
+            self.histories = BrokerHistories(self.config, self.store, self.follower, self.writer_role)
+        return self.histories
+
+    def has_history_file(self, name: str) -> bool:
+        """Return whether a history has been recorded under this name, now or earlier."""
+        return self.get_or_create_histories().recorder.has_file(name)
+
+    def adopt_settings(self, settings: CheckedSettings) -> None:
+        """Record that a reload has put new settings in force, and renew what was derived from the earlier ones."""
+        earlier = self.config
+        config = self.config = settings.config
+        self.settings = settings
+        if (earlier.inference, earlier.validation) != (config.inference, config.validation):
+            self.access_control.set_source_graphs(select_source_graphs(config))
+        if bool(earlier.validation.shapes) != bool(config.validation.shapes):
+            self._pages.discard()
 
     @property
     def write_executor(self) -> update.WriteExecutor:
@@ -271,12 +298,13 @@ class Broker:
         unprotected_paths = (
             public_paths() | access_control.unauthenticated_paths | {BrokerEventStreams.STREAM_LISTING_URL_PATH}
         )
-        pages = LazyApplication(self._create_web_application)
+        if self.reload_settings is not None:
+            unprotected_paths |= {RELOAD_URL_PATH}
         router = Router(
             http_config=config.http,
             limits=config.limits,
             authority=authority,
-            fallback_app=pages,
+            fallback_app=self._pages,
             open_paths=unprotected_paths,
             quotas=self.quotas,
         )
@@ -301,7 +329,7 @@ class Broker:
         router.add_route(whoami.WHOAMI_URL_PATH, whoami.WhoamiGate(config.security.provider), whoami.METHODS, None)
         router.add_route(
             CONNECTORS_URL_PATH,
-            connectors_gate.ConnectorsGate(config, self.connectors),
+            connectors_gate.ConnectorsGate(self.connectors),
             connectors_gate.METHODS,
             Scope.ADMIN,
             with_subpaths=True,
@@ -332,7 +360,9 @@ class Broker:
         )
         patterns_gate = explain.TextExplanationGate(query.read_query, partial(explain_patterns, config))
         router.add_route(explain.PATTERNS_URL_PATH, patterns_gate, explain.METHODS, Scope.QUERY)
-        removals_gate = explain.TextExplanationGate(update.read_update, partial(explain_removals, config))
+        removals_gate = explain.TextExplanationGate(
+            update.read_update, lambda text: explain_removals(self.config, text)
+        )
         router.add_route(explain.REMOVALS_URL_PATH, removals_gate, update.METHODS, Scope.UPDATE)
         router.add_route(file_import.PREVIEW_URL_PATH, file_import.FilePreviewGate(), file_import.METHODS, Scope.UPDATE)
         router.add_route(echo.ECHO_URL_PATH, echo.EchoGate(), echo.METHODS, None)
@@ -347,7 +377,7 @@ class Broker:
     def _add_history_route(self, router: Router) -> None:
         if history_paths.HISTORY_URL_PATH in astuple(self.config.paths):  # the operator has given it another use
             return
-        gate = history_paths.NoHistoriesGate() if self.histories is None else self.histories.gate
+        gate = history_paths.OptionalHistoryGate(lambda: None if self.histories is None else self.histories.gate)
         router.add_route(history_paths.HISTORY_URL_PATH, gate, history_paths.METHODS, Scope.QUERY, with_subpaths=True)
 
     def _create_web_application(self) -> AsgiApplication:
@@ -360,7 +390,7 @@ class Broker:
         operations = create_monitoring_routes(
             self.operations_monitor,
             self.subscriptions.count_for_subscriber,
-            None if self.automation is None else self.automation.describe_triggers,
+            lambda rights: [] if self.automation is None else self.automation.describe_triggers(rights),
         )
         return create_application(
             self.config.paths,
@@ -371,8 +401,29 @@ class Broker:
             warning=self.exposure_warning,
             session_path=self.access_control.session_path,
             validates=bool(self.config.validation.shapes),
-            routers=(*self.access_control.oauth_routes, self.streams.create_routes(), operations),
+            routers=(
+                *self.access_control.oauth_routes,
+                self.streams.create_routes(),
+                operations,
+                *self._create_reload_routes(),
+            ),
         )
+
+    def _create_reload_routes(self) -> list[APIRouter]:
+        if self.reload_settings is None:
+            return []
+        from triplewire.gates.web.reload import create_reload_routes
+
+        if not self.config.security.enabled:
+            return [create_reload_routes(self.reload_settings, None)]
+        from triplewire.gates.oauth.endpoints import has_owner_key
+
+        server = self.access_control.authorization_server
+        return [
+            create_reload_routes(
+                self.reload_settings, lambda request: server is not None and has_owner_key(request, server)
+            )
+        ]
 
     def _wrap_write_gate(self, gate: HttpPathHandler) -> HttpPathHandler:
         """Add tracing to a gate that accepts writes, and with a journal what other brokers need to forward them."""
@@ -423,8 +474,9 @@ class Broker:
                     self.store.validator.count_stored_results()
                 if isinstance(self.store, EmbeddedStore) and self.cluster is not None:
                     check_derived_graph_limits(self.store)
+            stack.callback(lambda: None if self.histories is None else self.histories.close())
             if self.histories is not None:
-                await stack.enter_async_context(self.histories.record(self.follower))
+                await self.histories.open(self.settings.history_definitions)
             if self.follower is not None:
                 task = asyncio.create_task(self.follower.run(self.scheduler))
                 stack.push_async_callback(lambda: asyncio.gather(task, return_exceptions=True))

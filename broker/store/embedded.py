@@ -107,7 +107,7 @@ class EmbeddedStore:
         self.dataset = dataset
         self.reader_pool = reader_pool
         self.query_evaluator = query_evaluator
-        self.reasoner: Reasoner | None = None  # set before the first update, if inference is on
+        self.reasoner: Reasoner | None = None  # if inference is on; set only between updates
         self.validator: Validator | None = None  # likewise, if validation is on
         self.derivers: dict[DerivedKind, GraphDeriver] = {}  # those two, by what they derive
         self._pause = None if query_evaluator is None else query_evaluator.release_store_lock_briefly
@@ -352,6 +352,11 @@ class EmbeddedStore:
         delta = compute_removal_delta(self.dataset.store, kind, self._pause) if deriver is None else deriver.recompute()
         self._write_delta(delta, before_write, is_refusable=False)
 
+    def write_derived_graphs(self, delta: QuadDelta, before_write: BeforeWriteCallback) -> None:
+        """Write a delta that derivers have computed, as one update. After a `BrokerError`, nothing has changed."""
+        self.dataset.ensure_writable()
+        self._write_delta(delta, before_write, is_refusable=False)
+
     def write_graph(self, write: GraphStoreWrite, before_write: BeforeWriteCallback = ignore_before_write) -> bool:
         """Apply a Graph Store write and return whether it created its graph.
 
@@ -440,10 +445,9 @@ class EmbeddedStore:
         report = self.dataset.health()
         if self.reader_pool is not None:
             report["readers"] = asdict(self.reader_pool.statistics())
-        if self.reasoner is not None:
-            report["inference"] = self.reasoner.health()
-        if self.validator is not None:
-            report["validation"] = self.validator.health()
+        for name, deriver in (("inference", self.reasoner), ("validation", self.validator)):
+            if deriver is not None:
+                report[name] = deriver.health()
         return report
 
     @property

@@ -48,6 +48,9 @@ class GraphDeriver(Protocol):
     def recompute(self) -> QuadDelta:
         """Return the delta that makes the derived graphs agree with their sources, whatever they contain now."""
 
+    def detach(self) -> None:
+        """Stop following the dataset, because this deriver is not used any more."""
+
 
 class Reasoner(GraphDeriver, Protocol):
     """The part of an embedded store that maintains inferred triples. `broker.inference` implements it."""
@@ -61,6 +64,12 @@ class Reasoner(GraphDeriver, Protocol):
     def health(self) -> dict[str, Any]:
         """Return the `inference` section of the health report."""
 
+    def write_stamp(self) -> None:
+        """Let the next start skip the recomputation, because the inferred triples now agree with the rules."""
+
+    def remove_stamp(self) -> None:
+        """Make the next start recompute, because other rules are about to write."""
+
     def close(self) -> None:
         """Store what saves the next start work. No write may follow."""
 
@@ -70,6 +79,9 @@ class Validator(GraphDeriver, Protocol):
 
     def add_results(self, delta: QuadDelta, *, is_refusable: bool) -> QuadDelta:
         """Return a delta together with its change of the reports. Limits apply only if it `is_refusable`."""
+
+    def revalidate(self, delta: QuadDelta) -> QuadDelta:
+        """Return a change of inferred triples together with what makes the reports agree with the data after it."""
 
     def check_violations(self, delta: QuadDelta, rights: Rights) -> None:
         """Raise `ValidationFailed` if a delta from `add_results` must be refused to a sender with these rights."""

@@ -60,11 +60,15 @@ class ReportRevision:
         self._change = ReportChange(set(), set())
         self._added_count = self._removed_count = 0
 
-    def validate_everything(self) -> ReportChange:
-        """Return the change that corrects the reports of all selected graphs, whatever they contain now."""
-        schema = DataGraph(self._reader, _DEFAULT_GRAPH, GraphChanges())
+    def validate_everything(self, delta: QuadDelta) -> ReportChange:
+        """Return the change that corrects the reports of all selected graphs, whatever they contain now.
+
+        The graphs are seen after the unwritten `delta`, which must not create or drop any of them.
+        """
+        changes = self._index_changes(delta)
+        schema = DataGraph(self._reader, _DEFAULT_GRAPH, changes.get(_DEFAULT_GRAPH) or GraphChanges())
         for source in self._setup.list_sources():
-            self._validate_graph(source, self._view_graph(source, GraphChanges(), schema))
+            self._validate_graph(source, self._view_graph(source, changes.get(source) or GraphChanges(), schema))
         return self._change
 
     def validate_delta(self, delta: QuadDelta) -> ReportChange:

@@ -70,10 +70,22 @@ class ShapeValidator:
         Raises:
             BrokerError: As `ComputationRunner.run` does. There is no time limit.
         """
+        return self.revalidate(QuadDelta(frozenset(), frozenset()))
+
+    def revalidate(self, delta: QuadDelta) -> QuadDelta:
+        """Return a change of inferred triples together with what makes the reports agree with the data after it.
+
+        Raises:
+            BrokerError: As `recompute` does.
+        """
         self._counts.recount()
-        change = self._run(ReportRevision.validate_everything, self._config.max_results, math.inf)
+        change = self._run(lambda revision: revision.validate_everything(delta), self._config.max_results, math.inf)
         outdated_sources = DerivedKind.REPORT.list_graphs(self._dataset.store).keys() - self._setup.list_sources()
-        return self._amend_delta(QuadDelta(frozenset(), frozenset()), change, outdated_sources)
+        return self._amend_delta(delta, change, outdated_sources)
+
+    def detach(self) -> None:
+        """Stop following the dataset."""
+        self._counts.detach()
 
     def add_results(self, delta: QuadDelta, *, is_refusable: bool) -> QuadDelta:
         """Return a delta together with its change of the reports. The limits apply only if it `is_refusable`.

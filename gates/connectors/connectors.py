@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Container, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -35,6 +35,7 @@ from triplewire.gates.sparql.update import WriteExecutor
 from triplewire.gates.subscribers.internal_subscription import load_configured_query
 from triplewire.jsap.forced_bindings import format_similar_or_all_names_hint
 
+from .changes import describe_connection
 from .copies import write_origin_note
 from .input_state import InputConnectorStateFile
 from .names import SECTIONS, ConnectorName, list_configured_connectors
@@ -44,6 +45,7 @@ from .stored_states import OrphanedState, StoredStates
 from .transports import create_mqtt_or_kafka_sink, create_mqtt_or_kafka_source
 
 if TYPE_CHECKING:
+    from .event_queue import UndeliveredEventQueue
     from .input import InputConnector
     from .leader_connectors import LeaderConnectors
     from .retry import SetAsideRetrier
@@ -53,6 +55,7 @@ log = logging.getLogger("triplewire.gates.connectors")
 
 _RESTART_DELAY_S = 1.0
 _LEADER_POLL_INTERVAL_S = 2.0
+_MAX_WRITE_HOLD_S = 2.0  # after this time, a replaced output may get several changes as one
 _INPUT_COUNTERS = ("taken", "refused", "unchanged", "skipped", "lost", "waiting", "set_aside")
 
 
@@ -61,6 +64,8 @@ class _Supervision:
     """What an open connector needs in order to be stopped."""
 
     session: StateSession | None
+    is_persistent: bool
+    connection: object  # of an input, from `describe_connection`
     task: asyncio.Task[None] | None = None
 
 
@@ -83,7 +88,7 @@ class Connectors:
         message_converters: Mapping[str, MessageToUpdateConverter] | None = None,
     ) -> None:
         self._config = config
-        self._configured = list_configured_connectors(config)
+        self.configured = list_configured_connectors(config)
         self._scheduler = scheduler
         self._update_executor = writes if shared_state is None else _WriterInputExecutor(scheduler)
         self._states = StoredStates(config, shared_state)
@@ -96,6 +101,7 @@ class Connectors:
         self._supervisions: dict[ConnectorName, _Supervision] = {}
         self._output_connectors: dict[str, OutputConnector] = {}
         self._input_connectors: dict[str, InputConnector] = {}
+        self._kept_queues: dict[str, UndeliveredEventQueue] = {}  # in memory, between two outputs of the same name
         self._message_converters = dict(message_converters or {})
 
     @contextlib.asynccontextmanager
@@ -116,17 +122,14 @@ class Connectors:
             return
         async with contextlib.AsyncExitStack() as stack:
             stack.push_async_callback(self._stop_all)
-            if self._leader is not None and self._configured:
-                stack.push_async_callback(self._leader.close)
-                await self._leader.compare()
-            self._orphans = self._states.find_orphans()
-            for orphan in self._orphans:
-                log.warning("%s", orphan.describe())
-            self._is_running = True
             async with self._lock:
+                if self._leader is not None and self.configured:
+                    await self._leader.compare()
+                self._find_orphans()
+                self._is_running = True
                 await self._start(self._list_startable())
-            if self._leader is not None and self._configured:
-                task = asyncio.create_task(self._watch_leader(self._leader))
+            if self._leader is not None:
+                task = asyncio.create_task(self._watch_leader())
                 stack.push_async_callback(lambda: asyncio.gather(task, return_exceptions=True))
                 stack.callback(task.cancel)
             yield
@@ -162,7 +165,7 @@ class Connectors:
         self._check_is_running()
         if input_name in self._input_connectors:
             return self._input_connectors[input_name].retrier
-        if ConnectorName("inputs", input_name) in self._configured:
+        if ConnectorName("inputs", input_name) in self.configured:
             raise Conflict(f"the input {input_name} does not run on this broker; /health has the reason")
         hint = format_similar_or_all_names_hint(input_name, self._input_connectors)
         raise NotFound(f"there is no input {input_name!r:.120}{hint}")
@@ -185,6 +188,129 @@ class Connectors:
                 log.warning("deleted the orphaned state %s", orphan.location)
             await self._start_late()
 
+    # --- reloads ------------------------------------------------------------------------------------------------
+
+    def list_stopped_outputs(self) -> list[str]:
+        """Return the sections of the outputs whose receivers are gone for good. `reconfigure` starts them again."""
+        return [
+            f"outputs.{name}" for name, each in self._output_connectors.items() if each.is_receiver_permanently_gone
+        ]
+
+    def describe_deletions(self, config: Config, unchanged_sections: Container[str]) -> list[str]:
+        """Describe the messages that `reconfigure` would lose, now or with the next refusal of an input."""
+        deletions = []
+        configured, health = list_configured_connectors(config), self.health()
+        for name, supervision in self._supervisions.items():
+            if str(name) in unchanged_sections:
+                continue
+            new, state = configured.get(name), health[name.section]["of"][name.name]
+            if name.section == "outputs":
+                count, keeps_memory = state["waiting"], new is not None and not new.directory
+            else:
+                count, keeps_memory = state["set_aside"], self._keeps_connection(name, new)
+            if count and not (supervision.is_persistent or keeps_memory):
+                deletions.append(f"{name} loses the {count} messages that it has only in memory")
+            elif isinstance(new, InputConfig) and new.set_aside_bytes < state["set_aside_bytes"]:
+                deletions.append(f"{name}.set_aside_bytes has no room for the {count} messages that are set aside")
+            elif isinstance(new, InputConfig) and state["behind"] and new.url != self.configured[name].url:
+                deletions.append(f"{name} is behind, and may drop the messages that wait for its earlier url")
+        return deletions
+
+    async def reconfigure(
+        self,
+        config: Config,
+        message_converters: Mapping[str, MessageToUpdateConverter],
+        unchanged_sections: Container[str],
+        commit: Callable[[], Awaitable[None]],
+    ) -> list[str]:
+        """Continue with new settings, and return the reasons for which connectors do not run or state is orphaned.
+
+        `commit` applies the rest of the settings. If it raises, the connectors continue with their earlier settings.
+        Writes wait from the end of a changed output's subscription until its successor has one, so that it misses no
+        change. An input that keeps its connection is changed in place.
+
+        Raises:
+            StoreError: The state of a connector cannot be used. Nothing has changed.
+        """
+        states = self._states.copy_for(config)
+        changed = [name for name in list_configured_connectors(config) if str(name) not in unchanged_sections]
+        async with self._lock, contextlib.AsyncExitStack() as stack:
+            leader = self._leader
+            if config.connectors.enabled:
+                for name in changed:
+                    states.check_usable(name)
+            if leader is not None:
+                stack.push_async_callback(leader.close)  # both connect again if they are asked again
+                leader = leader.copy_for(config)
+                stack.push_async_callback(leader.close)
+                if self._is_running and list_configured_connectors(config):
+                    await leader.compare()
+            outputs = [
+                name
+                for name, output in self._output_connectors.items()
+                if f"outputs.{name}" not in unchanged_sections or output.is_receiver_permanently_gone
+            ]
+            async with self._replace_outputs(outputs):
+                await commit()
+                self._config, self._states, self._leader = config, states, leader
+                self.configured = list_configured_connectors(config)
+                self._message_converters = dict(message_converters)
+                inputs = self._change_inputs_in_place(unchanged_sections)
+                if self._is_running:
+                    self._find_orphans()
+            await self._stop(inputs)
+            if self._is_running and inputs:
+                self._find_orphans()
+            await self._start_late()
+            errors = [f"{name} {error}" for name, error in self._start_errors.items()]
+            return errors + [orphan.describe() for orphan in self._orphans]
+
+    @contextlib.asynccontextmanager
+    async def _replace_outputs(self, names: list[str]) -> AsyncIterator[None]:
+        """Stop some outputs, and after the block start those that are configured then. Writes wait meanwhile."""
+        if not names:
+            yield
+            return
+        outputs = {name: self._output_connectors[name] for name in names}
+        await asyncio.gather(*(output.stop_delivery() for output in outputs.values()))
+        with self._scheduler.hold_writes(_MAX_WRITE_HOLD_S):
+            try:
+                with contextlib.suppress(TimeoutError, BrokerError):
+                    async with asyncio.timeout(_MAX_WRITE_HOLD_S):
+                        await self._scheduler.call_on_core()
+                        await asyncio.gather(*(output.finish_current_subscription() for output in outputs.values()))
+                for name, output in outputs.items():
+                    if not self._supervisions[ConnectorName("outputs", name)].is_persistent:
+                        self._kept_queues[name] = output.keep_queue()
+                await self._stop([ConnectorName("outputs", name) for name in names])
+                yield
+            finally:
+                await self._start_late(["outputs"])
+                while self._kept_queues:
+                    self._kept_queues.popitem()[1].close()
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(_MAX_WRITE_HOLD_S):
+                        for output in self._output_connectors.values():
+                            await output.wait_until_requested()
+
+    def _change_inputs_in_place(self, unchanged_sections: Container[str]) -> list[ConnectorName]:
+        """Give the changed inputs their new settings. Return those that must stop instead."""
+        outdated = []
+        for name in (ConnectorName("inputs", each) for each in self._input_connectors):
+            config = self.configured.get(name)
+            if str(name) in unchanged_sections:
+                continue
+            if isinstance(config, InputConfig) and self._keeps_connection(name, config):
+                self._input_connectors[name.name].reconfigure(config, self._message_converters[name.name])
+            else:
+                outdated.append(name)
+        return outdated
+
+    def _keeps_connection(self, name: ConnectorName, config: OutputConfig | InputConfig | None) -> bool:
+        return isinstance(config, InputConfig) and describe_connection(config) == self._supervisions[name].connection
+
+    # --- supervision --------------------------------------------------------------------------------------------
+
     def _check_is_running(self) -> None:
         if not self._config.connectors.enabled:
             raise Conflict("this broker was started without connectors")
@@ -202,7 +328,7 @@ class Connectors:
         )
 
     def _list_problems(self, section: str, health_by_name: dict[str, dict[str, Any]]) -> list[str]:
-        names = [name for name in self._configured if name.section == section]
+        names = [name for name in self.configured if name.section == section]
         if names and not self._config.connectors.enabled:
             return ["none of them runs, because of --no-connectors or connectors.enabled = false"]
         if names and self._running_original is not None:
@@ -217,22 +343,34 @@ class Connectors:
         """Return the configured connectors that do not run, but may."""
         excluded = {*self._supervisions, *(name for orphan in self._orphans for name in orphan.waiting_connectors)}
         if self._leader is not None:
-            excluded |= self._configured.keys() if self._leader.problem else self._leader.repeated
-        return [name for name in self._configured if name not in excluded]
+            excluded |= self.configured.keys() if self._leader.problem else self._leader.repeated
+        return [name for name in self.configured if name not in excluded]
 
-    async def _watch_leader(self, leader: LeaderConnectors) -> None:
-        """Stop each connector that the leader gets too, as when the two are restarted in turn with new settings."""
-        while self._configured.keys() - leader.repeated:
+    async def _watch_leader(self) -> None:
+        """Stop each connector that the leader gets too, as when the two get new settings in turn."""
+        while True:
             await asyncio.sleep(_LEADER_POLL_INTERVAL_S)
-            await leader.compare()
             async with self._lock:
-                await finish_before_cancel(self._stop([name for name in self._supervisions if name in leader.repeated]))
-                await self._start_late()
+                leader = self._leader
+                if leader is not None and (self._supervisions or self.configured.keys() - leader.repeated):
+                    await leader.compare()
+                    repeated = [name for name in self._supervisions if name in leader.repeated]
+                    await finish_before_cancel(self._stop(repeated))
+                    await self._start_late()
 
-    async def _start_late(self) -> None:
+    def _find_orphans(self) -> None:
+        earlier = self._orphans
+        self._orphans = self._states.find_orphans()
+        for orphan in self._orphans:
+            if orphan not in earlier:
+                log.warning("%s", orphan.describe())
+
+    async def _start_late(self, sections: Container[str] = SECTIONS) -> None:
         """Start the connectors that may run now. An error can no longer stop the broker, and goes to `/health`."""
-        self._start_errors = {}
+        self._start_errors = {name: error for name, error in self._start_errors.items() if name.section not in sections}
         for name in self._list_startable():
+            if name.section not in sections or not self._is_running:
+                continue
             try:
                 await self._start([name])
             except (ConfigError, BrokerError, OSError) as error:
@@ -252,6 +390,8 @@ class Connectors:
             self._orphans = []
             self._start_errors = {}
             await self._stop(list(self._supervisions))
+            if self._leader is not None:
+                await self._leader.close()
 
     async def _stop(self, names: list[ConnectorName]) -> None:
         supervisions = [self._supervisions.pop(name) for name in names]
@@ -263,6 +403,8 @@ class Connectors:
             self._input_connectors.pop(name) if section == "inputs" else self._output_connectors.pop(name)
             for section, name in names
         ]
+        for name in names:
+            self._states.mark_closed(name)
         await asyncio.gather(*(connector.close() for connector in connectors))
         with contextlib.suppress(Overloaded):  # the next writer then repeats the last events
             await _flush_sessions(supervisions)
@@ -271,19 +413,20 @@ class Connectors:
         self, name: ConnectorName, state_path: Path | None, session: StateSession | None
     ) -> OutputConnector | InputConnector:
         """Create a connector without running it."""
-        config = self._configured[name]
+        config = self.configured[name]
+        connection = describe_connection(config) if isinstance(config, InputConfig) else None
         connector: OutputConnector | InputConnector
         if isinstance(config, OutputConfig):
             connector = self._output_connectors[name.name] = self._create_output(name.name, config, state_path, session)
         else:
             connector = self._input_connectors[name.name] = self._create_input(name.name, config, state_path, session)
-        self._supervisions[name] = _Supervision(session)
+        self._supervisions[name] = _Supervision(session, state_path is not None or session is not None, connection)
+        self._states.mark_open(name)
         return connector
 
     def _create_output(
         self, name: str, config: OutputConfig, state_path: Path | None, session: StateSession | None
     ) -> OutputConnector:
-        from .event_queue import UndeliveredEventQueue
         from .query_variables import QueryVariables
 
         path, source = f"outputs.{name}", f"/outputs/{name}"
@@ -297,13 +440,28 @@ class Connectors:
 
             sink = webhook = WebhookSink(path, source, config, variables.names)
             variables.check_selected(path, webhook.template_variables)
-            queue = UndeliveredEventQueue(state_path, config, webhook.template_variables, session)
+            queue = self._open_queue(name, config, webhook.template_variables, state_path, session)
         else:
-            queue = UndeliveredEventQueue(state_path, config, session=session)
+            queue = self._open_queue(name, config, None, state_path, session)
             sink = create_mqtt_or_kafka_sink(
                 path, source, config, f"triplewire-{queue.subscription_id.rpartition('/')[2]}"
             )
         return OutputConnector(name, query, (queue, sink), self._scheduler, self._config.limits)
+
+    def _open_queue(
+        self,
+        name: str,
+        config: OutputConfig,
+        template_variables: Mapping[str, str] | None,
+        state_path: Path | None,
+        session: StateSession | None,
+    ) -> UndeliveredEventQueue:
+        from .event_queue import UndeliveredEventQueue
+
+        if state_path is None and (queue := self._kept_queues.pop(name, None)) is not None:
+            queue.configure(config, template_variables)
+            return queue
+        return UndeliveredEventQueue(state_path, config, template_variables, session)
 
     def _create_input(
         self, name: str, config: InputConfig, state_path: Path | None, session: StateSession | None

@@ -8,14 +8,13 @@ import re
 from dataclasses import asdict
 from typing import Any
 
-from triplewire.broker.config import Config
 from triplewire.broker.errors import MalformedRequest, MethodNotAllowed, NotFound
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import JSON_CONTENT_TYPE, HttpResponse
 
 from .connectors import Connectors
 from .fingerprints import compute_fingerprints
-from .names import CONNECTORS_URL_PATH, ConnectorName, list_configured_connectors
+from .names import CONNECTORS_URL_PATH, ConnectorName
 from .set_aside import ALL_NUMBERS, SetAsideMessage
 
 METHODS = ("GET", "POST", "DELETE", "OPTIONS")
@@ -25,8 +24,7 @@ _NUMBER_PATTERN = re.compile(r"[0-9]{1,18}")
 class ConnectorsGate:
     """The handler for set-aside messages and orphaned state, and for a follower's question about the connectors."""
 
-    def __init__(self, config: Config, connectors: Connectors) -> None:
-        self._config = config
+    def __init__(self, connectors: Connectors) -> None:
         self._connectors = connectors
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
@@ -35,7 +33,7 @@ class ConnectorsGate:
         match request.path.partition(CONNECTORS_URL_PATH)[2].strip("/").split("/"):
             case [""]:
                 _require_method(request, "GET")
-                connectors = list_configured_connectors(self._config).items()
+                connectors = self._connectors.configured.items()
                 document = {"fingerprints": [each for item in connectors for each in compute_fingerprints(*item)]}
             case ["inputs", name, "set-aside"]:
                 document = await self._serve_set_aside_messages(request, name)

@@ -20,7 +20,7 @@ class LeaderConnectors:
     """A follower's knowledge of its leader's connectors. `auth` logs the follower in there.
 
     Attributes:
-        repeated: The follower's connectors that the leader has had too, at any time since the follower's start.
+        repeated: The follower's connectors that the leader has had too, at any time since the last start or reload.
         problem: Why the leader has not answered a first time, or an empty string.
     """
 
@@ -38,10 +38,8 @@ class LeaderConnectors:
         self._has_answer = False
 
     def copy_for(self, config: Config) -> LeaderConnectors:
-        """Return an instance for new settings, which knows only what the leader has had of the unchanged connectors."""
-        copy = LeaderConnectors(config, self._auth)
-        copy.repeated = {name for name in self.repeated if copy._fingerprints.get(name) == self._fingerprints[name]}
-        return copy
+        """Return an instance for the settings of a reload, which has yet to ask the leader."""
+        return LeaderConnectors(config, self._auth)
 
     async def compare(self) -> None:
         """Ask the leader for its connectors, and update the attributes."""

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import json
 import sqlite3
+import tempfile
 from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import dataclass
@@ -71,7 +72,7 @@ class OrphanedState:
             problem += f", so {' and '.join(map(str, self.waiting_connectors))} did not start"
             owner = " or ".join(f"[{name}]" for name in self.waiting_connectors)
         return (
-            f"{problem}: to continue with it, set {self.settings} in {owner} and restart; "
+            f"{problem}: to continue with it, set {self.settings} in {owner} and reload; "
             f"to give up its messages, run `triplewire connectors forget {self.name}`"
         )
 
@@ -83,6 +84,36 @@ class StoredStates:
         self._data_directory = config.store.data
         self._configured = list_configured_connectors(config)
         self._shared_state = shared_state
+        self._open_places: dict[ConnectorName, _Place] = {}
+
+    def copy_for(self, config: Config) -> StoredStates:
+        """Return the states for new settings. Both objects share the record of which states are in use."""
+        copy = StoredStates(config, self._shared_state)
+        copy._open_places = self._open_places
+        return copy
+
+    def check_usable(self, connector: ConnectorName) -> None:
+        """Raise `StoreError` if a connector could not open its file or create one, unless the file is in use here."""
+        path, config = self._find_file_place(connector).path, self._configured[connector]
+        if path is None or self._find_place(connector) in self._open_places.values():
+            return
+        try:
+            if not path.exists():
+                tempfile.TemporaryFile(dir=next(parent for parent in path.parents if parent.exists())).close()
+            elif isinstance(config, InputConfig):
+                InputConnectorStateFile(path, client_id=config.client_id).close()
+            else:
+                UndeliveredEventQueue(path, config).close()
+        except OSError as error:
+            raise StoreError(f"{connector} cannot create {path}: {error.strerror}") from error
+
+    def mark_open(self, connector: ConnectorName) -> None:
+        """Record that a connector uses its state."""
+        self._open_places[connector] = self._find_place(connector)
+
+    def mark_closed(self, connector: ConnectorName) -> None:
+        """Record that a connector no longer uses the state that it has opened."""
+        del self._open_places[connector]
 
     def locate(self, connector: ConnectorName) -> tuple[Path | None, StateSession | None]:
         """Return the path of a connector's file, whose folder this creates, and its session. Either may be None."""
@@ -100,10 +131,11 @@ class StoredStates:
         return None
 
     def find_orphans(self) -> list[OrphanedState]:
-        """Return the state that no connector owns, or that is for another `client_id`. Call this while none runs."""
-        places = list(self._list_places())
+        """Return the state that no connector owns, or that is for another `client_id`. State in use is left out."""
+        open_places = set(self._open_places.values())
+        places = list(self._list_places(open_places))
         owners = {self._find_place(connector): connector for connector in self._configured}
-        newcomers = [connector for place, connector in owners.items() if place not in places]
+        newcomers = [connector for place, connector in owners.items() if place not in {*places, *open_places}]
         orphans = (
             self._check_client_id(place, owners[place]) if place in owners else self._inspect(place, newcomers)
             for place in places
@@ -134,17 +166,19 @@ class StoredStates:
         directories = (self._data_directory, *(config.directory for config in self._configured.values()))
         return sorted({Path(directory).resolve() for directory in directories if directory})
 
-    def _list_places(self) -> Iterator[_Place]:
+    def _list_places(self, open_places: set[_Place]) -> Iterator[_Place]:
         if self._shared_state is not None:
             for section, *rest in (namespace.split("/") for namespace in sorted(self._shared_state.list_namespaces())):
-                if section in SECTIONS and len(rest) == 1:
-                    yield _Place(ConnectorName(section, rest[0]), None)
+                place = _Place(ConnectorName(section, "/".join(rest)), None)
+                if section in SECTIONS and len(rest) == 1 and place not in open_places:
+                    yield place
             return
         for directory in self._list_directories():
             for section in SECTIONS:
                 for path in sorted((directory / section).glob("*.db")):
-                    if _is_state_file(path, section):
-                        yield _Place(ConnectorName(section, path.stem), directory)
+                    place = _Place(ConnectorName(section, path.stem), directory)
+                    if place not in open_places and _is_state_file(path, section):
+                        yield place
 
     def _open_session(self, name: ConnectorName) -> StateSession | None:
         return None if self._shared_state is None else ConnectorSession(self._shared_state, "/".join(name))

@@ -1,12 +1,13 @@
-"""The path of histories, and its handler on a broker that has none."""
+"""The path of histories, and a handler that also serves a broker without any."""
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 
 from triplewire.broker.errors import MethodNotAllowed, NotFound
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import JSON_CONTENT_TYPE, HttpResponse
+from triplewire.gates.http.router import HttpPathHandler
 
 HISTORY_URL_PATH = "/history"
 METHODS = ("GET", "HEAD", "OPTIONS")
@@ -28,10 +29,16 @@ def read_history_name(request: HttpRequest, readable_names: Collection[str]) -> 
     return name or None
 
 
-class NoHistoriesGate:
-    """The HTTP handler of /history on a broker without histories."""
+class OptionalHistoryGate:
+    """The HTTP handler of /history. `get_gate` returns the real one, or None while the broker has no histories."""
+
+    def __init__(self, get_gate: Callable[[], HttpPathHandler | None]) -> None:
+        self._get_gate = get_gate
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
-        """Respond with an empty list, or raise as `read_history_name` does."""
+        """Pass the request on. Without a gate, respond with an empty list, or raise as `read_history_name` does."""
+        if (gate := self._get_gate()) is not None:
+            await gate.serve(request, response)
+            return
         read_history_name(request, ())
         await response.send(200, JSON_CONTENT_TYPE, b'{"histories": []}')

@@ -108,6 +108,10 @@ class LazyApplication:
         self._create_application = create_application
         self._application_future: asyncio.Future[AsgiApplication] | None = None
 
+    def discard(self) -> None:
+        """Create the application again for the next request."""
+        self._application_future = None
+
     async def __call__(self, scope: Any, receive: Any, send: Any) -> None:
         """Serve a request, creating the application first if it does not exist yet or its creation failed."""
         if self._application_future is None or (

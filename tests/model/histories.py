@@ -84,6 +84,7 @@ class Histories:
 
     def __init__(self, *, is_enabled):
         self.is_enabled = is_enabled
+        self.max_age = ""  # too long to delete anything; a reload that changes it opens the files again
         self.state = None
         self._new_points = []  # of the last check
         self._follower_points = ()
@@ -96,6 +97,7 @@ class Histories:
                 "key": "key",
                 "value": "value",
                 "time": "time" * history.has_time,
+                "max_age": self.max_age,
             }
             for name, history in HISTORIES.items()
             if self.is_enabled

@@ -12,17 +12,19 @@ import json
 import os
 import signal
 import sys
+from pathlib import Path
 from types import SimpleNamespace
 from unittest import mock
 
 import uvloop
+from support.reloading import write_settings
 
-from triplewire.broker.config import Config, build_section
 from triplewire.broker.model import ClockTick
 from triplewire.broker.rights import UNRESTRICTED_ACCESS, Access, Rights
 from triplewire.broker.security.authority import AllowAllAuthority
 from triplewire.broker.server import app, ports
 from triplewire.broker.server.access_control import AccessControl
+from triplewire.broker.server.settings_source import SettingsSource
 
 _MAX_TICKS = 1000
 
@@ -48,22 +50,32 @@ class Host:
 
     def __init__(self):
         self._now_ns = self._uptime_s = 0
-        self._broker = None
+        self._broker = self._source = None
         self._stack = contextlib.AsyncExitStack()
         self._connection_count = 0
 
-    async def start(self, settings, rights_by_name, now_s, clock_error_s):
-        """Start a broker, and return its HTTP port."""
+    async def start(self, path, settings, rights_by_name, now_s, clock_error_s):
+        """Write a settings file, start a broker with it, and return its HTTP port."""
         self._set_clocks(now_s, clock_error_s)
         self._connection_count = 0
-        config = build_section(Config, settings)
+        self._source = SettingsSource(Path(path))
+        write_settings(self._source.path, settings)
         access_control = contextlib.nullcontext(AccessControl(NamedClients(rights_by_name)))
         with mock.patch.object(app, "open_access_control", return_value=access_control):
             serving = app.serve_broker(
-                config, self._open_ports, clock=lambda: self._now_ns, monotonic_clock=lambda: self._uptime_s
+                self._source.load(),
+                self._open_ports,
+                source=self._source,
+                clock=lambda: self._now_ns,
+                monotonic_clock=lambda: self._uptime_s,
             )
             server = await self._stack.enter_async_context(serving)
         return int(server.addresses.http.rpartition(":")[2])
+
+    async def reload(self, settings, is_confirmed):
+        """Replace the settings file, and return the report of a reload."""
+        write_settings(self._source.path, settings)
+        return await self._broker.reload_settings(is_dry_run=False, is_confirmed=is_confirmed)
 
     def _set_clocks(self, now_s, clock_error_s):
         self._now_ns, self._uptime_s = now_s * 10**9, now_s - clock_error_s

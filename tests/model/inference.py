@@ -19,7 +19,7 @@ class Inference(Feature):
     """The rule set `rdfs-plus`, and one rule from a file, for the default graph and usually for some named graphs."""
 
     def __init__(self):
-        self.is_enabled = True  # this takes effect with a restart
+        self.is_enabled = True  # this takes effect with a restart or a reload
         self.graphs = GRAPH_LISTS[0]  # likewise
 
     def build_settings(self, directory):

@@ -56,8 +56,8 @@ class BrokerProcess:
         assert line, "the broker's process has ended; see its standard error"
         return json.loads(line)
 
-    def start(self, settings, now_s, clock_error_s=0):
-        self.port = self.call("start", settings, _RIGHTS, now_s, clock_error_s)
+    def start(self, path, settings, now_s, clock_error_s=0):
+        self.port = self.call("start", str(path), settings, _RIGHTS, now_s, clock_error_s)
         self._http = HTTPConnection("127.0.0.1", self.port, timeout=60)
 
     def stop(self):

@@ -16,11 +16,12 @@ class Retention(Feature):
     """One policy for observations in the default graph and in `:m`."""
 
     def __init__(self):
+        self.is_enabled = True  # this takes effect with a restart or a reload
         self._paused_until_s = 0
 
     def build_settings(self, directory):
         policy = {"time_property": _TIME, "max_age": f"PT{MAX_AGE_S}S", "graphs": ["default", ":m"]}
-        return {"retention": {"observations": policy}}
+        return {"retention": {"observations": policy} if self.is_enabled else {}}
 
     def draw_quads(self, rng, model):
         if rng.random() < 0.15:
@@ -48,7 +49,7 @@ class Retention(Feature):
         subjects = {(quad[0], quad[3]) for quad in model.asserted}
         for quad in view_after.quads - model.view.quads:
             subject, predicate, object_, graph = quad
-            if graph not in _GRAPHS or client.may_write(graph):
+            if not self.is_enabled or graph not in _GRAPHS or client.may_write(graph):
                 continue
             if (subject, graph) in subjects:
                 require((predicate, object_) != (TYPE, _QUANTITY))
@@ -62,7 +63,7 @@ class Retention(Feature):
 
     def react(self, model):
         now_s = model.now_s - model.clock_error_s
-        if now_s < self._paused_until_s:
+        if not self.is_enabled or now_s < self._paused_until_s:
             return None
         for graph in _GRAPHS:
             for subject, _ in sorted(model.view.pairs(_TIME, graph)):

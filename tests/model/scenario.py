@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import copy
 import shutil
 from http.client import HTTPException
 from itertools import count, filterfalse
@@ -12,6 +13,7 @@ from triplewire.clients import cli
 
 from .histories import Histories
 from .inference import GRAPH_LISTS, Inference
+from .mistakes import MISTAKES
 from .naive import CLIENTS, OPERATOR, Change, Model, RefusedError
 from .queries import QUERIES
 from .rdf import (
@@ -66,10 +68,13 @@ class Scenario:
         self._numbers = count(1)
         self._inference = Inference()
         self._validation = Validation(rng)
-        self._model = Model([self._inference, Triggers(rng), Retention(), self._validation])
+        self._triggers = Triggers(rng)
+        self._retention = Retention()
+        self._model = Model([self._inference, self._triggers, self._retention, self._validation])
+        self._leader_settings = self._follower_settings = None  # those that are in force
         self._histories = Histories(is_enabled=rng.random() < 0.4)
         self._data = self._name_path("data")
-        self._has_leader_restarted = False
+        self._has_leader_restarted = self._was_reload_refused = False
         self._keyed_writes = []
         self._dumps = []
         self._backups = []
@@ -81,7 +86,8 @@ class Scenario:
             print("start a follower")
             settings = self._build_settings() | {"follow": {"url": self._url(self._leader)}}
             settings["store"] = {"history_directory": str(self._name_path("histories"))}
-            self._follower.start(settings, self._model.now_s)
+            self._follower_settings = settings
+            self._follower.start(self._name_path("follower.toml"), settings, self._model.now_s)
             self.subscribe()
         self._send(self._leader, OPERATOR, draw_insertion(self._rng, self._model, 6))
         self.check()
@@ -110,7 +116,8 @@ class Scenario:
         self._histories.check_leader(self._leader, self._data)
         if self._follower.port:
             self._histories.check_follower(self._follower, snapshot_count)
-        assert set(health["problems"]) == ({"deletions"} if model.clock_error_s else set())
+        expected_problems = {"deletions": model.clock_error_s, "settings": self._was_reload_refused}
+        assert set(health["problems"]) == {name for name, is_expected in expected_problems.items() if is_expected}
         assert health["dataset"]["quads"] == len(quads)
         for feature in model.features:
             feature.check_health(model, health)
@@ -191,6 +198,59 @@ class Scenario:
         if file.asserted:
             for feature in self._model.features:
                 feature.record_load(self._model)
+
+    # --- reloads ----------------------------------------------------------------------------------------------------
+
+    @step(6)
+    def reload(self):
+        """Change some features in place. The subscriptions continue, and the model is the same as after a restart."""
+        rng = self._rng
+        self._outrun_histories()
+        self._model.settle()
+        self._leader.call("settle", self._model.now_s, self._model.clock_error_s)
+        had_retention = self._retention.is_enabled
+        self._edit_features(*self._model.features)
+        if self._retention.is_enabled != had_retention:
+            self._retention.restart()
+        self._histories.max_age = rng.choice([self._histories.max_age, "", "P36500D"])
+        history_settings = {"history": self._histories.build_settings()}
+        self._leader_settings |= self._build_feature_settings(self._model.features) | history_settings
+        for broker, settings in ((self._leader, self._leader_settings), (self._follower, self._follower_settings)):
+            if broker.port:
+                report = broker.call("reload", settings | history_settings, True)
+                print("reloaded", self._name(broker), report)
+                assert (report["result"], report["needs_restart"]) == ("applied", [])
+        self._was_reload_refused = False
+        self._model.apply(Change())
+
+    @step(3)
+    def reload_with_mistake(self):
+        """Reload good edits together with one mistake. None of them may take effect."""
+        features = list(map(copy.copy, self._model.features))
+        self._edit_features(*features)
+        mistake = self._rng.choice(MISTAKES)
+        settings = self._leader_settings | self._build_feature_settings(features)
+        section, settings = mistake(settings, self._directory)
+        report = self._leader.call("reload", settings, section != "retention")
+        print(mistake.__name__, report)
+        assert report["result"] == "refused"
+        assert all(section in error for error in report["errors"])
+        self._was_reload_refused = True
+
+    def _edit_features(self, inference, triggers, retention, validation):
+        rng = self._rng
+        if rng.random() < 0.5:
+            inference.is_enabled = rng.random() < 0.7
+            inference.graphs = rng.choice(GRAPH_LISTS)
+        if rng.random() < 0.5:
+            triggers.choose(rng)
+        retention.is_enabled = rng.random() < 0.8
+        validation.is_enabled = rng.random() < 0.7
+
+    def _build_feature_settings(self, features):
+        return {
+            name: section for feature in features for name, section in feature.build_settings(self._directory).items()
+        }
 
     # --- restarts ---------------------------------------------------------------------------------------------------
 
@@ -344,12 +404,13 @@ class Scenario:
         settings["journal"] = {"fsync": "never", "snapshot_bytes": rng.choice([2000, 10**8])}
         if engine == "memory" and rng.random() < 0.05:  # those of the disk engine are not forks, and start slowly
             settings["scheduler"]["reader_isolation"] = "process"
-        for feature in self._model.features:
-            settings |= feature.build_settings(self._directory)
+        settings |= self._build_feature_settings(self._model.features)
         print(
             "start the leader with", {name: settings[name] for name in ("store", "journal", "scheduler", "inference")}
         )
-        self._leader.start(settings, self._model.now_s, self._model.clock_error_s)
+        self._leader_settings = settings
+        self._was_reload_refused = False
+        self._leader.start(self._name_path("leader.toml"), settings, self._model.now_s, self._model.clock_error_s)
         self._model.restart()
         self._has_leader_restarted = self._follower.port is not None
 

@@ -109,9 +109,14 @@ class Triggers(Feature):
     """A random selection of the triggers of this module."""
 
     def __init__(self, rng):
+        self._handled = set()  # the solutions that still hold after their run
+        self.choose(rng)
+
+    def choose(self, rng):
+        """Make another selection, as a reload does. The triggers that stay remember their solutions."""
         groups = rng.sample(_GROUPS, rng.choice([2, 2, 3, 3, len(_GROUPS)]))
         self._triggers = {trigger.solve.__name__: trigger for group in groups for trigger in group}
-        self._handled = set()  # the solutions that still hold after their run
+        self._handled = {solution for solution in self._handled if solution[0] in self._triggers}
 
     def build_settings(self, directory):
         print("triggers:", *self._triggers)

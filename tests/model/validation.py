@@ -31,7 +31,7 @@ class Validation(Feature):
     """Shapes for the default graph and `:m`, on data that inference, triggers and retention change."""
 
     def __init__(self, rng):
-        self.is_enabled = True  # this takes effect with a restart
+        self.is_enabled = True  # this takes effect with a restart or a reload
         self._is_refusing = rng.random() < 0.25
 
     @property

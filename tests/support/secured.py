@@ -48,7 +48,12 @@ class SecuredBroker:
     """Secured broker process with its files in `directory`; `settings` have the form `section.key=value`."""
 
     def __init__(
-        self, directory: Path, *settings: str, permissions: str | None = PERMISSIONS, env: dict[str, str] | None = None
+        self,
+        directory: Path,
+        *settings: str,
+        permissions: str | None = PERMISSIONS,
+        env: dict[str, str] | None = None,
+        config: Path | None = None,
     ) -> None:
         self.authority = LocalAuthority(directory)
         self.permissions = directory / "permissions.toml"
@@ -63,7 +68,8 @@ class SecuredBroker:
         if permissions is not None:
             self.permissions.write_text(permissions, encoding="utf-8")
             given.append(f"security.permissions={self.permissions}")
-        arguments = (part for setting in given for part in ("--set", setting))
+        arguments = [part for setting in given for part in ("--set", setting)]
+        arguments += [] if config is None else ["--config", str(config)]
         self.running = RunningBroker.start(*self.authority.settings(), *arguments, env=env)
         self.tokens: list[str] = []
         self._secrets: dict[str, str] = {}

@@ -131,20 +131,14 @@ def serve(
         "follow.url": follow,
         "connectors.enabled": "false" if no_connectors else None,
     }
-    from triplewire.broker import config
     from triplewire.broker.config.locations import locate_invalid_setting
     from triplewire.broker.server import app
-    from triplewire.broker.server.checked_settings import check_settings
+    from triplewire.broker.server.settings_source import SettingsSource
 
     overrides = build_config_overrides(option_values, settings)
+    source = SettingsSource(config_path, tuple(overrides), engine_jpar, endpoint_jpar)
     with locate_invalid_setting(config_path, overrides):
-        loaded = config.load(
-            path=config_path,
-            overrides=overrides,
-            engine_jpar=engine_jpar,
-            endpoint_jpar=endpoint_jpar,
-            check_remainder=check_settings,
-        )
+        loaded = source.load()
     ports = {
         "--http-port": (loaded.http.host, loaded.http.port),
         "--ws-port": (loaded.websocket.host, loaded.websocket.port),
@@ -155,7 +149,7 @@ def serve(
         ports["--wss-port"] = (loaded.tls.host, loaded.tls.wss_port)
         ports["--tls-stream-port"] = (loaded.tls.host, loaded.tls.stream_port)
     with explain_ports_in_use(ports), locate_invalid_setting(config_path, overrides):
-        app.run(loaded, repair=repair)
+        app.run(loaded, source, repair=repair)
 
 
 @click.command(epilog=format_examples("triplewire tracker --data tracker"))

@@ -32,7 +32,7 @@ def test_server_reloads_on_sighup_and_shuts_down_gracefully_on_sigterm_or_sigint
     async def program():
         assert isinstance(asyncio.get_running_loop(), uvloop.Loop)
         asyncio.get_running_loop().call_soon(os.kill, os.getpid(), signal.SIGHUP)
-        yield SimpleNamespace(reload_certificate_and_permissions=reread)
+        yield SimpleNamespace(reload=reread)
         steps.append("drained")
 
     programs.run(program(), lambda _: ["here", "ready"])

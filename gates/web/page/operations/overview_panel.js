@@ -1,4 +1,4 @@
-// The overview of the Operations view: alerts, key figures, charts, the inputs, outputs and triggers, and validation.
+// The overview of Operations: alerts, key figures, charts, connectors, triggers, validation and the last reload.
 
 import { el } from "../ui/dom.js";
 import { createAlertSummary } from "./alert_summary.js";
@@ -6,6 +6,7 @@ import { createChartCard } from "./chart_card.js";
 import { formatBytes, formatCount, formatRate, formatSeconds } from "./figures.js";
 import { createIntegrationTable } from "./integration_table.js";
 import { setContent } from "./polled_table.js";
+import { createReloadSummary } from "./reload_summary.js";
 import { createValidationSummary } from "./validation_summary.js";
 
 const LATENCY_METRIC = "triplewire_update_seconds";
@@ -25,7 +26,7 @@ const KEY_FIGURES = [
 
 export function createOverviewPanel() {
   const [alertSummary, integrationTable] = [createAlertSummary(), createIntegrationTable()];
-  const validationSummary = createValidationSummary();
+  const [validationSummary, reloadSummary] = [createValidationSummary(), createReloadSummary()];
   const figures = KEY_FIGURES.map(([title]) => el("div", {}, el("dt", {}, title), el("dd")));
   const throughputChart = createChartCard("Throughput", "per second", "Measuring…");
   const latencyChart = createChartCard("Update latency", "ms", "No updates since you opened this view.");
@@ -40,12 +41,14 @@ export function createOverviewPanel() {
       el("div", { class: "columns" }, throughputChart.element, latencyChart.element),
       integrationTable.element,
       validationSummary.element,
+      reloadSummary.element,
     ),
     show(report) {
       const { metrics } = report;
       alertSummary.show(report);
       integrationTable.show(report.health);
       validationSummary.show(report.health);
+      reloadSummary.show(report.health);
       KEY_FIGURES.forEach(([, format], index) => setContent(figures[index].lastChild, format(metrics)));
       throughputChart.show(
         Object.entries(THROUGHPUT_METRICS).map(([name, id]) => ({ id, name, points: metrics.ratePoints(id) })),

@@ -16,7 +16,7 @@ export function buildSnippets({ sparql, title, brokerUrl, needsToken }) {
     {
       id: "webhook",
       title: "Webhook",
-      hint: "Add this to the broker's configuration file, fill in your URL, and restart the broker. It then posts each change there.",
+      hint: "Add this to the broker's configuration file, fill in your URL, and run triplewire reload. The broker then posts each change there.",
       code: `[outputs.${outputName}]\nurl = "https://example.org/your-webhook"\nquery = ${tripleQuote(sparql)}\n`,
     },
     {

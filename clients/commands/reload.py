@@ -1,0 +1,104 @@
+"""The command `triplewire reload`, which makes a running broker apply its edited settings."""
+
+from __future__ import annotations
+
+import http.client
+import json
+from contextlib import closing
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlencode, urlsplit
+
+import click
+
+from triplewire.broker.errors import ConnectionLost, format_reason
+from triplewire.broker.runtime.owner_file import OWNER_FILE_NAME, OwnerFile
+from triplewire.broker.runtime.tls import client_context
+from triplewire.broker.wire.reload import CLIENT_PORT_HEADER, RELOAD_URL_PATH
+from triplewire.clients.protocol.addresses import EndpointUrls
+from triplewire.clients.protocol.authorization import as_token_source
+
+from .common import CredentialAndTlsOptions, broker_url_option, credential_and_tls_options, owner_directory_option
+from .help import SectionedCommand, format_examples
+
+_LABELS_BY_KEY = {
+    "added": "added",
+    "changed": "changed",
+    "removed": "removed",
+    "resumed": "resumed",
+    "needs_restart": "needs a restart",
+}
+
+
+@click.command(
+    cls=SectionedCommand, epilog=format_examples("triplewire reload --dry-run", "triplewire reload --data data")
+)
+@click.option("--dry-run", "is_dry_run", is_flag=True, help="Only check the files, and print what would change.")
+@click.option("--yes", "is_confirmed", is_flag=True, help="Also apply changes that delete data, as a shorter max_age.")
+@owner_directory_option
+@broker_url_option("The broker.")
+@credential_and_tls_options
+def reload(
+    data: Path | None, url: str, access: CredentialAndTlsOptions, *, is_dry_run: bool, is_confirmed: bool
+) -> None:
+    """Make a running broker read its settings again, and print what has changed.
+
+    Inputs, outputs, triggers, retention, rules, shapes and histories change in place, and clients stay connected. If
+    anything is invalid, nothing changes, and the exit status is 1.
+
+    With authentication, give --data or an administrator's identity. Without it, run this on the broker's machine.
+    """
+    if data is not None:
+        if not (data / OWNER_FILE_NAME).exists():
+            raise click.UsageError(
+                f"no broker with authentication is running on {data}; for a broker without it, leave out --data"
+            )
+        owner = OwnerFile.read(data)
+        url, access = owner.url, replace(access, token=owner.key)
+    report = _request_reload(url, access, {"dry_run": is_dry_run, "yes": is_confirmed})
+    is_refused = report["result"] == "refused"
+    keys = ["needs_restart"] if is_refused else _LABELS_BY_KEY
+    lines = [f"{_LABELS_BY_KEY[key]}: {name}" for key in keys for name in report[key]]
+    if is_dry_run:
+        lines += [f"needs --yes: {deletion}" for deletion in report["deletions"]]
+    for line in lines or ([] if is_refused else ["no section differs"]):
+        click.echo(line)
+    for warning in report["warnings"]:
+        click.echo(f"warning: {warning}", err=True)
+    if is_refused:
+        raise click.ClickException("\n".join(["the broker keeps its previous settings:", *report["errors"]]))
+
+
+def _request_reload(url: str, access: CredentialAndTlsOptions, flags: dict[str, bool]) -> dict[str, Any]:
+    """Return the broker's report. This uses `http.client`, which shows the local port before it sends the request."""
+    token = as_token_source(access.create_token_source(EndpointUrls.from_url(url))).token().text
+    settings = access.apply_tls_options()
+    address = urlsplit(url)
+    host = address.hostname or ""
+    connection = http.client.HTTPConnection(host, address.port or 80, settings.timeout_s)
+    if address.scheme == "https":
+        context = client_context(settings.ca_file, verify=settings.verify)
+        connection = http.client.HTTPSConnection(host, address.port or 443, timeout=settings.timeout_s, context=context)
+    parameters = urlencode({name: "true" for name, is_set in flags.items() if is_set})
+    try:
+        with closing(connection):
+            connection.connect()
+            connection.sock.settimeout(None)  # new rules can take long
+            headers = {CLIENT_PORT_HEADER: str(connection.sock.getsockname()[1])}
+            headers |= {"Authorization": f"Bearer {token}"} if token else {}
+            connection.request("POST", f"{address.path.rstrip('/')}{RELOAD_URL_PATH}?{parameters}", headers=headers)
+            response = connection.getresponse()
+            body = response.read().decode(errors="replace")
+    except (OSError, http.client.HTTPException) as error:
+        raise ConnectionLost(f"{url} can't be reached: {format_reason(error)}") from error
+    try:
+        document: dict[str, Any] = json.loads(body)
+        if "result" in document:
+            return document
+        reason = document["error_description"]
+    except (ValueError, KeyError, TypeError):
+        reason = f"{url} answered {response.status} {body:.200}"
+    if response.status == http.HTTPStatus.UNAUTHORIZED:
+        reason += "; give the broker's directory with --data, or an administrator with --identity"
+    raise click.ClickException(reason)
