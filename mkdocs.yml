@@ -123,6 +123,7 @@ nav:
       - use/archive.md
   - Run a broker:
       - run/service.md
+      - run/reload.md
       - run/stores.md
       - run/proxies.md
       - run/single-sign-on.md

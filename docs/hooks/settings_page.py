@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 from markup import escape_markdown, render_table
 
 from triplewire.broker.config import Config
+from triplewire.broker.server.settings_changes import RELOADABLE_SECTIONS
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -32,6 +33,7 @@ _INTRODUCTION = """# Settings
 
 `triplewire config --config FILE --effective` prints the values in effect.
 An unknown setting or an invalid value prevents startup.
+The sections that are marked *Reloads* [change in a running broker](../run/reload.md); the others need a restart.
 Names end with their unit: `_s` for seconds, `_bytes` for bytes, `_per_s` for a rate per second."""
 
 
@@ -56,7 +58,8 @@ def settings_page(root: Path) -> str:
     blocks = [_INTRODUCTION, f"Sections: {', '.join(links)}."]
     for title, comment, settings in sections:
         table = render_table(("setting", "default", "type", "meaning"), map(_render_cells, settings))
-        blocks += [f"## `[{title}]`", f"{escape_markdown(_capitalize(comment))}.", table]
+        mark = " *Reloads.*" if title.partition(".")[0] in RELOADABLE_SECTIONS else ""
+        blocks += [f"## `[{title}]`", f"{escape_markdown(_capitalize(comment))}.{mark}", table]
     return "\n\n".join(blocks) + "\n"
 
 
