@@ -20,7 +20,7 @@ from triplewire.broker.config.connectors import InputConfig, OutputConfig
 from triplewire.broker.config.topic_address import TopicAddress
 from triplewire.broker.errors import StoreError
 from triplewire.broker.runtime.shared_state import SharedState, StateSession
-from triplewire.broker.wire.mqtt_topics import strip_shared_subscription_prefix
+from triplewire.broker.wire.mqtt_topics import filters_overlap
 from triplewire.gates.subscribers.internal_subscription import load_configured_query
 
 from .copies import NOTE_SUFFIX, find_running_original
@@ -220,7 +220,7 @@ class StoredStates:
             if isinstance(config := self._configured[name], InputConfig)
             and (
                 config.client_id == client_id
-                or any(_filters_overlap(topic, TopicAddress.parse(config.url).topic) for topic in topics)
+                or any(filters_overlap(topic, TopicAddress.parse(config.url).topic) for topic in topics)
             )
         ]
 
@@ -258,14 +258,3 @@ def _is_state_file(path: Path, section: str) -> bool:
             return bool(database.execute(query, (section.removesuffix("s"),)).fetchall())
     except sqlite3.Error as error:
         return error.sqlite_errorcode != sqlite3.SQLITE_BUSY
-
-
-def _filters_overlap(first: str, second: str) -> bool:
-    """Return whether a topic can match both MQTT filters. A Kafka topic counts as a filter without wildcards."""
-    first_levels, second_levels = (strip_shared_subscription_prefix(each).split("/") for each in (first, second))
-    for levels in zip(first_levels, second_levels, strict=False):
-        if "#" in levels:
-            return True
-        if "+" not in levels and levels[0] != levels[1]:
-            return False
-    return len(first_levels) == len(second_levels)
