@@ -46,11 +46,8 @@ _TOPOLOGY_CACHE_TTL_S: Final = 1.0
 # full.
 _REDIRECTS_COUNTED_AS_LOAD_PER_S: Final = 5.0
 _REDIRECTS_COUNTED_AS_LOAD_BURST: Final = 100
-# Files shared with the broker's page: colors, tables, themes, and the token dialog.
+# Files shared with the broker's page: colors, tables and themes.
 _ASSETS_SHARED_WITH_BROKER_PAGE = (
-    "api/broker.js",
-    "api/session.js",
-    "api/settings.js",
     "icon.svg",
     "ui/announce.js",
     "ui/base.css",
@@ -58,7 +55,6 @@ _ASSETS_SHARED_WITH_BROKER_PAGE = (
     "ui/dom.js",
     "ui/format.js",
     "ui/grid.js",
-    "ui/storage.js",
     "ui/tables.css",
     "ui/theme.js",
 )

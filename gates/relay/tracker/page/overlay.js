@@ -1,14 +1,13 @@
 // The tracker's page: a list of its streams, and a diagram of one stream's overlay. It polls while it is visible.
 
 import { announce } from "./ui/announce.js";
-import { getJson } from "./api/broker.js";
 import { el, statusLine } from "./ui/dom.js";
 import { createLegend, formatDelay } from "./overlay_bands.js";
 import { NodeDetails, NodeTable } from "./overlay_details.js";
 import { OverlayDiagram } from "./overlay_diagram.js";
 import { MAX_NODES, buildGraph } from "./overlay_graph.js";
+import { getJson, hasToken, tokenEvents } from "./overlay_requests.js";
 import { createTokenForm } from "./overlay_token.js";
-import { hasToken, session } from "./api/session.js";
 import { createThemeSwitch } from "./ui/theme.js";
 
 const POLL_INTERVAL_MS = 2000;
@@ -56,7 +55,7 @@ document
     emptyNote,
     overlayView,
   );
-session.addEventListener("change", restartPolling);
+tokenEvents.addEventListener("change", restartPolling);
 addEventListener("hashchange", () => selectStream(streamFromUrl()));
 document.addEventListener("visibilitychange", () => {
   if (!document.hidden) restartPolling();

@@ -1,7 +1,7 @@
 // The form for the token that a secured tracker requires.
 
 import { button, el, statusLine } from "./ui/dom.js";
-import { hasToken, logOut, session, setToken } from "./api/session.js";
+import { hasToken, setToken, tokenEvents } from "./overlay_requests.js";
 
 export function createTokenForm() {
   const status = statusLine("token-state");
@@ -12,7 +12,7 @@ export function createTokenForm() {
     spellcheck: "false",
     required: true,
   });
-  const logOutButton = button("Log out", logOut, { hidden: true });
+  const logOutButton = button("Log out", () => setToken(""), { hidden: true });
   const submit = event => {
     event.preventDefault();
     const token = input.value.trim();
@@ -39,7 +39,7 @@ export function createTokenForm() {
       status.element,
     ),
   );
-  session.addEventListener("change", () => {
+  tokenEvents.addEventListener("change", () => {
     logOutButton.hidden = !hasToken();
     status.show("");
   });
