@@ -25,9 +25,9 @@ from triplewire.broker.errors import (
     BrokerError,
     ClientError,
     ConfigError,
+    DirectoryInUse,
     Forbidden,
     ShuttingDown,
-    StoreError,
 )
 from triplewire.broker.runtime.loopback import is_loopback
 from triplewire.broker.server.app import serve_broker
@@ -117,13 +117,11 @@ class BrokerApplication:
             _keep_warnings_visible(stack)
             try:
                 await stack.enter_async_context(serve_broker(self._config, self._open_gates))
-            except StoreError as error:
-                if isinstance(error.__cause__, BlockingIOError):  # the lock on the data directory
-                    raise StoreError(
-                        f"{error.description}: only one process can open a data directory, so run the server with"
-                        " one worker, or run `triplewire serve` and connect the workers to it"
-                    ) from None
-                raise
+            except DirectoryInUse as error:
+                raise DirectoryInUse(
+                    f"{error.description}: only one process can open a data directory, so run the server with"
+                    " one worker, or run `triplewire serve` and connect the workers to it"
+                ) from None
             try:
                 yield
             finally:

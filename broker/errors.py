@@ -35,6 +35,7 @@ A `BrokerError` has the code, the HTTP status and the description that the clien
         JournalTopicDamaged           503  the topics in Kafka have lost messages; nothing has changed
       EngineError                     500  the broker's fault: logged with a traceback
         StoreError                    500  a failure of disk or memory: logged without a traceback
+          DirectoryInUse                   another process has locked the data directory
         EndpointError                 502  the remote SPARQL endpoint refused the request
           EndpointUnavailable              a retry may succeed
         SubscriptionEvaluationFailed  500

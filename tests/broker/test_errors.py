@@ -82,6 +82,7 @@ CODES = {
     "UpdateOutcomeUnknown": ("outcome_unknown", 503),
     "EngineError": ("internal_error", 500),
     "StoreError": ("store_error", 500),
+    "DirectoryInUse": ("store_error", 500),
     "EndpointError": ("sparql11_endpoint", 502),
     "EndpointUnavailable": ("sparql11_endpoint", 502),
     "SubscriptionEvaluationFailed": ("subscription_failed", 500),

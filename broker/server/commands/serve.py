@@ -31,6 +31,9 @@ config_override_option = click.option(
 @contextmanager
 def defer_sighup() -> Iterator[None]:
     """Keep SIGHUP pending until a server has installed its handler. By default, the signal would end the process."""
+    if not hasattr(signal, "SIGHUP"):  # Windows, where the command goes on to explain that it cannot run
+        yield
+        return
     previous_mask = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGHUP})
     try:
         yield

@@ -126,8 +126,9 @@ def test_every_declared_metric_is_exported_by_a_leader_or_follower(persistent_br
         follower.stop()
     for page in pages:
         assert_naming_conventions(page)
-    declared = {f"triplewire_{name}" for path, name, _ in _BROKER_METRIC_DEFINITIONS if not path.startswith("relay.")}
-    assert declared <= exported  # tests/broker/server/test_relay.py checks the relay metrics
+    tested_elsewhere = ("relay.", "certificate.")  # in test_relay.py and test_credentials.py of tests/broker/server
+    definitions = _BROKER_METRIC_DEFINITIONS
+    assert {f"triplewire_{name}" for path, name, _ in definitions if not path.startswith(tested_elsewhere)} <= exported
 
 
 def test_metrics_use_base_units_and_have_descriptions():
