@@ -19,6 +19,7 @@ _IN_RANGE = "FROM merged_points WHERE series = ? AND time >= ? AND time < ?"
 _POINTS_SQL = f"SELECT time, type, number, text {_IN_RANGE} ORDER BY time"
 _FIRST_TIME_SQL = f"SELECT min(time) {_IN_RANGE}"
 _NTH_LAST_TIME_SQL = f"SELECT time {_IN_RANGE} ORDER BY time DESC LIMIT 1 OFFSET ? - 1"
+_LAST_NUMBER_SQL = f"SELECT number {_IN_RANGE} AND number IS NOT NULL ORDER BY time DESC LIMIT 1"
 _TIME_SPAN_SQL = (
     "SELECT min((SELECT min(time) FROM merged_points WHERE series = id)), "
     "max((SELECT max(time) FROM merged_points WHERE series = id)) FROM series"
@@ -64,6 +65,14 @@ class PointReader:
             return points[index - 1]
         point: Point | None = self._execute(f"{_POINTS_SQL} DESC LIMIT 1", (series_id, MIN_TIME_US, end_us)).fetchone()
         return point
+
+    def find_last_number(self, series_id: int, end_us: int) -> float | None:
+        """Return the newest number before a time, or None if there is none."""
+        for _, _, number, _ in reversed(self.list_unmerged(series_id, MIN_TIME_US, end_us)):
+            if number is not None:
+                return number
+        row = self._execute(_LAST_NUMBER_SQL, (series_id, MIN_TIME_US, end_us)).fetchone()
+        return None if row is None else float(row[0])
 
     def find_time_span(self, series_id: int | None = None) -> tuple[int, int] | None:
         """Return the times of the oldest and the newest point of a series, or of all. Return None if there is none."""

@@ -222,6 +222,7 @@ class Broker:
 
             assert isinstance(self.store, EmbeddedStore), "the settings exclude a remote store"
             self.histories = BrokerHistories(self.config, self.store, self.follower, self.writer_role)
+            self.histories.gate.use_scheduler(lambda: self.scheduler)
         return self.histories
 
     def has_history_file(self, name: str) -> bool:

@@ -11,13 +11,17 @@ from functools import partial
 from pyoxigraph import QueryResultsFormat, QuerySolutions, parse_query_results
 
 from triplewire.broker.config import LimitsConfig, SchedulerConfig
-from triplewire.broker.errors import TooManyRequests
+from triplewire.broker.engine.scheduler import Scheduler
+from triplewire.broker.errors import TooManyRequests, UnsupportedMediaType
+from triplewire.broker.history.groups import KeyTable
 from triplewire.broker.history.history import History
 from triplewire.broker.history.listing import describe_history
+from triplewire.broker.history.pages import PageReader
 from triplewire.broker.history.points import Period, format_time
 from triplewire.broker.history.reading import KeyTerm, ReadDeadline, Selection, open_snapshot
 from triplewire.broker.wire.media import ResponseFormat
-from triplewire.gates.http.request import HttpRequest
+from triplewire.gates.http.parameters import UrlParameters
+from triplewire.gates.http.request import FORM_MEDIA_TYPE, HttpRequest
 from triplewire.gates.http.response import (
     CURSOR_HEADER,
     JSON_CONTENT_TYPE,
@@ -28,6 +32,7 @@ from triplewire.gates.http.response import (
 )
 from triplewire.gates.sparql.query import await_unless_disconnected
 
+from .keys_query import evaluate_keys_query
 from .parameters import choose_format, format_page_start, parse_key_terms, parse_selection
 from .paths import read_history_name
 
@@ -39,13 +44,21 @@ class HistoryGate:
     """The HTTP handler of /history and the paths below it. It reads on threads of its own, so call `close`."""
 
     def __init__(
-        self, get_histories: Callable[[], Mapping[str, History]], scheduler: SchedulerConfig, limits: LimitsConfig
+        self,
+        get_histories: Callable[[], Mapping[str, History]],
+        scheduler: SchedulerConfig,
+        limits: LimitsConfig,
     ) -> None:
         self._get_histories = get_histories
+        self._get_scheduler: Callable[[], Scheduler] | None = None
         self._timeout_s = limits.query_s
         self._threads = ThreadPoolExecutor(scheduler.readers, "history-reader")
         self._max_pending_reads = scheduler.readers + scheduler.reader_queue_size
         self._pending_reads: set[ReadDeadline] = set()
+
+    def use_scheduler(self, get_scheduler: Callable[[], Scheduler]) -> None:
+        """Set the source of the scheduler that evaluates the parameter `keys`. Call this before `serve`."""
+        self._get_scheduler = get_scheduler
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
         """Respond with the list of histories, or with the selected rows of one.
@@ -56,15 +69,25 @@ class HistoryGate:
         rights = request.client_access.rights
         histories = {name: each for name, each in self._get_histories().items() if each.is_readable_with(rights)}
         name = read_history_name(request, histories)
-        parameters = request.url_parameters()
-        if name is None:
-            read = partial(_list_histories, histories.values(), parse_key_terms("key", parameters.get_all("key")))
-        else:
-            selection = parse_selection(parameters, histories[name].definition.key_variables)
-            read = partial(_read_rows, histories[name], selection, choose_format(parameters, request.header("accept")))
+        parameters = await _read_parameters(request)
         with request.reserve_client_quota("queries"):
-            reply = await await_unless_disconnected(request, self._run_on_thread(read))
-            await response.send(*reply)
+            if name is None:
+                terms = parse_key_terms("key", parameters.get_all("key"))
+                reading = self._run_on_thread(partial(_list_histories, histories.values(), terms))
+            else:
+                reading = self._read_history(histories[name], parameters, request)
+            await response.send(*await await_unless_disconnected(request, reading))
+
+    async def _read_history(
+        self, history: History, parameters: UrlParameters, request: HttpRequest
+    ) -> UnencodedHttpReply:
+        selection = parse_selection(parameters, history.definition.key_variables)
+        format_ = choose_format(parameters, request.header("accept"))
+        keys_tsv = None
+        if (sparql := parameters.get_single("keys")) is not None:
+            assert self._get_scheduler is not None
+            keys_tsv = await evaluate_keys_query(self._get_scheduler(), sparql, request.client_access.rights)
+        return await self._run_on_thread(partial(_read_rows, history, selection, keys_tsv, format_))
 
     async def _run_on_thread(self, read: Callable[[ReadDeadline], UnencodedHttpReply]) -> UnencodedHttpReply:
         if len(self._pending_reads) >= self._max_pending_reads:
@@ -84,6 +107,16 @@ class HistoryGate:
         self._threads.shutdown()
 
 
+async def _read_parameters(request: HttpRequest) -> UrlParameters:
+    """Return the parameters in the URL, and for a POST also those in its form."""
+    parameters = request.url_parameters()
+    if request.method != "POST":
+        return parameters
+    if request.media_type != FORM_MEDIA_TYPE:
+        raise UnsupportedMediaType(f"the parameters of a read must be sent as {FORM_MEDIA_TYPE}")
+    return UrlParameters(parameters.pairs + (await request.read_form()).pairs)
+
+
 def _list_histories(
     histories: Iterable[History], terms: Sequence[KeyTerm], deadline: ReadDeadline
 ) -> UnencodedHttpReply:
@@ -93,10 +126,11 @@ def _list_histories(
 
 
 def _read_rows(
-    history: History, selection: Selection, format_: ResponseFormat, deadline: ReadDeadline
+    history: History, selection: Selection, keys_tsv: bytes | None, format_: ResponseFormat, deadline: ReadDeadline
 ) -> UnencodedHttpReply:
+    key_table = None if keys_tsv is None else KeyTable(keys_tsv, history.definition)
     with open_snapshot(history, deadline) as snapshot:
-        page = snapshot.read_page(selection)
+        page = PageReader(history, snapshot, selection, key_table).read()
     headers = [("Vary", "Accept"), _NO_STORE_HEADER, (CURSOR_HEADER, page.cursor)]
     if page.next_page_start is not None:
         headers.append((NEXT_PAGE_HEADER, format_page_start(page.next_page_start)))

@@ -9,9 +9,10 @@ from itertools import product
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from triplewire.broker.errors import MalformedRequest
-from triplewire.broker.history.intervals import Intervals
+from triplewire.broker.history.intervals import DAY_US, FIRST_MONDAY, FixedIntervals, Intervals, Months, PartsOfDays
 from triplewire.broker.history.points import MAX_TIME_US, MIN_TIME_US, parse_term, parse_time
 from triplewire.broker.history.reading import MAX_ROWS, KeyTerm, PageStart, Selection
+from triplewire.broker.wire.aggregates import AGGREGATES, COMBINATIONS, DEFAULT_AGGREGATES
 from triplewire.broker.wire.media import RESULTS_FORMATS, ResponseFormat, negotiate_response_format
 from triplewire.gates.http.parameters import UrlParameters
 from triplewire.spu.analysis.clock import parse_duration_ns
@@ -20,10 +21,17 @@ _CONFLICTS = (
     *product(["at"], ["from", "to", "last", "every"]),
     ("last", "every"),
     *product(["after"], ["at", "last", "limit", "page"]),
+    *product(["at", "last"], ["aggregates", "fill", "combine"]),
+    *product(["combine"], ["limit", "page"]),
 )
 _FORMATS_BY_NAME = {format_.oxigraph_format.name.rpartition(" ")[2].lower(): format_ for format_ in RESULTS_FORMATS}
 _TERM_PATTERN = re.compile(r'<[^<>\s]*>|_:[\w.-]+|"(?>[^"\\]|\\.)*+"(?:@[\w-]+|\^\^<[^<>\s]*>)?')
 _WEEKS_PATTERN = re.compile(r"P([0-9]+)W")
+_MONTHS_PATTERN = re.compile(r"P(?:([0-9]+)Y)?(?:([0-9]+)M)?")
+_SHORT_DURATION_PATTERN = re.compile(r"([0-9]+)(ms|[smhdwy])")
+_ISO_DURATIONS = {"s": "PT{}S", "m": "PT{}M", "h": "PT{}H", "d": "P{}D", "w": "P{}W", "y": "P{}Y"}
+# These change when a point is added to an earlier interval.
+_LOOKING_BACK_AGGREGATES = frozenset({"increase", "weighted_mean"})
 _PAGE_PATTERN = re.compile(r"([0-9]{1,18})\.([0-9]{1,10})\.(-?[0-9]{1,18})")
 # In a URL, a + that is not escaped stands for a space. So a space before an offset without a sign is its plus sign.
 _SPACED_TIME_PATTERN = re.compile(r"([0-9-]+)[T ]([0-9:.]+)(?: ?(Z|[+-][0-9:]+)| {1,2}([0-9:]+))?")
@@ -56,17 +64,55 @@ def parse_selection(parameters: UrlParameters, key_variables: Sequence[str]) -> 
     if "at" in parameters:
         end_us = _parse_time(parameters, "at", zone, MAX_TIME_US) + 1
         last_count = 1
-    every = parameters.get_single("every")
-    return Selection(
+    intervals = _parse_intervals(parameters, zone)
+    selection = Selection(
         key_terms=_parse_keys(parameters, key_variables),
         start_us=start_us,
         end_us=end_us,
         last_count=last_count,
-        intervals=None if every is None else Intervals(_parse_interval_length(every), zone),
+        aggregates=_parse_aggregates(parameters) or (() if intervals is None else DEFAULT_AGGREGATES),
+        intervals=intervals,
+        fill=_parse_choice(parameters, "fill", ["previous"]) is not None,
+        combination=_parse_choice(parameters, "combine", COMBINATIONS),
+        is_ordered_by_time=_parse_choice(parameters, "order", ["key", "time"]) == "time",
         limit=_parse_count(parameters, "limit", MAX_ROWS),
         page_start=_parse_page_start(parameters.get_single("page")),
         cursor=parameters.get_single("after"),
     )
+    _check_selection(selection)
+    return selection
+
+
+def _check_selection(selection: Selection) -> None:
+    if selection.combination and not selection.aggregates:
+        raise MalformedRequest("the parameter combine needs every or aggregates, because series have different times")
+    if selection.is_ordered_by_time and (selection.limit or selection.page_start):
+        raise MalformedRequest("order=time excludes the parameters limit and page, because pages are ordered by key")
+    if selection.cursor is not None and (
+        selection.fill
+        or selection.combination
+        or _LOOKING_BACK_AGGREGATES.intersection(selection.aggregates)
+        or (selection.aggregates and selection.intervals is None)
+    ):
+        raise MalformedRequest(
+            "the parameter after excludes fill, combine, increase, weighted_mean, and aggregates without every; "
+            "repeat the request with the start of the last interval as from"
+        )
+
+
+def _parse_choice(parameters: UrlParameters, name: str, choices: Sequence[str]) -> str | None:
+    text = parameters.get_single(name)
+    if text is not None and text not in choices:
+        raise _invalid(name, text, " or ".join(choices))
+    return text
+
+
+def _parse_aggregates(parameters: UrlParameters) -> tuple[str, ...]:
+    names = dict.fromkeys(name.strip() for text in parameters.get_all("aggregates") for name in text.split(","))
+    for name in names:
+        if name not in AGGREGATES:
+            raise _invalid("aggregates", name, f"a list of {', '.join(AGGREGATES)}")
+    return tuple(names)
 
 
 def _parse_keys(parameters: UrlParameters, key_variables: Sequence[str]) -> tuple[tuple[KeyTerm, ...], ...]:
@@ -133,14 +179,33 @@ def _parse_count(parameters: UrlParameters, name: str, maximum: int) -> int | No
     return int(text)
 
 
-def _parse_interval_length(text: str) -> int:
-    length_ns = None
-    if len(text) <= _MAX_DURATION_CHARS:
-        weeks = _WEEKS_PATTERN.fullmatch(text)
-        length_ns = parse_duration_ns(f"P{7 * int(weeks[1])}D" if weeks else text)
-    if length_ns is None or length_ns < 10**6:
-        raise _invalid("every", text, "a duration of at least 1 ms without months or years, such as PT15M or P1D")
-    return length_ns // 1000
+def _parse_intervals(parameters: UrlParameters, zone: tzinfo) -> Intervals | None:
+    text = parameters.get_single("every")
+    is_aligned = _parse_choice(parameters, "align", ["calendar"]) is not None
+    if text is None:
+        return None
+    duration = _convert_to_iso_duration(text) if len(text) <= _MAX_DURATION_CHARS else ""
+    if (match := _MONTHS_PATTERN.fullmatch(duration)) and (count := 12 * int(match[1] or 0) + int(match[2] or 0)):
+        return Months(count, zone)
+    length_us = (parse_duration_ns(duration) or 0) // 1000
+    if length_us < 1000:
+        raise _invalid("every", text, "a duration of at least 1 ms such as 15m or P1D, or whole months such as P1M")
+    if not is_aligned:
+        return FixedIntervals(length_us, zone)
+    if length_us < DAY_US:
+        return PartsOfDays(length_us, zone)
+    if length_us % DAY_US:
+        raise _invalid("every", text, "whole days or less than a day with align=calendar")
+    return FixedIntervals(length_us, zone, 0 if length_us % (7 * DAY_US) else FIRST_MONDAY)
+
+
+def _convert_to_iso_duration(text: str) -> str:
+    """Rewrite short forms such as 15m, and weeks, which xsd:duration lacks. Return any other text unchanged."""
+    if match := _SHORT_DURATION_PATTERN.fullmatch(text):
+        count, unit = int(match[1]), match[2]
+        text = f"PT{count // 1000}.{count % 1000:03}S" if unit == "ms" else _ISO_DURATIONS[unit].format(count)
+    weeks = _WEEKS_PATTERN.fullmatch(text)
+    return f"P{7 * int(weeks[1])}D" if weeks else text
 
 
 def _parse_page_start(token: str | None) -> PageStart | None:

@@ -10,7 +10,9 @@ from triplewire.gates.http.response import JSON_CONTENT_TYPE, HttpResponse
 from triplewire.gates.http.router import HttpPathHandler
 
 HISTORY_URL_PATH = "/history"
-METHODS = ("GET", "HEAD", "OPTIONS")
+METHODS = ("GET", "HEAD", "POST", "OPTIONS")
+_URL_READ_METHODS = ("GET", "HEAD", "OPTIONS")
+_FORM_READ_METHODS = ("POST", "OPTIONS")
 
 
 def read_history_name(request: HttpRequest, readable_names: Collection[str]) -> str | None:
@@ -20,9 +22,11 @@ def read_history_name(request: HttpRequest, readable_names: Collection[str]) -> 
         MethodNotAllowed: The request does not read.
         NotFound: The name is not one of `readable_names`.
     """
-    if request.method not in METHODS:
-        raise MethodNotAllowed(f"{request.method} is not allowed for a history", allowed_methods=METHODS)
-    name = request.path.partition(HISTORY_URL_PATH)[2].strip("/")
+    path = request.path.partition(HISTORY_URL_PATH)[2].strip("/")
+    name = path.removesuffix("/query")
+    methods = _URL_READ_METHODS if name == path else _FORM_READ_METHODS
+    if request.method not in methods:
+        raise MethodNotAllowed(f"{request.method} is not allowed for a history", allowed_methods=methods)
     if name and name not in readable_names:
         alternatives = f"there are {', '.join(readable_names)}" if readable_names else "there are none"
         raise NotFound(f"there is no history {name!r:.100} that this client may read; {alternatives}")

@@ -49,7 +49,7 @@ ALLOWED_IMPORTS: dict[str, tuple[str, ...]] = {
     # Protocols and clients
     "gates": ("broker.engine", "broker.security", "clients", "jsap"),
     "gates.connectors.configured_update": ("broker.update", "jsap"),  # checks an update before any message arrives
-    "gates.history": ("broker.history", "gates", "spu.analysis.clock"),
+    "gates.history": ("broker.engine", "broker.history", "gates", "spu.analysis.clock"),
     "gates.journal_feed": ("broker.dataset", "broker.journal", "broker.security", "gates"),
     "broker.replication": (
         "broker.dataset",

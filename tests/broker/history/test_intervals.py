@@ -7,7 +7,7 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from triplewire.broker.history.intervals import DAY_US, Intervals
+from triplewire.broker.history.intervals import DAY_US, FixedIntervals
 from triplewire.broker.history.points import MAX_TIME_US, MIN_TIME_US, format_time, parse_time, to_microseconds
 
 
@@ -24,7 +24,7 @@ from triplewire.broker.history.points import MAX_TIME_US, MIN_TIME_US, format_ti
     ],
 )
 def test_local_days_cover_all_times_once(zone, first_day, lengths_h):
-    intervals = Intervals(DAY_US, ZoneInfo(zone))
+    intervals = FixedIntervals(DAY_US, ZoneInfo(zone))
     midnight = datetime.fromisoformat(first_day).replace(tzinfo=ZoneInfo(zone)).astimezone(UTC)
     for length_h in lengths_h:
         times = [to_microseconds(midnight + timedelta(minutes=minutes)) for minutes in range(int(length_h * 60))]
@@ -36,6 +36,6 @@ def test_local_days_cover_all_times_once(zone, first_day, lengths_h):
 @pytest.mark.parametrize("length_us", [1000, DAY_US, 1000 * DAY_US, 10**30 * DAY_US])
 @pytest.mark.parametrize("time_us", [MIN_TIME_US, MIN_TIME_US + DAY_US, -1, MAX_TIME_US - DAY_US, MAX_TIME_US - 1])
 def test_extreme_time_is_in_its_interval(zone, length_us, time_us):
-    start_us, end_us = Intervals(length_us, zone).find_interval(time_us)
+    start_us, end_us = FixedIntervals(length_us, zone).find_interval(time_us)
     assert start_us <= time_us < end_us
     assert parse_time(format_time(start_us)) == start_us

@@ -138,7 +138,7 @@ def test_missing_period_raises_unless_the_caller_handles_it(recording, open_clie
         ("pairs", {"key": {"sensor": A}}, BrokerRefused, "key_code"),
         ("pairs", {"evry": "PT1H"}, TypeError, "every"),
         ("pairs", {"on_missing": asyncio.sleep}, TypeError, "on_missing"),
-        ("pairs", {"every": "P1M"}, BrokerRefused, "every"),
+        ("pairs", {"every": "P1M2D"}, BrokerRefused, "every"),
         ("pairs", {"last": 0}, BrokerRefused, "last"),
         ("pairs", {"last": 1, "at": START}, BrokerRefused, "exclude"),
     ],

@@ -204,7 +204,7 @@ def test_cursor_continues_with_new_and_late_points_exactly_once(broker, keys):
         ("to=2020-02-30", "to"),
         ("from=2021-01-01&to=2020-01-01", "from"),
         ("at=2020-01-01&to=2020-01-01", "at"),
-        ("every=P1M", "every"),
+        ("every=P1M2D", "every"),
         ("every=PT0S", "every"),
         ("every=-PT1H", "every"),
         ("every=PT1H&last=1", "last"),

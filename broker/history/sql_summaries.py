@@ -1,0 +1,51 @@
+"""A faster way than `SeriesScan` to the aggregates that depend neither on the order of points nor on earlier ones.
+
+SQLite computes each interval with one statement, during which it releases the GIL. GROUP BY would sort all points
+first, and knows no time zones.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Iterator
+
+from .intervals import Intervals
+from .point_reader import PointReader
+from .points import NO_VALUE_TYPE
+from .summaries import Summary
+
+SQL_AGGREGATES = frozenset({"count", "min", "max", "mean", "sum"})
+_IN_RANGE = "FROM merged_points WHERE series = ? AND time >= ? AND time < ?"
+# The first range is that of the later intervals, whose first time is the last column.
+_SUMMARY_SQL = (
+    f"SELECT sum(type != {NO_VALUE_TYPE}), count(number), min(number), max(number), total(number), "
+    f"(SELECT min(time) {_IN_RANGE}) {_IN_RANGE}"
+)
+
+
+def summarize_in_sql(
+    connection: sqlite3.Connection, points: PointReader, series_range: tuple[int, int, int], intervals: Intervals
+) -> Iterator[tuple[int, Summary]]:
+    """Yield the start and the `SQL_AGGREGATES` of each interval in which a series has points."""
+    series_id, _, end_us = series_range
+    cursor = connection.cursor()
+    next_us = points.find_first_time(*series_range)
+    unmerged = points.list_unmerged(*series_range)
+    while next_us is not None:
+        interval_start_us, interval_end_us = intervals.find_interval(next_us)
+        bounds = (series_id, next_us, min(interval_end_us, end_us))
+        count, number_count, minimum, maximum, total, next_us = cursor.execute(
+            _SUMMARY_SQL, (series_id, interval_end_us, end_us, *bounds)
+        ).fetchone()
+        if next_us is None and unmerged:
+            newest_points = points.list_unmerged(*bounds)
+            unmerged = unmerged[len(newest_points) :]
+            next_us = unmerged[0][0] if unmerged else None
+            count = (count or 0) + sum(point[1] != NO_VALUE_TYPE for point in newest_points)
+            if numbers := [point[2] for point in newest_points if point[2] is not None]:
+                extremes = [minimum, maximum, *numbers] if number_count else numbers
+                minimum, maximum = min(extremes), max(extremes)
+                number_count += len(numbers)
+                total = sum(numbers, total)
+        summary = Summary(count, minimum, maximum, total / number_count, total) if number_count else Summary(count)
+        yield interval_start_us, summary

@@ -1,0 +1,24 @@
+"""The aggregates of a history's points, for the broker, the clients and their help texts."""
+
+from __future__ import annotations
+
+from typing import Final
+
+AGGREGATES: Final = {
+    "count": "the number of values",
+    "min": "the smallest number",
+    "max": "the largest number",
+    "mean": "the mean of the numbers",
+    "sum": "the sum of the numbers",
+    "first": "the first number",
+    "last": "the last number",
+    "increase": "the growth of a meter, across resets",
+    "weighted_mean": "the mean by how long each value held, with booleans as 0 and 1",
+}
+DEFAULT_AGGREGATES: Final = ("count", "min", "max", "mean")
+# The ways to combine the aggregates of several series.
+COMBINATIONS: Final = ("sum", "mean", "min", "max")
+# The column with the number of combined series.
+SERIES_COLUMN: Final = "series"
+# A label cannot have one of these names, so that clients can tell a column's type from its name.
+RESERVED_COLUMNS: Final = frozenset({"time", "value", "text", SERIES_COLUMN, *AGGREGATES})
