@@ -21,6 +21,7 @@ from pyoxigraph import Literal, NamedNode, QueryResultsFormat, QuerySolutions, p
 
 from triplewire.broker.errors import BrokerMisbehaved
 from triplewire.broker.model import Term
+from triplewire.broker.wire.aggregates import AGGREGATES, SERIES_COLUMN
 from triplewire.broker.wire.media import TSV_RESULTS_FORMAT
 from triplewire.clients.protocol.histories import PointOptions
 from triplewire.jsap.values import to_python_value
@@ -52,22 +53,26 @@ def iter_column_pages(client: SparqlClient, name: str, options: PointOptions) ->
     """Read the selected points, and yield the columns of each page. There is at least one page."""
     for page in client.download_points(name, TSV_RESULTS_FORMAT.media_type, **options):
         try:
-            yield parse_columns(page)
+            yield parse_columns(page, options.get("combine"))
         except (ValueError, SyntaxError) as error:
             raise BrokerMisbehaved(f"the points of {name} are not valid TSV: {error}") from error
 
 
-def parse_columns(page: bytes) -> list[PointColumn]:
+def parse_columns(page: bytes, combination: str | None = None) -> list[PointColumn]:
     """Convert a page of TSV to columns. The column `value` becomes two: `value` for numbers, and `text`."""
     header, _, body = page.decode().partition("\n")
     names = [variable.removeprefix("?") for variable in header.split("\t")]
     all_cells = body.removesuffix("\n").replace("\n", "\t").split("\t") if body else []
     if len(all_cells) % len(names):
         raise ValueError("a row is incomplete")
-    return [column for index, name in enumerate(names) for column in _convert(name, all_cells[index :: len(names)])]
+    return [
+        column
+        for index, name in enumerate(names)
+        for column in _convert(name, all_cells[index :: len(names)], combination)
+    ]
 
 
-def _convert(name: str, cells: Sequence[str]) -> Iterator[PointColumn]:
+def _convert(name: str, cells: Sequence[str], combination: str | None) -> Iterator[PointColumn]:
     if name == "time":
         # The broker writes each time in UTC: "2026-05-04T10:00:00Z"^^<…>
         times = np.array([cell[1 : cell.index("Z")] for cell in cells], dtype="datetime64[us]")
@@ -79,9 +84,9 @@ def _convert(name: str, cells: Sequence[str]) -> Iterator[PointColumn]:
         values = {cell: convert(term) for cell, term in terms.items()}
         return list(map(values.get, cells))
 
-    if name == "count":
+    if name == SERIES_COLUMN or (name == "count" and combination != "mean"):
         yield PointColumn(name, ColumnType.COUNT, convert_cells(to_python_value))
-    elif name in {"value", "min", "max", "mean"}:
+    elif name == "value" or name in AGGREGATES:
         yield PointColumn(name, ColumnType.NUMBER, convert_cells(_to_number))
     else:
         yield PointColumn(name, ColumnType.TEXT, convert_cells(_to_text))

@@ -173,14 +173,24 @@ class SparqlClient(Closing):
             end (datetime | date | str): The end of the period, exclusive.
             last (int): Read only this many of each key's newest points.
             at (datetime | date | str): Read only each key's last point at or before this time.
-            every (timedelta | str): Aggregate the points of each interval of this length, such as `"PT1H"`.
+            every (timedelta | str): Aggregate the points of each interval of this length, such as `"15m"` or
+                `"P1M"`.
             timezone (ZoneInfo | str): The zone in which days start, and of times that have none. The default is UTC.
+            align (str): `"calendar"` starts weeks on Monday, and intervals of less than a day at local midnight.
+            aggregates (list[str]): The aggregates to compute, such as `["sum", "increase"]`. Without `every`, they
+                cover the whole period.
+            fill (str): `"previous"` carries the last earlier value into each interval, or into the period.
+            keys (str): A SELECT. Its columns that are named like the key's variables choose the keys, and its other
+                columns label the rows.
+            combine (str): How to combine the aggregates of the keys that have the same labels, such as `"sum"`.
+            order (str): `"time"` orders the rows by time first.
             on_missing (Callable): Called with a list of `Period` if the broker lacks points, instead of raising
                 `HistoryIncomplete`. The other points are then returned.
 
         Returns:
-            Rows with `key`, `time` and `value`. With `every`, they have `count`, `min`, `max` and `mean` in place of
-            `value`. A key of several variables has a column `key_VARIABLE` for each.
+            Rows with `key`, `time` and `value`. The aggregates replace `value`, and are `count`, `min`, `max` and
+            `mean` by default. A key of several variables has a column `key_VARIABLE` for each. With `combine`, the rows
+            have no key, and `series` is the number of keys in each.
 
         Raises:
             HistoryIncomplete: The broker lacks a part of the period.

@@ -14,6 +14,7 @@ import click
 from pyoxigraph import Literal, QueryResultsFormat, QuerySolutions, RdfFormat, parse, parse_query_results
 
 from triplewire.broker.errors import HistoryIncomplete
+from triplewire.broker.wire.aggregates import AGGREGATES, COMBINATIONS, DEFAULT_AGGREGATES
 from triplewire.broker.wire.media import TSV_RESULTS_FORMAT
 from triplewire.broker.wire.results import encode_rows
 from triplewire.clients.prefixes import TermFormatter, escape_control_characters
@@ -63,7 +64,9 @@ def _parse_time(_: click.Context, __: click.Parameter, text: str | None) -> date
 
 
 def _parse_interval(context: click.Context, parameter: click.Parameter, text: str | None) -> timedelta | str | None:
-    return text if text is None or text.startswith("P") else DurationParam().convert(text, parameter, context)
+    if text is None or text.startswith("P") or text.endswith(("w", "y")):
+        return text
+    return DurationParam().convert(text, parameter, context)
 
 
 @click.command(
@@ -71,6 +74,7 @@ def _parse_interval(context: click.Context, parameter: click.Parameter, text: st
     epilog=format_examples(
         "triplewire points temperatures --key http://example.org/kitchen --last 10",
         "triplewire points temperatures --from 2026-05-01 --every 1d --timezone Europe/Rome",
+        "triplewire points energy --aggregates increase --combine sum --keys 'SELECT * { ?meter :in ?floor }'",
     ),
 )
 @broker_url_option("The broker.")
@@ -90,8 +94,26 @@ def _parse_interval(context: click.Context, parameter: click.Parameter, text: st
     "--every",
     metavar="DURATION",
     callback=_parse_interval,
-    help="Print count, min, max and mean of each interval, such as 15m, 1d or PT1H.",
+    help="Print the aggregates of each interval, such as 15m, 1d, 1w or P1M (a month).",
 )
+@click.option(
+    "--align",
+    type=click.Choice(["calendar"]),
+    help="Start weeks on Monday, and intervals of less than a day at local midnight.",
+)
+@click.option(
+    "--aggregates",
+    metavar="NAME,...",
+    help=f"Any of {', '.join(AGGREGATES)}. Without --every, of the whole period.  [{','.join(DEFAULT_AGGREGATES)}]",
+)
+@click.option("--fill", type=click.Choice(["previous"]), help="Carry the last earlier value into each interval.")
+@click.option(
+    "--keys",
+    metavar="SELECT",
+    help="Select the keys in this query's columns that are named like the key's variables. Other columns are labels.",
+)
+@click.option("--combine", type=click.Choice(COMBINATIONS), help="Combine the aggregates of keys with the same labels.")
+@click.option("--order", type=click.Choice(["key", "time"]), help="What to sort the rows by first.  [key]")
 @click.option("--timezone", metavar="NAME", help="The zone in which days start, and of times without an offset.  [UTC]")
 @click.option("--format", "format_", type=click.Choice(list(_FORMATS)), help="Format of the results.")
 @click.argument("name", required=False)

@@ -53,8 +53,8 @@ def read_points(
         **options: The keyword arguments of `SparqlClient.points`, whose exceptions also apply.
 
     Returns:
-        The keys as strings, `time` as a timestamp, `value` for numbers, and `text` for other values. With `every`, the
-            columns after `time` are `count`, `min`, `max` and `mean`.
+        The keys as strings, `time` as a timestamp, `value` for numbers, and `text` for other values. Labels are
+            strings, and aggregates replace `value` and `text`.
     """
     with SparqlClient(broker) if isinstance(broker, str) else nullcontext(broker) as client:
         batches = _group_into_batches(map(_build_arrow_table, iter_column_pages(client, name, options)))

@@ -20,6 +20,7 @@ from triplewire.clients.live_query import LiveQuery
 from triplewire.clients.protocol.addresses import EndpointUrls, to_websocket_url
 from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.flows import HttpReply, HttpRequestStep, Method, SparqlRequestFlows
+from triplewire.clients.protocol.histories import Parameters, build_points_request, locate_histories
 from triplewire.clients.protocol.http_drivers import AsyncHttpDriver
 from triplewire.clients.settings import ClientSettings
 
@@ -75,6 +76,11 @@ class BrokerRequestBuilder:
         return request if self.broker_url is None else replace(request, url=to_websocket_url(self.broker_url))
 
     @property
+    def histories_url(self) -> str:
+        """The URL of the broker's list of histories."""
+        return locate_histories(self.build_query("ASK {}").url)
+
+    @property
     def _endpoint_urls(self) -> EndpointUrls:
         assert self.broker_url is not None  # the callers only get here if a URL was given
         return EndpointUrls.from_url(self.broker_url)
@@ -107,6 +113,26 @@ class McpBrokerClient:
         reply = await self._driver.run_flow(
             self._flows.download(request.url, request.operation, _RESULTS_ACCEPT_HEADER)
         )
+        return await self._read_results(reply, max_rows)
+
+    async def list_histories(self, url: str) -> list[dict[str, Any]]:
+        """Return the broker's description of each history at `url`. Raises `ClientError`."""
+        data = await self._fetch_response_body(url, "application/json")
+        try:
+            return list(json.loads(data)["histories"])
+        except (ValueError, KeyError, TypeError, RecursionError) as error:
+            raise BrokerMisbehaved(f"{url} is not a list of histories") from error
+
+    async def read_history(self, url: str, parameters: Parameters, max_rows: int) -> dict[str, Any]:
+        """Return rows of the history at `url` as `query` does, with the periods that it lacks. Raises `ClientError`."""
+        call = replace(build_points_request(url, parameters), is_response_streamed=True)
+        reply = await self._driver.run_flow(self._flows.request_or_raise(call, TSV_RESULTS_FORMAT.media_type))
+        document = await self._read_results(reply, max_rows)
+        if periods := reply.headers.get("triplewire-missing"):
+            document["missing"] = periods.split(", ")
+        return document
+
+    async def _read_results(self, reply: HttpReply, max_rows: int) -> dict[str, Any]:
         media_type = bare_media_type(reply.headers.get("content-type"))
         if media_type not in {TSV_RESULTS_FORMAT.media_type, N_TRIPLES.media_type}:
             await reply.streamed_response.aclose()

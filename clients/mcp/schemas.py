@@ -14,6 +14,7 @@ from typing import Any, Literal
 from mcp.types import Tool, ToolAnnotations
 
 from triplewire.broker.sparql.lexer import tokens
+from triplewire.broker.wire.aggregates import AGGREGATES, COMBINATIONS, DEFAULT_AGGREGATES
 from triplewire.jsap.entries import Entry
 from triplewire.jsap.lexical import INTEGER_DATATYPES
 from triplewire.jsap.profile import Profile
@@ -85,6 +86,7 @@ def define_built_in_tools(limits: McpLimits, *, read_only: bool) -> list[Tool]:
         *_define_subscription_tools(limits),
         _define_explain_query_tool(),
         *_define_event_stream_tools(limits),
+        *_define_history_tools(limits),
     ]
     return tools if read_only else [*tools, _define_update_tool()]
 
@@ -165,6 +167,55 @@ def _define_subscription_tools(limits: McpLimits) -> list[Tool]:
             "End a subscription, and remove its resource.",
             {"subscription": _string_schema(_SUBSCRIPTION_ID_HELP)},
             "subscription",
+        ),
+    ]
+
+
+def _define_history_tools(limits: McpLimits) -> list[Tool]:
+    aggregates = "; ".join(f"{name}: {description}" for name, description in AGGREGATES.items())
+    return [
+        _define_read_only_tool(
+            "list_histories",
+            "List the histories",
+            "List the histories, which record the past values of a query. SPARQL sees only the present. Each has the "
+            "variables of its `key`, and the times of its `first` and `last` point. If its `time` is null, it records "
+            "only changes, so read it with weighted_mean and fill.",
+            {},
+        ),
+        _define_read_only_tool(
+            "read_history",
+            "Read past values",
+            "Return the points of a history, or their aggregates for each key and interval. To group keys by the "
+            f"present dataset, use keys and combine. `missing` lists periods without data. {_RDF_TERM_NOTATION_HELP}",
+            {
+                "history": _string_schema("A name from `list_histories`.", pattern="^[A-Za-z0-9_-]+$"),
+                "key": _string_schema("Read only this key: an IRI or a literal's text. For several, use keys."),
+                "keys": _string_schema(
+                    "A SELECT. Its columns that are named like the variables of the history's key choose the keys, "
+                    "and its other columns label the rows."
+                ),
+                "from": _string_schema("The start, inclusive: a date, or a time such as 2026-05-04T10:00:00Z."),
+                "to": _string_schema("The end, exclusive."),
+                "at": _string_schema("Read only each key's last point at or before this time."),
+                "last": {"type": "integer", "minimum": 1, "description": "Read only each key's newest points."},
+                "every": _string_schema("Aggregate over intervals such as 15m, 1d, 1w, or P1M for months."),
+                "timezone": _string_schema("The zone of days and of times without an offset, such as Europe/Rome."),
+                "align": _string_schema("Start weeks on Monday, and hours at local midnight.", enum=["calendar"]),
+                "aggregates": {
+                    "type": "array",
+                    "items": {"type": "string", "enum": list(AGGREGATES)},
+                    "minItems": 1,
+                    "description": f"{aggregates}. Without every, they cover the whole period. With every, the "
+                    f"default is {', '.join(DEFAULT_AGGREGATES)}.",
+                },
+                "fill": _string_schema("Carry the last earlier value into each interval.", enum=["previous"]),
+                "combine": _string_schema(
+                    "Combine the aggregates of the keys that have the same labels.", enum=list(COMBINATIONS)
+                ),
+                "order": _string_schema("What to sort the rows by first.", enum=["key", "time"]),
+                "limit": _row_limit_argument_schema(limits),
+            },
+            "history",
         ),
     ]
 

@@ -66,6 +66,8 @@ class McpTools:
             "explain": self._run_explain_query_tool,
             "list_streams": self._list_streams,
             "read_stream": self._read_stream,
+            "list_histories": self._list_histories,
+            "read_history": self._read_history,
         }
 
     async def call_tool(self, caller: McpCaller, name: str, arguments: Mapping[str, Any]) -> dict[str, Any]:
@@ -144,6 +146,19 @@ class McpTools:
         return await caller.broker_client.read_stream_events(
             self._request_builder.streams_url, arguments["stream"], count, arguments.get("last_seen")
         )
+
+    async def _list_histories(self, caller: McpCaller, _: dict[str, Any]) -> dict[str, Any]:
+        return {"histories": await caller.broker_client.list_histories(self._request_builder.histories_url)}
+
+    async def _read_history(self, caller: McpCaller, arguments: dict[str, Any]) -> dict[str, Any]:
+        parameters = {name: str(value) for name, value in arguments.items() if name not in {"history", "limit"}}
+        if "aggregates" in arguments:
+            parameters["aggregates"] = ",".join(arguments["aggregates"])
+        if "keys" in arguments:  # this adds the profile's prefixes, if there is a profile
+            parameters["keys"] = self._request_builder.build_query(arguments["keys"]).operation.sparql
+        url = f"{self._request_builder.histories_url}/{arguments['history']}"
+        max_rows = self._get_requested_row_limit(arguments)
+        return await caller.broker_client.read_history(url, tuple(parameters.items()), max_rows)
 
     async def _run_jsap_operation_tool(
         self, caller: McpCaller, profile_tool: JsapOperationTool, arguments: dict[str, Any]

@@ -36,8 +36,8 @@ def points(
         **options: The keyword arguments of `SparqlClient.points`, whose exceptions also apply.
 
     Returns:
-        The keys as text, `time` in `timezone` or else in UTC, `value` for numbers, and `text` for other values. With
-            `every`, the columns after `time` are `count`, `min`, `max` and `mean`.
+        The keys as text, `time` in `timezone` or else in UTC, `value` for numbers, and `text` for other values. Labels
+            are text, and aggregates replace `value` and `text`.
     """
     tokens = resolve_authorization(url, identity, authorization, settings)
     with SparqlClient(url, authorization=tokens, settings=settings) as client:

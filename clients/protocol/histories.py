@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import date, datetime, timedelta, timezone, tzinfo
 from typing import Any, NamedTuple, TypeAlias, TypedDict
-from urllib.parse import urljoin
+from urllib.parse import urlencode, urljoin
 from zoneinfo import ZoneInfo
 
 from pyoxigraph import Literal, NamedNode, Triple
@@ -83,12 +83,18 @@ class PointOptions(TypedDict, total=False):
     at: Time | None
     every: timedelta | str | None
     timezone: tzinfo | str | None
+    align: str | None
+    aggregates: Iterable[str] | str | None
+    fill: str | None
+    keys: str | None
+    combine: str | None
+    order: str | None
     on_missing: Callable[[list[Period]], object] | None
 
 
 def list_histories(requests: HttpRequestFlows, query_url: str) -> HttpFlow[list[History]]:
     """Fetch the descriptions of the histories that the client may read."""
-    call = HttpRequestStep("GET", _locate_histories(query_url), is_safe_to_retry=True)
+    call = HttpRequestStep("GET", locate_histories(query_url), is_safe_to_retry=True)
     reply = yield from requests.request_or_raise(call, "application/json")
     try:
         return [_decode_history(member) for member in json.loads(reply.body)["histories"]]
@@ -141,8 +147,10 @@ class PointPager:
         self._parameters = (
             *format_keys(options.get("key")),
             *format_time_options(options),
-            ("limit", str(rows_per_page)),
+            *_format_aggregation_options(options),
         )
+        if options.get("combine") is None and options.get("order") != "time":  # those rows come in one response
+            self._parameters += (("limit", str(rows_per_page)),)
         self._page_parameter: Parameters = ()
         self._reported_periods: set[Period] = set()
 
@@ -152,7 +160,7 @@ class PointPager:
         Raises:
             HistoryIncomplete: The broker lacks a period, and there is no `on_missing`.
         """
-        call = HttpRequestStep("GET", self._url, self._parameters + self._page_parameter, is_safe_to_retry=True)
+        call = build_points_request(self._url, self._parameters + self._page_parameter)
         reply = yield from self._requests.request_or_raise(call, self._media_type)
         if (media_type := bare_media_type(reply.headers.get("content-type"))) != bare_media_type(self._media_type):
             raise BrokerMisbehaved(f"the response of {self._url} is {media_type or 'untyped'}, not {self._media_type}")
@@ -179,10 +187,19 @@ def locate_history(query_url: str, name: str) -> str:
     """Return the URL of a history. Raise `ValueError` if `name` cannot be the name of one."""
     if not _NAME_PATTERN.fullmatch(name):
         raise ValueError(f"the name of a history has only letters, digits, _ and -, unlike {name!r:.100}")
-    return f"{_locate_histories(query_url)}/{name}"
+    return f"{locate_histories(query_url)}/{name}"
 
 
-def _locate_histories(query_url: str) -> str:
+def build_points_request(history_url: str, parameters: Parameters) -> HttpRequestStep:
+    """Build the request for points. With `keys`, it is a form, because a query can be too long for a URL."""
+    if "keys" not in dict(parameters):
+        return HttpRequestStep("GET", history_url, parameters, is_safe_to_retry=True)
+    headers = {"content-type": "application/x-www-form-urlencoded"}
+    body = urlencode(parameters).encode()
+    return HttpRequestStep("POST", f"{history_url}/query", (), headers, body, is_safe_to_retry=True)
+
+
+def locate_histories(query_url: str) -> str:
     """Return the URL of a broker's list of histories, given that of its query endpoint."""
     return urljoin(query_url, "history")
 
@@ -194,6 +211,14 @@ def format_time_options(options: Mapping[str, object]) -> Iterator[tuple[str, st
             yield parameter, value if isinstance(value, str) else to_lexical_form(value, None)[0]
     if (zone := options.get("timezone")) is not None:
         yield "timezone", _format_zone(zone)
+
+
+def _format_aggregation_options(options: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+    if (aggregates := options.get("aggregates")) is not None:
+        yield "aggregates", aggregates if isinstance(aggregates, str) else ",".join(aggregates)
+    for name in ("align", "fill", "keys", "combine", "order"):
+        if options.get(name) is not None:
+            yield name, options[name]
 
 
 def _format_zone(zone: object) -> str:

@@ -90,3 +90,16 @@ def test_invalid_request_is_refused(run):
       await assert.rejects(broker.points("pairs", { start: hour(0) }), TypeError);
       await assert.rejects(broker.points("../query"), TypeError);
     """)
+
+
+def test_keys_query_groups_the_aggregates(run):
+    run("""
+      const keys = `SELECT * { VALUES (?s ?group) { (<${EX}a> 1) (<${EX}a> 2) (<${EX}b> 2) } }`;
+      const options = { keys, every: "1w", align: "calendar", aggregates: ["increase", "last"], fill: "previous" };
+      const rows = await broker.points("observations", { ...options, to: hour(48), combine: "sum", order: "time" });
+      assert.deepEqual(rows, [
+        { group: 1, time: hour(-120), series: 1, increase: 47, last: 47.5 },
+        { group: 2, time: hour(-120), series: 2, increase: 94, last: 95 },
+      ]);
+      assert.equal((await broker.points("observations", { keys: `SELECT (<${EX}bulk> AS ?s) {}` })).length, bulkCount);
+    """)

@@ -15,6 +15,8 @@ START = datetime(2020, 3, 28, tzinfo=UTC)  # Rome's clocks go forward on the nex
 HOURLY = [(f"{EX}{sensor}", START + timedelta(hours=n), n + 0.5) for sensor in ("a", "b") for n in range(72)]
 MIXED_VALUES = ["1", "2.5", "1e3", '"sun,\\t\\"or\\"\\n rain"', ":open", "true", "12345678901234567891"]
 MIXED_START = "2021-01-01T00:00:00.00000"  # followed by the index of the value
+# Sensor `a` is in both groups, and `b` in the second. The query is too long for a URL.
+GROUPS_QUERY = f"SELECT * {{ VALUES (?s ?group) {{ (<{EX}a> 1) (<{EX}a> 2) (<{EX}b> 2) }} }} #{'.' * 100_000}"
 ODD_CODE = "<b> & c"
 
 _PAIRS = history_arguments("pairs", "SELECT * { ?s :has [ :code ?code ; :level ?v ] }", key="s,code")

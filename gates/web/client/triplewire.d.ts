@@ -81,10 +81,22 @@ export interface PointOptions {
   last?: number;
   /** Read only each key's last point at or before this time. */
   at?: Date | string;
-  /** Aggregate the points of each interval of this length: milliseconds, or a duration such as "PT1H". */
+  /** Aggregate the points of each interval of this length: milliseconds, or a duration such as "15m" or "P1M". */
   every?: number | string;
   /** The zone in which days start, and of times that have none. The default is UTC. */
   timezone?: string;
+  /** Start weeks on Monday, and intervals of less than a day at local midnight. */
+  align?: "calendar";
+  /** The aggregates to compute, such as `["sum", "increase"]`. Without `every`, they cover the whole period. */
+  aggregates?: readonly string[];
+  /** Carry the last earlier value into each interval, or into the period. */
+  fill?: "previous";
+  /** A SELECT. Its columns that are named like the key's variables choose the keys, and the others label the rows. */
+  keys?: string;
+  /** Combine the aggregates of the keys that have the same labels. */
+  combine?: "sum" | "mean" | "min" | "max";
+  /** What to sort the rows by first. The default is the key. */
+  order?: "key" | "time";
   /** Called if the broker lacks points, instead of rejecting with `HistoryIncomplete`. */
   onMissing?: (periods: Period[]) => void;
 }
@@ -127,7 +139,7 @@ export class Triplewire {
   update(text: string): Promise<void>;
   /** Return the histories that the broker records and the client may read. */
   histories(): Promise<History[]>;
-  /** Return points of a history, with `key`, `time` and `value`, or with `every`: `count`, `min`, `max` and `mean`. */
+  /** Return points of a history, with `key`, `time` and `value`, or with aggregates in place of `value`. */
   points<R = Row>(name: string, options?: PointOptions): Promise<R[]>;
   /** Subscribe to a query, and return a function that unsubscribes. The subscription resumes after a lost connection. */
   subscribe<R = Row>(

@@ -17,7 +17,22 @@ const EMPTY_LIST = "<urn:triplewire:empty-list>";
 const CLOSE_RESUMABLE = 4000; // after the close code 1000, the broker would forget the subscriptions
 const RESULT_FORMATS = "application/sparql-results+json, application/n-triples;q=0.9";
 const POINTS_PER_PAGE = 10_000;
-const POINT_OPTIONS = ["key", "from", "to", "last", "at", "every", "timezone", "onMissing"];
+const POINT_OPTIONS = [
+  "key",
+  "from",
+  "to",
+  "last",
+  "at",
+  "every",
+  "timezone",
+  "align",
+  "aggregates",
+  "fill",
+  "keys",
+  "combine",
+  "order",
+  "onMissing",
+];
 const INVALID_IRI_CHARACTER = /[<>"{}|^`\\\x00-\x20]/;
 const BINDING = Symbol("binding"); // the hidden property of a row that holds its terms
 // Statuses and error codes. The codes are needed because the broker may send them with SEPA's status 500.
@@ -291,6 +306,7 @@ function serializePointOption([name, value]) {
       serializeKeys(keys).map(key => [`key_${variable}`, key]),
     );
   }
+  if (name === "aggregates" && typeof value !== "string") return [[name, [...value].join(",")]];
   if (name === "every" && typeof value === "number") return [[name, `PT${value / 1000}S`]];
   // The term of a point's time has the microseconds that its Date lacks.
   return [[name, value instanceof Date ? serializeTerm(value).split('"')[1] : value]];
@@ -412,15 +428,18 @@ export class Triplewire {
     }));
   }
 
-  // Return points of a history as rows, ordered by key and then by time.
+  // Return points of a history as rows, by default ordered by key and then by time.
   async points(name, options = {}) {
     if (!/^[\w-]+$/.test(name)) throw new TypeError(`${JSON.stringify(name)} is not the name of a history`);
     const parameters = new URLSearchParams(Object.entries(options).flatMap(serializePointOption));
-    parameters.set("limit", POINTS_PER_PAGE);
+    if (!options.combine && options.order !== "time") parameters.set("limit", POINTS_PER_PAGE); // those have no pages
     const rows = [];
     const missing = new Set();
     for (;;) {
-      const response = await this.#fetch(`history/${name}?${parameters}`, { Accept: RESULT_FORMATS });
+      const headers = { Accept: RESULT_FORMATS };
+      const response = await (parameters.has("keys") // a query can be too long for a URL
+        ? this.#fetch(`history/${name}/query`, headers, { method: "POST", body: parameters })
+        : this.#fetch(`history/${name}?${parameters}`, headers));
       for (const binding of (await response.json()).results.bindings) rows.push(bindingToRow(binding));
       for (const period of response.headers.get("Triplewire-Missing")?.split(",") ?? []) missing.add(period.trim());
       const page = response.headers.get("Triplewire-Next-Page");

@@ -2,7 +2,7 @@
 
 import httpx
 import pytest
-from support.recorded_readings import ODD_CODE
+from support.recorded_readings import GROUPS_QUERY, ODD_CODE
 from support.running import free_port
 from support.value_histories import EX
 
@@ -132,3 +132,11 @@ def test_failure_of_a_later_page_fails_the_command(fake, run):
 
     assert code == 1
     assert "gone" in errors
+
+
+def test_options_fill_and_combine_calendar_intervals(run):
+    options = "--every=1w --align=calendar --to=2020-04-07 --aggregates=last --fill=previous --combine=sum --order=time"
+    code, output, _ = run("observations", "--format=csv", "--keys", GROUPS_QUERY, *options.split())
+
+    assert code == 0
+    assert output.split()[-2:] == ["1,2020-04-06T00:00:00Z,1,71.5", "2,2020-04-06T00:00:00Z,2,143"]

@@ -4,7 +4,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 from pyspark.sql import functions as F
-from support.recorded_readings import HOURLY
+from support.recorded_readings import GROUPS_QUERY, HOURLY
 from support.value_histories import EX
 
 from triplewire.clients import HistoryIncomplete, SparqlClient
@@ -49,3 +49,12 @@ def test_texts_aggregates_and_empty_results_have_fixed_types(spark, recording):
 def test_missing_period_raises_during_the_call(spark, recording):
     with pytest.raises(HistoryIncomplete):
         read_points(spark, "observations", recording.follower)
+
+
+def test_groups_have_labels_and_combined_aggregates(spark, recording):
+    frame = read_points(
+        spark, "observations", recording.leader, keys=GROUPS_QUERY, aggregates="increase", combine="sum"
+    )
+
+    assert frame.dtypes == [("group", "string"), ("time", "timestamp"), ("series", "bigint"), ("increase", "double")]
+    assert [tuple(row) for row in frame.drop("time").collect()] == [("1", 1, 71), ("2", 2, 142)]

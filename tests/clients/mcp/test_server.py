@@ -147,6 +147,8 @@ async def test_tools_are_described_and_only_update_is_destructive(connected):
         "explain",
         "list_streams",
         "read_stream",
+        "list_histories",
+        "read_history",
     }
     for tool in tools.values():
         assert tool.description

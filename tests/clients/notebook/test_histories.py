@@ -4,7 +4,7 @@ from datetime import timedelta, timezone
 
 import pandas as pd
 import pytest
-from support.recorded_readings import HOURLY, MIXED_START, ODD_CODE
+from support.recorded_readings import GROUPS_QUERY, HOURLY, MIXED_START, ODD_CODE
 from support.value_histories import EX
 
 from triplewire.clients import HistoryIncomplete
@@ -84,3 +84,18 @@ def test_days_start_at_midnight_of_a_fixed_offset(recording, zone):
 
     expected = readings.resample("D", on="time")["value"].count()
     assert dict(zip(days["time"], days["count"], strict=True)) == expected.to_dict()
+
+
+@pytest.mark.parametrize(("combination", "count_type"), [("max", "Int64"), ("mean", "Float64")])
+def test_labels_are_text_and_combined_aggregates_are_numbers(recording, combination, count_type):
+    frame = points(
+        recording.leader, "observations", keys=GROUPS_QUERY, aggregates=["count", "last"], combine=combination
+    )
+
+    assert frame.dtypes.map(str).tolist() == ["string", TYPES["time"], "Int64", count_type, "Float64"]
+    assert frame.drop(columns="time").to_dict("list") == {
+        "group": ["1", "2"],
+        "series": [1, 2],
+        "count": [72, 72],
+        "last": [71.5, 71.5],
+    }

@@ -7,7 +7,7 @@ from zoneinfo import ZoneInfo
 
 import httpx
 import pytest
-from support.recorded_readings import HOURLY, ODD_CODE, START
+from support.recorded_readings import GROUPS_QUERY, HOURLY, ODD_CODE, START
 from support.running import free_port
 from support.value_histories import EX
 
@@ -167,3 +167,23 @@ def test_request_goes_below_the_brokers_path_with_a_token_and_a_proxys_page_is_a
         with pytest.raises(BrokerMisbehaved):
             next(client.download_points("values", "text/csv"))
     assert requests == [("/rdf/history", "Bearer token"), ("/rdf/history/values", "Bearer token")]
+
+
+def test_keys_query_labels_the_points_of_all_pages(client):
+    rows = client.points("observations", keys=GROUPS_QUERY, key=A)
+
+    assert to_tuples(rows) == [(key, group, time, value) for key, time, value in HOURLY[:72] for group in (1, 2)]
+
+
+def test_groups_are_combined_in_calendar_weeks(recording, open_client):
+    options = {"every": timedelta(weeks=1), "align": "calendar", "aggregates": ["increase", "count"], "order": "time"}
+    with open_client(recording.leader) as client:
+        rows = client.points("observations", keys=GROUPS_QUERY, combine="sum", **options)
+
+    first, second = (datetime(2020, 3, day, tzinfo=UTC) for day in (23, 30))
+    assert to_tuples(rows) == [
+        (1, first, 1, 47, 48),
+        (2, first, 2, 94, 96),
+        (1, second, 1, 24, 24),
+        (2, second, 2, 48, 48),
+    ]
