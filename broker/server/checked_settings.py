@@ -8,7 +8,7 @@ another has failed. A feature's modules are imported only if the settings use it
 from __future__ import annotations
 
 from dataclasses import astuple, dataclass, field, replace
-from pkgutil import resolve_name
+from importlib import import_module
 from typing import TYPE_CHECKING
 
 from triplewire.broker.config import Config, InputConfig, OutputConfig, StreamConfig
@@ -217,7 +217,8 @@ def _describe_jsap_update(path: str, input_: InputConfig, config: Config) -> lis
 
 def _check_filter_plugin(setting: str, reference: str) -> None:
     """Import a plug-in's factory. Only its stream calls the factory, which may open files or start threads."""
+    module, _, name = reference.partition(":")
     try:
-        resolve_name(reference)
+        getattr(import_module(module), name)
     except Exception as error:  # the user's module may raise anything
         raise InvalidSetting(setting, f"cannot import {reference!r} as MODULE:FACTORY: {error!s:.300}") from error

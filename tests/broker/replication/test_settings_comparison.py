@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import signal
 
 import pytest
 from support.sharing import send_update
@@ -10,6 +11,7 @@ from support.waiting import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
+RULE = "CONSTRUCT {{ ?s a <urn:{}> }} WHERE {{ ?s <urn:t> ?t }}"
 TRIGGER = "triggers.warm.update=INSERT {{ ?s a <urn:Warm> }} WHERE {{ ?s <urn:t> ?t FILTER(?t > {}) }}"
 
 
@@ -24,7 +26,7 @@ def test_replica_names_differing_sections_but_not_paths_secrets_or_histories(sha
     def start(machine, *settings):
         folder = tmp_path / machine
         folder.mkdir()
-        (folder / "rules.rq").write_text("CONSTRUCT { ?s a <urn:Sensor> } WHERE { ?s <urn:t> ?t }")
+        (folder / "rules.rq").write_text(RULE.format("Sensor"))
         (folder / "secret").write_text(machine * 44)
         sharing.settings = list(common_settings)
         sharing.configure(f"inference.rules={folder}/rules.rq", f"outputs.pager.secret={folder}/secret")
@@ -43,6 +45,17 @@ def test_replica_names_differing_sections_but_not_paths_secrets_or_histories(sha
     differences = ["inference", "retention.old", "triggers.warm"]
     wait_until(lambda: list_differences(sharing, other) == differences)
     assert list_differences(sharing, first) == list_differences(sharing, equal) == []
+
+    def reload_rules(machine, broker, class_name):
+        (tmp_path / machine / "rules.rq").write_text(RULE.format(class_name))
+        broker.process.send_signal(signal.SIGHUP)
+
+    reload_rules("b", equal, "Probe")
+    wait_until(lambda: list_differences(sharing, equal) == ["inference"])
+    reload_rules("a", first, "Probe")
+    wait_until(lambda: list_differences(sharing, equal) == [])
+    reload_rules("a", first, "Sensor")
+    wait_until(lambda: list_differences(sharing, equal) == ["inference"])
 
     for broker in (equal, first):
         sharing.brokers.remove(broker)
