@@ -100,6 +100,7 @@ nav:
       - use/triggers.md
       - use/retention.md
       - use/history.md
+      - use/aggregates.md
       - use/geofences.md
       - use/rdf-1.2.md
       - use/query-cost.md

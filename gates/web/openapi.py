@@ -17,6 +17,7 @@ from fastapi.openapi.utils import get_openapi
 from fastapi.routing import APIRoute
 
 from triplewire.broker.config import PathsConfig
+from triplewire.broker.wire.aggregates import AGGREGATES, COMBINATIONS
 from triplewire.broker.wire.media import GRAPH_FORMATS, RESULTS_FORMATS
 from triplewire.gates.history.paths import HISTORY_URL_PATH
 from triplewire.gates.http.echo import ECHO_URL_PATH as ECHO
@@ -240,30 +241,48 @@ def _describe_explain_endpoint() -> OpenApiObject:
 
 def _describe_histories() -> OpenApiObject:
     key_parameter = _describe_parameter("key", {"type": "array", "items": _STRING_SCHEMA})
-    text_parameters = ("from", "to", "at", "every", "timezone", "page", "after")
     list_schema = {"type": "object", "required": ["histories"], "properties": {"histories": {"type": "array"}}}
+    choices = {
+        "format": ["json", "xml", "csv", "tsv"],
+        "align": ["calendar"],
+        "fill": ["previous"],
+        "combine": list(COMBINATIONS),
+        "order": ["key", "time"],
+    }
+    schemas: dict[str, OpenApiObject] = {
+        "key": key_parameter["schema"],
+        **dict.fromkeys(("keys", "from", "to", "at", "every", "timezone", "page", "after"), _STRING_SCHEMA),
+        **{name: {"type": "integer", "minimum": 1} for name in ("last", "limit")},
+        **{name: {"type": "string", "enum": values} for name, values in choices.items()},
+        "aggregates": {"type": "array", "items": {"type": "string", "enum": list(AGGREGATES)}},
+    }
+    name_parameter = {"name": "name", "in": "path", "required": True, "schema": _STRING_SCHEMA}
     reading = _build_operation(
         "Read points or aggregates from a history",
         ok=_describe_content({}, *(format_.media_type for format_ in RESULTS_FORMATS)),
-        parameters=[
-            {"name": "name", "in": "path", "required": True, "schema": _STRING_SCHEMA},
-            key_parameter,
-            *(_describe_parameter(name, _STRING_SCHEMA) for name in text_parameters),
-            *(_describe_parameter(name, {"type": "integer", "minimum": 1}) for name in ("last", "limit")),
-            _describe_parameter("format", {"type": "string", "enum": ["json", "xml", "csv", "tsv"]}),
-        ],
+        parameters=[name_parameter, *(_describe_parameter(name, schema) for name, schema in schemas.items())],
         refusals=(404, 406, 410, 500),
     )
     reading["responses"]["200"]["headers"] = {
         name: {"schema": _STRING_SCHEMA} for name in (CURSOR_HEADER, NEXT_PAGE_HEADER, MISSING_PERIODS_HEADER)
     }
+    form_reading = _build_operation(
+        "Read from a history, with the parameters in a form",
+        parameters=[name_parameter],
+        body=_describe_content({"type": "object", "properties": schemas}, FORM_MEDIA_TYPE),
+        others=reading["responses"],
+    )
     listing = _build_operation(
         "List the histories that the client may read",
         ok=_describe_content(list_schema, _JSON_MEDIA_TYPE),
         parameters=[key_parameter],
         refusals=(500,),
     )
-    return {HISTORY_URL_PATH: {"get": listing}, f"{HISTORY_URL_PATH}/{{name}}": {"get": reading}}
+    return {
+        HISTORY_URL_PATH: {"get": listing},
+        f"{HISTORY_URL_PATH}/{{name}}": {"get": reading},
+        f"{HISTORY_URL_PATH}/{{name}}/query": {"post": form_reading},
+    }
 
 
 def _describe_update_endpoint() -> OpenApiObject:

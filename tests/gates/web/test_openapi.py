@@ -54,6 +54,7 @@ def test_openapi_document_lists_the_sparql_paths_and_all_fastapi_routes(document
         "/whoami",
         "/history",
         "/history/{name}",
+        "/history/{name}/query",
         "/journal",
         "/",
         "/health",
