@@ -118,7 +118,8 @@ class SettingsReloader:
             *describe_expiries(broker.settings, settings, broker.has_history_file),
             *broker.connectors.describe_deletions(settings.config, changes.unchanged),
         ]
-        if (changes.changed or changes.removed) and looks_cut_off(contents, self._file_contents):
+        is_cut_off = looks_cut_off(contents, self._file_contents, has_changed_section=bool(changes.changed))
+        if is_cut_off and (changes.changed or changes.removed):
             report.deletions.append(f"{self._source.path} is empty or cut off, as while an editor saves it")
         if report.is_dry_run:
             return
@@ -126,9 +127,16 @@ class SettingsReloader:
             raise ConfigError(f"{'; '.join(report.deletions)}; if that is intended, run `triplewire reload --yes`")
         self._check_is_running()
         commit = partial(self._commit, settings, changes, contents)
-        report.warnings = await broker.connectors.reconfigure(
-            settings.config, settings.message_converters, changes.unchanged, commit
-        )
+        try:
+            report.warnings = await broker.connectors.reconfigure(
+                settings.config, settings.message_converters, changes.unchanged, commit
+            )
+        except (BrokerError, ConfigError, OSError) as error:
+            if broker.settings is not settings:
+                raise
+            # A file has broken since its check. The settings are in force, but some connectors may lag behind.
+            report.warnings = [str(error)]
+            report.needs_restart += ["inputs", "outputs"]
 
     async def _commit(self, settings: CheckedSettings, changes: SectionChanges, contents: bytes) -> None:
         with locate_invalid_setting(self._source.path, self._source.overrides):

@@ -69,11 +69,15 @@ class SettingsSource:
         return min(max(_QUIET_S - age_s, 0.0), _QUIET_S)
 
 
-def looks_cut_off(contents: bytes, earlier_contents: bytes) -> bool:
-    """Return whether a valid settings file has lost all its settings, or ends in the middle of an earlier line."""
+def looks_cut_off(contents: bytes, earlier_contents: bytes, *, has_changed_section: bool) -> bool:
+    """Return whether a valid settings file has lost all its settings, or its end from the middle of a line or section.
+
+    A file that has lost whole sections at its end cannot be told from one in which a person has deleted them.
+    """
     if contents == earlier_contents:
         return False
     if not parse_toml(contents):
         return True
     rest = earlier_contents.removeprefix(contents)
-    return rest != earlier_contents and not contents.endswith(b"\n") and not rest.startswith((b"\n", b"\r"))
+    ends_within_line = not contents.endswith(b"\n") and not rest.startswith((b"\n", b"\r"))
+    return rest != earlier_contents and bool(rest.strip()) and (ends_within_line or has_changed_section)

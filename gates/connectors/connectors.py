@@ -1,4 +1,4 @@
-"""Creation and supervision of the outputs and inputs that a broker's settings configure.
+"""Supervision of the outputs and inputs that a broker's settings configure.
 
 A configured connector does not run while that could lose or repeat messages: if it may be the new name of orphaned
 state (`stored_states.py`), if this broker is a follower and its leader has the same one (`leader_connectors.py`), or if
@@ -11,7 +11,7 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Container, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -22,30 +22,22 @@ from triplewire.broker.errors import (
     BrokerError,
     ConfigError,
     Conflict,
-    IdempotencyKeyOutOfOrder,
     NotFound,
     NotTheJournalWriter,
     Overloaded,
 )
-from triplewire.broker.model import CoreRequest, Update, UpdateResult
 from triplewire.broker.runtime.shared_state import SharedState, StateSession
 from triplewire.broker.runtime.tasks import finish_before_cancel
-from triplewire.gates.sparql.idempotency import BROKER_REQUEST_FINGERPRINT
 from triplewire.gates.sparql.update import WriteExecutor
-from triplewire.gates.subscribers.internal_subscription import load_configured_query
 from triplewire.jsap.forced_bindings import format_similar_or_all_names_hint
 
 from .changes import describe_connection
-from .copies import write_origin_note
-from .input_state import InputConnectorStateFile
+from .factory import ConnectorFactory, WriterInputExecutor
 from .names import SECTIONS, ConnectorName, list_configured_connectors
 from .output import OutputConnector
-from .sink import OutputSink
 from .stored_states import OrphanedState, StoredStates
-from .transports import create_mqtt_or_kafka_sink, create_mqtt_or_kafka_source
 
 if TYPE_CHECKING:
-    from .event_queue import UndeliveredEventQueue
     from .input import InputConnector
     from .leader_connectors import LeaderConnectors
     from .retry import SetAsideRetrier
@@ -90,7 +82,9 @@ class Connectors:
         self._config = config
         self.configured = list_configured_connectors(config)
         self._scheduler = scheduler
-        self._update_executor = writes if shared_state is None else _WriterInputExecutor(scheduler)
+        input_executor = writes if shared_state is None else WriterInputExecutor(scheduler)
+        self._factory = ConnectorFactory(config, scheduler, input_executor)
+        self._factory.message_converters = dict(message_converters or {})
         self._states = StoredStates(config, shared_state)
         self._leader = leader
         self._is_running = False
@@ -101,8 +95,6 @@ class Connectors:
         self._supervisions: dict[ConnectorName, _Supervision] = {}
         self._output_connectors: dict[str, OutputConnector] = {}
         self._input_connectors: dict[str, InputConnector] = {}
-        self._kept_queues: dict[str, UndeliveredEventQueue] = {}  # in memory, between two outputs of the same name
-        self._message_converters = dict(message_converters or {})
 
     @contextlib.asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
@@ -236,7 +228,7 @@ class Connectors:
         changed = [name for name in list_configured_connectors(config) if str(name) not in unchanged_sections]
         async with self._lock, contextlib.AsyncExitStack() as stack:
             leader = self._leader
-            if config.connectors.enabled:
+            if config.connectors.enabled and self._running_original is None:
                 for name in changed:
                     states.check_usable(name)
             if leader is not None:
@@ -254,7 +246,7 @@ class Connectors:
                 await commit()
                 self._config, self._states, self._leader = config, states, leader
                 self.configured = list_configured_connectors(config)
-                self._message_converters = dict(message_converters)
+                self._factory.message_converters = dict(message_converters)
                 inputs = self._change_inputs_in_place(unchanged_sections)
                 if self._is_running:
                     self._find_orphans()
@@ -281,13 +273,12 @@ class Connectors:
                         await asyncio.gather(*(output.finish_current_subscription() for output in outputs.values()))
                 for name, output in outputs.items():
                     if not self._supervisions[ConnectorName("outputs", name)].is_persistent:
-                        self._kept_queues[name] = output.keep_queue()
+                        self._factory.keep_queue(name, output)
                 await self._stop([ConnectorName("outputs", name) for name in names])
                 yield
             finally:
                 await self._start_late(["outputs"])
-                while self._kept_queues:
-                    self._kept_queues.popitem()[1].close()
+                self._factory.close_kept_queues()
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(_MAX_WRITE_HOLD_S):
                         for output in self._output_connectors.values():
@@ -301,7 +292,7 @@ class Connectors:
             if str(name) in unchanged_sections:
                 continue
             if isinstance(config, InputConfig) and self._keeps_connection(name, config):
-                self._input_connectors[name.name].reconfigure(config, self._message_converters[name.name])
+                self._input_connectors[name.name].reconfigure(config, self._factory.message_converters[name.name])
             else:
                 outdated.append(name)
         return outdated
@@ -417,86 +408,14 @@ class Connectors:
         connection = describe_connection(config) if isinstance(config, InputConfig) else None
         connector: OutputConnector | InputConnector
         if isinstance(config, OutputConfig):
-            connector = self._output_connectors[name.name] = self._create_output(name.name, config, state_path, session)
+            connector = self._factory.create_output(name.name, config, state_path, session)
+            self._output_connectors[name.name] = connector
         else:
-            connector = self._input_connectors[name.name] = self._create_input(name.name, config, state_path, session)
+            connector = self._factory.create_input(name.name, config, state_path, session)
+            self._input_connectors[name.name] = connector
         self._supervisions[name] = _Supervision(session, state_path is not None or session is not None, connection)
         self._states.mark_open(name)
         return connector
-
-    def _create_output(
-        self, name: str, config: OutputConfig, state_path: Path | None, session: StateSession | None
-    ) -> OutputConnector:
-        from .query_variables import QueryVariables
-
-        path, source = f"outputs.{name}", f"/outputs/{name}"
-        query = load_configured_query(path, config)
-        variables = QueryVariables(query.sparql)
-        if config.key:
-            variables.check_selected(path, {config.key: "key"})
-        sink: OutputSink
-        if config.url.startswith("http"):
-            from .webhook import WebhookSink
-
-            sink = webhook = WebhookSink(path, source, config, variables.names)
-            variables.check_selected(path, webhook.template_variables)
-            queue = self._open_queue(name, config, webhook.template_variables, state_path, session)
-        else:
-            queue = self._open_queue(name, config, None, state_path, session)
-            sink = create_mqtt_or_kafka_sink(
-                path, source, config, f"triplewire-{queue.subscription_id.rpartition('/')[2]}"
-            )
-        return OutputConnector(name, query, (queue, sink), self._scheduler, self._config.limits)
-
-    def _open_queue(
-        self,
-        name: str,
-        config: OutputConfig,
-        template_variables: Mapping[str, str] | None,
-        state_path: Path | None,
-        session: StateSession | None,
-    ) -> UndeliveredEventQueue:
-        from .event_queue import UndeliveredEventQueue
-
-        if state_path is None and (queue := self._kept_queues.pop(name, None)) is not None:
-            queue.configure(config, template_variables)
-            return queue
-        return UndeliveredEventQueue(state_path, config, template_variables, session)
-
-    def _create_input(
-        self, name: str, config: InputConfig, state_path: Path | None, session: StateSession | None
-    ) -> InputConnector:
-        from .input import InputConnector
-        from .template import MessageToUpdateConverter
-
-        path = f"inputs.{name}"
-        if name not in self._message_converters:  # only once, because it logs warnings about the settings
-            self._message_converters[name] = MessageToUpdateConverter(path, config, self._config)
-        state = InputConnectorStateFile(state_path, config.in_flight, session, config.client_id)
-        if state_path is not None and session is None:
-            write_origin_note(state_path, config.url, state.mqtt_or_kafka_client_name)
-        return InputConnector(
-            name,
-            (create_mqtt_or_kafka_source(path, config, state), state),
-            self._message_converters[name],
-            self._update_executor,
-            config,
-            recognizes_keys=not self._config.store.query_endpoint,
-        )
-
-
-class _WriterInputExecutor:
-    """The `WriteExecutor` of inputs on Kafka. It never forwards, since the next writer runs the inputs itself."""
-
-    def __init__(self, scheduler: Scheduler) -> None:
-        self._scheduler = scheduler
-
-    async def submit(self, request: CoreRequest, *, bulk: bool = False) -> UpdateResult | None:
-        assert isinstance(request, Update)
-        try:
-            return await self._scheduler.submit(replace(request, request_digest=BROKER_REQUEST_FINGERPRINT), bulk=bulk)
-        except IdempotencyKeyOutOfOrder:  # a later message of the same partition was applied, so this one was too
-            return UpdateResult(was_already_applied=True)
 
 
 async def _flush_sessions(supervisions: list[_Supervision]) -> None:

@@ -93,9 +93,15 @@ class StoredStates:
         return copy
 
     def check_usable(self, connector: ConnectorName) -> None:
-        """Raise `StoreError` if a connector could not open its file or create one, unless the file is in use here."""
+        """Raise `StoreError` if a connector could not open its file or create one, or has only a copy of it."""
         path, config = self._find_file_place(connector).path, self._configured[connector]
-        if path is None or self._find_place(connector) in self._open_places.values():
+        if path is None:
+            return
+        if isinstance(config, InputConfig) and (original := find_running_original(path, config.url)):
+            raise StoreError(
+                f"{connector} has a copy of {original}, and would take messages from the broker that uses it"
+            )
+        if self._find_place(connector) in self._open_places.values():
             return
         try:
             if not path.exists():

@@ -17,6 +17,7 @@ BENCHMARKS = {
     "first-subscribers": ("test_first_subscription.py", "", {}),
     "drasi": ("test_similar_queries.py", "", {}),
     "tutorial": ("test_tutorial_reading.py", "", {}),
+    "reload": ("test_reload.py", "", {}),
     "latency": ("test_round_trip.py", "latency and 0", {}),
     "rates": ("test_round_trip.py", "rates and memory", {"RUNS": "1"}),
     "subscriptions": ("test_standing_queries.py", "SENT or few or shapes", {"STANDING": "100000"}),

@@ -16,6 +16,7 @@ from paho.mqtt import publish
 from playwright.sync_api import expect
 from support.applications import write_counter_profile
 from support.pages import open_page
+from support.reloading import ReloadableBroker
 from support.running import RunningBroker
 from support.waiting import wait_until
 from support.webhooks import WebhookServer
@@ -233,3 +234,20 @@ def test_bytes_and_rates_are_rounded_for_reading(call):
     assert sizes == ["0 B", "999 B", "1 MB", "97.5 MB", "1.5 GB", "3 TB"]
     rates = call("operations/figures", "[null, 0, 2.636, 4139.2].map(it.formatRate)")
     assert rates == ["\u2013", "0/s", "2.6/s", "4,139/s"]
+
+
+def test_overview_shows_the_last_reload_and_its_result(browser, tmp_path):
+    trigger = {"update": "INSERT { ?s :seen true } WHERE { ?s :value ?v }"}
+    broker = ReloadableBroker(tmp_path / "broker.toml", "--allow-origin=local")
+    try:
+        with open_page(browser, broker.http, "operations") as page:
+            summary = page.locator("#reload-summary")
+            expect(page.locator("#alert-summary")).to_have_text("Healthy")
+            expect(summary).to_be_hidden()
+            broker.reload(triggers={"mark": trigger}, limits={"query_s": 7})
+            expect(summary.get_by_role("listitem")).to_contain_text(["triggers.mark", "limits.query_s"])
+            broker.refuse(triggers={"typo": {"update": "INSERT <b>"}})
+            expect(summary).to_contain_text("Refused")
+            expect(summary.get_by_role("listitem")).to_contain_text(["triggers.typo"])
+    finally:
+        broker.running.stop()

@@ -61,6 +61,7 @@ def post_from_this_machine(broker, headers=None):
         return response.status, json.load(response)
 
 
+@pytest.mark.slow
 def test_first_trigger_is_added_changed_and_removed(reloadable):
     broker = reloadable()
     set_value(broker, "a", 1)
@@ -138,6 +139,7 @@ def test_start_with_the_earlier_rules_corrects_the_inferred_triples(reloadable, 
     assert dataset(broker) == before
 
 
+@pytest.mark.slow
 def test_only_the_command_confirms_a_deletion(reloadable, data):
     policy = {"time_property": ":at", "max_age": "P36500D"}
     broker = reloadable(*data, retention={"old": policy}, history={"observations": OBSERVATIONS})
@@ -160,9 +162,17 @@ def test_only_the_command_confirms_a_deletion(reloadable, data):
 
 def test_empty_or_cut_off_file_removes_nothing(reloadable):
     broker = reloadable(triggers={"mark": MARK})
-    broker.path.write_text(text := f"[sparql.prefixes]\n'' = '{EX}'\n[triggers.mark]\nupdate = '{MARK['update']}'\n")
+    text = f"[sparql.prefixes]\n'' = '{EX}'\n[triggers.mark]\nupdate = '{MARK['update']}'\n"
+    broker.path.write_text(text + "max_depth = 50\n")
     assert broker.run_command().exit_code == 0
-    for remainder in ("", "# a comment", text[: text.index("ark]")], text + "max_depth ="):
+    for remainder in (
+        "",
+        "# a comment",
+        text[: text.index("ark]")],
+        text + "max_depth =",
+        text + "max_depth = 5",
+        text,
+    ):
         broker.path.write_text(remainder)
         assert broker.run_command().exit_code == 1
     broker.path.unlink()

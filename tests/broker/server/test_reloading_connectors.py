@@ -8,6 +8,7 @@ import contextlib
 import gc
 import hmac
 import itertools
+import shutil
 import threading
 import time
 from collections import Counter
@@ -117,6 +118,7 @@ def test_reloads_under_load_lose_double_and_leak_nothing(reloadable, data, mosqu
     assert later_memory <= memory + 20 * 2**20
 
 
+@pytest.mark.slow
 async def test_replaced_parts_are_freed(tmp_path, mosquitto, receiver):
     def write(number):
         comment = f" # {number}"
@@ -184,6 +186,15 @@ def test_renamed_connectors_wait_until_they_name_their_state(reloadable, data, m
     wait_until(lambda: 2 in list_numbers(receiver))
     assert fetch_readings(broker) == sorted(list_numbers(receiver)) == [*first_readings, 1, 2]
     assert (report["warnings"], broker.health()["status"]) == ([], "ok")
+
+
+@pytest.mark.slow
+def test_copy_of_a_directory_cannot_reload_the_input_of_its_running_original(reloadable, data, mosquitto, tmp_path):
+    inputs = {"readings": build_input_settings(build_url(mosquitto))}
+    wait_for_subscription(reloadable(*data, inputs=inputs), mosquitto)
+    copy = reloadable("--data", shutil.copytree(data[1] / "inputs", tmp_path / "copy" / "inputs").parent)
+    copy.refuse(inputs=inputs)
+    assert copy.health()["inputs"]["of"] == {}
 
 
 @pytest.mark.parametrize("is_persistent", [True, False])
