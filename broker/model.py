@@ -226,6 +226,16 @@ class JournalReplayRequest:
     time_ms: int = 0
 
 
+HISTORY_EDIT_PREFIX = "history-edit "  # starts the origin of a record that has no quads, but an edit of a history
+
+
+@dataclass(frozen=True, slots=True)
+class HistoryEditRequest:
+    """A request to append a record with an edit of a history (`broker/history/edits.py`). Repeating it is harmless."""
+
+    text: str
+
+
 class OffloadedWork(Protocol):
     """A slow task, such as a query evaluation, that the core thread hands to a background thread."""
 
@@ -257,6 +267,7 @@ CoreRequest: TypeAlias = (
     | UnsubscribeRequest
     | SubscriberLeft
     | JournalReplayRequest
+    | HistoryEditRequest
     | OffloadedTaskDone
     | ClockTick
 )
@@ -338,6 +349,7 @@ class QuadDelta:
         emptied_graphs: Graphs that lose all their quads, if known. Clearing a graph is faster than deleting
             its quads.
         implicitly_created_graphs: Graphs that are created by their first quad, if known.
+        is_append_only: Whether the client may not overwrite data, so that its quads replace no point of a history.
     """
 
     inserted: Final[AbstractSet[Quad]]
@@ -346,6 +358,7 @@ class QuadDelta:
     dropped_graphs: Final[frozenset[NamedNode]] = frozenset()
     emptied_graphs: Final[frozenset[GraphName]] = field(default=frozenset(), compare=False)
     implicitly_created_graphs: Final[frozenset[NamedNode]] = field(default=frozenset(), compare=False)
+    is_append_only: Final[bool] = field(default=False, compare=False)
     _quads_by_predicate: dict[NamedNode, list[Quad]] | None = field(default=None, init=False, repr=False, compare=False)
 
     def __bool__(self) -> bool:

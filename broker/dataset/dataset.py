@@ -48,7 +48,7 @@ class RecordListener(Protocol):
     def wait_for_room(self) -> None:
         """Block until another record can be taken. Raise `BrokerError` to refuse the write."""
 
-    def record_write(self, delta: QuadDelta, sequence: int, time_ms: int) -> None:
+    def record_write(self, delta: QuadDelta, origin: str, sequence: int, time_ms: int) -> None:
         """Take a record that this broker has just written. A shared journal may not have committed it yet."""
 
     def record_replay(self, request: JournalReplayRequest) -> None:
@@ -200,7 +200,7 @@ class Dataset:
         if listener is not None:
             journal = self.shared_journal_queue if self.persistent_storage is None else self.persistent_storage.journal
             assert journal is not None, "there are no records without a journal"
-            listener.record_write(delta, self.last_sequence_number, journal.last_record_time_ms)
+            listener.record_write(delta, client, self.last_sequence_number, journal.last_record_time_ms)
 
     def apply_replicated_delta(self, delta: QuadDelta, sequence: int, *, allow_gap: bool = False) -> None:
         """Apply the delta of another broker's journal record. The dataset must not have a journal of its own.

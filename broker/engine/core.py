@@ -44,6 +44,7 @@ from triplewire.broker.model import (
     CoreRequestOutcome,
     Failure,
     GraphStoreWrite,
+    HistoryEditRequest,
     JournalReplayRequest,
     Notification,
     OffloadedTaskDone,
@@ -206,6 +207,9 @@ class Core:
                 return self._write_and_notify(partial(self._store.write_graph, request), request)
             case JournalReplayRequest():
                 return self._write_and_notify(partial(self._apply_replicated_delta, request))
+            case HistoryEditRequest():
+                sequence = self._store.write_history_edit(request.text)
+                return CoreRequestOutcome(UpdateResult(0, False, QuadDelta(frozenset(), frozenset()), sequence))
             case SubscribeRequest():
                 return self._subscribe(request)
             case UnsubscribeRequest():

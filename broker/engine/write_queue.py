@@ -35,6 +35,7 @@ from triplewire.broker.model import (
     CoreRequestOutcome,
     FollowUp,
     GraphStoreWrite,
+    HistoryEditRequest,
     JournalReplayRequest,
     OffloadedTaskDone,
     OffloadedWork,
@@ -56,7 +57,7 @@ from .result_stream import call_on_loop
 from .send_queues import SendQueueRegistry
 from .tick_timer import ClockTickTimer
 
-_REQUESTS_THAT_MAY_WRITE = (Update, GraphStoreWrite, JournalReplayRequest, ClockTick)
+_REQUESTS_THAT_MAY_WRITE = (Update, GraphStoreWrite, HistoryEditRequest, JournalReplayRequest, ClockTick)
 
 
 class WriteQueue:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import logging
 import time
-from collections import Counter
 from collections.abc import AsyncGenerator, Callable
 from dataclasses import dataclass, replace
 from functools import partial
@@ -13,13 +12,14 @@ from functools import partial
 from triplewire.broker.errors import Gone, InvalidSetting, JournalDamaged, RequestError, StoreError
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.record import JournalRecord
-from triplewire.broker.model import Row
 from triplewire.broker.runtime.sqlite import translate_sqlite_errors
 from triplewire.broker.store.embedded import EmbeddedStore
 
+from .change import Change
 from .definition import HistoryDefinition
+from .edits import Edit
 from .file import HistoryFile
-from .points import NO_VALUE, Change, Period, Position, Value
+from .points import Period, Position
 from .tracker import PointTracker
 from .views import PastView
 from .writer import BATCH_BYTES, estimate_bytes
@@ -99,6 +99,8 @@ class CatchUp:
         now_ms = time.time_ns() // 1_000_000
         # The local clock may differ from the one that stamps a shared journal's records.
         present_ms = (end.time_ms or now_ms) if source.is_shared else now_ms
+        # Unless only the settings have changed, the file may have values that the dataset has given up.
+        replaces_points = not file.fingerprint
         if file.fingerprint != self.definition.fingerprint:
             self._adopt_definition()
         missing_period = None
@@ -108,22 +110,24 @@ class CatchUp:
         else:
             try:
                 await self._replay_records(file.position, end)
+                replaces_points |= bool(self.tracker.error)
             except Gone as error:
-                file.begin_reconciliation(self.definition.graphs)
+                replaces_points = True
+                file.require_reconciliation(self.definition.graphs)
                 last_ms = present_ms if source.is_shared else end.time_ms
                 if last_ms and last_ms >= file.position.time_ms:
                     missing_period = Period.between_records(file.position.time_ms, last_ms)
                 log.warning("history %s continues with the present values: %s", self.definition.name, error)
         if not file.fingerprint:
-            self._reconcile(Change(present_ms, missing_period=missing_period), end)
+            self._reconcile(present_ms, missing_period, end, replaces_points=replaces_points)
 
     def _adopt_definition(self) -> None:
         name = self.definition.name
         check_query(self.definition, self.store)
         check_key_columns(self.definition, self.file)
-        if self.file.fingerprint:
+        if self.file.fingerprint and not self.definition.has_same_settings(self.file.fingerprint):
             log.warning("history %s has a new query, key, value or time; its earlier points remain", name)
-        self.file.begin_reconciliation(self.definition.graphs)
+        self.file.require_reconciliation(self.definition.graphs)
 
     # --- replaying ----------------------------------------------------------------------------------------------
 
@@ -149,7 +153,7 @@ class CatchUp:
             self._check_for_initial_load(start, quad_count)
             try:
                 async with contextlib.aclosing(read_records()) as records:
-                    await self._record_points(records, view, end.sequence)
+                    await self._record_points(records, view, end)
             finally:
                 self.tracker.reset()
 
@@ -170,45 +174,36 @@ class CatchUp:
     def _check_for_initial_load(self, start: Position, quad_count: int) -> None:
         """Have the file reconciled if an offline load has filled the empty dataset, which leaves no record."""
         if not start.sequence and quad_count and self.file.count_key_columns() is None:
-            self.file.begin_reconciliation(self.definition.graphs)
+            self.file.require_reconciliation(self.definition.graphs)
 
-    async def _record_points(self, records: AsyncGenerator[JournalRecord, None], view: PastView, last: int) -> None:
+    async def _record_points(self, records: AsyncGenerator[JournalRecord, None], view: PastView, end: Position) -> None:
         changes: list[Change] = []
         size = 0
         async for record in records:
-            delta = self.tracker.select_relevant_quads(record.to_quad_delta())
-            view.apply(delta)
-            if (change := self.tracker.compute_change(delta, view, record.time_ms)) is not None:
+            if (change := self._compute_change(record, view, end)) is not None:
                 changes.append(change)
                 size += estimate_bytes(change)
-            if size >= BATCH_BYTES or record.sequence_number == last:
+            if size >= BATCH_BYTES or record.sequence_number == end.sequence:
                 self.file.append(changes, Position(record.sequence_number, record.time_ms))
                 changes = []
                 size = 0
 
+    def _compute_change(self, record: JournalRecord, view: PastView, end: Position) -> Change | None:
+        if (edit := Edit.decode(record.history_edit)) is not None:
+            return Change(record.time_ms, edit=edit) if edit.history == self.definition.name else None
+        delta = record.to_quad_delta()
+        view.apply(self.tracker.select_relevant_quads(delta))
+        change = self.tracker.compute_change(delta, view, record.time_ms)
+        if change is not None and change.needs_reconciliation:  # the query can be evaluated only on the last state
+            change.missing_period = Period.between_records(record.time_ms, max(record.time_ms, end.time_ms))
+        return change
+
     # --- reconciling --------------------------------------------------------------------------------------------
 
-    def _reconcile(self, change: Change, end: Position) -> None:
-        """Give the file the query's present rows, as far as it lacks them."""
-        row_counts: Counter[str] = Counter()
-        if self.definition.time_index is None:
-            row_counts = self._add_differing_values(change)
-        else:
-            self.store.scan_query(
-                self.definition.query, lambda rows: self.file.add_absent_points(self.tracker.convert_rows(rows))
-            )
-        self.file.finish_reconciliation(change, row_counts, end, self.definition.fingerprint)
-
-    def _add_differing_values(self, change: Change) -> Counter[str]:
-        """Add a point to `change` for each key whose newest point is outdated, and return the keys' numbers of rows."""
-        rows: list[Row] = []
-        self.store.scan_query(self.definition.query, rows.extend)
-        points = self.tracker.convert_rows(rows)
-        latest_values: dict[str, Value] = self.file.read_latest_values()
-        current_keys = {key for key, _, value in points if latest_values.get(key) == value}
-        row_counts = Counter(key for key, _, _ in points)
-        change.points += [point for point in points if point[0] not in current_keys]
-        change.points += [
-            (key, None, NO_VALUE) for key, value in latest_values.items() if value != NO_VALUE and key not in row_counts
-        ]
-        return row_counts
+    def _reconcile(self, time_ms: int, missing_period: Period | None, end: Position, *, replaces_points: bool) -> None:
+        # The present values must be the newest, even if the journal has lost its last records.
+        time_ms = max(time_ms, self.file.last_stamp_ms)
+        if missing_period is not None and self.definition.time_index is None:  # it ends with the present values
+            missing_period = missing_period._replace(end_us=min(missing_period.end_us or 0, time_ms * 1000))
+        present_rows = self.tracker.scan_present_rows(self.store, replaces_points=replaces_points)
+        self.file.append([Change(time_ms, missing_period=missing_period, present_rows=present_rows)], end)

@@ -58,7 +58,19 @@ class HistoryDefinition:
         self.key_columns = tuple(f"key_{variable}" for variable in self.key_variables) if is_composite else ("key",)
         self.max_age_us = self._parse_max_age()
         self.graphs = analysis.list_graphs()
-        self.fingerprint = json.dumps([settings.query, self.key_variables, self.value_variable, self.time_variable])
+        sparql = config.sparql
+        self.fingerprint = json.dumps(
+            [
+                *(settings.query, self.key_variables, self.value_variable, self.time_variable),
+                # These decide what the query means.
+                *(sparql.base_iri, sorted(sparql.prefixes.items()), sparql.union_default_graph),
+                None if self.graphs is None else sorted(self.graphs),
+            ]
+        )
+
+    def has_same_settings(self, fingerprint: str) -> bool:
+        """Check whether a fingerprint has the same query, key, value and time."""
+        return bool(json.loads(fingerprint)[:4] == json.loads(self.fingerprint)[:4])
 
     def _plan_query(self, analysis: QueryAnalysis) -> None:
         """Plan the query. Refuse it unless a record alone determines its changed rows, without any stored state."""

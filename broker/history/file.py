@@ -8,27 +8,30 @@ import logging
 import sqlite3
 import sys
 import threading
-from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
-from triplewire.broker.errors import StoreError
+from triplewire.broker.errors import Conflict, Forbidden, StoreError
 from triplewire.broker.rights import GraphSet
 from triplewire.broker.runtime.guarded_database import GuardedDatabase
 from triplewire.broker.runtime.sqlite import translate_sqlite_errors
 
+from .change import Change
+from .competing_values import CompetingValues
+from .editing import Editing
+from .edits import Edit, EditOutcome
 from .future_points import move_future_points
-from .point_store import PointBuffer, PointRow, PointStore, insert_rows
-from .points import NO_VALUE, NO_VALUE_TYPE, Change, Position, Value, parse_key
+from .point_store import PointBuffer, PointRow, PointStore
+from .points import NO_VALUE_TYPE, Position
 from .recent_points import RecentPoints
+from .recording import Recording
 from .schema import MAX_WAL_BYTES, connect_for_writing, convert_to_closed_format, convert_to_open_format
+from .series import SeriesTable
 
 log = logging.getLogger("triplewire.broker.history")
 
-_MAX_CACHED_SERIES = 100_000
-_MAX_CACHED_KEY_CHARS = 1000
 _SERIES_PER_DELETION = 500
 # The time before which the points of the series `id` are too old. The newest of those stays if its value still held.
 _CUTOFF_SQL = (
@@ -42,6 +45,7 @@ class FileState:
     """The part of a history that is in memory. A transaction changes a copy, which readers get after the commit.
 
     Attributes:
+        fingerprint: The definition with whose rows the file agrees, or an empty string.
         position: The last record whose points readers see, or None if the file is new.
         stamp_ms: The time of the last record that had points.
         stamp_us: The time that its points got, if they had none of their own.
@@ -49,6 +53,7 @@ class FileState:
         commit_count: The number for cursors.
     """
 
+    fingerprint: str
     position: Position | None
     stamp_ms: int
     stamp_us: int
@@ -56,39 +61,53 @@ class FileState:
     commit_count: int = 0
 
 
+@dataclass(slots=True)
+class _Effects:
+    """What the changes of one transaction have done."""
+
+    rows: list[PointRow] = field(default_factory=list)
+    reconciled_point_count: int = 0
+    expires_cursors: bool = False
+    outcomes: list[tuple[Edit, EditOutcome]] = field(default_factory=list)
+
+
 class HistoryFile:
     """A history's SQLite file. Each method that writes is one transaction, and raises `StoreError` if that fails.
 
-    If the points get the times of their updates, `read_latest_s` returns the time after which a point is in the future.
+    Args:
+        path: The file, which is created if it does not exist.
+        read_latest_s: Returns the time after which a point is in the future. None means that the history has `time`.
+        key_column_count: The number of terms in a key, which an edit must match.
 
     Attributes:
         position: The last record that the file on disk covers, or None if the file is new.
-        fingerprint: The definition with whose rows the file has been reconciled, or an empty string.
         graphs: The graphs from which points may have been recorded.
         recorded_point_count: The points written since the file was opened.
     """
 
-    def __init__(self, path: Path, read_latest_s: Callable[[], float] | None = None) -> None:
+    def __init__(self, path: Path, read_latest_s: Callable[[], float] | None = None, key_column_count: int = 1) -> None:
         self.path = path
         self._read_latest_s = read_latest_s
-        self._has_moved_points = False  # in the current transaction
+        self._has_time = read_latest_s is None
+        self._key_column_count = key_column_count
         self.recorded_point_count = 0
-        self._series_ids: dict[str, int] = {}
         with translate_sqlite_errors(StoreError, str(path)):
             self._database = GuardedDatabase(path, partial(connect_for_writing, path))
             try:
-                self.fingerprint, graphs, sequence, time_ms, stamp_ms, stamp_us = self._database.execute(
+                fingerprint, graphs, sequence, time_ms, stamp_ms, stamp_us = self._database.execute(
                     "SELECT definition, graphs, sequence, record_time_ms, stamp_ms, stamp_us FROM state"
                 ).fetchone()
                 with self._database.use():
                     convert_to_open_format(self._database.connection)
+                    self._competing_values = CompetingValues(self._database)
             except BaseException:
                 self._database.close()
                 raise
         self.position = None if sequence is None else Position(sequence, time_ms)
         self.graphs: GraphSet = None if (names := json.loads(graphs)) is None else frozenset(names)
         self.recent_points = RecentPoints()
-        self._state = self._committed_state = FileState(self.position, stamp_ms, stamp_us, PointBuffer({}))
+        self._series = SeriesTable(self._database)
+        self._state = self._committed_state = FileState(fingerprint, self.position, stamp_ms, stamp_us, PointBuffer({}))
         self._commit_lock = threading.Lock()  # makes a commit and its state appear at once
 
     def start_reading(self, connection: sqlite3.Connection) -> FileState:
@@ -96,6 +115,11 @@ class HistoryFile:
         with self._commit_lock:
             connection.execute("SELECT 1 FROM state").fetchall()
             return self._committed_state
+
+    @property
+    def fingerprint(self) -> str:
+        """The definition with whose rows the file agrees, or an empty string if the file must be reconciled."""
+        return self._committed_state.fingerprint
 
     @property
     def size_bytes(self) -> int:
@@ -110,116 +134,86 @@ class HistoryFile:
 
     # --- recording ----------------------------------------------------------------------------------------------
 
-    def append(self, changes: Sequence[Change], position: Position, *, may_defer: bool = False) -> None:
-        """Store the changes of all records after those of the last call, up to `position`.
+    def append(
+        self, changes: Sequence[Change], position: Position, *, may_defer: bool = False
+    ) -> list[tuple[Edit, EditOutcome]]:
+        """Store the changes of the next records, up to `position`, and return the outcomes of their edits.
 
         With `may_defer`, changes that only add new points stay in memory until a later transaction writes to the disk.
         """
+        effects = _Effects()
         with self._transaction(may_defer=may_defer) as points:
-            rows = self._apply_changes(changes, points)
+            recording = Recording(self._database, self._series, points, self._competing_values)
+            for change in changes:
+                self._apply_change(change, recording, effects)
             self._state.position = position
-            if rows or self._has_moved_points:
-                self._state.commit_count = self.recent_points.prepare_commit(rows)
-        self.recent_points.confirm_commit(expires_cursors=self._has_moved_points)
-        self.recorded_point_count += len(rows)
+            if effects.expires_cursors:
+                self._state.commit_count = self.recent_points.prepare_unlisted_commit()
+            elif effects.rows:
+                self._state.commit_count = self.recent_points.prepare_commit(effects.rows)
+        self.recent_points.confirm_commit()
+        self.recorded_point_count += len(effects.rows) + effects.reconciled_point_count
+        return effects.outcomes
 
-    def _apply_changes(self, changes: Iterable[Change], points: PointStore) -> list[PointRow]:
-        """Store the changes, and return the rows of their points."""
-        execute, state = self._database.execute, self._state
-        rows: list[PointRow] = []
-        self._has_moved_points = False
-        for change in changes:
-            if change.missing_period is not None:
-                execute("INSERT INTO missing VALUES (?, ?)", change.missing_period)
-            if not (change.points or change.row_count_changes):
-                continue
-            if change.time_ms < state.stamp_ms:  # the clock has been corrected
-                state.stamp_us = self._move_future_points(points, change.time_ms * 1000)
-            # Records of the same millisecond get successive microseconds.
-            state.stamp_us = stamp_us = max(change.time_ms * 1000, state.stamp_us + 1)
-            state.stamp_ms = change.time_ms
-            first_index = len(rows)
-            for key, time_us, value in change.points:
-                rows.append((self._find_or_add_series(key), stamp_us if time_us is None else time_us, *value))
-            for key, difference in change.row_count_changes.items():
-                series = self._find_or_add_series(key)
-                execute("UPDATE series SET row_count = max(0, row_count + ?) WHERE id = ?", (difference, series))
-                if difference < 0 and not execute("SELECT row_count FROM series WHERE id = ?", (series,)).fetchone()[0]:
-                    rows.append((series, stamp_us, *NO_VALUE))
-            for row in rows[first_index:]:
-                points.add(row)
-        return rows
+    def _apply_change(self, change: Change, recording: Recording, effects: _Effects) -> None:
+        if change.missing_period is not None:
+            self._database.execute("INSERT INTO missing VALUES (?, ?)", change.missing_period)
+        if change.needs_reconciliation:
+            self._state.fingerprint = ""
+        if change.edit is not None:
+            effects.outcomes.append((change.edit, self._apply_edit(change.edit, change, recording.points)))
+            effects.expires_cursors |= not change.is_dry_run
+        elif change.present_rows is not None:
+            stamp_us = self._advance_stamp(change.time_ms, recording.points, effects)
+            effects.reconciled_point_count += recording.reconcile(
+                change.present_rows, stamp_us, has_time=self._has_time
+            )
+            effects.expires_cursors = True
+            self._state.fingerprint = change.present_rows.fingerprint
+        elif change.points or change.removed_points:
+            effects.rows += recording.record(change, self._advance_stamp(change.time_ms, recording.points, effects))
 
-    def _move_future_points(self, points: PointStore, corrected_us: int) -> int:
-        """Move the points from the future. Return the last time of a moved point, or 0."""
-        if self._read_latest_s is None:
-            return 0
-        points.merge()
-        last_us = move_future_points(self._database.connection, corrected_us, int(self._read_latest_s() * 10**6))
-        self._has_moved_points |= last_us is not None
-        return last_us or 0
+    def _apply_edit(self, edit: Edit, change: Change, points: PointStore) -> EditOutcome:
+        try:
+            self.check_edit(edit)
+        except (Forbidden, Conflict) as error:
+            log.warning("history %s ignores the edit %s: %s", edit.history, edit.id, error)
+            return error
+        return Editing(self._database, self._series, points).apply(edit, change.time_ms, is_dry_run=change.is_dry_run)
 
-    def _find_or_add_series(self, key: str) -> int:
-        series = self._series_ids.get(key)
-        if series is not None:
-            return series
-        execute = self._database.execute
-        row = execute("SELECT id FROM series WHERE key = ?", (key,)).fetchone()
-        series = int(row[0] if row else execute("INSERT INTO series VALUES (NULL, ?, 0)", (key,)).lastrowid or 0)
-        if row is None:
-            self._database.executemany("INSERT INTO key_terms VALUES (?, ?, ?)", _list_key_terms(key, series))
-        if len(self._series_ids) >= _MAX_CACHED_SERIES:
-            self._series_ids.clear()
-        if len(key) <= _MAX_CACHED_KEY_CHARS:
-            self._series_ids[key] = series
-        return series
+    def check_edit(self, edit: Edit) -> None:
+        """Raise `Forbidden` or `Conflict` if the file would ignore an edit. Any thread may call this."""
+        edit.check_fits(self.graphs, self._key_column_count, has_time=self._has_time)
 
-    # --- reconciling --------------------------------------------------------------------------------------------
+    def _advance_stamp(self, time_ms: int, points: PointStore, effects: _Effects) -> int:
+        """Return the time for a record's points. Records of the same millisecond get successive microseconds."""
+        state = self._state
+        if time_ms < state.stamp_ms:  # the clock has been corrected
+            last_moved_us = None
+            if self._read_latest_s is not None:
+                points.merge()
+                latest_us = int(self._read_latest_s() * 10**6)
+                last_moved_us = move_future_points(self._database.connection, time_ms * 1000, latest_us)
+            effects.expires_cursors |= last_moved_us is not None
+            state.stamp_us = last_moved_us or 0
+        state.stamp_us = max(time_ms * 1000, state.stamp_us + 1)
+        state.stamp_ms = time_ms
+        return state.stamp_us
 
-    def begin_reconciliation(self, graphs: GraphSet) -> None:
+    @property
+    def last_stamp_ms(self) -> int:
+        """The time of the last record that had points."""
+        return self._committed_state.stamp_ms
+
+    def require_reconciliation(self, graphs: GraphSet) -> None:
         """Note that the file must be reconciled, and that points may now also come from `graphs`."""
         with self._transaction():
-            if self._database.execute("SELECT 1 FROM points").fetchone() is not None:
-                graphs = None if graphs is None or self.graphs is None else graphs | self.graphs
-            names = json.dumps(None if graphs is None else sorted(graphs))
-            self._database.execute("UPDATE state SET definition = '', graphs = ?", (names,))
-        self.fingerprint = ""
-        self.graphs = graphs
-
-    def add_absent_points(self, points: Iterable[tuple[str, int | None, Value]]) -> None:
-        """Store those of the points for whose key and time the file has none."""
-        with self._transaction() as store:
-            store.merge()
-            rows = [(self._find_or_add_series(key), time_us or 0, *value) for key, time_us, value in points]
-            count = insert_rows(self._database, "INSERT OR IGNORE INTO merged_points", rows[::-1])  # the last stays
-        self.recorded_point_count += count
-
-    def read_latest_values(self) -> dict[str, Value]:
-        """Return the newest value of each key that has points."""
-        with self._transaction() as points:
-            points.merge()
-            rows = self._database.execute(
-                "SELECT key, type, number, text FROM series CROSS JOIN merged_points "
-                "ON series = id AND time = (SELECT max(time) FROM merged_points WHERE series = id)"
-            )
-            return {key: (code, number, text) for key, code, number, text in rows}
-
-    def finish_reconciliation(
-        self, change: Change, row_counts: Counter[str], position: Position, fingerprint: str
-    ) -> None:
-        """Store the change that leads to the query's present rows, and the number of those for each key."""
-        with self._transaction() as points:
             execute = self._database.execute
-            # The present values must be the newest, even if the journal has lost its last records.
-            change.time_ms = max(change.time_ms, self._state.stamp_ms)
-            count = len(self._apply_changes([change], points))
-            execute("UPDATE series SET row_count = 0 WHERE row_count")
-            for key, row_count in row_counts.items():
-                execute("UPDATE series SET row_count = ? WHERE id = ?", (row_count, self._find_or_add_series(key)))
-            execute("UPDATE state SET definition = ?", (fingerprint,))
-            self._state.position = position
-        self.fingerprint = fingerprint
-        self.recorded_point_count += count
+            if execute("SELECT 1 FROM points UNION ALL SELECT 1 FROM edited_points").fetchone() is not None:
+                graphs = None if graphs is None or self.graphs is None else graphs | self.graphs
+            execute("UPDATE state SET graphs = ?", (json.dumps(None if graphs is None else sorted(graphs)),))
+            self._state.fingerprint = ""
+        self.graphs = graphs
 
     # --- deleting -----------------------------------------------------------------------------------------------
 
@@ -245,7 +239,7 @@ class HistoryFile:
                     "first": first_series,
                     "next": next_series or sys.maxsize,
                     "cutoff": cutoff_us,
-                    "keeps_values": self._read_latest_s is not None,
+                    "keeps_values": not self._has_time,
                 },
             ).fetchall():
                 count += execute(
@@ -253,19 +247,18 @@ class HistoryFile:
                     "merged_points WHERE series = :series AND time < :end ORDER BY time LIMIT 1 OFFSET :count), :end)",
                     {"series": series, "end": series_cutoff_us, "count": max_count - count},
                 ).rowcount
+                execute("DELETE FROM competing_values WHERE series = ? AND time < ?", (series, cutoff_us))
                 if count == max_count:
                     return count, series
                 if points.reader.find_time_span(series) is None:
-                    self._delete_series_if_unused(series, key)
+                    self._series.delete_if_unused(series, key)
             execute("DELETE FROM missing WHERE end_time <= ?", (cutoff_us,))
             return count, next_series
 
-    def _delete_series_if_unused(self, series: int, key: str) -> None:
-        if self._database.execute("DELETE FROM series WHERE id = ? AND NOT row_count", (series,)).rowcount:
-            self._series_ids.pop(key, None)
-            self._database.executemany(
-                "DELETE FROM key_terms WHERE text = ? AND position = ? AND series = ?", _list_key_terms(key, series)
-            )
+    def forget_old_edits(self, cutoff_ms: int) -> None:
+        """Delete what is kept to undo the edits from before a time."""
+        with self._transaction(may_defer=True) as points:
+            Editing(self._database, self._series, points).forget_old_edits(cutoff_ms)
 
     # --- the connection -----------------------------------------------------------------------------------------
 
@@ -301,15 +294,15 @@ class HistoryFile:
                 if is_saved:
                     points.save()
                     connection.execute(
-                        "UPDATE state SET sequence = ?, record_time_ms = ?, stamp_ms = ?, stamp_us = ?",
-                        (*(state.position or (None, 0)), state.stamp_ms, state.stamp_us),
+                        "UPDATE state SET definition = ?, sequence = ?, record_time_ms = ?, stamp_ms = ?, stamp_us = ?",
+                        (state.fingerprint, *(state.position or (None, 0)), state.stamp_ms, state.stamp_us),
                     )
                 state.buffer = points.finish()
                 with self._commit_lock:
                     connection.execute("COMMIT")
                     self._committed_state = state
             except BaseException:
-                self._series_ids.clear()
+                self._series.clear_cache()
                 self.recent_points.cancel_commit()
                 connection.rollback()
                 raise
@@ -320,10 +313,6 @@ class HistoryFile:
     def _use_connection(self) -> Iterator[None]:
         with self._database.use(), translate_sqlite_errors(StoreError, str(self.path)):
             yield
-
-
-def _list_key_terms(key: str, series: int) -> list[tuple[str, int, int]]:
-    return [(term.value, position, series) for position, term in enumerate(parse_key(key))]
 
 
 def _read_size(path: Path) -> int:

@@ -56,7 +56,7 @@ class History:
         """
         clock = store.dataset.deletion_clock
         read_latest_s = clock.read_latest_s if definition.time_index is None else None
-        file = HistoryFile(locate_history_file(directory, definition.name), read_latest_s)
+        file = HistoryFile(locate_history_file(directory, definition.name), read_latest_s, len(definition.key_indexes))
         tracker = PointTracker(definition)
         try:
             await CatchUp(definition, file, tracker, store, source).run()

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import math
 import re
-from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta, tzinfo
 from typing import NamedTuple, TypeAlias
 
@@ -36,12 +35,17 @@ _NUMBER_TYPES |= {
     NamedNode(f"{XSD}{name}"): _TEXT_TYPE
     for name in ("unsignedLong", "positiveInteger", "nonNegativeInteger", "negativeInteger", "nonPositiveInteger")
 }
+_INTEGER_TYPE = 2
+_PLAIN_NUMBER_TYPES = {f"<{_NUMBER_DATATYPES[code]}>": code for code in (2, 3, 4)}  # a float would be rounded
+_PLAIN_NUMBER_PATTERN = re.compile(r"-?[0-9]{1,15}(?:\.[0-9]{1,18})?")
 _NUMBER_PATTERN = re.compile(r"[+-]?(?:\d+(?:\.\d*)?|\.\d+)(?:[eE][+-]?\d+)?", re.ASCII)
 _SHORT_FORMS: dict[Term, str] = {Literal(True): "true", Literal(False): "false"}
 
 # The columns `type`, `number` and `text`.
 Value: TypeAlias = tuple[int, float | None, str | None]
 NO_VALUE: Value = (NO_VALUE_TYPE, None, None)
+# A key, the time if the row has one, and a value.
+KeyedPoint: TypeAlias = tuple[str, int | None, Value]
 
 
 class Position(NamedTuple):
@@ -63,24 +67,6 @@ class Period(NamedTuple):
         return cls(first_ms * 1000 or None, (last_ms + 1) * 1000)
 
 
-@dataclass(slots=True)
-class Change:
-    """The changes that one journal record makes to a history.
-
-    Attributes:
-        time_ms: The time for the points that have none of their own.
-        points: The key, the time if it is known, and the value of each point.
-        row_count_changes: By key, the change of its number of rows. A key that loses its last row gets a point without
-            a value.
-        missing_period: A period before the record whose points are unknown.
-    """
-
-    time_ms: int
-    points: list[tuple[str, int | None, Value]] = field(default_factory=list)
-    row_count_changes: dict[str, int] = field(default_factory=dict)
-    missing_period: Period | None = None
-
-
 def encode_value(term: Term | None) -> Value:
     """Convert a term to the columns of a value. A number also keeps its text, unless that follows from the number."""
     if term is None:
@@ -96,6 +82,19 @@ def encode_value(term: Term | None) -> Value:
             is_short = code != _TEXT_TYPE and _format_number(number) == text
             return (code, number, None) if is_short else (_TEXT_TYPE, number, str(term))
     return _TEXT_TYPE, None, _SHORT_FORMS.get(term) or str(term)
+
+
+def encode_number(text: str, datatype: str) -> Value | None:
+    """Convert a number without parsing a term, or return None unless the store would keep its digits as they are.
+
+    `datatype` is an IRI in angle brackets.
+    """
+    code = _PLAIN_NUMBER_TYPES.get(datatype)
+    if code is None or not _PLAIN_NUMBER_PATTERN.fullmatch(text) or (code == _INTEGER_TYPE and "." in text):
+        return None
+    number = float(text)
+    text = text.removesuffix(".0")
+    return (code, number, None) if _format_number(number) == text != "-0" else None
 
 
 def format_value(code: int, number: float | None, text: str | None) -> str:

@@ -39,6 +39,14 @@ class RecentPoints:
             self._is_commit_pending = True
             return self._forgotten_commit_count + len(self._commits)
 
+    def prepare_unlisted_commit(self) -> int:
+        """Make all cursors expire, because the next commit changes more than a list of points can tell."""
+        with self._lock:
+            self._forgotten_commit_count += len(self._commits) + 1
+            self._commits.clear()
+            self._point_count = 0
+            return self._forgotten_commit_count
+
     def cancel_commit(self) -> None:
         """Forget the prepared commit, if there is one."""
         with self._lock:
@@ -46,16 +54,13 @@ class RecentPoints:
                 self._commits.pop()
             self._is_commit_pending = False
 
-    def confirm_commit(self, *, expires_cursors: bool = False) -> None:
-        """Keep the prepared commit, if there is one, and forget the oldest ones beyond the limit.
-
-        With `expires_cursors`, forget all of them, because the commit has changed more points than it lists.
-        """
+    def confirm_commit(self) -> None:
+        """Keep the prepared commit, if there is one, and forget the oldest ones beyond the limit."""
         with self._lock:
             if self._is_commit_pending:
                 self._point_count += _count_points(self._commits[-1])
             self._is_commit_pending = False
-            while self._point_count > (0 if expires_cursors else _MAX_POINTS):
+            while self._point_count > _MAX_POINTS:
                 self._point_count -= _count_points(self._commits.popleft())
                 self._forgotten_commit_count += 1
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import logging
 import sys
 import threading
 import time
@@ -11,6 +12,7 @@ from pathlib import Path
 from typing import Any, TypeAlias
 
 from triplewire.broker.config import StoreConfig
+from triplewire.broker.errors import BrokerError
 from triplewire.broker.journal.lock import DirectoryLock
 from triplewire.broker.model import JournalReplayRequest, QuadDelta
 from triplewire.broker.runtime.file_guard import guard_file
@@ -18,12 +20,16 @@ from triplewire.broker.runtime.files import fsync_folder
 from triplewire.broker.store.embedded import EmbeddedStore
 
 from .catch_up import RecordSource, check_key_columns, check_query
+from .change import Change
 from .definition import HistoryDefinition
+from .edits import Edit
 from .file import HistoryFile
 from .history import History, locate_history_file
-from .points import Change, Period, Position
+from .points import Period, Position
 from .schema import HISTORY_FOLDER
 from .views import PresentView
+
+log = logging.getLogger("triplewire.broker.history")
 
 _Changes: TypeAlias = dict[History, Change | None]
 
@@ -137,9 +143,9 @@ class HistoryRecorder:
         for history in self.histories.values():
             history.writer.wait_for_room()
 
-    def record_write(self, delta: QuadDelta, sequence: int, time_ms: int) -> None:
+    def record_write(self, delta: QuadDelta, origin: str, sequence: int, time_ms: int) -> None:
         """Record a write that this broker has made."""
-        position, changes = Position(sequence, time_ms), self._compute_changes(delta, time_ms)
+        position, changes = Position(sequence, time_ms), self._compute_changes(delta, origin, time_ms)
         if self._store.dataset.shared_journal_queue is None:
             self._add_changes(position, changes)
             return
@@ -152,11 +158,15 @@ class HistoryRecorder:
     def record_replay(self, request: JournalReplayRequest) -> None:
         """Record another broker's write, a new copy of its dataset, or the undoing of an uncommitted write."""
         time_ms = request.time_ms or time.time_ns() // 1_000_000
-        changes = self._compute_changes(request.delta, time_ms)  # also updates the caches
+        if request.is_rollback:
+            with self._commit_lock:
+                self._uncommitted_records.clear()  # this broker is no longer the writer, and undoes them all
+            for history in self.histories.values():
+                history.tracker.reset()
+            return
+        changes = self._compute_changes(request.delta, request.origin_client_id, time_ms)
         with self._commit_lock:
-            self._uncommitted_records.clear()  # this broker is no longer the writer, and undoes them all
-            if request.is_rollback:
-                return
+            self._uncommitted_records.clear()
             is_unchanged = request.sequence_number == self._committed_sequence and not request.delta
             self._committed_sequence = request.sequence_number
         if request.allows_sequence_gap:
@@ -168,9 +178,25 @@ class HistoryRecorder:
                 change.missing_period = Period.between_records(min(last_ms, time_ms), time_ms)
         self._add_changes(Position(request.sequence_number, request.time_ms), changes)
 
-    def _compute_changes(self, delta: QuadDelta, time_ms: int) -> _Changes:
-        histories = self.histories.values()
-        return {history: history.tracker.compute_change(delta, self._view, time_ms) for history in histories}
+    def _compute_changes(self, delta: QuadDelta, origin: str, time_ms: int) -> _Changes:
+        histories = self.histories.items()
+        if (edit := Edit.decode(origin)) is not None:
+            return {
+                history: Change(time_ms, edit=edit) if name == edit.history else None for name, history in histories
+            }
+        return {history: self._compute_change(history, delta, time_ms) for _, history in histories}
+
+    def _compute_change(self, history: History, delta: QuadDelta, time_ms: int) -> Change | None:
+        """Return the changed rows of a history, or all its rows if the dataflow cannot tell which have changed."""
+        change = history.tracker.compute_change(delta, self._view, time_ms)
+        if change is None or not change.needs_reconciliation:
+            return change
+        try:
+            present_rows = history.tracker.scan_present_rows(self._store, replaces_points=not delta.is_append_only)
+        except BrokerError as error:
+            log.error("history %s is reconciled at the next start: %s", history.definition.name, error)  # noqa: TRY400 - no bug
+            return change
+        return Change(time_ms, present_rows=present_rows)
 
     def _add_changes(self, position: Position, changes: _Changes) -> None:
         for history, change in changes.items():

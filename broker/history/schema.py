@@ -59,6 +59,19 @@ ALTER TABLE points RENAME TO merged_points;
 CREATE TABLE new_points (series INTEGER, time INTEGER, type INTEGER NOT NULL, number REAL, text TEXT);
 CREATE VIEW points AS SELECT * FROM merged_points UNION ALL
     SELECT * FROM new_points WHERE rowid IN (SELECT max(rowid) FROM new_points GROUP BY series, time);
+CREATE TABLE IF NOT EXISTS competing_values (series INTEGER, time INTEGER, type INTEGER, number REAL, text TEXT);
+CREATE INDEX IF NOT EXISTS competing_values_by_point ON competing_values (series, time);
+CREATE TABLE IF NOT EXISTS edits (number INTEGER PRIMARY KEY, id TEXT UNIQUE, kind TEXT, time_ms INTEGER, counts TEXT);
+CREATE TABLE IF NOT EXISTS edited_points (
+    series INTEGER,
+    time INTEGER,
+    type INTEGER,
+    number REAL,
+    text TEXT,
+    edit INTEGER,
+    PRIMARY KEY (edit, series, time)
+) WITHOUT ROWID;
+CREATE INDEX IF NOT EXISTS edited_points_by_point ON edited_points (series, time);
 COMMIT;
 """  # noqa: S608 - only constants are inserted
 

@@ -7,13 +7,17 @@ from collections.abc import Iterable
 
 from pyoxigraph import Triple
 
-from triplewire.broker.errors import BrokerError
+from triplewire.broker.errors import BrokerError, StoreError
 from triplewire.broker.model import BindingsDelta, DatasetView, QuadDelta, Row
+from triplewire.broker.runtime.sqlite import translate_sqlite_errors
+from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.spu.dataflow.network import Network
 from triplewire.spu.dataflow.unit import DataflowSpu
 
+from .change import Change
 from .definition import HistoryDefinition
-from .points import MAX_TIME_US, MIN_TIME_US, Change, Period, Value, encode_value, read_time
+from .points import MAX_TIME_US, MIN_TIME_US, KeyedPoint, Period, encode_value, read_time
+from .present_rows import PresentRows
 
 log = logging.getLogger("triplewire.broker.history")
 
@@ -24,7 +28,7 @@ class PointTracker:
     Attributes:
         skipped_row_count: The added rows that could not become a point.
         failure_count: The records whose changed rows could not be computed.
-        error: Why that last failed, until another record has points.
+        error: Why that last failed, until the file is reconciled.
     """
 
     def __init__(self, definition: HistoryDefinition) -> None:
@@ -51,23 +55,34 @@ class PointTracker:
     def compute_change(self, delta: QuadDelta, dataset: DatasetView, time_ms: int) -> Change | None:
         """Return the change for a delta that `dataset` already has, or None if no row has changed.
 
-        The delta cannot be refused any more. So if the rows exceed a limit, the change reports them as missing.
+        The delta cannot be refused any more. So if the rows exceed a limit, the change `needs_reconciliation`.
         """
         try:
             rows = self._find_changed_rows(delta, dataset)
         except Exception as error:  # the update is written, and must not appear to have failed
-            self.error = f"the points of an update are missing: {error}"
+            self.error = f"the changed rows of an update are unknown: {error}"
             self.failure_count += 1
             bug = None if isinstance(error, BrokerError) else error
-            log.error("history %s: %s", self._definition.name, self.error, exc_info=bug)  # noqa: TRY400 - a traceback only for a bug
+            log.warning("history %s: %s", self._definition.name, self.error, exc_info=bug)
             self.reset()
-            return Change(time_ms, missing_period=Period.between_records(time_ms, time_ms))
+            return Change(time_ms, missing_period=Period.between_records(time_ms, time_ms), needs_reconciliation=True)
         if rows is None:
             return None
+        change = Change(time_ms, self.convert_rows(rows.added.elements()), is_append_only=delta.is_append_only)
+        # A point outlives its observation. Only an update that removes a value and leaves its time corrects the point.
+        if rows.removed and (
+            self._definition.time_index is None or all(read_time(quad.object) is None for quad in delta.deleted)
+        ):
+            change.removed_points = _sort_by_value([*filter(None, map(self._convert_row, rows.removed.elements()))])
+        return change if change.points or change.removed_points else None
+
+    def scan_present_rows(self, store: EmbeddedStore, *, replaces_points: bool) -> PresentRows:
+        """Evaluate the query without any limit, for a reconciliation. Raise `BrokerError` if that fails."""
+        with translate_sqlite_errors(StoreError, "a temporary file"):
+            present_rows = PresentRows(self._definition.fingerprint, replaces_points=replaces_points)
+            store.scan_query(self._definition.query, lambda rows: present_rows.add(self.convert_rows(rows)))
         self.error = ""
-        if self._definition.time_index is None:
-            return Change(time_ms, self.convert_rows(rows.added), self._count_rows_by_key(rows))
-        return Change(time_ms, self.convert_rows(rows.added)) if rows.added else None
+        return present_rows
 
     def _find_changed_rows(self, delta: QuadDelta, dataset: DatasetView) -> BindingsDelta | None:
         network = self._network
@@ -82,30 +97,20 @@ class PointTracker:
             raise error
         return changes.get(self._definition.instance)
 
-    def convert_rows(self, rows: Iterable[Row]) -> list[tuple[str, int | None, Value]]:
-        """Return the points of added rows, in an order that is the same on every broker."""
-        value_index, time_index = self._definition.value_index, self._definition.time_index
-        points = []
-        for row in rows:
-            key, value = self._encode_key(row), row[value_index]
-            time_us = None if time_index is None else read_time(row[time_index])
-            is_observation = time_us is not None and value is not None and MIN_TIME_US <= time_us < MAX_TIME_US
-            if key is None or isinstance(value, Triple) or not (time_index is None or is_observation):
-                self.skipped_row_count += 1
-            else:
-                points.append((key, time_us, encode_value(value)))
-        if len(points) > 1:  # of two values for one key and time, the last one stays
-            points.sort(key=lambda point: (point[2][0], point[2][1] or 0.0, point[2][2] or ""))
-        return points
+    def convert_rows(self, rows: Iterable[Row]) -> list[KeyedPoint]:
+        """Return the points of added rows, and count the rows that have none."""
+        converted = list(map(self._convert_row, rows))
+        self.skipped_row_count += converted.count(None)
+        return _sort_by_value([*filter(None, converted)])
 
-    def _count_rows_by_key(self, rows: BindingsDelta) -> dict[str, int]:
-        counts: dict[str, int] = {}
-        value_index = self._definition.value_index
-        for bag, sign in ((rows.added, 1), (rows.removed, -1)):
-            for row, count in bag.items():
-                if (key := self._encode_key(row)) is not None and not isinstance(row[value_index], Triple):
-                    counts[key] = counts.get(key, 0) + sign * count
-        return {key: count for key, count in counts.items() if count}
+    def _convert_row(self, row: Row) -> KeyedPoint | None:
+        time_index = self._definition.time_index
+        key, value = self._encode_key(row), row[self._definition.value_index]
+        time_us = None if time_index is None else read_time(row[time_index])
+        is_observation = time_us is not None and value is not None and MIN_TIME_US <= time_us < MAX_TIME_US
+        if key is None or isinstance(value, Triple) or not (time_index is None or is_observation):
+            return None
+        return key, time_us, encode_value(value)
 
     def _encode_key(self, row: Row) -> str | None:
         texts = []
@@ -115,3 +120,10 @@ class PointTracker:
                 return None
             texts.append(str(term))
         return "\t".join(texts)
+
+
+def _sort_by_value(points: list[KeyedPoint]) -> list[KeyedPoint]:
+    """Order points alike on every broker, because the last of two values for one key and time stays."""
+    if len(points) > 1:
+        points.sort(key=lambda point: (point[2][0], point[2][1] or 0.0, point[2][2] or ""))
+    return points

@@ -2,17 +2,24 @@
 
 from __future__ import annotations
 
+import contextlib
 import logging
 import threading
 import time
+from collections.abc import Iterator
+from concurrent.futures import Future
+from itertools import chain
 
-from triplewire.broker.errors import Overloaded, StoreError
+from triplewire.broker.errors import Overloaded, StoreError, UpdateOutcomeUnknown
 from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.runtime.deletion_clock import DeletionClock
 
+from .change import Change
 from .definition import HistoryDefinition
+from .editing import UNDO_MS
+from .edits import Edit, EditOutcome
 from .file import HistoryFile
-from .points import MIN_TIME_US, Change, Position
+from .points import MIN_TIME_US, Position
 
 log = logging.getLogger("triplewire.broker.history")
 
@@ -26,6 +33,8 @@ _MAX_WRITE_DELAY_S = 10.0
 _MAX_RETRY_DELAY_S = 2.0
 _DELAY_REPORT_S = 5.0  # how long the health report mentions that a write was delayed
 _POINTS_PER_DELETION = 10_000
+_EDIT_EXPIRY_INTERVAL_S = 3600.0
+_EDIT_EXPIRY_MARGIN_MS = 86_400_000  # another broker's clock decides whether an edit can still be undone
 # Old points are deleted this often within `max_age`, as far as that is within the two intervals.
 _DELETIONS_PER_MAX_AGE = 100
 _MIN_DELETION_INTERVAL_US, _MAX_DELETION_INTERVAL_US = 10**6, 3600 * 10**6
@@ -33,11 +42,11 @@ _MIN_DELETION_INTERVAL_US, _MAX_DELETION_INTERVAL_US = 10**6, 3600 * 10**6
 
 def estimate_bytes(change: Change) -> int:
     """Estimate the memory that a change takes."""
-    size = _BYTES_PER_POINT
-    for key, _, value in change.points:
+    size = _BYTES_PER_POINT + (0 if change.edit is None else len(change.edit.arguments))
+    if change.present_rows is not None:
+        size += BATCH_BYTES  # the cache of its database
+    for key, _, value in chain(change.points, change.removed_points):
         size += _BYTES_PER_POINT + len(key) + len(value[2] or "")
-    for key in change.row_count_changes:
-        size += _BYTES_PER_POINT + len(key)
     return size
 
 
@@ -66,7 +75,8 @@ class HistoryWriter:
         self._last_delay_at: float | None = None
         self._last_deletion_at_us = 0
         self._series_to_clean: int | None = None  # where a deletion in progress continues
-        self._next_save_at = self._next_log_check_at = 0.0
+        self._next_save_at = self._next_log_check_at = self._next_edit_expiry_at = 0.0
+        self._awaited_edits: dict[tuple[str, int], Future[EditOutcome]] = {}
         self._log_backoff = Backoff(_MIN_LOG_RETRY_DELAY_S, _MAX_LOG_RETRY_DELAY_S, jitter=False)
         self._thread = threading.Thread(target=self._run, name=f"history-{definition.name}", daemon=True)
         self._thread.start()
@@ -79,8 +89,32 @@ class HistoryWriter:
             if change is not None:
                 self._changes.append(change)
                 self._queued_bytes += size
-                if self._queued_bytes >= BATCH_BYTES:
+                if self._queued_bytes >= BATCH_BYTES or change.edit is not None:
                     self._request_commit()
+
+    def add_dry_run(self, edit: Edit) -> None:
+        """Queue an edit that only counts the points which it would change."""
+        with self._condition:
+            self.add(Change(time.time_ns() // 1_000_000, edit=edit, is_dry_run=True), self.position)
+
+    @contextlib.contextmanager
+    def expect_edit(self, edit: Edit) -> Iterator[Future[EditOutcome]]:
+        """Provide a future for the outcome of an edit that reaches the queue during the block.
+
+        Raises:
+            Overloaded: The file cannot be written, or the queue has little room, which updates need.
+        """
+        future: Future[EditOutcome] = Future()
+        future.set_running_or_notify_cancel()
+        with self._condition:
+            if self._error or self._is_closing or self._queued_bytes >= MAX_QUEUE_BYTES // 2:
+                raise Overloaded(f"the history {edit.history} cannot store points at the moment (see /health)")
+            self._awaited_edits[edit.id, edit.part] = future
+        try:
+            yield future
+        finally:
+            with self._condition:
+                self._awaited_edits.pop((edit.id, edit.part), None)
 
     def wait_for_room(self) -> None:
         """Block while the queue is full. Raise `Overloaded` if it stays full, or the file cannot be written."""
@@ -127,6 +161,10 @@ class HistoryWriter:
             self._request_commit()
             self._condition.notify_all()
         self._thread.join()
+        with self._condition:
+            while self._awaited_edits:
+                error = UpdateOutcomeUnknown("the history was closed before it reported the edit")
+                self._awaited_edits.popitem()[1].set_result(error)
 
     # --- on the thread ------------------------------------------------------------------------------------------
 
@@ -143,6 +181,7 @@ class HistoryWriter:
                 point_count = self._commit_changes()
                 if not is_last_round:
                     self._delete_old_points(_POINTS_PER_DELETION + point_count)
+                    self._forget_old_edits()
                     self._limit_write_ahead_log()
             except Exception as error:  # noqa: BLE001 - not even a bug may end the thread
                 self._report_failure(error)
@@ -157,12 +196,16 @@ class HistoryWriter:
         with self._condition:
             changes, position, size = self._changes.copy(), self.position, self._queued_bytes
             self._is_commit_requested = self._is_closing
+        outcomes = []
         if changes or position != self._file.position:
             may_defer = time.monotonic() < self._next_save_at and not self._is_closing
-            self._file.append(changes, position, may_defer=may_defer)
+            outcomes = self._file.append(changes, position, may_defer=may_defer)
             if self._file.position == position:
                 self._next_save_at = time.monotonic() + _SAVE_INTERVAL_S
         with self._condition:
+            for edit, outcome in outcomes:
+                if (future := self._awaited_edits.pop((edit.id, edit.part), None)) is not None:
+                    future.set_result(outcome)
             del self._changes[: len(changes)]
             self._queued_bytes -= size
             self._committed_change_count += len(changes)
@@ -184,6 +227,11 @@ class HistoryWriter:
         cutoff_us = max(now_us - max_age_us, MIN_TIME_US)
         count, self._series_to_clean = self._file.delete_old_points(cutoff_us, self._series_to_clean, max_count)
         self.deleted_point_count += count
+
+    def _forget_old_edits(self) -> None:
+        if time.monotonic() >= self._next_edit_expiry_at:
+            self._file.forget_old_edits(self._clock.read_ns() // 1_000_000 - UNDO_MS - _EDIT_EXPIRY_MARGIN_MS)
+            self._next_edit_expiry_at = time.monotonic() + _EDIT_EXPIRY_INTERVAL_S
 
     def _limit_write_ahead_log(self) -> None:
         """Keep the log small. An attempt waits for readers, so pause after another program's long read defeats one."""

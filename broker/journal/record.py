@@ -6,7 +6,9 @@
         little endian
     payload of `length` bytes: the body, deflated if that makes it smaller (flag 1), and a line feed
     body: four lengths u32, then origin, graphs that exist afterwards, graphs dropped, quads deleted, quads inserted
-    origin: the client; if the request had an idempotency key, the details of its receipt and U+001F come first
+    origin: the client; if the request had an idempotency key, the details of its receipt and U+001F come first;
+        or an edit of a history (broker/history/edits.py)
+    flag 2: the client may only append
 
 The last byte is never zero, so a record that ends in zeros was not written completely.
 """
@@ -17,7 +19,7 @@ import struct
 import zlib
 from typing import NamedTuple
 
-from triplewire.broker.model import QuadDelta
+from triplewire.broker.model import HISTORY_EDIT_PREFIX, QuadDelta
 
 from .quad_lines import (
     format_graph_name,
@@ -32,7 +34,7 @@ RECORD_MAGIC = b"TWJr"
 RECORD_HEADER = struct.Struct("<4sIIIQQI")
 _HEADER_WITHOUT_CRC = struct.Struct("<4sIIIQQ")
 _FIELD_LENGTHS_STRUCT = struct.Struct("<IIII")
-_FLAG_DEFLATED = 1
+_FLAG_DEFLATED, _FLAG_APPEND_ONLY = 1, 2
 _MIN_DEFLATE_BYTES = 4096  # for smaller bodies, the time costs more than the saved bytes are worth
 _PAYLOAD_TERMINATOR = b"\n"
 RECEIPT_CLIENT_SEPARATOR = "\x1f"
@@ -62,6 +64,12 @@ class JournalRecord(NamedTuple):
     created_or_written_graphs: tuple[str, ...]
     dropped_graphs: tuple[str, ...]
     idempotency_receipt: str = ""
+    is_append_only: bool = False
+
+    @property
+    def history_edit(self) -> str:
+        """The edit of a history that the record has in place of a client, or an empty string."""
+        return self.client if self.client.startswith(HISTORY_EDIT_PREFIX) and not self.idempotency_receipt else ""
 
     @property
     def receipt_and_client(self) -> str:
@@ -92,6 +100,7 @@ class JournalRecord(NamedTuple):
             created_or_written_graphs=tuple(map(format_graph_name, existing_graphs)),
             dropped_graphs=tuple(map(format_graph_name, delta.dropped_graphs)),
             idempotency_receipt=receipt,
+            is_append_only=delta.is_append_only,
         )
 
     def with_normalized_nquads(self) -> JournalRecord:
@@ -115,6 +124,7 @@ class JournalRecord(NamedTuple):
             frozenset(parse_quads(self.deleted_nquads)),
             created,  # type: ignore[arg-type]  # only graphs with quads can be named by blank nodes
             frozenset(map(parse_graph_name, self.dropped_graphs)),  # type: ignore[arg-type]  # same reason as for `created`
+            is_append_only=self.is_append_only,
         )
 
 
@@ -131,9 +141,9 @@ def encode_record(record: JournalRecord) -> bytes:
     dropped = "\n".join(record.dropped_graphs).encode()
     lengths = _FIELD_LENGTHS_STRUCT.pack(len(origin), len(graphs), len(dropped), len(record.deleted_nquads))
     body = b"".join((lengths, origin, graphs, dropped, record.deleted_nquads, record.inserted_nquads))
-    flags = 0
+    flags = _FLAG_APPEND_ONLY if record.is_append_only else 0
     if len(body) > _MIN_DEFLATE_BYTES and len(deflated := zlib.compress(body, 1)) < len(body):
-        body, flags = deflated, _FLAG_DEFLATED
+        body, flags = deflated, flags | _FLAG_DEFLATED
     return encode_record_frame(record.sequence_number, record.time_ms, flags, body + _PAYLOAD_TERMINATOR)
 
 
@@ -189,4 +199,5 @@ def decode_record(frame: RecordFrame) -> JournalRecord:
         created_or_written_graphs=tuple(body[graphs_start:dropped_start].decode().split("\n")) if graphs_length else (),
         dropped_graphs=tuple(body[dropped_start:deleted_start].decode().split("\n")) if dropped_length else (),
         idempotency_receipt=receipt,
+        is_append_only=bool(frame.flags & _FLAG_APPEND_ONLY),
     )

@@ -331,6 +331,10 @@ class EndpointStore:
         """Raise `UnsupportedOperation`, because a broker with a remote store can't follow a journal."""
         raise UnsupportedOperation(f"record {change.sequence_number} can't be replayed into an endpoint")
 
+    def write_history_edit(self, text: str) -> int:
+        """Raise `UnsupportedOperation`, because a broker with a remote store has no histories."""
+        raise UnsupportedOperation(f"an endpoint has no journal for {text:.100}")
+
     def sync(self) -> None:
         """Do nothing, because the endpoint is responsible for its own durability."""
 

@@ -264,9 +264,11 @@ class Follower:
                         )
                         self.replication_state.leader_time_ms = message.sent_at_ms
                         continue
+                    record = decode_and_normalize_record(message, oxigraph_version)
                     change = JournalReplayRequest(
-                        decode_and_normalize_record(message, oxigraph_version).to_quad_delta(),
+                        record.to_quad_delta(),
                         message.sequence_number,
+                        origin_client_id=record.history_edit,
                         time_ms=message.time_ms,
                     )
                     self.replication_state.leader_sequence_number = max(

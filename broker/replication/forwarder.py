@@ -25,6 +25,7 @@ from triplewire.broker.model import (
     CoreRequest,
     GraphStoreOperation,
     GraphStoreWrite,
+    HistoryEditRequest,
     QuadDelta,
     Update,
     UpdateResult,
@@ -37,7 +38,7 @@ from triplewire.gates.http.response import EXPIRED_TIMES_HEADER, IDEMPOTENT_REPL
 from triplewire.gates.sparql.idempotency import build_forwarding_headers
 from triplewire.gates.sparql.update import SPARQL_UPDATE
 
-from . import restricted_writes
+from . import history_edits, restricted_writes
 from .last_record import LAST_SEQUENCE_HEADER
 from .leader import create_leader_client
 
@@ -116,6 +117,7 @@ class UpdateForwarder:
         self._leader_url = url
         self._state_url = f"{base}{paths.journal}/state"
         self._restricted_write_url = f"{base}{paths.journal}{restricted_writes.SUBPATH}"
+        self._history_edit_url = f"{base}{paths.journal}{history_edits.SUBPATH}"
         self._update_url = f"{base}{paths.journal}/update" if shared else f"{base}{paths.update}"
         self._graph_store_url = f"{base}{paths.journal}/graphs" if shared else f"{base}{paths.graph_store}"
 
@@ -128,6 +130,8 @@ class UpdateForwarder:
         """
         if self._config.updates == "refuse":
             raise UnsupportedOperation(f"this broker follows {self._leader_url}: send updates there (follow.updates)")
+        if isinstance(request, HistoryEditRequest):
+            return await self._forward_history_edit(request)
         assert isinstance(request, Update | GraphStoreWrite)
         headers = build_traceparent_headers() | build_forwarding_headers(request) | {LAST_SEQUENCE_HEADER: "?1"}
         if bulk:
@@ -160,6 +164,14 @@ class UpdateForwarder:
         return UpdateResult(
             local_result.notification_count, created, local_result.delta, expired_time_count=expired_time_count
         )
+
+    async def _forward_history_edit(self, request: HistoryEditRequest) -> UpdateResult | None:
+        response = await _await_response(self._http.post(self._history_edit_url, content=request.text.encode()))
+        if response.status_code in {httpx.codes.NOT_FOUND, httpx.codes.METHOD_NOT_ALLOWED}:
+            raise UnsupportedOperation(f"{self._leader_url} cannot edit histories; upgrade it first")
+        if response.status_code != httpx.codes.NO_CONTENT:
+            raise _error_from_response(response)
+        return await self._wait_until_record_replicated(int(response.headers[JOURNAL_SEQUENCE_HEADER]))
 
     async def compare_and_set(self, namespace: str, expected: StateChanges, changes: StateChanges) -> tuple[bool, int]:
         """Ask the writer of a Kafka journal to change the shared state. Return whether it did, and its next offset."""

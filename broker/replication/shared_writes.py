@@ -21,7 +21,7 @@ from triplewire.broker.errors import (
     ShuttingDown,
     UpdateOutcomeUnknown,
 )
-from triplewire.broker.model import CoreRequest, GraphStoreWrite, Update, UpdateResult
+from triplewire.broker.model import CoreRequest, GraphStoreWrite, HistoryEditRequest, Update, UpdateResult
 from triplewire.gates.sparql.idempotency import BROKER_REQUEST_FINGERPRINT
 
 from .election import WriterElection
@@ -66,6 +66,8 @@ class ElectedWriterRouter:
 
     async def submit(self, request: CoreRequest, *, bulk: bool = False) -> UpdateResult | None:
         """Submit a write to the current writer, under an idempotency key. The errors are those of `call_writer`."""
+        if isinstance(request, HistoryEditRequest):  # its own ID serves as the key
+            return await self._submit_with_key(request, bulk=bulk)
         assert isinstance(request, Update | GraphStoreWrite)
         if request.idempotency_key:
             return await self._submit_with_key(request, bulk=bulk)

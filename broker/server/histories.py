@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncGenerator, Coroutine, Mapping
+from collections.abc import AsyncGenerator, Callable, Coroutine, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -12,11 +12,14 @@ from triplewire.broker.config import Config
 from triplewire.broker.errors import Overloaded
 from triplewire.broker.history.catch_up import RecordSource
 from triplewire.broker.history.definition import HistoryDefinition
+from triplewire.broker.history.edits import Edit
 from triplewire.broker.history.recorder import HistoryRecorder
 from triplewire.broker.journal.record import JournalRecord
 from triplewire.broker.replication.writer_role import WriterRole
 from triplewire.broker.store.embedded import EmbeddedStore
+from triplewire.gates.history.edit_gate import HistoryEditGate
 from triplewire.gates.history.gate import HistoryGate
+from triplewire.gates.sparql.update import WriteExecutor
 
 if TYPE_CHECKING:
     from triplewire.broker.replication.follower import Follower
@@ -27,13 +30,19 @@ _MAX_RECORD_WAIT_S = 5.0  # during a reload, for which all updates wait
 
 
 class BrokerHistories:
-    """The recorder and the gate of a broker's histories. Create it on the event loop, and call `close`."""
+    """The recorder and the gates of a broker's histories. Create it on the event loop, and call `close`."""
 
     def __init__(
-        self, config: Config, store: EmbeddedStore, follower: Follower | KafkaReplica | None, writer_role: WriterRole
+        self,
+        config: Config,
+        store: EmbeddedStore,
+        follower: Follower | KafkaReplica | None,
+        writer_role: WriterRole,
+        get_write_executor: Callable[[], WriteExecutor],
     ) -> None:
         self.recorder = HistoryRecorder(config.store, store)
         self.gate = HistoryGate(lambda: self.recorder.histories, config.scheduler, config.limits)
+        self.edit_gate = HistoryEditGate(self.gate, lambda: self.recorder.histories, get_write_executor, config.limits)
         self._store = store
         self._follower = follower
         self._writer_role = writer_role
@@ -52,9 +61,14 @@ class BrokerHistories:
         for definition in definitions.values():
             await self.recorder.open_history(definition, source)
 
+    def check_forwarded_edit(self, text: str) -> None:
+        """Raise `Forbidden` or `Conflict` if this broker has the history of an edit, but would ignore the edit."""
+        if (edit := Edit.decode(text)) is not None and (history := self.recorder.histories.get(edit.history)):
+            history.file.check_edit(edit)
+
     def close(self) -> None:
         """End the reads, commit the waiting points, and close the files."""
-        with contextlib.closing(self.recorder):
+        with contextlib.closing(self.recorder), contextlib.closing(self.edit_gate):
             self.gate.close()
 
     # --- on the core thread -------------------------------------------------------------------------------------

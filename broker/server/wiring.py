@@ -19,7 +19,7 @@ from triplewire.broker.engine.subscriptions import SubscriptionRegistry
 from triplewire.broker.engine.timetable import QueryDeadlineSchedule
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.model import ClockTick
-from triplewire.broker.replication import restricted_writes
+from triplewire.broker.replication import history_edits, restricted_writes
 from triplewire.broker.replication.last_record import LastRecordGate
 from triplewire.broker.replication.writer_role import WriterRole
 from triplewire.broker.rights import Scope
@@ -221,7 +221,9 @@ class Broker:
             from .histories import BrokerHistories
 
             assert isinstance(self.store, EmbeddedStore), "the settings exclude a remote store"
-            self.histories = BrokerHistories(self.config, self.store, self.follower, self.writer_role)
+            self.histories = BrokerHistories(
+                self.config, self.store, self.follower, self.writer_role, lambda: self.write_executor
+            )
             self.histories.gate.use_scheduler(lambda: self.scheduler)
         return self.histories
 
@@ -352,6 +354,11 @@ class Broker:
                 restricted_writes.METHODS,
                 Scope.ADMIN,
             )
+            edit_gate = history_edits.ForwardedEditGate(
+                self.scheduler,
+                lambda text: None if self.histories is None else self.histories.check_forwarded_edit(text),
+            )
+            router.add_route(f"{paths.journal}{history_edits.SUBPATH}", edit_gate, update.METHODS, Scope.ADMIN)
         if self.cluster is not None:
             self.cluster.add_routes(router, query_gate)
         self._add_history_route(router)
@@ -378,8 +385,8 @@ class Broker:
     def _add_history_route(self, router: Router) -> None:
         if history_paths.HISTORY_URL_PATH in astuple(self.config.paths):  # the operator has given it another use
             return
-        gate = history_paths.OptionalHistoryGate(lambda: None if self.histories is None else self.histories.gate)
-        router.add_route(history_paths.HISTORY_URL_PATH, gate, history_paths.METHODS, Scope.QUERY, with_subpaths=True)
+        gate = history_paths.OptionalHistoryGate(lambda: None if self.histories is None else self.histories.edit_gate)
+        router.add_route(history_paths.HISTORY_URL_PATH, gate, history_paths.METHODS, None, with_subpaths=True)
 
     def _create_web_application(self) -> AsgiApplication:
         """Create the FastAPI application.

@@ -28,9 +28,10 @@ from pyoxigraph import DefaultGraph, NamedNode, Quad
 from triplewire.broker.config import IdempotencyConfig, LimitsConfig, SparqlConfig
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.delta_writer import add_implicitly_created_graphs
-from triplewire.broker.derived_graphs import DerivedKind, refuse_derived_graphs
+from triplewire.broker.derived_graphs import DerivedKind, is_derived_graph, refuse_derived_graphs
 from triplewire.broker.errors import Conflict, StoreError
 from triplewire.broker.model import (
+    HISTORY_EDIT_PREFIX,
     Bindings,
     GraphStoreWrite,
     JournalReplayRequest,
@@ -45,7 +46,7 @@ from triplewire.broker.readers.child import detect_query_form
 from triplewire.broker.readers.engine_errors import translate_query_errors
 from triplewire.broker.readers.pool import ReaderProcessPool
 from triplewire.broker.readers.query import CancelCheck, ResultFormatChooser, ValidatedQuery
-from triplewire.broker.rights import ALL_RIGHTS, DEFAULT_GRAPH, Rights, resolve_readable_dataset
+from triplewire.broker.rights import ALL_RIGHTS, DEFAULT_GRAPH, Rights, graph_name_for_rights, resolve_readable_dataset
 from triplewire.broker.runtime.threads import FairLock
 from triplewire.broker.sparql.budget import query_fingerprint
 from triplewire.broker.sparql.guard import check_query_limits, reject_jena_extensions
@@ -378,6 +379,16 @@ class EmbeddedStore:
         self._write_delta(delta, before_write, write, write.graph if creates_graph else None)
         return creates_graph
 
+    def write_history_edit(self, text: str) -> int:
+        """Append a record that has an edit of a history and no quads, and return its sequence number.
+
+        Raises:
+            BrokerError: As `Dataset.write_delta` does.
+        """
+        self.dataset.ensure_writable()
+        self.dataset.write_delta(QuadDelta(frozenset(), frozenset()), text)
+        return self.dataset.last_sequence_number
+
     def apply_replicated_delta(
         self, change: JournalReplayRequest, before_write: BeforeWriteCallback = ignore_before_write
     ) -> None:
@@ -385,7 +396,8 @@ class EmbeddedStore:
         # A record does not list the graphs that its first quads created.
         delta = add_implicitly_created_graphs(self.dataset.store, change.delta)
         listener = self.dataset.record_listener
-        if listener is not None and delta and not change.is_rollback:
+        has_content = bool(delta) or change.origin_client_id.startswith(HISTORY_EDIT_PREFIX)
+        if listener is not None and has_content and not change.is_rollback:
             listener.wait_for_room()
         before_write(delta)
         self.dataset.apply_replicated_delta(delta, change.sequence_number, allow_gap=change.allows_sequence_gap)
@@ -419,6 +431,8 @@ class EmbeddedStore:
         if self.reader_pool is not None and len(delta.inserted) + len(delta.deleted) > _LARGE_DELTA_MIN_QUAD_COUNT:
             with contextlib.suppress(StoreError):
                 self.reader_pool.ensure_one_process()
+        if request is not None and _needs_right_to_append(delta, request.rights):
+            delta = replace(delta, is_append_only=True)
         if request is not None and request.idempotency_key:
             self.idempotency_tracker.write_with_receipt(delta, request, created_graph)
         elif delta:
@@ -543,6 +557,14 @@ class EmbeddedStore:
         else:
             return None, None
         return tuple(map(_graph_name_to_term, default)), tuple(map(NamedNode, named))
+
+
+def _needs_right_to_append(delta: QuadDelta, rights: Rights) -> bool:
+    """Check whether a client inserts into a graph that it may append to, but not write."""
+    if rights.writable_graphs is None:
+        return False
+    graphs = {quad.graph_name for quad in delta.inserted}
+    return any(not rights.may_write(graph_name_for_rights(graph)) and not is_derived_graph(graph) for graph in graphs)
 
 
 def _graph_name_to_term(name: str) -> NamedNode | DefaultGraph:

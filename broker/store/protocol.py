@@ -124,6 +124,9 @@ class Store(Protocol):
     ) -> None:
         """Apply a delta from another broker's journal."""
 
+    def write_history_edit(self, text: str) -> int:
+        """Append a record that has an edit of a history and no quads, and return its sequence number."""
+
     @property
     def last_sequence_number(self) -> int | None:
         """The sequence number of the journal's last record, or None if there is no journal."""

@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 
 from triplewire.broker.errors import MethodNotAllowed, NotFound
+from triplewire.broker.rights import Scope
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import JSON_CONTENT_TYPE, HttpResponse
 from triplewire.gates.http.router import HttpPathHandler
 
 HISTORY_URL_PATH = "/history"
-METHODS = ("GET", "HEAD", "POST", "OPTIONS")
+METHODS = ("GET", "HEAD", "POST", "DELETE", "OPTIONS")
 _URL_READ_METHODS = ("GET", "HEAD", "OPTIONS")
 _FORM_READ_METHODS = ("POST", "OPTIONS")
 
@@ -44,5 +45,8 @@ class OptionalHistoryGate:
         if (gate := self._get_gate()) is not None:
             await gate.serve(request, response)
             return
+        if request.method in {"POST", "DELETE"}:
+            raise NotFound("this broker has no histories")
+        request.client_access.require_scope(Scope.QUERY)
         read_history_name(request, ())
         await response.send(200, JSON_CONTENT_TYPE, b'{"histories": []}')

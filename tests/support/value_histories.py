@@ -75,5 +75,30 @@ def read_values(broker, name="values", **parameters):
     return [(*row[:-2], row[-1]) for row in read_points(broker, name, **parameters)]
 
 
+def post_points(broker, name, body, media_type="text/tab-separated-values"):
+    return HTTP.post(f"{broker.http}/history/{name}", content=body, headers={"Content-Type": media_type})
+
+
+def backfill(broker, name, points):
+    """Store points, each of which is a sensor, a time and a value, and return the response's document."""
+    lines = [f"<{EX}{sensor}>\t{time}\t{value}\n" for sensor, time, value in points]
+    return post_points(broker, name, "".join(["?key\t?time\t?value\n", *lines])).raise_for_status().json()
+
+
+def request_edit(broker, action, name, **parameters):
+    """Send a `delete`, `rename` or `undo`. Write the parameter `from` as `from_`."""
+    parameters = {key.removesuffix("_"): value for key, value in parameters.items()}
+    if action == "delete":
+        return HTTP.delete(f"{broker.http}/history/{name}", params=parameters)
+    return HTTP.post(f"{broker.http}/history/{name}/{action}", params=parameters)
+
+
+def edit(broker, action, name, **parameters):
+    """Apply a `delete`, `rename` or `undo`, and return the response's document."""
+    response = request_edit(broker, action, name, **parameters)
+    assert response.status_code == 200, response.text
+    return response.json()
+
+
 def read_health(broker):
     return HTTP.get(f"{broker.http}/health").json()

@@ -135,6 +135,8 @@ def _format_record_time(record: JournalRecord) -> str:
 
 def _format_record_as_text(record: JournalRecord) -> str:
     author = f" by {record.client}" if record.client else ""
+    if record.history_edit:  # its arguments can be thousands of points
+        author = f" {record.history_edit.splitlines()[0]}"
     parts = [f"# {record.sequence_number} {_format_record_time(record)}{author}\n"]
     parts += [f"- GRAPH {graph}\n" for graph in record.dropped_graphs]
     parts += [f"- {line}\n" for line in record.deleted_nquads.decode().splitlines()]

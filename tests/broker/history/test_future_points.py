@@ -9,8 +9,9 @@ import pytest
 from support.value_histories import OBSERVATIONS, observe, read_values
 
 from triplewire.broker.errors import Gone
+from triplewire.broker.history.change import Change
 from triplewire.broker.history.file import HistoryFile
-from triplewire.broker.history.points import Change, Position
+from triplewire.broker.history.points import Position
 
 NOW = 1_800_000_000
 DAY, YEAR = 86_400, 365 * 86_400

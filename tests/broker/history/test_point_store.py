@@ -11,9 +11,10 @@ import pytest
 from support.value_histories import VALUES, get_history, read_health, set_value
 
 from triplewire.broker.history.backup import copy_history
+from triplewire.broker.history.change import Change
 from triplewire.broker.history.file import HistoryFile
 from triplewire.broker.history.point_reader import PointReader
-from triplewire.broker.history.points import NO_VALUE, Change, Position
+from triplewire.broker.history.points import NO_VALUE, Position
 from triplewire.broker.history.schema import connect_for_reading
 
 

@@ -14,7 +14,10 @@ from support.running import RunningBroker, free_port
 from support.sharing import CountingClient, SharedDatasetCluster, wait_for_same_dataset, wait_for_updates
 from support.value_histories import (
     EX,
+    OBSERVATIONS,
     VALUES,
+    backfill,
+    edit,
     get_history,
     history_arguments,
     parse_rows,
@@ -55,8 +58,9 @@ def test_late_follower_reports_the_past_as_missing_unless_it_gets_a_copy(start, 
     assert [value for _, _, value in parse_rows(response)] == ["2"]
     missing_from, missing_to = response.headers["Triplewire-Missing"].split("/")
     assert missing_from == ".."
+    assert read_values(follower, at="2100-01-01") == [("a", "2")]
     set_value(follower, "a", 3)
-    assert read_points(follower, from_=missing_to) == read_points(leader, from_=missing_to)
+    assert read_values(follower, from_=missing_to) == [("a", "2"), ("a", "3")]
     assert read_points(follower, last=1) == read_points(leader, last=1)
     set_value(follower, "b", 1)
     assert "Triplewire-Missing" in get_history(follower, "values", key=f"{EX}b", last=2).headers
@@ -134,6 +138,28 @@ def test_brokers_on_kafka_have_the_same_points_after_the_writer_is_killed(kafka,
         assert read_points(second) == read_points(first)
     finally:
         done.set()
+        cluster.stop()
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(300)
+def test_edits_reach_every_broker_on_kafka_once_also_through_a_rollback(kafka, tmp_path):
+    cluster = SharedDatasetCluster(kafka)
+    cluster.settings += OBSERVATIONS
+    points = [("a", f"2020-01-0{day}T00:00:00Z", str(day)) for day in range(1, 5)]
+    try:
+        brokers = [start_on_kafka(cluster, tmp_path / name) for name in "ab"]
+        (replica,) = [broker for broker in brokers if broker is not cluster.writer()]
+        assert backfill(replica, "observations", points)["stored"] == 4
+        asyncio.run(fence_writer(cluster))
+        assert edit(cluster.writer(), "delete", "observations", to="2020-01-02")["deleted"] == 1
+        assert "1 updates were undone" in brokers[0].log + brokers[1].log
+        cluster.kill(brokers[0])
+        cluster.writer(but=brokers[0])
+        assert edit(brokers[1], "rename", "observations", key=f"{EX}a", new_key=f"{EX}b")["moved"] == 3
+        for broker in (start_on_kafka(cluster, tmp_path / "a"), brokers[1]):
+            assert read_points(broker, "observations") == [("b", *point[1:]) for point in points[1:]]
+    finally:
         cluster.stop()
 
 

@@ -19,8 +19,9 @@ from support.examples import examples
 from support.running import RunningBroker
 from support.value_histories import EX, HTTP, OBSERVATIONS, observe, update
 
+from triplewire.broker.history.change import Change
 from triplewire.broker.history.file import HistoryFile
-from triplewire.broker.history.points import Change, Period, Position, encode_value
+from triplewire.broker.history.points import Period, Position, encode_value
 from triplewire.broker.wire.aggregates import AGGREGATES, COMBINATIONS
 
 # Each zone's clocks change twelve days after its first day. Sao Paulo skipped midnight.

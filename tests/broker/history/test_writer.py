@@ -8,7 +8,7 @@ from contextlib import closing
 
 import pytest
 from support.faults import fill_disk, small_disk
-from support.following import PREFIX, following, update, wait_until_caught_up
+from support.following import PREFIX, following, wait_until_caught_up
 from support.value_histories import (
     HTTP,
     OBSERVATIONS_QUERY,
@@ -25,8 +25,9 @@ from support.value_histories import (
 )
 from support.waiting import wait_until
 
+from triplewire.broker.history.change import Change
 from triplewire.broker.history.file import HistoryFile
-from triplewire.broker.history.points import Change, Position
+from triplewire.broker.history.points import Position
 
 LARGE_TEXT = "x" * 3_000_000  # a dozen of these fill the queue
 
@@ -98,17 +99,6 @@ def test_follower_with_a_full_disk_falls_behind_and_then_has_every_point(start, 
         wait_until_caught_up(leader, follower)
         wait_until(lambda: read_health(follower)["status"] == "ok")
         assert get_history(follower, "values").content == get_history(leader, "values").content
-
-
-def test_update_that_changes_too_many_rows_succeeds_and_is_reported_as_missing(start, tmp_path):
-    broker = start("--data", tmp_path, *VALUES, "--set=limits.result_rows=2")
-    update(broker, "INSERT DATA { :a :value 1 . :b :value 1 . :c :value 1 }")
-    assert "history" in read_health(broker)["problems"]
-    set_value(broker, "a", 2)
-    response = get_history(broker, "values")
-    assert "Triplewire-Missing" in response.headers
-    assert [(key, value) for key, _, value in parse_rows(response)] == [("a", "2")]
-    assert read_health(broker)["history"]["failures"] == 1
 
 
 def test_old_points_are_deleted_with_their_keys(start, tmp_path):

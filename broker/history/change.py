@@ -1,0 +1,36 @@
+"""The item in a history's queue: what one journal record means for that history."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from .edits import Edit
+from .points import KeyedPoint, Period
+from .present_rows import PresentRows
+
+
+@dataclass(slots=True)
+class Change:
+    """The changes that one journal record makes to a history.
+
+    Attributes:
+        time_ms: The time for the points that have none of their own.
+        points: The points of the added rows.
+        removed_points: The points of the removed rows. With `time`, only those that an update takes back as wrong.
+        is_append_only: Whether the client may only append, so that its rows replace no point.
+        missing_period: A period before the record whose points are unknown.
+        needs_reconciliation: Whether the changed rows are unknown, so that the next start must reconcile the file.
+        present_rows: All rows of the query after the record, with which the file is to be reconciled.
+        edit: The edit that the record carries.
+        is_dry_run: Whether to only count what the edit would change. Such a change has no record.
+    """
+
+    time_ms: int
+    points: list[KeyedPoint] = field(default_factory=list)
+    removed_points: list[KeyedPoint] = field(default_factory=list)
+    is_append_only: bool = False
+    missing_period: Period | None = None
+    needs_reconciliation: bool = False
+    present_rows: PresentRows | None = None
+    edit: Edit | None = None
+    is_dry_run: bool = False

@@ -1,0 +1,215 @@
+"""Applying edits to a history's file: deletions, renames, backfills, and their undoing.
+
+The table `edited_points` keeps what an edit has removed or replaced, for `UNDO_DAYS`. A row without a type there stands
+for a point that a rename has created.
+
+In a history without `time`, the newest point of a key that has rows is the value in the dataset. No edit changes that
+point or puts another one after it.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+import sqlite3
+from bisect import bisect_left
+from collections import Counter
+from dataclasses import dataclass
+from typing import Any
+
+from triplewire.broker.errors import MalformedRequest, NotFound
+from triplewire.broker.runtime.guarded_database import GuardedDatabase
+
+from .edits import UNDO_DAYS, Edit, EditKind, EditOutcome, decode_backfill_part
+from .point_reader import Point
+from .point_store import PointStore, insert_rows
+from .points import MAX_TIME_US
+from .series import SeriesTable
+
+log = logging.getLogger("triplewire.broker.history")
+
+UNDO_MS = UNDO_DAYS * 86_400_000
+_INVALID_ARGUMENT_ERRORS = (
+    *(ValueError, LookupError, TypeError, AttributeError, OverflowError, RecursionError, SyntaxError),
+    *(sqlite3.IntegrityError, sqlite3.ProgrammingError),
+)
+_TO_DELETE = (
+    "FROM merged_points WHERE series = :series AND time >= :from AND time < :to "
+    "AND (:above IS NULL OR number > :above) AND (:below IS NULL OR number < :below)"
+)
+_OF_OLD_KEY = "FROM merged_points WHERE series = :old AND time < :old_end"
+_TO_MOVE = "FROM merged_points AS moved WHERE series = :old AND time < :new_end"
+_TO_UNDO = "FROM edited_points WHERE series = :series AND edit = :edit AND time < :end"
+_DELETE_MOVED_SQL = (
+    "DELETE FROM merged_points AS point WHERE series = :series AND EXISTS "  # noqa: S608 - only constants
+    f"(SELECT 1 {_TO_UNDO} AND type IS NULL AND time = point.time AND number IS point.number AND text IS point.text)"
+)
+
+
+@dataclass(slots=True)
+class Editing:
+    """The edits within one transaction."""
+
+    database: GuardedDatabase
+    series: SeriesTable
+    points: PointStore
+
+    def apply(self, edit: Edit, time_ms: int, *, is_dry_run: bool = False) -> EditOutcome:
+        """Apply the edit of a record with the time `time_ms`. An invalid one changes nothing."""
+        execute = self.database.execute
+        row = execute("SELECT number, counts FROM edits WHERE id = ?", (edit.id,)).fetchone()
+        if row is not None and edit.kind is not EditKind.BACKFILL:  # sent again, after the writer on Kafka changed
+            return dict(json.loads(row[1]))
+        self.points.merge()
+        execute("SAVEPOINT edit")
+        outcome: EditOutcome
+        try:
+            outcome = self._apply_and_list(edit, time_ms, row)
+        except NotFound as error:
+            outcome = error
+        except _INVALID_ARGUMENT_ERRORS as error:  # to fail would stop the recording for ever
+            log.exception("history %s ignores the invalid edit %s", edit.history, edit.id)
+            outcome = MalformedRequest(f"the edit is invalid: {error!r:.200}")
+        if is_dry_run or not isinstance(outcome, dict):
+            execute("ROLLBACK TO edit")
+            self.series.clear_cache()
+        execute("RELEASE edit")
+        return outcome
+
+    def _apply_and_list(self, edit: Edit, time_ms: int, earlier_parts: tuple[int, str] | None) -> dict[str, int]:
+        """Apply an edit, and enter it in the table `edits`."""
+        execute, arguments = self.database.execute, json.loads(edit.arguments)
+        number, totals = earlier_parts or (
+            execute("INSERT INTO edits VALUES (NULL, ?, ?, ?, '{}')", (edit.id, edit.kind.value, time_ms)).lastrowid,
+            "{}",
+        )
+        assert number is not None
+        match edit.kind:
+            case EditKind.DELETE:
+                counts = self._delete(number, arguments)
+            case EditKind.RENAME:
+                counts = self._rename(number, arguments)
+            case EditKind.BACKFILL:
+                counts = self._backfill(number, arguments, MAX_TIME_US if edit.has_time else time_ms * 1000)
+            case EditKind.UNDO:
+                counts = self._undo(arguments["edit"], time_ms)
+        new_totals = Counter(json.loads(totals))
+        new_totals.update(counts)
+        execute("UPDATE edits SET counts = ? WHERE number = ?", (json.dumps(new_totals), number))
+        return counts
+
+    def _find_present_point(self, series: int) -> Point | None:
+        """Return the point of the value that a key has in the dataset, if the history has no `time`."""
+        return self.points.reader.find_last(series, MAX_TIME_US) if self.series.read_row_count(series) else None
+
+    def _find_editable_end(self, series: int) -> int:
+        point = self._find_present_point(series)
+        return MAX_TIME_US if point is None else point[0]
+
+    def _delete(self, number: int, arguments: dict[str, Any]) -> dict[str, int]:
+        execute, keys = self.database.execute, arguments["keys"]
+        all_series = (
+            [row[0] for row in execute("SELECT id FROM series")] if keys is None else map(self.series.find, keys)
+        )
+        deleted_count = kept_count = 0
+        for series in filter(None, all_series):
+            end_us = self._find_editable_end(series)
+            selection = arguments | {"series": series, "edit": number}
+            kept_selection = selection | {"from": max(end_us, arguments["from"])}
+            kept_count += execute(f"SELECT count(*) {_TO_DELETE}", kept_selection).fetchone()[0]
+            selection["to"] = min(end_us, arguments["to"])
+            execute(f"INSERT INTO edited_points SELECT *, :edit {_TO_DELETE}", selection)
+            deleted_count += execute(f"DELETE {_TO_DELETE}", selection).rowcount
+        return {"deleted": deleted_count, "kept": kept_count}
+
+    def _rename(self, number: int, key_pairs: list[list[str]]) -> dict[str, int]:
+        execute = self.database.execute
+        moved_count = total_count = 0
+        for old_key, new_key in key_pairs:
+            old = self.series.find(old_key)
+            if old is None:
+                continue
+            new = self.series.find_or_add(new_key)
+            names = {"old": old, "new": new, "edit": number}
+            names |= {"old_end": self._find_editable_end(old), "new_end": self._find_editable_end(new)}
+            total_count += execute("SELECT count(*) FROM merged_points WHERE series = :old", names).fetchone()[0]
+            execute(f"INSERT INTO edited_points SELECT *, :edit {_OF_OLD_KEY}", names)
+            execute(
+                f"INSERT INTO edited_points SELECT :new, time, NULL, number, text, :edit {_TO_MOVE} "  # noqa: S608
+                "AND NOT EXISTS (SELECT 1 FROM merged_points WHERE series = :new AND time = moved.time)",
+                names,
+            )
+            moved_count += execute(
+                f"INSERT OR IGNORE INTO merged_points SELECT :new, time, type, number, text {_TO_MOVE}", names
+            ).rowcount
+            execute(f"DELETE {_OF_OLD_KEY}", names)
+        return {"moved": moved_count, "dropped": total_count - moved_count}
+
+    def _backfill(self, number: int, part: list[Any], end_us: int) -> dict[str, int]:
+        counts = {"stored": 0, "replaced": 0, "skipped": 0}
+        for key, all_points in decode_backfill_part(part):
+            series = self.series.find_or_add(key)
+            present_point = self._find_present_point(series)
+            series_end_us = end_us if present_point is None else min(end_us, present_point[0])
+            points = all_points[: bisect_left(all_points, (series_end_us,))]
+            stored_count = len(points) + (present_point in all_points[len(points) :])
+            counts["stored"] += stored_count
+            counts["skipped"] += len(all_points) - stored_count
+            if points:
+                counts["replaced"] += self._replace_points(number, series, points)
+        return counts
+
+    def _replace_points(self, number: int, series: int, points: list[Point]) -> int:
+        """Store points that are ordered by time, and return how many of them replace another value."""
+        old_points = []
+        # The stored points between the new ones can be any number, so look up only the new times.
+        if self.points.reader.find_first_time(series, points[0][0], points[-1][0] + 1) is not None:
+            old_points = self.database.execute(
+                "SELECT time, type, number, text FROM merged_points "
+                "WHERE series = ? AND time IN (SELECT value FROM json_each(?))",
+                (series, json.dumps([point[0] for point in points])),
+            ).fetchall()
+        unchanged_points = set(old_points).intersection(points) if old_points else set()
+        replaced_rows = [(series, *point, number) for point in old_points if point not in unchanged_points]
+        insert_rows(self.database, "INSERT OR IGNORE INTO edited_points", replaced_rows)
+        rows = [(series, *point) for point in points if point not in unchanged_points]
+        insert_rows(self.database, "REPLACE INTO merged_points", rows)
+        return len(replaced_rows)
+
+    def _undo(self, edit_id: str, time_ms: int) -> dict[str, int]:
+        execute = self.database.execute
+        row = execute(
+            "SELECT number, kind FROM edits WHERE id = ? AND kind != 'undo' AND time_ms >= ?",
+            (edit_id, time_ms - UNDO_MS),
+        ).fetchone()
+        if row is None:
+            raise NotFound(f"the edit {edit_id!r:.100} is unknown, undone, or older than {UNDO_DAYS} days")
+        number, kind = row
+        # A point that has been stored since a deletion or a rename stays.
+        insert = "REPLACE" if kind == EditKind.BACKFILL else "INSERT OR IGNORE"
+        count = 0
+        for (series,) in execute("SELECT DISTINCT series FROM edited_points WHERE edit = ?", (number,)).fetchall():
+            names = {"series": series, "edit": number, "end": self._find_editable_end(series)}
+            execute(_DELETE_MOVED_SQL, names)
+            count += execute(
+                f"{insert} INTO merged_points SELECT series, time, type, number, text {_TO_UNDO} AND type NOT NULL",
+                names,
+            ).rowcount
+        self._forget(number)
+        return {"restored": count}
+
+    def forget_old_edits(self, cutoff_ms: int) -> None:
+        """Delete what is kept to undo the edits from before a time."""
+        for (number,) in self.database.execute("SELECT number FROM edits WHERE time_ms < ?", (cutoff_ms,)).fetchall():
+            self._forget(number)
+
+    def _forget(self, number: int) -> None:
+        execute = self.database.execute
+        edited_series = execute(
+            "SELECT id, key FROM series WHERE id IN (SELECT series FROM edited_points WHERE edit = ?)", (number,)
+        ).fetchall()
+        execute("DELETE FROM edited_points WHERE edit = ?", (number,))
+        execute("DELETE FROM edits WHERE number = ?", (number,))
+        for series, key in edited_series:
+            if self.points.reader.find_time_span(series) is None:
+                self.series.delete_if_unused(series, key)

@@ -1,0 +1,171 @@
+"""Deleting, renaming and backfilling over HTTP, and the rights for that."""
+
+from __future__ import annotations
+
+import sqlite3
+from contextlib import closing
+
+import pytest
+from support.following import PREFIX
+from support.running import RunningBroker
+from support.secured import SecuredBroker
+from support.value_histories import (
+    EX,
+    HTTP,
+    OBSERVATIONS,
+    VALUES,
+    backfill,
+    edit,
+    format_observations,
+    get_history,
+    history_arguments,
+    post_points,
+    read_health,
+    read_points,
+    read_values,
+    request_edit,
+    set_value,
+    update,
+)
+
+TSV = "text/tab-separated-values"
+DAYS = [f"2020-01-0{day}T00:00:00Z" for day in range(1, 6)]
+PAIRS_QUERY = "SELECT * { ?s ?p ?v FILTER(STRSTARTS(STR(?p), 'urn:p')) }"
+
+
+@pytest.fixture(scope="module")
+def broker(tmp_path_factory):
+    arguments = [*VALUES, *OBSERVATIONS, *history_arguments("pairs", PAIRS_QUERY, key="s,p")]
+    arguments += history_arguments("copy", "SELECT * { ?s :never ?v BIND(1 AS ?p) }", key="s,p")
+    arguments += history_arguments("recent", "SELECT * { ?s :never ?v, ?t }", time="t", max_age="P1D")
+    broker = RunningBroker.start("--data", str(tmp_path_factory.mktemp("data")), *arguments, memory=False)
+    yield broker
+    broker.kill()
+
+
+def test_deletion_selects_by_key_time_and_value_and_can_be_undone_once(broker):
+    points = [("a", day, str(value)) for day, value in zip(DAYS, [99, 1, 99, 2, 99], strict=True)]
+    backfill(broker, "observations", [*points, ("b", DAYS[2], 99)])
+    selection = {"key": f"{EX}a", "from_": DAYS[1], "to": DAYS[4], "above": 2}
+    cursor = get_history(broker, "observations").headers["Triplewire-Cursor"]
+    assert edit(broker, "delete", "observations", **selection, dry_run="true") == {
+        "deleted": 1,
+        "kept": 0,
+        "edit": None,
+    }
+    assert read_points(broker, "observations", after=cursor) == []
+    edit_id = edit(broker, "delete", "observations", **selection)["edit"]
+    assert read_points(broker, "observations", key=f"{EX}a") == points[:2] + points[3:]
+    assert get_history(broker, "observations", after=cursor).status_code == 410
+    newest, *_ = HTTP.get(f"{broker.http}/history/observations/edits").json()["edits"]
+    assert (newest["edit"], newest["kind"], newest["points"]) == (edit_id, "delete", 1)
+    assert edit(broker, "undo", "observations", edit=edit_id) == {"restored": 1}
+    assert read_points(broker, "observations", key=f"{EX}a") == points
+    assert request_edit(broker, "undo", "observations", edit=edit_id).status_code == 404
+
+
+def test_edits_leave_the_value_that_the_dataset_has(broker):
+    set_value(broker, "a", 1)
+    counts = backfill(broker, "values", [("a", DAYS[0], 0), ("a", DAYS[1], ""), ("a", "2999-01-01", 5)])
+    assert (counts["stored"], counts["skipped"]) == (2, 1)
+    counts = edit(broker, "delete", "values", key=f"{EX}a")
+    assert (counts["deleted"], counts["kept"]) == (2, 1)
+    assert read_values(broker) == [("a", "1")]
+
+
+def test_rename_changes_one_column_and_exported_points_are_posted_without_loss(broker):
+    values = ["1", "2.50", "1e0", "true", '"a\\tb\\"\\n"@en', "[]", '"1.1"^^xsd:float', "123456789012345678", ":x"]
+    for number, value in enumerate(values):
+        update(
+            broker, f"PREFIX xsd: <http://www.w3.org/2001/XMLSchema#> INSERT DATA {{ :old <urn:p{number}> {value} }}"
+        )
+    update(broker, "DELETE WHERE { :old ?p ?v } ; INSERT DATA { [] <urn:p> 1 }")
+    assert edit(broker, "rename", "pairs", key_s=f"{EX}old", new_key_s=f"{EX}new")["moved"] == 2 * len(values)
+    assert len(read_values(broker, "pairs", key=f"{EX}new")) == 2 * len(values)
+    assert request_edit(broker, "rename", "pairs", key=f"{EX}old", new_key=f"{EX}new").status_code == 404
+    exported = get_history(broker, "pairs", format="tsv").content
+    assert post_points(broker, "copy", exported).json()["skipped"] == 0
+    assert get_history(broker, "copy", format="tsv").content == exported
+
+
+def test_backfill_counts_expired_points_and_stores_nothing_from_a_bad_body(broker):
+    body = f"?key\t?time\t?value\n<urn:a>\t{DAYS[0]}\t1\n<urn:a>\t2999-01-01\t2\n"
+    assert post_points(broker, "recent", f"{body}wrong\n").status_code == 400
+    assert post_points(broker, "recent", body, "text/plain").status_code == 415
+    assert read_points(broker, "recent") == []
+    counts = post_points(broker, "recent", body).json()
+    assert (counts["stored"], counts["expired"]) == (1, 1)
+
+
+def test_backfill_of_several_records_is_stored_whole(broker):
+    points = [(f"many{n % 3}", f"{1000 + n // 4:04}-01-0{n % 4 + 1}T00:00:00Z", str(n)) for n in range(20_000)]
+    assert backfill(broker, "observations", points)["stored"] == len(points)
+    assert read_points(broker, "observations", key=[f"{EX}many{n}" for n in range(3)]) == sorted(points)
+
+
+@pytest.mark.parametrize(
+    ("action", "parameters"),
+    [
+        ("delete", {}),
+        ("delete", {"above": 1}),
+        ("delete", {"key": "a", "form": DAYS[0]}),
+        ("delete", {"key": "a", "dry_run": "yes"}),
+        ("delete", {"key": "a", "above": "nan"}),
+        ("delete", {"key": "a", "above": 5, "below": 1}),
+        ("delete", {"to": ""}),
+        ("rename", {"key": "a"}),
+        ("rename", {"new_key": "a"}),
+        ("rename", {"key": ["a", "b"], "new_key": "c"}),
+        ("undo", {}),
+    ],
+)
+def test_unclear_request_is_refused(broker, action, parameters):
+    assert request_edit(broker, action, "observations", **parameters).status_code == 400
+
+
+def test_invalid_edit_from_another_broker_does_not_stop_the_recording(broker):
+    head = '{"history":"values","id":"x","part":0,"kind":"backfill","graphs":null,"key_columns":1,"time":false}'
+    text = f'history-edit {head}\n[["<urn:a>",[1],[2],[1],[null]],["no term",[1],[2],[1],[null]]]'
+    assert HTTP.post(f"{broker.http}/journal/history", content=text).status_code == 204
+    assert HTTP.post(f"{broker.http}/journal/history", content="client key:1").status_code == 400
+    assert read_points(broker, key="urn:a") == []
+    assert read_health(broker)["status"] == "ok"
+
+
+PERMISSIONS = """
+[clients.operator]
+scopes = ["query", "update"]
+read = ["default"]
+write = ["default"]
+
+[clients.device]
+scopes = ["query", "update"]
+read = ["default"]
+append = ["default"]
+
+[clients.stranger]
+scopes = ["update"]
+write = ["*"]
+
+[clients.reader]
+scopes = ["query"]
+read = ["*"]
+write = ["*"]
+"""
+
+
+@pytest.mark.slow
+def test_only_a_client_that_may_write_changes_the_past(tmp_path):
+    settings = [f"store.data={tmp_path / 'data'}", *(each.removeprefix("--set=") for each in OBSERVATIONS)]
+    with SecuredBroker(tmp_path, *settings, permissions=PERMISSIONS) as broker:
+        for client, time, value in [("operator", DAYS[0], -2), ("device", DAYS[0], -20), ("device", DAYS[1], -3)]:
+            text = f"{PREFIX} INSERT DATA {{ {format_observations(('a', time, value))} }}"
+            assert broker.update(text, broker.headers(client)).status_code == 200
+        for client, status in [("device", 403), ("stranger", 404), ("reader", 403), ("operator", 200)]:
+            headers = broker.headers(client) | {"Content-Type": TSV}
+            url = "/history/observations"
+            assert broker.http.delete(url, params={"to": "2000-01-01"}, headers=headers).status_code == status
+            assert broker.http.post(url, content="?key\t?time\t?value\n", headers=headers).status_code == status
+        assert broker.http.get("/history", headers=broker.headers("stranger")).status_code == 403
+    with closing(sqlite3.connect(tmp_path / "data/history/observations.sqlite")) as connection:
+        assert connection.execute("SELECT number FROM points ORDER BY time").fetchall() == [(-2,), (-3,)]
