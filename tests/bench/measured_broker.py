@@ -33,6 +33,7 @@ class MeasuredBroker:
         self._running = RunningBroker.start(
             "--set=websocket.ping_interval_s=0", *store_arguments, memory=not store_arguments, executable=executable
         )
+        self.url = self._running.http
         self._pid = self._running.process.pid
         self._connection = HTTPConnection(self._running.http.removeprefix("http://"), timeout=TIMEOUT_S)
         self._last_request_at = 0.0
