@@ -20,6 +20,8 @@ StreamSet: TypeAlias = frozenset[str] | None
 DEFAULT_GRAPH = ""
 NO_GRAPHS: GraphSet = frozenset()
 _ISSUER_SEPARATOR = "\N{NO-BREAK SPACE}at\N{NO-BREAK SPACE}"  # no client can register a name with these spaces
+# Keeps a host application's users apart from OAuth clients, which cannot register a name with this character.
+GRANTED_USER_PREFIX = "user\N{NO-BREAK SPACE}"
 
 
 class Scope(Enum):

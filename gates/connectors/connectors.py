@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import AsyncIterator, Awaitable, Callable, Container, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Container, Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -29,7 +29,6 @@ from triplewire.broker.errors import (
 from triplewire.broker.runtime.shared_state import SharedState, StateSession
 from triplewire.broker.runtime.tasks import finish_before_cancel
 from triplewire.gates.sparql.update import WriteExecutor
-from triplewire.jsap.forced_bindings import format_similar_or_all_names_hint
 
 from .changes import describe_connection
 from .factory import ConnectorFactory, WriterInputExecutor
@@ -159,7 +158,7 @@ class Connectors:
             return self._input_connectors[input_name].retrier
         if ConnectorName("inputs", input_name) in self.configured:
             raise Conflict(f"the input {input_name} does not run on this broker; /health has the reason")
-        hint = format_similar_or_all_names_hint(input_name, self._input_connectors)
+        hint = _suggest_names(input_name, self._input_connectors)
         raise NotFound(f"there is no input {input_name!r:.120}{hint}")
 
     async def forget_orphan(self, name: ConnectorName) -> None:
@@ -172,7 +171,7 @@ class Connectors:
             self._check_is_running()
             orphans = [orphan for orphan in self._orphans if orphan.name == name]
             if not orphans:
-                hint = format_similar_or_all_names_hint(str(name), [str(orphan.name) for orphan in self._orphans])
+                hint = _suggest_names(str(name), [str(orphan.name) for orphan in self._orphans])
                 raise NotFound(f"there is no orphaned state {str(name)!r:.120}{hint}")
             for orphan in orphans:
                 await self._states.delete(orphan)
@@ -436,3 +435,9 @@ async def _run_with_restarts(connector: OutputConnector | InputConnector) -> Non
         except Exception:
             log.exception("%s failed; restarting it", connector.name)
         await asyncio.sleep(_RESTART_DELAY_S)
+
+
+def _suggest_names(name: str, candidates: Iterable[str]) -> str:
+    from triplewire.jsap.forced_bindings import format_similar_or_all_names_hint  # a plain start does not need JSAP
+
+    return format_similar_or_all_names_hint(name, candidates)

@@ -20,7 +20,7 @@ from starlette.requests import HTTPConnection
 
 from triplewire.broker.derived_graphs import SourceSelections, extend_rights
 from triplewire.broker.errors import BrokerError, EngineError, Forbidden
-from triplewire.broker.rights import Access, GraphSet, Rights, Scope, parse_graph_name
+from triplewire.broker.rights import GRANTED_USER_PREFIX, Access, GraphSet, Rights, Scope, parse_graph_name
 from triplewire.broker.security.authority import AllowAllAuthority
 
 from .asgi import GRANTED_AUTHORITY_SCOPE_KEY, AsgiApplication, AsgiScope, Receive, Send
@@ -28,8 +28,6 @@ from .origin_check import refuse_request
 
 log = logging.getLogger("triplewire.gates.http")
 
-# Keeps the host's users apart from OAuth clients, which cannot register a name with this character.
-_CLIENT_ID_PREFIX = "user\N{NO-BREAK SPACE}"
 _MAX_USER_BYTES = 255
 _REFUSAL_CODE = "not_admitted"
 
@@ -73,12 +71,7 @@ class Grant:
         # A stream can carry the results of a query over any graph.
         listed_streams = None if readable is None else frozenset[str]()
         rights = Rights(readable, appendable, writable, frozenset(), listed_streams)
-        self.access = Access(f"{_CLIENT_ID_PREFIX}{user}", frozenset(scopes), rights)
-
-
-def find_granted_user(access: Access) -> str | None:
-    """Return the name that a `Grant` has given to the user with this access, or None for any other client."""
-    return access.client_id.removeprefix(_CLIENT_ID_PREFIX) if access.client_id.startswith(_CLIENT_ID_PREFIX) else None
+        self.access = Access(f"{GRANTED_USER_PREFIX}{user}", frozenset(scopes), rights)
 
 
 def _parse_graphs(graphs: str | Iterable[str], argument: str) -> GraphSet:

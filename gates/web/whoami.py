@@ -8,8 +8,7 @@ from __future__ import annotations
 import json
 
 from triplewire.broker.errors import MethodNotAllowed
-from triplewire.broker.rights import Access
-from triplewire.gates.http.admission import find_granted_user
+from triplewire.broker.rights import GRANTED_USER_PREFIX, Access
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import JSON_CONTENT_TYPE, HttpResponse
 
@@ -46,8 +45,8 @@ class WhoamiGate:
     def _identify(self, access: Access) -> tuple[str | None, str | None]:
         if not access.client_id:
             return None, None
-        if not access.issuer and (user := find_granted_user(access)) is not None:
-            return user, "application"
+        if not access.issuer and access.client_id.startswith(GRANTED_USER_PREFIX):
+            return access.client_id.removeprefix(GRANTED_USER_PREFIX), "application"
         return access.name, "provider" if self._provider and access.issuer == self._provider else "broker"
 
 

@@ -8,6 +8,8 @@ import logging
 import os
 import resource
 import signal
+import subprocess
+import sys
 from types import SimpleNamespace
 
 import pytest
@@ -57,3 +59,8 @@ def test_process_setup_raises_the_open_file_limit_and_quiets_library_loggers(res
     programs.configure_server_process(LogConfig())
     assert resource.getrlimit(resource.RLIMIT_NOFILE) == (hard, hard)
     assert logging.getLogger("httpx").level == logging.WARNING
+
+
+def test_plain_start_imports_no_library_that_only_optional_features_need():
+    script = "import sys, triplewire.broker.server.app; print(*{'starlette', 'yaml', 'jwt'} & sys.modules.keys())"
+    assert not subprocess.check_output([sys.executable, "-P", "-c", script]).strip()
