@@ -33,6 +33,7 @@ def create_reload_routes(reload: ReloadFunction, is_owner: Callable[[Request], b
     """Create the route, which checks its callers itself. `is_owner` is None if the broker has no authentication."""
     router = APIRouter()
 
+    @router.post(f"/secure{RELOAD_URL_PATH}", include_in_schema=False)
     @router.post(RELOAD_URL_PATH)
     async def reload_settings(request: Request) -> Response:
         """Read the settings again, and report what has changed. `dry_run=true` only reports; `yes=true` may delete."""
