@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from triplewire.clients.connections.blocking import Connection, connect
     from triplewire.clients.protocol.flows import Method
     from triplewire.clients.protocol.histories import History, Period
+    from triplewire.clients.protocol.history_edits import Backfill, Deletion, HistoryEdit, Rename
     from triplewire.jsap.values import Iri
 
     from .aggregator import Aggregator, AsyncAggregator
@@ -43,6 +44,7 @@ if TYPE_CHECKING:
     from .client_credentials import ClientCredentials
     from .consumer import AsyncConsumer, Consumer
     from .generic import AsyncGenericClient, GenericClient
+    from .history_editor import AsyncHistoryEditor, HistoryEditor
     from .live_query import LiveQuery
     from .producer import AsyncProducer, Producer
     from .rows import Row
@@ -57,9 +59,11 @@ __all__ = [
     "AsyncConnection",
     "AsyncConsumer",
     "AsyncGenericClient",
+    "AsyncHistoryEditor",
     "AsyncProducer",
     "AsyncSparqlClient",
     "AsyncSubscriber",
+    "Backfill",
     "BrokerMisbehaved",
     "BrokerRefused",
     "Callbacks",
@@ -70,8 +74,11 @@ __all__ = [
     "Connection",
     "ConnectionLost",
     "Consumer",
+    "Deletion",
     "GenericClient",
     "History",
+    "HistoryEdit",
+    "HistoryEditor",
     "HistoryIncomplete",
     "Iri",
     "LiveQuery",
@@ -79,6 +86,7 @@ __all__ = [
     "OutboxFull",
     "Period",
     "Producer",
+    "Rename",
     "Row",
     "Solution",
     "SparqlClient",
@@ -99,6 +107,8 @@ _LAZY_EXPORTS_BY_MODULE = {
     ".consumer": ("AsyncConsumer", "Consumer"),
     ".protocol.flows": ("Method",),
     ".protocol.histories": ("History", "Period"),
+    ".protocol.history_edits": ("Backfill", "Deletion", "HistoryEdit", "Rename"),
+    ".history_editor": ("AsyncHistoryEditor", "HistoryEditor"),
     ".generic": ("AsyncGenericClient", "GenericClient"),
     ".live_query": ("LiveQuery",),
     ".producer": ("AsyncProducer", "Producer"),

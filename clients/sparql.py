@@ -22,12 +22,15 @@ from triplewire.clients.protocol.histories import (
     PointOptions,
     PointPager,
     list_histories,
+    locate_history,
     read_points,
 )
+from triplewire.clients.protocol.history_edits import HistoryEditFlows
 from triplewire.clients.protocol.http_drivers import AsyncHttpDriver, HttpDriver
 from triplewire.jsap.forced_bindings import bind, check_variable_names
 from triplewire.jsap.terms import ForcedBinding
 
+from .history_editor import AsyncHistoryEditor, HistoryEditor
 from .rows import Row, results_to_rows
 from .settings import ClientSettings
 from .solutions import Solution, solutions_of
@@ -207,6 +210,11 @@ class SparqlClient(Closing):
         while pager.has_next_page:
             yield self._driver.run_flow(pager.fetch_next_page()).body
 
+    def edit_history(self, name: str) -> HistoryEditor:
+        """Return an editor that deletes, renames and adds points of the history `name`."""
+        flows = HistoryEditFlows(self._flows, locate_history(self._endpoint_urls.query, name))
+        return HistoryEditor(lambda create_flow: self._driver.run_flow(create_flow(flows)))
+
     @property
     def expired_time_count(self) -> int:
         """The number of times in this client's low-priority writes that were too old for a retention policy."""
@@ -308,6 +316,11 @@ class AsyncSparqlClient(AsyncClosing):
         pager = PointPager(self._flows, self._endpoint_urls.query, name, options, accept, ROWS_PER_DOWNLOADED_PAGE)
         while pager.has_next_page:
             yield (await self._driver.run_flow(pager.fetch_next_page())).body
+
+    def edit_history(self, name: str) -> AsyncHistoryEditor:
+        """Return an editor that deletes, renames and adds points of the history `name`."""
+        flows = HistoryEditFlows(self._flows, locate_history(self._endpoint_urls.query, name))
+        return AsyncHistoryEditor(lambda create_flow: self._driver.run_flow(create_flow(flows)))
 
     async def close(self) -> None:
         """Close the connections. The client cannot be used afterwards."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import io
-import re
 import sys
 from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta
@@ -11,7 +10,7 @@ from itertools import islice
 from typing import IO, Any, cast
 
 import click
-from pyoxigraph import Literal, QueryResultsFormat, QuerySolutions, RdfFormat, parse, parse_query_results
+from pyoxigraph import Literal, QueryResultsFormat, QuerySolutions, parse_query_results
 
 from triplewire.broker.errors import HistoryIncomplete
 from triplewire.broker.wire.aggregates import AGGREGATES, COMBINATIONS, DEFAULT_AGGREGATES
@@ -25,6 +24,8 @@ from triplewire.jsap.lexical import to_lexical_form
 
 from .common import CredentialAndTlsOptions, DurationParam, broker_url_option, credential_and_tls_options, is_terminal
 from .help import SectionedCommand, format_examples
+from .point_edits import EditOptions, edit_options
+from .point_keys import parse_keys
 from .query import print_table
 
 _FORMATS = {
@@ -35,28 +36,6 @@ _FORMATS = {
 }
 _MAX_TABLE_ROWS = 1000  # A history can have millions of points, and a table must be complete before it is printed.
 _HISTORY_COLUMNS = ("name", "key", "value", "first", "last", "missing")
-# An absolute IRI has a colon before any equals sign, so it never matches.
-_KEY_WITH_VARIABLE_PATTERN = re.compile(r"(\w+)=(.*)", re.DOTALL)
-
-
-def _parse_keys(_: click.Context, __: click.Parameter, texts: tuple[str, ...]) -> object:
-    """Convert the values of --key to a list of keys, or to lists by variable."""
-    keys_by_variable: dict[str, list[object]] = {}
-    for text in texts:
-        match = _KEY_WITH_VARIABLE_PATTERN.fullmatch(text)
-        variable, key = match.groups() if match else ("", text)
-        keys_by_variable.setdefault(variable, []).append(_parse_term(key) if key.startswith(("<", '"')) else key)
-    if "" in keys_by_variable and len(keys_by_variable) > 1:
-        raise click.BadParameter("name the variable in each --key, or in none")
-    return keys_by_variable.get("") or keys_by_variable or None
-
-
-def _parse_term(text: str) -> object:
-    try:
-        (quad,) = parse(f"<urn:s> <urn:p> {text} .", RdfFormat.N_TRIPLES)
-    except (SyntaxError, ValueError) as error:
-        raise click.BadParameter(f"{text!r:.200} is not an IRI or a literal in N-Triples") from error
-    return quad.object
 
 
 def _parse_time(_: click.Context, __: click.Parameter, text: str | None) -> datetime | str | None:
@@ -75,6 +54,7 @@ def _parse_interval(context: click.Context, parameter: click.Parameter, text: st
         "triplewire points temperatures --key http://example.org/kitchen --last 10",
         "triplewire points temperatures --from 2026-05-01 --every 1d --timezone Europe/Rome",
         "triplewire points energy --aggregates increase --combine sum --keys 'SELECT * { ?meter :in ?floor }'",
+        "triplewire points temperatures --delete --key http://example.org/kitchen --above 80 --dry-run",
     ),
 )
 @broker_url_option("The broker.")
@@ -83,7 +63,7 @@ def _parse_interval(context: click.Context, parameter: click.Parameter, text: st
     "--key",
     metavar="[VARIABLE=]KEY",
     multiple=True,
-    callback=_parse_keys,
+    callback=parse_keys,
     help="Select this key: an IRI, a literal's text, or a term in N-Triples. Can be repeated.  [all keys]",
 )
 @click.option("--from", "start", metavar="TIME", callback=_parse_time, help="Start, inclusive.")
@@ -116,17 +96,28 @@ def _parse_interval(context: click.Context, parameter: click.Parameter, text: st
 @click.option("--order", type=click.Choice(["key", "time"]), help="What to sort the rows by first.  [key]")
 @click.option("--timezone", metavar="NAME", help="The zone in which days start, and of times without an offset.  [UTC]")
 @click.option("--format", "format_", type=click.Choice(list(_FORMATS)), help="Format of the results.")
+@edit_options
 @click.argument("name", required=False)
-def points(url: str, name: str | None, format_: str | None, access: CredentialAndTlsOptions, **selection: Any) -> None:
+def points(
+    url: str,
+    name: str | None,
+    format_: str | None,
+    access: CredentialAndTlsOptions,
+    edit: EditOptions,
+    **selection: Any,
+) -> None:
     """Print points of the history NAME, which a running broker records. Without NAME, list the histories.
 
     A TIME is a date, a time such as 2026-05-04T10:00:00Z, or `now`. A terminal shows a table of up to 1,000 rows. A
     pipe or file gets all rows as TSV; --format chooses another format. If the broker lacks a part of the period, the
     command prints the other points, names that part, and exits with 1.
 
+    --delete and --rename-to say how many points they would change, and ask first. --undo takes either back.
+
     For the Parquet archive, see `triplewire history query`.
     """
-    if name is None and any(value is not None for value in selection.values()):
+    action = edit.choose_action(selection | {"format_": format_})
+    if name is None and (action or any(value is not None for value in selection.values())):
         raise click.UsageError("give the NAME of a history; `triplewire points` lists them")
     if format_ is None and not is_terminal():
         format_ = "tsv"
@@ -137,6 +128,9 @@ def points(url: str, name: str | None, format_: str | None, access: CredentialAn
             return
         missing_periods: list[Period] = []
         try:
+            if action is not None:
+                edit.apply(client.edit_history(name), name, selection)
+                return
             _print_points(
                 client, name, cast("PointOptions", selection | {"on_missing": missing_periods.extend}), format_
             )

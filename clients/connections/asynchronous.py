@@ -19,11 +19,13 @@ from triplewire.clients.application import JsapRequestBuilder, OperationWithEndp
 from triplewire.clients.async_subscriber import AsyncSubscriber
 from triplewire.clients.changes import Change, SubscriptionChangeQueue
 from triplewire.clients.client_credentials import resolve_authorization
+from triplewire.clients.history_editor import AsyncHistoryEditor
 from triplewire.clients.protocol.addresses import BrokerFailover, EndpointUrls
 from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.closing import AsyncClosing
 from triplewire.clients.protocol.flows import HttpFlow, SparqlRequestFlows
-from triplewire.clients.protocol.histories import History, PointOptions, list_histories, read_points
+from triplewire.clients.protocol.histories import History, PointOptions, list_histories, locate_history, read_points
+from triplewire.clients.protocol.history_edits import HistoryEditFlows
 from triplewire.clients.protocol.http_drivers import AsyncHttpDriver
 from triplewire.clients.protocol.in_process import InProcessTransport
 from triplewire.clients.protocol.websocket import MessageSocket
@@ -183,6 +185,20 @@ class AsyncConnection(AsyncClosing):
         self.check_process()
         create_flow = partial(read_points, self._flows, name=name, options=options)
         return results_to_rows(await self._read_with_retries(self._require_query_url(), create_flow))
+
+    def edit_history(self, name: str) -> AsyncHistoryEditor:
+        """Return an editor of the history `name`. See `Connection.edit_history`."""
+        return AsyncHistoryEditor(lambda create_flow: self.run_history_edit(name, create_flow))
+
+    async def run_history_edit(self, name: str, create_flow: Callable[[HistoryEditFlows], HttpFlow[T]]) -> T:
+        """Run one request of an editor. It is not repeated, but a failure moves the connection to the next broker."""
+        self.check_process()
+        url = locate_history(self._failover.url_at_current_broker(self._require_query_url()), name)
+        try:
+            return await self._driver.run_flow(create_flow(HistoryEditFlows(self._flows, url)))
+        except ConnectionLost:
+            self._failover.switch_to_next_broker()
+            raise
 
     def follow(
         self,

@@ -9,6 +9,7 @@ from os import PathLike
 from typing import TYPE_CHECKING, Any, NoReturn, Self, Unpack
 
 from triplewire.clients.changes import Change
+from triplewire.clients.history_editor import HistoryEditor
 from triplewire.clients.protocol.closing import Closing
 from triplewire.clients.protocol.histories import History, Period, PointOptions
 from triplewire.clients.protocol.loop_thread import SHARED_EVENT_LOOP_THREAD
@@ -82,6 +83,15 @@ class Connection(Closing):
         if on_missing and missing_periods:
             on_missing(missing_periods)
         return rows
+
+    def edit_history(self, name: str) -> HistoryEditor:
+        """Return an editor that deletes, renames and adds points of the history `name`.
+
+        Its requests do not go through the outbox: they are sent at once, and raise `ConnectionLost` without a retry.
+        """
+        return HistoryEditor(
+            lambda create_flow: SHARED_EVENT_LOOP_THREAD.run(self._async_connection.run_history_edit(name, create_flow))
+        )
 
     def follow(
         self,
