@@ -11,13 +11,15 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from .dataframes import MappedQuads, load_quads, map_to_quads
+    from .point_frames import write_points
     from .points import read_points
 
-__all__ = ["MappedQuads", "load_quads", "map_to_quads", "read_points"]
+__all__ = ["MappedQuads", "load_quads", "map_to_quads", "read_points", "write_points"]
+_MODULE_BY_NAME = {"read_points": ".points", "write_points": ".point_frames"}
 
 
 def __getattr__(name: str) -> object:
     """Import the DataFrame functions on first use, because the rest of the package must load without Spark."""
     if name not in __all__:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    return getattr(import_module(".points" if name == "read_points" else ".dataframes", __name__), name)
+    return getattr(import_module(_MODULE_BY_NAME.get(name, ".dataframes"), __name__), name)

@@ -12,7 +12,8 @@ from pyspark.sql import SparkSession
 from pyspark.sql import functions as F
 
 from triplewire.clients.historic.execution.compiled import CompiledMapping
-from triplewire.clients.historic.execution.records import QUADS_COLUMN, SUBJECT_COLUMN
+from triplewire.clients.historic.execution.point_records import describe_point_lines
+from triplewire.clients.historic.execution.records import NQUADS_LINES, QUADS_COLUMN, SUBJECT_COLUMN
 from triplewire.clients.historic.parts.omissions import OmissionCounter
 from triplewire.clients.historic.parts.parts import (
     PartFileSettings,
@@ -38,7 +39,9 @@ from .dataframes import map_to_quads
 from .errors import HistoryError
 from .lexical import SOSA
 from .mappings import override_source_paths
+from .part_files import NQUADS_FORMAT, POINTS_FORMAT
 from .plan import MappingPlan
+from .point_mapping import PointMapping
 
 REJECTED_ROWS_FOLDER: Final = "quarantine"
 PREVIEW_ROWS: Final = 1000
@@ -62,14 +65,14 @@ class MappingRunSettings:
 
 def run_mapping(
     spark: SparkSession,
-    mapping: MappingPlan,
+    mapping: MappingPlan | PointMapping,
     paths: Mappings[str, str],
     out: str,
     settings: MappingRunSettings | None = None,
 ) -> MappingReport:
     """Convert all sources of a mapping to sorted N-Quads files with a manifest in `out`, and return a report.
 
-    `paths` overrides the paths of sources by name.
+    `paths` overrides the paths of sources by name. With a `PointMapping`, the files have points in place of quads.
 
     Raises:
         SourceError: A source is missing or does not match the mapping. Nothing was written.
@@ -78,17 +81,21 @@ def run_mapping(
         HistoryError: `out` already has parts, or cannot be written, or the session would misread times.
     """
     settings = settings or MappingRunSettings()
-    mapping = override_source_paths(mapping, paths)
+    points = mapping if isinstance(mapping, PointMapping) else None
+    mapping = override_source_paths(mapping.plan if isinstance(mapping, PointMapping) else mapping, paths)
     quarantine_path = settings.rejected_rows_folder or f"{out.rstrip('/')}/{REJECTED_ROWS_FOLDER}"
     make_file_splits_deterministic(spark)
     omissions = OmissionCounter(mapping)
     with map_to_quads(spark, mapping) as mapped:
         compiled = mapped.compiled
+        if points is not None:
+            compiled.switch_to_points(points)
         output = write_sorted_quad_records(
             compiled.build_records(omissions.observe),
             out,
             settings.part_file_settings,
             _map_sample_of_rows(compiled),
+            NQUADS_LINES if points is None else describe_point_lines(points),
         )
         quarantine = RejectedRowQuarantine(spark, output, list(compiled.tables.values()))
         rejected_count, reasons = quarantine.count_rejections()
@@ -107,10 +114,11 @@ def run_mapping(
     if not settings.rejected_row_limit.allows(rejected_count, row_count):
         message = f"{rejected_count} of {row_count} rows were rejected, over the limit of {settings.rejected_row_limit}"
         raise TooManyRejectedRows(message, MappingReport(rows=row_count, notes=notes, **rejection_fields))
-    write_manifest(
-        output,
-        PartsManifest(parts, hash_mapping_plan(mapping), tuple(source.path for source in mapping.sources)),
-    )
+    sources = tuple(source.path for source in mapping.sources)
+    part_format = NQUADS_FORMAT if points is None else POINTS_FORMAT
+    write_manifest(output, PartsManifest(parts, hash_mapping_plan(mapping), sources, part_format))
+    if points is not None:
+        report = replace(report, quads=0, points=report.observations)
     if report.conflicts is not None:
         report = replace(report, conflicts=_add_separating_columns(report.conflicts, mapping))
     return replace(report, rows=row_count, notes=(*notes, *report.notes), **rejection_fields)

@@ -20,6 +20,8 @@ from urllib.parse import unquote, urlsplit
 from .errors import HistoryError
 
 MANIFEST_FILE = "manifest.json"
+NQUADS_FORMAT = "nquads"
+POINTS_FORMAT = "points"  # lines of TSV for a history, without a header
 # A manifest has only a name and a few numbers for each part, so a larger file cannot be one.
 _MAX_MANIFEST_BYTES = 256 * 1024 * 1024
 DownloadFileFunction: TypeAlias = "Callable[[str, Path], None]"
@@ -59,6 +61,7 @@ class NQuadsPartFiles:
             ) from error
         self.manifest_hash = hashlib.sha256(data).hexdigest()
         self.manifest_entries = _parse_manifest(data, f"{directory}/{MANIFEST_FILE}")
+        self.has_points = json.loads(data).get("format") == POINTS_FORMAT
 
     @property
     def total_lines(self) -> int:

@@ -1,4 +1,4 @@
-"""The command `import`, or `history load`, which maps files into a broker, a data directory, or a folder of parts."""
+"""The command `import`, or `history load`, which maps files into a broker, a history, a data directory, or parts."""
 
 from __future__ import annotations
 
@@ -13,7 +13,6 @@ from typing import Any
 from uuid import uuid4
 
 import click
-from click.core import ParameterSource
 
 from triplewire.clients.commands.help import SectionedCommand, format_examples
 from triplewire.clients.historic.errors import HistoryError, MappingError
@@ -29,14 +28,17 @@ from triplewire.clients.historic.mappings import read_mapping
 from triplewire.clients.historic.part_files import PartFilesError, is_local_path
 from triplewire.clients.historic.parts.report import MappingReport, RejectedRowLimit, TooManyRejectedRows
 from triplewire.clients.historic.plan import MappingPlan
+from triplewire.clients.historic.point_mapping import PointMapping
 from triplewire.clients.historic.short_mapping.drafting import describe_unchecked_guesses
 from triplewire.clients.prefixes import escape_control_characters
 
+from .backfill import HistoryDestination
 from .import_subcommands import draft, generate, parts
 from .options import (
     LoadDestination,
     LoadPacingOptions,
     SparkOptions,
+    is_option_given,
     load_destination_options,
     load_pacing_options,
     spark_options,
@@ -49,7 +51,8 @@ from .progress import show_spinner
 class _MappingJob:
     """Inputs and outputs of one conversion of source files to N-Quads.
 
-    `temporary_folder` is None if the user chose the output folder with --out.
+    `temporary_folder` is None if the user chose the output folder with --out. With `points`, the job makes those in
+    place of quads.
     """
 
     mapping_file: Path
@@ -60,6 +63,7 @@ class _MappingJob:
     rejected_rows_folder: str | None
     report_file: Path | None
     rejected_row_limit: RejectedRowLimit
+    points: PointMapping | None
 
     @property
     def source_paths(self) -> list[str]:
@@ -112,6 +116,7 @@ class _ImportCommand(SectionedCommand, click.Group):
         "triplewire import draft readings.csv --out weather.toml",
         "triplewire import readings.csv --mapping weather.toml --dry-run",
         "triplewire import readings.csv --mapping weather.toml",
+        "triplewire import readings.csv --mapping weather.toml --history readings",
     ),
 )
 @click.option(
@@ -120,6 +125,11 @@ class _ImportCommand(SectionedCommand, click.Group):
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
     required=True,
     help="Mapping: RML or R2RML in Turtle (.ttl), YARRRML (.yml), or the short form for observations (.toml).",
+)
+@click.option(
+    "--history",
+    metavar="NAME",
+    help="Store the readings as points of this history, and leave the dataset unchanged. Needs a short mapping.",
 )
 @click.option(
     "--base",
@@ -132,8 +142,8 @@ class _ImportCommand(SectionedCommand, click.Group):
     "--out",
     metavar="DIR",
     help=(
-        "Write N-Quads parts to this folder, or any path that Spark supports, and load nothing unless --url or --data "
-        "is given."
+        "Write N-Quads parts to this folder, or any path that Spark supports, and load nothing unless --url, --data "
+        "or --history is given."
     ),
 )
 @click.option(
@@ -163,6 +173,7 @@ def load(  # noqa: PLR0917 - one for each option
     pace: LoadPacingOptions,
     spark: SparkOptions,
     mapping_file: Path,
+    history: str | None,
     base: str,
     out: str | None,
     report: Path | None,
@@ -186,15 +197,18 @@ def load(  # noqa: PLR0917 - one for each option
     """
     mapping = _read_mapping_or_exit(mapping_file, base)
     paths = _parse_source_arguments(mapping, sources, spark)
+    backfill = None if history is None else HistoryDestination.prepare(history, destination, mapping_file, mapping)
     if dry_run:
         print_mapping_preview(mapping_file, mapping, paths, spark)
         return
     if spark.is_local:
         out, quarantine = (path and _absolute_if_local(path) for path in (out, quarantine))
     temporary_folder = None
-    should_load = out is None or _is_option_given("url") or _is_option_given("data")
+    should_load = out is None or backfill is not None or is_option_given("url") or is_option_given("data")
     if out is None:
-        temporary_folder = _choose_temporary_folder(mapping_file, paths, destination)
+        temporary_folder = _choose_temporary_folder(
+            mapping_file, paths, (backfill or destination).display_name, destination.graph
+        )
         out = str(temporary_folder / "parts")
         quarantine = quarantine or str(temporary_folder / "quarantine")
     job = _MappingJob(
@@ -206,10 +220,11 @@ def load(  # noqa: PLR0917 - one for each option
         rejected_rows_folder=quarantine,
         report_file=report,
         rejected_row_limit=_parse_rejection_limit(max_rejected),
+        points=None if backfill is None else backfill.points,
     )
     _run_mapping_unless_cached(job, pace, spark)
     if should_load:
-        destination.load_part_files(job.output_folder, pace, spark)
+        (backfill or destination).load_part_files(job.output_folder, pace, spark)
     if temporary_folder is not None:
         shutil.rmtree(job.output_folder, ignore_errors=True)
         InputFingerprintFile(job.output_folder, os.environ).remove()
@@ -246,6 +261,7 @@ def _fingerprint_job(job: _MappingJob, spark: SparkOptions) -> str:
         job.mapping.base_iri,
         str(job.rejected_row_limit),
         *remote_versions,
+        *(() if job.points is None else job.points.key_variables),
     )
 
 
@@ -280,7 +296,9 @@ def _run_mapping_job(job: _MappingJob, spark: SparkOptions, *, restart: bool) ->
     guesses = describe_unchecked_guesses(job.mapping_file)
     try:
         with show_spinner("mapping"):
-            report = run_mapping(session, job.mapping, job.source_path_overrides, job.output_folder, settings)
+            report = run_mapping(
+                session, job.points or job.mapping, job.source_path_overrides, job.output_folder, settings
+            )
     except TooManyRejectedRows as error:
         _write_report(error.report, guesses, job.report_file)
         raise
@@ -351,7 +369,7 @@ def _combine_into_glob(paths: list[str]) -> str:
     return "{" + ",".join(paths) + "}"
 
 
-def _choose_temporary_folder(mapping_file: Path, paths: Named[str, str], destination: LoadDestination) -> Path:
+def _choose_temporary_folder(mapping_file: Path, paths: Named[str, str], destination: str, graph: str | None) -> Path:
     """Return the folder that holds the mapped N-Quads files until they are loaded.
 
     The same command gets the same folder, so that it can resume.
@@ -359,8 +377,8 @@ def _choose_temporary_folder(mapping_file: Path, paths: Named[str, str], destina
     identity = (
         str(mapping_file.resolve()),
         *sorted(paths.items()),
-        destination.display_name,
-        destination.graph,
+        destination,
+        graph,
     )
     return ensure_state_folder(os.environ) / f"load-{short_hash(repr(identity))}"
 
@@ -370,7 +388,3 @@ def _parse_rejection_limit(text: str) -> RejectedRowLimit:
         return RejectedRowLimit.parse(text)
     except HistoryError as error:
         raise click.BadParameter(str(error), param_hint="--max-rejected") from error
-
-
-def _is_option_given(name: str) -> bool:
-    return click.get_current_context().get_parameter_source(name) is ParameterSource.COMMANDLINE

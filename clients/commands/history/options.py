@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 import click
+from click.core import ParameterSource
 from pyoxigraph import NamedNode
 
 from triplewire.broker.runtime.extras import describe_missing_extra
@@ -35,7 +36,7 @@ from triplewire.clients.historic.loading.online import (
     OnlineLoadSettings,
     UploadChunkSettings,
 )
-from triplewire.clients.historic.part_files import NQuadsPartFiles
+from triplewire.clients.historic.part_files import NQuadsPartFiles, PartFilesError
 from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.settings import ClientSettings
 from triplewire.clients.sparql import SparqlClient
@@ -153,6 +154,8 @@ class LoadDestination:
             ClientError, BrokerError, JournalDamaged, OSError: The load failed. The message says what to do.
         """
         files = open_part_files(directory, spark.start_session)
+        if files.has_points:
+            raise PartFilesError(f"{directory} has the points of a history: repeat the import with --history")
         if self.data is None:
             self._load_into_running_broker(files, pace)
         else:
@@ -207,6 +210,11 @@ class LoadDestination:
         _print_status(
             f"{files.total_lines:,} quads loaded into {data} in {_format_duration_and_rate(files.total_lines, seconds)}"
         )
+
+
+def is_option_given(name: str) -> bool:
+    """Return whether the running command's parameter `name` was set on the command line."""
+    return click.get_current_context().get_parameter_source(name) is ParameterSource.COMMANDLINE
 
 
 def _format_duration_and_rate(lines: int, seconds: float) -> str:

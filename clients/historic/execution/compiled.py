@@ -10,11 +10,13 @@ from pyspark.sql import DataFrame, SparkSession
 
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.plan import RDF_FORMATS, MappingPlan
+from triplewire.clients.historic.point_mapping import PointMapping
 from triplewire.clients.historic.sources.csv_layout import find_columns_used_by_mapping
 from triplewire.clients.historic.sources.sources import open_source_table, wrap_dataframe
 from triplewire.clients.historic.sources.table import SourceTable
 
 from .execution import MappedRows, apply_mapping_rules, build_joined_quad_records, build_quad_records
+from .point_records import build_point_record
 from .rdf import parse_lines_to_quad_records, read_rdf_table
 from .repeated_hours import resolve_repeated_dst_hours
 from .unpivot import unpivot_value_columns
@@ -55,6 +57,14 @@ class CompiledMapping:
     def notes(self) -> tuple[str, ...]:
         """The assumptions that were made about the sources."""
         return tuple(note for table in self.tables.values() for note in table.report_notes)
+
+    def switch_to_points(self, mapping: PointMapping) -> None:
+        """Make the records hold the point of each observation, and no quads. The same rows are rejected."""
+        for name, rows in self._rows.items():
+            records = (build_point_record(mapping, quads) for quads in rows.quads_per_subject)
+            self._rows[name] = replace(
+                rows, quad_records_per_subject=tuple(filter(None, records)), nquads_line_arrays=(), rules_with_joins=()
+            )
 
     def build_records(self, prepare: Callable[[SourceTable], SourceTable] = lambda table: table) -> DataFrame:
         """Return one frame with the quads by subject and the rejected rows of all sources.

@@ -65,6 +65,7 @@ class MappedRows:
         rejection_messages: Messages that name the offending values of a rejected row.
         rules_with_joins: The rules that need a join, and are therefore evaluated separately.
         quad_records_per_subject: One record for each subject of a valid row.
+        quads_per_subject: The terms from which each of those records is built.
         nquads_line_arrays: Arrays of complete lines, for rules that produce several subjects per row.
         error_rejects_whole_row: If false, a rejected row still produces the quads of its valid rule groups.
     """
@@ -76,6 +77,7 @@ class MappedRows:
     rejection_messages: Column
     rules_with_joins: tuple[tuple[QuadMappingRule, SourceJoin], ...]
     quad_records_per_subject: tuple[SubjectQuadsColumns, ...]
+    quads_per_subject: tuple[Sequence[QuadColumns], ...]
     nquads_line_arrays: tuple[Column, ...]
     error_rejects_whole_row: bool = True
 
@@ -143,6 +145,7 @@ def apply_mapping_rules(table: SourceTable, mapping: MappingPlan) -> MappedRows:
         rejection_messages=explanation_array,
         rules_with_joins=joins,
         quad_records_per_subject=subject_records,
+        quads_per_subject=tuple(quads_by_subject.values()),
         nquads_line_arrays=tuple(line_arrays),
         error_rejects_whole_row=rejects_whole_row,
     )

@@ -1,11 +1,13 @@
 """Records: the intermediate form between rows and parts.
 
 A record holds all quads that one row produces for one subject, or describes one rejected row. There are far
-fewer records than quads, so they are cheaper to sort.
+fewer records than quads, so they are cheaper to sort. For a history, a record has one point in place of the quads
+(`point_records.py`).
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
@@ -36,6 +38,30 @@ SOSA_OBSERVATION: Final = f"<{SOSA}Observation>"
 SOSA_MADE_BY_SENSOR: Final = f"<{SOSA}madeBySensor>"
 SOSA_RESULT_TIME: Final = f"<{SOSA}resultTime>"
 _MAX_SUBSTRING_LENGTH: Final = 2**31 - 1
+
+
+@dataclass(frozen=True, slots=True)
+class LineFormat:
+    """The places in a subject's lines at which the report finds its figures.
+
+    Attributes:
+        build_result_prefix: Given the subject, returns the text with which the lines of its results start.
+        read_property: Given the lines, returns the IRI of the observed property, or an empty text.
+        number_pattern: A regular expression whose group matches each numeric result.
+        is_splittable: Whether each line is a quad, so that a very large subject can be sorted line by line.
+    """
+
+    build_result_prefix: Callable[[Column], Column]
+    read_property: Callable[[Column], Column]
+    number_pattern: str
+    is_splittable: bool = True
+
+
+NQUADS_LINES: Final = LineFormat(
+    lambda subject: F.concat(subject, F.lit(f" <{SOSA}hasSimpleResult> ")),
+    lambda text: F.regexp_extract(text, f"> <{SOSA}observedProperty> <([^>]*)>", 1),
+    f'> <{SOSA}hasSimpleResult> "([-+.0-9Ee]+)"',
+)
 
 
 @dataclass(frozen=True, slots=True)

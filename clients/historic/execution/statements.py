@@ -108,7 +108,7 @@ def _build_record_from_ordered_quads(
     is_observation = _extract_object_of_predicate(
         rule_quads, RDF_TYPE, lambda term: F.when(term == SOSA_OBSERVATION, F.lit(True))
     )
-    sensor = _extract_object_of_predicate(rule_quads, SOSA_MADE_BY_SENSOR, _strip_iri_brackets)
+    sensor = _extract_object_of_predicate(rule_quads, SOSA_MADE_BY_SENSOR, strip_iri_brackets)
     return SubjectQuadsColumns(
         subject,
         quads,
@@ -157,7 +157,8 @@ def _extract_object_of_predicate(
     return F.greatest(*columns) if len(columns) > 1 else columns[0]
 
 
-def _strip_iri_brackets(term: Column) -> Column:
+def strip_iri_brackets(term: Column) -> Column:
+    """Return the IRI of a term in N-Quads syntax, or null if the term is a literal."""
     return F.when(term.startswith("<"), F.substring(term, F.lit(2), F.length(term) - 2))
 
 

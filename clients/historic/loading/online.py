@@ -351,7 +351,7 @@ class OnlineLoader:
                 self._retention.record_request()
                 self._client.update(update)
             except (ConnectionLost, BrokerRefused) as error:
-                if isinstance(error, BrokerRefused) and not _is_retryable_status(error.status):
+                if isinstance(error, BrokerRefused) and not is_retryable_status(error.status):
                     raise
                 self._broker_may_have_restarted = True
                 if isinstance(error, ConnectionLost) or error.status != STATUS_TOO_MANY_REQUESTS:
@@ -385,7 +385,7 @@ class OnlineLoader:
             try:
                 is_present = self._client.ask(_build_ask_any_quad_query(lines, self._settings.target_graph))
             except BrokerRefused as error:
-                if _is_retryable_status(error.status):
+                if is_retryable_status(error.status):
                     raise
                 is_present = True  # A client without the right to query must assume that the data is present.
             except ConnectionLost:
@@ -406,7 +406,7 @@ class OnlineLoader:
         )
 
 
-def _is_retryable_status(status: int) -> bool:
+def is_retryable_status(status: int) -> bool:
     """Return whether a request that failed with this HTTP status may succeed later."""
     return status == STATUS_TOO_MANY_REQUESTS or status >= STATUS_SERVER_ERROR
 

@@ -16,7 +16,7 @@ import re
 import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from typing import Any, Final
 from uuid import uuid4
 
@@ -27,14 +27,16 @@ from triplewire.clients.historic.conflicts import ValueConflicts
 from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.execution.records import (
     IS_OBSERVATION_COLUMN,
+    NQUADS_LINES,
     OBSERVATION_TIME_COLUMN,
     QUADS_COLUMN,
     SENSOR_IRI_COLUMN,
     SUBJECT_COLUMN,
+    LineFormat,
     records_from_nquads_lines,
 )
 from triplewire.clients.historic.execution.timestamps import format_in_utc
-from triplewire.clients.historic.part_files import MANIFEST_FILE, PartFileManifestEntry
+from triplewire.clients.historic.part_files import MANIFEST_FILE, NQUADS_FORMAT, PartFileManifestEntry
 from triplewire.clients.historic.spark.hadoop import HadoopFolder
 
 from .report import JUMP_PERIOD_S, MappingReport, PropertySummary, SensorObservationSummary, find_time_jumps
@@ -74,7 +76,7 @@ class PartsManifest:
     parts: tuple[PartFileManifestEntry, ...]
     mapping: str = ""
     sources: tuple[str, ...] = ()
-    format: str = "nquads"
+    format: str = NQUADS_FORMAT
     version: int = 1
 
     @property
@@ -154,7 +156,11 @@ def parse_partition_number(name: str) -> int:
 
 
 def write_sorted_quad_records(
-    records: DataFrame, out: str, settings: PartFileSettings, sample: PartitioningSample | None
+    records: DataFrame,
+    out: str,
+    settings: PartFileSettings,
+    sample: PartitioningSample | None,
+    line_format: LineFormat = NQUADS_LINES,
 ) -> MappingRunOutput:
     """Write the distinct quads as sorted N-Quads files into `out`, together with the rejected source rows.
 
@@ -177,7 +183,9 @@ def write_sorted_quad_records(
         partitioning = choose_partitioning_from_sample(
             sample, settings.target_file_bytes, spark.sparkContext.defaultParallelism
         )
-        lines = sort_and_deduplicate_quads(records, partitioning)
+        if not line_format.is_splittable:
+            partitioning = replace(partitioning, oversized_subjects=())
+        lines = sort_and_deduplicate_quads(records, partitioning, line_format)
         writer = lines.write.partitionBy("kind").option("compression", settings.compression)
         # Four times as fast as zlib's default level, and the output is a tenth larger.
         writer.option("zlib.compress.level", "BEST_SPEED").text(f"{folder.path}/{name}")

@@ -84,6 +84,7 @@ class MappingReport:
         filtered: Number of rows that `keep` and `drop` left out. They are not included in `rows`.
         unused_columns: The columns that the mapping does not read.
         conflicts: The observations to which different rows give different values, if there are any.
+        points: Number of points, if the run made those in place of quads.
     """
 
     rows: int = 0
@@ -108,6 +109,7 @@ class MappingReport:
     filtered: int = 0
     unused_columns: tuple[str, ...] = ()
     conflicts: ValueConflicts | None = None
+    points: int | None = None
 
     def to_dict(self) -> dict[str, Any]:
         """Return the report as a dictionary that can be serialized as JSON."""
@@ -123,10 +125,10 @@ class MappingReport:
 
     def to_text(self) -> str:
         """Format the report as a table for the terminal."""
+        output_lines = [f"quads out      {self.quads:>14,}", f"observations   {self.observations:>14,}"]
         lines = [
             f"rows in        {self.rows:>14,}",
-            f"quads out      {self.quads:>14,}",
-            f"observations   {self.observations:>14,}",
+            *(output_lines if self.points is None else [f"points out     {self.points:>14,}"]),
             f"duplicates     {self.duplicates:>14,}",
             f"rejected rows  {self.rejected:>14,}",
             *[line for reason, count in self.reasons.items() for line in self._format_rejection_reason(reason, count)],

@@ -21,15 +21,16 @@ from pyspark.sql import functions as F
 from triplewire.clients.historic.execution.records import (
     IS_OBSERVATION_COLUMN,
     NQUADS_LINE_COLUMN,
+    NQUADS_LINES,
     OBSERVATION_TIME_COLUMN,
     QUAD_COUNT_COLUMN,
     QUADS_COLUMN,
     SENSOR_IRI_COLUMN,
     SOURCE_ROW_COUNT_COLUMN,
     SUBJECT_COLUMN,
+    LineFormat,
     record_from_nquads_line,
 )
-from triplewire.clients.historic.lexical import SOSA
 
 DEFAULT_PART_FILE_BYTES: Final = 64 << 20
 MAX_PART_FILES: Final = 4096
@@ -138,7 +139,9 @@ def _choose_partition_boundaries(subjects: list[str], count: int) -> list[str]:
     return [subject for subject in quantiles if subject > subjects[0]]
 
 
-def sort_and_deduplicate_quads(records: DataFrame, partitioning: SubjectRangePartitioning) -> DataFrame:
+def sort_and_deduplicate_quads(
+    records: DataFrame, partitioning: SubjectRangePartitioning, line_format: LineFormat = NQUADS_LINES
+) -> DataFrame:
     """Sort and deduplicate the quads, and return the lines to write (`value`) with their output `kind`.
 
     The kinds are quads, rejected rows and subject statistics. Within each part, the quads are in byte order.
@@ -165,11 +168,11 @@ def sort_and_deduplicate_quads(records: DataFrame, partitioning: SubjectRangePar
         # The aggregation already produces this order, so this sort is free.
         .sortWithinPartitions(*keys)
     )
-    merged = _merge_distinct_quads(grouped, extra_keys)
+    merged = _merge_distinct_quads(grouped, extra_keys, line_format)
     subject = F.col(SUBJECT_COLUMN)
     quads = F.struct(F.col("text").alias("value"), F.lit(QUADS_COLUMN).alias("kind"))
     statistics = F.struct(
-        _format_subject_statistics(extra_keys).alias("value"),
+        _format_subject_statistics(extra_keys, line_format).alias("value"),
         F.lit(SUBJECT_STATISTICS_OUTPUT_KIND).alias("kind"),
     )
     rejected = F.struct(subject.alias("value"), F.lit(REJECTED_ROWS_OUTPUT_KIND).alias("kind"))
@@ -228,7 +231,7 @@ def _split_oversized_subjects(
     return records.select(F.inline(split_records)), [NQUADS_LINE_COLUMN]
 
 
-def _merge_distinct_quads(grouped: DataFrame, extra_keys: list[str]) -> DataFrame:
+def _merge_distinct_quads(grouped: DataFrame, extra_keys: list[str], line_format: LineFormat) -> DataFrame:
     """Merge each subject's distinct quads into one sorted `text`, and count its `lines`.
 
     Sorting is skipped if all source rows gave the subject the same quads.
@@ -238,7 +241,7 @@ def _merge_distinct_quads(grouped: DataFrame, extra_keys: list[str]) -> DataFram
     with_sorted = grouped.withColumn("sorted", F.when(~are_records_equal, F.sort_array(F.array_distinct(all_lines))))
     text = F.when(are_records_equal, F.get("each", F.lit(0))).otherwise(F.array_join("sorted", _LINE_SEPARATOR))
     lines = F.when(are_records_equal, F.expr("total div times")).otherwise(F.size("sorted"))
-    result_prefix = F.concat(F.col(SUBJECT_COLUMN), F.lit(f" <{SOSA}hasSimpleResult> "))
+    result_prefix = line_format.build_result_prefix(F.col(SUBJECT_COLUMN))
     conflict = F.when(
         F.size(F.filter("sorted", lambda line: line.startswith(result_prefix))) > 1, F.col(SUBJECT_COLUMN)
     )
@@ -256,7 +259,7 @@ def _merge_distinct_quads(grouped: DataFrame, extra_keys: list[str]) -> DataFram
     )
 
 
-def _format_subject_statistics(extra_keys: list[str]) -> Column:
+def _format_subject_statistics(extra_keys: list[str], line_format: LineFormat) -> Column:
     subject = F.col(SUBJECT_COLUMN)
     fields = [
         F.when(subject.isNull(), 0).otherwise(F.col("lines")),
@@ -269,7 +272,7 @@ def _format_subject_statistics(extra_keys: list[str]) -> Column:
         # A large subject has one statistics row for each line, and its name is needed to merge them.
         F.when(F.col(NQUADS_LINE_COLUMN) != "", subject) if extra_keys else F.lit(""),
         F.col(CONFLICTING_SUBJECT_COLUMN),
-        F.regexp_extract("text", f"> <{SOSA}observedProperty> <([^>]*)>", 1),
-        F.array_join(F.regexp_extract_all("text", F.lit(f'> <{SOSA}hasSimpleResult> "([-+.0-9Ee]+)"'), 1), " "),
+        line_format.read_property(F.col("text")),
+        F.array_join(F.regexp_extract_all("text", F.lit(line_format.number_pattern), 1), " "),
     ]
     return F.concat_ws(_FIELD_SEPARATOR, *[F.coalesce(column.cast("string"), F.lit("")) for column in fields])

@@ -1,0 +1,88 @@
+"""The destination of `triplewire import --history`: a history of a running broker."""
+
+from __future__ import annotations
+
+import os
+import sys
+import time
+from dataclasses import dataclass
+from pathlib import Path
+
+import click
+
+from triplewire.clients.historic.loading.backfill import PointUploader, find_history
+from triplewire.clients.historic.loading.loading import open_part_files
+from triplewire.clients.historic.loading.resume import START_POSITION, locate_progress_file
+from triplewire.clients.historic.plan import MappingPlan
+from triplewire.clients.historic.point_mapping import PointMapping, plan_points
+
+from .options import LoadDestination, LoadPacingOptions, SparkOptions, is_option_given
+from .progress import progress_bar
+
+_OPTIONS_FOR_QUADS = ("data", "engine", "graph", "chunk_ms", "chunk_min", "chunk_max")
+_MAX_PRINTED_EDITS = 10
+
+
+@dataclass(frozen=True, slots=True)
+class HistoryDestination:
+    """The history `name` of a running broker, and the mapping that fills it."""
+
+    name: str
+    broker: LoadDestination
+    points: PointMapping
+
+    @classmethod
+    def prepare(
+        cls, name: str, broker: LoadDestination, mapping_file: Path, mapping: MappingPlan
+    ) -> HistoryDestination:
+        """Ask the broker for the history's key, and check the command's options and the mapping against it.
+
+        Raises:
+            click.UsageError: An option or the mapping's language does not apply to a history.
+            ClientError: The history does not exist, or the mapping does not fit it.
+        """
+        for option in _OPTIONS_FOR_QUADS:
+            if is_option_given(option):
+                raise click.UsageError(f"--history cannot be combined with --{option.replace('_', '-')}")
+        if mapping_file.suffix.lower() != ".toml":
+            raise click.UsageError("--history needs a short mapping (.toml), which names the sensor, time and value")
+        with broker.create_client() as client:
+            return cls(name, broker, plan_points(mapping, find_history(client, name)))
+
+    @property
+    def display_name(self) -> str:
+        """The URL of the history."""
+        return f"{self.broker.url.rstrip('/')}/history/{self.name}"
+
+    def load_part_files(self, directory: str, pace: LoadPacingOptions, spark: SparkOptions) -> None:
+        """Send the points in `directory`, with a progress bar and a final summary on standard error.
+
+        Raises:
+            ClientError, OSError: The backfill failed. The message says what to do.
+        """
+        files = open_part_files(directory, spark.start_session)
+        progress_file = locate_progress_file(files.directory, files.manifest_hash, self.display_name, os.environ)
+        if pace.restart_from_beginning:
+            progress_file.save(START_POSITION)
+        with self.broker.create_client() as client:
+            uploader = PointUploader(client.edit_history(self.name), self.points.key_columns, pace.retry_timeout_s)
+            started_at = time.monotonic()
+            try:
+                with progress_bar("storing", files.total_lines, "points") as on_progress:
+                    uploader.upload_parts(files, progress_file, on_progress)
+            finally:  # A user who interrupts a wrong import needs to know what it has replaced.
+                print(*self._summarize(uploader, time.monotonic() - started_at), sep="\n", file=sys.stderr)
+
+    def _summarize(self, uploader: PointUploader, duration_s: float) -> list[str]:
+        result = uploader.result
+        resumed = f"; {uploader.previous_line_count:,} were sent before" if uploader.previous_line_count else ""
+        lines = [f"{result.stored:,} points stored in {self.name} in {duration_s:.1f} s{resumed}"]
+        if result.replaced:
+            options = " ".join(f"--undo {edit}" for edit in reversed(result.edits))
+            if len(result.edits) > _MAX_PRINTED_EDITS:
+                options = "--edits"
+            lines.append(
+                f"{result.replaced:,} of them replaced other values; "
+                f"to restore those: triplewire points {self.name} {options}"
+            )
+        return lines + [f"warning: {omission}" for omission in result.describe_omissions()]

@@ -1,0 +1,122 @@
+"""Writes a pandas or Spark DataFrame into a broker's history. Only a Spark DataFrame needs Spark."""
+
+from __future__ import annotations
+
+import gzip
+import tempfile
+import warnings
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import nullcontext
+from itertools import repeat
+from typing import TYPE_CHECKING, Any, Final
+
+import pandas as pd
+
+from triplewire.clients.point_lines import PointFormatter, read_key_terms
+from triplewire.clients.protocol.history_edits import Backfill
+from triplewire.clients.settings import ClientSettings
+from triplewire.clients.sparql import SparqlClient
+
+from .errors import SourceError
+from .loading.backfill import PointUploader, find_history
+from .loading.online import BULK_LOAD_HTTP_URGENCY
+
+if TYPE_CHECKING:
+    from pyspark.sql import DataFrame
+
+_ROWS_PER_SLICE: Final = 50_000
+
+
+def write_points(
+    frame: pd.DataFrame | DataFrame,
+    name: str,
+    broker: str | SparqlClient = "http://localhost:8000",
+    *,
+    on_progress: Callable[[int, int], object] | None = None,
+) -> Backfill:
+    """Add the rows of a pandas or Spark DataFrame to a history, without changing the dataset.
+
+    The rows are first checked and written to a temporary file on this machine, so a bad row or a failed Spark job
+    stores nothing. They are then sent in chunks, each of which is retried for five minutes while the broker is
+    unavailable. Repeating the call is harmless. A warning tells of points that the history did not accept.
+
+    Args:
+        frame: The columns that `read_points` returns: `key` or each `key_VARIABLE`, `time` with a zone, and `value`,
+            `text` or both. Other columns are ignored, and so are rows without a value.
+        name: The name of the history.
+        broker: The broker's URL, or a client that has the credentials.
+        on_progress: Called after each chunk, with the number of points sent and the number of all points.
+
+    Raises:
+        SourceError: A column is missing, or a row is invalid. Nothing was stored.
+        ClientError: The history does not exist, or the broker refused the points or stayed unreachable.
+    """
+    with (
+        SparqlClient(broker, settings=ClientSettings(urgency=BULK_LOAD_HTTP_URGENCY))
+        if isinstance(broker, str)
+        else nullcontext(broker) as client,
+        tempfile.TemporaryFile() as file,
+    ):
+        key_columns = find_history(client, name).key_columns
+        _check_columns(list(frame.columns), key_columns)
+        read_rows = _read_pandas_rows if isinstance(frame, pd.DataFrame) else _read_spark_rows
+        formatter = PointFormatter(read_key_terms(client, name, key_columns))
+        total_count = 0
+        with gzip.open(file, "wb", compresslevel=1) as output:
+            for line in _format_rows(formatter, read_rows(frame, key_columns)):
+                output.write(line.encode())
+                total_count += 1
+        file.seek(0)
+        uploader = PointUploader(client.edit_history(name), key_columns)
+        sent_count = 0
+        with gzip.open(file) as lines:
+            for count in uploader.upload_lines(lines):
+                sent_count += count
+                if on_progress is not None:
+                    on_progress(sent_count, total_count)
+    for omission in uploader.result.describe_omissions():
+        warnings.warn(omission, stacklevel=2)
+    return uploader.result
+
+
+def _check_columns(columns: list[str], key_columns: Sequence[str]) -> None:
+    needed = (*key_columns, "time", "text" if "text" in columns else "value")
+    if missing := [name for name in needed if name not in columns]:
+        raise SourceError(f"the DataFrame has no column {', '.join(missing)}; the history needs {', '.join(needed)}")
+
+
+def _format_rows(formatter: PointFormatter, rows: Iterator[Sequence[Any]]) -> Iterator[str]:
+    try:
+        yield from filter(None, map(formatter.format_row, rows))
+    except ValueError as error:
+        raise SourceError(str(error)) from error
+
+
+def _read_pandas_rows(frame: Any, key_columns: Sequence[str]) -> Iterator[Sequence[Any]]:
+    """Yield the cells of the key, the time in microseconds, the value and the text. A missing cell is None."""
+    if not isinstance(frame["time"].dtype, pd.DatetimeTZDtype):
+        raise SourceError(
+            f"the column time must have timestamps with a zone, not {frame['time'].dtype}: "
+            "use pandas.to_datetime and Series.dt.tz_localize"
+        )
+    for start in range(0, len(frame), _ROWS_PER_SLICE):
+        rows = frame.iloc[start : start + _ROWS_PER_SLICE]
+        times = rows["time"].dt.as_unit("us").astype("int64").astype(object).mask(rows["time"].isna(), None)
+        values = (_list_cells(rows[name]) if name in rows else repeat(None) for name in ("value", "text"))
+        yield from zip(*(_list_cells(rows[name]) for name in key_columns), times.tolist(), *values, strict=False)
+
+
+def _list_cells(column: Any) -> list[Any]:
+    return list(column.astype(object).mask(column.isna(), None))
+
+
+def _read_spark_rows(frame: Any, key_columns: Sequence[str]) -> Iterator[Sequence[Any]]:
+    """Return the same rows as `_read_pandas_rows`. The driver holds one partition at a time."""
+    from pyspark.sql import functions as F
+
+    if (time_type := dict(frame.dtypes)["time"]) != "timestamp":
+        raise SourceError(f"the column time must be of the type timestamp, not {time_type}")
+    values = [F.col(name) if name in frame.columns else F.lit(None).alias(name) for name in ("value", "text")]
+    rows = frame.select(*key_columns, F.unix_micros("time").alias("time"), *values)
+    # The broker stores the points of one key fastest if they come together.
+    return iter(rows.orderBy(*key_columns, "time").toLocalIterator())

@@ -1,0 +1,108 @@
+"""Decides which terms of a short mapping's observations form the key of a history, without Spark.
+
+The history's query is not evaluated. A variable of its key is matched by name: `sensor` gets the observation's sensor,
+and so on. So the mapping must have only readings that belong into the history, and one that would put readings of
+different sensors or properties under one key is refused.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from dataclasses import dataclass, replace
+from typing import Final
+
+from triplewire.clients.protocol.histories import History
+
+from .errors import MappingError
+from .lexical import SOSA
+from .plan import ConstantTerm, MappingPlan, MappingSource, TermMap, list_field_references
+
+SENSOR_PREDICATE: Final = f"{SOSA}madeBySensor"
+TIME_PREDICATE: Final = f"{SOSA}resultTime"
+VALUE_PREDICATE: Final = f"{SOSA}hasSimpleResult"
+_PREDICATE_BY_KEY_VARIABLE: Final = {
+    "sensor": SENSOR_PREDICATE,
+    "property": f"{SOSA}observedProperty",
+    "feature": f"{SOSA}hasFeatureOfInterest",
+    "procedure": f"{SOSA}usedProcedure",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class PointMapping:
+    """A short mapping whose observations become the points of a history.
+
+    Attributes:
+        plan: The rules for the source of the observations.
+        key_variables: The variables of the history's key.
+        key_columns: The names of their columns in TSV.
+    """
+
+    plan: MappingPlan
+    key_variables: tuple[str, ...]
+    key_columns: tuple[str, ...]
+
+    @property
+    def key_predicates(self) -> list[str]:
+        """For each variable of the key, the predicate whose object is its term."""
+        return [_PREDICATE_BY_KEY_VARIABLE[variable] for variable in self.key_variables]
+
+
+def plan_points(mapping: MappingPlan, history: History) -> PointMapping:
+    """Check that the observations of a short mapping can be the points of `history`.
+
+    Raises:
+        MappingError: The mapping lacks a variable of the key, or would put different series under one key.
+    """
+    source = mapping.sources[0]
+    rules = tuple(rule for rule in mapping.rules if rule.source_name == source.name)
+    objects_by_subject: defaultdict[TermMap, dict[str, TermMap]] = defaultdict(dict)
+    for rule in rules:
+        if isinstance(rule.predicate.expression, ConstantTerm):
+            objects_by_subject[rule.subject][rule.predicate.expression.value] = rule.object
+    keys = []
+    for objects in objects_by_subject.values():
+        if VALUE_PREDICATE in objects:
+            _check_single_values(objects)
+            keys.append(_find_key(objects, history))
+            _check_key_separates_rows(objects, keys[-1], source, history)
+    if len(set(keys)) < len(keys):
+        raise MappingError(
+            f"several [[observation]] tables would fill the same series of the history {history.name}, whose key is "
+            f"{', '.join(history.key)}: keep only the one that belongs there"
+        )
+    return PointMapping(replace(mapping, rules=rules), history.key, history.key_columns)
+
+
+def _find_key(objects: dict[str, TermMap], history: History) -> tuple[TermMap, ...]:
+    for variable in history.key:
+        if variable not in _PREDICATE_BY_KEY_VARIABLE:
+            raise MappingError(
+                f"the key of the history {history.name} has the variable {variable}, which a mapping cannot fill: "
+                f"in the history's settings, call it one of {', '.join(_PREDICATE_BY_KEY_VARIABLE)}"
+            )
+        if _PREDICATE_BY_KEY_VARIABLE[variable] not in objects:
+            raise MappingError(f"the history {history.name} needs `{variable}` for each [[observation]] of the mapping")
+    return tuple(objects[_PREDICATE_BY_KEY_VARIABLE[variable]] for variable in history.key)
+
+
+def _check_single_values(objects: dict[str, TermMap]) -> None:
+    for term in objects.values():
+        for field in list_field_references(term.expression):
+            if None in field.json_path_steps:
+                raise MappingError(f"{field.name} has several values in a row, and a point has one: use an `iterator`")
+
+
+def _check_key_separates_rows(
+    objects: dict[str, TermMap], key: tuple[TermMap, ...], source: MappingSource, history: History
+) -> None:
+    """Refuse a sensor or property that can differ between rows with the same key."""
+    fixed_columns = {field.name for term in key for field in list_field_references(term.expression)}
+    fixed_columns |= {field.name for field, values in source.keep if len(values) == 1}
+    for variable in ("sensor", "property"):
+        for field in list_field_references(objects[_PREDICATE_BY_KEY_VARIABLE[variable]].expression):
+            if field.name not in fixed_columns:
+                raise MappingError(
+                    f"the key of the history {history.name} has no {variable}, so readings with different values in "
+                    f"{field.name} would be mixed: `keep` only one value, or make `{variable}` a constant"
+                )

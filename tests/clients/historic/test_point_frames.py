@@ -1,0 +1,125 @@
+"""Tests of writing pandas and Spark DataFrames into a history."""
+
+from datetime import UTC, datetime, timedelta
+from decimal import Decimal
+from random import Random
+from uuid import uuid4
+
+import pandas as pd
+import pytest
+from support.edited_histories import list_values, run_editable_broker
+from support.value_histories import EX, observe, update
+
+from triplewire.clients import ClientError, Iri, SparqlClient
+from triplewire.clients.historic import read_points, write_points
+from triplewire.clients.historic.errors import SourceError
+from triplewire.clients.notebook import points
+
+START = datetime(2020, 1, 1, tzinfo=UTC)
+
+
+@pytest.fixture(scope="module")
+def broker(tmp_path_factory):
+    with run_editable_broker(tmp_path_factory.mktemp("data")) as broker:
+        observe(broker, ("live", START.isoformat(), 1))
+        yield broker
+
+
+@pytest.fixture
+def client(broker):
+    with SparqlClient(broker.http) as client:
+        yield client
+
+
+@pytest.fixture
+def key():
+    return f"urn:{uuid4().hex}"
+
+
+def build_frame(key, values):
+    return pd.DataFrame({"key": key, "time": pd.date_range(START, periods=len(values), freq="h"), "value": values})
+
+
+def test_points_of_all_chunks_equal_the_frame(broker, key, monkeypatch):
+    monkeypatch.setattr("triplewire.clients.historic.loading.backfill.POINTS_PER_CHUNK", 70)
+    monkeypatch.setattr("triplewire.clients.historic.point_frames._ROWS_PER_SLICE", 30)
+    rng = Random(1)
+    times = [START + timedelta(microseconds=offset) for offset in rng.sample(range(-(10**16), 10**14), 200)]
+    values = [rng.choice([None, rng.uniform(-9, 9) * 10.0 ** rng.randint(-30, 30), 21.0]) for _ in times]
+    frame = pd.DataFrame({"key": key, "time": pd.to_datetime(times).tz_convert("Asia/Tokyo"), "value": values})
+    expected = frame.dropna().sort_values("time")
+    progress = []
+
+    backfill = write_points(frame, "observations", broker.http, on_progress=lambda *counts: progress.append(counts))
+
+    stored = points(broker.http, "observations", key=key)
+    assert stored[["time", "value"]].to_numpy().tolist() == expected[["time", "value"]].to_numpy().tolist()
+    assert backfill.stored == len(expected)
+    assert progress == [(70, len(expected)), (len(expected), len(expected))]
+
+
+def test_values_keep_their_types(client, key):
+    values = [1, 2.5, Decimal("0.1"), True, 'a\t"b"\n', Iri("urn:open"), float("inf")]
+
+    write_points(build_frame(key, values), "observations", client)
+
+    assert [(type(value), value) for value in list_values(client, key)] == [(type(value), value) for value in values]
+
+
+def test_frame_that_was_read_can_be_written(broker, client, key):
+    write_points(build_frame(key, [2.5, True, "sun", 12345678901234567891]), "observations", client)
+
+    write_points(points(broker.http, "observations", key=key).assign(key=f"{key}-copy"), "observations", client)
+
+    assert list_values(client, f"{key}-copy") == [2.5, True, "sun", 12345678901234567891]
+
+
+def test_keys_are_the_terms_of_the_live_readings(broker, client):
+    time = '"2021-01-01T00:00:00Z"^^<http://www.w3.org/2001/XMLSchema#dateTime>'
+    update(broker, f'INSERT DATA {{ [] :by "aa:bb" ; :code 7 ; :level 1 ; :on {time} }}')
+    frame = pd.DataFrame({"key_s": ["aa:bb", "cc:dd", "<urn:c>"], "key_code": ["7", "8", 9], "time": START, "value": 0})
+
+    write_points(frame, "pairs", client)
+
+    keys = sorted((point.key_s, isinstance(point.key_s, Iri), point.key_code) for point in client.points("pairs"))
+    assert keys == [("aa:bb", False, 7), ("aa:bb", False, 7), ("cc:dd", False, 8), ("urn:c", True, 9)]
+
+
+@pytest.mark.parametrize(
+    "spoil",
+    [
+        lambda frame: frame.drop(columns="value"),
+        lambda frame: frame.assign(time=frame["time"].dt.tz_localize(None)),
+        lambda frame: frame.assign(time=frame["time"].where(frame.index == 0)),
+        lambda frame: frame.assign(key=[frame["key"][0], None]),
+        lambda frame: frame.assign(key=[frame["key"][0], "kitchen"]),
+        lambda frame: frame.assign(key=[frame["key"][0], "<urn:a"]),
+        lambda frame: frame.assign(value=[1, [2]]),
+    ],
+)
+def test_invalid_frame_stores_nothing(client, key, spoil):
+    with pytest.raises(SourceError):
+        write_points(spoil(build_frame(key, [1, 2])), "observations", client)
+    assert list_values(client, key) == []
+
+
+def test_unknown_history_is_an_error(client, key):
+    with pytest.raises(ClientError, match="observations"):
+        write_points(build_frame(key, [1]), "observation", client)
+
+
+def test_points_that_are_too_old_cause_a_warning(client, key):
+    with pytest.warns(UserWarning, match="max_age"):
+        assert write_points(build_frame(key, [1, 2]), "recent", client).expired == 2
+
+
+def test_spark_frame_gives_the_same_points_as_pandas(spark, broker, client, key):
+    write_points(build_frame(key, [2.5, "sun", -1e-9]), "observations", client)
+    frame = read_points(spark, "observations", client, key=key).replace(key, f"{EX}spark")
+
+    assert write_points(frame, "observations", broker.http).stored == 3
+
+    original, copy = (points(broker.http, "observations", key=k).drop(columns="key") for k in (key, f"{EX}spark"))
+    pd.testing.assert_frame_equal(copy, original)
+    with pytest.raises(SourceError):
+        write_points(frame.withColumn("time", frame["time"].cast("string")), "observations", client)
