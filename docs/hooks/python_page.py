@@ -44,7 +44,15 @@ NAMES_BY_SECTION = {
         "clients.solutions.Solution",
         "clients.solutions_of",
     ),
-    "Histories": ("clients.History", "clients.Period"),
+    "Histories": (
+        "clients.History",
+        "clients.Period",
+        "clients.HistoryEditor",
+        "clients.Deletion",
+        "clients.Rename",
+        "clients.Backfill",
+        "clients.HistoryEdit",
+    ),
     "Application profiles": (
         "clients.Producer",
         "clients.Consumer",
