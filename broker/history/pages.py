@@ -7,6 +7,7 @@ import time
 import zlib
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
+from functools import lru_cache
 from typing import NamedTuple
 
 from triplewire.broker.errors import Gone, RequestTooLarge
@@ -24,6 +25,9 @@ from .summaries import KnownTime, SeriesScan
 _MAX_RESPONSE_CHARS = 64 * 1024 * 1024
 # A device that sends its local time without a zone is less far ahead.
 _MAX_LAST_POINT_AHEAD_S = 86_400
+_CACHED_TIME_COUNT = 10_000
+# An interval can be longer than usual, as a day of 25 hours or a month of 31 days is.
+_MAX_INTERVAL_STRETCH = 1.1
 _NO_LABELS: list[Labels] = [()]
 
 
@@ -65,6 +69,10 @@ class PageReader:
             Gone: The selection's cursor or page is not valid here.
         """
         selection = self._selection
+        if selection.fill and selection.aggregates and selection.limit is None and not selection.combination:
+            self._check_filled_row_count()
+        # The intervals of all series start at the same times.
+        write_time = lru_cache(_CACHED_TIME_COUNT)(format_time) if selection.aggregates else format_time
         lines: list[str] = []
         times: list[int] = []
         size = 0
@@ -77,7 +85,7 @@ class PageReader:
                 next_page_start = PageStart(series.id, zlib.crc32(series.key.encode()), time_us)
                 break
             for prefix in prefixes:
-                lines.append(f'{prefix}"{format_time(time_us)}"^^<{XSD}dateTime>\t{cells}')
+                lines.append(f'{prefix}"{write_time(time_us)}"^^<{XSD}dateTime>\t{cells}')
                 times.append(time_us)
                 size += len(lines[-1])
         if selection.is_ordered_by_time:
@@ -221,7 +229,7 @@ class PageReader:
         names, fill = self._selection.aggregates, self._selection.fill
         self._snapshot.check_deadline()
         if fill:
-            self._check_filled_interval_count(*series_range)
+            self._check_filled_interval_count(series_range)
         if fill or not SQL_AGGREGATES.issuperset(names):
             summaries = SeriesScan(self._points, self._known_time, series_range, fill=fill).summarize(self._intervals)
         else:
@@ -232,14 +240,39 @@ class PageReader:
 
     # --- limits -------------------------------------------------------------------------------------------------
 
-    def _check_filled_interval_count(self, series_id: int, start_us: int, end_us: int) -> None:
-        """Refuse to fill too many intervals, also in pages: a wrong `every` would turn one point into billions."""
+    def _find_filled_span(self, series_id: int, start_us: int, end_us: int) -> tuple[int, int]:
+        """Return the part of a range outside of which no value of a series holds."""
         end_us = min(end_us, self._now_us)
         first_us = self._points.find_first_time(series_id, MIN_TIME_US, end_us)
         last_point = self._points.find_last(series_id, end_us)
         if first_us is None or last_point is None:
+            return start_us, start_us
+        start_us = max(first_us, start_us)
+        return start_us, max(start_us, last_point[0] if last_point[1] == NO_VALUE_TYPE else end_us)
+
+    def _check_filled_row_count(self) -> None:
+        """Refuse at once if filling is certain to give too many rows. A series with a gap does not count."""
+        row_counts: dict[tuple[int, int, int], int] = {}
+        for series, *bounds in self._list_ranges():
+            self._snapshot.check_deadline()
+            start_us, end_us = self._find_filled_span(series.id, *bounds)
+            length_us = int(self._intervals.length_us * _MAX_INTERVAL_STRETCH)
+            if count := self._known_time.measure(start_us, end_us) // length_us:
+                row_counts[series.id, start_us, end_us] = count * len(self._labels.get(series, _NO_LABELS))
+        if sum(row_counts.values()) <= MAX_ROWS:
             return
-        span_us = (last_point[0] if last_point[1] == NO_VALUE_TYPE else end_us) - max(first_us, start_us)
+        certain_count = 0
+        for (series_id, start_us, end_us), count in row_counts.items():
+            first_point = self._points.find_last(series_id, start_us + 1)
+            assert first_point is not None
+            certain_count += 0 if self._points.has_removal(series_id, first_point[0], end_us) else count
+            if certain_count > MAX_ROWS:
+                raise self._build_size_error(has_too_many_rows=True)
+
+    def _check_filled_interval_count(self, series_range: tuple[int, int, int]) -> None:
+        """Refuse to fill too many intervals, also in pages: a wrong `every` would turn one point into billions."""
+        start_us, end_us = self._find_filled_span(*series_range)
+        span_us = end_us - start_us
         if span_us > MAX_ROWS * self._intervals.length_us:
             raise RequestTooLarge(
                 f"fill=previous would give a key more than {MAX_ROWS} rows; request a shorter range, "

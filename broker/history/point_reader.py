@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from itertools import chain
 from typing import TypeAlias
 
-from .points import MIN_TIME_US
+from .points import MIN_TIME_US, NO_VALUE_TYPE
 
 # The columns `time`, `type`, `number` and `text`.
 Point: TypeAlias = tuple[int, int, float | None, str | None]
@@ -20,6 +20,7 @@ _POINTS_SQL = f"SELECT time, type, number, text {_IN_RANGE} ORDER BY time"
 _FIRST_TIME_SQL = f"SELECT min(time) {_IN_RANGE}"
 _NTH_LAST_TIME_SQL = f"SELECT time {_IN_RANGE} ORDER BY time DESC LIMIT 1 OFFSET ? - 1"
 _LAST_NUMBER_SQL = f"SELECT number {_IN_RANGE} AND number IS NOT NULL ORDER BY time DESC LIMIT 1"
+_REMOVAL_SQL = f"SELECT 1 {_IN_RANGE} AND type = {NO_VALUE_TYPE} LIMIT 1"
 _TIME_SPAN_SQL = (
     "SELECT min((SELECT min(time) FROM merged_points WHERE series = id)), "
     "max((SELECT max(time) FROM merged_points WHERE series = id)) FROM series"
@@ -73,6 +74,12 @@ class PointReader:
                 return number
         row = self._execute(_LAST_NUMBER_SQL, (series_id, MIN_TIME_US, end_us)).fetchone()
         return None if row is None else float(row[0])
+
+    def has_removal(self, series_id: int, start_us: int, end_us: int) -> bool:
+        """Check whether a range has a point without a value."""
+        if any(point[1] == NO_VALUE_TYPE for point in self.list_unmerged(series_id, start_us, end_us)):
+            return True
+        return self._execute(_REMOVAL_SQL, (series_id, start_us, end_us)).fetchone() is not None
 
     def find_time_span(self, series_id: int | None = None) -> tuple[int, int] | None:
         """Return the times of the oldest and the newest point of a series, or of all. Return None if there is none."""

@@ -9,6 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from triplewire.broker.config import Config
+from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import Overloaded
 from triplewire.broker.history.catch_up import RecordSource
 from triplewire.broker.history.definition import HistoryDefinition
@@ -38,10 +39,12 @@ class BrokerHistories:
         store: EmbeddedStore,
         follower: Follower | KafkaReplica | None,
         writer_role: WriterRole,
+        *,
         get_write_executor: Callable[[], WriteExecutor],
+        get_scheduler: Callable[[], Scheduler],
     ) -> None:
         self.recorder = HistoryRecorder(config.store, store)
-        self.gate = HistoryGate(lambda: self.recorder.histories, config.scheduler, config.limits)
+        self.gate = HistoryGate(lambda: self.recorder.histories, get_scheduler, config.scheduler, config.limits)
         self.edit_gate = HistoryEditGate(self.gate, lambda: self.recorder.histories, get_write_executor, config.limits)
         self._store = store
         self._follower = follower

@@ -222,9 +222,13 @@ class Broker:
 
             assert isinstance(self.store, EmbeddedStore), "the settings exclude a remote store"
             self.histories = BrokerHistories(
-                self.config, self.store, self.follower, self.writer_role, lambda: self.write_executor
+                self.config,
+                self.store,
+                self.follower,
+                self.writer_role,
+                get_write_executor=lambda: self.write_executor,
+                get_scheduler=lambda: self.scheduler,
             )
-            self.histories.gate.use_scheduler(lambda: self.scheduler)
         return self.histories
 
     def has_history_file(self, name: str) -> bool:

@@ -46,19 +46,16 @@ class HistoryGate:
     def __init__(
         self,
         get_histories: Callable[[], Mapping[str, History]],
+        get_scheduler: Callable[[], Scheduler],
         scheduler: SchedulerConfig,
         limits: LimitsConfig,
     ) -> None:
         self._get_histories = get_histories
-        self._get_scheduler: Callable[[], Scheduler] | None = None
+        self._get_scheduler = get_scheduler
         self._timeout_s = limits.query_s
         self._threads = ThreadPoolExecutor(scheduler.readers, "history-reader")
         self._max_pending_reads = scheduler.readers + scheduler.reader_queue_size
         self._pending_reads: set[ReadDeadline] = set()
-
-    def use_scheduler(self, get_scheduler: Callable[[], Scheduler]) -> None:
-        """Set the source of the scheduler that evaluates the parameter `keys`. Call this before `serve`."""
-        self._get_scheduler = get_scheduler
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
         """Respond with the list of histories, or with the selected rows of one.
@@ -85,7 +82,6 @@ class HistoryGate:
         format_ = choose_format(parameters, request.header("accept"))
         keys_tsv = None
         if (sparql := parameters.get_single("keys")) is not None:
-            assert self._get_scheduler is not None
             keys_tsv = await evaluate_keys_query(self._get_scheduler(), sparql, request.client_access.rights)
         return await self._run_on_thread(partial(_read_rows, history, selection, keys_tsv, format_))
 

@@ -24,6 +24,7 @@ BENCHMARKS = {
     "inference": ("test_building.py", "soda_hall and memory", {}),
     "retention": ("test_building.py", "expire", {}),
     "history": ("test_value_history.py", "", {}),
+    "history-groups": ("test_history_groups.py", "", {}),
     "validation": ("test_validation.py", "", {}),
     "sizing": ("test_sizing.py", "", {}),
     "disk": ("test_realistic_load.py", "disk_engine", {"BENCH_ROUNDS": "3"}),

@@ -90,6 +90,22 @@ def test_too_many_filled_intervals_get_413_with_an_interval_that_fits(broker, pa
     assert read_points(broker, "observations", every=re.search(r"every=(\w+)", response.text)[1], **parameters)
 
 
+def test_filled_rows_of_all_keys_count_toward_the_limit(broker):
+    sensors = [f"many{number}" for number in range(3)]
+    observe(broker, *((sensor, hour(0), 1) for sensor in sensors))
+    parameters = {"key": [EX + sensor for sensor in sensors], "fill": "previous", "every": "1s", "to": hour(12)}
+    assert get_history(broker, "observations", **parameters).status_code == 413
+    assert len(read_points(broker, "observations", limit=5, **parameters)) == 5
+
+
+def test_time_after_a_removal_has_no_filled_rows(broker):
+    set_value(broker, "gone", 1)
+    update(broker, "DELETE WHERE { :gone :value ?v }")
+    removed_at = read_points(broker, key=f"{EX}gone")[-1][1]
+    assert read_points(broker, key=f"{EX}gone", every="1ms", fill="previous")[-1][1][:19] == removed_at[:19]
+    assert read_points(broker, key=f"{EX}gone", fill="previous", from_="2999-01-01") == []
+
+
 def test_overflow_leaves_the_response_valid(broker):
     observe(broker, *((f"huge{sign}1", hour(number), f"{sign}1e308") for sign in ("", "-") for number in (0, 1)))
     keys = [f"{EX}huge1", f"{EX}huge-1"]
