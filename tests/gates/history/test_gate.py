@@ -233,7 +233,7 @@ def test_other_errors_have_their_status(broker):
     response = HTTP.get(f"{url}/nothing")
     assert response.status_code == 404
     assert "observations" in response.json()["error_description"]
-    assert HTTP.post(f"{url}/values").status_code == 405
+    assert HTTP.put(f"{url}/values").status_code == 405
     assert HTTP.get(f"{url}/values", headers={"Accept": "text/turtle"}).status_code == 406
     assert HTTP.get(f"{url}/values?after=other.1").status_code == 410
     assert HTTP.get(f"{url}/values?page=1.1.1").status_code == 410
