@@ -19,7 +19,7 @@ const SUMMARIES = [
 ];
 const ROW_COUNT = "*"; // as in COUNT(*); no variable can have this name
 const MAX_TILES = 300;
-const NO_VALUE = "–";
+export const NO_VALUE = "–";
 
 export class NumberView extends DrawingView {
   constructor(label, settings) {
@@ -41,11 +41,7 @@ export class NumberView extends DrawingView {
     else if (summary) figures = this.summarize(rows, columns, variable, summary);
     else figures = this.readFigures(rows.slice(0, MAX_TILES), columns, variable);
     const hasLimits = new ValueFormat(this.options).limits.length > 0;
-    patchChildren(this.body, [
-      figures.length > 1
-        ? renderTiles(figures)
-        : renderLargeFigure(figures[0] ?? { text: NO_VALUE, unit: "", name: "No rows" }, hasLimits),
-    ]);
+    patchChildren(this.body, [renderFigures(figures, hasLimits, "No rows")]);
     this.showNotes(
       variable !== ROW_COUNT && !summary && describeLimit(figures.length, rows.length, "rows"),
       this.isCompact &&
@@ -98,6 +94,12 @@ export class NumberView extends DrawingView {
   }
 }
 
+/** Render one large number, or a small tile for each of several. Each is { name, iri, text, unit, limit, trend }. */
+export function renderFigures(figures, hasLimits, emptyText) {
+  if (figures.length > 1) return renderTiles(figures);
+  return renderLargeFigure(figures[0] ?? { text: NO_VALUE, unit: "", name: emptyText }, hasLimits);
+}
+
 function renderQuantity({ text, unit, limit }) {
   return el(
     "div",
@@ -117,6 +119,7 @@ function renderLargeFigure(figure, hasLimits) {
     { class: "large-number" },
     renderQuantity(figure),
     (caption.name || hasLimits) && renderName(caption),
+    figure.trend,
   );
   element.style.setProperty("--characters", text.length + 0.6 * unit.length + (hasLimits ? 1 : 0)); // the font shrinks to fit
   return element;
@@ -126,6 +129,6 @@ function renderTiles(figures) {
   return el(
     "ul",
     { class: "number-tiles" },
-    ...figures.map(figure => el("li", {}, renderName(figure), renderQuantity(figure))),
+    ...figures.map(figure => el("li", {}, renderName(figure), renderQuantity(figure), figure.trend)),
   );
 }

@@ -1,4 +1,4 @@
-// Canvas drawing that uPlot's own lines lack: gaps, steps, a band from minimum to maximum, shaded periods and limits.
+// Canvas drawing that uPlot's own lines lack: gaps, steps, bars, a band of the range, shaded periods and limits.
 
 import { LABEL_FONT } from "./text.js";
 
@@ -7,6 +7,7 @@ const LIMIT_AREA_OPACITY = 0.07;
 const LONE_POINT_RADIUS = 1.2;
 const MIN_BAR_WIDTH = 2;
 const HATCH_SPACING = 10;
+const BAR_GROUP_SHARE = 0.8; // of an interval's width
 
 /**
  * Build uPlot's { stroke, fill } for points in the format of `TimeChart.show`.
@@ -41,8 +42,27 @@ export function buildPaths(plot, points, isStepped) {
   return { stroke, fill };
 }
 
+/**
+ * Build uPlot's { fill } for the bars of one of several series, which stand side by side in each interval.
+ *
+ * @param barEnds Maps the time of each point to the end of its interval.
+ */
+export function buildBars(plot, points, barEnds, seriesIndex, seriesCount) {
+  const fill = new Path2D();
+  const zeroY = plot.valToPos(0, "y", true);
+  for (const [time, value] of points) {
+    const [left, right] = [time, barEnds.get(time)].map(edge => plot.valToPos(edge, "x", true));
+    const width = ((right - left) * BAR_GROUP_SHARE) / seriesCount;
+    const x = (left + right) / 2 + (seriesIndex - seriesCount / 2) * width;
+    const height = zeroY - plot.valToPos(value, "y", true);
+    // A bar of zero stays visible, unlike an interval without a value.
+    fill.rect(x, zeroY, Math.max(1, width), Math.abs(height) < devicePixelRatio ? -devicePixelRatio : -height);
+  }
+  return { stroke: null, fill };
+}
+
 /** Return { run, endTime } for each run of points with values, where `endTime` is that of the following gap. */
-function splitAtGaps(points) {
+export function splitAtGaps(points) {
   const runs = [{ run: [], endTime: Infinity }];
   for (const point of points) {
     if (point[1] === null) {

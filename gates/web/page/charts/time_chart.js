@@ -1,4 +1,4 @@
-// A line chart of time series, drawn by uPlot, with a legend, a readout at the pointer, zoom and PNG export.
+// Lines or bars of time series, drawn by uPlot, with a legend, a readout at the pointer, zoom and PNG export.
 
 import { el, pluralize } from "../ui/dom.js";
 import { formatDateTime, formatNumber } from "../ui/format.js";
@@ -7,7 +7,7 @@ import { uPlot } from "../vendor/uplot.js";
 import { createAxes } from "./axes.js";
 import { createSwatch, fadeColor, onThemeChange, resolveColor } from "./colors.js";
 import { Legend } from "./legend.js";
-import { buildPaths, drawLimits, shadePeriods } from "./paths.js";
+import { buildBars, buildPaths, drawLimits, shadePeriods } from "./paths.js";
 import { downloadChartAsPng } from "./png_export.js";
 import { alignSeries, findExtent, findNearestPoint, findValueExtent, formatQuantity } from "./values.js";
 
@@ -79,7 +79,8 @@ export class TimeChart {
    *
    * @param details All are optional. `timeRange` is the [start, end] of the time axis, if the points are only those of
    *   the visible part. `levels` are the texts for the values 0, 1, 2... `shadedPeriods`, each [start, end], are
-   *   hatched. `emptyText` is shown if there are no points.
+   *   hatched. `emptyText` is shown if there are no points. With `barEnds`, a map from each point's time to the end
+   *   of its interval, the points are drawn as bars.
    */
   show(series, details = {}) {
     this.details = details;
@@ -126,7 +127,7 @@ export class TimeChart {
     }
     // The plot is reused while its colors and axes stay the same, so that new data does not interrupt a drag.
     const colors = [getComputedStyle(this.element).color, ...this.visibleSeries.map(({ color }) => color)];
-    const styleKey = JSON.stringify([colors, this.unit, this.limits, levels]);
+    const styleKey = JSON.stringify([colors, this.unit, this.limits, levels, Boolean(this.details.barEnds)]);
     if (styleKey !== this.styleKey) this.removePlot();
     this.styleKey = styleKey;
     const data = alignSeries(this.visibleSeries);
@@ -150,12 +151,14 @@ export class TimeChart {
 
   createPlotOptions() {
     const maxPointsWithDots = this.isCompact ? 1 : MAX_POINTS_WITH_DOTS;
-    const hasDots = (_, index) => this.isScatter || this.visibleSeries[index - 1]?.points.length <= maxPointsWithDots;
+    const hasBars = Boolean(this.details.barEnds);
+    const hasDots = (_, index) =>
+      !hasBars && (this.isScatter || this.visibleSeries[index - 1]?.points.length <= maxPointsWithDots);
     const series = this.visibleSeries.map(({ color }) => {
       const [stroke, bandColor] = [color, fadeColor(color, BAND_OPACITY_PERCENT)].map(resolveColor);
       return {
         stroke,
-        fill: (_, index) => (this.visibleSeries[index - 1].points[0]?.length > 2 ? bandColor : null),
+        fill: hasBars ? stroke : (_, index) => (this.visibleSeries[index - 1].points[0]?.length > 2 ? bandColor : null),
         width: 1.5,
         spanGaps: true,
         points: { show: hasDots, size: this.isScatter ? 6 : 4, fill: stroke },
@@ -173,7 +176,7 @@ export class TimeChart {
       const isNear = value => Math.max(low - value, value - high) <= high - low;
       const [min, max] = findExtent([low, high, ...this.limits.map(({ value }) => value).filter(isNear)]);
       if (!min && !max) return [0, 1];
-      return uPlot.rangeNum(this.startAtZero ? Math.min(0, min) : min, max, 0.1, true);
+      return uPlot.rangeNum(this.startAtZero ? Math.min(0, min) : min, hasBars ? Math.max(0, max) : max, 0.1, true);
     };
     return {
       ms: 1,
@@ -194,7 +197,9 @@ export class TimeChart {
 
   buildSeriesPaths(plot, index, ...indexRange) {
     if (this.isScatter) return null;
-    const { pointsAndGaps, isStepped } = this.visibleSeries[index - 1];
+    const { points, pointsAndGaps, isStepped } = this.visibleSeries[index - 1];
+    const { barEnds } = this.details;
+    if (barEnds) return buildBars(plot, points, barEnds, index - 1, this.visibleSeries.length);
     const isPlain = !isStepped && pointsAndGaps.every(point => point.length === 2 && !isGap(point));
     return isPlain ? buildPlainPaths(plot, index, ...indexRange) : buildPaths(plot, pointsAndGaps, isStepped);
   }
@@ -238,7 +243,11 @@ export class TimeChart {
   /** Show the point nearest to the pointer, and the nearest other series that have a point at the same time. */
   showReadout(plot) {
     const { left, top } = plot.cursor;
-    const distanceTo = ({ point: [x, y] }) => Math.hypot(plot.valToPos(x, "x") - left, plot.valToPos(y, "y") - top);
+    const pointerTime = plot.posToVal(left, "x");
+    const bar = [...(this.details.barEnds ?? [])].find(([start, end]) => start <= pointerTime && pointerTime < end);
+    const time = bar?.[0] ?? pointerTime;
+    const distanceTo = ({ point: [x, y] }) =>
+      Math.hypot(plot.valToPos(x, "x") - plot.valToPos(time, "x"), plot.valToPos(y, "y") - top);
     const candidates =
       left < 0
         ? []
@@ -246,7 +255,7 @@ export class TimeChart {
             .filter(({ points }) => points.length)
             .map(series => ({
               ...series,
-              point: findNearestPoint(series.points, plot.posToVal(left, "x"), plot.posToVal(top, "y")),
+              point: findNearestPoint(series.points, time, plot.posToVal(top, "y")),
             }))
             .sort((a, b) => distanceTo(a) - distanceTo(b));
     this.readout.hidden = candidates.length === 0;

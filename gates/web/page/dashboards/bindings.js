@@ -1,13 +1,12 @@
 // Binding of RDF terms to the variables of a tile's query or update. A value enters SPARQL only as one checked term.
 
-import { ALL_TIME } from "../history/time_ranges.js";
+import { ALL_TIME, measureRange, parsePeriod } from "../history/time_ranges.js";
 import { bindVariables } from "../jsap/forced_bindings.js";
 import { isValidIri } from "../rdf/prefixes.js";
 import { XSD, serializeTerm } from "../rdf/terms.js";
 import { findVariables } from "../rdf/tokenizer.js";
+import { RANGE_VARIABLE, bindPeriod } from "./period_binding.js";
 
-/** The variable that holds the length of the dashboard's time range, as an xsd:duration. */
-export const RANGE_VARIABLE = "_range";
 const ALL_TIME_DURATION = "P365000D";
 const MAX_BOUND_CHARACTERS = 2_000_000; // a long value in many places would fill the browser's memory
 // Some stores decode escapes before they parse (SPARQL 1.1, 19.2), so that one could end a comment or spell a keyword.
@@ -37,14 +36,14 @@ export const usesRange = ({ sparql, history }) => Boolean(history) || findVariab
 
 /**
  * Bind a dashboard's selection in a query. Return null if the query needs a variable that has no value yet. Throw if
- * the query assigns one of the variables itself.
+ * the query assigns one of the variables itself, or cannot follow a fixed period.
  *
  * @param selection The `range`, which may be null, and `terms`, a map from each variable's name to its term. The term
  *   null stands for "All", and leaves the variable unbound. The term undefined means that there is no value yet.
  */
 export function bindQuery(sparql, selection) {
   const isMissing = name => selection.terms.has(name) && selection.terms.get(name) === undefined;
-  return findVariables(sparql).some(isMissing) ? null : bindTerms(sparql, listTerms(selection));
+  return findVariables(sparql).some(isMissing) ? null : bindTerms(sparql, listTerms(selection), selection.range);
 }
 
 /** Bind a row and a selection in an update. Throw if the update would apply to more than that row. */
@@ -59,17 +58,22 @@ export function bindUpdate(sparql, columns, row, selection) {
     if (!isNameable(terms.get(name)))
       throw new Error(`The update needs ?${name}, which is a blank node or an invalid IRI here.`);
   }
-  return bindTerms(sparql, [...terms]);
+  return bindTerms(sparql, [...terms], selection.range);
 }
 
 function listTerms({ range, terms }) {
-  const duration = range === null || range === ALL_TIME ? ALL_TIME_DURATION : range;
-  return [...terms, [RANGE_VARIABLE, { type: "literal", value: duration, datatype: `${XSD}duration` }]];
+  return [...terms, [RANGE_VARIABLE, { type: "literal", value: toDuration(range), datatype: `${XSD}duration` }]];
 }
 
-function bindTerms(sparql, entries) {
+function toDuration(range) {
+  if (range === null || range === ALL_TIME) return ALL_TIME_DURATION;
+  return parsePeriod(range) ? `PT${measureRange(range) / 1000}S` : range;
+}
+
+function bindTerms(sparql, entries, range) {
+  const period = parsePeriod(range);
   const texts = entries.filter(([, term]) => isNameable(term)).map(([name, term]) => [name, serializeTerm(term)]);
-  const boundText = bindVariables(sparql, new Map(texts));
+  const boundText = bindVariables(period ? bindPeriod(sparql, period) : sparql, new Map(texts));
   if (boundText.length > MAX_BOUND_CHARACTERS)
     throw new Error("The text is too long with the values of its variables.");
   return boundText;

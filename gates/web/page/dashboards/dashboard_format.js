@@ -3,12 +3,14 @@
 //   { "version": 1, "title": "Office", "range": "PT24H", "variables": [{ "name", "title", "sparql", "all" }, ...],
 //     "tiles": [{ "title", "sparql", "view", "options", "action": { "title", "update" }, "width", "height" }, ...] }
 //
-// In place of "sparql", a chart can have "history": { "name", "keys": { variable: [term, ...] }, "keyQuery", "range" },
-// with terms in N-Triples, and a range as in history/time_ranges.js. docs/use/dashboards.md describes each member.
+// In place of "sparql", a chart or a number can have "history": { "name", "keys": { variable: [term, ...] },
+// "keyQuery", "range", "aggregate", "every", "combine" }, with terms in N-Triples, and a range as in
+// history/time_ranges.js. docs/use/dashboards.md describes each member.
 //
 // Tiles flow in their order through a grid of GRID_COLUMNS columns. A link holds the JSON, compressed and in base64url.
 
-import { ALL_TIME, measureRange } from "../history/time_ranges.js";
+import { AGGREGATES, CALENDAR_INTERVALS, COMBINATIONS } from "../history/aggregates.js";
+import { ALL_TIME, RANGE_FORMS, measureRange } from "../history/time_ranges.js";
 import { VIEWS } from "../results/results_display.js";
 import { decodeText } from "../ui/text_decoding.js";
 
@@ -19,7 +21,12 @@ export const MAX_TILES = 50;
 const MAX_VARIABLES = 10;
 const MAX_BYTES = 1024 * 1024;
 const VARIABLE_NAME = /^\p{L}[\p{L}\d_]*$/u;
-const RANGE_REQUIREMENT = `"range" must be "${ALL_TIME}", or a duration such as "P7D" or "PT12H"`;
+const AGGREGATION_CHOICES = {
+  aggregate: [...AGGREGATES.keys()],
+  every: CALENDAR_INTERVALS.map(({ duration }) => duration),
+  combine: [...COMBINATIONS.keys()],
+};
+const RANGE_REQUIREMENT = `"range" must be ${RANGE_FORMS}`;
 
 /** Return the { width, height } that a new tile with a view gets. */
 export const defaultSize = view => (view === "number" ? { width: 3, height: 2 } : { width: 6, height: 4 });
@@ -77,7 +84,11 @@ function validateTile(tile, index) {
     height,
   } = { ...defaultSize(tile?.view), ...tile };
   if (history === null) check(isText(sparql), '"sparql" must be the text of a query');
-  else check(sparql === undefined && view === "chart", 'a tile with "history" is a chart, and has no "sparql"');
+  else
+    check(
+      sparql === undefined && ["chart", "number"].includes(view),
+      'a tile with "history" is a chart or a number, and has no "sparql"',
+    );
   check(isText(title), '"title" must be a text');
   check(
     VIEWS.some(({ id }) => id === view),
@@ -113,7 +124,11 @@ function validateHistory(history, check) {
   );
   check(keyQuery === null || isText(keyQuery), '"keyQuery" must be the text of a query');
   check(measureRange(range) !== null, RANGE_REQUIREMENT);
-  return { name, keys, ...(keyQuery && { keyQuery }), range };
+  const choices = Object.entries(AGGREGATION_CHOICES).filter(([member]) => (history[member] ?? null) !== null);
+  for (const [member, values] of choices)
+    check(values.includes(history[member]), `"${member}" must be one of ${values.join(", ")}`);
+  const aggregation = Object.fromEntries(choices.map(([member]) => [member, history[member]]));
+  return { name, keys, ...(keyQuery && { keyQuery }), range, ...aggregation };
 }
 
 const isText = value => typeof value === "string" && value.trim() !== "";

@@ -2,7 +2,8 @@
 
 import { fetchHistoryRows } from "../api/histories.js";
 import { shortenText } from "../charts/text.js";
-import { MAX_KEYS } from "../history/excerpt.js";
+import { isAggregating } from "../history/aggregates.js";
+import { MAX_KEYS, checkKeyVariables } from "../history/key_selection.js";
 import { ALL_TIME, listRanges } from "../history/time_ranges.js";
 import { requestLabel } from "../rdf/labels.js";
 import { termText } from "../rdf/term_view.js";
@@ -48,6 +49,7 @@ export class HistoryFields {
     const { signal } = (this.controller = new AbortController());
     const status = statusLine();
     this.name = name;
+    this.keyVariables = variables;
     this.keyChoices = null;
     this.keysElement.replaceChildren(this.rangeNote, status.element);
     if (!variables) return;
@@ -81,12 +83,19 @@ export class HistoryFields {
     this.controller?.abort();
   }
 
-  /** Return the tile's { name, keys, range }. Throw if too many keys are selected. */
-  readSelection() {
+  /** Return the tile's { name, keys, range }. Throw if too many keys are selected, unless they `areCombined`. */
+  readSelection(areCombined) {
     const keys = this.readKeys();
-    if (Object.values(keys).some(terms => terms.length > MAX_KEYS))
+    if (!areCombined && Object.values(keys).some(terms => terms.length > MAX_KEYS))
       throw new Error(`A tile draws at most ${MAX_KEYS} keys.`);
     return { name: this.name, keys, range: this.range.value };
+  }
+
+  /** Throw if a tile, as `AggregateFields.read` describes it, cannot use the key query that has these columns. */
+  async checkKeyQuery(sparql, columns, tile) {
+    if (isAggregating(tile))
+      await fetchHistoryRows(this.name, { keys: sparql, last: 1, limit: 1 }, this.controller.signal);
+    else if (this.keyVariables) checkKeyVariables({ name: this.name, key: this.keyVariables }, columns);
   }
 
   readKeys() {

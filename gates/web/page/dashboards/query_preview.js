@@ -8,9 +8,12 @@ import { bindQuery } from "./bindings.js";
 
 /** Button that runs an editor's query once, and a table with its rows. */
 export class QueryPreview {
-  /** @param getSelection Returns the selection to bind in the query, as in bindings.js. */
-  constructor(editor, getSelection) {
-    Object.assign(this, { editor, getSelection });
+  /**
+   * @param getSelection Returns the selection to bind in the query, as in bindings.js.
+   * @param check Called with the text and the columns of a query that has run. It rejects if the query is unsuitable.
+   */
+  constructor(editor, getSelection, check = async () => {}) {
+    Object.assign(this, { editor, getSelection, check });
     this.results = new QueryResults();
     this.results.addEventListener("state", () => this.showState());
     this.status = statusLine();
@@ -42,6 +45,16 @@ export class QueryPreview {
     else this.status.show(state === "running" ? "Running…" : error, state === "failed");
     if (hasRows) this.display.refresh();
     this.element.scrollIntoView({ block: "nearest" });
+    if (state === "done") this.checkQuery();
+  }
+
+  async checkQuery() {
+    const { sparql, variables } = this.results;
+    try {
+      await this.check(sparql, variables);
+    } catch (error) {
+      if (this.results.state === "done" && this.results.sparql === sparql) this.status.show(error.message, true);
+    }
   }
 
   destroy() {

@@ -2,12 +2,14 @@
 //
 // The viewer confirms the exact text of each update, unless an approval covers it (see approvals.js).
 
+import { parsePeriod } from "../history/time_ranges.js";
 import { findVariables } from "../rdf/tokenizer.js";
 import { button } from "../ui/dom.js";
 import { limitText } from "../ui/format.js";
 import { showToast } from "../ui/toast.js";
 import { hasVariableGraph, isAmbiguous, isApproved, saveApproval } from "./approvals.js";
 import { bindQuery, bindUpdate } from "./bindings.js";
+import { RANGE_VARIABLE } from "./period_binding.js";
 import { isOutcomeUnknown, randomHex, sendWithRetries } from "./retried_update.js";
 import { describeShownChoices } from "./selection_bar.js";
 import { confirmUpdate, isRepeatedClick } from "./update_dialog.js";
@@ -93,6 +95,8 @@ export class RowAction {
       update: bindQuery(update, { range, terms: sharedTerms }),
       query: results.sparql,
       choices: describeShownChoices().filter(({ name }) => names.has(name)),
+      // Where ?_range stands for a length, the bound texts are the same for all periods of that length.
+      ...(names.has(RANGE_VARIABLE) && parsePeriod(range) && { period: range }),
     };
   }
 }

@@ -3,16 +3,17 @@
 // They make the dashboard's selection (see bindings.js). A link has the viewer's choices, as in
 // range=PT1H&var.floor=<urn:floor1>. A variable's query can use the variables before it.
 
-import { listRanges, measureRange } from "../history/time_ranges.js";
+import { RANGE_FORMS, listRanges, measureRange } from "../history/time_ranges.js";
 import { cachedLabel, requestLabel } from "../rdf/labels.js";
 import { termText } from "../rdf/term_view.js";
 import { serializeTerm } from "../rdf/terms.js";
 import { QueryResults } from "../results/query_results.js";
 import { throttle } from "../ui/batching.js";
 import { dropdown, field } from "../ui/controls.js";
-import { el, setText } from "../ui/dom.js";
+import { button, el, setText } from "../ui/dom.js";
 import { formatNumber, limitText } from "../ui/format.js";
 import { bindQuery, isNameable, parseTerm, usesRange } from "./bindings.js";
+import { choosePeriod } from "./period_dialog.js";
 import { Retrier } from "./retrier.js";
 
 const VARIABLE_PREFIX = "var.";
@@ -38,7 +39,7 @@ export class SelectionBar {
     this.onChange = onChange;
     this.chosenRange = parameters.get("range");
     if (this.chosenRange !== null && measureRange(this.chosenRange) === null)
-      throw new Error('"range" in the link must be "all", or a duration such as "P7D" or "PT12H"');
+      throw new Error(`"range" in the link must be ${RANGE_FORMS}`);
     this.chosenTerms = new Map();
     for (const [name, text] of [...parameters].filter(([key]) => key.startsWith(VARIABLE_PREFIX))) {
       const term = parseTerm(text);
@@ -47,13 +48,14 @@ export class SelectionBar {
     }
     this.defaultRange = null;
     this.choices = [];
-    const change = () => {
-      this.chosenRange = this.rangeSelect.value || null;
-      this.update();
-    };
-    this.rangeSelect = el("select", { on: { change } });
-    this.rangeField = field("Time range", this.rangeSelect);
-    this.rangeField.classList.add("time-range");
+    this.rangeSelect = el("select", { on: { change: () => this.chooseRange(this.rangeSelect.value || null) } });
+    const openDialog = () => choosePeriod(this.selection.range, range => this.chooseRange(range));
+    this.rangeField = el(
+      "div",
+      { class: "time-range" },
+      field("Time range", this.rangeSelect),
+      button("Period…", openDialog, { title: "Choose a fixed period" }),
+    );
     this.element = el("div", { class: "selection-bar", role: "group", "aria-label": "Selection" }, this.rangeField);
     this.element.hidden = true;
   }
@@ -80,8 +82,7 @@ export class SelectionBar {
   show({ range = null, variables = [], tiles }) {
     shownBar = this;
     this.defaultRange = range;
-    const shownRange = this.chosenRange ?? range;
-    setOptions(this.rangeSelect, [...(range ? [] : [["", "As in each tile"]]), ...listRanges(shownRange)], shownRange);
+    this.showRanges();
     this.rangeField.hidden = !tiles.some(usesRange);
     this.element.hidden = this.rangeField.hidden && variables.length === 0;
     if (JSON.stringify(variables) !== JSON.stringify(this.choices.map(({ variable }) => variable))) {
@@ -89,6 +90,18 @@ export class SelectionBar {
       this.choices = variables.map(variable => new VariableChoice(variable, this));
       this.element.prepend(...this.choices.map(({ element }) => element));
     }
+    this.update();
+  }
+
+  showRanges() {
+    const { chosenRange, defaultRange } = this;
+    const options = [...(defaultRange ? [] : [["", "As in each tile"]]), ...listRanges(defaultRange, chosenRange)];
+    setOptions(this.rangeSelect, options, chosenRange ?? defaultRange);
+  }
+
+  chooseRange(range) {
+    this.chosenRange = range;
+    this.showRanges();
     this.update();
   }
 

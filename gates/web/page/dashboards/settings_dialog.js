@@ -20,7 +20,8 @@ const describeSettings = ({ title, range, variables }) => JSON.stringify([title,
 /** Let the user edit the settings. `edit(change)` must replace the latest version by `change(dashboard)`. */
 export async function editSettings(dashboard, edit) {
   const title = el("input", { value: dashboard.title, required: true, autocomplete: "off" });
-  const range = dropdown([["", "As in each tile"], ...listRanges(dashboard.range)], dashboard.range ?? "");
+  const ranges = listRanges(dashboard.range, getShownSelection().range);
+  const range = dropdown([["", "As in each tile"], ...ranges], dashboard.range ?? "");
   const variableFields = new Set();
   const list = el("div");
   const addVariable = variable => {

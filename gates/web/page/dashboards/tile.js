@@ -6,7 +6,7 @@ import { downloadFile } from "../ui/download.js";
 import { limitText } from "../ui/format.js";
 import { menuButton } from "../ui/menu.js";
 import { toFileName } from "./dashboard_format.js";
-import { HistoryContent, QueryContent } from "./tile_content.js";
+import { createContent } from "./tile_content.js";
 
 const STATUS_TEXTS = { running: "Loading…", waiting: "Waiting for a choice above…" };
 
@@ -14,9 +14,9 @@ const STATUS_TEXTS = { running: "Loading…", waiting: "Waiting for a choice abo
 export class Tile {
   /** @param getMenuItems Returns the items of the tile's menu, as for `menuButton`. */
   constructor(definition, getMenuItems, onStateChange) {
-    const { view, history } = (this.definition = definition);
+    const { view } = (this.definition = definition);
     const title = limitText(definition.title);
-    this.content = new (history ? HistoryContent : QueryContent)(definition, () => {
+    this.content = createContent(definition, () => {
       this.showState();
       onStateChange();
     });

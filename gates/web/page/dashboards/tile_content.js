@@ -1,10 +1,14 @@
-// What a tile shows: the live results of a query, or the chart of a history. Both kinds of content have:
+// What a tile shows: the live results of a query, the chart of a history, or aggregates of a history. All kinds
+// of content have:
 //
 // - `results` and `display`: the model and its view.
 // - `select(selection)`: follow the dashboard's selection (see bindings.js). It loads only if the tile is affected.
 // - `state`, `error` and `isEmpty`, which change before `onChange()` is called.
 // - `toCsv()`, `restart()` and `stop()`.
 
+import { isAggregating } from "../history/aggregates.js";
+import { Aggregation } from "../history/aggregation.js";
+import { AggregationChart, TrendNumbers } from "../history/aggregation_display.js";
 import { HistoryDisplay } from "../history/history_display.js";
 import { HistoryResults } from "../history/history_results.js";
 import { plainValue, serializeTerm } from "../rdf/terms.js";
@@ -16,6 +20,13 @@ import { Retrier } from "./retrier.js";
 import { RowAction } from "./row_action.js";
 
 const UNUSED_KEY = "<urn:triplewire:empty-list>"; // selects nothing, for a variable without a value
+const INTERVAL_PIXELS = { line: 3, bar: 16 }; // the least width of an interval that the page chooses
+
+/** Create the content for a tile's definition. */
+export function createContent(definition, onChange) {
+  if (!definition.history) return new QueryContent(definition, onChange);
+  return new (isAggregating(definition) ? AggregationContent : PointsContent)(definition, onChange);
+}
 
 /** Live query with the dashboard's selection bound in it. */
 class BoundQuery {
@@ -59,7 +70,7 @@ class BoundQuery {
   }
 }
 
-export class QueryContent extends BoundQuery {
+class QueryContent extends BoundQuery {
   constructor(definition, onChange) {
     const { title, sparql, view, options, action } = definition;
     super(sparql, onChange);
@@ -77,14 +88,12 @@ export class QueryContent extends BoundQuery {
   }
 }
 
-export class HistoryContent {
-  constructor({ title, history, options }, onChange) {
-    Object.assign(this, { history, onChange, isEmpty: false });
-    this.results = new HistoryResults(history);
+/** Base class for content from a history. A subclass implements `readKeySelection()` and `toCsv()`. */
+class HistoryContent {
+  constructor(history, results, display, onChange) {
+    Object.assign(this, { history, results, display, onChange, isEmpty: false });
     this.retrier = new Retrier(() => this.restart()).observe(this.results);
     this.results.addEventListener("state", onChange);
-    this.display = new HistoryDisplay(this.results, title);
-    this.display.setOptions(options);
     this.keyQuery = history.keyQuery && new BoundQuery(history.keyQuery, () => this.load());
     this.keyQuery?.results.addEventListener("rows", () => this.load());
   }
@@ -114,11 +123,14 @@ export class HistoryContent {
     if (this.isStopped) return;
     if (!this.keyQuery || this.keyQuery.state === "live") {
       const { range, terms } = this.selection;
-      const keys = { ...this.history.keys, ...this.readQueriedKeys() };
       const variables = [...terms]
         .filter(([, term]) => term !== null)
         .map(([name, term]) => [name, [term ? serializeTerm(term) : UNUSED_KEY]]);
-      const changes = { range: range ?? this.history.range, keys, defaultKeys: Object.fromEntries(variables) };
+      const changes = {
+        range: range ?? this.history.range,
+        ...this.readKeySelection(),
+        defaultKeys: Object.fromEntries(variables),
+      };
       // Without terms, a history would give all its keys.
       const selection = this.isEmpty ? null : JSON.stringify(changes);
       if (selection !== this.loadedSelection) {
@@ -128,6 +140,32 @@ export class HistoryContent {
       }
     }
     this.onChange();
+  }
+
+  restart() {
+    this.loadedSelection = null;
+    if (this.keyQuery) this.keyQuery.restart();
+    else this.load();
+  }
+
+  stop() {
+    this.isStopped = true;
+    this.keyQuery?.stop();
+    this.results.stop();
+    this.retrier.cancel();
+  }
+}
+
+/** The points of a history's keys. The page evaluates the key query, and requests its terms. */
+class PointsContent extends HistoryContent {
+  constructor({ title, history, options }, onChange) {
+    const results = new HistoryResults(history);
+    super(history, results, new HistoryDisplay(results, title), onChange);
+    this.display.setOptions(options);
+  }
+
+  readKeySelection() {
+    return { keys: { ...this.history.keys, ...this.readQueriedKeys() } };
   }
 
   /** Return the terms in each column of the key query, and note whether there are none. */
@@ -162,17 +200,47 @@ export class HistoryContent {
     const valueColumns = interval ? ["mean", "min", "max", "count"] : ["value"];
     return [["time", ...history.key, ...valueColumns], ...lines].map(csvLine).join("");
   }
+}
 
-  restart() {
-    this.loadedSelection = null;
-    if (this.keyQuery) this.keyQuery.restart();
-    else this.load();
+/** Aggregates of a history. The broker evaluates the key query, and the page subscribes to it to notice changes. */
+class AggregationContent extends HistoryContent {
+  constructor({ title, history, view, options }, onChange) {
+    const isNumber = view === "number";
+    const selection = {
+      ...(isNumber && { aggregate: "last" }),
+      ...history,
+      intervalPixels: options.type === "bar" ? INTERVAL_PIXELS.bar : INTERVAL_PIXELS.line,
+    };
+    const results = new HistoryResults(selection, Aggregation);
+    super(history, results, new (isNumber ? TrendNumbers : AggregationChart)(results, title, options), onChange);
+    this.keyQuery?.results.addEventListener("rows", () => results.noteModelChange());
   }
 
-  stop() {
-    this.isStopped = true;
-    this.keyQuery?.stop();
-    this.results.stop();
-    this.retrier.cancel();
+  readKeySelection() {
+    if (!this.keyQuery) return {};
+    // As in a tile of points, a column of the query takes the place of the checked terms of that key.
+    const { sparql, results } = this.keyQuery;
+    const keys = Object.entries(this.history.keys).filter(([name]) => !results.variables.includes(name));
+    return { keys: Object.fromEntries(keys), keysSparql: sparql };
+  }
+
+  /** Serialize the intervals in the visible period. */
+  toCsv() {
+    const { excerpt: aggregation, zoomRange, timeRange } = this.results;
+    const { history, labelColumns, aggregate } = aggregation;
+    const [start, end] = zoomRange ?? timeRange ?? [];
+    const lines = aggregation
+      .listSeries()
+      .flatMap(({ row, points }) =>
+        points
+          .filter(point => point.end > start && point.time <= end)
+          .map(({ time, value }) => [
+            new Date(time).toISOString(),
+            ...labelColumns.map(column => plainValue(row[column])),
+            value ?? "",
+          ]),
+      );
+    const headings = labelColumns.map(column => history.key[history.key_columns.indexOf(column)] ?? column);
+    return [["time", ...headings, aggregate], ...lines].map(csvLine).join("");
   }
 }

@@ -6,9 +6,10 @@ import { VIEWS } from "../results/results_display.js";
 import { dropdown, field } from "../ui/controls.js";
 import { confirmDialog } from "../ui/dialog.js";
 import { el } from "../ui/dom.js";
-import { RANGE_VARIABLE } from "./bindings.js";
+import { AggregateFields } from "./aggregate_fields.js";
 import { GRID_COLUMNS, SIZE_LIMITS } from "./dashboard_format.js";
 import { HistoryFields } from "./history_fields.js";
+import { RANGE_VARIABLE } from "./period_binding.js";
 import { QueryPreview } from "./query_preview.js";
 import { getShownSelection } from "./selection_bar.js";
 
@@ -79,7 +80,12 @@ export async function editTile(heading, definition, onSave, hint = "") {
     historyFields.setKeyQuery(keyEditor.text),
   );
   const preview = new QueryPreview(editor, getShownSelection);
-  const keyPreview = new QueryPreview(keyEditor, getShownSelection);
+  const aggregateFields = new AggregateFields(definition, () => {
+    keyQueryFields.open = true;
+  });
+  const keyPreview = new QueryPreview(keyEditor, getShownSelection, (sparql, columns) =>
+    historyFields.checkKeyQuery(sparql, columns, aggregateFields.read()),
+  );
   const buttonText = el("input", { value: definition.action?.title, autocomplete: "off", placeholder: "Acknowledge" });
   const actionFields = createSection(
     "Button in each row",
@@ -91,9 +97,20 @@ export async function editTile(heading, definition, onSave, hint = "") {
   const keyQueryFields = createSection(
     "Select the keys with a query",
     Boolean(definition.history?.keyQuery),
-    el("p", { class: "muted" }, "Name each column like a key. ", describeVariables(selection)),
+    el(
+      "p",
+      { class: "muted" },
+      "A column named like a key selects its terms. If the keys are combined, the other columns form the groups. ",
+      describeVariables(selection),
+    ),
     keyEditor.element,
     keyPreview.element,
+  );
+  const historyRow = el(
+    "div",
+    { class: "field-row history-fields" },
+    ...aggregateFields.fields,
+    historyFields.rangeField,
   );
   const viewField = field("Show as", view);
   const queryFields = el(
@@ -108,7 +125,8 @@ export async function editTile(heading, definition, onSave, hint = "") {
   let isHistory = false;
   const showFields = () => {
     viewField.hidden = queryFields.hidden = isHistory;
-    historyFields.rangeField.hidden = historyFields.keysElement.hidden = keyQueryFields.hidden = !isHistory;
+    historyRow.hidden = historyFields.keysElement.hidden = keyQueryFields.hidden = !isHistory;
+    aggregateFields.drawingField.hidden = !isHistory;
     valueFields.hidden = !isHistory && !VIEWS_WITH_VALUES.includes(view.value);
     columnFields.hidden = isHistory || valueFields.hidden;
     actionFields.hidden = hiddenColumnsField.hidden = isHistory || view.value !== "table";
@@ -132,10 +150,11 @@ export async function editTile(heading, definition, onSave, hint = "") {
       return { sparql: editor.declareMissingPrefixes(), view: view.value, options, action: readAction() };
     }
     const keyQuery = keyEditor.declareMissingPrefixes().trim() || null;
+    const tile = aggregateFields.read();
     return {
-      history: { ...historyFields.readSelection(), keyQuery },
-      view: "chart",
-      options: readOptions({}, valueFields),
+      history: { ...historyFields.readSelection(Boolean(tile.history.combine)), keyQuery, ...tile.history },
+      view: tile.view,
+      options: readOptions(tile.options, valueFields),
     };
   };
   await confirmDialog({
@@ -147,11 +166,12 @@ export async function editTile(heading, definition, onSave, hint = "") {
         "div",
         { class: "field-row" },
         viewField,
-        historyFields.rangeField,
+        aggregateFields.drawingField,
         field(`Width (of ${GRID_COLUMNS} columns)`, width),
         field("Height (rows)", height),
       ),
       queryFields,
+      historyRow,
       historyFields.keysElement,
       keyQueryFields,
       valueFields,

@@ -6,13 +6,18 @@
 //
 // An update repeats these requests with the cursors of their responses. The broker then sends exactly what it has
 // recorded since. Points are stored by their time, so a recomputed interval or a corrected reading replaces the old.
+//
+// A history without a time column records only changes. Its mean is therefore weighted by how long each value held, and
+// an interval without a change has a row too. An IntervalReader updates these aggregates.
 
 import { fetchHistories, fetchHistoryRows, parseTime } from "../api/histories.js";
 import { findExtent } from "../charts/values.js";
-import { rowKey, serializeTerm, termToNumber } from "../rdf/terms.js";
-import { DAY_MS, chooseInterval } from "./time_ranges.js";
+import { rowKey, termToNumber } from "../rdf/terms.js";
+import { IntervalReader, deleteFrom } from "./interval_reader.js";
+import { MAX_KEYS, findHistory, nameKeys, toKeyParameters } from "./key_selection.js";
+import { DAY_MS, LOCAL_TIME_ZONE, chooseInterval } from "./time_ranges.js";
 
-export const MAX_KEYS = 20;
+const STATE_AGGREGATES = { aggregates: "count,min,max,weighted_mean", fill: "previous" };
 const MAX_KEY_PARAMETER_BYTES = 7000; // nginx refuses a request line of more than 8 KB by default
 const MAX_GROWTH = 2; // an excerpt that has grown by this factor is loaded again, with longer intervals
 
@@ -21,20 +26,14 @@ export class Excerpt {
   /**
    * Load an excerpt. Errors are thrown as in api/broker.js.
    *
-   * @param selection The history's `name`, and its `keys`, which maps variables to lists of terms in N-Triples.
-   *   `defaultKeys` is alike, but applies only to variables of the history's key for which `keys` has no terms.
+   * @param selection The history's `name`, and its keys as for `toKeyParameters`.
    * @param period `bounds` is the [start, end] to load, and `spanMs` the length of the part that is drawn on `pixels`.
    *   Both are infinite for the whole history.
    */
-  static async load({ name, keys, defaultKeys = {} }, period, signal) {
-    const histories = await fetchHistories(signal);
-    const history = histories.find(candidate => candidate.name === name);
-    if (!history) throw createNotFoundError(`The broker has no history “${name}” that you may read.`);
+  static async load(selection, period, signal) {
+    const history = findHistory(await fetchHistories(signal), selection.name);
     const excerpt = new Excerpt(history, period);
-    const defaults = Object.entries(defaultKeys).filter(
-      ([variable]) => history.key.includes(variable) && !keys[variable]?.length,
-    );
-    await excerpt.selectKeys({ ...keys, ...Object.fromEntries(defaults) }, signal);
+    await excerpt.selectKeys(toKeyParameters(history, selection), signal);
     await excerpt.loadAggregates(signal);
     await excerpt.loadPoints(signal);
     excerpt.initialLength = excerpt.measureLongestSeries();
@@ -47,6 +46,7 @@ export class Excerpt {
     this.parameters = { from, to }; // and those that select the keys
     this.seriesById = new Map(); // each is { id, row, isAggregated, pointsByTime }, where `row` has the key's columns
     this.liveRequests = []; // each is { parameters, cursor }
+    this.reader = null; // of the aggregates, if the history has no time column
     this.interval = null; // of the aggregates, or null if no series is aggregated
     this.hasMoreKeys = false;
     this.omittedTermCount = 0; // of the selected terms, because they do not fit into a URL
@@ -91,17 +91,18 @@ export class Excerpt {
     const previousPeriods = this.missingPeriods.join();
     let rowCount = 0;
     for (const request of this.liveRequests) rowCount += await this.follow(request, { after: request.cursor }, signal);
-    return rowCount > 0 || this.missingPeriods.join() !== previousPeriods;
+    const change = await this.reader?.update(signal);
+    if (change) {
+      for (const series of this.allSeries) if (series.isAggregated) deleteFrom(series.pointsByTime, change.start);
+      this.missingPeriods = this.reader.missingPeriods;
+      this.addRows(change.rows, true);
+    }
+    return Boolean(change) || rowCount > 0 || this.missingPeriods.join() !== previousPeriods;
   }
 
   /** Find the selected keys and their latest time. If there are too many keys, select only the first. */
-  async selectKeys(keys, signal) {
-    const { name, key: variables, key_columns: columns } = this.history;
-    const keyParameters = {};
-    for (const [variable, terms] of Object.entries(keys)) {
-      if (!variables.includes(variable)) throw createNotFoundError(`The history “${name}” has no key ?${variable}.`);
-      keyParameters[columns[variables.indexOf(variable)]] = terms;
-    }
+  async selectKeys(keyParameters, signal) {
+    const { name } = this.history;
     const { parameters, omittedCount } = fitIntoUrl(keyParameters);
     const { rows, hasMore } = await fetchHistoryRows(name, { ...parameters, last: 1, limit: MAX_KEYS }, signal);
     for (const row of rows) this.findSeries(row);
@@ -117,7 +118,9 @@ export class Excerpt {
   /** Load aggregates of all series. The span of a whole history is a guess at first, which the aggregates correct. */
   async loadAggregates(signal) {
     const isWholeHistory = this.spanMs === Infinity;
-    const guessedSpanMs = this.latestTime - Date.parse(this.history.first) || 0;
+    // Filled intervals reach to the broker's present, which is later than the browser's if its clock is behind.
+    const guessedEnd = this.history.time ? this.latestTime : Date.now() + DAY_MS;
+    const guessedSpanMs = guessedEnd - Date.parse(this.history.first) || 0;
     let interval = chooseInterval(isWholeHistory ? guessedSpanMs : this.spanMs, this.pixels);
     do {
       await this.replaceAggregates(interval, signal);
@@ -128,17 +131,27 @@ export class Excerpt {
   }
 
   async replaceAggregates(interval, signal) {
-    const timezone = interval.ms >= DAY_MS ? Intl.DateTimeFormat().resolvedOptions().timeZone : null;
-    const request = { parameters: { ...this.parameters, every: interval.duration, timezone } };
+    const timezone = interval.ms >= DAY_MS ? LOCAL_TIME_ZONE : null;
+    const parameters = { ...this.parameters, every: interval.duration, timezone };
     this.interval = interval;
-    this.liveRequests = [request];
     for (const series of this.allSeries) Object.assign(series, { isAggregated: true, pointsByTime: new Map() });
     try {
-      await this.follow(request, {}, signal);
+      await this.requestAggregates(parameters, signal);
     } catch (error) {
       if (!timezone || error.status !== 400) throw error;
-      request.parameters.timezone = null; // the broker does not know the browser's zone
-      await this.follow(request, {}, signal);
+      await this.requestAggregates({ ...parameters, timezone: null }, signal); // the broker does not know the zone
+    }
+  }
+
+  async requestAggregates(parameters, signal) {
+    if (this.history.time) {
+      this.liveRequests = [{ parameters }];
+      await this.follow(this.liveRequests[0], {}, signal);
+    } else {
+      this.reader = new IntervalReader(this.history.name, { ...parameters, ...STATE_AGGREGATES }, this.interval.ms);
+      const { rows, missingPeriods } = await this.reader.load(signal);
+      this.missingPeriods = missingPeriods;
+      this.addRows(rows, true);
     }
   }
 
@@ -147,7 +160,8 @@ export class Excerpt {
     const [startTime] = this.findTimeExtent() ?? [];
     const plainSeries = this.allSeries.filter(series => this.hasFewValues(series) || !hasNumbers(series));
     const request = { parameters: { ...this.parameters } };
-    if (plainSeries.length === this.seriesById.size) Object.assign(this, { interval: null, liveRequests: [] });
+    if (plainSeries.length === this.seriesById.size)
+      Object.assign(this, { interval: null, reader: null, liveRequests: [] });
     else if (plainSeries.length) Object.assign(request.parameters, this.buildKeyParameters(plainSeries));
     else return;
     for (const series of plainSeries) Object.assign(series, { isAggregated: false, pointsByTime: new Map() });
@@ -181,7 +195,7 @@ export class Excerpt {
       if (series?.isAggregated !== areAggregates) continue;
       const point = areAggregates ? readAggregate(row) : readPoint(row);
       series.pointsByTime.set(point.time, point);
-      this.latestTime = Math.max(this.latestTime, point.time);
+      if (!areAggregates || point.count > 0) this.latestTime = Math.max(this.latestTime, point.time);
     }
   }
 
@@ -195,12 +209,10 @@ export class Excerpt {
     return this.seriesById.get(id);
   }
 
-  /** Build parameters that select at least these series. A request cannot name a blank node. */
   buildKeyParameters(series) {
-    return Object.fromEntries(
-      this.history.key_columns
-        .filter(column => series.every(({ row }) => row[column].type !== "bnode"))
-        .map(column => [column, [...new Set(series.map(({ row }) => serializeTerm(row[column])))]]),
+    return nameKeys(
+      this.history,
+      series.map(({ row }) => row),
     );
   }
 
@@ -245,12 +257,10 @@ const readPoint = ({ time, value }) => ({
   term: value,
 });
 
-const readAggregate = ({ time, count, mean, min, max }) => ({
+const readAggregate = ({ time, count, weighted_mean: weightedMean, mean = weightedMean, min, max }) => ({
   time: parseTime(time.value),
   count: Number(count.value),
-  value: termToNumber(mean),
+  value: min ? termToNumber(mean) : null, // booleans have a weighted mean too, but are drawn as states
   min: termToNumber(min),
   max: termToNumber(max),
 });
-
-const createNotFoundError = message => Object.assign(new Error(message), { status: 404 });

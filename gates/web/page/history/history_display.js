@@ -143,7 +143,8 @@ export class HistoryDisplay extends DrawingView {
   }
 }
 
-function describeMissingPeriods(periods) {
+/** Return the note on the periods that the broker lacks, which is empty if there are none. */
+export function describeMissingPeriods(periods) {
   const texts = periods.slice(0, MAX_DESCRIBED_PERIODS).map(([start, end]) => {
     if (start === -Infinity) return end === Infinity ? "of any time" : `before ${formatDateTime(end)}`;
     return end === Infinity

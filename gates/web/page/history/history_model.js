@@ -34,6 +34,8 @@ export function planHistory(excerpt, period, textOf) {
     const points = series.points.map(convertPoint);
     // The broker does not know how long a value held in a period that it lacks.
     const gapTimes = [...missingPeriods.map(([start]) => start), ...(series.isAggregated ? findPauses(points) : [])];
+    // A fixed period can reach into the future, of which the last value says nothing.
+    if (series.isStepped && period[1] > Date.now()) gapTimes.push(Math.max(Date.now(), points.at(-1)?.[0] ?? 0));
     return { ...series, points: [...points, ...gapTimes.map(time => [time, null])] };
   };
 
@@ -68,7 +70,7 @@ function sliceWithNeighbors(points, [start, end]) {
 }
 
 /** Return a time within each long pause. Aggregates do not say whether the value was removed before a pause. */
-function findPauses(points) {
+export function findPauses(points) {
   const spacings = points.slice(1).map(([time], index) => time - points[index][0]);
   const usualSpacing = spacings.toSorted((a, b) => a - b)[Math.floor((spacings.length - 1) / 2)];
   return spacings.flatMap((spacing, index) =>

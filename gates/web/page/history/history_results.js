@@ -7,7 +7,7 @@ import { retryDelayMs } from "../api/connection.js";
 import { session } from "../api/session.js";
 import { Poller } from "../ui/poller.js";
 import { Excerpt } from "./excerpt.js";
-import { measureRange } from "./time_ranges.js";
+import { measureRange, parsePeriod } from "./time_ranges.js";
 
 const POLL_INTERVAL_MS = 1500;
 const MIN_PIXELS = 100;
@@ -15,6 +15,7 @@ const MAX_RESIZE_FACTOR = 1.3; // after a greater change of its width, a chart n
 const MARGIN = 0.05; // the share of a period that is also loaded beside it, so that lines reach the edges
 const MAX_CLOCK_SKEW_MS = 300_000; // a point that is this far ahead of the browser's clock still counts as present
 const GONE = 410;
+const TOO_LARGE = 413; // as after a long pause, for intervals that were chosen for a short history
 const GATEWAY_TIMEOUT = 504;
 
 /**
@@ -24,9 +25,14 @@ const GATEWAY_TIMEOUT = 504;
  * - "state": `state` or `problem` has changed.
  */
 export class HistoryResults extends EventTarget {
-  /** @param selection { name, keys, range }, as in a dashboard's tile. */
-  constructor(selection) {
+  /**
+   * @param selection { name, keys, range }, as in a dashboard's tile.
+   * @param excerptClass Excerpt, or Aggregation, which has the same methods to load and update.
+   */
+  constructor(selection, excerptClass = Excerpt) {
     super();
+    this.excerptClass = excerptClass;
+    this.modelVersion = 0;
     this.selection = selection;
     this.zoomRange = null;
     this.pixels = 0; // nothing is loaded until the chart's width is known
@@ -76,6 +82,11 @@ export class HistoryResults extends EventTarget {
     this.start();
   }
 
+  /** Load everything again at the next poll, because the results of the query that groups the keys have changed. */
+  noteModelChange() {
+    this.modelVersion += 1;
+  }
+
   /** Load a [start, end] within the time range in more detail, or with null the whole range again. */
   zoomTo(zoomRange) {
     this.zoomRange = zoomRange;
@@ -107,19 +118,22 @@ export class HistoryResults extends EventTarget {
   /** Update the excerpt, or replace it if that is necessary. Return whether anything has changed. */
   async fetchPoints(signal) {
     const now = Date.now(); // earlier than `excerptPlannedAt` if the clock was set back
-    if (!this.needsLoad && now >= this.excerptPlannedAt && now < this.excerptExpiresAt) {
+    const { modelVersion } = this;
+    const isCurrent = !this.needsLoad && modelVersion === this.excerptModelVersion;
+    if (isCurrent && now >= this.excerptPlannedAt && now < this.excerptExpiresAt) {
       try {
         const hasChanged = await this.excerpt.update(signal);
         signal.throwIfAborted();
         if (!this.excerpt.isOutgrown) return hasChanged;
       } catch (error) {
-        if (error.status !== GONE) throw error;
+        if (![GONE, TOO_LARGE].includes(error.status)) throw error;
       }
     }
     const { expiresAt = Infinity, ...period } = this.planPeriod();
-    const excerpt = await Excerpt.load(this.selection, { ...period, pixels: this.pixels }, signal);
+    const excerpt = await this.excerptClass.load(this.selection, { ...period, pixels: this.pixels }, signal);
     signal.throwIfAborted();
     Object.assign(this, { excerpt, excerptPlannedAt: now, excerptExpiresAt: expiresAt, needsLoad: false });
+    this.excerptModelVersion = modelVersion;
     return true;
   }
 
@@ -131,7 +145,8 @@ export class HistoryResults extends EventTarget {
       return { bounds: [start - MARGIN * spanMs, end + MARGIN * spanMs], spanMs };
     }
     const spanMs = measureRange(this.selection.range);
-    if (spanMs === Infinity) return { bounds: [-Infinity, Infinity], spanMs };
+    const fixedPeriod = parsePeriod(this.selection.range);
+    if (fixedPeriod || spanMs === Infinity) return { bounds: fixedPeriod ?? [-Infinity, Infinity], spanMs };
     const now = Date.now();
     const expiresAt = now + spanMs / 2;
     return { bounds: [now - (1 + MARGIN) * spanMs, expiresAt + MAX_CLOCK_SKEW_MS], spanMs, expiresAt };
@@ -146,7 +161,10 @@ export class HistoryResults extends EventTarget {
     if (!hasNewPoints && now - this.movedAt < (end - start) / this.pixels) return false;
     this.movedAt = now;
     const extent = this.excerpt.findTimeExtent();
-    if (spanMs === Infinity) {
+    const fixedPeriod = parsePeriod(this.selection.range);
+    if (fixedPeriod) {
+      this.timeRange = fixedPeriod;
+    } else if (spanMs === Infinity) {
       // Without a time column, the last value holds until now.
       this.timeRange = extent && [extent[0], history.time ? extent[1] : Math.max(now, extent[1])];
     } else {

@@ -1,0 +1,49 @@
+// Finds the history that a tile names, and turns the tile's keys into the parameters of a request.
+
+import { serializeTerm } from "../rdf/terms.js";
+
+/** The number of series that a chart draws at most. */
+export const MAX_KEYS = 20;
+
+const createNotFoundError = message => Object.assign(new Error(message), { status: 404 });
+
+/** Return the description of the history with a name, or throw. */
+export function findHistory(histories, name) {
+  const history = histories.find(candidate => candidate.name === name);
+  if (!history) throw createNotFoundError(`The broker has no history “${name}” that you may read.`);
+  return history;
+}
+
+/** Throw unless all names are variables of a history's key. */
+export function checkKeyVariables({ name, key: variables }, names) {
+  const unknownName = names.find(candidate => !variables.includes(candidate));
+  if (unknownName === undefined) return;
+  throw createNotFoundError(
+    `The history “${name}” has no key ?${unknownName}, only ?${variables.join(" and ?")}. ` +
+      "A query can have other columns only if the tile chooses an aggregate or combines the keys.",
+  );
+}
+
+/**
+ * Return the terms to request for each key column.
+ *
+ * @param selection `keys` maps variables to lists of terms in N-Triples. `defaultKeys` is alike, but applies only to
+ *   variables of the history's key for which `keys` has no terms.
+ */
+export function toKeyParameters(history, { keys, defaultKeys = {} }) {
+  const { key: variables, key_columns: columns } = history;
+  checkKeyVariables(history, Object.keys(keys));
+  const defaults = Object.entries(defaultKeys).filter(([name]) => variables.includes(name) && !keys[name]?.length);
+  return Object.fromEntries(
+    [...Object.entries(keys), ...defaults].map(([name, terms]) => [columns[variables.indexOf(name)], terms]),
+  );
+}
+
+/** Build parameters that select at least the series of these rows. A request cannot name a blank node. */
+export function nameKeys(history, rows) {
+  return Object.fromEntries(
+    history.key_columns
+      .filter(column => rows.every(row => row[column].type !== "bnode"))
+      .map(column => [column, [...new Set(rows.map(row => serializeTerm(row[column])))]]),
+  );
+}
