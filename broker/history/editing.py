@@ -118,7 +118,7 @@ class Editing:
             kept_selection = selection | {"from": max(end_us, arguments["from"])}
             kept_count += execute(f"SELECT count(*) {_TO_DELETE}", kept_selection).fetchone()[0]
             selection["to"] = min(end_us, arguments["to"])
-            execute(f"INSERT INTO edited_points SELECT *, :edit {_TO_DELETE}", selection)
+            execute(f"INSERT INTO edited_points SELECT :edit, * {_TO_DELETE}", selection)
             deleted_count += execute(f"DELETE {_TO_DELETE}", selection).rowcount
         return {"deleted": deleted_count, "kept": kept_count}
 
@@ -133,9 +133,9 @@ class Editing:
             names = {"old": old, "new": new, "edit": number}
             names |= {"old_end": self._find_editable_end(old), "new_end": self._find_editable_end(new)}
             total_count += execute("SELECT count(*) FROM merged_points WHERE series = :old", names).fetchone()[0]
-            execute(f"INSERT INTO edited_points SELECT *, :edit {_OF_OLD_KEY}", names)
+            execute(f"INSERT INTO edited_points SELECT :edit, * {_OF_OLD_KEY}", names)
             execute(
-                f"INSERT INTO edited_points SELECT :new, time, NULL, number, text, :edit {_TO_MOVE} "  # noqa: S608
+                f"INSERT INTO edited_points SELECT :edit, :new, time, NULL, number, text {_TO_MOVE} "  # noqa: S608
                 "AND NOT EXISTS (SELECT 1 FROM merged_points WHERE series = :new AND time = moved.time)",
                 names,
             )
@@ -170,7 +170,7 @@ class Editing:
                 (series, json.dumps([point[0] for point in points])),
             ).fetchall()
         unchanged_points = set(old_points).intersection(points) if old_points else set()
-        replaced_rows = [(series, *point, number) for point in old_points if point not in unchanged_points]
+        replaced_rows = [(number, series, *point) for point in old_points if point not in unchanged_points]
         insert_rows(self.database, "INSERT OR IGNORE INTO edited_points", replaced_rows)
         rows = [(series, *point) for point in points if point not in unchanged_points]
         insert_rows(self.database, "REPLACE INTO merged_points", rows)

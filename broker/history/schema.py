@@ -52,6 +52,7 @@ CREATE TABLE missing (start_time INTEGER, end_time INTEGER NOT NULL);
 COMMIT;
 """  # noqa: S608 - only constants are inserted
 
+# A primary key's columns come first, or the integrity check of SQLite 3.40 reports damage.
 _OPENING_SCRIPT = f"""
 BEGIN IMMEDIATE;
 PRAGMA user_version = {_OPEN_FORMAT};
@@ -63,12 +64,12 @@ CREATE TABLE IF NOT EXISTS competing_values (series INTEGER, time INTEGER, type 
 CREATE INDEX IF NOT EXISTS competing_values_by_point ON competing_values (series, time);
 CREATE TABLE IF NOT EXISTS edits (number INTEGER PRIMARY KEY, id TEXT UNIQUE, kind TEXT, time_ms INTEGER, counts TEXT);
 CREATE TABLE IF NOT EXISTS edited_points (
+    edit INTEGER,
     series INTEGER,
     time INTEGER,
     type INTEGER,
     number REAL,
     text TEXT,
-    edit INTEGER,
     PRIMARY KEY (edit, series, time)
 ) WITHOUT ROWID;
 CREATE INDEX IF NOT EXISTS edited_points_by_point ON edited_points (series, time);

@@ -19,6 +19,7 @@ from triplewire.broker.history.change import Change
 from triplewire.broker.history.edits import UNDO_DAYS, Edit, EditKind, encode_backfill_parts
 from triplewire.broker.history.file import HistoryFile
 from triplewire.broker.history.points import Position
+from triplewire.clients import cli
 
 SENSORS = "abcd"
 PAST_DAYS = 9  # the times from 1 to this are days of January 2020, and later ones are the numbers of updates
@@ -226,6 +227,7 @@ def test_histories_of_leader_and_follower_equal_the_model(start, tmp_path, seed)
     trial.rng.shuffle(steps)
     for step in [*steps, "compare"]:
         getattr(trial, step)()
+    assert cli.run(["journal", "verify", str(tmp_path / "leader")]) == 0
 
 
 def apply_edit(file, edit_id, kind, arguments, day=0, **fields):
