@@ -13,15 +13,24 @@ changes wait in a bounded queue, and a thread commits them in batches (`writer`)
 or refuses it if the file cannot be written. On Kafka, a change enters the queue only when its record is committed
 (`recorder`).
 
-**Exactly once.** Each transaction also stores the *position*: the last record that the file covers (`file`). The
-journal retains the records after it. At the start, `catch_up` takes those records back in a view of the dataset
-(`views`), and runs them through the dataflow again. That covers a kill, an offline load, a backup, and the time for
-which a follower was down.
+**Writing little.** The journal already makes each point durable. So new points stay in memory for a few seconds, are
+then appended to a table, and are merged into the ordered table only in large batches (`point_store`).
 
-**Missing periods.** If the records are gone, the file notes the period as missing, and is *reconciled*: it gets the
-query's present rows, as far as it lacks them. A new file and a changed query are reconciled too.
+**Exactly once.** Each write also stores the *position*: the last record that the file covers (`file`). The journal
+retains the records after it. At the start, `catch_up` takes those records back in a view of the dataset (`views`), and
+runs them through the dataflow again. That covers a kill, an offline load, a backup, and the time for which a follower
+was down.
 
-**Reading.** A request first waits until the queue's content is committed, and then reads one snapshot of the file on a
-connection of its own (`reading`). A cursor is the number of a commit, and `recent_points` knows what the latest commits
-have written.
+**Reconciliation.** Changed rows keep a file right only if it was right before. Whenever that is in doubt, the query is
+evaluated in full (`present_rows`), and the file gets the rows that it lacks (`recording`). This happens for a new file,
+after a change of the settings that decide what the query means, when the journal lacks the file's position, and after
+an update whose changed rows exceed a limit. If records are gone, the file also notes their period as *missing*.
+
+**Edits.** A deletion, a rename, a backfill or the undoing of one is a record without quads (`edits`). So it is durable,
+replicated, ordered with the updates, rolled back on Kafka and replayed after a kill like any other record. The
+history's thread applies it (`editing`), and reports the counts to the request that waits for them.
+
+**Reading.** A request first waits until the queue's content is applied, and then reads one snapshot of the file on a
+connection of its own, together with the unmerged points of that moment (`reading`, `point_reader`). A cursor is the
+number of a commit, and `recent_points` knows what the latest commits have written.
 """

@@ -18,7 +18,7 @@ from .series import SeriesTable
 
 @dataclass(slots=True)
 class Recording:
-    """The recording of changes within one transaction. `stamp_us` is the time for points without one of their own."""
+    """The recording of changes within one transaction. A `stamp_us` is the time for points that have none."""
 
     database: GuardedDatabase
     series: SeriesTable

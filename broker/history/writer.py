@@ -1,4 +1,4 @@
-"""The thread that commits a history's changes in batches and deletes its old points, and the queue in front of it."""
+"""The thread that applies a history's changes and edits and deletes its old points, and the queue in front of it."""
 
 from __future__ import annotations
 
@@ -128,7 +128,7 @@ class HistoryWriter:
                 raise Overloaded(f"a history {reason} (see /health); nothing has changed")
 
     def flush(self, timeout_s: float) -> bool:
-        """Wait until the changes so far are committed. Return False after the timeout, or if the commit fails."""
+        """Wait until readers see the changes so far. Return False after the timeout, or if the commit fails."""
         with self._condition:
             count = self._committed_change_count + len(self._changes)
             if self._changes:

@@ -86,7 +86,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "A history of {{ $labels.instance }} has failed to record points"
-          description: "Points that could not be stored are retried, and those that could not be computed are missing. The log says which."
+          description: "Points that could not be stored are retried, and changed rows that could not be computed are found by evaluating the whole query. The log says which."
 
       - alert: TriplewireViolationsRising
         expr: triplewire_validation_violations > triplewire_validation_violations offset 1h

@@ -278,10 +278,34 @@ def _describe_histories() -> OpenApiObject:
         parameters=[key_parameter],
         refusals=(500,),
     )
+    edits = _describe_history_edits(name_parameter)
     return {
         HISTORY_URL_PATH: {"get": listing},
-        f"{HISTORY_URL_PATH}/{{name}}": {"get": reading},
+        f"{HISTORY_URL_PATH}/{{name}}": {"get": reading, **edits.pop("")},
         f"{HISTORY_URL_PATH}/{{name}}/query": {"post": form_reading},
+        **{f"{HISTORY_URL_PATH}/{{name}}/{action}": operations for action, operations in edits.items()},
+    }
+
+
+def _describe_history_edits(name_parameter: OpenApiObject) -> dict[str, OpenApiObject]:
+    """Describe the operations that change a history, by the end of their path."""
+
+    def describe(summary: str, *parameters: str, body: OpenApiObject | None = None) -> OpenApiObject:
+        return _build_operation(
+            summary,
+            ok=_describe_content({"type": "object"}, _JSON_MEDIA_TYPE),
+            parameters=[name_parameter, *(_describe_parameter(name, _STRING_SCHEMA) for name in parameters)],
+            body=body,
+            refusals=(404, 409, 500, 502),
+        )
+
+    points = _describe_content(_STRING_SCHEMA, "text/tab-separated-values", "text/csv")
+    deletion = describe("Delete points", "key", "from", "to", "timezone", "above", "below", "dry_run")
+    return {
+        "": {"post": describe("Store past points", body=points), "delete": deletion},
+        "rename": {"post": describe("Move points to another key", "key", "new_key", "dry_run")},
+        "undo": {"post": describe("Undo an edit", "edit")},
+        "edits": {"get": describe("List the edits that can be undone")},
     }
 
 
