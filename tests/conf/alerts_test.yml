@@ -368,7 +368,7 @@ tests:
           - exp_labels: {severity: ticket, instance: a}
             exp_annotations:
               summary: "A history of a has failed to record points"
-              description: "Points that could not be stored are retried, and those that could not be computed are missing. The log says which."
+              description: "Points that could not be stored are retried, and changed rows that could not be computed are found by evaluating the whole query. The log says which."
       - {alertname: TriplewireHistoryFailed, eval_time: 20m}
 
   - name: violations rise and stay; elsewhere they are corrected at once
