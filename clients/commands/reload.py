@@ -66,8 +66,10 @@ def reload(
         click.echo(line)
     for warning in report["warnings"]:
         click.echo(f"warning: {warning}", err=True)
+    for error in report["errors"]:
+        click.echo(error, err=True)
     if is_refused:
-        raise click.ClickException("\n".join(["the broker keeps its previous settings:", *report["errors"]]))
+        raise click.ClickException("the broker keeps its previous settings")
 
 
 def _request_reload(url: str, access: CredentialAndTlsOptions, flags: dict[str, bool]) -> dict[str, Any]:
