@@ -6,7 +6,7 @@ import math
 from collections.abc import Collection, Sequence
 from typing import Any
 
-from pyoxigraph import Literal, NamedNode
+from pyoxigraph import Literal, NamedNode, RdfFormat, parse
 
 from triplewire.broker.errors import MalformedRequest, NotFound
 from triplewire.broker.history.history import History
@@ -97,7 +97,12 @@ def _replace_terms(key: str, new_terms: dict[int, KeyTerm]) -> str:
     terms: list[Term] = [*parse_key(key)]
     for position, new_term in new_terms.items():
         terms[position] = _make_term_like(terms[position], new_term) if isinstance(new_term, str) else new_term
-    return "\t".join(map(str, terms))
+    new_key = "\t".join(map(str, terms))
+    try:  # as strictly as when a response is written
+        list(parse("".join(f"<urn:s> <urn:p> {term} .\n" for term in terms), format=RdfFormat.N_TRIPLES))
+    except SyntaxError as error:
+        raise MalformedRequest(f"the new key {new_key!r:.200} is invalid: {error}") from None
+    return new_key
 
 
 def _make_term_like(old_term: Term, text: str) -> Term:

@@ -123,6 +123,12 @@ def test_unclear_request_is_refused(broker, action, parameters):
     assert request_edit(broker, action, "observations", **parameters).status_code == 400
 
 
+@pytest.mark.parametrize("new_key", ["relative", "<relative>", '"1"^^<relative>', f"{EX}stays"])
+def test_rename_to_an_invalid_or_the_same_key_is_refused(broker, new_key):
+    backfill(broker, "observations", [("stays", DAYS[0], 1)])
+    assert request_edit(broker, "rename", "observations", key=f"{EX}stays", new_key=new_key).status_code == 400
+
+
 def test_invalid_edit_from_another_broker_does_not_stop_the_recording(broker):
     head = '{"history":"values","id":"x","part":0,"kind":"backfill","graphs":null,"key_columns":1,"time":false}'
     text = f'history-edit {head}\n[["<urn:a>",[1],[2],[1],[null]],["no term",[1],[2],[1],[null]]]'
