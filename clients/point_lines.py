@@ -1,7 +1,8 @@
 """Converts the rows of a DataFrame to the lines of TSV that a history accepts.
 
-A DataFrame has a key as text, which does not say whether it is an IRI or a literal. A wrong guess would start a second
-series beside that of the live readings. So the keys that the history already has decide wherever they can.
+A DataFrame has a key as text, which does not say whether the key is an IRI or a literal. A wrong guess would start a
+second series beside that of the live readings. So the text is first looked up among the history's existing keys. A new
+key gets the datatype that all existing keys share, if there is one, and is otherwise an IRI if it is valid as one.
 """
 
 from __future__ import annotations
@@ -49,7 +50,9 @@ class PointFormatter:
         ]
 
     def format_row(self, row: Sequence[Any]) -> str | None:
-        """Return the line for the cells of a key, a time in microseconds, a value and a text, or None without a value.
+        """Return the line of TSV for a row, or None if the row has neither a value nor a text.
+
+        The row has the cells of the key, followed by the time in microseconds, the value and the text.
 
         Raises:
             ValueError: The row is no valid point.

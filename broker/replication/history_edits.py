@@ -18,9 +18,14 @@ SUBPATH = "/history"
 
 
 class ForwardedEditGate:
-    """The HTTP handler that appends an edit to the journal. This broker need not have the edit's history.
+    """The HTTP handler that appends a forwarded edit (`broker/history/edits.py`) to the journal.
 
-    The edit names the graphs that its client may change. `check_edit` raises if this broker's history would ignore it.
+    This broker need not record the history that the edit names. The caller is another broker with the rights to all
+    graphs. The rights of the original client are part of the edit, and each broker's history checks them.
+
+    Args:
+        write_executor: Appends the edit's record.
+        check_edit: Takes the encoded edit, and raises `BrokerError` if this broker's history would ignore that edit.
     """
 
     def __init__(self, write_executor: WriteExecutor, check_edit: Callable[[str], None]) -> None:
@@ -34,7 +39,7 @@ class ForwardedEditGate:
         if is_restricted(request.client_access.rights):
             raise Forbidden("a broker that forwards edits needs the rights to read and write all graphs")
         text = await request.read_text()
-        # Any other origin could be read as the receipt of an update.
+        # The text becomes the record's origin. Any other text there could be mistaken for the receipt of an update.
         if not (text.startswith(HISTORY_EDIT_PREFIX) and text.endswith(("]", "}"))) or RECEIPT_CLIENT_SEPARATOR in text:
             raise MalformedRequest("the body is not an edit of a history")
         self._check_edit(text)

@@ -1,11 +1,13 @@
 """The clock by which a server measures the age of everything that it deletes.
 
 Theory of operation. A system clock that is suddenly a year ahead looks exactly like a machine that was off for a year.
-Only patience tells them apart, because somebody corrects a wrong clock. So the server keeps an *expected time*, which
-advances with its running time and is saved across restarts. While the system clock is close to the expected time, the
-expected time follows it. A larger difference is a *step*. The server accepts a step after it has run for a tenth of the
-step's size, and drops it as soon as the system clock returns. Until then, ages are measured by the earlier of the two
-times.
+The server can tell the two apart only by waiting, because somebody will correct a wrong clock. So the server keeps an
+*expected time*, which advances with its running time and is saved across restarts.
+
+While the system clock is within `MIN_STEP_S` of the expected time, the expected time follows the system clock. A larger
+difference is a *step*. The server accepts a step after it has run for a tenth of the step's size, but at most
+`_MAX_WAIT_S`, or at once if the operator has confirmed the date. It forgets the step as soon as the system clock
+returns. Until then, ages are measured by the earlier of the two times, so a step forward *holds* deletions.
 
 A step back has to wait too. Otherwise its correction would be a step forward, and hold deletions for no reason.
 """
@@ -46,7 +48,7 @@ class ClockState(NamedTuple):
     Attributes:
         expected_s: The expected time, since 1970.
         step_s: How far the system clock is ahead of the expected time. A step back is negative, and no step is 0.
-        wait_s: The running time after which the step is accepted.
+        wait_s: The running time that remains until the step is accepted.
     """
 
     expected_s: float
@@ -119,7 +121,7 @@ class DeletionClock:
         return state.expected_s + max(state.step_s, 0.0)
 
     def convert_deadline_ns(self, deadline_ns: int) -> int:
-        """Return the system time at which `read_ns` reaches a deadline, unless the system clock is set before."""
+        """Return the system time at which `read_ns` will reach `deadline_ns`, if nobody sets the system clock."""
         wall_ns, state = self._update()
         if state.step_s <= 0:
             return deadline_ns

@@ -45,7 +45,11 @@ class BrokerWithDataset(Protocol):
 
 @contextlib.asynccontextmanager
 async def run_dataset_with_clock(broker: BrokerWithDataset, clock: DeletionClock) -> AsyncIterator[None]:
-    """Enter `broker.run_dataset`, and keep the clock's state in the place that this kind of broker has for it."""
+    """Enter `broker.run_dataset`, resume the clock from its saved state, and save that state while the block runs.
+
+    On Kafka, the state is in the shared state, and only the writer saves it. Otherwise it is in the data directory, or
+    else in the directory of the histories. A broker that has none of these saves nothing.
+    """
     store, cluster = broker.config.store, broker.cluster
     directory = store.data or (store.history_directory if broker.histories is not None else "")
     if cluster is not None:
@@ -66,7 +70,7 @@ async def run_dataset_with_clock(broker: BrokerWithDataset, clock: DeletionClock
 
 
 def describe_held_deletions(clock: DeletionClock, config: Config) -> str:
-    """Describe a hold of the clock, unless the settings give no data a maximum age."""
+    """Say why the clock holds back deletions. Return an empty string if it does not, or if no data has a max age."""
     has_max_age = (
         any(policy.is_enabled for policy in config.retention.values())
         or any(history.is_enabled and history.max_age for history in config.history.values())
@@ -76,7 +80,7 @@ def describe_held_deletions(clock: DeletionClock, config: Config) -> str:
 
 
 def resume_from_directory(clock: DeletionClock, directory: Path, data_pattern: str) -> None:
-    """Continue with a directory's saved state, or else from the last change of the files that match a pattern."""
+    """Resume the clock from the state in `directory`, or else from the newest mtime of the `data_pattern` files."""
     if (state := load_clock_state(directory)) is not None:
         clock.resume(state)
     elif times := [path.stat().st_mtime for path in directory.glob(data_pattern)]:

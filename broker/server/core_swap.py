@@ -1,7 +1,11 @@
 """The part of a reload that runs on the core thread, so that each request sees either the old settings or the new.
 
-The order lets a failure leave everything as it was. The change of the derived graphs is computed first, and written
-last, as one update. In between, the histories are opened, which can be undone. Triggers and policies cannot fail.
+The steps are ordered so that a failure leaves everything as it was:
+
+1. Compute the change of the derived graphs, without writing it.
+2. Open and close the histories, which can be undone.
+3. Write the change of the derived graphs, as one update. After this step, the swap is *committed*.
+4. Replace the triggers and retention policies, which cannot fail.
 """
 
 from __future__ import annotations
@@ -26,9 +30,9 @@ async def swap_core_parts(broker: Broker, settings: CheckedSettings, changes: Se
     """Replace the rules, shapes, histories, triggers and retention policies that have changed.
 
     Raises:
-        BrokerError, ConfigError: Nothing has changed.
+        BrokerError, ConfigError: The swap has failed, and the old settings are still in force.
     """
-    # A history is also missing if a refused reload could not open it again.
+    # Even unchanged settings need a swap if an earlier, refused reload has closed a history and failed to reopen it.
     open_histories = {} if broker.histories is None else broker.histories.recorder.histories
     are_histories_open = open_histories.keys() == settings.history_definitions.keys()
     if are_histories_open and not changes.affect("inference", "validation", "history", "triggers", "retention"):
@@ -47,6 +51,8 @@ async def swap_core_parts(broker: Broker, settings: CheckedSettings, changes: Se
 
 
 class _CoreSwap:
+    """One swap. `run` executes on the core thread, and the caller reads the public attributes afterwards."""
+
     def __init__(
         self, broker: Broker, store: EmbeddedStore, settings: CheckedSettings, changes: SectionChanges
     ) -> None:
@@ -68,7 +74,12 @@ class _CoreSwap:
         return self._swap_automation(outcome, are_graphs_stale=are_graphs_stale)
 
     def _swap_histories_and_derivers(self) -> tuple[CoreRequestOutcome, bool]:
-        """Return the outcome of the write, and whether this broker must make up for it when it becomes the writer."""
+        """Replace the histories, rules and shapes, or undo everything and raise.
+
+        Returns:
+            The outcome of writing the derived graphs, and whether those graphs are stale. They are stale if this broker
+                is not the writer on Kafka, and so must recompute them when it takes over.
+        """
         changes, settings = self._changes, self._settings
         outcome, are_graphs_stale = CoreRequestOutcome(), False
         with contextlib.ExitStack() as undo:
@@ -99,7 +110,7 @@ class _CoreSwap:
                 return outcome
             from triplewire.broker.automation.automation import Automation
 
-            # A broker on Kafka always has an automation, so the role of this broker cannot change.
+            # A broker on Kafka always has an automation, so this broker is not on Kafka, and its role is fixed.
             broker.automation = Automation(broker.core, self._store, Config())
             broker.scheduler.replace_executor(broker.automation)
             if broker.writer_role.is_writer:

@@ -27,7 +27,7 @@ _SETTINGS_AND_CULPRITS = {
 
 
 def start_derivers(store: EmbeddedStore, settings: CheckedSettings) -> None:
-    """Give the store what maintains its derived graphs, and make the stored ones agree with the settings.
+    """Install the store's reasoner and validator, and make the stored derived graphs agree with the settings.
 
     Raises:
         InvalidSetting: The results of the rules or shapes exceed a limit.
@@ -51,7 +51,7 @@ def start_derivers(store: EmbeddedStore, settings: CheckedSettings) -> None:
 
 
 def check_derived_graph_limits(store: EmbeddedStore) -> None:
-    """Compute the derived graphs without writing them, so that a broker on Kafka fails before it can take over.
+    """Compute the derived graphs without writing them, so that a broker on Kafka fails now, and not at a takeover.
 
     Raises:
         InvalidSetting: The results of the rules or shapes exceed a limit.

@@ -11,9 +11,10 @@ _MAX_PROBLEM_CHARS = 1000
 
 @dataclass(slots=True)
 class ReloadReport:
-    """What one reload has done, or would have done. The first four lists have the names of sections.
+    """What one reload has done, or would have done.
 
     Attributes:
+        added, changed, removed: The full names of sections, such as `triggers.alarm`.
         resumed: The unchanged outputs that start again, after their receivers had stopped them.
         needs_restart: The settings whose new values are not in force.
         deletions: The changes that delete data, and therefore need a confirmation.

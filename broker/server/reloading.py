@@ -4,8 +4,9 @@ Theory of operation. A reload either applies all reloadable sections or changes 
 
 1. A thread reads and checks the files, with the function that the start uses. Sections are compared by their digests.
    A setting that only a restart can apply keeps its value, and is reported until then.
-2. What can fail only with the data is tried without changing anything: the state files of the connectors, the files of
-   the histories, and the results of new rules and shapes, which are computed but not yet written.
+2. The checks that need the stored data run without changing that data. They open the state files of the connectors
+   and the files of the histories, and compute the results of new rules and shapes. The checks of histories, rules and
+   shapes are the first steps of the call in phase 3, so that no update comes between.
 3. One call on the core thread (`core_swap.py`) replaces histories, derivers, triggers and policies between two
    requests. The connectors change around that call (`Connectors.reconfigure`), and are put back if it fails.
 
@@ -41,7 +42,11 @@ log = logging.getLogger("triplewire.broker.settings")
 
 
 class SettingsReloader:
-    """The executor of a broker's reloads, one at a time. Create it when the broker reads its settings."""
+    """The executor of a broker's reloads, one at a time.
+
+    Create the reloader right after the broker has read its settings. It remembers the file's contents at that moment,
+    to recognize later that an editor has saved only a part of the file.
+    """
 
     def __init__(self, broker: Broker, source: SettingsSource, credentials: ReloadableCredentials) -> None:
         self._broker = broker
@@ -64,12 +69,19 @@ class SettingsReloader:
             await asyncio.gather(*self._tasks, return_exceptions=True)
 
     def reload_soon(self) -> None:
-        """Start a reload that confirms no deletion, and whose result goes only to the log and the health report."""
+        """Start a reload in the background, as for SIGHUP, unless one reload is running and another is waiting.
+
+        The reload is refused if it would delete data. Its result goes only to the log and the health report.
+        """
         if len(self._tasks) < 2:
             self._start_task(is_dry_run=False, is_confirmed=False)
 
     async def reload(self, *, is_dry_run: bool = False, is_confirmed: bool = False) -> dict[str, Any]:
-        """Reload the settings, or only compare them, and return the `ReloadReport` as JSON.
+        """Reload the settings, and return the `ReloadReport` as JSON. A refusal is in the report, and is not raised.
+
+        Args:
+            is_dry_run: Only check the files, and report what would change.
+            is_confirmed: Also apply the changes that delete data.
 
         Raises:
             ShuttingDown: The broker is starting or stopping.
@@ -149,7 +161,7 @@ class SettingsReloader:
             raise ShuttingDown("the broker is stopping")
 
     def _load_settings(self, report: ReloadReport) -> tuple[CheckedSettings, bytes]:
-        """Return the settings that would be in force, and the file's contents. Name those that need a restart."""
+        """Return the settings that would be in force and the file's contents, and fill in `report.needs_restart`."""
         with locate_invalid_setting(self._source.path, self._source.overrides):
             loaded, contents = self._source.load_again()
             config = take_reloadable_sections(self._broker.config, loaded)

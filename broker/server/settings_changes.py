@@ -37,12 +37,12 @@ class SectionChanges:
         )
 
     def affect(self, *sections: str) -> bool:
-        """Return whether anything is added, changed or removed in one of some top-level sections."""
+        """Return whether anything is added, changed or removed under any of `sections`, such as `triggers`."""
         return any(name.partition(".")[0] in sections for name in (*self.added, *self.changed, *self.removed))
 
 
 def take_reloadable_sections(running: Config, loaded: Config) -> Config:
-    """Return the settings that are in force after a reload."""
+    """Return the `running` settings with their `RELOADABLE_SECTIONS` replaced by those of `loaded`."""
     return replace(running, **{section: getattr(loaded, section) for section in RELOADABLE_SECTIONS})
 
 
@@ -78,5 +78,6 @@ def describe_expiries(old: CheckedSettings, new: CheckedSettings, has_history_fi
 
 
 def _deletes_as_much(rule: ExpiryRule, other: ExpiryRule) -> bool:
+    """Return whether `rule` is certain to delete everything that `other` deletes."""
     covers_graphs = all(map(rule.covers_graph, other.graphs)) if other.graphs else not rule.graphs
     return covers_graphs and rule.time_property == other.time_property and rule.max_age_ns <= other.max_age_ns

@@ -37,7 +37,7 @@ class SettingsSource:
         )
 
     def read_bytes(self) -> bytes:
-        """Return the contents of the settings file, or nothing if it is no readable, regular file."""
+        """Return the contents of the settings file, or `b""` if there is no readable, regular file."""
         with contextlib.suppress(OSError):
             if self.path is not None and self.path.is_file():
                 return self.path.read_bytes()
@@ -70,9 +70,12 @@ class SettingsSource:
 
 
 def looks_cut_off(contents: bytes, earlier_contents: bytes, *, has_changed_section: bool) -> bool:
-    """Return whether a valid settings file has lost all its settings, or its end from the middle of a line or section.
+    """Return whether a settings file seems to be only partly saved, although it is valid TOML.
 
-    A file that has lost whole sections at its end cannot be told from one in which a person has deleted them.
+    That is the case if the file has lost all its settings. It is also the case if `contents` is a prefix of
+    `earlier_contents` that ends within a line or within a section. The caller detects the latter, and passes
+    `has_changed_section`. A file that has lost whole sections at its end looks like a deliberate deletion, and does not
+    count.
     """
     if contents == earlier_contents:
         return False

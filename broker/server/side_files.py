@@ -1,7 +1,8 @@
 """The *side files* of a broker, which hold its state beside the journal: how to find, check and repair them.
 
-Every file in the data directory is a side file unless this module rules it out, so a backup also has files that were
-added after this module was written.
+Every file in the data directory is a side file unless this module rules it out. So a backup includes a new kind of file
+without any change here. To have that kind checked, add it to `FileKind` and `SideFile._check_content`. To have a repair
+set it aside when it is damaged, also add it to `_LOSS_BY_KIND`.
 """
 
 from __future__ import annotations
@@ -88,7 +89,7 @@ class SideFile:
 
     @property
     def is_locked_database(self) -> bool:
-        """Whether the file is an SQLite database that a running broker keeps to itself."""
+        """Whether the file is an SQLite database that a running broker locks, so that no other process can read it."""
         return self.name.suffix == ".db"
 
     def find_problem(self) -> str:
@@ -195,7 +196,7 @@ def list_outside_locations(config: Config) -> list[OutsideLocation]:
 
 
 def is_within(path: Path, directory: Path | str) -> bool:
-    """Return whether `path` is `directory` or lies below it. An empty `directory` has nothing."""
+    """Return whether `path` is `directory` or lies below it. Return False if `directory` is an empty string."""
     return bool(directory) and path.resolve().is_relative_to(Path(directory).resolve())
 
 

@@ -46,7 +46,9 @@ class EditOptions:
     edits: bool
 
     def choose_action(self, reading_options: Mapping[str, Any]) -> str | None:
-        """Return the parameter that asks for an action, or None if the command only reads.
+        """Return the requested action as a key of `_PARAMETERS_BY_ACTION`, or None if the command only reads.
+
+        `reading_options` has the values of the command's other options, such as `key` and `start`.
 
         Raises:
             click.UsageError: The options do not fit together.
@@ -117,7 +119,7 @@ def _list_given(values: Mapping[str, object]) -> list[str]:
 
 
 def _spell(name: str) -> str:
-    """Return the option that sets a parameter of the command."""
+    """Return the option, such as `--from`, that sets the command's parameter `name`."""
     return next(option.opts[0] for option in click.get_current_context().command.params if option.name == name)
 
 

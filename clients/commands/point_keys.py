@@ -12,7 +12,10 @@ _KEY_WITH_VARIABLE_PATTERN = re.compile(r"(\w+)=(.*)", re.DOTALL)
 
 
 def parse_keys(_: click.Context, __: click.Parameter, texts: tuple[str, ...]) -> object:
-    """Convert the values of an option such as --key to a list of keys, or to lists by variable."""
+    """Convert the values of an option such as --key, as a click callback.
+
+    Return a list of keys, a dict of such lists if the values have the form `VARIABLE=KEY`, or None without values.
+    """
     keys_by_variable: dict[str, list[object]] = {}
     for text in texts:
         match = _KEY_WITH_VARIABLE_PATTERN.fullmatch(text)

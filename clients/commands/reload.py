@@ -73,7 +73,15 @@ def reload(
 
 
 def _request_reload(url: str, access: CredentialAndTlsOptions, flags: dict[str, bool]) -> dict[str, Any]:
-    """Return the broker's report. This uses `http.client`, which shows the local port before it sends the request."""
+    """Ask the broker to reload, and return its report, which may be a refusal.
+
+    A broker without authentication requires the client's local port in a header (`gates/web/reload.py`). So this
+    function uses `http.client`, which can connect, and so reveal that port, before it sends the request.
+
+    Raises:
+        ConnectionLost: The broker cannot be reached.
+        click.ClickException: The response is no report, as when the caller lacks the permission.
+    """
     token = as_token_source(access.create_token_source(EndpointUrls.from_url(url))).token().text
     settings = access.apply_tls_options()
     address = urlsplit(url)

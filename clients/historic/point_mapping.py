@@ -1,8 +1,8 @@
 """Decides which terms of a short mapping's observations form the key of a history, without Spark.
 
-The history's query is not evaluated. A variable of its key is matched by name: `sensor` gets the observation's sensor,
-and so on. So the mapping must have only readings that belong into the history, and one that would put readings of
-different sensors or properties under one key is refused.
+The history's query is not evaluated, so it filters nothing: the mapping must produce only readings that belong in the
+history. Each variable of the key is matched by its name, so that `sensor` gets the observation's sensor, and so on. A
+mapping that would put readings of different sensors or properties under one key is refused.
 """
 
 from __future__ import annotations
@@ -49,10 +49,11 @@ class PointMapping:
 
 
 def plan_points(mapping: MappingPlan, history: History) -> PointMapping:
-    """Check that the observations of a short mapping can be the points of `history`.
+    """Return the `PointMapping` that turns the observations of a short mapping into points of `history`.
 
     Raises:
-        MappingError: The mapping lacks a variable of the key, or would put different series under one key.
+        MappingError: The mapping lacks a variable of the key, has several values for one point, or would put different
+            series under one key.
     """
     source = mapping.sources[0]
     rules = tuple(rule for rule in mapping.rules if rule.source_name == source.name)

@@ -51,7 +51,8 @@ class Rename:
 
     Attributes:
         moved: The number of points that now have the new key.
-        dropped: The number of points at whose time the new key already had one, which stays.
+        dropped: The number of points that were not moved, because the new key has a point at the same time. A history
+            without `time` also drops the points that are later than the new key's present value.
         edit: The ID for `undo`, or None if nothing was changed.
     """
 
@@ -105,7 +106,7 @@ class HistoryEdit:
         edit: The ID for `undo`.
         kind: `delete`, `rename` or `backfill`.
         time: When the change was made.
-        points: The number of points that it concerned.
+        points: The number of points that the edit deleted, moved, dropped or stored.
     """
 
     edit: str

@@ -1,4 +1,4 @@
-"""What a change of an input's settings requires: many can be applied without leaving the MQTT or Kafka server."""
+"""Deciding whether a reload must reconnect an input to its MQTT or Kafka server. Many settings do not need that."""
 
 from __future__ import annotations
 
@@ -29,7 +29,10 @@ _PROCESSING_SETTINGS = (
 
 
 def describe_connection(config: InputConfig) -> tuple[object, ...]:
-    """Return a value that differs if an input must connect again, as for another topic or the contents of a secret."""
+    """Return a value to compare before and after a reload. If the two values differ, the input must reconnect.
+
+    The value covers all settings except `_PROCESSING_SETTINGS`, and the contents of the secret and the TLS files.
+    """
     defaults = InputConfig()
     files = (config.secret, config.ca, config.certificate, config.certificate_key)
     settings = replace(config, **{name: getattr(defaults, name) for name in _PROCESSING_SETTINGS})

@@ -33,7 +33,7 @@ class ConnectorFactory:
     """The creator of a broker's connectors. Outputs subscribe through `scheduler`, and inputs submit to `writes`.
 
     Attributes:
-        message_converters: The converters of the inputs, by name, as far as they have been built.
+        message_converters: A cache of the inputs' converters, by name. `create_input` adds a missing one.
     """
 
     def __init__(self, config: Config, scheduler: Scheduler, writes: WriteExecutor) -> None:
@@ -44,7 +44,10 @@ class ConnectorFactory:
         self._kept_queues: dict[str, UndeliveredEventQueue] = {}
 
     def keep_queue(self, name: str, output: OutputConnector) -> None:
-        """Give the queue of an output that has it only in memory to the next such output with the same name."""
+        """Take the in-memory queue of an output that is being replaced, so that its undelivered events survive.
+
+        `create_output` gives the queue to the next output with this name, unless that output has a state file.
+        """
         self._kept_queues[name] = output.keep_queue()
 
     def close_kept_queues(self) -> None:

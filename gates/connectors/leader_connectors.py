@@ -17,11 +17,12 @@ log = logging.getLogger("triplewire.gates.connectors")
 
 
 class LeaderConnectors:
-    """A follower's knowledge of its leader's connectors. `auth` logs the follower in there.
+    """A follower's knowledge of its leader's connectors. `auth` authenticates the follower to the leader.
 
     Attributes:
-        repeated: The follower's connectors that the leader has had too, at any time since the last start or reload.
-        problem: Why the leader has not answered a first time, or an empty string.
+        repeated: The follower's connectors that must not run, because the leader has or had the same ones. The set only
+            grows, until a restart or a reload replaces this object.
+        problem: Why the leader has not answered yet, or an empty string. After its first answer, failures are ignored.
     """
 
     def __init__(self, config: Config, auth: httpx.Auth | None) -> None:

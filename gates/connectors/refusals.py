@@ -1,4 +1,8 @@
-"""The refusals of an input: which errors count as one, how they are logged, and when they become a problem."""
+"""The refusals of an input: which errors count as one, how they are logged, and when they become a health problem.
+
+A *refusal* is the decision not to apply a message, because the message is invalid or its update keeps failing. The
+input sets such a message aside (`set_aside.py`), and continues with the next one.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +41,10 @@ def is_broker_trouble(error: Exception) -> bool:
 
 
 def is_message_fault(error: Exception) -> bool:
-    """Return whether another attempt at the same update would fail too."""
+    """Return whether an update failed because of its message, so that a retry would fail too.
+
+    Rule out `is_broker_trouble` first. An error such as 401 satisfies both functions, and must be retried.
+    """
     return isinstance(error, RequestError) and error.status < HTTPStatus.INTERNAL_SERVER_ERROR
 
 
@@ -72,7 +79,7 @@ class RefusalMonitor:
         self._recent_outcomes.append(is_refused)
 
     def forget_outcomes(self) -> None:
-        """Stop judging the input by its past messages, because those have been dealt with."""
+        """Clear the recent outcomes, so that `is_refusing_most` ignores the refusals that have been dealt with."""
         self._recent_outcomes.clear()
 
     def record_refusal(self, refusal: Refusal) -> None:

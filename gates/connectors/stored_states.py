@@ -1,8 +1,12 @@
 """Where connectors store their state, and which state is *orphaned*: stored, but not owned by any connector.
 
-A rename orphans an output's queue, or the ID under which a server keeps an input's messages. If the renamed input began
-a second session, both sessions would collect each new message, and no remedy could apply it only once. So a connector
-without state waits while there is orphaned state that looks like its own, until a person decides.
+Renaming a connector in the settings orphans its state. For an output, that is the queue. For an input, it includes the
+client ID under which the MQTT or Kafka server keeps the input's messages. If the renamed input began a second session,
+both sessions would collect each new message, and there would be no way to apply each message only once.
+
+So a connector that has no state yet (a *newcomer*) does not start while there is orphaned state that looks like its
+own. The newcomers that match a state are its *heirs*. The operator either assigns the state with `state_name`, or
+deletes it with `triplewire connectors forget`.
 """
 
 from __future__ import annotations
@@ -93,7 +97,11 @@ class StoredStates:
         return copy
 
     def check_usable(self, connector: ConnectorName) -> None:
-        """Raise `StoreError` if a connector could not open its file or create one, or has only a copy of it."""
+        """Check a connector's state file before the connector starts.
+
+        Raises:
+            StoreError: The file cannot be opened or created, or is a copy of a file that another running broker uses.
+        """
         path, config = self._find_file_place(connector).path, self._configured[connector]
         if path is None:
             return
@@ -122,7 +130,10 @@ class StoredStates:
         del self._open_places[connector]
 
     def locate(self, connector: ConnectorName) -> tuple[Path | None, StateSession | None]:
-        """Return the path of a connector's file, whose folder this creates, and its session. Either may be None."""
+        """Return the path of a connector's state file and a session on its shared state. Create the file's folder.
+
+        The path is None if the connector has no directory. The session is None unless the broker is on Kafka.
+        """
         place = self._find_file_place(connector)
         if place.path is not None:
             place.path.parent.mkdir(parents=True, exist_ok=True)
@@ -159,12 +170,14 @@ class StoredStates:
             await session.flush()
 
     def _find_file_place(self, connector: ConnectorName) -> _Place:
+        """Return the place of a connector's local file, which a connector on Kafka may have too."""
         config = self._configured[connector]
         directory = config.directory or self._data_directory
         name = connector._replace(name=config.state_name or connector.name)
         return _Place(name, Path(directory).resolve() if directory else None)
 
     def _find_place(self, connector: ConnectorName) -> _Place:
+        """Return the place that identifies a connector's state: the shared state on Kafka, and otherwise its file."""
         place = self._find_file_place(connector)
         return place if self._shared_state is None else _Place(place.name, None)
 

@@ -26,7 +26,7 @@ class ReloadFunction(Protocol):
     """A function that reloads the settings, and returns its report."""
 
     async def __call__(self, *, is_dry_run: bool, is_confirmed: bool) -> dict[str, Any]:
-        """Reload. The report has the `result` `refused`, and `errors`, if nothing has changed."""
+        """Reload the settings. After a refusal, the report's `result` is `refused`, and `errors` has the reasons."""
 
 
 def create_reload_routes(reload: ReloadFunction, is_owner: Callable[[Request], bool] | None) -> APIRouter:
