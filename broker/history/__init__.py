@@ -4,8 +4,13 @@ Theory of operation
 -------------------
 
 **A history is a function of the journal.** Each record changes the query's rows, and each added row is a *point*: a
-key, a time and a value. The time comes from the row or from the record, never from the local clock. So every broker
-that sees the same records stores the same points.
+key, a time and a value. The points of one key are a *series*. The time comes from the row or from the record, and not
+from the local clock. So every broker that sees the same records stores the same points. The exceptions are repairs: a
+reconciliation (see below), and moving the points that a wrong clock has put into the future (`future_points`).
+
+**With and without `time`.** If the setting `time` names a variable, each row has a time of its own, and its point stays
+after the row is removed. Otherwise a point gets its record's time, the *stamp*, and its value *holds* until the next
+point of the series. When a key of such a history loses its last row, it gets a *removal*: a point without a value.
 
 **Recording.** After each write, the core thread passes the delta to a dataflow that belongs to the history alone
 (`tracker`). It is not a subscription, so there is no send queue or background evaluation that could merge changes. The
@@ -17,20 +22,23 @@ or refuses it if the file cannot be written. On Kafka, a change enters the queue
 then appended to a table, and are merged into the ordered table only in large batches (`point_store`).
 
 **Exactly once.** Each write also stores the *position*: the last record that the file covers (`file`). The journal
-retains the records after it. At the start, `catch_up` takes those records back in a view of the dataset (`views`), and
-runs them through the dataflow again. That covers a kill, an offline load, a backup, and the time for which a follower
-was down.
+retains the records after it. When a start or a reload opens the history, `catch_up` reverts those records in a view of
+the dataset (`views`), and then runs them through the dataflow in order. That covers a kill, an offline load, a restored
+backup, and the time for which a follower was down.
 
-**Reconciliation.** Changed rows keep a file right only if it was right before. Whenever that is in doubt, the query is
-evaluated in full (`present_rows`), and the file gets the rows that it lacks (`recording`). This happens for a new file,
-after a change of the settings that decide what the query means, when the journal lacks the file's position, and after
-an update whose changed rows exceed a limit. If records are gone, the file also notes their period as *missing*.
+**Reconciliation.** Recording the changed rows keeps a file correct only if it was correct before. Whenever that is in
+doubt, the query is evaluated in full (`present_rows`), and the file gets the points that it lacks (`recording`). This
+happens for a new file, after a change of the settings that decide what the query means, when the journal lacks the
+file's position, and after an update whose changed rows exceed a limit. The file stores the definition's *fingerprint*
+to detect changed settings, and an empty fingerprint to request a reconciliation. If records are gone, the file also
+notes their period as *missing*.
 
 **Edits.** A deletion, a rename, a backfill or the undoing of one is a record without quads (`edits`). So it is durable,
 replicated, ordered with the updates, rolled back on Kafka and replayed after a kill like any other record. The
 history's thread applies it (`editing`), and reports the counts to the request that waits for them.
 
 **Reading.** A request first waits until the queue's content is applied, and then reads one snapshot of the file on a
-connection of its own, together with the unmerged points of that moment (`reading`, `point_reader`). A cursor is the
-number of a commit, and `recent_points` knows what the latest commits have written.
+connection of its own, together with the unmerged points of that moment (`reading`, `point_reader`). `pages` turns the
+points into rows or aggregates. A *cursor* names a commit, so that a client can ask for what has been written since;
+`recent_points` remembers that for the latest commits.
 """

@@ -13,7 +13,11 @@ from .schema import connect_for_reading, convert_to_closed_format
 
 
 def copy_history(source: Path, target: Path) -> int | None:
-    """Copy a history's file with its mode. Return the oldest record that the copy needs to catch up, if it needs any.
+    """Copy a history's file with its permissions.
+
+    Returns:
+        The sequence number of the last record that the copy covers, or None if the file is new. A backup must include
+            the journal from that record on, so that the restored history can catch up.
 
     Raises:
         sqlite3.Error, OSError: A file is damaged, or cannot be read or written.

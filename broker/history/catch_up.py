@@ -79,7 +79,7 @@ def check_key_columns(definition: HistoryDefinition, file: HistoryFile) -> None:
 
 @dataclass(slots=True)
 class CatchUp:
-    """The start of one history."""
+    """The work of opening one history: replaying the records that its file lacks, and reconciling it if necessary."""
 
     definition: HistoryDefinition
     file: HistoryFile
@@ -99,7 +99,8 @@ class CatchUp:
         now_ms = time.time_ns() // 1_000_000
         # The local clock may differ from the one that stamps a shared journal's records.
         present_ms = (end.time_ms or now_ms) if source.is_shared else now_ms
-        # Unless only the settings have changed, the file may have values that the dataset has given up.
+        # A file that has missed records may have values that the dataset has corrected since, so a reconciliation must
+        # replace them. After a mere change of the settings, the stored points stay.
         replaces_points = not file.fingerprint
         if file.fingerprint != self.definition.fingerprint:
             self._adopt_definition()
@@ -122,6 +123,7 @@ class CatchUp:
             self._reconcile(present_ms, missing_period, end, replaces_points=replaces_points)
 
     def _adopt_definition(self) -> None:
+        """Check a new or changed definition against the file, and mark the file for a reconciliation."""
         name = self.definition.name
         check_query(self.definition, self.store)
         check_key_columns(self.definition, self.file)
@@ -132,7 +134,11 @@ class CatchUp:
     # --- replaying ----------------------------------------------------------------------------------------------
 
     async def _replay_records(self, start: Position, end: Position) -> None:
-        """Record the points of the records after `start`. Raise `Gone` if the journal does not have those."""
+        """Record the points of the records after `start`. Raise `Gone` if the journal does not have those.
+
+        The records are read twice. The first pass reverts them in a `PastView`, which then shows the dataset as of
+        `start`. The second pass applies them to that view one by one, and feeds the tracker.
+        """
         if not await self._is_in_journal(start, end):
             raise Gone(f"the journal no longer has the record {start.sequence} that the history has reached")
         quad_count = self.store.dataset.deleted_quad_tracker.current_quad_count
@@ -168,7 +174,7 @@ class CatchUp:
         try:
             records = self.source.read_records(start.sequence, start.sequence, start.time_ms)
             return [record.time_ms async for record in records] == [start.time_ms]
-        except Gone:  # deleted for its age, so there is no reason for doubt
+        except Gone:  # the journal has deleted the record for its age, which is no sign of a loss
             return True
 
     def _check_for_initial_load(self, start: Position, quad_count: int) -> None:

@@ -16,9 +16,10 @@ class Change:
     Attributes:
         time_ms: The time for the points that have none of their own.
         points: The points of the added rows.
-        removed_points: The points of the removed rows. With `time`, only those that an update takes back as wrong.
+        removed_points: The points of the removed rows. In a history with `time`, the list is empty if the update also
+            deletes a time, because it then removes whole observations instead of correcting their values.
         is_append_only: Whether the client may only append, so that its rows replace no point.
-        missing_period: A period before the record whose points are unknown.
+        missing_period: A period whose points are unknown, which the file must note as missing.
         needs_reconciliation: Whether the changed rows are unknown, so that the next start must reconcile the file.
         present_rows: All rows of the query after the record, with which the file is to be reconciled.
         edit: The edit that the record carries.

@@ -31,9 +31,9 @@ class CompetingValues:
     def update(
         self, series: int, time_us: int | None, current: Value | None, added: Sequence[Value], removed: Sequence[Value]
     ) -> Value | None:
-        """Note the added and removed rows of a point whose value is `current`.
+        """Record the values of a point's added and removed rows. `current` is the value that the point has so far.
 
-        Return the value of the newest row if the current one has lost its row, and otherwise None.
+        Return the value of the newest remaining row if no row has `current` any more, and otherwise None.
         """
         execute, point = self._database.execute, (series, time_us)
         self._series.add(series)

@@ -24,8 +24,9 @@ class HistoryDefinition:
     Attributes:
         key_indexes: The positions of the key variables in a row of the query.
         key_columns: The names of the key's columns in responses.
-        graphs: The graphs that the query reads.
-        fingerprint: A text that differs if other points would be recorded.
+        graphs: The graphs that the query reads, or None if it may read any.
+        fingerprint: A text made of all settings that decide which points are recorded. The history's file stores it,
+            and is reconciled if it changes.
 
     Raises:
         InvalidSetting: The query cannot be recorded, or another setting does not fit it.

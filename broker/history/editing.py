@@ -1,10 +1,11 @@
 """Applying edits to a history's file: deletions, renames, backfills, and their undoing.
 
-The table `edited_points` keeps what an edit has removed or replaced, for `UNDO_DAYS`. A row without a type there stands
-for a point that a rename has created.
+The table `edits` has a row for each edit. Its `number` is local to the file, whereas its `id` is the same on all
+brokers. The table `edited_points` keeps the points that an edit has removed or replaced, so that the edit can be undone
+for `UNDO_DAYS`. A row whose `type` is NULL stands for a point that a rename has created, and that an undo deletes.
 
-In a history without `time`, the newest point of a key that has rows is the value in the dataset. No edit changes that
-point or puts another one after it.
+In a history without `time`, the newest point of a key for which the query has rows is the *present point*: its value is
+the one in the dataset. No edit changes that point or puts another one after it.
 """
 
 from __future__ import annotations
@@ -48,14 +49,18 @@ _DELETE_MOVED_SQL = (
 
 @dataclass(slots=True)
 class Editing:
-    """The edits within one transaction."""
+    """The executor of edits within one transaction of a `HistoryFile`."""
 
     database: GuardedDatabase
     series: SeriesTable
     points: PointStore
 
     def apply(self, edit: Edit, time_ms: int, *, is_dry_run: bool = False) -> EditOutcome:
-        """Apply the edit of a record with the time `time_ms`. An invalid one changes nothing."""
+        """Apply the edit of a record with the time `time_ms`, and return its counts.
+
+        If the edit is invalid, or undoes an unknown edit, change nothing and return the error instead of raising it. A
+        dry run returns the counts, and is then rolled back.
+        """
         execute = self.database.execute
         row = execute("SELECT number, counts FROM edits WHERE id = ?", (edit.id,)).fetchone()
         if row is not None and edit.kind is not EditKind.BACKFILL:  # sent again, after the writer on Kafka changed
@@ -77,7 +82,7 @@ class Editing:
         return outcome
 
     def _apply_and_list(self, edit: Edit, time_ms: int, earlier_parts: tuple[int, str] | None) -> dict[str, int]:
-        """Apply an edit, and enter it in the table `edits`."""
+        """Apply an edit, and enter it in the table `edits`. `earlier_parts` is the row of a backfill in progress."""
         execute, arguments = self.database.execute, json.loads(edit.arguments)
         number, totals = earlier_parts or (
             execute("INSERT INTO edits VALUES (NULL, ?, ?, ?, '{}')", (edit.id, edit.kind.value, time_ms)).lastrowid,
@@ -99,10 +104,11 @@ class Editing:
         return counts
 
     def _find_present_point(self, series: int) -> Point | None:
-        """Return the point of the value that a key has in the dataset, if the history has no `time`."""
+        """Return a series' present point, or None if the history has `time` or the query has no row for the key."""
         return self.points.reader.find_last(series, MAX_TIME_US) if self.series.read_row_count(series) else None
 
     def _find_editable_end(self, series: int) -> int:
+        """Return the time from which an edit must leave a series alone, which is that of its present point, if any."""
         point = self._find_present_point(series)
         return MAX_TIME_US if point is None else point[0]
 

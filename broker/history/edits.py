@@ -50,9 +50,9 @@ class Edit:
 
     Attributes:
         history: The name of the history.
-        id: A random text, which recognizes a repeated record and names the edit to undo it.
+        id: A random text. A history recognizes a repeated record by this ID, and a client passes it to undo the edit.
         part: The number of this record among those of a backfill.
-        graphs: The graphs that the client may both read and write.
+        graphs: The graphs that the client may both read and write, or None for all.
         key_column_count: The number of terms in a key of the history for which the edit was made.
         has_time: Whether that history has `time`.
         arguments: The JSON text that `editing` interprets. Only the history's thread parses it.
@@ -115,12 +115,16 @@ class Edit:
 
 
 def encode_arguments(arguments: Any) -> str:
-    """Write the arguments of an edit."""
+    """Encode the arguments of an edit as compact JSON."""
     return json.dumps(arguments, separators=(",", ":"), allow_nan=False)
 
 
 def encode_backfill_parts(values_by_key: Mapping[str, Mapping[int, Value]]) -> Iterator[str]:
-    """Yield the arguments of a backfill's records. The points are in columns, with the differences of their times."""
+    """Split a backfill into parts that each fit into a record, and yield the arguments of each part as JSON.
+
+    A part is a list of `[key, steps, types, numbers, texts]`. The last four are columns with an item for each point.
+    The first step is a time, and each further step is the difference from the previous time.
+    """
     part: list[Any] = []
     size = 0
     for key, values in values_by_key.items():

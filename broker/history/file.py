@@ -45,12 +45,12 @@ class FileState:
     """The part of a history that is in memory. A transaction changes a copy, which readers get after the commit.
 
     Attributes:
-        fingerprint: The definition with whose rows the file agrees, or an empty string.
+        fingerprint: The `HistoryDefinition.fingerprint` of the file, or an empty string if it must be reconciled.
         position: The last record whose points readers see, or None if the file is new.
         stamp_ms: The time of the last record that had points.
-        stamp_us: The time that its points got, if they had none of their own.
+        stamp_us: The time that the points of that record got, if they had none of their own.
         buffer: The unmerged points.
-        commit_count: The number for cursors.
+        commit_count: The number of the last commit in `RecentPoints`, from which a response's cursor is made.
     """
 
     fingerprint: str
@@ -76,12 +76,13 @@ class HistoryFile:
 
     Args:
         path: The file, which is created if it does not exist.
-        read_latest_s: Returns the time after which a point is in the future. None means that the history has `time`.
+        read_latest_s: For a history without `time`, a function that returns the time after which a point is in the
+            future. Pass None if and only if the history has `time`: the file has no other way to know that.
         key_column_count: The number of terms in a key, which an edit must match.
 
     Attributes:
         position: The last record that the file on disk covers, or None if the file is new.
-        graphs: The graphs from which points may have been recorded.
+        graphs: The graphs from which points may have been recorded, under any definition so far, or None for all.
         recorded_point_count: The points written since the file was opened.
     """
 
@@ -118,7 +119,7 @@ class HistoryFile:
 
     @property
     def fingerprint(self) -> str:
-        """The definition with whose rows the file agrees, or an empty string if the file must be reconciled."""
+        """The fingerprint of the definition that the file agrees with, or an empty string if it must be reconciled."""
         return self._committed_state.fingerprint
 
     @property
@@ -139,7 +140,9 @@ class HistoryFile:
     ) -> list[tuple[Edit, EditOutcome]]:
         """Store the changes of the next records, up to `position`, and return the outcomes of their edits.
 
-        With `may_defer`, changes that only add new points stay in memory until a later transaction writes to the disk.
+        With `may_defer`, changes that only add unmerged points stay in memory until a later transaction writes to the
+        disk. Readers see those points at once, but `self.position` does not advance, so the journal keeps their
+        records.
         """
         effects = _Effects()
         with self._transaction(may_defer=may_defer) as points:
@@ -218,10 +221,13 @@ class HistoryFile:
     # --- deleting -----------------------------------------------------------------------------------------------
 
     def delete_old_points(self, cutoff_us: int, first_series: int, max_count: int) -> tuple[int, int | None]:
-        """Delete up to `max_count` points before a time, and the keys that have neither points nor rows any more.
+        """Delete up to `max_count` points before `cutoff_us`, and the keys that have neither points nor rows any more.
 
-        If the points have the times of their updates, each key keeps the value that it had at that time.
-        Return the number of deleted points, and the series to continue with, or None after the last one.
+        One call visits a limited number of series, starting with the ID `first_series`. In a history without `time`,
+        each key keeps the point whose value it had at the cutoff.
+
+        Returns:
+            The number of deleted points, and the `first_series` for the next call, or None after the last series.
         """
         count = 0
         with self._transaction(may_defer=True) as points:

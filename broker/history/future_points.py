@@ -27,7 +27,7 @@ def move_future_points(connection: sqlite3.Connection, corrected_us: int, latest
     Args:
         connection: The connection to the history's file.
         corrected_us: The time of the first update after the correction.
-        latest_us: The latest time that it can be now. Earlier points stay, because the clock may be behind now.
+        latest_us: An upper bound of the true time. Only later points move, because the clock may now be behind.
 
     Returns:
         The newest time that a point has been moved to, or None if none has been moved.

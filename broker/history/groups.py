@@ -1,4 +1,9 @@
-"""Series that a SELECT chooses and labels, and the combination of their aggregates."""
+"""Series that a SELECT chooses and labels, and the combination of their aggregates.
+
+A read can pass a SELECT in the parameter `keys`. The columns that are named like the variables of the history's key
+choose the series. All other columns are *labels*, such as a sensor's room. The series with the same labels are a
+*group*, whose aggregates the parameter `combine` reduces to one row for each interval.
+"""
 
 from __future__ import annotations
 

@@ -26,7 +26,7 @@ class History:
     """A history that has caught up with the dataset. Create it with `open`.
 
     Attributes:
-        damage: The error with which a read has found the file damaged, or an empty string.
+        damage: The message for the health report after a read has found the file damaged, or an empty string.
     """
 
     def __init__(

@@ -158,7 +158,11 @@ class PageReader:
             yield series, start_us, end_us
 
     def _find_end_of_present(self) -> int | None:
-        """Return the time from which `last` ignores points with a time of their own, or None if it takes all."""
+        """Return the time from which the parameter `last` ignores points, or None if it ignores none.
+
+        In a history with `time`, a point far in the future would otherwise hide its key's real last value. A key that
+        has only such points still returns them.
+        """
         history, selection = self._history, self._selection
         if selection.last_count is None or selection.end_us != MAX_TIME_US or history.definition.time_index is None:
             return None
@@ -179,7 +183,10 @@ class PageReader:
     # --- rows ---------------------------------------------------------------------------------------------------
 
     def _read_series(self) -> Iterator[tuple[Series | None, int, list[str], str]]:
-        """Yield the series, the time, the cells before the time for each of its labels, and the cells after it."""
+        """Yield `(series, time, prefixes, cells)` for each point or interval.
+
+        Each prefix starts one row of TSV, with the key and one tuple of labels. `cells` ends the row, after the time.
+        """
         selection = self._selection
         ranges = self._list_ranges() if selection.cursor is None else self._list_changed_ranges(selection.cursor)
         for series, start_us, end_us in ranges:

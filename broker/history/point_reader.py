@@ -28,14 +28,14 @@ _TIME_SPAN_SQL = (
 
 
 class PointReader:
-    """All points of one state of a history. A range includes `start_us`, and excludes `end_us`."""
+    """A reader of the merged and unmerged points of one state. A range includes `start_us`, and excludes `end_us`."""
 
     def __init__(self, connection: sqlite3.Connection, unmerged_points: UnmergedPoints) -> None:
         self._execute = connection.execute
         self._unmerged_points = unmerged_points
 
     def list_unmerged(self, series_id: int, start_us: int, end_us: int) -> tuple[Point, ...]:
-        """Return those points of a range that follow the ones in `merged_points`."""
+        """Return the unmerged points of a range, in the order of their times."""
         points = self._unmerged_points.get(series_id, ())
         return points and points[bisect_left(points, (start_us,)) : bisect_left(points, (end_us,))]
 

@@ -5,7 +5,7 @@ there, so that 26 bytes cost 10 KB of writes. New points are therefore appended 
 of their arrival, and are *merged* when each series has gathered enough of them. `new_points` has no index, and only
 serves the next start and other programs. The broker reads its copy in memory.
 
-A point that is not later than all merged points of its series goes directly into `merged_points`. So the unmerged
+A point that is at or before the newest merged point of its series goes directly into `merged_points`. So the unmerged
 points of a series always follow its merged ones, and a reader only concatenates the two (`point_reader`).
 """
 
@@ -32,13 +32,13 @@ _ROWS_PER_STATEMENT = 128
 
 
 class PointBuffer(NamedTuple):
-    """The unmerged points at the end of a transaction. Nothing in a buffer is changed later.
+    """The unmerged points at the end of a transaction. Readers share the buffer, so it must never change.
 
     Attributes:
         by_series: The points of each series, in the order of their times.
         unsaved_rows: Those of the points that `new_points` lacks.
-        point_count: The points that have been added since the last merge.
-        char_count: The length of their texts.
+        point_count: The number of points that have been added since the last merge.
+        char_count: The total length of those points' texts.
     """
 
     by_series: dict[int, tuple[Point, ...]]
@@ -80,7 +80,7 @@ class PointStore:
         return self._database.execute(sql, (series, time_us)).fetchone() is not None
 
     def has_unmerged_point_before(self, time_us: int) -> bool:
-        """Check whether a point up to and including a time is missing from `merged_points`."""
+        """Check whether any series has an unmerged point at or before `time_us`."""
         return any(points[0][0] <= time_us for points in self._by_series.values())
 
     def merge(self) -> None:

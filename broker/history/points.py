@@ -49,7 +49,11 @@ KeyedPoint: TypeAlias = tuple[str, int | None, Value]
 
 
 class Position(NamedTuple):
-    """A journal record. Its time, which is 0 if unknown, tells it from another record with the same number."""
+    """The identity of a journal record.
+
+    A journal that has lost its last records uses their sequence numbers again, so the time is compared too. A time of 0
+    is unknown.
+    """
 
     sequence: int
     time_ms: int
@@ -68,7 +72,7 @@ class Period(NamedTuple):
 
 
 def encode_value(term: Term | None) -> Value:
-    """Convert a term to the columns of a value. A number also keeps its text, unless that follows from the number."""
+    """Convert a term to the columns of a value. The text is None for a number that `format_value` can reproduce."""
     if term is None:
         return NO_VALUE
     if (
@@ -85,9 +89,10 @@ def encode_value(term: Term | None) -> Value:
 
 
 def encode_number(text: str, datatype: str) -> Value | None:
-    """Convert a number without parsing a term, or return None unless the store would keep its digits as they are.
+    """Convert the text of a plain number to a value. This is a fast path for `encode_value` that parses no term.
 
-    `datatype` is an IRI in angle brackets.
+    `datatype` is an IRI in angle brackets. Return None if the store might normalize the number's text, or the datatype
+    is not a plain one. The caller must then take the general path.
     """
     code = _PLAIN_NUMBER_TYPES.get(datatype)
     if code is None or not _PLAIN_NUMBER_PATTERN.fullmatch(text) or (code == _INTEGER_TYPE and "." in text):

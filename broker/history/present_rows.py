@@ -17,7 +17,7 @@ class PresentRows:
     One thread may add the points, and another one may read them afterwards.
 
     Attributes:
-        fingerprint: That of the definition whose query has the rows.
+        fingerprint: The `HistoryDefinition.fingerprint` that the file gets when it has been reconciled with the rows.
         replaces_points: Whether a row with a time of its own replaces a stored point with another value.
     """
 

@@ -48,7 +48,7 @@ class Selection:
     """The rows that a client asks for.
 
     Attributes:
-        key_terms: For each column of the key, the terms that it may have. No terms allow any.
+        key_terms: For each column of the key, the terms that it may have. An empty tuple allows any term.
         last_count: The number of newest points to take from each key's range.
         aggregates: The names of the aggregates to compute. Without any, the rows are single points.
         intervals: The intervals to aggregate over, or None for the whole range.
@@ -56,6 +56,7 @@ class Selection:
         combination: The way to combine the series with the same labels, or None to leave them apart.
         is_ordered_by_time: Order the rows by time first, and not by key.
         limit: The size of a page. Without it, too many rows are an error.
+        page_start: The `next_page_start` of the previous page, or None for the first page.
         cursor: Take only the rows that have changed since the response with this cursor.
     """
 
@@ -97,10 +98,12 @@ class ReadDeadline:
 
 @contextlib.contextmanager
 def open_snapshot(history: History, deadline: ReadDeadline) -> Iterator[HistorySnapshot]:
-    """Open a state of a history that has the points of all updates so far, or reports them as missing.
+    """Wait for the history's queue, and provide a snapshot that has the points of all updates so far.
+
+    If the queue cannot be committed, the snapshot reports a missing period in place of the waiting points.
 
     Raises:
-        DeadlineExceeded: The block takes too long.
+        DeadlineExceeded: The wait or the block takes too long.
         Overloaded: A reload has closed the history.
         StoreError: The file cannot be read.
     """

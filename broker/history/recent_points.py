@@ -40,7 +40,7 @@ class RecentPoints:
             return self._forgotten_commit_count + len(self._commits)
 
     def prepare_unlisted_commit(self) -> int:
-        """Make all cursors expire, because the next commit changes more than a list of points can tell."""
+        """Expire all cursors, and return the next commit's number. Use this if a commit deletes or rewrites points."""
         with self._lock:
             self._forgotten_commit_count += len(self._commits) + 1
             self._commits.clear()

@@ -131,7 +131,10 @@ class HistoryRecorder:
             self._directory_lock = None
 
     def _find_first_needed_sequence(self) -> int:
-        """Return the oldest record that the next start would read, or that a history which is being opened may."""
+        """Return the oldest record that the journal must keep for the histories.
+
+        While the first history is being opened, its position is unknown, so the journal must keep all records.
+        """
         positions = [history.file.position for history in self.histories.values()]
         sequences = [position.sequence for position in positions if position is not None]
         return min(sequences, default=sys.maxsize if self._directory_lock is None else 0)
@@ -156,7 +159,10 @@ class HistoryRecorder:
                 self._uncommitted_records.append((position, changes))
 
     def record_replay(self, request: JournalReplayRequest) -> None:
-        """Record another broker's write, a new copy of its dataset, or the undoing of an uncommitted write."""
+        """Record another broker's write or a new copy of that broker's dataset, or drop the changes of a rollback.
+
+        A new copy skips records, so the histories note the time since their last record as missing.
+        """
         time_ms = request.time_ms or time.time_ns() // 1_000_000
         if request.is_rollback:
             with self._commit_lock:

@@ -18,7 +18,7 @@ from .series import SeriesTable
 
 @dataclass(slots=True)
 class Recording:
-    """The recording of changes within one transaction. A `stamp_us` is the time for points that have none."""
+    """The recorder of changes within one transaction. `stamp_us` is the time for the points of rows without one."""
 
     database: GuardedDatabase
     series: SeriesTable
@@ -85,7 +85,10 @@ class Recording:
     # --- reconciling --------------------------------------------------------------------------------------------
 
     def reconcile(self, present_rows: PresentRows, stamp_us: int, *, has_time: bool) -> int:
-        """Make the points, the row counts and the competing values agree with the rows. Return the points stored."""
+        """Make the points, row counts and competing values agree with the rows. Return the number of stored points.
+
+        In a history with `time`, a point stays as an edit has left it, but only while `edited_points` lists that point.
+        """
         count = 0
         self.database.execute("UPDATE series SET row_count = 0 WHERE row_count")
         self.competing_values.clear()
@@ -110,6 +113,7 @@ class Recording:
         return self.database.execute(sql, (series, time_us)).fetchone() is not None
 
     def _end_values_without_rows(self, stamp_us: int) -> int:
+        """Store a removal for each key that still has a value but no row, and return the number of those keys."""
         count = 0
         for (series,) in self.database.execute("SELECT id FROM series WHERE NOT row_count").fetchall():
             if self._find_latest_value(series) not in {None, NO_VALUE}:

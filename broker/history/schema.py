@@ -19,6 +19,7 @@ _APPLICATION_ID = int.from_bytes(b"TWHi")
 MAX_WAL_BYTES = 32 * 1024 * 1024
 _BUSY_TIMEOUT_S = 2.0
 
+# `state.commit_count` is not used, but is part of format 1.
 _SCHEMA = f"""
 BEGIN;
 PRAGMA application_id = {_APPLICATION_ID};

@@ -1,4 +1,4 @@
-"""The keys of a history's file, each of which has a series of points and a number for it."""
+"""The keys in a history's file, and the integer IDs by which the other tables refer to each key's series."""
 
 from __future__ import annotations
 
@@ -11,14 +11,17 @@ _MAX_CACHED_KEY_CHARS = 1000
 
 
 class SeriesTable:
-    """The tables `series` and `key_terms`, with a cache. Use it within a transaction."""
+    """The tables `series` and `key_terms`, with a cache of the IDs. Use it within a transaction.
+
+    `key_terms` is an index from the text of each term in a key to the series, with which reads find their keys.
+    """
 
     def __init__(self, database: GuardedDatabase) -> None:
         self._database = database
         self._ids: dict[str, int] = {}
 
     def find(self, key: str) -> int | None:
-        """Return the series of a key, or None if the key is unknown."""
+        """Return the ID of a key's series, or None if the key is unknown."""
         series = self._ids.get(key)
         if series is not None:
             return series
@@ -26,7 +29,7 @@ class SeriesTable:
         return None if row is None else self._remember(key, row[0])
 
     def find_or_add(self, key: str) -> int:
-        """Return the series of a key, which is new if the key is unknown."""
+        """Return the ID of a key's series. Create the series if the key is unknown."""
         series = self.find(key)
         if series is None:
             series = self._database.execute("INSERT INTO series VALUES (NULL, ?, 0)", (key,)).lastrowid or 0
@@ -50,7 +53,10 @@ class SeriesTable:
         self._database.execute("UPDATE series SET row_count = ? WHERE id = ?", (row_count, series))
 
     def delete_if_unused(self, series: int, key: str) -> None:
-        """Delete a series that has no points, unless the query has rows for it or an edit of it can be undone."""
+        """Delete a series, unless the query has rows for it or an edit of it can be undone.
+
+        The caller must have checked that the series has no points.
+        """
         if self._database.execute(
             "DELETE FROM series WHERE id = ? AND NOT row_count "
             "AND NOT EXISTS (SELECT 1 FROM edited_points WHERE series = id)",

@@ -16,7 +16,8 @@ from .summaries import Summary
 
 SQL_AGGREGATES = frozenset({"count", "min", "max", "mean", "sum"})
 _IN_RANGE = "FROM merged_points WHERE series = ? AND time >= ? AND time < ?"
-# The first range is that of the later intervals, whose first time is the last column.
+# The parameters are two ranges: all that follows the interval, and the interval. The last column is the first time
+# after the interval, so that the loop skips empty intervals.
 _SUMMARY_SQL = (
     f"SELECT sum(type != {NO_VALUE_TYPE}), count(number), min(number), max(number), total(number), "
     f"(SELECT min(time) {_IN_RANGE}) {_IN_RANGE}"

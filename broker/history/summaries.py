@@ -71,7 +71,7 @@ class KnownTime:
 
 
 class SeriesScan:
-    """One pass over the points of a series from `start_us` up to `end_us`.
+    """One pass over the points in `series_range`, which is a series' ID, a start and an exclusive end.
 
     With `fill`, each interval in which a value holds has a summary, and the value that is carried into an interval
     counts for its `min`, `max`, `first` and `last`. Otherwise only the intervals with points have one.
@@ -85,7 +85,7 @@ class SeriesScan:
         self._fill = fill
         self._held_point = points.find_last(series_id, self._start_us) or _NO_POINT
         self._last_number = self._held_point[2]
-        # In a series of booleans, this search reads all earlier points, so it waits for the first number.
+        # In a series of booleans, this search reads all earlier points, so it runs only when a number turns up.
         self._find_earlier_number = partial(points.find_last_number, series_id, self._start_us)
         self._points = points.read(*series_range)
         self._next_point = next(self._points, _NO_POINT)

@@ -26,9 +26,9 @@ class PointTracker:
     """A dataflow for one history's query. It must see every delta of the dataset, in order.
 
     Attributes:
-        skipped_row_count: The added rows that could not become a point.
-        failure_count: The records whose changed rows could not be computed.
-        error: Why that last failed, until the file is reconciled.
+        skipped_row_count: The number of added rows that could not become a point, as for an unbound key.
+        failure_count: The number of records whose changed rows could not be computed.
+        error: The reason for the last such failure. `scan_present_rows` resets it to an empty string.
     """
 
     def __init__(self, definition: HistoryDefinition) -> None:
@@ -53,9 +53,10 @@ class PointTracker:
         return QuadDelta(inserted, {quad for quad in delta.deleted if quad.predicate in predicates})
 
     def compute_change(self, delta: QuadDelta, dataset: DatasetView, time_ms: int) -> Change | None:
-        """Return the change for a delta that `dataset` already has, or None if no row has changed.
+        """Return the change for a delta that has already been applied to `dataset`, or None if no row has changed.
 
-        The delta cannot be refused any more. So if the rows exceed a limit, the change `needs_reconciliation`.
+        The update cannot be refused any more. So if the dataflow fails, as at a limit, this method does not raise, but
+        returns a change with `needs_reconciliation`.
         """
         try:
             rows = self._find_changed_rows(delta, dataset)

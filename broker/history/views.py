@@ -27,7 +27,11 @@ class PresentView:
     def evaluate(
         self, query: Query, given: Sequence[VariableValues] | None = None, as_values: bool = False
     ) -> Bindings:
-        """Evaluate an expression. A plan without operators asks for nothing that depends on the dataset."""
+        """Evaluate an expression for the dataflow.
+
+        `PastView` inherits this method. That is safe because a history's plan has no operators, and so evaluates
+        nothing that depends on the dataset.
+        """
         return self._store.evaluate_without_time_limit(query, given, as_values)
 
 

@@ -35,7 +35,7 @@ _DELAY_REPORT_S = 5.0  # how long the health report mentions that a write was de
 _POINTS_PER_DELETION = 10_000
 _EDIT_EXPIRY_INTERVAL_S = 3600.0
 _EDIT_EXPIRY_MARGIN_MS = 86_400_000  # another broker's clock decides whether an edit can still be undone
-# Old points are deleted this often within `max_age`, as far as that is within the two intervals.
+# The interval between deletions of old points is `max_age` divided by this number, clamped to the two bounds below.
 _DELETIONS_PER_MAX_AGE = 100
 _MIN_DELETION_INTERVAL_US, _MAX_DELETION_INTERVAL_US = 10**6, 3600 * 10**6
 
@@ -51,7 +51,7 @@ def estimate_bytes(change: Change) -> int:
 
 
 class HistoryWriter:
-    """The only user of a history's file while the broker runs. Any thread may call its methods.
+    """The only writer of an open history's file, with its queue and thread. Any thread may call its methods.
 
     Attributes:
         position: The last record whose change has been added.
@@ -117,7 +117,7 @@ class HistoryWriter:
                 self._awaited_edits.pop((edit.id, edit.part), None)
 
     def wait_for_room(self) -> None:
-        """Block while the queue is full. Raise `Overloaded` if it stays full, or the file cannot be written."""
+        """Block while the queue is full. Raise `Overloaded` if it stays full, and at once if commits are failing."""
         if self._queued_bytes < MAX_QUEUE_BYTES:
             return
         with self._condition:
@@ -234,7 +234,7 @@ class HistoryWriter:
             self._next_edit_expiry_at = time.monotonic() + _EDIT_EXPIRY_INTERVAL_S
 
     def _limit_write_ahead_log(self) -> None:
-        """Keep the log small. An attempt waits for readers, so pause after another program's long read defeats one."""
+        """Truncate a large log. An attempt blocks while it waits for readers, so back off after one has failed."""
         if time.monotonic() < self._next_log_check_at:
             return
         if self._file.limit_write_ahead_log():

@@ -1,1 +1,1 @@
-"""The HTTP interface of histories. A broker without any imports only `paths`."""
+"""The HTTP interface of histories. A broker that has no histories imports only the module `paths`."""

@@ -1,7 +1,8 @@
 """The requests that change a history: `DELETE` and `POST /history/NAME`, and `rename`, `undo` and `edits` below it.
 
-A request becomes one or more edits. Each goes to the journal like an update, through the leader or the writer on Kafka
-if this broker is not that. The response is sent when this broker's own history has applied the record.
+A request becomes one edit, or for a backfill one for each part. An edit goes to the journal like an update, so a
+follower forwards it to its leader, and a replica on Kafka to the writer. The response is sent when this broker's own
+history has applied the record. A dry run bypasses the journal, and goes directly into the history's queue.
 """
 
 from __future__ import annotations
@@ -98,6 +99,7 @@ class HistoryEditGate:
         await response.send(200, JSON_CONTENT_TYPE, json.dumps(document).encode(), [("Cache-Control", "no-store")])
 
     def _find_editable_history(self, name: str, rights: Rights) -> History:
+        """Return the history `name`. Raise `NotFound` if the client may not read it, and `Forbidden` if not edit it."""
         history = self._get_histories().get(name)
         if history is None or not history.is_readable_with(rights):
             raise NotFound(f"there is no history {name!r:.100} that this client may read")
@@ -168,7 +170,7 @@ class HistoryEditGate:
         return await asyncio.get_running_loop().run_in_executor(self._thread, work)
 
     def close(self) -> None:
-        """Wait for the thread."""
+        """Cancel the work that waits for the gate's thread, and wait for the work in progress."""
         self._thread.shutdown(cancel_futures=True)
 
 

@@ -1,4 +1,4 @@
-"""The parameters of a request for a history. Each function raises `MalformedRequest`, which names the parameter."""
+"""The parameters of a request for a history. An invalid parameter raises `MalformedRequest`, with its name."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def choose_format(parameters: UrlParameters, accept: str | None) -> ResponseForm
 
 
 def parse_selection(parameters: UrlParameters, key_variables: Sequence[str]) -> Selection:
-    """Return the rows that the parameters select from a history whose key has these variables."""
+    """Parse the parameters of a read, for a history whose key has the variables `key_variables`."""
     for first, second in _CONFLICTS:
         if first in parameters and second in parameters:
             raise MalformedRequest(f"the parameters {first} and {second} exclude each other")
