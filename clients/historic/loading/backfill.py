@@ -23,7 +23,8 @@ from triplewire.clients.sparql import SparqlClient
 from .online import LoadInterrupted, OnlineLoadSettings, is_retryable_status
 from .resume import LoadPosition, LoadProgressFile
 
-POINTS_PER_CHUNK: Final = 20_000
+# Larger chunks cost the broker no less for each point, and delay other clients for longer.
+POINTS_PER_CHUNK: Final = 5_000
 _MAX_CHUNK_BYTES: Final = 8 << 20
 _DEFAULT_RETRY_TIMEOUT_S: Final = OnlineLoadSettings().retry_timeout_s
 
