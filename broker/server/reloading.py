@@ -56,6 +56,7 @@ class SettingsReloader:
         self._stream_queries = _load_stream_queries(broker.config)
         self._lock = asyncio.Lock()
         self._tasks: set[asyncio.Task[ReloadReport]] = set()
+        self._background_tasks: list[asyncio.Task[ReloadReport]] = []  # those from `reload_soon`
         self._is_running = False
 
     @contextlib.asynccontextmanager
@@ -69,12 +70,13 @@ class SettingsReloader:
             await asyncio.gather(*self._tasks, return_exceptions=True)
 
     def reload_soon(self) -> None:
-        """Start a reload in the background, as for SIGHUP, unless one reload is running and another is waiting.
+        """Start a reload in the background, as for SIGHUP, unless such a reload has yet to read the files.
 
         The reload is refused if it would delete data. Its result goes only to the log and the health report.
         """
-        if len(self._tasks) < 2:
-            self._start_task(is_dry_run=False, is_confirmed=False)
+        self._background_tasks = [task for task in self._background_tasks if not task.done()]
+        if len(self._background_tasks) < 2:  # of two, one is still waiting for the lock
+            self._background_tasks.append(self._start_task(is_dry_run=False, is_confirmed=False))
 
     async def reload(self, *, is_dry_run: bool = False, is_confirmed: bool = False) -> dict[str, Any]:
         """Reload the settings, and return the `ReloadReport` as JSON. A refusal is in the report, and is not raised.

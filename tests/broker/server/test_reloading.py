@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import signal
 import time
@@ -14,11 +15,14 @@ import pytest
 from click.testing import CliRunner
 from support.faulty_proxy import FaultyProxy
 from support.following import dataset, rows, wait_until_caught_up
+from support.reloading import write_settings
 from support.secured import PERMISSIONS, SecuredBroker
 from support.subscriber import Subscriber, fold
 from support.value_histories import EX, HTTP, get_history, observe, read_values, set_value, update
 from support.waiting import wait_until
 
+from triplewire.broker.server.app import serve_broker
+from triplewire.broker.server.settings_source import SettingsSource
 from triplewire.clients.commands.reload import reload
 
 MARK = {"update": "INSERT { ?s :seen true } WHERE { ?s :value ?v FILTER NOT EXISTS { ?s :seen true } }"}
@@ -314,3 +318,17 @@ def test_brokers_on_kafka_reload_in_turn_and_the_replica_takes_over(reloadable, 
     set_value(replica, "b", 1)
     assert rows(replica, "SELECT ?s { ?s :seen true }") == [f"{EX}a", f"{EX}b"]
     assert rows(replica, "SELECT ?s { ?s a :Sensor }") == []
+
+
+async def test_signal_is_not_dropped_behind_dry_runs(tmp_path):
+    source = SettingsSource(tmp_path / "broker.toml", ("http.port=0", "websocket.port=0", "stream.port=0"))
+    prefixes = {"sparql": {"prefixes": {"": EX}}}
+    write_settings(source.path, prefixes)
+    async with serve_broker(source.load(), source=source) as server:
+        reloader = server.reload.__self__
+        write_settings(source.path, {**prefixes, "triggers": {"mark": MARK}})
+        dry_runs = asyncio.gather(*(reloader.reload(is_dry_run=True) for _ in range(2)))
+        await asyncio.sleep(0)
+        server.reload()
+        assert [report["added"] for report in await dry_runs] == [["triggers.mark"]] * 2
+        assert not (await reloader.reload(is_dry_run=True))["added"]
