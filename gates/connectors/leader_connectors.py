@@ -15,6 +15,8 @@ from .names import CONNECTORS_URL_PATH, ConnectorName, list_configured_connector
 
 log = logging.getLogger("triplewire.gates.connectors")
 
+_STATUSES_TO_RETRY = {httpx.codes.UNAUTHORIZED, httpx.codes.REQUEST_TIMEOUT, httpx.codes.TOO_MANY_REQUESTS}
+
 
 class LeaderConnectors:
     """A follower's knowledge of its leader's connectors. `auth` authenticates the follower to the leader.
@@ -51,7 +53,7 @@ class LeaderConnectors:
             )
         try:
             response = await self._client.get(self._url)
-            if response.is_server_error or response.status_code == httpx.codes.TOO_MANY_REQUESTS:
+            if response.is_server_error or response.status_code in _STATUSES_TO_RETRY:
                 response.raise_for_status()
         except (httpx.HTTPError, ClientError, AttributeError) as error:  # anyio raises AttributeError on an early close
             if not self._has_answer:

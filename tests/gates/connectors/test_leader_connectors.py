@@ -14,9 +14,8 @@ from triplewire.gates.connectors.leader_connectors import LeaderConnectors
 
 
 @pytest.mark.slow
-async def test_connectors_wait_for_an_unavailable_leader_but_not_for_an_older_one(engine, mosquitto):
-    status = 503
-
+@pytest.mark.parametrize("status", [503, 401])
+async def test_connectors_wait_for_an_unavailable_leader_but_not_for_an_older_one(engine, mosquitto, status):
     async def respond(reader, writer):
         try:
             await reader.readuntil(b"\r\n\r\n")
