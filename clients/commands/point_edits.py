@@ -97,7 +97,8 @@ class EditOptions:
 
     def _rename(self, editor: HistoryEditor, name: str, key: object) -> None:
         plan = editor.rename(key, self.rename_to, dry_run=True)
-        loss = f", and {plan.dropped:,} dropped because the new key has points at their times" if plan.dropped else ""
+        reason = "the new key has points at their times, or a present value from before them"
+        loss = f", and {plan.dropped:,} dropped because {reason}" if plan.dropped else ""
         if self._confirm(f"{_count_points(plan.moved)} would be moved to the new key{loss}"):
             rename = editor.rename(key, self.rename_to)
             print(f"{_count_points(rename.moved)} moved, {rename.dropped:,} dropped{_describe_undo(name, rename.edit)}")
