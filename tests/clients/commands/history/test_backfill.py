@@ -116,12 +116,14 @@ def test_points_equal_those_of_the_quads_and_the_same_rows_are_rejected(url, run
 @pytest.mark.usefixtures("shared_spark")
 def test_interrupted_import_resumes_without_spark(url, run, readings, tmp_path, monkeypatch):
     monkeypatch.setattr("triplewire.clients.historic.loading.backfill.POINTS_PER_CHUNK", 10)
+    monkeypatch.setattr("triplewire.clients.historic.mapping_run.choose_sample_fraction", lambda _: 1.0)
+    monkeypatch.setattr("triplewire.clients.historic.parts.sorting._MIN_BYTES_WORTH_PARTITIONING", 0)
     upload, documents = HistoryEditor.upload, []
 
     def upload_unreliably(editor, tsv):
         documents.append(tsv)
         result = upload(editor, tsv)
-        if len(documents) in {3, 6}:
+        if len(documents) in {8, 10}:
             raise ConnectionLost("the response was lost")
         return result
 
@@ -131,7 +133,8 @@ def test_interrupted_import_resumes_without_spark(url, run, readings, tmp_path, 
     monkeypatch.setattr("triplewire.clients.historic.spark.session.spark_session", None)
     assert run(*arguments) == 0
 
-    assert (documents[3], documents[6]) == (documents[2], documents[5])
+    assert (documents[8], documents[10]) == (documents[7], documents[9])
+    assert len(json.loads((tmp_path / "parts/manifest.json").read_text())["parts"]) == 2
     assert len(set(documents)) == len(documents) - 2
     assert_points_equal_readings(url, "resumed", readings)
     assert cli.run(["import", "parts", str(tmp_path / "parts"), "--url", url]) == 1
