@@ -17,6 +17,7 @@ from triplewire.clients.commands.help import format_examples
     type=click.Path(path_type=Path),
     help="Print the effective settings with this settings file.",
 )
+@click.option("--data", metavar="DIR", help="Also apply this data directory, as `serve --data` does.")
 @click.option("--engine-jpar", type=click.Path(path_type=Path), help="Also apply the settings of a SEPA engine.")
 @click.option(
     "--endpoint-jpar",
@@ -27,6 +28,7 @@ from triplewire.clients.commands.help import format_examples
 @click.option("--effective", is_flag=True, help="Print the effective settings, including the environment's.")
 def config(
     config_path: Path | None,
+    data: str | None,
     engine_jpar: Path | None,
     endpoint_jpar: Path | None,
     settings: tuple[str, ...],
@@ -39,6 +41,8 @@ def config(
     `triplewire serve` would use with the same options. Those that differ from the default are marked. If anything is
     invalid, list the problems and exit with 2. The check opens no data and no connection, so a broker may be running.
     """
+    if data is not None:
+        settings = (f"store.data={data}", *settings)
     if not (effective or config_path or engine_jpar or endpoint_jpar or settings):
         print(files("triplewire.conf").joinpath("broker.toml").read_text(encoding="utf-8"), end="")
         return

@@ -63,3 +63,11 @@ def test_passwords_in_urls_are_not_printed(capsys):
     assert "word" not in text.replace("its name and password", "")
     assert 'query_endpoint = "http://***@localhost:1/q"  # default: "" without its name and password' in text
     assert "token@" not in text
+
+
+def test_config_command_takes_the_data_directory_as_serve_does(tmp_path):
+    file = tmp_path / "broker.toml"
+    file.write_text("[history.values]\nquery = 'SELECT * { ?s <urn:v> ?v }'\nkey = 's'\nvalue = 'v'\n")
+    assert cli.run(["config", "--config", str(file)]) == 2
+    assert cli.run(["config", "--config", str(file), "--data", str(tmp_path / "data")]) == 0
+    assert not (tmp_path / "data").exists()
