@@ -1,10 +1,11 @@
-"""Bursts, a file that cannot be written, and the deletion of old points."""
+"""Bursts, a file that cannot be written, the deletion of old points, and the size of the write-ahead log."""
 
 from __future__ import annotations
 
 import sqlite3
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from types import SimpleNamespace
 
 import pytest
 from support.faults import fill_disk, small_disk
@@ -25,9 +26,14 @@ from support.value_histories import (
 )
 from support.waiting import wait_until
 
+from triplewire.broker import config
 from triplewire.broker.history.change import Change
+from triplewire.broker.history.definition import HistoryDefinition
 from triplewire.broker.history.file import HistoryFile
 from triplewire.broker.history.points import Position
+from triplewire.broker.history.writer import HistoryWriter
+from triplewire.broker.runtime.deletion_clock import DeletionClock
+from triplewire.spu.analysis.analysis import analyze_query
 
 LARGE_TEXT = "x" * 3_000_000  # a dozen of these fill the queue
 
@@ -130,3 +136,49 @@ def test_deletion_takes_bounded_steps_and_the_file_stops_growing(tmp_path):
             assert total == (len(points) if day > 2 else 0)
         sizes.append(path.stat().st_size)
     assert sizes[-1] <= 1.05 * sizes[7]
+
+
+class TruncationRecordingFile(HistoryFile):
+    """A history's file that lists whether each attempt to limit its write-ahead log has succeeded."""
+
+    def __init__(self, path):
+        super().__init__(path)
+        self.outcomes = []
+
+    def limit_write_ahead_log(self):
+        self.outcomes.append(super().limit_write_ahead_log())
+        return self.outcomes[-1]
+
+
+@pytest.mark.slow
+def test_writer_backs_off_while_a_long_read_prevents_the_truncation_of_the_log(tmp_path, monkeypatch):
+    clock = SimpleNamespace(monotonic=lambda: 0.0)
+    monkeypatch.setattr("triplewire.broker.history.writer.time", clock)
+    monkeypatch.setattr("triplewire.broker.history.file.MAX_WAL_BYTES", 0)
+    overrides = [f"store.data={tmp_path}", *(argument.removeprefix("--set=") for argument in VALUES)]
+    definition = HistoryDefinition("values", config.load(environment={}, overrides=overrides), analyze_query)
+    path = tmp_path / "values.sqlite"
+
+    def record_points(writer):
+        for _ in range(5):
+            sequence = writer.position.sequence + 1
+            writer.add(Change(0, [("<urn:a>", sequence, (2, 1.0, None))]), Position(sequence, 0))
+            assert writer.flush(60)
+
+    with closing(TruncationRecordingFile(path)) as file, closing(sqlite3.connect(path)) as reader:
+        file.append([], Position(0, 0))
+        reader.execute("BEGIN")
+        reader.execute("SELECT * FROM state").fetchall()
+        with closing(HistoryWriter(definition, file, DeletionClock())) as writer:
+            record_points(writer)
+            assert file.outcomes == [False]
+            clock.monotonic = lambda: 3600.0
+            record_points(writer)
+            assert file.outcomes == [False, False]
+            reader.rollback()
+            clock.monotonic = lambda: 7200.0
+            record_points(writer)
+            wait_until(lambda: (tmp_path / "values.sqlite-wal").stat().st_size == 0)
+            assert file.outcomes[2:4] == [True, True]
+            assert writer.failure_count == 0
+        assert file.recorded_point_count == 15
