@@ -7,8 +7,9 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from pyoxigraph import Store
 from pyspark.errors import PySparkException
-from support.archives import read_archive_rows, read_journal_rows
+from support.archives import read_archive_rows, read_journal_rows, start_persistent_broker
 from support.spark import describe_plans
+from support.value_histories import EX, VALUES, backfill, edit, set_value
 
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.journal.journal import Journal
@@ -16,6 +17,7 @@ from triplewire.broker.journal.snapshot_writer import take_snapshot
 from triplewire.clients.historic.journal.source import (
     JOURNAL_SPARK_FORMAT_NAME,
     SNAPSHOT_SPARK_FORMAT_NAME,
+    JournalStreamReader,
     register_spark_data_sources,
 )
 
@@ -56,3 +58,28 @@ def test_token_does_not_appear_in_query_plan(spark, tmp_path):
     assert frame.count() == 2
     assert "very-secret" not in describe_plans(frame)
     assert JOURNAL_SPARK_FORMAT_NAME in describe_plans(frame)
+
+
+@pytest.mark.slow
+def test_stream_reader_passes_over_edits_of_histories(tmp_path):
+    with start_persistent_broker(tmp_path, *VALUES) as broker:
+        set_value(broker, "a", 1)
+        backfill(broker, "values", [("b", "2020-01-01T00:00:00Z", 5)])
+        edit(broker, "rename", "values", key=f"{EX}b", new_key=f"{EX}c")
+        edit_id = edit(broker, "delete", "values", key=f"{EX}c")["edit"]
+        set_value(broker, "a", 2)
+        edit(broker, "undo", "values", edit=edit_id)
+        for options in {"url": broker.http}, {"data": str(tmp_path)}:
+            reader = JournalStreamReader(options)
+            reader.prepareForTriggerAvailableNow()
+            start = reader.initialOffset()
+            end = reader.latestOffset(start, reader.getDefaultReadLimit())
+            assert end["sequence"] == 6
+            assert read_changes(reader, start, end) == [(1, True), (5, False), (5, True)]
+            assert read_changes(reader, end | {"sequence": 1}, end | {"sequence": 4}) == []
+
+
+def read_changes(reader, start, end):
+    """Read a batch as Spark would, and return each row's sequence number and whether the row is an addition."""
+    batches = [batch for partition in reader.partitions(start, end) for batch in reader.read(partition)]
+    return [(row["sequence"], row["added"]) for batch in batches for row in batch.to_pylist()]
