@@ -119,7 +119,7 @@ def test_editor_updates_and_cannot_use_the_link_again_after_logging_out(browser,
         expect(page.locator("#tab-operations")).to_be_hidden()
         click_button(page, "Log out")
         save_screenshots(page, "editor-logout")
-        with page.expect_response("**/oauth/session/end"):
+        with page.expect_event("load"):  # the page reloads itself
             click_button(page.get_by_role("dialog"), "Log out")
         page.goto(link)
         click_button(page.locator(".invitation"), "Log in")

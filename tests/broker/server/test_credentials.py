@@ -74,7 +74,8 @@ def test_server_reports_its_certificate_until_a_reload_succeeds(tmp_path, kind):
         key = authority.key.read_bytes()
         authority.key.write_text("")
         server.process.send_signal(signal.SIGHUP)
-        wait_for({"certificate", "reload"}, 10)
+        # A broker also reloads its settings, and their check reads the key too.
+        wait_for({"certificate", "reload", *(["settings"] if kind == "broker" else [])}, 10)
         authority.key.write_bytes(key)
         server.process.send_signal(signal.SIGHUP)
         wait_for(set(), 90)
