@@ -225,7 +225,7 @@ def load_serve_config(monkeypatch):
 
     def load(arguments: list[str]):
         configs = []
-        monkeypatch.setattr(app, "run", lambda config, **_: configs.append(config))
+        monkeypatch.setattr(app, "run", lambda config, *_, **__: configs.append(config))
         assert arguments[0] == "serve"
         CliRunner().invoke(serve, arguments[1:], catch_exceptions=False)
         (config,) = configs
