@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import logging
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import asdict
 from functools import partial
@@ -24,8 +25,12 @@ from .errors import ToolRefused
 from .limits import McpLimits
 from .schemas import JsapOperationTool, define_built_in_tools, define_jsap_operation_tools
 
+logger = logging.getLogger("triplewire.clients.mcp")
+
 ToolHandler = Callable[[McpCaller, dict[str, Any]], Awaitable[dict[str, Any]]]
 _MAX_VALIDATION_ERROR_CHARS = 300
+# These give way to the tools of a profile, so that a profile which fits without them is not refused.
+_OPTIONAL_TOOLS = ("list_histories", "read_history")
 
 
 def explain_query_as_dict(query: Query) -> dict[str, Any]:
@@ -49,6 +54,14 @@ class McpTools:
         generated = (
             define_jsap_operation_tools(profile, limits, names, read_only=read_only) if profile is not None else []
         )
+        if len(base) + len(generated) > limits.tools:
+            base = [tool for tool in base if tool.name not in _OPTIONAL_TOOLS]
+            logger.warning(
+                "%s are left out, because the limit is %d tools: --set tools=%d includes them",
+                " and ".join(_OPTIONAL_TOOLS),
+                limits.tools,
+                len(names) + len(generated),
+            )
         self.definitions: list[Tool] = [
             *base,
             *(generated_tool.tool_definition for generated_tool in generated),

@@ -52,3 +52,12 @@ async def test_tool_call_raises_timeout_error_if_broker_does_not_respond():
 def test_json_text_does_not_escape_non_ascii():
     assert to_json_text({"rows": [["ü"]]}) == '{"rows":[["ü"]]}'
     assert json.loads(to_json_text({"a": None})) == {"a": None}
+
+
+def test_history_tools_are_left_out_with_a_warning_when_the_limit_has_no_room_for_them(caplog):
+    builder = BrokerRequestBuilder("http://b", None, "http://b")
+    everything = {tool.name for tool in McpTools(builder, McpLimits(tools=10), read_only=False).definitions}
+    assert not caplog.text
+    limited = {tool.name for tool in McpTools(builder, McpLimits(tools=8), read_only=False).definitions}
+    assert everything - limited == {"list_histories", "read_history"}
+    assert "the limit is 8 tools: --set tools=10 includes them" in caplog.text
