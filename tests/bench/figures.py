@@ -25,7 +25,7 @@ BENCHMARKS = {
     "retention": ("test_building.py", "expire", {}),
     "history": ("test_value_history.py", "", {}),
     "history-groups": ("test_history_groups.py", "", {}),
-    "backfill": ("test_backfill.py", "", {"POINTS": "400000"}),
+    "backfill": ("test_backfill.py", "", {}),
     "validation": ("test_validation.py", "", {}),
     "sizing": ("test_sizing.py", "", {}),
     "disk": ("test_realistic_load.py", "disk_engine", {"BENCH_ROUNDS": "3"}),
