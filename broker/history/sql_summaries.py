@@ -22,6 +22,7 @@ _SUMMARY_SQL = (
     f"SELECT sum(type != {NO_VALUE_TYPE}), count(number), min(number), max(number), total(number), "
     f"(SELECT min(time) {_IN_RANGE}) {_IN_RANGE}"
 )
+_EMPTY_SUMMARY_ROW = (0, 0, None, None, 0.0, None)
 
 
 def summarize_in_sql(
@@ -32,18 +33,25 @@ def summarize_in_sql(
     cursor = connection.cursor()
     next_us = points.find_first_time(*series_range)
     unmerged = points.list_unmerged(*series_range)
+    has_merged_points = True
     while next_us is not None:
         interval_start_us, interval_end_us = intervals.find_interval(next_us)
         bounds = (series_id, next_us, min(interval_end_us, end_us))
-        count, number_count, minimum, maximum, total, next_us = cursor.execute(
-            _SUMMARY_SQL, (series_id, interval_end_us, end_us, *bounds)
-        ).fetchone()
+        count, number_count, minimum, maximum, total, next_us = (
+            cursor.execute(_SUMMARY_SQL, (series_id, interval_end_us, end_us, *bounds)).fetchone()
+            if has_merged_points
+            else _EMPTY_SUMMARY_ROW
+        )
         if next_us is None and unmerged:
+            has_merged_points = False
             newest_points = points.list_unmerged(*bounds)
             unmerged = unmerged[len(newest_points) :]
             next_us = unmerged[0][0] if unmerged else None
-            count = (count or 0) + sum(point[1] != NO_VALUE_TYPE for point in newest_points)
-            if numbers := [point[2] for point in newest_points if point[2] is not None]:
+            numbers = [point[2] for point in newest_points if point[2] is not None]
+            count = (count or 0) + len(newest_points)
+            if len(numbers) < len(newest_points):  # only a point without a number can be a removal
+                count -= sum(point[1] == NO_VALUE_TYPE for point in newest_points)
+            if numbers:
                 extremes = [minimum, maximum, *numbers] if number_count else numbers
                 minimum, maximum = min(extremes), max(extremes)
                 number_count += len(numbers)
