@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Iterator
+from typing import Any
 
 from .intervals import Intervals
 from .point_reader import PointReader
@@ -22,7 +23,7 @@ _SUMMARY_SQL = (
     f"SELECT sum(type != {NO_VALUE_TYPE}), count(number), min(number), max(number), total(number), "
     f"(SELECT min(time) {_IN_RANGE}) {_IN_RANGE}"
 )
-_EMPTY_SUMMARY_ROW = (0, 0, None, None, 0.0, None)
+_EMPTY_SUMMARY_ROW: tuple[Any, ...] = (0, 0, None, None, 0.0, None)
 
 
 def summarize_in_sql(
