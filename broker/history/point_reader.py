@@ -15,12 +15,12 @@ Point: TypeAlias = tuple[int, int, float | None, str | None]
 # By series, its unmerged points in the order of their times. They are later than all its merged points.
 UnmergedPoints: TypeAlias = Mapping[int, tuple[Point, ...]]
 
-_IN_RANGE = "FROM merged_points WHERE series = ? AND time >= ? AND time < ?"
-_POINTS_SQL = f"SELECT time, type, number, text {_IN_RANGE} ORDER BY time"
-_FIRST_TIME_SQL = f"SELECT min(time) {_IN_RANGE}"
-_NTH_LAST_TIME_SQL = f"SELECT time {_IN_RANGE} ORDER BY time DESC LIMIT 1 OFFSET ? - 1"
-_LAST_NUMBER_SQL = f"SELECT number {_IN_RANGE} AND number IS NOT NULL ORDER BY time DESC LIMIT 1"
-_REMOVAL_SQL = f"SELECT 1 {_IN_RANGE} AND type = {NO_VALUE_TYPE} LIMIT 1"
+IN_RANGE_SQL = "FROM merged_points WHERE series = ? AND time >= ? AND time < ?"
+_POINTS_SQL = f"SELECT time, type, number, text {IN_RANGE_SQL} ORDER BY time"
+_FIRST_TIME_SQL = f"SELECT min(time) {IN_RANGE_SQL}"
+_NTH_LAST_TIME_SQL = f"SELECT time {IN_RANGE_SQL} ORDER BY time DESC LIMIT 1 OFFSET ? - 1"
+_LAST_NUMBER_SQL = f"SELECT number {IN_RANGE_SQL} AND number IS NOT NULL ORDER BY time DESC LIMIT 1"
+_REMOVAL_SQL = f"SELECT 1 {IN_RANGE_SQL} AND type = {NO_VALUE_TYPE} LIMIT 1"
 _TIME_SPAN_SQL = (
     "SELECT min((SELECT min(time) FROM merged_points WHERE series = id)), "
     "max((SELECT max(time) FROM merged_points WHERE series = id)) FROM series"

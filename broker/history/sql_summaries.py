@@ -11,17 +11,16 @@ from collections.abc import Iterator
 from typing import Any
 
 from .intervals import Intervals
-from .point_reader import PointReader
+from .point_reader import IN_RANGE_SQL, PointReader
 from .points import NO_VALUE_TYPE
 from .summaries import Summary
 
 SQL_AGGREGATES = frozenset({"count", "min", "max", "mean", "sum"})
-_IN_RANGE = "FROM merged_points WHERE series = ? AND time >= ? AND time < ?"
 # The parameters are two ranges: all that follows the interval, and the interval. The last column is the first time
 # after the interval, so that the loop skips empty intervals.
 _SUMMARY_SQL = (
     f"SELECT sum(type != {NO_VALUE_TYPE}), count(number), min(number), max(number), total(number), "
-    f"(SELECT min(time) {_IN_RANGE}) {_IN_RANGE}"
+    f"(SELECT min(time) {IN_RANGE_SQL}) {IN_RANGE_SQL}"
 )
 _EMPTY_SUMMARY_ROW: tuple[Any, ...] = (0, 0, None, None, 0.0, None)
 
