@@ -1,7 +1,7 @@
 """The clock by which a server measures the age of everything that it deletes.
 
 Theory of operation. A system clock that is suddenly a year ahead looks exactly like a machine that was off for a year.
-The server can tell the two apart only by waiting, because somebody will correct a wrong clock. So the server keeps an
+The server can tell the two apart only by waiting, because a wrong clock is corrected in time. So the server keeps an
 *expected time*, which advances with its running time and is saved across restarts.
 
 While the system clock is within `MIN_STEP_S` of the expected time, the expected time follows the system clock. A larger
@@ -121,7 +121,7 @@ class DeletionClock:
         return state.expected_s + max(state.step_s, 0.0)
 
     def convert_deadline_ns(self, deadline_ns: int) -> int:
-        """Return the system time at which `read_ns` will reach `deadline_ns`, if nobody sets the system clock."""
+        """Return the system time at which `read_ns` will reach `deadline_ns`, unless the system clock is set."""
         wall_ns, state = self._update()
         if state.step_s <= 0:
             return deadline_ns

@@ -5,7 +5,7 @@ A name is unique only within its issuer (RFC 7519, 4.1.2), so a section `[client
 | kind of provider | sections with `provider = true` apply to | the other sections apply to  |
 |------------------|------------------------------------------|------------------------------|
 | EXTERNAL         | the provider's users                     | this broker's own clients    |
-| BROKER           | nobody                                   | the provider's clients       |
+| BROKER           | no clients                               | the provider's clients       |
 | ONLY_ISSUER      | the provider's users                     | the provider's users         |
 
 Where there can be two issuers, the client IDs of one of them include that issuer (`qualify_client_id`). That keeps

@@ -1,4 +1,4 @@
-"""Log output that never blocks the broker, even if nobody reads it, and that limits the lines of a repeating fault."""
+"""Log output that never blocks the broker, even if it is not read, and that limits the lines of a repeating fault."""
 
 from __future__ import annotations
 

@@ -49,7 +49,7 @@ def configure_logging(level: str, log_format: str) -> None:
 
 
 def finish_log() -> None:
-    """Write the lines that are buffered, counted or queued. Wait only briefly if nobody reads them."""
+    """Write the lines that are buffered, counted or queued. Wait only briefly if the output is blocked."""
     for step in _steps_to_finish:
         step()
 

@@ -33,7 +33,7 @@ SESSION_URL_PATH = "/oauth/session"
 class SessionEndpoints:
     """The route handlers for the sessions of the broker's own web interface.
 
-    The first of the `session_keys` signs sessions. A session from any other is valid too, and is signed anew when used.
+    The first of the `session_keys` signs sessions. A session signed with another is valid, and is re-signed when used.
     """
 
     def __init__(self, server: AuthorizationServer, permissions: Permissions, session_keys: Sequence[bytes]) -> None:

@@ -282,7 +282,7 @@ class CompiledRule:
         return _repeat_until_complete(partial(self._terms.compute_parts, parts=parts), run)
 
     def evaluate(self, run: Run, instance: ParameterRow, key: Row = ()) -> RowChanges:
-        """Return the rule's current rows for one instance, or only those whose head starts with the values `key`."""
+        """Return the rule's current rows for one instance. A non-empty `key` filters them by their first columns."""
         functions = self._functions_by_key_length
         if len(key) not in functions:
             steps = [Step(item, NEW) for item in self._body]

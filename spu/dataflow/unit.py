@@ -394,7 +394,7 @@ class DataflowSpu(Spu):
         return _build_deltas(outcome) if outcome.changes else {}
 
     def _correct_mistake(self, row: ParameterRow, outcome: Outcome, dataset: DatasetView) -> None:
-        """Load an instance's state anew, and put the difference of its results into `outcome`, or else the error."""
+        """Reload an instance's state, and put the difference of its results into `outcome`, or else the error."""
         old_state = row.state
         assert old_state is not None, "only stored rows can show a mistake"
         report_mistake(old_state.query)

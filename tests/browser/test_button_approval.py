@@ -31,7 +31,7 @@ def page(shared_page, empty_broker):
 
 @pytest.fixture
 def show(page, broker):
-    """Return a function that stores a table with a button, and opens it anew."""
+    """Return a function that stores a table with a button, and opens it again."""
 
     def store_and_open(update=UPDATE, *, variables=(PLAN, MODE), link=(), **members):
         rooms = ROOMS | {"action": {"title": "Set", "update": update}, **members}

@@ -107,11 +107,11 @@ def expand(zone):
         steps = (numbers.dropna() - earlier).mask(is_reset, numbers).fillna(0)
         columns = {"is_point": 1.0, "is_value": points.notna().astype(float), "number": numbers, "step": steps}
         frame = pd.DataFrame(columns).reindex(range(QUARTER_COUNT))
-        held = pd.DataFrame({"holds": frame["is_value"].dropna(), "held_number": numbers, "level": levels})
-        held = held.reindex(range(QUARTER_COUNT), method="ffill")
+        carried = pd.DataFrame({"holds": frame["is_value"].dropna(), "held_number": numbers, "level": levels})
+        carried = carried.reindex(range(QUARTER_COUNT), method="ffill")
         for start, end in GAPS:
-            held.iloc[start:end] = np.nan
-        frames.append(frame.join(held).assign(key=EX + name_sensor(zone, kind), kind=kind))
+            carried.iloc[start:end] = np.nan
+        frames.append(frame.join(carried).assign(key=EX + name_sensor(zone, kind), kind=kind))
     return pd.concat(frames).rename_axis("quarter").reset_index()
 
 

@@ -129,7 +129,7 @@ def test_followers_apply_sections_and_idempotency_keys_as_their_leader_does(prov
             assert httpx.get(f"{follower.http}/metrics", headers=bearer(token)).status_code == admin_status
             assert not is_replayed(post_update(follower.http, token, "key"))
             assert is_replayed(post_update(leader_url, token, "key"))
-            if issuer == leader_url:  # the name is the leader's, although nobody has it at the follower
+            if issuer == leader_url:  # the name is the leader's, although it is unused at the follower
                 assert httpx.post(f"{follower.http}/oauth/register", json=registration).status_code == 401
 
 

@@ -1,4 +1,4 @@
-"""Tests that a log which nobody reads, or which one fault floods, holds up nothing."""
+"""Tests that an unread or flooded log does not block the broker."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ def test_similar_warnings_are_counted_for_each_subject_and_pass_again_in_the_nex
 
 @pytest.mark.slow
 @pytest.mark.parametrize("log_format", ["text", "json"])
-def test_broker_serves_and_stops_while_nobody_reads_its_log(log_format):
+def test_broker_serves_and_stops_while_its_log_is_not_read(log_format):
     port = free_port()
     options = [f"--http-port={port}", "--ws-port=0", "--stream-port=0", f"--set=log.format={log_format}"]
     command = [sys.executable, "-P", "-m", "triplewire.clients", "serve", *options]

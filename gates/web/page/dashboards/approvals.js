@@ -1,7 +1,7 @@
 // The buttons that the viewer has allowed to run without a question.
 //
-// Whoever wrote a dashboard chose a button's update, whoever wrote the link chose the variables' values, and whoever may
-// change the data chooses the row's values. But the viewer's rights apply. So an approval leaves only the row's values
+// A button's update comes from the dashboard, its variables from the link, and the row's values from the data. Other
+// users control all three, but the update runs with the viewer's rights. So an approval leaves only the row's values
 // open, and only where they can neither choose a graph nor be read as anything but a term.
 
 import { brokerUrl } from "../api/settings.js";

@@ -1,4 +1,4 @@
-// Retries for the parts of a dashboard. Nobody stands at a wall display to click "Try again", and the cause of a failure
+// Retries for the parts of a dashboard. A wall display has no user to click "Try again", and the cause of a failure
 // may pass: a right is granted again, a history is configured, or a proxy finds the broker.
 
 const INITIAL_DELAY_MS = 2000;

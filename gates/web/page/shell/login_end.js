@@ -34,7 +34,7 @@ function writeEndedLogin(note) {
   }
 }
 
-/** While nobody is logged in, blank the address if it is a user's. That user returns to it after logging in. */
+/** While logged out, clear the URL if it belongs to a user. It is restored when that user logs in. */
 export function hideUsersRoute() {
   const { id, parameters, state } = currentRoute();
   if (!state?.owner) return;
@@ -60,7 +60,7 @@ export function adoptUser() {
   claimRoute();
 }
 
-/** Mark the current entry of the history as the user's, and blank it first if it is somebody else's. */
+/** Assign the current history entry to the user. Clear it first if it belongs to another user. */
 function claimRoute() {
   const previousOwner = history.state?.owner;
   if (previousOwner && previousOwner !== owner) recordRoute("", {}, true);

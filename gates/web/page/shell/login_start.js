@@ -30,7 +30,7 @@ async function waitForLogin(container, loginView) {
       container.append(page);
     }
     if (error.hasBadToken) loginView.showError(`The proxy's login was refused: ${error.message}`);
-    // Without any token, only the person can continue. Other causes may pass while nobody is at a wall display.
+    // A missing token requires a login. Other errors may be temporary, and a wall display is unattended.
     const mayPass = error.status !== 401 || error.hasBadToken;
     const retryDelay = new Promise(resolve => mayPass && setTimeout(resolve, RETRY_MS));
     await Promise.race([loggedIn, retryDelay]);

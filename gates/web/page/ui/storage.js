@@ -22,7 +22,7 @@ export const storedKeys = prefix => listKeys(keyPrefix).filter(key => key.starts
 /** Return a new key that starts with `prefix`, and sorts after the earlier ones. */
 export const generateKey = prefix => prefix + Date.now().toString(36) + Math.random().toString(36).slice(2, 6);
 
-/** Return a value that belongs to the browser, whoever is logged in. */
+/** Return a value that all users of this browser share. */
 export const loadBrowserValue = key => readItem(BROWSER_PREFIX + key);
 export const saveBrowserValue = (key, value) => writeItem(BROWSER_PREFIX + key, value);
 
