@@ -8,12 +8,12 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
 from itertools import islice
-from typing import Any
+from typing import Any, TypeAlias
 
-from pyoxigraph import Quad
+from pyoxigraph import DefaultGraph, Quad
 
 from triplewire.broker.config import LimitsConfig
-from triplewire.broker.model import DatasetView, QuadDelta, QuadMatcher
+from triplewire.broker.model import DatasetView, GraphName, QuadDelta, QuadMatcher
 from triplewire.broker.runtime.write_budget import WriteBudget
 
 from .paths import PathTable
@@ -27,6 +27,8 @@ _MIN_STEPS_WITHOUT_BACKGROUND = 2_000_000
 _STEPS_PER_CHANGED_QUAD, _EXTRA_S_PER_CHANGED_QUAD = 50, 0.0001  # a few times the cost of writing it
 _STEPS_PER_INSTANCE = 20
 _ANY_PREDICATE = ""
+
+_QuadChanges: TypeAlias = Iterable[tuple[Quad, int]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,7 +85,7 @@ class Network:
         self.budget = Budget(math.inf, write_budget)
         self.cached_term_count = 0
         self.state_row_count = 0
-        self._quad_tables: dict[str, dict[QuadSource, QuadTable]] = {}  # by their predicate's IRI
+        self._quad_tables: dict[str, _PredicateTables] = {}  # by their predicate's IRI
         self._path_tables: dict[PathSource, PathTable] = {}
         self._paths_by_link: dict[QuadTable, dict[PathTable, None]] = {}
         self._user_counts: Counter[QuadSource | PathSource] = Counter()
@@ -122,10 +124,10 @@ class Network:
 
     def _acquire_quad_table(self, source: QuadSource) -> QuadTable:
         self._user_counts[source] += 1
-        tables = self._quad_tables.setdefault(_get_predicate_iri(source), {})
-        if source not in tables:
-            tables[source] = QuadTable(source, self)
-        return tables[source]
+        tables = self._quad_tables.setdefault(_get_predicate_iri(source), _PredicateTables())
+        if source not in tables.by_source:
+            tables.add(QuadTable(source, self))
+        return tables.by_source[source]
 
     def _release(self, source: QuadSource | PathSource) -> None:
         self._user_counts[source] -= 1
@@ -137,7 +139,7 @@ class Network:
             quad_table = self._quad_tables[predicate].pop(source)
             quad_table.clear_caches()
             self._paths_by_link.pop(quad_table, None)
-            if not self._quad_tables[predicate]:
+            if not self._quad_tables[predicate].by_source:
                 del self._quad_tables[predicate]
             return
         table = self._path_tables.pop(source)
@@ -196,8 +198,8 @@ class Network:
         is_huge = len(delta.inserted) + len(delta.deleted) > _MAX_STORED_CHANGES
         quads_by_predicate = self._group_by_predicate(delta, is_huge=is_huge)
         for predicate in sorted(quads_by_predicate):  # a stable order, because `changed_tables` is a key of caches
-            for table in self._quad_tables[predicate].values():
-                table.open(quads_by_predicate[predicate], is_huge=is_huge)
+            for table, quads in self._quad_tables[predicate].distribute(quads_by_predicate[predicate], is_huge=is_huge):
+                table.open(quads, is_huge=is_huge)
                 if table.changes:
                     changed_quads.append(table)
                     if table in self._paths_by_link:
@@ -206,7 +208,7 @@ class Network:
             path_table.open()
         self.changed_tables = (*changed_quads, *changed_paths)
 
-    def _group_by_predicate(self, delta: QuadDelta, *, is_huge: bool) -> Mapping[str, Iterable[tuple[Quad, int]]]:
+    def _group_by_predicate(self, delta: QuadDelta, *, is_huge: bool) -> Mapping[str, _QuadChanges]:
         """Return the changed quads with their weights, for each predicate that has a table."""
         if is_huge:
             predicates = {_ANY_PREDICATE, *(quad.predicate.value for quad, _ in _WeightedQuads(delta))}
@@ -228,9 +230,56 @@ class Network:
         for path_table in self._path_tables.values():
             path_table.clear_caches()
         for tables in self._quad_tables.values():
-            for table in tables.values():
+            for table in tables.by_source.values():
                 table.clear_caches()
         self.cached_term_count = 0
+
+
+class _PredicateTables:
+    """The quad tables of one predicate. Each dataset that queries name with FROM has a table of its own."""
+
+    def __init__(self) -> None:
+        self.by_source: dict[QuadSource, QuadTable] = {}
+        self._by_graph: dict[GraphName | None, dict[QuadTable, None]] = {}  # None stands for all named graphs
+
+    def add(self, table: QuadTable) -> None:
+        self.by_source[table.source] = table
+        for graph in _list_graph_keys(table.source):
+            self._by_graph.setdefault(graph, {})[table] = None
+
+    def pop(self, source: QuadSource) -> QuadTable:
+        table = self.by_source.pop(source)
+        for graph in _list_graph_keys(source):
+            del self._by_graph[graph][table]
+            if not self._by_graph[graph]:
+                del self._by_graph[graph]
+        return table
+
+    def distribute(self, quads: _QuadChanges, *, is_huge: bool) -> Iterable[tuple[QuadTable, _QuadChanges]]:
+        """Return the tables that changed quads can concern, each with at least the quads of its own graphs."""
+        if len(self.by_source) == 1:
+            (table,) = self.by_source.values()
+            return ((table, quads),)
+        if is_huge:  # its quads must not be stored
+            graphs = {quad.graph_name for quad, _ in quads}
+            return {table: quads for graph in graphs for table in self._find_readers(graph)}.items()
+        quads_by_graph: dict[GraphName, list[tuple[Quad, int]]] = {}
+        for change in quads:
+            quads_by_graph.setdefault(change[0].graph_name, []).append(change)
+        quads_by_table: dict[QuadTable, list[tuple[Quad, int]]] = {}
+        for graph, changes in quads_by_graph.items():
+            for table in self._find_readers(graph):
+                quads_by_table.setdefault(table, []).extend(changes)
+        return quads_by_table.items()
+
+    def _find_readers(self, graph: GraphName) -> Iterable[QuadTable]:
+        tables = self._by_graph.get(graph, ())
+        return tables if isinstance(graph, DefaultGraph) else (*tables, *self._by_graph.get(None, ()))
+
+
+def _list_graph_keys(source: QuadSource) -> list[GraphName | None]:
+    named = source.graphs.named_graphs
+    return [*([None] if named is None else named), *[DefaultGraph()] * source.graphs.includes_default_graph]
 
 
 def _get_predicate_iri(source: QuadSource) -> str:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import cProfile
 from datetime import date, timedelta
 
 import pytest
 from support.counting_core import CountingCore
+from support.stores import EX
 
 BUILDING = [
     ":Thermometer :sub :Sensor",
@@ -151,3 +153,47 @@ def test_subscription_to_one_sensor_reads_only_the_timestamps_of_that_sensor():
     core = CountingCore(map(observation, range(500)))
     first = core.subscribe("SELECT ?t { ?o :by :s1 ; :at ?t FILTER(?t > NOW() - 'P18000D'^^xsd:duration) }")
     assert (first.delta.added.total(), core.store.rows_read) == (10, 20)
+
+
+def count_calls(action):
+    """Return the number of function calls that an action makes, as a measure of its work."""
+    profile = cProfile.Profile()
+    profile.runcall(action)
+    return sum(entry.callcount for entry in profile.getstats())
+
+
+def count_calls_of_replacement(core, sensors, graph_pattern="{}"):
+    """Return the number of calls for an update that gives sensors the value 1 instead of 0, after a warm-up."""
+
+    def replace(old, new):
+        quads = [" ".join(graph_pattern.format(f":s{n} :v {value} .") for n in sensors) for value in (old, new)]
+        assert core.update("DELETE DATA {{ {} }} ; INSERT DATA {{ {} }}".format(*quads))
+
+    replace(0, 1)
+    replace(1, 0)
+    calls = count_calls(lambda: replace(0, 1))
+    replace(1, 0)
+    return calls
+
+
+@pytest.mark.parametrize(
+    ("text", "dataset"),
+    [
+        ("SELECT ?v FROM :g# { :s# :v ?v }", {}),
+        ("SELECT ?v FROM :g# FROM :common { ?s :v ?v }", {}),
+        ("SELECT ?v FROM NAMED :g# FROM NAMED :common { GRAPH ?g { ?s :v ?v } }", {}),
+        ("SELECT * FROM :g# { ?s ?p ?o }", {}),
+        ("SELECT ?v FROM :g# { :s# :v+ ?v }", {}),
+        ("SELECT ?v { ?s :v ?v }", {"default_graphs": "g#"}),
+        ("SELECT ?v { GRAPH ?g { ?s :v ?v } }", {"named_graphs": "g#"}),
+    ],
+)
+def test_update_costs_nothing_for_queries_about_other_graphs(text, dataset):
+    core, calls = CountingCore(["GRAPH :g0 { :s0 :v 0 }"]), []
+    for numbers in (range(2), range(2, 60)):
+        for number in map(str, numbers):
+            graphs = {name: (EX + graph.replace("#", number),) for name, graph in dataset.items()}
+            core.subscribe(text.replace("#", number), **graphs)
+        calls.append(count_calls_of_replacement(core, [0], "GRAPH :g0 {{ {} }}"))
+    assert calls[1] < calls[0] + 20
+    core.assert_results_are_current()

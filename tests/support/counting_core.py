@@ -46,13 +46,11 @@ class CountingCore:
         self._queries, self.rows = {}, {}
         self.update(f"INSERT DATA {{ {' . '.join(triples)} }}")
 
-    def subscribe(self, text):
-        """Subscribe to a query, and return the first notification."""
-        (first,) = self._execute(SubscribeRequest(Query(PROLOGUE + text), 1))
-        self._queries[first.spuid], self.rows[first.spuid] = (
-            Query(PROLOGUE + text),
-            Counter(first.delta.added),
-        )
+    def subscribe(self, text, **dataset):
+        """Subscribe to a query, and return the first notification. `dataset` has further fields of the `Query`."""
+        query = Query(PROLOGUE + text, **dataset)
+        (first,) = self._execute(SubscribeRequest(query, 1))
+        self._queries[first.spuid], self.rows[first.spuid] = query, Counter(first.delta.added)
         return first
 
     def unsubscribe(self, spuid):

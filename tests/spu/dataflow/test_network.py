@@ -207,3 +207,20 @@ def test_subject_that_gets_several_quads_joins_with_exactly_those_that_it_has(va
     ):
         core.update(update)
         core.assert_results_are_current()
+
+
+@pytest.mark.parametrize("max_stored_changes", [0, 1000], ids=["huge", "small"])
+def test_each_table_gets_the_changes_of_its_graphs(monkeypatch, max_stored_changes):
+    monkeypatch.setattr(network, "_MAX_STORED_CHANGES", max_stored_changes)
+    core = CountingCore()
+    clauses = ["", "FROM :g", "FROM :h", "FROM :g FROM :h", "FROM NAMED :g", "FROM :h FROM NAMED :g FROM NAMED :i"]
+    patterns = ["?s :v ?o", "?s ?p ?o", "?s :v+ ?o", "GRAPH ?g { ?s :v ?o }"]
+    spuids = [core.subscribe(f"SELECT * {clause} {{ {where} }}").spuid for clause in clauses for where in patterns]
+    quads = [":a :v :b .", "GRAPH :g { :a :v :b }", "GRAPH :h { :a :v :b . :b :v :c }", "GRAPH :i { :c :v :a }"]
+    for leaving in (spuids[::3], spuids[1::3], spuids[2::3]):
+        for verb, changed in (("INSERT", quads), ("DELETE", quads[1:2]), ("DELETE", quads[::2]), ("DELETE", quads)):
+            core.update(f"{verb} DATA {{ {' '.join(changed)} }}")
+            core.assert_results_are_current()
+        for spuid in leaving:
+            core.unsubscribe(spuid)
+    assert core.registry.network.table_count == 0
