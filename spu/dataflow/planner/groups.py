@@ -19,7 +19,8 @@ from triplewire.spu.analysis.occurrence import UnsupportedQuery
 from triplewire.spu.dataflow.rules import UNBOUND, Call, Compute, Equal, Filter, Item, Lookup, Slot, ValuesSource
 
 from .expressions import ExpressionPlanner
-from .triples import Binding, Context, Fragment, Scope, check_size, find_required_nodes
+from .graph_nodes import GraphNodes
+from .triples import Binding, Context, Fragment, Scope, check_size, select_certain
 
 
 class GroupPlanner(ExpressionPlanner, ABC):
@@ -42,14 +43,14 @@ class GroupPlanner(ExpressionPlanner, ABC):
 
     def _plan_elements(self, group: tree.GroupGraphPattern, context: Context) -> Fragment:
         blocks = self.split_paths(element for element in group.elements if isinstance(element, tree.TriplesBlock))
-        required_nodes = find_required_nodes([triple for block in blocks for triple in block])
+        nodes = GraphNodes([triple for block in blocks for triple in block])
         fragment = Fragment([], dict(context.outer))
         for position, element in enumerate(group.elements):
             first, earlier = self.next_slot, group.elements[:position]
             own_context = context.join_with(group.elements[position + 1 :])
             match element:
                 case tree.TriplesBlock():
-                    triples = self.plan_triples(blocks.pop(0), required_nodes, fragment.scope, context)
+                    triples = self.plan_triples(blocks.pop(0), nodes, fragment.scope, context)
                     self._join(fragment, triples, first)
                 case tree.Bind(expression, variable):
                     self.add_binding(variable, expression, fragment, own_context)
@@ -60,6 +61,7 @@ class GroupPlanner(ExpressionPlanner, ABC):
                 case tree.Filter():
                     pass
                 case _:
+                    own_context = own_context._replace(anchors={**context.anchors, **select_certain(fragment.scope)})
                     self._join(fragment, self._plan_operand(element, own_context.join_with(earlier)), first)
             check_size(fragment.items)
         fragment.scope = {name: binding for name, binding in fragment.scope.items() if not name.startswith("_:")}
@@ -71,13 +73,13 @@ class GroupPlanner(ExpressionPlanner, ABC):
                 return self.plan_group(group, context)
             case tree.UnionPattern(groups):
                 first = self.next_slot
-                return self._unite([self.plan_group(group, context) for group in groups], first)
+                return self._unite([self.plan_group(group, context) for group in groups], first, context)
             case tree.NamedGraphPattern():
                 return self._plan_graph(element, context)
             case tree.Values():
                 return self._plan_values(element)
             case tree.SubSelect(select):
-                return self.plan_sub_select(select, context._replace(joined_elements=()))
+                return self.plan_sub_select(select, context._replace(joined_elements=(), anchors={}))
         raise AssertionError("the analysis refuses LATERAL and SERVICE")
 
     def _join(self, left: Fragment, right: Fragment, first_right_slot: Slot) -> None:
@@ -105,7 +107,7 @@ class GroupPlanner(ExpressionPlanner, ABC):
                 links.append(Compute(slot, Call("COALESCE", (ours.slot, theirs.slot))))
         left.items += [*items, *links]
 
-    def _unite(self, branches: Sequence[Fragment], first_own_slot: Slot) -> Fragment:
+    def _unite(self, branches: Sequence[Fragment], first_own_slot: Slot, context: Context) -> Fragment:
         """Return the union of fragments. A variable gets a new slot unless all branches have it from the outside."""
         scope: Scope = {}
         outputs = []
@@ -116,6 +118,8 @@ class GroupPlanner(ExpressionPlanner, ABC):
                 continue
             scope[name] = Binding(self.create_slot(name), all(binding and binding.is_certain for binding in bindings))
             outputs.append(scope[name].slot)
+            if all((branch.get_slot(name), context.graph_slot) in self.node_slots for branch in branches):
+                self.node_slots.add((scope[name].slot, context.graph_slot))
             for branch in branches:
                 branch.items.append(Equal(scope[name].slot, branch.get_slot(name)))
         return Fragment([self.create_union([branch.items for branch in branches], first_own_slot, outputs)], scope)
@@ -123,19 +127,19 @@ class GroupPlanner(ExpressionPlanner, ABC):
     def _add_optional(
         self, group: tree.GroupGraphPattern, earlier: Sequence[tree.GroupElement], fragment: Fragment, context: Context
     ) -> None:
-        first, context = self.next_slot, context._replace(is_correlated=True)
+        first, context = self.next_slot, context._replace(is_correlated=True, anchors=select_certain(fragment.scope))
         matched = Fragment([], dict(fragment.scope))
         self._join(matched, self._plan_elements(group, context.join_with(earlier)), first)
         self._add_filters(group, matched, context)  # they also see the variables before the OPTIONAL
         exists = self.create_exists(matched.items, first)
         unmatched = Fragment([exists, Filter(Call("!", (exists.target,)))], fragment.scope)
-        union = self._unite([matched, unmatched], first)
+        union = self._unite([matched, unmatched], first, context)
         fragment.items += union.items
         fragment.scope = union.scope
 
     def _add_minus(self, group: tree.GroupGraphPattern, fragment: Fragment, context: Context) -> None:
         first = self.next_slot
-        right = self.plan_group(group, context)
+        right = self.plan_group(group, context._replace(anchors=select_certain(fragment.scope)))
         shared = fragment.scope.keys() & right.scope.keys() & tree.variables_in_scope(group) - {context.graph_name}
         if not any(fragment.scope[name].is_certain and right.scope[name].is_certain for name in shared):
             raise UnsupportedQuery("MINUS whose two sides may share no variable")

@@ -13,7 +13,6 @@ from pyoxigraph import NamedNode
 
 from triplewire.broker.model import Query, Term
 from triplewire.broker.sparql import tree
-from triplewire.broker.sparql.workarounds.paths import may_match_absent_constant
 from triplewire.spu.analysis.analysis import QueryAnalysis
 from triplewire.spu.analysis.join_paths import GraphContext
 from triplewire.spu.analysis.occurrence import UnsupportedQuery, parse_canonical_term
@@ -39,6 +38,8 @@ from triplewire.spu.dataflow.rules import (
     reverse_path,
     walk_items,
 )
+
+from .graph_nodes import GraphNodes
 
 # Compiling a rule takes cubic time in the number of its joins. The patterns of an OPTIONAL count twice.
 _MAX_JOINS, _MAX_NESTED_JOINS = 64, 128
@@ -75,6 +76,8 @@ class Context(NamedTuple):
         graph_name: The constant or variable after GRAPH. It is "" for a variable that a sub-SELECT hides.
         is_correlated: Whether Oxigraph may evaluate the pattern once for each outer solution.
         joined_elements: The parts of the enclosing groups that the pattern is joined with, but does not see.
+        anchors: The certain variables of the solutions that the pattern's solutions must agree with. A pattern does not
+            see them, but may be restricted to their values, which gives a path of length zero a place to start.
     """
 
     outer: Mapping[str, Binding] = {}
@@ -82,6 +85,7 @@ class Context(NamedTuple):
     graph_name: str | tree.Constant | None = None
     is_correlated: bool = False
     joined_elements: tuple[tree.GroupElement, ...] = ()
+    anchors: Mapping[str, Binding] = {}
 
     def join_with(self, elements: Iterable[tree.GroupElement]) -> Context:
         """Return the context with further `joined_elements`."""
@@ -101,6 +105,7 @@ class TriplePlanner:
         parameter_slots: The slot of each constant that is a parameter.
         constants: The values of the plan's constants.
         slot_names: The first variable that each slot was created for.
+        node_slots: The slots that always hold a subject or an object of a graph, each with `Context.graph_slot`.
     """
 
     def __init__(self, analysis: QueryAnalysis, query: Query) -> None:
@@ -108,6 +113,7 @@ class TriplePlanner:
         self.parameters: dict[Slot, Term] = {}
         self.constants: dict[Slot, Term | None] = {UNBOUND: None}
         self.slot_names: dict[Slot, str] = {}
+        self.node_slots: set[tuple[Slot, Slot | None]] = set()
         self.next_slot = 0
         self.parameter_slots: dict[tree.Constant, Slot] = {}
         self._hidden_nodes = tree.unused_blank_nodes()
@@ -176,17 +182,20 @@ class TriplePlanner:
         ]
 
     def plan_triples(
-        self, triples: Iterable[tree.Triple], required_nodes: set[tree.Constant], before: Scope, context: Context
+        self, triples: Sequence[tree.Triple], nodes: GraphNodes, before: Scope, context: Context
     ) -> Fragment:
         """Plan a block of triple patterns.
 
         Args:
             triples: The patterns, from `split_paths`.
-            required_nodes: The constants that must occur in the graph, from `find_required_nodes`.
+            nodes: The graph nodes of the block's group.
             before: The variables in scope before the block. The block reuses the slots of the certain ones.
             context: The block's place in the query.
+
+        Raises:
+            UnsupportedQuery: A path of length zero has variables at both ends, and nothing else binds either.
         """
-        fragment = Fragment()
+        first, fragment = self.next_slot, Fragment()
         if isinstance(context.graph_name, str) and context.graph_name and context.graph_slot is not None:
             fragment.scope[context.graph_name] = Binding(context.graph_slot, True)
 
@@ -198,10 +207,20 @@ class TriplePlanner:
                 fragment.scope[node] = before[node] if is_known else Binding(self.create_slot(node), True)
             return fragment.scope[node].slot
 
+        bound = {**context.anchors, **select_certain(before)}
+        # A variable that is known to hold a node comes first, because it needs no test.
+        names = sorted(bound, key=lambda name: (bound[name].slot, context.graph_slot) not in self.node_slots)
+        for name in nodes.choose_anchors(triples, names):
+            fragment.scope.setdefault(name, bound[name])
+            if (get_slot(name), context.graph_slot) not in self.node_slots:
+                fragment.items += self._plan_node_test(get_slot(name), context)
         for triple in triples:
             fragment.items += self._plan_triple(triple, get_slot, context)
-            for end in required_nodes.intersection(triple[::2]):
+            for end in nodes.required_constants.intersection(triple[::2]):
                 fragment.items += self._plan_node_test(get_slot(end), context)
+        self.node_slots.update(
+            (slot, context.graph_slot) for name, (slot, _) in fragment.scope.items() if slot >= first and name in nodes
+        )
         return fragment
 
     def _plan_triple(
@@ -299,31 +318,9 @@ class TriplePlanner:
         return [exists, Filter(exists.target)]
 
 
-def find_required_nodes(triples: Sequence[tree.Triple]) -> set[tree.Constant]:
-    """Return the constants for which the plan must test that they are a subject or an object in the graph.
-
-    A lookup of a path such as `:p*` links any term with itself. SPARQL does so only for the nodes of the graph, and for
-    a constant at the end of a whole path. No test is needed if another pattern of the group makes sure that one end of
-    the path is a node, which is the usual case.
-
-    Raises:
-        UnsupportedQuery: Such a path has variables at both ends, and no pattern ties them to the graph.
-    """
-    nodes = {end for triple in triples if tree.path_always_matches_quad(triple[1]) for end in triple[::2]}
-    pending = [triple for triple in triples if not tree.path_always_matches_quad(triple[1])]
-    required = set()
-    while pending:
-        if anchored := [triple for triple in pending if not nodes.isdisjoint(triple[::2])]:
-            nodes.update(end for triple in anchored for end in triple[::2])
-            pending = [triple for triple in pending if triple not in anchored]
-            continue
-        pending = [triple for triple in pending if not may_match_absent_constant(triple, ())]
-        constants = [end for triple in pending for end in triple[::2] if isinstance(end, tree.Constant)]
-        if pending and not constants:
-            raise UnsupportedQuery("a path of length zero between variables, which matches every node of the graph")
-        nodes.update(constants[:1])
-        required.update(constants[:1])
-    return required
+def select_certain(scope: Scope) -> Scope:
+    """Return the variables of a scope that every solution binds."""
+    return {name: binding for name, binding in scope.items() if binding.is_certain}
 
 
 def check_size(items: Sequence[Item]) -> None:
