@@ -7,6 +7,7 @@ from collections.abc import Mapping
 
 from triplewire.broker.errors import ConfigError
 
+from .connector_kinds import INPUT_KINDS, MQTT, OUTPUT_KINDS, WEBHOOK, ConnectorKind
 from .connectors import (
     INPUT_FORMATS,
     MAX_UNACKNOWLEDGED_MESSAGES,
@@ -19,7 +20,7 @@ from .connectors import (
 )
 from .sections import Config
 from .stream_checks import check_subscription_query_settings
-from .topic_address import TOPIC_URL_SCHEMES, TopicAddress
+from .topic_address import TopicAddress
 
 _CONNECTOR_NAME_PATTERN = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9_.-]{0,99}")  # It is used as a file name.
 _CLIENT_ID_PATTERN = re.compile(r"[!-~]{1,200}")
@@ -88,18 +89,18 @@ def _check_output(path: str, output: OutputConfig) -> None:
         raise ConfigError(f"{path}: message_bytes, waiting_bytes and timeout_s must be more than 0")
     if output.rejections < 0:
         raise ConfigError(f"{path}.rejections must not be negative")
-    if output.retain and not output.url.startswith("mqtt"):
+    if output.retain and output.kind is not MQTT:
         raise ConfigError(f"{path}.retain applies only to MQTT")
     _check_connection(path, output)
-    if output.url.startswith(("http://", "https://")):
+    if output.kind is WEBHOOK:
         _check_webhook(path, output)
         return
     if output.body or output.body_removed or output.headers or output.escape or output.zone:
         raise ConfigError(f"{path}: body, body_removed, headers, escape and zone apply only to webhooks")
-    address = _parse_topic_url(path, output.url, ("http", "https", *TOPIC_URL_SCHEMES))
-    if _MQTT_TOPIC_KEY_PLACEHOLDER in address.topic and not (address.is_mqtt and output.key):
+    address = _parse_topic_url(path, output.url, OUTPUT_KINDS)
+    if _MQTT_TOPIC_KEY_PLACEHOLDER in address.topic and not (output.kind is MQTT and output.key):
         raise ConfigError(f"{path}.url has {_MQTT_TOPIC_KEY_PLACEHOLDER}, which needs an MQTT topic and {path}.key")
-    if address.is_mqtt and re.search(r"[+#]", address.topic):
+    if output.kind is MQTT and re.search(r"[+#]", address.topic):
         raise ConfigError(f"{path}.url: cannot publish to a topic with the wildcards + or #")
     check_server_login_settings(path, address, output)
 
@@ -147,8 +148,8 @@ def _check_input(path: str, input_: InputConfig) -> None:
         raise ConfigError(f"{path}.format must be one of {', '.join(INPUT_FORMATS)}")
     _check_input_limits(path, input_)
     _check_connection(path, input_)
-    address = _parse_topic_url(path, input_.url, TOPIC_URL_SCHEMES)
-    if address.is_mqtt and not _MQTT_TOPIC_FILTER_PATTERN.fullmatch(address.topic):
+    address = _parse_topic_url(path, input_.url, INPUT_KINDS)
+    if input_.kind is MQTT and not _MQTT_TOPIC_FILTER_PATTERN.fullmatch(address.topic):
         raise ConfigError(f"{path}.url: + must be a whole level of the topic, and # the whole last level")
     check_server_login_settings(path, address, input_)
 
@@ -166,7 +167,8 @@ def _check_input_limits(path: str, input_: InputConfig) -> None:
         raise ConfigError(f"{path}: elements and batch must be at least 1")
 
 
-def _parse_topic_url(path: str, url: str, schemes: tuple[str, ...]) -> TopicAddress:
+def _parse_topic_url(path: str, url: str, kinds: tuple[ConnectorKind, ...]) -> TopicAddress:
+    schemes = [scheme for kind in kinds for scheme in kind.schemes]
     if url.partition("://")[0] not in schemes:
         raise ConfigError(f"{path}.url must begin with one of {', '.join(f'{scheme}://' for scheme in schemes)}")
     try:

@@ -2,6 +2,8 @@
 
 from dataclasses import dataclass, field
 
+from .connector_kinds import INPUT_KINDS, OUTPUT_KINDS, ConnectorKind, find_kind
+
 SASL_MECHANISMS = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER")
 MQTT_VERSIONS = ("auto", "5", "3.1.1")
 INPUT_FORMATS = ("json", "senml")
@@ -71,6 +73,11 @@ class OutputConfig(ConnectorConfig):
     message_bytes: int = 512 * 1024
     waiting_bytes: int = 64 * 1024 * 1024
 
+    @property
+    def kind(self) -> ConnectorKind | None:
+        """The kind that the settings select, or None if the output does not run."""
+        return find_kind(self.url, OUTPUT_KINDS)
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class InputConfig(ConnectorConfig):
@@ -95,3 +102,8 @@ class InputConfig(ConnectorConfig):
     set_aside_bytes: int = 64 * 1024 * 1024
     client_id: str = ""
     must_change: bool = False
+
+    @property
+    def kind(self) -> ConnectorKind | None:
+        """The kind that the settings select, or None if the input does not run."""
+        return find_kind(self.url, INPUT_KINDS)

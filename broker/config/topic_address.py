@@ -13,6 +13,8 @@ from typing import NamedTuple
 
 from triplewire.broker.errors import ConfigError
 
+from .connector_kinds import MQTT
+
 # For each scheme: whether it uses TLS, and its default port.
 _TLS_AND_DEFAULT_PORT_BY_SCHEME: Mapping[str, tuple[bool, int]] = types.MappingProxyType(
     {"mqtt": (False, 1883), "mqtts": (True, 8883), "kafka": (False, 9092), "kafka+ssl": (True, 9092)}
@@ -53,7 +55,7 @@ class TopicAddress(NamedTuple):
             if match is None or int(match[2] or 1) not in range(1, 65_536):
                 raise ConfigError(f"has {host_and_port!r:.100} where a host and its port were expected")
             addresses.append((match[1].strip("[]"), int(match[2] or _TLS_AND_DEFAULT_PORT_BY_SCHEME[scheme][1])))
-        if scheme.startswith("mqtt") and len(addresses) > 1:
+        if scheme in MQTT.schemes and len(addresses) > 1:
             raise ConfigError("has several hosts, but MQTT allows only one")
         return cls(scheme, user, tuple(addresses), topic)
 
@@ -76,11 +78,6 @@ class TopicAddress(NamedTuple):
     def is_tls(self) -> bool:
         """Whether the connection uses TLS."""
         return _TLS_AND_DEFAULT_PORT_BY_SCHEME[self.scheme][0]
-
-    @property
-    def is_mqtt(self) -> bool:
-        """Whether this is an MQTT topic, as opposed to a Kafka topic."""
-        return self.scheme.startswith("mqtt")
 
     @property
     def display_url(self) -> str:

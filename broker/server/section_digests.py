@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Any
 
 from triplewire.broker.config import Config, HistoryConfig, InputConfig, OutputConfig
+from triplewire.broker.config.connector_kinds import MQTT
 from triplewire.broker.config.topic_address import TopicAddress
 
 _SECRET_FILE_SETTINGS = ("secret", "ca", "certificate", "certificate_key")
@@ -60,7 +61,7 @@ class SectionDigests:
             return
         shared_settings = {key: value for key, value in settings.items() if key not in _LOCAL_SETTINGS}
         if isinstance(section, InputConfig | OutputConfig):
-            shared_settings["url"] = _remove_secrets_from_url(section.url)
+            shared_settings["url"] = _remove_secrets_from_url(section)
         if "headers" in shared_settings:  # their values are often tokens
             shared_settings["headers"] = sorted(shared_settings["headers"])
         self.shared[name] = _digest([shared_settings, meaning])
@@ -84,11 +85,11 @@ def digest_file(file: str) -> str:
         return ""
 
 
-def _remove_secrets_from_url(url: str) -> object:
-    if url.startswith(("http://", "https://")):
-        return _USER_OR_QUERY_PATTERN.sub("", url)
-    address = TopicAddress.parse(url)
-    return [address.is_mqtt, sorted(address.hosts), address.topic]
+def _remove_secrets_from_url(connector: InputConfig | OutputConfig) -> object:
+    if connector.kind is None or not connector.kind.has_topics:
+        return _USER_OR_QUERY_PATTERN.sub("", connector.url)
+    address = TopicAddress.parse(connector.url)
+    return [connector.kind is MQTT, sorted(address.hosts), address.topic]
 
 
 def _digest(value: object) -> str:

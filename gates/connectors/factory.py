@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from triplewire.broker.config import Config
+from triplewire.broker.config.connector_kinds import WEBHOOK
 from triplewire.broker.config.connectors import InputConfig, OutputConfig
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import IdempotencyKeyOutOfOrder
@@ -21,7 +22,7 @@ from .copies import write_origin_note
 from .input_state import InputConnectorStateFile
 from .output import OutputConnector
 from .sink import OutputSink
-from .transports import create_mqtt_or_kafka_sink, create_mqtt_or_kafka_source
+from .transports import create_sink, create_source
 
 if TYPE_CHECKING:
     from .event_queue import UndeliveredEventQueue
@@ -67,7 +68,7 @@ class ConnectorFactory:
         if config.key:
             variables.check_selected(path, {config.key: "key"})
         sink: OutputSink
-        if config.url.startswith("http"):
+        if config.kind is WEBHOOK:
             from .webhook import WebhookSink
 
             sink = webhook = WebhookSink(path, source, config, variables.names)
@@ -75,9 +76,7 @@ class ConnectorFactory:
             queue = self._open_queue(name, config, webhook.template_variables, state_path, session)
         else:
             queue = self._open_queue(name, config, None, state_path, session)
-            sink = create_mqtt_or_kafka_sink(
-                path, source, config, f"triplewire-{queue.subscription_id.rpartition('/')[2]}"
-            )
+            sink = create_sink(path, source, config, f"triplewire-{queue.subscription_id.rpartition('/')[2]}")
         return OutputConnector(name, query, (queue, sink), self._scheduler, self._config.limits)
 
     def _open_queue(
@@ -110,7 +109,7 @@ class ConnectorFactory:
             write_origin_note(state_path, config.url, state.mqtt_or_kafka_client_name)
         return InputConnector(
             name,
-            (create_mqtt_or_kafka_source(path, config, state), state),
+            (create_source(path, config, state), state),
             self.message_converters[name],
             self._update_executor,
             config,

@@ -19,6 +19,7 @@ from triplewire.broker.config.topic_address import TopicAddress
 from triplewire.broker.runtime.kafka import client_options, close_admin, close_consumer, close_producer
 
 from .events import EVENT_BODY_MEDIA_TYPE, OutputEvent
+from .input_state import InputConnectorStateFile
 from .kafka_backlog import KafkaBacklogTracker
 from .message import Backlog, InputMessage, SourceUnavailable
 from .sink import EventDeliveryError, EventTooLargeError
@@ -288,3 +289,13 @@ def _convert_record_to_input_message(record: Any, backlog_tracker: KafkaBacklogT
         partition=record.partition,
         waiting_since=backlog_tracker.estimate_append_time(age_s, time.monotonic()),
     )
+
+
+def create_sink(path: str, cloud_event_source: str, config: OutputConfig, transactional_id: str) -> KafkaSink:
+    """Create the sink of a Kafka output."""
+    return KafkaSink(path, cloud_event_source, config, TopicAddress.parse(config.url), transactional_id)
+
+
+def create_source(path: str, config: InputConfig, state_file: InputConnectorStateFile) -> KafkaSource:
+    """Create the source of a Kafka input."""
+    return KafkaSource(path, config, TopicAddress.parse(config.url), state_file.mqtt_or_kafka_client_name)

@@ -327,3 +327,13 @@ def _convert_mqtt_message(received: MqttMessage) -> InputMessage:
         is_mqtt_retained=received.is_retained,
         waiting_since=received.waiting_since,
     )
+
+
+def create_sink(path: str, cloud_event_source: str, config: OutputConfig, _transactional_id: str) -> MqttSink:
+    """Create the sink of an MQTT output."""
+    return MqttSink(path, cloud_event_source, config, TopicAddress.parse(config.url))
+
+
+def create_source(path: str, config: InputConfig, state_file: InputConnectorStateFile) -> MqttSource:
+    """Create the source of an MQTT input."""
+    return MqttSource(path, config, TopicAddress.parse(config.url), state_file)

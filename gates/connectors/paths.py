@@ -12,6 +12,7 @@ from typing import Any
 
 from jsonpath import JSONPathError
 
+from triplewire.broker.config.connectors import InputConfig
 from triplewire.broker.config.topic_address import TopicAddress
 from triplewire.broker.wire.mqtt_topics import strip_shared_subscription_prefix
 
@@ -58,22 +59,25 @@ _MESSAGE_METADATA_GETTERS: dict[str, Callable[[MessagePathContext], Any]] = {
 }
 
 
-def compile_variable_value_path(path: str, address: TopicAddress | None, *, has_elements: bool) -> MessageValuePath:
+def compile_variable_value_path(path: str, config: InputConfig, *, has_elements: bool) -> MessageValuePath:
     """Compile a path such as `$topic.1` or `sensor.temp` into a getter that reads that value from a message.
 
-    `address` is the topic that the messages come from.
+    `config` has the settings of the input that gets the messages.
 
     Raises:
         ValueError: If the path is malformed or can never match.
     """
-    if path == "$key" and address is not None and address.is_mqtt:
-        raise ValueError("MQTT messages have no key")
+    kind = config.kind
+    if kind is not None and path == "$key" and not kind.has_keys:
+        raise ValueError(f"{kind.name} messages have no key")
+    if kind is not None and path.partition(".")[0] == "$topic" and not kind.has_topics:
+        raise ValueError(f"{kind.name} messages have no topic")
     if path == "$name" and not has_elements:
         raise ValueError("$name needs the setting `each`")
     if path in _MESSAGE_METADATA_GETTERS:
         return MessageValuePath(_MESSAGE_METADATA_GETTERS[path])
     if level := _TOPIC_LEVEL_PATH_PATTERN.fullmatch(path):
-        return _compile_topic_level_getter(int(level[1]), address)
+        return _compile_topic_level_getter(int(level[1]), None if kind is None else TopicAddress.parse(config.url))
     if path.startswith(("$message.", "$message/", "$message[")):
         subpath = path.removeprefix("$message")
         is_jsonpath = subpath.startswith("[") or (

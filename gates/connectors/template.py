@@ -11,7 +11,6 @@ from typing import Any, NamedTuple
 
 from triplewire.broker.config import Config
 from triplewire.broker.config.connectors import InputConfig
-from triplewire.broker.config.topic_address import TopicAddress
 from triplewire.broker.errors import ConfigError, MalformedRequest, ProfileError
 from triplewire.broker.model import Update
 from triplewire.broker.namespaces import XSD
@@ -20,6 +19,7 @@ from triplewire.jsap.terms import expand_iri
 from . import senml
 from .batch_warning import warn_if_batches_lose_points
 from .configured_update import load_configured_update
+from .conversion_digest import digest_conversion
 from .message import InputMessage
 from .paths import (
     MessagePathContext,
@@ -47,7 +47,7 @@ class MessageToUpdateConverter:
     The template is the setting `update` or an update in a JSAP file, and the variables are its forced bindings.
 
     A variable without an entry in `bindings` takes the JSON member of the same name. With `each`, the update is
-    instantiated once per element.
+    instantiated once per element. Two converters with the same `digest` build the same updates.
     """
 
     def __init__(self, path: str, config: InputConfig, broker_config: Config | None = None) -> None:
@@ -60,6 +60,7 @@ class MessageToUpdateConverter:
         """
         self._profile, self._update_id = load_configured_update(path, config, broker_config or Config())
         self._config = config
+        self.digest = digest_conversion(config, self._profile, self._update_id, (broker_config or Config()).sparql)
         self._update_variables = self._profile.updates[self._update_id].forced_bindings
         self._datatypes_by_variable = {
             name: expand_iri(variable.datatype, self._profile.namespaces)
@@ -116,9 +117,8 @@ class MessageToUpdateConverter:
 
     def _compile_variable_value_path(self, path: str, name: str) -> MessageValuePath:
         source = self._config.bindings.get(name, name)
-        address = TopicAddress.parse(self._config.url) if self._config.url else None
         try:
-            return compile_variable_value_path(source, address, has_elements=self._find_json_elements is not None)
+            return compile_variable_value_path(source, self._config, has_elements=self._find_json_elements is not None)
         except ValueError as error:
             raise ConfigError(f"{path}.bindings.{name} = {source!r}: {error}") from error
 

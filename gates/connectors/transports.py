@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import logging
-from collections.abc import Iterator
+from importlib import import_module
+from types import ModuleType
 from typing import TYPE_CHECKING
 
+from triplewire.broker.config.connector_kinds import WEBHOOK, ConnectorKind
 from triplewire.broker.config.connectors import InputConfig, OutputConfig
-from triplewire.broker.config.topic_address import TopicAddress
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.runtime.extras import describe_missing_extra
 
@@ -27,8 +28,8 @@ def check_sink(path: str, config: OutputConfig, variables: QueryVariables) -> No
 
     A sink holds nothing that must be closed until it first sends.
     """
-    if not config.url.startswith("http"):
-        create_mqtt_or_kafka_sink(path, "", config, "")
+    if config.kind is not WEBHOOK:
+        create_sink(path, "", config, "")
         return
     from .webhook import WebhookSink
 
@@ -41,40 +42,27 @@ def check_sink(path: str, config: OutputConfig, variables: QueryVariables) -> No
 def check_source(path: str, config: InputConfig) -> None:
     """Raise `ConfigError` if an input's source cannot be created. The input's own state is not opened."""
     with contextlib.closing(InputConnectorStateFile(None, config.in_flight, None, config.client_id)) as state:
-        create_mqtt_or_kafka_source(path, config, state)
+        create_source(path, config, state)
 
 
-def create_mqtt_or_kafka_sink(path: str, source: str, config: OutputConfig, transactional_id: str) -> OutputSink:
+def create_sink(path: str, source: str, config: OutputConfig, transactional_id: str) -> OutputSink:
     """Create an output's sink without connecting. Raise `ConfigError` if a file or a library is missing."""
-    address = TopicAddress.parse(config.url)
-    with _explain_missing_dependency(path, address):
-        if address.is_mqtt:
-            from .mqtt import MqttSink
-
-            return MqttSink(path, source, config, address)
-        from .kafka import KafkaSink
-
-        return KafkaSink(path, source, config, address, transactional_id)
+    sink: OutputSink = _import_module_of(path, config.kind).create_sink(path, source, config, transactional_id)
+    return sink
 
 
-def create_mqtt_or_kafka_source(path: str, config: InputConfig, state: InputConnectorStateFile) -> MessageSource:
+def create_source(path: str, config: InputConfig, state: InputConnectorStateFile) -> MessageSource:
     """Create an input's source without connecting. Raise `ConfigError` if a file or a library is missing."""
-    address = TopicAddress.parse(config.url)
-    with _explain_missing_dependency(path, address):
-        if address.is_mqtt:
-            from .mqtt import MqttSource
-
-            return MqttSource(path, config, address, state)
-        from .kafka import KafkaSource
-
-        return KafkaSource(path, config, address, state.mqtt_or_kafka_client_name)
+    source: MessageSource = _import_module_of(path, config.kind).create_source(path, config, state)
+    return source
 
 
-@contextlib.contextmanager
-def _explain_missing_dependency(path: str, address: TopicAddress) -> Iterator[None]:
-    """Turn an ImportError of the MQTT or Kafka library into a ConfigError that names the extra to install."""
+def _import_module_of(path: str, kind: ConnectorKind | None) -> ModuleType:
+    """Import the module of a kind. If its library is missing, raise a `ConfigError` that names the extra to install."""
+    assert kind is not None, "the settings have been checked"
     try:
-        yield
+        return import_module(f".{kind.module}", __package__)
     except ImportError as error:
-        extra = "mqtt" if address.is_mqtt else "kafka"
-        raise ConfigError(describe_missing_extra(f"{path}.url", extra)) from error
+        if not kind.extra:
+            raise
+        raise ConfigError(describe_missing_extra(f"{path}.url", kind.extra)) from error

@@ -103,5 +103,5 @@ def test_connector_name_with_path_separator_is_refused(tmp_path):
 def test_mqtt_or_kafka_url_gets_the_default_port_and_keeps_its_topic_unchanged():
     assert TopicAddress.parse("mqtt://me@[::1]/a/+/b?%20#") == ("mqtt", "me", (("::1", 1883),), "a/+/b?%20#")
     address = TopicAddress.parse("kafka+ssl://a,b:1/t")
-    assert (address.hosts, address.is_tls, address.is_mqtt) == ((("a", 9092), ("b", 1)), True, False)
+    assert (address.hosts, address.is_tls) == ((("a", 9092), ("b", 1)), True)
     assert TopicAddress.parse("mqtts://me@h/t").display_url == "mqtts://h:8883/t"

@@ -1,0 +1,30 @@
+"""A digest of the settings that determine which update a message becomes."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import re
+from dataclasses import astuple
+
+from triplewire.broker.config import SparqlConfig
+from triplewire.broker.config.connectors import InputConfig
+from triplewire.jsap.profile import Profile
+
+
+def digest_conversion(config: InputConfig, profile: Profile, update_id: str, sparql: SparqlConfig) -> str:
+    """Return a digest that changes with an input's update, its variables, its paths and the prefixes that it uses.
+
+    The digest is stored, so it does not depend on the machine or on the names of files.
+    """
+    entry = profile.updates[update_id]
+    variables = {name: astuple(variable) for name, variable in entry.forced_bindings.items()}
+    text = f"{entry.sparql} {variables}"
+    prefixes = {
+        name: iri
+        for name, iri in {**sparql.prefixes, **profile.namespaces}.items()
+        if re.search(rf"(?<![A-Za-z]){re.escape(name)}:", text)
+    }
+    update = [entry.sparql.split(), variables, entry.graphs.update_dataset(profile.graphs), prefixes, sparql.base_iri]
+    paths = [config.bindings, config.format, config.each, config.times, config.zone]
+    return hashlib.blake2b(json.dumps([update, paths], sort_keys=True).encode(), digest_size=16).hexdigest()
