@@ -124,7 +124,9 @@ def map_to_quads(
     plan = mapping if isinstance(mapping, MappingPlan) else read_mapping(Path(mapping).absolute(), base)
     dataframes = _name_dataframes(plan, data)
     with ExitStack() as unpacked_files:
-        compiled = CompiledMapping(spark, unpacked_files.enter_context(unpack_sources(plan)), dataframes)
+        compiled = CompiledMapping(
+            spark, unpacked_files.enter_context(unpack_sources(plan, for_spark=True)), dataframes
+        )
         return MappedQuads(compiled, unpacked_files.pop_all())
 
 

@@ -25,6 +25,7 @@ TESTS_BY_EXTRA = {
     "kafka": "tests/broker/runtime/test_kafka.py",
     "mqtt": "tests/clients/mqtt/test_link.py",
     "notebook": "tests/clients/notebook/test_plotting.py",
+    "parquet": "tests/clients/historic/plain/test_parquet_rows.py",
     "spark": "tests/clients/historic/test_example.py",
     "tracing": "tests/broker/telemetry/test_trace_export.py",
 }

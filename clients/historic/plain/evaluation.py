@@ -1,7 +1,8 @@
 """Evaluates a mapping plan row by row.
 
-Rows are dicts of str, int, float, bool and None, plus dicts and lists for JSON. The result must equal Spark's, and the
-tests compare the two. They share little: here Oxigraph validates IRIs, and Python parses numbers and times.
+Rows are dicts of str, int, float, bool and None, plus dicts and lists for JSON. A row that is a JSON array has the
+indexes as its keys. The result must equal Spark's, and the tests compare the two. They share little: here Oxigraph
+validates IRIs, and Python parses numbers and times.
 """
 
 from __future__ import annotations
@@ -308,9 +309,11 @@ def select_json_values(document: Any, steps: Sequence[str | int | None]) -> list
 
 def _apply_path_step(value: Any, step: str | int | None) -> list[Any]:
     if step is None:
-        return value if isinstance(value, list) else list(value.values()) if isinstance(value, dict) else []
-    if isinstance(step, int):
-        return value[step : step + 1] if isinstance(value, list) else []
+        if isinstance(value, dict):
+            return [member for name, member in value.items() if name != FILE_NAME_FIELD]
+        return value if isinstance(value, list) else []
+    if isinstance(step, int) and isinstance(value, list):
+        return value[step : step + 1]
     return [value[step]] if isinstance(value, dict) and step in value else []
 
 

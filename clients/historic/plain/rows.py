@@ -1,4 +1,4 @@
-"""Reads the rows of local CSV and JSON files, with the same cells and faults as the readers for Spark in `sources/`."""
+"""Reads the rows of local CSV, JSON and Parquet files, with the same cells and faults as the readers in `sources/`."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from triplewire.broker.text_files import detect_encoding
 from triplewire.clients.historic.errors import SourceError, SparkRequired
 from triplewire.clients.historic.part_files import is_local_path, to_local_path
 from triplewire.clients.historic.plan import FILE_NAME_FIELD, MappingSource, RowRejectionReason
-from triplewire.clients.historic.references import parse_json_path
+from triplewire.clients.historic.references import JsonPathSteps, parse_json_path
 from triplewire.clients.historic.sources.csv_layout import (
     MAX_PREAMBLE_LINES,
     WHITESPACE_DELIMITER,
@@ -28,12 +28,15 @@ from triplewire.clients.historic.sources.csv_layout import (
     detect_checked_layout,
     join_preamble_cells,
 )
+from triplewire.clients.historic.sources.unpacked import list_visible_files
 
 from .evaluation import Row, select_json_values
+from .json_values import parse_json
+from .parquet_rows import read_parquet_rows, read_partition_cells
 
-_FORMATS: Final = ("csv", "json", "jsonl")
+_FORMATS: Final = ("csv", "json", "jsonl", "parquet")
 _SUFFIXES_ONLY_FOR_SPARK: Final = (".bz2", ".zst", ".lz4", ".snappy", ".deflate")
-_MAX_JSON_DOCUMENT_CHARS: Final = 64 << 20
+MAX_JSON_DOCUMENT_CHARS: Final = 64 << 20
 _PADDING: Final = "".join(map(chr, range(33)))  # Spark trims spaces and control characters.
 _UNDECODABLE_REGEX: Final = re.compile("[\udc80-\udcff]")  # The error handler `surrogateescape` writes these.
 
@@ -49,33 +52,26 @@ class SourceRow:
     fault: RowRejectionReason | None = None
 
 
-def list_visible_files(folder: Path) -> list[Path]:
-    """Return the non-empty files that Spark reads in a folder."""
-    return [
-        file
-        for file in sorted(folder.rglob("*"))
-        if file.is_file()
-        and file.stat().st_size
-        and not any(name.startswith((".", "_")) for name in file.relative_to(folder).parts)
-    ]
-
-
 class SourceReader:
     """A reader of the rows of one source. Its `path` must already be unpacked (`sources/unpacked.py`).
 
     Raises:
-        SparkRequired: The source is not a local CSV or JSON file.
+        SparkRequired: The source is not a local CSV, JSON or Parquet file.
     """
 
     def __init__(self, source: MappingSource, expected: ExpectedColumns) -> None:
         if source.uses_spark_reader or source.format not in _FORMATS or not is_local_path(source.path):
-            raise SparkRequired(f"{source.name} is not a local CSV or JSON file")
+            raise SparkRequired(f"{source.name} is not a local CSV, JSON or Parquet file")
         self._source = source
         self._expected = expected
         self._files = _find_files(source.path)
-        if any(file.suffix in _SUFFIXES_ONLY_FOR_SPARK for file in self._files):
+        self._partition_cells: dict[Path, dict[str, Any]] = {}
+        if source.format == "parquet":
+            self._partition_cells = read_partition_cells(to_local_path(source.path), self._files)
+        elif any(file.suffix in _SUFFIXES_ONLY_FOR_SPARK for file in self._files):
             raise SparkRequired(f"{source.name} has a compression that only Spark reads")
         self._columns_by_file: dict[Path, tuple[str, ...]] = {}
+        self._files_without_rows: list[Path] = []
         self._read_bytes = 0.0
 
     @property
@@ -84,7 +80,7 @@ class SourceReader:
         return self._read_bytes / sum(file.stat().st_size for file in self._files)
 
     def check_columns(self) -> list[str]:
-        """Return a note for each CSV file read so far that lacks a mapped column.
+        """Return a note for each file read so far that lacks a mapped column, or has nothing at the iterator.
 
         Raises:
             SourceError: All files lack a mapped column.
@@ -99,7 +95,7 @@ class SourceReader:
             f"{file}: no column {', '.join(missing)}"
             for file, names in self._columns_by_file.items()
             if (missing := sorted(self._expected.names - set(names)))
-        ]
+        ] + [f"{file}: the iterator {self._source.iterator} selects no rows" for file in self._files_without_rows]
 
     def read_rows(self) -> Generator[SourceRow]:
         """Yield the rows of all files, in order. The source's `nulls`, `keep` and `drop` are not applied.
@@ -111,18 +107,32 @@ class SourceReader:
         for file in self._files:
             earlier_bytes = self._read_bytes
             try:
-                with file.open("rb") as raw, self._decode(file, raw) as text:
-                    if self._source.format == "json":
-                        rows = self._read_json_document(file, text)
-                    else:
-                        rows = self._read_csv(file, text) if self._source.format == "csv" else _read_jsonl(file, text)
-                    for row in rows:
-                        if self._source.format != "json":
-                            self._read_bytes = earlier_bytes + raw.tell()
-                        yield row
+                yield from self._read_parquet(file) if self._source.format == "parquet" else self._read_text(file)
                 self._read_bytes = earlier_bytes + file.stat().st_size
             except (OSError, EOFError, zlib.error, csv.Error, UnicodeError) as error:
                 raise SourceError(f"{file} can't be read: {error}") from error
+
+    def _read_text(self, file: Path) -> Iterator[SourceRow]:
+        earlier_bytes = self._read_bytes
+        with file.open("rb") as raw, self._decode(file, raw) as text:
+            if self._source.format == "json":
+                yield from self._read_json_document(file, text)
+                return
+            for row in self._read_csv(file, text) if self._source.format == "csv" else _read_jsonl(file, text):
+                self._read_bytes = earlier_bytes + raw.tell()
+                yield row
+
+    def _read_parquet(self, file: Path) -> Iterator[SourceRow]:
+        earlier_bytes, size = self._read_bytes, file.stat().st_size
+        other_cells = self._partition_cells[file] | _build_file_name_cell(file)
+        # As in Spark, a column that only some files have is null in the others.
+        null_cells = dict.fromkeys(name for names in self._columns_by_file.values() for name in names)
+        for number, (cells, fraction) in enumerate(read_parquet_rows(file), start=1):
+            if number == 1:
+                paths = [name for name in self._expected.names if _is_path_into(name, cells)]
+                self._columns_by_file[file] = (*cells, *self._partition_cells[file], *paths)
+            self._read_bytes = earlier_bytes + fraction * size
+            yield SourceRow(file, number, json.dumps(cells, default=str), null_cells | cells | other_cells)
 
     def _decode(self, file: Path, raw: IO[bytes]) -> io.TextIOWrapper[Any]:
         stream: Any = gzip.GzipFile(fileobj=raw) if file.suffix == ".gz" else raw
@@ -165,13 +175,16 @@ class SourceReader:
                 yield SourceRow(file, number, record, other_cells | dict(zip(columns, cells, strict=True)))
 
     def _read_json_document(self, file: Path, text: IO[str]) -> Iterator[SourceRow]:
-        content = text.read(_MAX_JSON_DOCUMENT_CHARS + 1)
-        if len(content) > _MAX_JSON_DOCUMENT_CHARS:
+        content = text.read(MAX_JSON_DOCUMENT_CHARS + 1)
+        if len(content) > MAX_JSON_DOCUMENT_CHARS:
             raise SparkRequired(f"{file} is too large to be read at once")
-        document, fault = _parse_json(content)
+        iterator = parse_json_path(self._source.iterator or "$")
+        document, fault = _parse_json(content, iterator)
         if fault is not None:
             yield SourceRow(file, 1, _replace_undecodable(content[:1000]), {}, fault)
-        values = select_json_values(document, parse_json_path(self._source.iterator or "$"))
+        values = select_json_values(document, iterator)
+        if fault is None and not values:
+            self._files_without_rows.append(file)
         size = file.stat().st_size
         for number, value in enumerate(values, start=1):
             self._read_bytes += size / len(values)
@@ -195,6 +208,10 @@ def _find_files(path: str) -> list[Path]:
     return files
 
 
+def _is_path_into(name: str, cells: Row) -> bool:
+    return name.startswith(("$.", "$[")) and parse_json_path(name)[0] in cells
+
+
 def _build_file_name_cell(file: Path) -> dict[str, str]:
     return {FILE_NAME_FIELD: Path(file.name.removesuffix(".gz")).stem}
 
@@ -214,18 +231,20 @@ def _read_jsonl(file: Path, lines: Iterable[str]) -> Iterator[SourceRow]:
             )
 
 
-def _parse_json(text: str) -> tuple[Any, RowRejectionReason | None]:
+def _parse_json(text: str, iterator: JsonPathSteps = ()) -> tuple[Any, RowRejectionReason | None]:
     if _UNDECODABLE_REGEX.search(text):
         return None, RowRejectionReason.BAD_ENCODING
     try:
-        return json.loads(text, parse_constant=lambda _: None), None
-    except (ValueError, RecursionError):
+        return parse_json(text, iterator), None
+    except ValueError:
         return None, RowRejectionReason.BAD_LINE
 
 
 def _build_json_row(file: Path, number: int, text: str, value: Any) -> SourceRow:
+    if isinstance(value, list):
+        value = dict(enumerate(value))
     if not isinstance(value, dict):
-        raise SparkRequired(f"{file} has rows that are not JSON objects")
+        raise SparkRequired(f"{file} has rows that are neither JSON objects nor arrays")
     return SourceRow(file, number, text, value | _build_file_name_cell(file))
 
 

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import math
 import re
-from decimal import ROUND_HALF_UP, Decimal
+from decimal import ROUND_HALF_UP, Context, Decimal
 from functools import lru_cache
+from typing import Self
 from urllib.parse import quote
 
 from triplewire.broker.namespaces import XSD
@@ -13,6 +14,7 @@ from triplewire.clients.historic.plan import NumberFormat, PercentEncoding, RowR
 
 SPACE = " \t\r\n"
 _ESCAPED_CHARACTER_REGEX = re.compile(r'[\x00-\x1f"\\\x7f\ufffe\uffff]')
+_SPARK_DECIMAL_CONTEXT = Context(prec=38)
 _ECHARS = {
     "\b": "\\b",
     "\t": "\\t",
@@ -26,6 +28,19 @@ _ECHARS = {
 
 class RowRejected(Exception):
     """Error raised when a row generates no quads; its argument is the reason."""
+
+
+class TypedText(str):
+    """The canonical text of a time, a date, a decimal or bytes from a typed column. No format applies to it."""
+
+    __slots__ = ("datatype",)
+    datatype: str
+
+    def __new__(cls, text: str, datatype: str) -> Self:
+        """Create the text with the IRI of its datatype."""
+        typed_text = super().__new__(cls, text)
+        typed_text.datatype = datatype
+        return typed_text
 
 
 def escape_literal(text: str) -> str:
@@ -71,9 +86,9 @@ def format_natural_value(value: object) -> tuple[str, str | None]:
     if isinstance(value, int):
         return str(value), f"{XSD}integer"
     if isinstance(value, float):
-        return format_double(value), f"{XSD}double"
+        return format_double(float(value)), f"{XSD}double"
     if isinstance(value, str):
-        return value, None
+        return str(value), value.datatype if isinstance(value, TypedText) else None
     raise RowRejected(RowRejectionReason.NOT_A_VALUE)
 
 
@@ -85,6 +100,8 @@ def parse_number(value: object, number_format: NumberFormat, datatype: str | Non
         return _convert_native_number(value, datatype)
     if not isinstance(value, str | int | float):
         raise RowRejected(RowRejectionReason.NOT_A_VALUE)
+    if isinstance(value, TypedText):
+        number_format = NumberFormat(scale_factor=number_format.scale_factor)
     if isinstance(value, str):
         value = value.strip(SPACE).removesuffix(number_format.suffix).replace("\u2212", "-")
     text = _normalize_separators(value.strip(SPACE), number_format) if isinstance(value, str) else repr(value)
@@ -117,15 +134,18 @@ def _convert_native_number(value: float, datatype: str | None) -> tuple[str, str
     exact = Decimal(value) if isinstance(value, int) else Decimal(repr(value))
     if kind == f"{XSD}decimal":
         places = Decimal(1).scaleb(-18)
-        rounded = exact if exact == exact.to_integral_value() else _round_to_places(exact, places)
-        return _canonicalize(f"{rounded:f}"), kind
+        try:
+            rounded = exact if exact == exact.to_integral_value() else _round_to_places(exact, places)
+        except ArithmeticError:
+            raise RowRejected(RowRejectionReason.BAD_NUMBER) from None
+        return canonicalize_decimal(f"{rounded:f}"), kind
     if exact != exact.to_integral_value():
         raise RowRejected(RowRejectionReason.BAD_NUMBER)
-    return _canonicalize(f"{exact:f}"), kind
+    return canonicalize_decimal(f"{exact:f}"), kind
 
 
 def _round_to_places(exact: Decimal, places: Decimal) -> Decimal:
-    return exact.quantize(places, rounding=ROUND_HALF_UP)
+    return exact.quantize(places, ROUND_HALF_UP, _SPARK_DECIMAL_CONTEXT)
 
 
 def _normalize_separators(text: str, number_format: NumberFormat) -> str:
@@ -172,10 +192,11 @@ def _parse_double(text: str) -> str:
 def _parse_decimal(text: str, pattern: str) -> str:
     if not re.fullmatch(pattern, text):
         raise RowRejected(RowRejectionReason.BAD_NUMBER)
-    return _canonicalize(text)
+    return canonicalize_decimal(text)
 
 
-def _canonicalize(text: str) -> str:
+def canonicalize_decimal(text: str) -> str:
+    """Return a decimal number without a plus sign and without needless zeros."""
     sign = "-" if text.startswith("-") else ""
     whole, _, fraction = text.lstrip("+-").partition(".")
     whole, fraction = whole.lstrip("0") or "0", fraction.rstrip("0")

@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+import math
 import re
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta, timezone, tzinfo
 from decimal import Decimal
 from functools import lru_cache
 from zoneinfo import ZoneInfo
 
+from triplewire.broker.namespaces import XSD
 from triplewire.clients.historic.errors import SparkRequired
 from triplewire.clients.historic.execution.time_patterns import make_leading_zeros_optional
 from triplewire.clients.historic.plan import RowRejectionReason, TimeFormat
 
-from .terms import SPACE, RowRejected
+from .terms import SPACE, RowRejected, TypedText, canonicalize_decimal
 
 _JAVA_ZONE = r"(?:\[[A-Za-z/_+-]+\])?"
 _ZONE = rf"(?: *(?P<X>Z|z|UTC|GMT|[+-][0-9]{{2}}(?::?[0-9]{{2}})?){_JAVA_ZONE})?"
@@ -61,7 +64,11 @@ def parse_time(value: object, time_format: TimeFormat, *, is_second_hour: bool =
         raise RowRejected(
             RowRejectionReason.IMPOSSIBLE_TIME if isinstance(value, bool) else RowRejectionReason.NOT_A_VALUE
         )
-    text = value if isinstance(value, str) else f"{Decimal(repr(value)):f}"
+    if isinstance(value, float) and not math.isfinite(value):
+        raise RowRejected(RowRejectionReason.IMPOSSIBLE_TIME)
+    if isinstance(value, TypedText) and value.datatype in (f"{XSD}date", f"{XSD}dateTime"):
+        time_format = replace(time_format, formats=())
+    text = value if isinstance(value, str) else canonicalize_decimal(f"{Decimal(repr(value)):f}")
     return _convert_to_utc_text(text, time_format, is_second_hour)
 
 
@@ -72,7 +79,7 @@ def _convert_to_utc_text(text: str, time_format: TimeFormat, is_second_hour: boo
         if time is not None and time.tzinfo is None and time_format.zone:
             time = _place_in_zone(time.replace(fold=is_second_hour), find_zone(time_format.zone))
         if time is not None:
-            return _format_date_time(time if time.tzinfo is None else time.astimezone(UTC))
+            return format_date_time(time if time.tzinfo is None else time.astimezone(UTC))
     except OverflowError:
         pass
     raise RowRejected(RowRejectionReason.IMPOSSIBLE_TIME)
@@ -207,7 +214,8 @@ def _translate_pattern_token(match: re.Match[str]) -> str:
     raise SparkRequired(f"only Spark can read {match.group()} in a time format")
 
 
-def _format_date_time(time: datetime) -> str:
+def format_date_time(time: datetime) -> str:
+    """Format a time in UTC, or a time without a zone, as a canonical xsd:dateTime."""
     fraction = f".{time.microsecond:06d}".rstrip("0").rstrip(".")
     zone = "Z" if time.tzinfo is not None else ""
     return f"{time.replace(tzinfo=None, microsecond=0).isoformat()}{fraction}{zone}"

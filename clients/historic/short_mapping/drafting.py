@@ -14,11 +14,10 @@ from typing import Final
 
 from triplewire.clients.historic.errors import HistoryError, SourceError
 from triplewire.clients.historic.plain.preview import preview_files
-from triplewire.clients.historic.plain.rows import list_visible_files
 from triplewire.clients.historic.plain.terms import encode_template_value
 from triplewire.clients.historic.plan import FILE_NAME_FIELD, MappingPlan, MappingSource, PercentEncoding
 from triplewire.clients.historic.sources.spreadsheets import list_visible_sheets
-from triplewire.clients.historic.sources.unpacked import unpack_sources
+from triplewire.clients.historic.sources.unpacked import list_visible_files, unpack_sources
 
 from .corrections import DraftCorrections
 from .date_order import choose_first_year

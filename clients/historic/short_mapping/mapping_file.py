@@ -36,6 +36,7 @@ from triplewire.broker.namespaces import RDF, RDFS, XSD
 from triplewire.broker.text_files import parse_toml
 from triplewire.clients.historic.errors import MappingError, MappingProblemCollector, format_did_you_mean
 from triplewire.clients.historic.lexical import IRI_PATTERN, LANGUAGE_TAG_PATTERN
+from triplewire.clients.historic.plain.file_formats import detect_record_format
 from triplewire.clients.historic.plan import (
     BUILT_IN_FORMATS,
     ConstantTerm,
@@ -64,6 +65,7 @@ _FORMAT_BY_SUFFIX = {
     ".xlsx": "csv",
     ".xlsm": "csv",
     ".json": "json",
+    ".geojson": "json",
     ".jsonl": "jsonl",
     ".ndjson": "jsonl",
     ".parquet": "parquet",
@@ -128,11 +130,20 @@ def _parse_prefixes(table: ConfigTable) -> dict[str, str]:
     return prefixes
 
 
+def find_format_by_suffix(path: str) -> str:
+    """Return the format that the suffix of a path implies, or an empty string."""
+    stem = path.lower().removesuffix(".gz")
+    return next((format_ for suffix, format_ in _FORMAT_BY_SUFFIX.items() if stem.endswith(suffix)), "")
+
+
 def parse_source_section(table: ConfigTable, directory: Path) -> MappingSource:
     """Parse a `[source]` table. A path without a scheme is relative to `directory`."""
     declared_path = table.get_string("path")
     stem = declared_path.lower().removesuffix(".gz")
-    guessed_format = next((format_ for suffix, format_ in _FORMAT_BY_SUFFIX.items() if stem.endswith(suffix)), "")
+    guessed_format = find_format_by_suffix(declared_path)
+    may_inspect = declared_path and "://" not in declared_path and "format" not in table and "options" not in table
+    if may_inspect and (not guessed_format or (guessed_format == "json" and "iterator" not in table)):
+        guessed_format = detect_record_format(directory / declared_path) or guessed_format
     if not guessed_format and "format" not in table and declared_path:
         table.add_validation_problem(
             "format",
@@ -154,7 +165,8 @@ def parse_source_section(table: ConfigTable, directory: Path) -> MappingSource:
         table.add_validation_problem("columns", "is required when header = false")
     if header and columns:
         table.add_validation_problem("columns", "is not allowed with a header: set header = false if the file has none")
-    iterator = table.get_string("iterator", "$" if format_ == "json" else "")
+    default_iterator = "$.features[*]" if stem.endswith(".geojson") and "format" not in table else "$"
+    iterator = table.get_string("iterator", default_iterator if format_ == "json" else "")
     table.parse_or_record_problem("iterator", partial(parse_json_path, iterator or "$"), None)
     source = MappingSource(
         name=table.get_string("name", declared_path or format_),

@@ -104,7 +104,7 @@ class ResourceIriResolver:
         return iri
 
     def parse_field_reference(self, name: str) -> SourceFieldReference:
-        """Parse a column name, or a JSONPath if the source is JSON.
+        """Parse a column name, or a JSONPath if the source is JSON. In Parquet, a path starts with `$`.
 
         Raises:
             MappingProblem: The name is empty, is an invalid path, or selects several values.
@@ -113,7 +113,9 @@ class ResourceIriResolver:
             raise MappingProblem("a column's name is empty")
         if name == FILE_NAME_FIELD:
             return SourceFieldReference(name)
-        path = parse_json_path(name) if self.mapping_source.format in ("json", "jsonl") else ()
+        format_ = self.mapping_source.format
+        is_path = format_ in ("json", "jsonl") or (format_ == "parquet" and name.startswith(("$.", "$[")))
+        path = parse_json_path(name) if is_path else ()
         if None in path:
             raise MappingProblem(
                 f"{name!r} matches several values: set the source's iterator to produce one row for each"

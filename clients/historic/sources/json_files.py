@@ -168,7 +168,11 @@ def _select_rows_by_json_path(text: Column, path: tuple[str | int | None, ...]) 
         members, parsed_as_object = _parse_json_at_path(text, prefix, T.MapType(T.StringType(), T.VariantType()))
         # A scalar at the path gives no rows, but does not make the document invalid.
         values = F.coalesce(elements, F.map_values(members), F.array().cast("array<variant>"))
-        is_invalid = ~(parsed_as_array | parsed_as_object)
+        # Spark gives null for the whole list if one row cannot be a variant, for example because it repeats a name.
+        has_invalid_row = F.when(
+            elements.isNull() & members.isNull(), _parse_json_at_path(text, prefix, T.StringType())[0].rlike(r"^[\[{]")
+        )
+        is_invalid = ~(parsed_as_array | parsed_as_object) | F.coalesce(has_invalid_row, F.lit(False))
         path = path[len(prefix) + 1 :]
         prefix = ()
     for next_step in path[len(prefix) :]:

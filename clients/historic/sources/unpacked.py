@@ -1,15 +1,18 @@
-"""Unpacks sources that Spark cannot read directly: spreadsheets, zip files, and gzip files with an uppercase suffix.
+"""Unpacks sources that Spark cannot read directly.
 
-The files are unpacked into a temporary folder that exists for the duration of the run.
+These are spreadsheets, zip files, gzip files with an uppercase suffix, and Parquet files that are gzipped or have times
+in nanoseconds. The files are unpacked into a temporary folder that exists for the duration of the run.
 """
 
 from __future__ import annotations
 
+import glob
 import gzip
+import os
 import shutil
 import tempfile
 import zlib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -20,6 +23,7 @@ from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.part_files import is_local_path, to_local_path
 from triplewire.clients.historic.plan import MappingPlan, MappingSource
 
+from .parquet_files import is_parquet_file, needs_rewriting_for_spark, rewrite_for_spark
 from .spreadsheets import write_sheet_as_csv
 
 _COMPRESSED_FILE_SUFFIXES: Final = (".zip", ".xlsx", ".xlsm", ".gz")
@@ -27,24 +31,83 @@ _XLSX_WORKBOOK_MEMBER: Final = "xl/workbook.xml"
 
 
 @contextmanager
-def unpack_sources(mapping: MappingPlan) -> Iterator[MappingPlan]:
-    """Unpack the zip files, spreadsheets and `.GZ` files among a mapping's sources into temporary folders.
+def unpack_sources(mapping: MappingPlan, *, for_spark: bool = False) -> Iterator[MappingPlan]:
+    """Unpack the local sources of a mapping into temporary folders, and yield a copy of the mapping that reads those.
 
-    Yield a copy of the mapping that reads the unpacked files.
+    `for_spark` also converts the types of Parquet columns that Spark cannot read.
 
     Raises:
         SourceError: A source cannot be unpacked.
     """
     with ExitStack() as stack:
-        sources = []
-        for source in mapping.sources:
-            path = to_local_path(source.path) if is_local_path(source.path) else None
-            if path is None or not _needs_unpacking(path):
-                sources.append(source)
-                continue
-            folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="triplewire-")))
-            sources.append(_unpack_source(source, path, folder / path.name))
-        yield replace(mapping, sources=tuple(sources))
+
+        def create_folder() -> Path:
+            return Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="triplewire-")))
+
+        def unpack(source: MappingSource) -> MappingSource:
+            if not is_local_path(source.path):
+                return source
+            path = to_local_path(source.path)
+            if _needs_unpacking(path):
+                source = _unpack_source(source, path, create_folder() / path.name)
+            if source.format == "parquet" and not source.uses_spark_reader:
+                source = _convert_parquet_files(source, create_folder, _is_gzipped_parquet, _gunzip)
+                if for_spark:
+                    source = _convert_parquet_files(source, create_folder, needs_rewriting_for_spark, rewrite_for_spark)
+            return source
+
+        yield replace(mapping, sources=tuple(map(unpack, mapping.sources)))
+
+
+def _convert_parquet_files(
+    source: MappingSource,
+    create_folder: Callable[[], Path],
+    needs_conversion: Callable[[Path], bool],
+    convert: Callable[[Path, Path], None],
+) -> MappingSource:
+    """Return a source that reads a converted copy of the files, in the same subfolders, if any file needs that."""
+    path = to_local_path(source.path)
+    matches = [path] if path.exists() else map(Path, sorted(glob.glob(str(path))))  # noqa: PTH207 - absolute
+    files = [file for match in matches for file in (list_visible_files(match) if match.is_dir() else [match])]
+    converted_files = set(filter(needs_conversion, files))
+    if not converted_files:
+        return source
+    folder = create_folder()
+    root = path if path.is_dir() else Path(os.path.commonpath([file.parent for file in files]))
+    for file in files:
+        name = file.relative_to(root)
+        # The matches of a glob can be in different folders, which Spark would take for partitions or skip.
+        subfolder = name.parent if all("=" in part for part in name.parent.parts) or path.is_dir() else Path()
+        target = folder / subfolder / name.name.removesuffix(".gz")
+        if target.exists():
+            raise SourceError(f"{source.name} has two files named {target.name}: import them separately")
+        target.parent.mkdir(parents=True, exist_ok=True)
+        try:
+            (convert if file in converted_files else shutil.copyfile)(file, target)
+        except (OSError, EOFError, zlib.error) as error:
+            raise SourceError(f"{file} can't be unpacked: {error}") from error
+    return replace(source, path=str(folder))
+
+
+def _is_gzipped_parquet(file: Path) -> bool:
+    """Return whether a whole file is gzipped. Writers also name a file .gz if only its columns are compressed."""
+    return file.suffix == ".gz" and not is_parquet_file(file)
+
+
+def _gunzip(file: Path, target: Path) -> None:
+    with gzip.open(file) as packed, target.open("wb") as out:
+        shutil.copyfileobj(packed, out)
+
+
+def list_visible_files(folder: Path) -> list[Path]:
+    """Return the non-empty files that Spark reads in a folder."""
+    return [
+        file
+        for file in sorted(folder.rglob("*"))
+        if file.is_file()
+        and file.stat().st_size
+        and not any(name.startswith((".", "_")) for name in file.relative_to(folder).parts)
+    ]
 
 
 def _needs_unpacking(path: Path) -> bool:
@@ -59,8 +122,7 @@ def _unpack_source(source: MappingSource, path: Path, folder: Path) -> MappingSo
     folder.mkdir()
     try:
         if path.suffix.lower() == ".gz":
-            with gzip.open(path) as packed, (folder / path.stem).open("wb") as out:
-                shutil.copyfileobj(packed, out)
+            _gunzip(path, folder / path.stem)
             return replace(source, path=str(folder))
         with ZipFile(path) as archive:
             if _XLSX_WORKBOOK_MEMBER in archive.namelist():

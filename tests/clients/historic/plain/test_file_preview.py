@@ -12,6 +12,7 @@ from support.mapping_files import form
 from support.spreadsheets import write_spreadsheet
 
 from triplewire.clients import cli
+from triplewire.clients.historic import map_to_quads
 from triplewire.clients.historic.errors import SourceError, SparkRequired
 from triplewire.clients.historic.mapping_run import run_mapping
 from triplewire.clients.historic.plain.evaluation import format_quad
@@ -59,8 +60,15 @@ def write_mapping(folder, name="data.csv", sensor='"s"', source="", time=""):
             },
         ),
         ("data.jsonl", b'{"t": "2024-01-01", "v": 1.5}\n{"t": "2024-01-02", "v": NaN}\n{"t":\n', {}),
+        (
+            "data.geojson",
+            b'{"n": 1, "n": 2, "features": [{"t": 1700000000000.0, "v": 0.12345678901234567891}, '
+            b'{"t": 1.7e12, "v": NaN}, {"t": 1700000000002, "v": true}, {"t": 1700000000003, "v": 1E2}]}',
+            {"time": 'formats = ["epoch_ms"]'},
+        ),
+        ("lines.json", b'{"t": "2024-01-01", "v": 1}\n{"t": "2024-01-02", "v": 1, "v": 2}\n', {}),
     ],
-    ids=["messy", "UTF-16", "aligned", "JSON Lines"],
+    ids=["messy", "UTF-16", "aligned", "JSON Lines", "GeoJSON", "repeated name"],
 )
 def test_preview_has_the_same_quads_and_rejected_lines_as_spark(spark, tmp_path, name, content, settings):
     (tmp_path / name).write_bytes(content)
@@ -77,6 +85,28 @@ def test_preview_has_the_same_quads_and_rejected_lines_as_spark(spark, tmp_path,
     assert [int(rejection.split(":")[1]) for rejection in preview.rejections] == [row["line"] for row in rejected]
 
 
+def test_document_whose_row_repeats_a_name_is_rejected_with_and_without_spark(spark, tmp_path):
+    (tmp_path / "a.json").write_text('{"r": [{"t": "2024-01-01", "v": 1}, {"t": "2024-01-02", "v": 1, "v": 2}]}')
+    mapping = write_mapping(tmp_path, "a.json", source='iterator = "$.r[*]"')
+    assert len(preview_files(mapping).rejections) == 1
+    with map_to_quads(spark, mapping) as mapped:
+        assert mapped.rejected.count() == 1
+
+
+def test_json_decimal_keeps_its_digits_and_file_without_rows_gets_a_note(tmp_path):
+    (tmp_path / "in").mkdir()
+    (tmp_path / "in/a").write_text('{"r": [["2024-01-01", 12345678901.123456789]]}')
+    (tmp_path / "in/b").write_text('{"error": "too many requests"}')
+    mapping = form(
+        tmp_path,
+        'base = "http://e/"\nsensor = "s"\n[source]\npath = "in"\niterator = "$.r[*]"\n[time]\ncolumn = "$[0]"\n'
+        '[[observation]]\nproperty = "p"\nvalue = "$[1]"\ndatatype = "decimal"\n',
+    )
+    preview = preview_files(mapping)
+    assert [reading.value for reading in preview.readings] == ["12345678901.123456789"]
+    assert [note.partition(":")[0] for note in preview.notes] == [str(tmp_path / "in/b")]
+
+
 def test_import_names_the_column_that_separates_conflicting_rows_and_ranges_cover_all_values(spark, tmp_path):
     (tmp_path / "data.csv").write_text(MERGING_FILE)
     report = run_mapping(spark, write_mapping(tmp_path), {}, str(tmp_path / "out"))
@@ -89,8 +119,8 @@ def test_import_names_the_column_that_separates_conflicting_rows_and_ranges_cove
 @pytest.mark.usefixtures("commands_share_session")
 def test_dry_run_counts_the_readings_and_conflicts_of_a_source_that_needs_spark(spark, tmp_path, capsys):
     rows = [("2024-01-01", 646.57), ("2024-01-01", 2.0), ("2024-01-02", 3.0)]
-    spark.createDataFrame(rows, "t string, v double").write.parquet(str(tmp_path / "data.parquet"))
-    write_mapping(tmp_path, "data.parquet")
+    spark.createDataFrame(rows, "t string, v double").write.orc(str(tmp_path / "data.orc"))
+    write_mapping(tmp_path, "data.orc")
     assert cli.run(["import", "--mapping", str(tmp_path / "form.toml"), "--dry-run"]) == 0
     output = capsys.readouterr().err
     assert ["s", "p", "2024-01-01T00:00:00Z", "646.57", "kW"] in [line.split() for line in output.splitlines()]

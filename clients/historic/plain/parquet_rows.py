@@ -1,0 +1,98 @@
+"""Reads the rows of Parquet files as Python values that give the same terms as Spark's typed columns."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from datetime import date, datetime
+from decimal import Decimal
+from itertools import islice
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+from urllib.parse import unquote
+
+from triplewire.broker.namespaces import XSD
+from triplewire.clients.historic.errors import SparkRequired
+from triplewire.clients.historic.sources.parquet_files import open_parquet_file, read_portable_batches
+
+from .terms import TypedText, canonicalize_decimal
+from .times import format_date_time
+
+if TYPE_CHECKING:
+    import pyarrow as pa
+
+_BATCH_ROWS: Final = 1000
+_NULL_PARTITION: Final = "__HIVE_DEFAULT_PARTITION__"
+
+
+def read_parquet_rows(path: Path) -> Iterator[tuple[dict[str, Any], float]]:
+    """Yield each row of a file, with the fraction of the file's rows that has then been read.
+
+    Raises:
+        SourceError: PyArrow is not installed, or the file is damaged.
+    """
+    with open_parquet_file(path) as file:
+        total, count = file.metadata.num_rows, 0
+        for batch in read_portable_batches(file, _BATCH_ROWS):
+            names = batch.schema.names
+            for values in zip(*map(_convert_array, batch.columns), strict=True):
+                count += 1
+                yield dict(zip(names, values, strict=True)), count / total
+
+
+def read_partition_cells(root: Path, files: Sequence[Path]) -> dict[Path, dict[str, Any]]:
+    """Return for each file the columns that its folders below `root` state, as in `station=7/part-0.parquet`.
+
+    Raises:
+        SparkRequired: A file is in a subfolder that is not a partition.
+    """
+    cells_by_file: dict[Path, dict[str, Any]] = {}
+    for file in files:
+        folders = file.relative_to(root).parts[:-1] if root.is_dir() else ()
+        if not all("=" in folder for folder in folders):
+            raise SparkRequired(f"{file.parent} is a subfolder of Parquet files whose name is not like `column=value`")
+        pairs = (folder.split("=", 1) for folder in folders)
+        cells_by_file[file] = {
+            unquote(name): None if text == _NULL_PARTITION else unquote(text) for name, text in pairs
+        }
+    for name in {name for cells in cells_by_file.values() for name in cells}:
+        filled = [cells for cells in cells_by_file.values() if cells.get(name) is not None]
+        for pattern, convert in ((r"[+-]?[0-9]+", int), (r"[+-]?[0-9]*\.?[0-9]+", float)):
+            if all(re.fullmatch(pattern, cells[name]) for cells in filled):  # Spark infers these types too.
+                for cells in filled:
+                    cells[name] = convert(cells[name])
+                break
+    return cells_by_file
+
+
+def _convert_array(array: pa.Array) -> list[Any]:
+    import pyarrow as pa
+
+    type_ = array.type
+    if pa.types.is_struct(type_):
+        names = [field.name for field in type_]
+        rows = zip(*map(_convert_array, array.flatten()), strict=True)
+        return [dict(zip(names, row, strict=True)) for row in rows]
+    if pa.types.is_list(type_):
+        elements = iter(_convert_array(array.flatten()))
+        return [None if size is None else list(islice(elements, size)) for size in array.value_lengths().to_pylist()]
+    if pa.types.is_float32(type_):  # Widening would turn 0.1 into 0.10000000149011612.
+        array = array.cast(pa.string()).cast(pa.float64())
+    if pa.types.is_timestamp(type_) and type_.tz:  # PyArrow would import pandas or pytz for the zone.
+        times = array.cast(pa.timestamp("us")).to_pylist()
+        return [time and TypedText(f"{format_date_time(time)}Z", f"{XSD}dateTime") for time in times]
+    return list(map(_convert_value, array.to_pylist()))
+
+
+def _convert_value(value: object) -> object:
+    match value:
+        case datetime():
+            return TypedText(format_date_time(value), f"{XSD}dateTime")
+        case date():
+            return TypedText(value.isoformat(), f"{XSD}date")
+        case Decimal():
+            return TypedText(canonicalize_decimal(f"{value:f}"), f"{XSD}decimal")
+        case bytes():
+            return TypedText(value.hex().upper(), f"{XSD}hexBinary")
+        case _:
+            return value
