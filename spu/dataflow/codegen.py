@@ -30,6 +30,7 @@ from .join_order import MEMBERS_OF_CLASS, JoinOrder
 from .operators.operator import RowBag
 from .parameters import ParameterTable, Threshold
 from .paths import PathTable
+from .rooted_paths import PathRoot, RootedPathTable, find_root
 from .rules import (
     INSTANCE,
     Body,
@@ -106,6 +107,7 @@ class Compiler:
         self._body_functions: dict[tuple[int, tuple[Slot, ...]], BodyFunction] = {}
         self._time_tests: dict[TimeTest, Callable[[Run, int, Term | None], Term | None]] = {}
         self._values_tables: dict[ValuesSource, RowBag] = {}
+        self._rooted_tables: dict[PathRoot, RootedPathTable] = {}
         common_values = {plan.parameters[position]: term for position, term in parameters.common_values.items()}
         self.constants: dict[Slot, Term | None] = {**dict(plan.constants), **common_values}
         self.constant_names = {slot: self.name_object(term) for slot, term in self.constants.items()}
@@ -115,6 +117,14 @@ class Compiler:
         name = self._object_names.setdefault(id(value), f"g{len(self._object_names)}")
         self._namespace[name] = value
         return name
+
+    def get_rooted_table(self, lookup: Lookup) -> RootedPathTable | None:
+        """Return the view of a path's table for a lookup that has a parameter at one end, or None for any other."""
+        if (root := find_root(lookup, self.plan)) is None:
+            return None
+        table = self.tables[root.source]
+        assert isinstance(table, PathTable)
+        return self._rooted_tables.setdefault(root, RootedPathTable(table, root, self.parameters))
 
     def compile_join(self, start: Sequence[Slot], steps: Iterable[Step], head: Sequence[Slot]) -> JoinFunction:
         """Return a function that joins weighted rows with `steps`, and adds up the resulting rows of `head`.
@@ -367,7 +377,8 @@ class _FunctionWriter:
         assert isinstance(step.item, Lookup)
         slots = step.item.slots
         positions = tuple(range(1, len(slots)) if known is None else known)
-        views = self._name_object(self._compiler.tables[step.item.source].get_views(positions))
+        table = self._compiler.get_rooted_table(step.item) or self._compiler.tables[step.item.source]
+        views = self._name_object(table.get_views(positions))
         return f"{views}[{step.state}][{self._format_key([slots[position] for position in positions])}]"
 
     # --- parameters ---------------------------------------------------------------------------------------------

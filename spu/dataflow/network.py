@@ -164,7 +164,7 @@ class Network:
         is_large = delta.is_large
         new_subjects = () if is_large or len(self.changed_tables) <= 1 else _find_new_subjects(delta, self.match_quads)
         for table in self.changed_tables:
-            if is_large or isinstance(table, PathTable):
+            if is_large:
                 table.clear_caches()
             else:
                 table.update_caches(new_subjects)

@@ -11,169 +11,152 @@ graph has cycles.
 
 The same method works on the reversed path, and one direction can be far cheaper than the other, as when a leaf is added
 to a large tree. The table tries both in turn, with a growing limit on steps, until one finishes.
+
+If a query has a constant at one end, most of those pairs do not concern it. `rooted_paths` finds only the others.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping
-from dataclasses import dataclass
+from collections.abc import Callable, Collection, Hashable, Iterator, Mapping
 from functools import partial
-from typing import Any
+from typing import Any, TypeVar
 
 from triplewire.broker.model import Term
 
-from .rules import Chain, Choice, GraphMode, Link, Path, PathSource, QuadSource, Repetition, list_links, reverse_path
+from .path_search import Graph, PathSearch
+from .reachability import Reachability
+from .rules import GraphMode, PathSource, QuadSource, list_links, reverse_path
 from .run import NEW, OLD, Budget, WeightedRows
 from .tables import Positions, QuadTable, StoreAccess, Views, make_picker
 
-_START, _END, _GRAPH = range(3)
+START, END, _GRAPH = range(3)
 _FIRST_ALLOWANCE_STEPS, _ALLOWANCE_GROWTH = 256, 4
 
-# The graph's name, for a table with that column. Otherwise empty.
-_Graph = tuple[Term, ...]
+_T = TypeVar("_T")
 
 
-@dataclass(slots=True)
-class _Search:
-    """A search through one graph in one state of the dataset."""
+def race(budget: Budget, *methods: Callable[[], _T], resumable: Callable[[], _T] | None = None) -> _T:
+    """Try methods in turn, with a growing limit on steps, and return the result of the first that finishes.
 
-    tables: Mapping[QuadSource, QuadTable]
-    graph: _Graph
-    state: int
-    budget: Budget
-
-    def follow(self, path: Path, starts: Collection[Term]) -> set[Term]:
-        """Return the terms to which a path leads from any of `starts`."""
-        match path:
-            case Link():
-                return self._follow_link(path, starts)
-            case Choice(paths):
-                return set().union(*(self.follow(part, starts) for part in paths))
-            case Chain(paths):
-                for part in paths:
-                    starts = self.follow(part, starts)
-                return set(starts)
-        ends = frontier = self.follow(path.path, starts)
-        while path.is_transitive and frontier:
-            frontier = self.follow(path.path, frontier) - ends
-            ends |= frontier
-        return ends.union(starts) if path.allows_zero_length else ends
-
-    def _follow_link(self, link: Link, starts: Collection[Term]) -> set[Term]:
-        table, spend = self.tables[link.source], self.budget.spend
-        index = table.get_views((int(link.is_backwards), *[len(table.fields) - 1] * len(self.graph)))[self.state]
-        ends: set[Term] = set()
-        for start in starts:
-            bucket = index[(start, *self.graph) if self.graph else start]
-            if type(bucket) is tuple and link.source.predicate is not None:
-                spend(1 + len(bucket))
-                ends.update(bucket)
-                continue
-            spend()
-            for item in bucket:
-                spend()
-                if link.source.predicate is not None:
-                    ends.add(item)
-                elif item[1] not in link.excluded_predicates:
-                    ends.add(item[0])
-        return ends
-
-    def find_affected_starts(self, path: Path) -> set[Term]:
-        """Return the terms from which a path can reach a quad that the write in progress has changed."""
-        match path:
-            case Link(source, is_backwards):
-                changes = self.tables[source].changes
-                self.budget.spend(len(changes))
-                return {row[is_backwards] for row, _ in changes if not self.graph or row[-1:] == self.graph}
-            case Choice(paths):
-                return set().union(*map(self.find_affected_starts, paths))
-            case Chain(paths):
-                starts: set[Term] = set()
-                for part in reversed(paths):
-                    starts = self.follow(reverse_path(part), starts) | self.find_affected_starts(part)
-                return starts
-        starts = self.find_affected_starts(path.path)
-        if not path.is_transitive:
-            return starts
-        return self.follow(Repetition(reverse_path(path.path), allows_zero_length=True, is_transitive=True), starts)
+    The `resumable` method comes last. It gets more steps, because it does not lose its progress when it is stopped.
+    """
+    allowance = _FIRST_ALLOWANCE_STEPS
+    while True:
+        for method in methods:
+            if (result := budget.attempt(allowance, method)) is not None:
+                return result
+        allowance *= _ALLOWANCE_GROWTH
+        if resumable is not None and (result := budget.attempt(allowance, resumable)) is not None:
+            return result
 
 
 class PathTable:
-    """The pairs that a `PathSource` describes. `link_tables` has a table for each of its links."""
+    """The pairs that a `PathSource` describes. `link_tables` has a table for each of its links.
+
+    Attributes:
+        paths_by_origin: The path as it is followed from the column `START`, and from `END`.
+        is_open: Whether the write in progress has changed a link.
+        write_count: A number that grows with each write that changes a link.
+        reachabilities: The cached searches of `rooted_paths`, by their user and their graph.
+        outdated_reachabilities: The searches to which the write in progress has yet to be applied. Those that their
+            user has not moved back to `reachabilities` when the write ends are dropped.
+        rooted_changes: The changed pairs that `rooted_paths` has found for the write in progress.
+    """
 
     def __init__(self, source: PathSource, link_tables: Mapping[QuadSource, QuadTable], store: StoreAccess) -> None:
         self.store = store
         self.link_tables = link_tables
         self.has_graph_column = list_links(source.path)[0].source.mode is GraphMode.EACH
-        self._paths_by_origin = {_START: source.path, _END: reverse_path(source.path)}
+        self.paths_by_origin = {START: source.path, END: reverse_path(source.path)}
         self._views: dict[Positions, Views] = {}
-        self._is_open = False
+        self.is_open = False
+        self.write_count = 0
+        self.reachabilities: dict[tuple[Hashable, Graph], Reachability] = {}
+        self.outdated_reachabilities: dict[tuple[Hashable, Graph], Reachability] = {}
+        self.rooted_changes: dict[Hashable, WeightedRows] = {}
         self._changes: WeightedRows | None = None
 
     def get_views(self, positions: Positions) -> Views:
         """Return the old and the new view of the index whose key has these columns."""
         if positions not in self._views:
             new = _PathIndex(self, positions, NEW)
-            self._views[positions] = [_PathIndex(self, positions, OLD) if self._is_open else new, new]
+            self._views[positions] = [_PathIndex(self, positions, OLD) if self.is_open else new, new]
         return self._views[positions]
 
     def open(self) -> None:
         """Let the old views show the table before the write in progress. The link tables must be open already."""
-        self._is_open = True
+        self.is_open = True
+        self.write_count += 1
         for positions, views in self._views.items():
             views[OLD] = _PathIndex(self, positions, OLD)
 
     def close(self) -> None:
         """Forget the changes."""
-        self._is_open, self._changes = False, None
+        self.is_open, self._changes = False, None
+        self.outdated_reachabilities.clear()
+        self.rooted_changes.clear()
         for views in self._views.values():
             views[OLD] = views[NEW]
 
+    def update_caches(self, new_subjects: Collection[Any]) -> None:
+        """Drop the cached buckets after a write, and mark the searches in the changed graphs as outdated."""
+        del new_subjects
+        self._clear_buckets()
+        graphs = self.list_changed_graphs()
+        for key in [key for key in self.reachabilities if key[1] in graphs]:
+            self.outdated_reachabilities[key] = self.reachabilities.pop(key)
+
     def clear_caches(self) -> None:
         """Drop the results of all searches."""
+        self._clear_buckets()
+        self.reachabilities.clear()
+        self.outdated_reachabilities.clear()
+
+    def _clear_buckets(self) -> None:
         for views in self._views.values():
             views[NEW].clear()
+
+    def create_search(self, graph: Graph, state: int) -> PathSearch:
+        """Create a search through the path's links."""
+        return PathSearch(self.link_tables, graph, state, self.store.budget)
+
+    def list_changed_graphs(self) -> set[Graph]:
+        """Return the graphs in which the write in progress has changed a link."""
+        if not self.has_graph_column:
+            return {()}
+        return {row[-1:] for table in self.link_tables.values() for row, _ in table.changes}
 
     def read_changes(self) -> WeightedRows:
         """Return the pairs that the write in progress has changed. Raises CannotRunOnCore."""
         if self._changes is None:
-            graphs = {self._get_graph(row) for table in self.link_tables.values() for row, _ in table.changes}
-            self._changes = [change for graph in graphs for change in self._find_changes(graph)]
+            self._changes = [change for graph in self.list_changed_graphs() for change in self._find_changes(graph)]
         return self._changes
 
-    def _get_graph(self, link_row: tuple[Any, ...]) -> _Graph:
-        return link_row[-1:] if self.has_graph_column else ()
+    def _find_changes(self, graph: Graph) -> WeightedRows:
+        return race(self.store.budget, *(partial(self.compare_states, origin, graph) for origin in (END, START)))
 
-    def _find_changes(self, graph: _Graph) -> WeightedRows:
-        allowance = _FIRST_ALLOWANCE_STEPS
-        while True:
-            for origin in (_END, _START):
-                changes = self.store.budget.attempt(allowance, partial(self._compare_states, origin, graph))
-                if changes is not None:
-                    return changes
-            allowance *= _ALLOWANCE_GROWTH
-
-    def _compare_states(self, origin: int, graph: _Graph) -> WeightedRows:
-        """Return the changed pairs in one graph, searching from the end of the path that `origin` names."""
-        path = self._paths_by_origin[origin]
-        old, new = (_Search(self.link_tables, graph, state, self.store.budget) for state in (OLD, NEW))
+    def compare_states(self, origin: int, graph: Graph, terms: frozenset[Term] | None = None) -> WeightedRows:
+        """Return the changed pairs in one graph, searching from the column `origin`, or only from `terms` in it."""
+        path = self.paths_by_origin[origin]
+        old, new = self.create_search(graph, OLD), self.create_search(graph, NEW)
+        affected_terms = new.find_affected_starts(path)
         changes = []
-        for term in new.find_affected_starts(path):
+        for term in affected_terms if terms is None else affected_terms & terms:
             old_ends, new_ends = old.follow(path, [term]), new.follow(path, [term])
             for ends, weight in ((new_ends - old_ends, 1), (old_ends - new_ends, -1)):
-                changes += [((term, end, *graph) if origin == _START else (end, term, *graph), weight) for end in ends]
+                changes += [((term, end, *graph) if origin == START else (end, term, *graph), weight) for end in ends]
         return changes
 
     def read_rows(self, terms: Mapping[int, Term], state: int) -> Iterator[tuple[Term, ...]]:
         """Yield the rows that have these terms in the numbered columns."""
         if None in terms.values():
             return
-        origin = _END if _END in terms and _START not in terms else _START
+        origin = END if END in terms and START not in terms else START
         for term, *graph in self._find_origins(terms.get(origin), terms.get(_GRAPH), state):
-            search = _Search(self.link_tables, tuple(graph), state, self.store.budget)
-            for end in search.follow(self._paths_by_origin[origin], [term]):
-                row = (term, end, *graph) if origin == _START else (end, term, *graph)
-                if terms.get(_END, row[_END]) == row[_END]:
+            search = self.create_search(tuple(graph), state)
+            for end in search.follow(self.paths_by_origin[origin], [term]):
+                row = (term, end, *graph) if origin == START else (end, term, *graph)
+                if terms.get(END, row[END]) == row[END]:
                     yield row
 
     def _find_origins(self, term: Term | None, graph: Term | None, state: int) -> Collection[tuple[Term, ...]]:
@@ -183,7 +166,7 @@ class PathTable:
         origins = set()
         for table in self.link_tables.values():
             graph_position = len(table.fields) - 1
-            for position in (_START, _END):
+            for position in (START, END):
                 known = {key: value for key, value in ((position, term), (graph_position, graph)) if value is not None}
                 others = [column for column in range(len(table.fields)) if column not in known]
                 for item in table.get_views(tuple(known))[state][make_picker(list(known))(known)]:
