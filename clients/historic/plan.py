@@ -155,7 +155,7 @@ class TimeFormat:
     invalid. `epoch_s` is `-?[0-9]+(\.[0-9]+)?` and `epoch_ms` is `-?[0-9]+`; both also accept native numbers.
 
     The result has the canonical form of XSD 1.1, such as `2026-11-28T09:30:00Z`. A fraction is truncated to
-    six digits and has no trailing zeros.
+    six digits and has no trailing zeros. If the term's datatype is xsd:date, only the date of that result is written.
 
     `zone_field` replaces `zone` by a column. Its values are IANA names, offsets, or keys of `zone_names`. A two-digit
     year is in the hundred years that start with `first_year`, which is between 1901 and 2000.
@@ -168,7 +168,17 @@ class TimeFormat:
     first_year: int = 2000
 
 
-ValueFormat: TypeAlias = NumberFormat | TimeFormat
+@dataclass(frozen=True, slots=True)
+class GeometryFormat:
+    """Instruction to write a geometry as WKT, as `geometries.convert_to_wkt` does. An invalid geometry rejects the row.
+
+    With a `first_axis`, which is `latitude` or `longitude`, the value is a pair of coordinates.
+    """
+
+    first_axis: str = ""
+
+
+ValueFormat: TypeAlias = NumberFormat | TimeFormat | GeometryFormat
 
 
 def describe_expected_format(value_format: ValueFormat | None) -> str:
@@ -176,6 +186,10 @@ def describe_expected_format(value_format: ValueFormat | None) -> str:
     if isinstance(value_format, NumberFormat):
         separator = "point" if value_format.decimal_separator == "." else repr(value_format.decimal_separator)
         return f"is not a number with a decimal {separator}"
+    if isinstance(value_format, GeometryFormat):
+        if value_format.first_axis:
+            return f"is not a position in degrees, with the {value_format.first_axis} first"
+        return "is not valid WKT or GeoJSON in degrees, with the longitude first and closed polygons"
     if not isinstance(value_format, TimeFormat):
         return "is not a single value"
     formats = " or ".join(value_format.formats) or "ISO 8601, such as 2024-03-31T06:30:00"
@@ -310,6 +324,7 @@ class RowRejectionReason(StrEnum):
     BAD_NUMBER = "bad number"  # A value is not a valid number.
     # A value is not a valid time, or the time does not exist in the zone.
     IMPOSSIBLE_TIME = "impossible time"
+    BAD_GEOMETRY = "bad geometry"  # A position or a shape is malformed, or is not in degrees.
     MISSING_VALUE = "missing value"  # A required term is null.
     BAD_IRI = "bad IRI"  # Invalid by RFC 3987 after the base was prepended (R2RML 7.3).
     BAD_LANGUAGE_TAG = "bad language tag"  # Invalid by BCP 47.

@@ -7,6 +7,7 @@ import os
 import shutil
 import sys
 from collections.abc import Mapping as Named
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
@@ -15,7 +16,7 @@ from uuid import uuid4
 import click
 
 from triplewire.clients.commands.help import SectionedCommand, format_examples
-from triplewire.clients.historic.errors import HistoryError, MappingError
+from triplewire.clients.historic.errors import HistoryError, MappingError, SparkRequired
 from triplewire.clients.historic.loading.loading import open_part_files
 from triplewire.clients.historic.loading.resume import (
     InputFingerprintFile,
@@ -24,11 +25,13 @@ from triplewire.clients.historic.loading.resume import (
     short_hash,
     total_source_bytes,
 )
-from triplewire.clients.historic.mappings import read_mapping
+from triplewire.clients.historic.mappings import override_source_paths, read_mapping
 from triplewire.clients.historic.part_files import PartFilesError, is_local_path
 from triplewire.clients.historic.parts.report import MappingReport, RejectedRowLimit, TooManyRejectedRows
+from triplewire.clients.historic.plain.preview import map_all_rows
 from triplewire.clients.historic.plan import MappingPlan
 from triplewire.clients.historic.point_mapping import PointMapping
+from triplewire.clients.historic.register import find_register_iri
 from triplewire.clients.historic.short_mapping.drafting import describe_unchecked_guesses
 from triplewire.clients.prefixes import escape_control_characters
 
@@ -45,6 +48,7 @@ from .options import (
 )
 from .preview import print_mapping_preview
 from .progress import show_spinner
+from .register import RegisterDestination, is_spark_option_given
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,7 +128,7 @@ class _ImportCommand(SectionedCommand, click.Group):
     "mapping_file",
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
     required=True,
-    help="Mapping: RML or R2RML in Turtle (.ttl), YARRRML (.yml), or the short form for observations (.toml).",
+    help="Mapping: RML or R2RML in Turtle (.ttl), YARRRML (.yml), or the short form (.toml).",
 )
 @click.option(
     "--history",
@@ -163,6 +167,11 @@ class _ImportCommand(SectionedCommand, click.Group):
     show_default=True,
     help="Load nothing if more rows are rejected: a share or a number.",
 )
+@click.option(
+    "--force",
+    is_flag=True,
+    help="Import a register even if that removes most of its things, or overwrites those of another register.",
+)
 @click.option("--dry-run", is_flag=True, help="Show the first readings, check the mapping, and write nothing.")
 @load_destination_options
 @load_pacing_options
@@ -181,11 +190,12 @@ def load(  # noqa: PLR0917 - one for each option
     max_rejected: str,
     sources: tuple[str, ...],
     *,
+    force: bool,
     dry_run: bool,
 ) -> None:
     """Map CSV, JSON or Parquet files to RDF, and load them.
 
-    This command needs the extra `spark`, except with --dry-run for local CSV, XLSX and JSON files.
+    This command needs the extra `spark`, except for a register or with --dry-run, for local CSV, XLSX and JSON files.
     `triplewire import draft` writes a first mapping for a CSV file.
 
     SOURCE is a file, a folder or a glob, and replaces the path in the mapping.
@@ -193,22 +203,31 @@ def load(  # noqa: PLR0917 - one for each option
     rejected and listed. A load into a running broker (--url) gives other updates priority. --data loads the
     directory of a broker that is not running. --out writes parts, which `import parts` loads.
 
+    A register, which is a file of things without times, replaces its previous version in the broker.
+
     After an interruption, the same command resumes where it stopped.
     """
     mapping = _read_mapping_or_exit(mapping_file, base)
     paths = _parse_source_arguments(mapping, sources, spark)
+    register = RegisterDestination.prepare(destination, mapping, force=force) if find_register_iri(mapping) else None
     backfill = None if history is None else HistoryDestination.prepare(history, destination, mapping_file, mapping)
     if dry_run:
         print_mapping_preview(mapping_file, mapping, paths, spark)
         return
+    if register is not None and not is_spark_option_given():
+        with suppress(SparkRequired):
+            with show_spinner("mapping"):
+                result = map_all_rows(override_source_paths(mapping, paths))
+            result.notes += describe_unchecked_guesses(mapping_file)
+            register.load_rows(result, _parse_rejection_limit(max_rejected))
+            return
+    target = register or backfill or destination
     if spark.is_local:
         out, quarantine = (path and _absolute_if_local(path) for path in (out, quarantine))
     temporary_folder = None
     should_load = out is None or backfill is not None or is_option_given("url") or is_option_given("data")
     if out is None:
-        temporary_folder = _choose_temporary_folder(
-            mapping_file, paths, (backfill or destination).display_name, destination.graph
-        )
+        temporary_folder = _choose_temporary_folder(mapping_file, paths, target.display_name, destination.graph)
         out = str(temporary_folder / "parts")
         quarantine = quarantine or str(temporary_folder / "quarantine")
     job = _MappingJob(
@@ -224,7 +243,7 @@ def load(  # noqa: PLR0917 - one for each option
     )
     _run_mapping_unless_cached(job, pace, spark)
     if should_load:
-        (backfill or destination).load_part_files(job.output_folder, pace, spark)
+        target.load_part_files(job.output_folder, pace, spark)
     if temporary_folder is not None:
         shutil.rmtree(job.output_folder, ignore_errors=True)
         InputFingerprintFile(job.output_folder, os.environ).remove()

@@ -1,9 +1,9 @@
-"""The output of `import --dry-run` and `import draft --out`: a table of readings, their number, and any problems."""
+"""The output of `import --dry-run` and `import draft --out`: some readings or things, their number, and problems."""
 
 from __future__ import annotations
 
 import sys
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
@@ -14,7 +14,7 @@ from triplewire.broker.runtime.extras import describe_missing_extra
 from triplewire.clients.historic.errors import SparkRequired
 from triplewire.clients.historic.mappings import override_source_paths
 from triplewire.clients.historic.plain.evaluation import Quad, format_quad
-from triplewire.clients.historic.plain.preview import ImportPreview, extract_readings, preview_files
+from triplewire.clients.historic.plain.preview import ImportPreview, extract_readings, map_all_rows, preview_files
 from triplewire.clients.historic.plan import MappingPlan
 from triplewire.clients.historic.reading_table import (
     MAX_TABLE_READINGS,
@@ -22,6 +22,7 @@ from triplewire.clients.historic.reading_table import (
     build_reading_table,
     describe_reading_count,
 )
+from triplewire.clients.historic.register import Register, find_register_iri
 from triplewire.clients.historic.short_mapping.drafting import describe_unchecked_guesses
 from triplewire.clients.prefixes import escape_control_characters
 
@@ -29,6 +30,7 @@ from .options import SparkOptions
 from .progress import show_spinner
 
 _PRINTED_SUBJECTS: Final = 4
+_PRINTED_THINGS: Final = 2
 _PRINTED_REJECTIONS: Final = 10
 
 
@@ -39,20 +41,54 @@ def print_mapping_preview(
 
     On a terminal, the table of readings replaces the quads.
     """
-    preview = _create_preview(override_source_paths(mapping, paths), spark)
+    mapping = override_source_paths(mapping, paths)
+    preview = _create_preview(mapping, spark)
+    if find_register_iri(mapping) is not None:
+        _print_register_preview(mapping_file, Register.from_quads(mapping, preview.quads), preview)
+        return
     if not preview.readings or not sys.stdout.isatty():
-        subjects = list(dict.fromkeys(quad[0] for quad in preview.quads))[:_PRINTED_SUBJECTS]
-        for subject in subjects:
-            print(*(format_quad(quad) for quad in preview.quads if quad[0] == subject), sep="\n", flush=True)
-    lines = _format_table(preview, mapping.base_iri)
+        _print_first_quads(preview.quads)
+    rows = build_reading_table(preview.readings, mapping.base_iri)
+    lines = _format_table([READING_TABLE_HEADINGS, *rows]) if rows else []
     if preview.readings or not preview.quads:
         lines.append(describe_reading_count(preview))
-    lines.append(f"rejected rows: {len(preview.rejections):,}")
-    lines += [f"  {rejection}" for rejection in preview.rejections[:_PRINTED_REJECTIONS]]
-    lines += [f"note: {note}" for note in (*preview.notes, *describe_unchecked_guesses(mapping_file))]
-    print(*map(escape_control_characters, lines), sep="\n", file=sys.stderr)
+    _print_lines(lines)
+    print_rejections(preview, describe_unchecked_guesses(mapping_file))
     if preview.conflicts is not None:
         print_warning(preview.conflicts.describe())
+
+
+def _print_register_preview(mapping_file: Path, register: Register, preview: ImportPreview) -> None:
+    if not sys.stdout.isatty():
+        _print_first_quads(preview.quads)
+    # A register often has more columns than fit on a line, so each thing gets a column.
+    lines = _format_table(list(zip(*register.build_table()[: _PRINTED_THINGS + 1], strict=True)))
+    count = f"things: {len(register.facts_by_thing):,}"
+    _print_lines([*lines, count if preview.is_complete else f"the first {preview.checked_rows:,} rows were checked"])
+    print_rejections(preview, describe_unchecked_guesses(mapping_file))
+    if conflicts := register.describe_conflicts():
+        print_warning(conflicts)
+
+
+def _print_first_quads(quads: Sequence[Quad]) -> None:
+    for subject in list(dict.fromkeys(quad[0] for quad in quads))[:_PRINTED_SUBJECTS]:
+        print(*(format_quad(quad) for quad in quads if quad[0] == subject), sep="\n", flush=True)
+
+
+def print_rejections(preview: ImportPreview, further_notes: Sequence[str] = ()) -> None:
+    """Print the number of rejected rows, the first of them, and the notes to standard error."""
+    _print_lines(
+        [
+            f"rejected rows: {len(preview.rejections):,}",
+            *(f"  {rejection}" for rejection in preview.rejections[:_PRINTED_REJECTIONS]),
+            *(f"note: {note}" for note in (*preview.notes, *further_notes)),
+        ]
+    )
+
+
+def _print_lines(lines: Sequence[str]) -> None:
+    for line in lines:
+        print(escape_control_characters(line), file=sys.stderr)
 
 
 def print_warning(text: str) -> None:
@@ -63,7 +99,7 @@ def print_warning(text: str) -> None:
 def _create_preview(mapping: MappingPlan, spark: SparkOptions) -> ImportPreview:
     try:
         with show_spinner("mapping"):
-            return preview_files(mapping)
+            return preview_files(mapping) if find_register_iri(mapping) is None else map_all_rows(mapping)
     except SparkRequired as error:
         if find_spec("pyspark") is None:
             raise click.ClickException(f"{error}; {describe_missing_extra('any other preview', 'spark')}") from error
@@ -72,7 +108,7 @@ def _create_preview(mapping: MappingPlan, spark: SparkOptions) -> ImportPreview:
 
     with show_spinner("mapping"):
         first_rows = preview_mapping(session, mapping, {}, subjects=4 * MAX_TABLE_READINGS, count_readings=True)
-    quads = list(map(_split_quad, first_rows.quads))
+    quads = list(map(split_quad, first_rows.quads))
     return ImportPreview(
         checked_rows=PREVIEW_ROWS,
         readings=extract_readings(quads)[:MAX_TABLE_READINGS],
@@ -85,7 +121,7 @@ def _create_preview(mapping: MappingPlan, spark: SparkOptions) -> ImportPreview:
     )
 
 
-def _split_quad(line: str) -> Quad:
+def split_quad(line: str) -> Quad:
     """Split a line of canonical N-Quads, in which only a literal can contain spaces."""
     subject, predicate, rest = line.removesuffix(" .").split(" ", 2)
     end_of_text = rest.rfind('"') + 1
@@ -93,15 +129,13 @@ def _split_quad(line: str) -> Quad:
     return subject, predicate, rest[:end_of_text] + suffix, *graph
 
 
-def _format_table(preview: ImportPreview, base_iri: str) -> list[str]:
-    if not preview.readings:
-        return []
-    rows = [READING_TABLE_HEADINGS, *build_reading_table(preview.readings, base_iri)]
+def _format_table(rows: Sequence[Sequence[str]]) -> list[str]:
+    """Align rows below the first, which has the headings."""
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     return [
         "  ".join(
             cell.rjust(width) if heading == "value" else cell.ljust(width)
-            for cell, width, heading in zip(row, widths, READING_TABLE_HEADINGS, strict=True)
+            for cell, width, heading in zip(row, widths, rows[0], strict=True)
         ).rstrip()
         for row in rows
     ]

@@ -6,7 +6,7 @@ A cell is a string, a JSON value, or a typed Parquet or ORC value.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import reduce
 from operator import or_
 from typing import Final
@@ -16,7 +16,8 @@ from pyspark.sql import functions as F
 from pyspark.sql import types as T
 
 from triplewire.broker.namespaces import XSD
-from triplewire.clients.historic.plan import NumberFormat, RowRejectionReason, TimeFormat, ValueFormat
+from triplewire.clients.historic.geometries import convert_to_wkt
+from triplewire.clients.historic.plan import GeometryFormat, NumberFormat, RowRejectionReason, TimeFormat, ValueFormat
 
 from .number_parsing import (
     FLOAT_DATATYPES,
@@ -78,6 +79,29 @@ class CellToLexicalConverter:
 
         A null stays null and does not reject the row.
         """
+        if isinstance(value_format, GeometryFormat):
+            return self._convert_geometry(value, type_, value_format)
+        converted = self._convert_scalar(value, type_, value_format)
+        if isinstance(value_format, TimeFormat) and self.target_datatype == f"{XSD}date":
+            return replace(converted, text=F.substring_index(converted.text, "T", 1))
+        return converted
+
+    def _convert_geometry(self, value: Column, type_: T.DataType, value_format: GeometryFormat) -> LexicalFormColumns:
+        """Convert a geometry in Python, because Spark SQL cannot check nested lists of coordinates."""
+        is_nested = isinstance(type_, T.StructType | T.ArrayType)
+        text = self.store_intermediate_column(
+            1, "geometry", F.to_json(value) if is_nested else cell_to_string(value, type_)
+        )
+        first_axis = value_format.first_axis
+        convert = F.udf(lambda cell: convert_to_wkt(cell, first_axis), T.StringType(), useArrow=False)
+        wkt = self.store_intermediate_column(2, f"wkt {first_axis}", convert(text))
+        return LexicalFormColumns(
+            wkt, self.target_datatype, (_reject_if_conversion_failed(RowRejectionReason.BAD_GEOMETRY, text, wkt),)
+        )
+
+    def _convert_scalar(
+        self, value: Column, type_: T.DataType, value_format: NumberFormat | TimeFormat | None
+    ) -> LexicalFormColumns:
         if isinstance(type_, T.VariantType):
             return self._convert_json(value, value_format)
         if isinstance(type_, T.TimestampType | T.TimestampNTZType | T.DateType) and isinstance(

@@ -23,6 +23,7 @@ from triplewire.clients.historic.lexical import LANGUAGE_TAG_PATTERN, SCHEME_PAT
 from triplewire.clients.historic.plan import (
     FILE_NAME_FIELD,
     ConstantTerm,
+    GeometryFormat,
     LookupTableExpression,
     MappingExpression,
     MappingPlan,
@@ -40,7 +41,14 @@ from triplewire.clients.historic.plan import (
 )
 from triplewire.clients.historic.sources.missing import build_missing_value_pattern, parse_finite_number
 
-from .terms import RowRejected, encode_template_value, escape_literal, format_natural_value, parse_number
+from .terms import (
+    RowRejected,
+    encode_template_value,
+    escape_literal,
+    format_natural_value,
+    parse_geometry,
+    parse_number,
+)
 from .times import parse_time
 
 Row: TypeAlias = Mapping[str, Any]
@@ -258,9 +266,12 @@ class RowEvaluator:
                     texts.append(format_natural_value(value))
                 elif isinstance(value_format, NumberFormat):
                     texts.append(parse_number(value, value_format, datatype))
+                elif isinstance(value_format, GeometryFormat):
+                    texts.append((parse_geometry(value, value_format), datatype))
                 else:
                     time = parse_time(value, self.apply_row_zone(value_format), is_second_hour=self.is_second_hour)
-                    texts.append((time, datatype or f"{XSD}dateTime"))
+                    text = time.partition("T")[0] if datatype == f"{XSD}date" else time
+                    texts.append((text, datatype or f"{XSD}dateTime"))
             except RowRejected as rejection:
                 self._reject_value(rejection.args[0], reference, value, describe_expected_format(value_format))
         return texts

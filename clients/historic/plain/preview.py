@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import sys
 from collections import defaultdict
 from collections.abc import Hashable, Iterable, Sequence
 from contextlib import closing, suppress
@@ -28,6 +29,7 @@ from triplewire.clients.historic.plan import (
     RowRejectionReason,
     list_field_references,
 )
+from triplewire.clients.historic.register import IN_REGISTER, describe_repeated_things
 from triplewire.clients.historic.sources.csv_layout import UNCLOSED_QUOTE_HINT, find_columns_used_by_mapping
 from triplewire.clients.historic.sources.unpacked import unpack_sources
 
@@ -39,6 +41,7 @@ MAX_CHECKED_VALUES: Final = 200_000
 _MAX_KEPT_QUADS: Final = 1000
 _MAX_ROW_TEXT_CHARS: Final = 80
 _SIMPLE_RESULT: Final = f"<{SOSA}hasSimpleResult>"
+_IN_REGISTER: Final = f"<{IN_REGISTER}>"
 _UNIT: Final = "<http://qudt.org/schema/qudt/unit>"
 # Fractions and short numbers that never recur are readings or row numbers. Long numbers may be Unix times.
 _SHORT_NUMBER_REGEX: Final = re.compile(r"[+-]?[0-9]{0,7}(?:[.,][0-9]+)?")
@@ -126,6 +129,11 @@ def preview_files(
     return preview
 
 
+def map_all_rows(mapping: MappingPlan) -> ImportPreview:
+    """Map all rows of each source, and return all their quads. Raises like `preview_files`."""
+    return preview_files(mapping, max_values=sys.maxsize, max_quads=sys.maxsize)
+
+
 def _add_source(
     preview: ImportPreview, mapping: MappingPlan, source: MappingSource, max_values: int, max_quads: int
 ) -> None:
@@ -141,6 +149,7 @@ def _add_source(
     second_hour_indexes = _find_rows_in_second_hour(rows, mapping, source, preview.notes)
     readings: dict[Reading, None] = {}
     values_by_observation: defaultdict[str, list[tuple[int, Hashable]]] = defaultdict(list)
+    lines_by_thing: defaultdict[str, list[int]] = defaultdict(list)
     for index, row in enumerate(rows):
         if row.fault is not None:
             is_bad_csv = row.fault is RowRejectionReason.BAD_LINE and source.format == "csv"
@@ -152,9 +161,12 @@ def _add_source(
             preview.rejections.append(_describe_rejection(row, cause))
         if len(preview.quads) < max_quads:
             preview.quads += mapped.quads
+        if thing := next((quad[0] for quad in mapped.quads if quad[1] == _IN_REGISTER), None):
+            lines_by_thing[thing].append(row.line)
         for reading in extract_readings(mapped.quads):
             readings[reading] = None
             values_by_observation[reading.observation].append((index, reading.value))
+    preview.notes += describe_repeated_things(lines_by_thing)
     preview.checked_rows += len(rows)
     preview.readings += readings
     preview.is_complete &= is_complete

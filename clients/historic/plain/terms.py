@@ -10,7 +10,8 @@ from typing import Self
 from urllib.parse import quote
 
 from triplewire.broker.namespaces import XSD
-from triplewire.clients.historic.plan import NumberFormat, PercentEncoding, RowRejectionReason
+from triplewire.clients.historic.geometries import convert_to_wkt
+from triplewire.clients.historic.plan import GeometryFormat, NumberFormat, PercentEncoding, RowRejectionReason
 
 SPACE = " \t\r\n"
 _ESCAPED_CHARACTER_REGEX = re.compile(r'[\x00-\x1f"\\\x7f\ufffe\uffff]')
@@ -90,6 +91,14 @@ def format_natural_value(value: object) -> tuple[str, str | None]:
     if isinstance(value, str):
         return str(value), value.datatype if isinstance(value, TypedText) else None
     raise RowRejected(RowRejectionReason.NOT_A_VALUE)
+
+
+def parse_geometry(value: object, geometry_format: GeometryFormat) -> str:
+    """Parse a value as a position or a shape, and return its WKT."""
+    wkt = convert_to_wkt(value, geometry_format.first_axis)
+    if wkt is None:
+        raise RowRejected(RowRejectionReason.BAD_GEOMETRY)
+    return wkt
 
 
 def parse_number(value: object, number_format: NumberFormat, datatype: str | None) -> tuple[str, str]:

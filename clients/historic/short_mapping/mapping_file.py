@@ -20,6 +20,8 @@ A row produces one observation for each `[[observation]]` whose value is not nul
 consists of the base, `observation/`, the sensor, the property, the feature (if it comes from the row) and the
 time in UTC. So loading a row twice, or the same instant in another notation, gives the same observation.
 
+A mapping with `register` has only `[[description]]` tables (`descriptions.py`), and no observations.
+
 Vocabularies: https://www.w3.org/TR/vocab-ssn/ (2017), http://qudt.org/schema/qudt/, https://www.w3.org/TR/owl-time/.
 """
 
@@ -27,33 +29,26 @@ from __future__ import annotations
 
 import re
 from dataclasses import replace
-from decimal import Decimal
 from functools import partial
 from pathlib import Path
 from typing import Any
 
-from triplewire.broker.namespaces import RDF, RDFS, XSD
 from triplewire.broker.text_files import parse_toml
 from triplewire.clients.historic.errors import MappingError, MappingProblemCollector, format_did_you_mean
-from triplewire.clients.historic.lexical import IRI_PATTERN, LANGUAGE_TAG_PATTERN
+from triplewire.clients.historic.lexical import IRI_PATTERN
 from triplewire.clients.historic.plain.file_formats import detect_record_format
 from triplewire.clients.historic.plan import (
     BUILT_IN_FORMATS,
-    ConstantTerm,
-    MappingExpression,
     MappingPlan,
     MappingSource,
-    NumberFormat,
     QuadMappingRule,
     SourceFieldReference,
-    TermMap,
-    TermType,
-    constant_iri_term_map,
 )
 from triplewire.clients.historic.references import parse_json_path
 from triplewire.clients.historic.sources.csv_layout import MAX_PREAMBLE_LINES, WHITESPACE_DELIMITER
 
-from .names import DEFAULT_PREFIXES, PARSE_ERROR_PLACEHOLDER_IRI, WGS84_GEO_NAMESPACE, ResourceIriResolver
+from .descriptions import parse_description_section
+from .names import DEFAULT_PREFIXES, ResourceIriResolver
 from .observations import parse_observation_sections
 from .table import ConfigTable
 
@@ -70,13 +65,6 @@ _FORMAT_BY_SUFFIX = {
     ".ndjson": "jsonl",
     ".parquet": "parquet",
     ".orc": "orc",
-}
-_DESCRIPTION_SUBJECT_KEYS = ("sensor", "feature", "property", "procedure", "thing")
-_TEXT_PREDICATE_BY_KEY = {"label": RDFS + "label", "comment": RDFS + "comment"}
-_NUMERIC_PREDICATE_BY_KEY = {
-    "latitude": WGS84_GEO_NAMESPACE + "lat",
-    "longitude": WGS84_GEO_NAMESPACE + "long",
-    "altitude": WGS84_GEO_NAMESPACE + "alt",
 }
 
 
@@ -102,11 +90,32 @@ def parse_toml_mapping(values: dict[str, Any], path: Path) -> MappingPlan:
         document.add_validation_problem("base", f"must be an IRI that ends in /, # or :, not {base!r}")
     source = parse_source_section(document.get_table("source"), path.parent)
     resolver = ResourceIriResolver(base, _parse_prefixes(document.get_table("prefixes")), source)
-    rules = parse_observation_sections(document, resolver)
-    description_sources, description_rules = _parse_description_sections(document, resolver, path.parent)
+    register_iri = _parse_register_iri(document, resolver)
+    rules = parse_observation_sections(document, resolver) if register_iri is None else []
+    description_sources, description_rules = _parse_description_sections(document, resolver, path.parent, register_iri)
     document.reject_unknown_keys()
     problems.raise_if_any()
     return MappingPlan((source, *description_sources), tuple(dict.fromkeys([*rules, *description_rules])), base)
+
+
+def _parse_register_iri(document: ConfigTable, resolver: ResourceIriResolver) -> str | None:
+    """Return the IRI of the register, or None if the mapping is for observations."""
+    if "register" not in document:
+        if "description" not in document or "observation" in document or "time" in document:
+            return None
+        document.add_validation_problem(
+            "register", 'is missing: a mapping without observations needs a name, such as "register/stations"'
+        )
+    elif not document.get_string("register"):
+        document.add_validation_problem("register", "must not be empty")
+    if "description" not in document:
+        document.add_validation_problem("description", "is missing: a register needs a [[description]] table")
+    for key in ("observation", "time"):
+        if key in document:
+            document.add_validation_problem(key, "is not allowed in a register: write a second mapping for readings")
+    return document.parse_or_record_problem(
+        "register", partial(resolver.resolve_iri, document.get_string("register")), ""
+    )
 
 
 def _load_toml(path: Path) -> dict[str, Any]:
@@ -236,20 +245,11 @@ def _parse_single_character_setting(table: ConfigTable, name: str, default: str,
 
 
 def _parse_description_sections(
-    document: ConfigTable, resolver: ResourceIriResolver, directory: Path
+    document: ConfigTable, resolver: ResourceIriResolver, directory: Path, register_iri: str | None
 ) -> tuple[list[MappingSource], list[QuadMappingRule]]:
     """Parse the `[[description]]` tables of a TOML mapping into extra sources and rules that describe sensors.
 
-    Problems are recorded in the document.
-
-    A description adds facts about sensors, stations or other things, from the same rows or from a separate file::
-
-        sensor = { column = "id" }       # named as in observations; or feature, property, procedure, thing
-        type = "sosa:Sensor"
-        label = "name"                   # a column, or { text = "Roof" }
-        latitude = "lat"                 # a column, or a number
-        longitude = "lon"
-        source = { path = "stations.csv" }
+    A description reads the main source, unless it has its own `source`. Problems are recorded in the document.
     """
     sources: list[MappingSource] = []
     rules: list[QuadMappingRule] = []
@@ -262,84 +262,9 @@ def _parse_description_sections(
             elif source not in sources:
                 sources.append(source)
             row_resolver = replace(resolver, mapping_source=source)
-        rules += _parse_description_section(table, row_resolver)
+        is_first_of_source = all(rule.source_name != row_resolver.mapping_source.name for rule in rules)
+        rules += parse_description_section(table, row_resolver, register_iri, requires_subject=is_first_of_source)
         table.reject_unknown_keys()
     if len({source.name for source in sources}) < len(sources):
         document.add_validation_problem("description", "two sources have the same path but different settings")
     return sources, rules
-
-
-def _parse_description_section(table: ConfigTable, resolver: ResourceIriResolver) -> list[QuadMappingRule]:
-    kinds = [name for name in _DESCRIPTION_SUBJECT_KEYS if name in table]
-    if len(kinds) != 1:
-        table.add_validation_problem(
-            "", f"must describe one of {', '.join(_DESCRIPTION_SUBJECT_KEYS)}, but has {len(kinds)} of them"
-        )
-    name = kinds[0] if kinds else _DESCRIPTION_SUBJECT_KEYS[0]
-    subject = table.parse_or_record_problem(
-        name, lambda: resolver.parse_iri_setting(table, name), PARSE_ERROR_PLACEHOLDER_IRI
-    ).term_map
-    rule = QuadMappingRule(resolver.mapping_source.name, subject, constant_iri_term_map(RDF + "type"), subject)
-    language = table.get_string("language")
-    if language and not re.fullmatch(LANGUAGE_TAG_PATTERN, language):
-        table.add_validation_problem("language", f"{language!r} is not a language tag (BCP 47)")
-    types = [
-        table.parse_or_record_problem("type", partial(resolver.resolve_iri, text), "")
-        for text in table.get_strings("type")
-    ]
-    predicate_objects = [(RDF + "type", constant_iri_term_map(type_)) for type_ in types]
-    predicate_objects += [
-        (iri, _parse_text_property(table, key, resolver, language))
-        for key, iri in _TEXT_PREDICATE_BY_KEY.items()
-        if key in table
-    ]
-    predicate_objects += [
-        (iri, _parse_numeric_property(table, key, resolver))
-        for key, iri in _NUMERIC_PREDICATE_BY_KEY.items()
-        if key in table
-    ]
-    properties = table.get_table("properties")
-    for key in properties.list_keys_and_mark_valid():
-        predicate_objects.append(
-            (
-                properties.parse_or_record_problem(key, partial(resolver.resolve_iri, key), ""),
-                _parse_text_property(properties, key, resolver, ""),
-            )
-        )
-    if not predicate_objects:
-        table.add_validation_problem(
-            "",
-            (
-                f"has no facts: use type, {', '.join((*_TEXT_PREDICATE_BY_KEY, *_NUMERIC_PREDICATE_BY_KEY))} "
-                "and properties"
-            ),
-        )
-    return [
-        replace(rule, predicate=constant_iri_term_map(iri), object=object_map) for iri, object_map in predicate_objects
-    ]
-
-
-def _parse_text_property(table: ConfigTable, name: str, resolver: ResourceIriResolver, language: str) -> TermMap:
-    """Parse a string property, which is a column name or a constant `{ text = ".." }`."""
-    expression: MappingExpression
-    if isinstance(table.get(name), dict):
-        inner = table.get_table(name)
-        expression = ConstantTerm(inner.get_string("text"))
-        inner.get_required("text")
-        inner.reject_unknown_keys()
-    else:
-        expression = table.parse_or_record_problem(
-            name, partial(resolver.parse_field_reference, table.get_string(name)), SourceFieldReference("")
-        )
-    return TermMap(expression, TermType.LITERAL, language=ConstantTerm(language) if language else None)
-
-
-def _parse_numeric_property(table: ConfigTable, name: str, resolver: ResourceIriResolver) -> TermMap:
-    """Parse a numeric property, which is a column name or a constant number."""
-    value = table.get(name)
-    if isinstance(value, int | float) and not isinstance(value, bool):
-        return TermMap(ConstantTerm(f"{Decimal(str(value)):f}"), TermType.LITERAL, datatype=XSD + "decimal")
-    column = table.parse_or_record_problem(
-        name, partial(resolver.parse_field_reference, table.get_string(name)), SourceFieldReference("")
-    )
-    return TermMap(column, TermType.LITERAL, datatype=XSD + "decimal", value_format=NumberFormat())

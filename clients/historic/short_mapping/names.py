@@ -22,6 +22,7 @@ from urllib.parse import quote
 
 from triplewire.broker.namespaces import RDF, RDFS, XSD
 from triplewire.clients.historic.errors import MappingProblem, format_did_you_mean
+from triplewire.clients.historic.geometries import GEOSPARQL
 from triplewire.clients.historic.lexical import IRI_PATTERN, SOSA
 from triplewire.clients.historic.plan import (
     FILE_NAME_FIELD,
@@ -51,6 +52,8 @@ DEFAULT_PREFIXES = {
     "unit": QUDT_UNIT,
     "time": OWL_TIME,
     "geo": WGS84_GEO_NAMESPACE,
+    "wgs": WGS84_GEO_NAMESPACE,
+    "gsp": GEOSPARQL,
     "rdf": RDF,
     "rdfs": RDFS,
     "xsd": XSD,

@@ -349,12 +349,12 @@ def _is_valid_scale_factor(value: Any) -> bool:
     return isinstance(value, int | float) and not isinstance(value, bool) and math.isfinite(value) and value != 0
 
 
-def parse_value_format(table: ConfigTable) -> tuple[str | None, NumberFormat | None]:
+def parse_value_format(table: ConfigTable, datatype: str = "") -> tuple[str | None, NumberFormat | None]:
     """Return the datatype of a value column and, for a numeric datatype, its number format.
 
-    Other values are not parsed.
+    Other values are not parsed. `datatype` replaces the table's key of that name.
     """
-    name = table.get_choice("datatype", VALUE_DATATYPES, "double")
+    name = datatype or table.get_choice("datatype", VALUE_DATATYPES, "double")
     decimal = table.get_string("decimal", ".")
     grouping = table.get_string("grouping")
     for key, text in (("decimal", decimal), ("grouping", grouping or " ")):

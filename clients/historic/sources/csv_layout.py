@@ -242,6 +242,8 @@ def find_columns_used_by_mapping(mapping: MappingPlan, source: str) -> ExpectedC
     names.update(
         reference.name for each in mapping.sources if each.name == source for reference, _ in (*each.keep, *each.drop)
     )
+    # A row without an optional time, such as the date of a repair, is not a row of units.
+    times -= {field.name for rule in mapping.rules if rule.source_name == source for field in rule.skip_if_null_fields}
     return ExpectedColumns(frozenset(names - {FILE_NAME_FIELD}), frozenset(times))
 
 

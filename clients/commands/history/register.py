@@ -1,0 +1,121 @@
+"""The import of a register, which replaces the register's previous version in a running broker."""
+
+from __future__ import annotations
+
+import sys
+from dataclasses import dataclass
+from typing import Final
+
+import click
+
+from triplewire.clients.historic.loading.loading import open_part_files
+from triplewire.clients.historic.parts.report import RejectedRowLimit
+from triplewire.clients.historic.plain.preview import ImportPreview
+from triplewire.clients.historic.plan import MappingPlan
+from triplewire.clients.historic.register import Register
+from triplewire.clients.sparql import SparqlClient
+
+from .options import LoadDestination, LoadPacingOptions, SparkOptions, is_option_given
+from .preview import print_rejections, split_quad
+
+_MAX_REMOVED_FRACTION: Final = 0.5
+_OPTIONS_FOR_SPARK: Final = ("out", "report", "quarantine", "master", "spark_conf")
+_OPTIONS_FOR_READINGS: Final = ("history", "data", "engine")
+
+
+def is_spark_option_given() -> bool:
+    """Return whether the command line asks for something that only a run on Spark provides."""
+    return any(map(is_option_given, _OPTIONS_FOR_SPARK))
+
+
+@dataclass(frozen=True, slots=True)
+class RegisterDestination:
+    """The running broker in which a register is replaced. `force` skips the checks against its present things."""
+
+    broker: LoadDestination
+    mapping: MappingPlan
+    force: bool
+
+    @classmethod
+    def prepare(cls, broker: LoadDestination, mapping: MappingPlan, *, force: bool) -> RegisterDestination:
+        """Check the command's options.
+
+        Raises:
+            click.UsageError: An option does not apply to a register.
+        """
+        for option in _OPTIONS_FOR_READINGS:
+            if is_option_given(option):
+                raise click.UsageError(f"--{option} does not apply to a register: import it into a running broker")
+        return cls(broker, mapping, force)
+
+    @property
+    def display_name(self) -> str:
+        """The broker's URL."""
+        return self.broker.display_name
+
+    def load_rows(self, result: ImportPreview, limit: RejectedRowLimit) -> None:
+        """Replace the register with the result of mapping all its rows without Spark.
+
+        Raises:
+            click.ClickException: Too many rows were rejected, or a check failed. Nothing was changed.
+            ClientError: The broker did not apply an update.
+        """
+        print_rejections(result)
+        if not limit.allows(len(result.rejections), result.checked_rows):
+            raise click.ClickException(
+                f"{len(result.rejections)} of {result.checked_rows} rows were rejected, over the limit of {limit}, "
+                "so nothing was loaded: correct them, or raise --max-rejected"
+            )
+        self._replace(Register.from_quads(self.mapping, result.quads))
+
+    def load_part_files(self, directory: str, _: LoadPacingOptions, spark: SparkOptions) -> None:
+        """Replace the register with the quads that Spark wrote to `directory`. Raises like `load_rows`."""
+        files = open_part_files(directory, spark.start_session)
+        lines: list[str] = []
+        for part in files.manifest_entries:
+            with files.open(part) as content:
+                lines += [line.decode().removesuffix("\n") for line in content]
+        self._replace(Register.from_quads(self.mapping, map(split_quad, lines)))
+
+    def _replace(self, register: Register) -> None:
+        if conflicts := register.describe_conflicts():
+            raise click.ClickException(f"nothing was loaded: {conflicts}")
+        with self.broker.create_client() as client:
+            previous_things = self._check_present_things(register, client)
+            for update in register.build_updates(self.broker.graph):
+                client.update(update)
+        things = register.facts_by_thing.keys()
+        removed = sorted(previous_things - things)
+        print(
+            f"{register.shorten(register.term)} has {len(things):,} things: {len(things - previous_things):,} are new, "
+            f"and {len(removed):,} were removed{f' ({register.list_things(removed)})' if removed else ''}",
+            file=sys.stderr,
+        )
+
+    def _check_present_things(self, register: Register, client: SparqlClient) -> set[str]:
+        """Return the things that the register has in the broker, after a check for the signs of a wrong file."""
+        members = [
+            (f"<{row['thing'].value}>", f"<{row['register'].value}>")
+            for row in client.select(register.build_members_query(self.broker.graph))
+        ]
+        previous_things = {thing for thing, owner in members if owner == register.term}
+        if self.force:
+            return previous_things
+        new_things = register.facts_by_thing.keys() - previous_things
+        removed = sorted(previous_things - register.facts_by_thing.keys())
+        if len(removed) > _MAX_REMOVED_FRACTION * len(previous_things):
+            raise click.ClickException(
+                f"nothing was loaded: the file lacks {len(removed):,} of the {len(previous_things):,} things of "
+                f"{register.shorten(register.term)} ({register.list_things(removed)}). If it is another register, "
+                "change `register` in the mapping. To remove these things, add --force"
+            )
+        if shared := {thing: owner for thing, owner in members if thing in new_things}:
+            raise click.ClickException(
+                f"nothing was loaded: {len(shared):,} of the things ({register.list_things(sorted(shared))}) are in "
+                f"{register.shorten(min(shared.values()))}, which has some of the same properties. If the file is a "
+                "new version of it, set `register` to that name. If these are other things, give them other IRIs. "
+                "To overwrite the properties, add --force"
+            )
+        if not register.facts_by_thing:
+            raise click.ClickException("nothing was loaded: the file has no things")
+        return previous_things
