@@ -3,8 +3,13 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from typing import TypeAlias
 
 from triplewire.broker.model import Term
+
+from .watch_list import WatchList
+
+ParameterValue: TypeAlias = Term | WatchList
 
 
 @dataclass(slots=True)
@@ -15,7 +20,7 @@ class QueryTemplateInstance:
     """
 
     _hash: int = field(init=False, repr=False)  # first, so that equality compares it first
-    parameter_values: tuple[Term, ...]
+    parameter_values: tuple[ParameterValue, ...]
     column_names: tuple[str, ...]
 
     def __post_init__(self) -> None:

@@ -22,16 +22,17 @@ from typing import Any, NamedTuple, TypeAlias
 
 from triplewire.broker.model import Term
 from triplewire.broker.sparql.tree import MIRRORED_OPERATORS
+from triplewire.spu.instances import ParameterValue
 from triplewire.spu.units.unit import StateUnavailable
 
 from .expression_code import ExpressionWriter, create_store_function
 from .functions import BOOLEANS, create_time_test
 from .join_order import MEMBERS_OF_CLASS, JoinOrder
-from .operators.operator import RowBag
 from .parameters import ParameterTable, Threshold
 from .paths import PathTable
 from .rooted_paths import PathRoot, RootedPathTable, find_root
 from .rules import (
+    IN_LIST,
     INSTANCE,
     Body,
     Call,
@@ -106,10 +107,9 @@ class Compiler:
         self._object_names: dict[int, str] = {}
         self._body_functions: dict[tuple[int, tuple[Slot, ...]], BodyFunction] = {}
         self._time_tests: dict[TimeTest, Callable[[Run, int, Term | None], Term | None]] = {}
-        self._values_tables: dict[ValuesSource, RowBag] = {}
         self._rooted_tables: dict[PathRoot, RootedPathTable] = {}
         common_values = {plan.parameters[position]: term for position, term in parameters.common_values.items()}
-        self.constants: dict[Slot, Term | None] = {**dict(plan.constants), **common_values}
+        self.constants: dict[Slot, ParameterValue | None] = {**dict(plan.constants), **common_values}
         self.constant_names = {slot: self.name_object(term) for slot, term in self.constants.items()}
 
     def name_object(self, value: object) -> str:
@@ -167,17 +167,12 @@ class Compiler:
         if item not in self._time_tests:
             arguments: list[Expression] = [item.timestamp, Call("NOW", ())]
             function = create_store_function(item.expression, arguments, self.plan.base_declaration)
-            durations = [self.constants[slot] for slot in arguments[2:] if not isinstance(slot, Call)]
+            constants = dict(self.plan.constants)
+            durations = [constants[slot] for slot in arguments[2:] if not isinstance(slot, Call)]
             self._time_tests[item] = create_time_test(
                 item.comparison, lambda run, timestamp, now: function(run, timestamp, now, *durations)
             )
         return self._time_tests[item]
-
-    def get_values_table(self, source: ValuesSource) -> RowBag:
-        """Return the table of a VALUES block."""
-        if source not in self._values_tables:
-            self._values_tables[source] = RowBag((row, 1) for row in source.rows)
-        return self._values_tables[source]
 
     def close(self) -> None:
         """Free the compiled functions, which would otherwise wait for the garbage collector."""
@@ -292,6 +287,8 @@ class _FunctionWriter:
 
     def _write_step(self, step: Step) -> None:
         match item := step.item:
+            case Lookup(ValuesSource(), slots):
+                self._write_list_join(slots[0], slots[1:])
             case Lookup():
                 self._write_lookup(step, item)
             case ParameterLookup():
@@ -299,6 +296,10 @@ class _FunctionWriter:
             case Equal(left, right):
                 known, other = (left, right) if left in self.names else (right, left)
                 self._assign(other, self.names[known])
+            case Filter(Call(name, [operand, int(list_slot)])) if name == IN_LIST and list_slot not in self.names:
+                self._write_cost(operand)
+                self._write_list_search(list_slot, None, self._expressions.write_value(operand))
+                self._write_step(step)
             case Filter(expression):
                 self._write_cost(expression)
                 self._write_skip_if(f"not {self._expressions.write_truth(expression)}")
@@ -335,13 +336,9 @@ class _FunctionWriter:
         source, slots = lookup.source, lookup.slots
         known = [position for position, slot in enumerate(slots) if slot in self.names]
         unknown = [slot for slot in slots if slot not in self.names]
-        if isinstance(source, ValuesSource | OperatorSource):
-            arguments = f"{tuple(known)}, {self.format_row(slots[position] for position in known)}"
-            if isinstance(source, ValuesSource):
-                rows = f"{self._name_object(self._compiler.get_values_table(source))}.find({arguments})"
-            else:
-                rows = f"{self.names[INSTANCE]}.state.operators[{source.number}].find({step.state}, {arguments})"
-            self.write_loop([None if position in known else slot for position, slot in enumerate(slots)], rows)
+        assert not isinstance(source, ValuesSource), "`_write_list_join` writes those lookups"
+        if isinstance(source, OperatorSource):
+            self._write_bag_loop(f"{self.names[INSTANCE]}.state.operators[{source.number}]", slots, f"{step.state}, ")
         elif not unknown and _has_distinct_rows(source):
             # A path is searched from its variable end, from which it usually reaches few terms.
             probed = 0 if isinstance(source, PathSource) and slots[0] < 0 else 1
@@ -357,6 +354,12 @@ class _FunctionWriter:
             self._steps.append(step._replace(is_required=True))
         else:
             self.write_loop(unknown, self._format_bucket(step, known), is_bucket=True)
+
+    def _write_bag_loop(self, bag: str, slots: Sequence[Slot], first_arguments: str = "") -> None:
+        """Write a loop over the matching rows of an operator or a list."""
+        known = tuple(position for position, slot in enumerate(slots) if slot in self.names)
+        rows = f"{bag}.find({first_arguments}{known}, {self.format_row(slots[position] for position in known)})"
+        self.write_loop([None if position in known else slot for position, slot in enumerate(slots)], rows)
 
     def _is_selective_backward_lookup(self, step: Step, unknown: list[Slot]) -> bool:
         """Check whether a step looks up subjects by their object, where the subject is the only slot in `unknown`.
@@ -382,6 +385,17 @@ class _FunctionWriter:
         return f"{views}[{step.state}][{self._format_key([slots[position] for position in positions])}]"
 
     # --- parameters ---------------------------------------------------------------------------------------------
+
+    def _write_list_join(self, list_slot: Slot, slots: Sequence[Slot]) -> None:
+        if list_slot not in self.names:
+            columns = tuple(position for position, slot in enumerate(slots) if slot in self.names)
+            self._write_list_search(list_slot, columns, self.format_row(slots[position] for position in columns))
+        self._write_bag_loop(self.names[list_slot], slots)
+
+    def _write_list_search(self, list_slot: Slot, columns: tuple[int, ...] | None, key: str) -> None:
+        """Write a loop over the instances' lists that may match a key. `get_list_index` explains `columns`."""
+        index = self._compiler.parameters.get_list_index(self._order.varying_positions[list_slot], columns)
+        self.write_loop([list_slot], f"{self._name_object(index)}.find({key})", is_bucket=True)
 
     def _write_parameter_lookup(self) -> None:
         """Write a loop over the matching instances unless `INSTANCE` is known, and read their varying parameters."""

@@ -8,6 +8,7 @@ from triplewire.spu.units.unit import EvaluationStrategy
 
 from .planner.queries import PlannedQuery
 from .rules import (
+    IN_LIST,
     AggregateStage,
     Body,
     Call,
@@ -36,6 +37,7 @@ from .rules import (
     Stage,
     TimeTest,
     Union,
+    ValuesSource,
     list_inner_bodies,
     list_links,
     list_slots,
@@ -55,7 +57,7 @@ def choose_label(plan: Plan) -> EvaluationStrategy:
         case [_, *_]:
             return EvaluationStrategy.COUNTED
     is_plain = all(
-        isinstance(item.source, QuadSource) if isinstance(item, Lookup) else not list_inner_bodies(item)
+        isinstance(item.source, QuadSource | ValuesSource) if isinstance(item, Lookup) else not list_inner_bodies(item)
         for item in walk_items(plan.output.body)
     )
     return EvaluationStrategy.JOINED if is_plain else EvaluationStrategy.KEYED
@@ -150,13 +152,15 @@ class _RuleFormatter:
             case OperatorSource(number):
                 return f"{self._format_slots(lookup.slots)} in operator {number + 1}"
             case _:
-                return f"{self._format_slots(lookup.slots)} in {len(source.rows)} rows of VALUES"
+                return f"{self._format_slots(lookup.slots[1:])} in {names[0]}"
         return f"{names[0]} {verb} {names[1]}{f' in {names[-1]}' if mode is GraphMode.EACH else ''}"
 
     def _format_expression(self, expression: Expression) -> str:
         if not isinstance(expression, Call):
             return self._names[expression]
         operands = list(map(self._format_expression, expression.arguments))
+        if expression.name == IN_LIST:
+            return f"({' in '.join(operands)})"
         is_infix = len(operands) > 1 and len(expression.name) <= 2 and not expression.name.isalpha()
         return f"({f' {expression.name} '.join(operands)})" if is_infix else f"{expression.name}({', '.join(operands)})"
 

@@ -9,9 +9,9 @@ from triplewire.spu.row_queries import is_cheap_function
 
 from . import functions
 from .functions import ACCESSORS, ARITHMETIC_OPERATORS, COMPARISONS, TYPE_TESTS, StoreFunction, get_store_function
-from .rules import Call, Expression, Slot, walk_expression
+from .rules import IN_LIST, Call, Expression, Slot, walk_expression
 
-_CONDITIONS = frozenset({"BOUND", "!", "&&", "||", "IN", "NOT IN", "SAMETERM", *COMPARISONS, *TYPE_TESTS})
+_CONDITIONS = frozenset({"BOUND", "!", "&&", "||", "IN", "NOT IN", IN_LIST, "SAMETERM", *COMPARISONS, *TYPE_TESTS})
 _PYTHON_FUNCTIONS = _CONDITIONS | {"IF", "COALESCE", *ARITHMETIC_OPERATORS, *ACCESSORS}
 _INFIX_OPERATORS = frozenset({"&&", "||", *COMPARISONS, *ARITHMETIC_OPERATORS})
 
@@ -31,11 +31,12 @@ def create_store_function(call: Call, arguments: list[Expression], base_declarat
 
     The parts of the call that are in `arguments` already become the first arguments, even if they are calls. Each other
     slot of the call becomes a further one. For `STRLEN(CONCAT(slot 4, slot -3))` and an empty list, the function
-    computes `STRLEN(CONCAT(?a0, ?a1))`, and the list becomes `[4, -3]`.
+    computes `STRLEN(CONCAT(?a0, ?a1))`, and the list becomes `[4, -3]`. A test of a watch list is an argument too,
+    because the list is not a term.
     """
 
     def format_part(part: Expression) -> str:
-        if not isinstance(part, Call) or part in arguments:
+        if not isinstance(part, Call) or part in arguments or part.name == IN_LIST:
             if part not in arguments:
                 arguments.append(part)
             return f"?a{arguments.index(part)}"
@@ -120,6 +121,8 @@ class ExpressionWriter:
                 return self._write_call(functions.is_in, *operands)
             case "SAMETERM":
                 return f"{self.name_object(functions.is_same_term)}({', '.join(map(self.write_value, operands))})"
+        if name == IN_LIST:
+            return self._write_call(functions.is_in_list, *operands)
         if name in TYPE_TESTS:
             term, kind = self.write_value(operands[0]), self.name_object(TYPE_TESTS[name])
             return f"{self.name_object(functions.has_type)}({term}, {kind})"

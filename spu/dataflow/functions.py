@@ -41,6 +41,7 @@ from triplewire.spu.numbers import (
 )
 from triplewire.spu.row_queries import RowQuery
 from triplewire.spu.term_order import EXACT_NUMBER_KIND, TEXT_KIND, StoreEvaluationRequired, to_order_key
+from triplewire.spu.watch_list import UNKNOWN_KIND, WatchList, to_equality_key
 
 from .run import Run
 
@@ -177,6 +178,27 @@ def is_in(run: Run, term: Term | None, *candidates: Term | None) -> Truth:
     if isinstance(term, _RESOURCE_TYPES):
         return term in candidates or (None if None in candidates else False)
     return combine(True, *[_is_equal(run, term, candidate) for candidate in candidates])
+
+
+def is_in_list(run: Run, term: Term | None, watch_list: WatchList) -> Truth:
+    """Compute `IN` for a list of constants. Only entries of another kind than the term are compared one by one."""
+    if term is None:
+        return None if watch_list.rows else False
+    if isinstance(term, _RESOURCE_TYPES):
+        return bool(watch_list.find((0,), (term,)))
+    key = to_equality_key(term)
+    if key in watch_list.equality_keys:
+        return True
+    truths: list[Truth] = []
+    for (kind, _), entries in watch_list.literals_by_type.items():
+        if kind == key.kind != UNKNOWN_KIND:
+            continue
+        # A string equals no other literal. Whether the comparison fails depends only on the type of a valid literal.
+        is_uniform = TEXT_KIND in (kind, key.kind) and kind != UNKNOWN_KIND
+        for entry in entries[:1] if is_uniform else entries:
+            run.budget.spend()
+            truths.append(_is_equal(run, term, entry))
+    return combine(True, *truths)
 
 
 # --- comparisons and arithmetic ---------------------------------------------------------------------------------------

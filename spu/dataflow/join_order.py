@@ -1,7 +1,7 @@
 """The order in which the items of a body run: the next item is always the one that should yield the fewest rows.
 
-The estimates are fixed guesses, and use no statistics of the dataset. Only the estimate for the parameter table comes
-from its actual rows. A bad guess costs steps, but never changes the results.
+The estimates are fixed guesses, and use no statistics of the dataset. Only the estimates for the parameter table and
+its lists come from actual rows. A bad guess costs steps, but never changes the results.
 """
 
 from __future__ import annotations
@@ -17,8 +17,10 @@ from triplewire.broker.namespaces import RDF
 from .expression_code import is_computed_in_python
 from .parameters import ParameterTable
 from .rules import (
+    IN_LIST,
     INSTANCE,
     Body,
+    Call,
     Compute,
     Distinct,
     Equal,
@@ -45,6 +47,7 @@ _RDF_TYPE = NamedNode(f"{RDF}type")
 _CHEAP_FILTER, _CHECK, _MATCH_IN_MEMORY, _OBJECTS_OF_SUBJECT, _CHEAP_VALUE, _EXISTS = 0.1, 0.5, 0.9, 1.2, 1.5, 3
 _SUBJECTS_OF_OBJECT, _STORE_FUNCTION, _PATH_FROM_VARIABLE, _ALL_PREDICATES = 4, 4.5, 6, 8
 _PATH_FROM_CONSTANT, _SUBJECTS_OF_CONSTANT, MEMBERS_OF_CLASS, _SCAN = 200, 300, 1000, 1e6
+_LONG_LIST = 250  # one instance's long list must not make the others scan the store
 
 
 class JoinOrder:
@@ -59,6 +62,7 @@ class JoinOrder:
         self.varying_positions = {
             slot: position for position, slot in enumerate(plan.parameters) if position not in parameters.common_values
         }
+        self._list_lengths = {plan.parameters[position]: length for position, length in parameters.list_lengths.items()}
         self._slots_by_item: dict[int, frozenset[Slot]] = {}
         self._costs: dict[tuple[int, frozenset[Slot]], float] = {}
 
@@ -85,6 +89,8 @@ class JoinOrder:
     def _compute_cost(self, item: Item, known: AbstractSet[Slot]) -> float:
         unknown = self.get_slots(item) - known
         match item:
+            case Lookup(ValuesSource(), slots):
+                return self._estimate_list_join(slots[0], slots[1:], known)
             case Lookup():
                 return _estimate_lookup(item, known)
             case ParameterLookup():
@@ -96,11 +102,23 @@ class JoinOrder:
                 return sum(self._estimate_body(body, unknown, known) for body in list_inner_bodies(item))
             case Filter(expression) if not unknown:
                 return _CHEAP_FILTER if is_computed_in_python(expression) else _STORE_FUNCTION
+            case Filter(Call(name, [operand, int(list_slot)])) if name == IN_LIST and unknown == {list_slot}:
+                list_count = self._parameters.estimate_list_count(self.varying_positions[list_slot], (0,))
+                return list_count if is_computed_in_python(operand) else max(list_count, _STORE_FUNCTION)
             case Compute(target, expression) if unknown <= {target}:
                 return _CHEAP_VALUE if is_computed_in_python(expression) else _STORE_FUNCTION
             case TimeTest(target) | Exists(target) if unknown <= {target}:
                 return _EXISTS if isinstance(item, Exists) else _CHEAP_FILTER
         return math.inf
+
+    def _estimate_list_join(self, list_slot: Slot, slots: Sequence[Slot], known: AbstractSet[Slot]) -> float:
+        columns = tuple(position for position, slot in enumerate(slots) if slot in known)
+        if list_slot not in known:
+            position = self.varying_positions[list_slot]
+            return self._parameters.estimate_list_count(position, columns) if columns else math.inf
+        if not columns:
+            return min(self._list_lengths[list_slot], _LONG_LIST)
+        return _CHEAP_FILTER if len(columns) == len(slots) else _MATCH_IN_MEMORY
 
     def is_selective(self, body: Body, given: AbstractSet[Slot]) -> bool:
         """Check whether a body's first lookup is expected to find few rows, and not a whole predicate or class."""
@@ -129,8 +147,6 @@ def _estimate_lookup(lookup: Lookup, known: AbstractSet[Slot]) -> float:
     source, slots = lookup.source, lookup.slots
     is_known = [slot in known for slot in slots]
     match source:
-        case ValuesSource(rows):
-            return _MATCH_IN_MEMORY if any(is_known) else len(rows)
         case OperatorSource() if INSTANCE not in known:
             return math.inf
         case OperatorSource(_, key_count, row_count):
@@ -144,6 +160,7 @@ def _estimate_lookup(lookup: Lookup, known: AbstractSet[Slot]) -> float:
             if len(ends) == 1:
                 return _PATH_FROM_CONSTANT if ends[0] < 0 else _PATH_FROM_VARIABLE
             return _CHECK if ends else 10 * _SCAN
+    assert isinstance(source, QuadSource), "`JoinOrder` estimates the lookups in lists"
     return _estimate_quad_lookup(source, slots, is_known)
 
 

@@ -11,9 +11,10 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from triplewire.broker.errors import DeadlineExceeded, RequestError
-from triplewire.broker.model import Bindings, DatasetView, Query, Term
+from triplewire.broker.model import Bindings, DatasetView, Query
 from triplewire.broker.runtime.write_budget import WriteBudget
 from triplewire.spu.analysis.analysis import QueryAnalyzer
+from triplewire.spu.instances import ParameterValue
 from triplewire.spu.units.unit import BackgroundLoad, StateUnavailable
 
 from .network import DataflowLimits, Network
@@ -38,7 +39,7 @@ class StateLoader(NamedTuple):
     def load(
         self,
         query: Query,
-        values: tuple[Term, ...],
+        values: tuple[ParameterValue, ...],
         dataset: DatasetView,
         evaluated: Bindings | None = None,
         background: BackgroundLoad | None = None,

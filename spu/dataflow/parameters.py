@@ -7,25 +7,33 @@ An index of the table finds the rows by the values of some varying parameters. F
 > LIMIT)`, a join knows the room of a changed sensor, and looks up the instances for that room. LIMIT is a *threshold*:
 a parameter that a filter compares with a value. The rows with the same key are sorted by the threshold, so that the
 lookup skips the instances which would reject ?v.
+
+The value of a parameter can also be a whole `WatchList`. The join then first finds the lists that have the sensor
+(`list_indexes`), and uses each list as a key like any other value.
 """
 
 from __future__ import annotations
 
 import math
 from bisect import bisect_left, bisect_right
+from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from itertools import islice
 from typing import Any, NamedTuple
 
-from triplewire.broker.model import Term
-from triplewire.spu.instances import QueryTemplateInstance
-from triplewire.spu.numbers import ROUNDING_TOLERANCE, parse_number
+from pyoxigraph import Literal
 
+from triplewire.broker.model import Term
+from triplewire.spu.instances import ParameterValue, QueryTemplateInstance
+from triplewire.spu.numbers import ROUNDING_TOLERANCE, parse_number
+from triplewire.spu.watch_list import WatchList
+
+from .list_indexes import ListIndex, TermListIndex, ValueListIndex
 from .operators.operator import QueryState
 from .tables import Positions, make_picker
 
-_SAMPLE_SIZE = 256
+_SAMPLE_SIZE, _SAMPLED_ROWS_PER_LIST = 256, 8
 
 
 @dataclass(slots=True, eq=False)
@@ -36,12 +44,12 @@ class ParameterRow:
     compare by identity.
 
     Attributes:
-        values: One term for each slot in `Plan.parameters`.
+        values: One value for each slot in `Plan.parameters`.
         state: The operators and the results, if the plan has operators.
         instances: The queries whose subscribers are notified of this row's changes.
     """
 
-    values: tuple[Term, ...]
+    values: tuple[ParameterValue, ...]
     state: QueryState | None = None
     instances: tuple[QueryTemplateInstance, ...] = ()
 
@@ -60,35 +68,47 @@ class ParameterTable:
         rows: The rows, by their values.
         common_values: The parameters that do not vary, by their index in `Plan.parameters`. A parameter that has begun
             to vary never returns here.
+        list_lengths: For each parameter that is a list, at least half the length of the longest one that it has had.
     """
 
-    def __init__(self, first_values: Sequence[Term]) -> None:
-        self.rows: dict[tuple[Term, ...], ParameterRow] = {}
+    def __init__(self, first_values: Sequence[ParameterValue]) -> None:
+        self.rows: dict[tuple[ParameterValue, ...], ParameterRow] = {}
         self.common_values = dict(enumerate(first_values))
         self._indexes: dict[tuple[Positions, Threshold | None], ParameterIndex] = {}
+        self._list_indexes: dict[tuple[int, Positions | None], ListIndex] = {}
+        self.list_lengths = {
+            position: len(value.rows) for position, value in enumerate(first_values) if isinstance(value, WatchList)
+        }
 
-    def admit(self, values: Sequence[Term]) -> bool:
-        """Mark as varying each parameter whose common value differs from `values`, and return whether there was one.
+    def admit(self, values: Sequence[ParameterValue]) -> bool:
+        """Prepare the table for a row with these values, and return whether the caller must compile the rules again.
 
-        If so, the indexes are dropped, and the caller must compile the rules again.
+        That is necessary if a parameter begins to vary, or if a list is much longer than the join orders assume.
         """
         differing = [position for position, term in self.common_values.items() if values[position] != term]
         for position in differing:
             del self.common_values[position]
-            self._indexes = {}  # the rules will need others
-        return bool(differing)
+            self._indexes, self._list_indexes = {}, {}  # the rules will need others
+        lengths = {position: len(_get_list(values, position).rows) for position in self.list_lengths}
+        longer = {position: length for position, length in lengths.items() if length > 2 * self.list_lengths[position]}
+        self.list_lengths |= longer
+        return bool(differing or longer)
 
     def add(self, row: ParameterRow) -> None:
         """Add a row. The caller must have passed its values to `admit`."""
         self.rows[row.values] = row
         for index in self._indexes.values():
             index.add(row)
+        for (position, _), list_index in self._list_indexes.items():
+            list_index.add(_get_list(row.values, position))
 
     def remove(self, row: ParameterRow) -> None:
         """Remove a row."""
         del self.rows[row.values]
         for index in self._indexes.values():
             index.remove(row)
+        for (position, _), list_index in self._list_indexes.items():
+            list_index.remove(_get_list(row.values, position))
 
     def get_index(self, positions: Positions, threshold: Threshold | None) -> ParameterIndex:
         """Return the index by the parameters at `positions`, and then by a threshold."""
@@ -102,6 +122,32 @@ class ParameterTable:
             return len(self.rows)
         sample = list(map(make_picker(positions), islice(self.rows, _SAMPLE_SIZE)))
         return len(sample) / len(set(sample))
+
+    def get_list_index(self, position: int, columns: Positions | None) -> ListIndex:
+        """Return the index of the lists at `position` by their terms in `columns`, or by value if that is None."""
+        if (position, columns) not in self._list_indexes:
+            index = self._list_indexes[position, columns] = (
+                ValueListIndex() if columns is None else TermListIndex(columns)
+            )
+            for values in self.rows:
+                index.add(_get_list(values, position))
+        return self._list_indexes[position, columns]
+
+    def estimate_list_count(self, position: int, columns: Positions) -> float:
+        """Estimate how many different lists at `position` have the same terms in `columns`.
+
+        Terms count by their frequency, so that one which most lists have, such as UNDEF, is not averaged away.
+        """
+        pick, counts = make_picker(columns), Counter[Any]()
+        for watch_list in {_get_list(values, position) for values in islice(self.rows, _SAMPLE_SIZE)}:
+            counts.update(set(map(pick, watch_list.rows[:_SAMPLED_ROWS_PER_LIST])))
+        return sum(count * count for count in counts.values()) / counts.total() if counts else 1
+
+
+def _get_list(values: Sequence[ParameterValue], position: int) -> WatchList:
+    watch_list = values[position]
+    assert isinstance(watch_list, WatchList), "the plan has a list at this position"
+    return watch_list
 
 
 class ParameterIndex:
@@ -152,7 +198,8 @@ class _SortedBucket:
         self._other_rows: dict[ParameterRow, None] = {}
 
     def _get_number(self, row: ParameterRow) -> float | None:
-        return None if self._threshold is None else _to_finite_float(row.values[self._threshold.position])
+        limit = None if self._threshold is None else row.values[self._threshold.position]
+        return _to_finite_float(limit) if isinstance(limit, Literal) else None
 
     def add(self, row: ParameterRow) -> None:
         number = self._get_number(row)

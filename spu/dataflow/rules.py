@@ -33,7 +33,7 @@ from typing import TypeAlias
 
 from pyoxigraph import NamedNode
 
-from triplewire.broker.model import Row, Term
+from triplewire.broker.model import Term
 from triplewire.spu.analysis.clock import NowComparison
 from triplewire.spu.analysis.occurrence import GraphSet
 
@@ -43,6 +43,7 @@ Slot: TypeAlias = int
 
 INSTANCE: Slot = -1  # holds the `ParameterRow` that a solution belongs to
 UNBOUND: Slot = -2  # the constant None
+IN_LIST = "IN LIST"  # the name of the `Call` for IN whose second argument is a parameter with a `WatchList`
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,9 +135,10 @@ class PathSource:
 
 @dataclass(frozen=True, slots=True)
 class ValuesSource:
-    """The rows of a VALUES block."""
+    """A table of the rows of the instances' watch lists, for VALUES or for an IN with only IRIs and strings.
 
-    rows: tuple[Row, ...]
+    The columns are `(list, *terms)`. The slot of the first column is the parameter that has the `WatchList`.
+    """
 
 
 @dataclass(frozen=True, slots=True)

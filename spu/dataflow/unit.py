@@ -55,6 +55,7 @@ from triplewire.spu.instances import QueryTemplateInstance
 from triplewire.spu.mistakes import InconsistentState, report_mistake
 from triplewire.spu.pattern_index import WildcardQuadPattern, list_graph_masks
 from triplewire.spu.units.unit import BackgroundLoad, Spu, StateUnavailable, order_stored_rows
+from triplewire.spu.watch_list import WatchList
 
 from .deltas import DUE_TIMESTAMPS
 from .description import choose_label, describe_plan
@@ -181,7 +182,8 @@ class DataflowSpu(Spu):
 
     def _list_watched_patterns(self) -> Iterator[WildcardQuadPattern]:
         """Yield patterns for all quads that the rules can read. A parameter that varies becomes a wildcard."""
-        common = {self.plan.parameters[position]: term for position, term in self._parameters.common_values.items()}
+        values = self._parameters.common_values.items()
+        common = {self.plan.parameters[position]: term for position, term in values if not isinstance(term, WatchList)}
         for lookup in self.plan.list_lookups():
             source, terms = lookup.source, list(map(common.get, lookup.slots))
             if isinstance(source, QuadSource):

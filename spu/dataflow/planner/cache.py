@@ -17,8 +17,9 @@ from triplewire.broker.sparql.tree import Constant
 from triplewire.spu.analysis.analysis import QueryAnalysis
 from triplewire.spu.analysis.occurrence import UnsupportedQuery
 from triplewire.spu.dataflow.rules import Plan
-from triplewire.spu.instances import QueryTemplateInstance
+from triplewire.spu.instances import ParameterValue, QueryTemplateInstance
 
+from .lists import ListConstant
 from .queries import plan_query
 
 _MAX_CACHED_PLANS = 1024
@@ -28,11 +29,11 @@ class _Roles(NamedTuple):
     """The division of a shape's constants into parameters and fixed constants.
 
     Attributes:
-        parameters: The plan's parameters, each with the index of the constant that a query supplies for it.
+        parameters: The plan's parameters, with the index of each constant that a query supplies for them.
         fixed_indexes: The indexes of the other constants, in which two queries must agree to share the plan.
     """
 
-    parameters: tuple[Constant, ...]
+    parameters: tuple[Constant | ListConstant, ...]
     fixed_indexes: tuple[int, ...]
 
 
@@ -56,7 +57,7 @@ class PlanCache:
         if roles is None or (entry := self._plans.get(_build_key(analysis, roles))) is None:
             return self._plan_and_store(analysis, shape)
         try:
-            values = tuple(map(analysis.create_resolver().resolve_constant, roles.parameters))
+            values = _resolve(roles.parameters, analysis)
         except ValueError as error:
             raise UnsupportedQuery(f"an invalid constant: {error}") from error
         return entry[0], QueryTemplateInstance(values, entry[1])
@@ -66,18 +67,29 @@ class PlanCache:
         texts = analysis.constant_texts
         planned = plan_query(analysis, replace(analysis.query, sparql=shape.fill_in_constants(texts)))
         indexes = {offset: index for index, offset in enumerate(_list_offsets(shape, texts))}
+        free_indexes: set[int | None] = set()
+
+        def to_placeholder(constant: Constant) -> Constant:
+            free_indexes.add(index := indexes.get(constant.start_offset))
+            return replace(constant, placeholder_index=index)
+
         parameters = tuple(
-            replace(constant, placeholder_index=indexes.get(constant.start_offset)) for constant in planned.parameters
+            to_placeholder(parameter) if isinstance(parameter, Constant) else parameter.convert(to_placeholder)
+            for parameter in planned.parameters
         )
-        free_indexes = {constant.placeholder_index for constant in parameters}
         roles = _Roles(parameters, tuple(index for index in range(len(texts)) if index not in free_indexes))
         if len(self._plans) >= _MAX_CACHED_PLANS:
             self._roles_by_shape, self._plans = {}, {}
         # In `?a -2`, the shape's constant is -2, but the parser may see a subtraction.
-        if tuple(map(analysis.create_resolver().resolve_constant, parameters)) == planned.instance.parameter_values:
+        if _resolve(parameters, analysis) == planned.instance.parameter_values:
             self._roles_by_shape[shape] = roles
             self._plans[_build_key(analysis, roles)] = planned.plan, planned.instance.column_names
         return planned.plan, planned.instance
+
+
+def _resolve(parameters: Sequence[Constant | ListConstant], analysis: QueryAnalysis) -> tuple[ParameterValue, ...]:
+    resolve = analysis.create_resolver().resolve_constant
+    return tuple(resolve(item) if isinstance(item, Constant) else item.resolve(resolve) for item in parameters)
 
 
 def _build_key(analysis: QueryAnalysis, roles: _Roles) -> Hashable:

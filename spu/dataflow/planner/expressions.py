@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 
-from pyoxigraph import NamedNode
-
 from triplewire.broker.model import Query
 from triplewire.broker.sparql import tree
 from triplewire.spu.analysis.analysis import QueryAnalysis
@@ -13,17 +11,23 @@ from triplewire.spu.analysis.clock import find_now_comparison
 from triplewire.spu.analysis.occurrence import UnsupportedQuery
 from triplewire.spu.dataflow.functions import COMPARISONS
 from triplewire.spu.dataflow.rules import (
+    IN_LIST,
     Call,
     Compute,
     Equal,
     Expression,
     Filter,
+    Item,
+    Lookup,
     Slot,
     TimeTest,
+    ValuesSource,
     list_expression_slots,
     walk_expression,
 )
+from triplewire.spu.watch_list import WatchList, equals_only_itself
 
+from .lists import ListConstant, find_membership
 from .triples import Binding, Context, Fragment, TriplePlanner
 
 _NOW = Call("NOW", ())
@@ -55,17 +59,27 @@ class ExpressionPlanner(TriplePlanner, ABC):
         """Keep only the solutions for which an expression is true."""
         for part in expression.conjuncts():
             condition = _refuse_now(self._convert(part, fragment, context))
-            fragment.items.append(self._try_convert_to_join(condition, fragment) or Filter(condition))
+            join = self._try_convert_to_join(condition, fragment)
+            fragment.items.append(join or Filter(condition))
 
-    def _try_convert_to_join(self, condition: Expression, fragment: Fragment) -> Equal | None:
-        """Turn `?variable = <iri>` into a join, which can find the solutions instead of testing them all."""
+    def _try_convert_to_join(self, condition: Expression, fragment: Fragment) -> Item | None:
+        """Turn a comparison with IRIs or strings into a join, which finds solutions and instances by an index."""
         match condition:
-            case Call("=" | "SAMETERM", [int(left), int(right)]):
-                for variable, constant in ((left, right), (right, left)):
-                    is_certain = Binding(variable, True) in fragment.scope.values()
-                    if is_certain and isinstance(self.parameters.get(constant), NamedNode):
-                        return Equal(variable, constant)
+            case Call("=" | "SAMETERM", [left, right]):
+                for operand, constant in ((left, right), (right, left)):
+                    if isinstance(constant, int) and self._is_matched_by_term(constant):
+                        return Equal(self._bind_to_slot(operand, fragment).slot, constant)
+            case Call(name, [int(variable), int(list_slot)]) if name == IN_LIST:
+                # Iterating over the list helps only if a pattern can then look the variable's value up.
+                if Binding(variable, True) in fragment.scope.values() and self._is_matched_by_term(list_slot):
+                    return Lookup(ValuesSource(), (list_slot, variable))
         return None
+
+    def _is_matched_by_term(self, slot: Slot) -> bool:
+        """Check whether a slot is a parameter for whose terms `=` means `sameTerm`."""
+        value = self.parameters.get(slot)
+        terms = [row[0] for row in value.rows] if isinstance(value, WatchList) else [value]
+        return all(term is not None and equals_only_itself(term) for term in terms)
 
     def add_binding(self, name: str, expression: tree.Expression, fragment: Fragment, context: Context) -> None:
         """Bind a new variable to the value of an expression."""
@@ -102,8 +116,7 @@ class ExpressionPlanner(TriplePlanner, ABC):
                 slot = fragment.get_slot(name)
                 return self.time_aliases.get(slot, slot)
             case tree.Term(constant):
-                # The queries of a plan share a clock, so they must have the same durations.
-                is_fixed = self._uses_now and constant.language_or_datatype_suffix
+                is_fixed = self._is_fixed(constant)
                 return self.add_constant(self.resolve(constant)) if is_fixed else self.add_parameter(constant)
             case tree.Exists(group, is_negated):
                 target = self._plan_exists(group, fragment, context)
@@ -112,12 +125,33 @@ class ExpressionPlanner(TriplePlanner, ABC):
                 if expression not in self.aggregate_slots:
                     raise UnsupportedQuery("an aggregate in the wrong place")
                 return self.aggregate_slots[expression]
+        if (test := self._try_convert_to_list_test(expression, fragment, context, depth)) is not None:
+            return test
         is_arithmetic = isinstance(expression, tree.BinaryOperationChain) and expression.operators[0] in "+-*/"
         depth += len(expression.children) - 1 if is_arithmetic else 1
         call = _build_call(expression, [self._convert(part, fragment, context, depth) for part in expression.children])
         if call.name in COMPARISONS and _NOW in walk_expression(call):
             return self._plan_time_test(call, expression, fragment)
         return call
+
+    def _is_fixed(self, constant: tree.Constant) -> bool:
+        """Check whether a constant cannot be a parameter. Queries that share a clock must have the same durations."""
+        return self._uses_now and bool(constant.language_or_datatype_suffix)
+
+    def _try_convert_to_list_test(
+        self, expression: tree.Expression, fragment: Fragment, context: Context, depth: int
+    ) -> Call | None:
+        """Turn IN, NOT IN, or equalities that `||` joins into a test of one parameter that has all their constants."""
+        membership = find_membership(expression)
+        if membership is None or any(map(self._is_fixed, membership.constants)):
+            return None
+        uses_alias = any(fragment.get_slot(name) in self.time_aliases for name in membership.operand.variables)
+        if uses_alias or "NOW" in membership.operand.called_function_names:
+            return None
+        operand = self._convert(membership.operand, fragment, context, depth + 1)
+        rows = tuple((constant,) for constant in membership.constants)
+        test = Call(IN_LIST, (operand, self.add_parameter(ListConstant(rows, is_set=True))))
+        return Call("!", (test,)) if membership.is_negated else test
 
     def _plan_exists(self, group: tree.GroupGraphPattern, fragment: Fragment, context: Context) -> Slot:
         # Depending on its order of joins, Oxigraph shows the pattern variables that are not in scope.

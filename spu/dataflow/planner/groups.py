@@ -20,6 +20,7 @@ from triplewire.spu.dataflow.rules import UNBOUND, Call, Compute, Equal, Filter,
 
 from .expressions import ExpressionPlanner
 from .graph_nodes import GraphNodes
+from .lists import ListConstant
 from .triples import Binding, Context, Fragment, Scope, check_size, select_certain
 
 
@@ -97,6 +98,10 @@ class GroupPlanner(ExpressionPlanner, ABC):
                 branches = [[Equal(ours.slot, other), *items] for other in (UNBOUND, theirs.slot)]
                 outputs = [binding.slot for binding in right.scope.values()]
                 items, is_split = [self.create_union(branches, first_right_slot, outputs)], True
+            elif ours.is_certain and _is_list_column(theirs.slot, right):
+                links.append(self._match_list_column(theirs.slot, ours.slot))
+            elif theirs.is_certain and _is_list_column(ours.slot, left):
+                links.append(self._match_list_column(ours.slot, theirs.slot))
             else:
                 is_unbound = [Call("!", (Call("BOUND", (slot,)),)) for slot in (ours.slot, theirs.slot)]
                 links.append(Filter(Call("||", (*is_unbound, Call("SAMETERM", (ours.slot, theirs.slot))))))
@@ -106,6 +111,10 @@ class GroupPlanner(ExpressionPlanner, ABC):
                 left.scope[name] = Binding(slot := self.create_slot(name), False)
                 links.append(Compute(slot, Call("COALESCE", (ours.slot, theirs.slot))))
         left.items += [*items, *links]
+
+    def _match_list_column(self, column: Slot, value: Slot) -> Item:
+        """Require UNDEF or a value in a column of VALUES. Unlike a filter, this lets an index find the lists."""
+        return self.create_union([[Equal(column, other)] for other in (UNBOUND, value)], self.next_slot, ())
 
     def _unite(self, branches: Sequence[Fragment], first_own_slot: Slot, context: Context) -> Fragment:
         """Return the union of fragments. A variable gets a new slot unless all branches have it from the outside."""
@@ -166,9 +175,15 @@ class GroupPlanner(ExpressionPlanner, ABC):
                 [], {name: Binding(self.add_parameter(term), True) for name, term in values.rows[0].items()}
             )
         names = list(dict.fromkeys(name for row in values.rows for name in row))
-        rows = tuple(tuple(self.resolve(row[name]) if name in row else None for name in names) for row in values.rows)
+        names = names if values.rows else sorted(values.variables)
+        list_slot = self.add_parameter(ListConstant.from_values(values.rows, names))
         scope = {name: Binding(self.create_slot(name), name in values.always_bound_variables) for name in names}
-        return Fragment([Lookup(ValuesSource(rows), tuple(binding.slot for binding in scope.values()))], scope)
+        return Fragment([Lookup(ValuesSource(), (list_slot, *(binding.slot for binding in scope.values())))], scope)
+
+
+def _is_list_column(slot: Slot, fragment: Fragment) -> bool:
+    lookups = (item for item in fragment.items if isinstance(item, Lookup))
+    return any(isinstance(lookup.source, ValuesSource) and slot in lookup.slots for lookup in lookups)
 
 
 def _always_matches_quad(group: tree.GroupGraphPattern) -> bool:

@@ -43,6 +43,7 @@ from triplewire.spu.dataflow.rules import (
 from triplewire.spu.instances import QueryTemplateInstance
 
 from .groups import GroupPlanner
+from .lists import ListConstant
 from .triples import Binding, Context, Fragment, check_size
 
 _MAX_POSITION = 2**31  # no query has as many rows, and Oxigraph accepts this number as a LIMIT
@@ -66,7 +67,7 @@ class PlannedQuery(NamedTuple):
 
     plan: Plan
     instance: QueryTemplateInstance
-    parameters: tuple[tree.Constant, ...]
+    parameters: tuple[tree.Constant | ListConstant, ...]
     sources: tuple[SelectSource, ...]
     slot_names: dict[Slot, str]
 

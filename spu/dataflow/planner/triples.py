@@ -38,8 +38,10 @@ from triplewire.spu.dataflow.rules import (
     reverse_path,
     walk_items,
 )
+from triplewire.spu.instances import ParameterValue
 
 from .graph_nodes import GraphNodes
+from .lists import ListConstant
 
 # Compiling a rule takes cubic time in the number of its joins. The patterns of an OPTIONAL count twice.
 _MAX_JOINS, _MAX_NESTED_JOINS = 64, 128
@@ -110,12 +112,12 @@ class TriplePlanner:
 
     def __init__(self, analysis: QueryAnalysis, query: Query) -> None:
         self.parsed = analysis.parse(query)
-        self.parameters: dict[Slot, Term] = {}
+        self.parameters: dict[Slot, ParameterValue] = {}
         self.constants: dict[Slot, Term | None] = {UNBOUND: None}
         self.slot_names: dict[Slot, str] = {}
         self.node_slots: set[tuple[Slot, Slot | None]] = set()
         self.next_slot = 0
-        self.parameter_slots: dict[tree.Constant, Slot] = {}
+        self.parameter_slots: dict[tree.Constant | ListConstant, Slot] = {}
         self._hidden_nodes = tree.unused_blank_nodes()
         resolver = analysis.create_resolver()
         self._named_graphs = resolver.resolve_graphs(GraphContext("each"))
@@ -143,12 +145,14 @@ class TriplePlanner:
         self.constants[slot] = term
         return slot
 
-    def add_parameter(self, constant: tree.SubjectOrObject) -> Slot:
-        """Return the slot for a constant in which the queries of the plan may differ."""
-        assert isinstance(constant, tree.Constant), "triple terms are not planned"
+    def add_parameter(self, constant: tree.SubjectOrObject | ListConstant) -> Slot:
+        """Return the slot for a constant or a list in which the queries of the plan may differ."""
+        assert isinstance(constant, tree.Constant | ListConstant), "triple terms are not planned"
         if constant not in self.parameter_slots:
             slot = self.parameter_slots[constant] = -2 - len(self.constants) - len(self.parameters)
-            self.parameters[slot] = self.resolve(constant)
+            self.parameters[slot] = (
+                constant.resolve(self.resolve) if isinstance(constant, ListConstant) else self.resolve(constant)
+            )
         return self.parameter_slots[constant]
 
     def list_shared_slots(

@@ -11,6 +11,7 @@ from triplewire.broker.model import Query, Update
 
 QUERIES_BY_LABEL = {
     "joined": [
+        "SELECT * { VALUES ?s { :a :b } }",
         "SELECT ?s ?o { ?s :p ?o }",
         "SELECT * { ?s ?p ?o }",
         "SELECT ?s { ?s :p ?o ; :q ?x . ?o :r ?y }",
@@ -50,7 +51,6 @@ QUERIES_BY_LABEL = {
         "SELECT ?s ?x { ?s :p :a . ?s :q+ ?x }",
         "SELECT ?s ?x { ?s :p :a OPTIONAL { ?x :q ?y } }",
         "SELECT * { { ?s :p ?o } UNION { ?x :q ?y } }",
-        "SELECT * { VALUES ?s { :a :b } }",
         "DESCRIBE ?s { ?s :p ?o }",
     ],
     "grouped": [

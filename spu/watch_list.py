@@ -1,0 +1,104 @@
+"""The constants of a VALUES block or of an IN, as the value of one parameter of a plan.
+
+A list is matched in one of two ways. A *join* compares terms, like VALUES. A *test* compares values, like IN, for which
+`1` equals `1.0`. Both agree for IRIs and strings, which equal only themselves.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Iterable, Mapping, Sequence
+from functools import cached_property
+from typing import NamedTuple
+from weakref import WeakValueDictionary
+
+from pyoxigraph import BlankNode, Literal, NamedNode
+
+from triplewire.broker.model import Row, Term
+
+from .term_order import TEXT_KIND, StoreEvaluationRequired, to_order_key
+
+RESOURCE_KIND, UNKNOWN_KIND = "resource", "unknown"
+SELF_EQUAL_KINDS = frozenset({RESOURCE_KIND, TEXT_KIND})  # a term of these kinds equals no other term
+_MAX_PRINTED_ROWS = 3
+
+
+class EqualityKey(NamedTuple):
+    """The kind of a term (see `term_order`), and its value.
+
+    Two terms of one kind are equal for `=` exactly if their keys are, except for `UNKNOWN_KIND`. The keys say nothing
+    about terms of different kinds, such as `1` and `1e0`, unless one kind is among the `SELF_EQUAL_KINDS`.
+    """
+
+    kind: str
+    value: Hashable
+
+
+def to_equality_key(term: Term) -> EqualityKey:
+    """Return the key of a term in the store's canonical form."""
+    if isinstance(term, NamedNode | BlankNode):
+        return EqualityKey(RESOURCE_KIND, term)
+    try:
+        return EqualityKey(*to_order_key(term))
+    except StoreEvaluationRequired:
+        return EqualityKey(UNKNOWN_KIND, None)
+
+
+def equals_only_itself(term: Term) -> bool:
+    """Check whether `=` with this term is true for the same terms as `sameTerm`."""
+    return to_equality_key(term).kind in SELF_EQUAL_KINDS
+
+
+class WatchList:
+    """A bag of rows of constants, in which None is UNDEF. The list of an IN has one column.
+
+    Lists are hashed and compared by identity, so that a long list is as cheap a key as a term. Use `intern` to get one.
+    """
+
+    def __init__(self, rows: tuple[Row, ...]) -> None:
+        self.rows = rows
+        self._indexes: dict[tuple[int, ...], dict[Row, list[Row]]] = {}
+
+    @staticmethod
+    def intern(rows: Iterable[Row]) -> WatchList:
+        """Return the list with these rows that is already in use, or else a new one."""
+        watch_list = WatchList(tuple(rows))
+        return _LISTS_IN_USE.setdefault(watch_list.rows, watch_list)
+
+    def __str__(self) -> str:
+        rows = [["UNDEF" if term is None else str(term) for term in row] for row in self.rows[:_MAX_PRINTED_ROWS]]
+        texts = [row[0] if len(row) == 1 else f"({' '.join(row)})" for row in rows]
+        if len(self.rows) > len(rows):
+            texts.append(f"and {len(self.rows) - len(rows)} more")
+        return f"{{{' '.join(texts)}}}"
+
+    def find(self, positions: tuple[int, ...], key: Row) -> Sequence[Row]:
+        """Return each copy of the rows that have the terms `key` at these positions."""
+        return self.group_rows(positions).get(key, ()) if positions else self.rows
+
+    def group_rows(self, positions: tuple[int, ...]) -> Mapping[Row, Sequence[Row]]:
+        """Return the rows by their terms at these positions."""
+        index = self._indexes.get(positions)
+        if index is None:
+            index = {}
+            for row in self.rows:
+                index.setdefault(tuple([row[position] for position in positions]), []).append(row)
+            self._indexes[positions] = index  # only now, because a background load can share the list
+        return index
+
+    @cached_property
+    def equality_keys(self) -> frozenset[EqualityKey]:
+        """The keys of the terms in the first column, except for those of `UNKNOWN_KIND`."""
+        keys = (to_equality_key(row[0]) for row in self.rows if row[0] is not None)
+        return frozenset(key for key in keys if key.kind != UNKNOWN_KIND)
+
+    @cached_property
+    def literals_by_type(self) -> Mapping[tuple[str, NamedNode], Sequence[Literal]]:
+        """The literals in the first column, by their kind and their datatype."""
+        groups: dict[tuple[str, NamedNode], list[Literal]] = {}
+        for term, *_ in self.rows:
+            if isinstance(term, Literal):
+                groups.setdefault((to_equality_key(term).kind, term.datatype), []).append(term)
+        return groups
+
+
+_LISTS_IN_USE: WeakValueDictionary[tuple[Row, ...], WatchList] = WeakValueDictionary()
