@@ -42,7 +42,10 @@ class ValueConflicts:
             names = f", perhaps one of {', '.join(map(repr, unused_columns))}" if unused_columns else ""
             advice = f"Name the column that separates the rows{names}, or the zone if an hour repeats in autumn."
         else:
-            advice = "No column separates the rows: name the zone if an hour repeats in autumn, or correct the file."
+            advice = (
+                "No column separates the rows: name the zone if an hour repeats in autumn, take the sensor from the "
+                "column `$title` if the file has a table for each sensor, or correct the file."
+            )
         return (
             f"{count} different values from different rows, so the mapping is probably wrong. {advice} "
             f"An example is {self.example}"

@@ -17,6 +17,8 @@ from typing import Final, TypeAlias
 
 FILE_NAME_FIELD: Final = "$file"
 """A column that every file source has: the name of the row's file, without its folder and suffix."""
+TITLE_FIELD: Final = "$title"
+"""A column of local CSV files with several tables below each other: the title of the row's table."""
 BUILT_IN_FORMATS: Final = ("csv", "json", "jsonl", "parquet", "orc", "items", "journal")
 RDF_FORMATS: Final = frozenset(("ntriples", "nquads"))
 

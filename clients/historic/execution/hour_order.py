@@ -157,6 +157,8 @@ def can_be_dst_ambiguous(time_format: TimeFormat) -> bool:
         return False
     if time_format.zone_field is not None:
         return True
+    if time_format.zone.startswith(("+", "-")):  # a fixed offset
+        return False
     zone = ZoneInfo(time_format.zone)
     if wall_time_patterns and not any(_HOUR_PATTERN_LETTERS & set(pattern) for pattern in wall_time_patterns):
         days = (date.fromordinal(day) for day in range(_DST_SEARCH_FIRST_DAY, _DST_SEARCH_END_DAY))

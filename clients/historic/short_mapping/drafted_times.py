@@ -19,6 +19,7 @@ from triplewire.clients.historic.execution.time_patterns import (
 from .corrections import DraftCorrections
 from .date_order import DateOrder, settle_date_order
 from .sheet import CsvSample
+from .stated_offsets import OFFSET_NAME_REGEX, find_stated_offsets, parse_offset
 
 _MIN_MATCHING_CELL_FRACTION: Final = 0.9
 _DATE_PATTERN: Final = (
@@ -46,7 +47,7 @@ _FORMAT_BY_TEXT_PATTERN: Final = {
     r"[12][0-9]{3}-(?:0[1-9]|1[0-2])": "yyyy-MM",
 }
 _GMT_OFFSET_REGEX: Final = re.compile(
-    r"(?:GMT|UTC|(?<![a-z])(?:gmt|utc))\s*(?:([+-])\s*(\d{1,2}?)(?::?(\d\d)|\.(\d+))?)?(?![A-Za-z0-9])"
+    r"(?:GMT|UTC|(?<![a-z])(?:gmt|utc))\s*(?:[+-]\s*\d{1,2}?(?::?\d\d|\.\d+)?)?(?![A-Za-z0-9])"
 )
 _UTC_OR_GMT_REGEX: Final = re.compile(r"(?i)(?<![a-z])(?:GMT|UTC)(?![a-z])")
 _IANA_ZONE_NAME: Final = re.compile(r"\b[A-Z][A-Za-z]+/[A-Z][A-Za-z_/-]+")
@@ -95,6 +96,8 @@ class DetectedTimeColumns:
     zone_column: int | None = None
     zone_names: tuple[tuple[str, str], ...] = ()
     """Each value of the zone column with its zone, which is empty if the value is unknown."""
+    zone_key: str = ""
+    """In place of a zone column, the column of places or `$file`, if each place or file states its own offset."""
     unresolved_time_zone_text: str = ""
     """What the file states about its zone, if that does not identify one zone."""
     column_doubt: str = ""
@@ -348,6 +351,9 @@ def _add_zone_column(times: DetectedTimeColumns, sheet: CsvSample) -> DetectedTi
         cells = set(filter(None, sheet.column_cells(index)))
         if index in times.indexes or not cells:
             continue
+        if OFFSET_NAME_REGEX.fullmatch(name) and all(parse_offset(cell, name) for cell in cells):
+            names = {cell: parse_offset(cell, name) for cell in sorted(set(filter(None, sheet.scan_column(index))))}
+            return replace(times, zone_column=index, zone_names=tuple(names.items()))
         is_named_zone = _TIME_ZONE_HEADER_REGEX.match(name) and all(map(_ANY_ZONE_ABBREVIATION_REGEX.fullmatch, cells))
         if is_named_zone or all(map(_parse_zone_cell, cells)):
             names = {cell: _parse_zone_cell(cell) for cell in sorted(set(filter(None, sheet.scan_column(index))))}
@@ -372,6 +378,7 @@ def _add_detected_time_zone(times: DetectedTimeColumns, sheet: CsvSample) -> Det
     An example of such a header is `Date Time, GMT-04:00`.
     """
     candidates = [sheet.column_names[index] for index in times.indexes]
+    candidates += [row[index] for row in sheet.unit_rows_below_header for index in times.indexes]
     for index, name in enumerate(sheet.column_names):
         if _TIME_ZONE_HEADER_REGEX.match(name):
             cells = set(sheet.column_cells(index))
@@ -379,13 +386,14 @@ def _add_detected_time_zone(times: DetectedTimeColumns, sheet: CsvSample) -> Det
     for text in candidates:
         if zone := _parse_time_zone(text):
             return replace(times, zone=zone)
+    key, offsets = find_stated_offsets(sheet)
+    if key:
+        return replace(times, zone_key=key, zone_names=tuple(offsets.items()))
+    if offsets[""]:
+        return replace(times, zone=offsets[""])
     metadata_zone = next(
         (value for name, value in sheet.metadata_above_header if _TIME_ZONE_HEADER_REGEX.match(name)), ""
     )
-    # Accept only an offset from the metadata: a place name may describe the station and not its clock.
-    offset = f"UTC{int(metadata_zone):+}" if re.fullmatch(r"[+-]?[0-9]{1,2}", metadata_zone) else metadata_zone
-    if _GMT_OFFSET_REGEX.fullmatch(offset) and (zone := _parse_time_zone(offset)):
-        return replace(times, zone=zone)
     return replace(
         times,
         unresolved_time_zone_text=next(filter(_ANY_ZONE_ABBREVIATION_REGEX.search, candidates), metadata_zone),
@@ -393,15 +401,9 @@ def _add_detected_time_zone(times: DetectedTimeColumns, sheet: CsvSample) -> Det
 
 
 def _parse_time_zone(text: str) -> str:
-    """Return the IANA name of the time zone or UTC offset that a text mentions, or an empty string.
-
-    The `Etc/GMT` names invert the sign of the offset.
-    """
+    """Return the UTC offset or the IANA name of the time zone that a text mentions, or an empty string."""
     if gmt_match := _GMT_OFFSET_REGEX.search(text):
-        hours = int(gmt_match[2] or 0)
-        if int(gmt_match[3] or gmt_match[4] or 0) or hours > 14:
-            return ""  # Only whole-hour offsets have an Etc/GMT name.
-        return "UTC" if not hours else f"Etc/GMT{'-' if gmt_match[1] == '+' else '+'}{hours}"
+        return parse_offset(gmt_match[0])
     if (iana_match := _IANA_ZONE_NAME.search(text)) and iana_match[0] in available_timezones():
         return iana_match[0]
     abbreviation = _KNOWN_ZONE_ABBREVIATION_REGEX.search(text)

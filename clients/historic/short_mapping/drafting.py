@@ -8,19 +8,28 @@ import textwrap
 import tomllib
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from contextlib import ExitStack
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
 from triplewire.clients.historic.errors import HistoryError, SourceError
 from triplewire.clients.historic.plain.preview import preview_files
 from triplewire.clients.historic.plain.terms import encode_template_value
-from triplewire.clients.historic.plan import FILE_NAME_FIELD, MappingPlan, MappingSource, PercentEncoding
+from triplewire.clients.historic.plan import FILE_NAME_FIELD, TITLE_FIELD, MappingPlan, MappingSource, PercentEncoding
 from triplewire.clients.historic.sources.spreadsheets import list_visible_sheets
 from triplewire.clients.historic.sources.unpacked import list_visible_files, unpack_sources
 
+from .column_units import (
+    UNAMBIGUOUS_UNIT_SYMBOLS,
+    UNIT_BY_AMBIGUOUS_SYMBOL,
+    ColumnUnit,
+    find_column_unit,
+    guess_unit_from_column_name,
+)
 from .corrections import DraftCorrections
 from .date_order import choose_first_year
+from .drafted_tables import find_sensor_name_above_table, open_table_sample
 from .drafted_times import DetectedTimeColumns
 from .mapping_file import parse_toml_mapping
 from .roles import (
@@ -32,18 +41,9 @@ from .roles import (
     is_missing_value_marker,
 )
 from .row_keys import RowKey, search_row_key
-from .sheet import GROUPING_CHARACTERS, NUMBER_REGEX, CsvSample, read_csv_sample
+from .sheet import GROUPING_CHARACTERS, NUMBER_REGEX, CsvSample
 from .units import UNIT_IRI_BY_SYMBOL
 
-_UNIT_IN_COLUMN_NAME_REGEX: Final = re.compile(
-    r"^(.*?)[\s,_]*[(\[]\s*([^()\[\]]+?)\s*[)\]]\s*$|^(.*?)\s*[,;]\s*([^\s,;]+)(?:\s*\(.*\))?$"
-)
-# Symbols that are certainly units at the end of a column name, as in `Energy Wh` but not in `Phase A`.
-_UNAMBIGUOUS_UNIT_SYMBOLS: Final = frozenset(
-    symbol for symbol in UNIT_IRI_BY_SYMBOL if len(symbol) > 1 and re.search(r"[A-Z\u00b0/%]", symbol)
-)
-# Symbols that mean these units only in a column of units.
-_UNIT_BY_AMBIGUOUS_SYMBOL: Final = {"C": "unit:DEG_C", "F": "unit:DEG_F"}
 # In a header these more often mean minimum, horizontal or daily.
 _DURATION_SYMBOLS: Final = ("min", "h", "d")
 _NO_TIME_FAILURE: Final = (
@@ -88,13 +88,16 @@ def draft_mapping(path: Path, corrections: DraftCorrections | None = None) -> Ma
         SourceError: The file cannot be read, has no column of numbers, or lacks a column that `corrections` names.
     """
     corrections = corrections or DraftCorrections()
-    with unpack_sources(MappingPlan((MappingSource(path.name, str(path), "csv"),), ())) as unpacked_plan:
+    with (
+        unpack_sources(MappingPlan((MappingSource(path.name, str(path), "csv"),), ())) as unpacked_plan,
+        ExitStack() as stack,
+    ):
         unpacked_path = Path(unpacked_plan.sources[0].path)
         files = tuple(list_visible_files(unpacked_path)) if unpacked_path.is_dir() else (unpacked_path,)
         if not files:
             raise SourceError(f"{path}: there is no file or sheet with content")
         try:
-            sheet = replace(read_csv_sample(files[0]), files=files)
+            sheet = stack.enter_context(open_table_sample(files))
         except SourceError as error:  # The user does not know the name of an unpacked file.
             raise SourceError(
                 str(error).replace(str(files[0]), str(path)) if len(files) == 1 else str(error)
@@ -176,7 +179,7 @@ def _format_draft(sheet: CsvSample, key: RowKey, path: Path, corrections: DraftC
             lines += ["", *section]
     for indexes, explanation in (
         (roles.unmapped_numeric_columns, "a row has one property"),
-        (roles.empty_columns, "the first rows have no value"),
+        (roles.empty_columns, "they have no numbers"),
         (roles.unused_columns, "they seem to have no readings"),
     ):
         if indexes:
@@ -254,8 +257,13 @@ def _draft_sensor_setting(sheet: CsvSample, roles: ColumnRoles, path: Path, sens
         return [f"sensor = {_to_toml_string('sensor/' + encode_template_value(sensor_name, PercentEncoding.IRI))}"]
     if len(sheet.files) > 1:
         return [_mark_guess(f'sensor = {{ column = "{FILE_NAME_FIELD}" }}', "each file is named after its sensor")]
-    stem = re.sub(r"[^A-Za-z0-9]+", "-", path.name.partition(".")[0]).strip("-").lower()
-    lines = [f'sensor = "sensor/{stem or "1"}"  # guess: one for all rows, because no sensor column was recognized']
+    if stated_name := find_sensor_name_above_table(sheet):
+        name = encode_template_value(stated_name, PercentEncoding.IRI)
+        reason = "from a line above the table"
+    else:
+        name = re.sub(r"[^A-Za-z0-9]+", "-", path.name.partition(".")[0]).strip("-").lower() or "1"
+        reason = "one for all rows, because no sensor column was recognized"
+    lines = [_mark_guess(f"sensor = {_to_toml_string('sensor/' + name)}", reason)]
     for index in roles.unused_columns:
         cells = list(filter(None, sheet.column_cells(index)))
         if 1 < len(set(cells)) < len(cells):  # The names of several sensors both differ and repeat.
@@ -274,9 +282,9 @@ def _draft_source_section(sheet: CsvSample, path: Path) -> list[str]:
         )
     if sheet.delimiter != ",":
         lines.append(f"delimiter = {_to_toml_string(sheet.delimiter)}")
-    if any("\n" in cell for row in sheet.all_rows for cell in row):
+    if sheet.has_line_breaks_in_cells:
         lines.append(_mark_guess("multiline = true", "a quoted cell has a line break, unless a quote is missing"))
-    if sheet.encoding == "windows-1252":
+    if "windows-1252" in (sheet.encoding, sheet.original_encoding):
         lines.append('encoding = "windows-1252"  # guess: the file is not UTF-8')
     if not sheet.has_header:
         names = ", ".join(map(_to_toml_string, sheet.column_names))
@@ -315,8 +323,11 @@ def _draft_time_section(sheet: CsvSample, times: DetectedTimeColumns | None) -> 
         lines.append(_mark_guess(f"first_year = {year}", f"the two-digit years are between {year} and {year + 99}"))
     if times.zone_column is not None:
         lines.append(_draft_zone_column_setting(sheet.column_names[times.zone_column], times))
+    elif times.zone_key:
+        lines.append(_draft_zone_column_setting(times.zone_key, times))
     elif times.zone:
-        lines.append(f"zone = {_to_toml_string(times.zone)}")
+        doubt = "all tables have the zone of the first" if TITLE_FIELD in sheet.column_names else ""
+        lines.append(_mark_guess(f"zone = {_to_toml_string(times.zone)}", doubt))
     elif not times.values_include_time_zone:
         zone_remark = (
             f"says {times.unresolved_time_zone_text!r}: name that zone"
@@ -338,16 +349,7 @@ def _draft_zone_column_setting(column: str, times: DetectedTimeColumns) -> str:
     line = f"zone = {{ column = {_to_toml_string(column)}{f', names = {{ {names} }}' if names else ''} }}"
     if unknown := [name for name, zone in times.zone_names if not zone]:
         return f"{line}  # rows with {', '.join(map(repr, unknown[:5]))} are rejected until `names` has their offsets"
-    return _mark_guess(line, "the column has the zone of the clock")
-
-
-def _has_qualifier_in_place_of_unit(sheet: CsvSample, name: str) -> bool:
-    """Return whether the brackets in a name tell columns apart: beside `T (max)`, `T (min)` is not in minutes."""
-    label, symbol = _split_name_and_unit(name)
-    symbols = {
-        other for other_label, other in map(_split_name_and_unit, sheet.column_names) if other_label == label and other
-    }
-    return symbol not in _UNAMBIGUOUS_UNIT_SYMBOLS and len(symbols) > 1 and not symbols <= UNIT_IRI_BY_SYMBOL.keys()
+    return _mark_guess(line, "" if times.zone_key else "the column has the zone of the clock")
 
 
 def _quote_legend(sheet: CsvSample, name: str) -> list[str]:
@@ -368,28 +370,9 @@ def _draft_observation_section(
     `_format_chosen_unit`.
     """
     name = sheet.column_names[index]
-    label, symbol = _split_name_and_unit(name)
-    if _has_qualifier_in_place_of_unit(sheet, name):
-        label = name
-        symbol = ""
-    suffix = find_unit_suffix(sheet.column_cells(index))
-    symbol = suffix or symbol
-    if symbol not in UNIT_IRI_BY_SYMBOL:
-        candidates = (name, *(row[index].strip(" []()") for row in sheet.unit_rows_below_header))
-        keys = (f"{name} unit".casefold(), f"{name} units".casefold())
-        metadata_unit = next(
-            (
-                unit
-                for key, unit in sheet.metadata_above_header
-                if key.casefold() in keys and not is_missing_value_marker(unit)
-            ),
-            "",
-        )
-        symbol = next(
-            (candidate for candidate in candidates if candidate in UNIT_IRI_BY_SYMBOL),
-            _UNIT_BY_AMBIGUOUS_SYMBOL.get(metadata_unit.upper(), metadata_unit) or symbol,
-        )
-    slugs = [re.sub(r"[^\w.]+", "-", text).strip("-") for text in (label, name, f"column {index + 1}")]
+    unit = find_column_unit(sheet, index)
+    suffix = find_unit_suffix(sheet.filled_column_cells(index))
+    slugs = [re.sub(r"[^\w.]+", "-", text).strip("-") for text in (unit.label, name, f"column {index + 1}")]
     slug = next(slug for slug in slugs if slug and slug not in used_properties)
     used_properties.add(slug)
     property_value = _to_toml_string(slug)
@@ -402,7 +385,7 @@ def _draft_observation_section(
         f"property = {property_value}",
         _mark_guess(
             f"value = {_to_toml_string(name)}",
-            _doubt_readings(sheet, index, has_unit=symbol in UNIT_IRI_BY_SYMBOL),
+            _doubt_readings(sheet, index, has_unit=unit.symbol in UNIT_IRI_BY_SYMBOL),
         ),
     ]
     lines += _quote_legend(sheet, name)
@@ -414,22 +397,23 @@ def _draft_observation_section(
     elif unit_index is not None and not suffix:
         lines += _draft_unit_column_setting(sheet, unit_index, index)
     else:
-        lines += _draft_constant_unit(name, symbol, roles, is_suffix=bool(suffix))
+        lines += _draft_constant_unit(name, unit, roles)
     numbers = [cell.removesuffix(suffix).strip().replace("\u2212", "-") for cell in sheet.distinct_column_cells(index)]
     return lines + _draft_number_separators(sheet, numbers) + _draft_missing_values(numbers, roles)
 
 
-def _draft_constant_unit(name: str, symbol: str, roles: ColumnRoles, *, is_suffix: bool) -> list[str]:
+def _draft_constant_unit(name: str, unit: ColumnUnit, roles: ColumnRoles) -> list[str]:
     """Draft the `unit` of a column from the symbol in its header or its cells, or a comment if that is too unsure."""
-    if symbol in _DURATION_SYMBOLS and not is_suffix:
+    symbol = unit.symbol
+    if symbol in _DURATION_SYMBOLS and not unit.is_certain:
         return [f"# unit = {_to_toml_string(symbol)}, if the values are durations"]
-    if symbol in UNIT_IRI_BY_SYMBOL or symbol in _UNIT_BY_AMBIGUOUS_SYMBOL.values():
-        is_certain = symbol in _UNAMBIGUOUS_UNIT_SYMBOLS or not symbol.isalnum() or is_suffix
+    if symbol in UNIT_IRI_BY_SYMBOL or symbol in UNIT_BY_AMBIGUOUS_SYMBOL.values():
+        is_certain = symbol in UNAMBIGUOUS_UNIT_SYMBOLS or not symbol.isalnum() or unit.is_certain
         doubt = "" if is_certain else f"{symbol!r} in the header is a unit"
         return [_mark_guess(f"unit = {_to_toml_string(symbol)}", doubt)]
     if symbol and not roles.property_columns:
         return [f"# unit: the file says {symbol!r}, which is not known: write its IRI, such as unit:DEG_C"]
-    if possible_unit := _guess_unit_from_column_name(name):
+    if possible_unit := guess_unit_from_column_name(name):
         return [f"# unit = {_to_toml_string(possible_unit)}, if that is what the name means"]
     return []
 
@@ -500,19 +484,6 @@ def _draft_number_separators(sheet: CsvSample, cells: Sequence[str]) -> list[str
     return ['decimal = ","'] if with_comma else []
 
 
-def _guess_unit_from_column_name(name: str) -> str:
-    """Return the word of a column name that looks like a unit symbol, as in `Peak W`, or an empty string.
-
-    The guess may be wrong, as in `Phase A`.
-    """
-    *words, last = re.split(r"[ _.]", name)
-    return (
-        last
-        if last in UNIT_IRI_BY_SYMBOL and not last.isdigit()
-        else next((word for word in words if word in _UNAMBIGUOUS_UNIT_SYMBOLS), "")
-    )
-
-
 def _draft_unit_column_setting(sheet: CsvSample, unit_index: int, value_index: int) -> list[str]:
     """Draft the `unit` setting for a column of units, or a comment if the column has unknown symbols."""
     name = _to_toml_string(sheet.column_names[unit_index])
@@ -523,34 +494,16 @@ def _draft_unit_column_setting(sheet: CsvSample, unit_index: int, value_index: i
         if cell and not (is_missing_value_marker(cell) and is_missing_value_marker(number))
     }
     nonstandard = sorted(symbols - UNIT_IRI_BY_SYMBOL.keys())
-    if unknown := [symbol for symbol in nonstandard if symbol not in _UNIT_BY_AMBIGUOUS_SYMBOL]:
+    if unknown := [symbol for symbol in nonstandard if symbol not in UNIT_BY_AMBIGUOUS_SYMBOL]:
         examples = ", ".join(map(repr, unknown[:5]))
         return [f"# unit: the column {name} has {examples}, which are not known: give them `names`"]
     names = ", ".join(
-        f"{_to_toml_string(symbol)} = {_to_toml_string(_UNIT_BY_AMBIGUOUS_SYMBOL[symbol])}" for symbol in nonstandard
+        f"{_to_toml_string(symbol)} = {_to_toml_string(UNIT_BY_AMBIGUOUS_SYMBOL[symbol])}" for symbol in nonstandard
     )
     is_certain = abs(unit_index - value_index) == 1 and not names
     doubt = "C and F are temperatures" if names else "the nearest column of units belongs to this value"
     line = f"unit = {{ column = {name}{f', names = {{ {names} }}' if names else ''} }}"
     return [_mark_guess(line, "" if is_certain else doubt)]
-
-
-def _split_name_and_unit(name: str) -> tuple[str, str]:
-    """Split a column name such as `Temp (°C)`, `Barometer - in Hg` or `Energy Wh` into a label and a unit symbol."""
-    bare_name = re.sub(r"\s*\([^()]*:[^()]*\)$", "", name)
-    for separator, symbols in ((" - ", UNIT_IRI_BY_SYMBOL), (" ", _UNAMBIGUOUS_UNIT_SYMBOLS)):
-        label, _, symbol = bare_name.rpartition(separator)
-        if label and symbol in symbols:
-            return label, symbol
-    match = _UNIT_IN_COLUMN_NAME_REGEX.match(bare_name)
-    if match is None:
-        return bare_name, ""
-    label, symbol = (match[1], match[2]) if match[2] else (match[3], match[4])
-    leading_words, _, last_word = label.rpartition(" ")
-    if leading_words and last_word in _UNAMBIGUOUS_UNIT_SYMBOLS and re.fullmatch(r"[ABC]|L?[123]", symbol):
-        return f"{leading_words} {symbol}", last_word  # In `Energy Wh (A)`, A is a phase and not amperes.
-    # In `Usage (1)`, the number distinguishes two columns and does not mean "unitless".
-    return (bare_name, "") if symbol.isdigit() and bare_name.endswith(")") else (label or bare_name, symbol)
 
 
 def _to_toml_string(text: str) -> str:

@@ -313,7 +313,7 @@ def parse_time_format(table: ConfigTable) -> TimeFormat:
             _ISO_FORMAT,
         ) and not _VALID_SPARK_TIME_FORMAT_REGEX.fullmatch(format_):
             table.add_validation_problem("formats", f"{format_!r} is not a valid pattern: put literal letters in '..'")
-    _check_zone_name(table, "zone", zone)
+    _check_zone(table, "zone", zone)
     first_year = table.get("first_year") if "first_year" in table else 2000
     if not isinstance(first_year, int) or not 1901 <= first_year <= 2000:
         table.add_validation_problem("first_year", f"must be a year from 1901 to 2000, not {first_year!r}")
@@ -321,11 +321,15 @@ def parse_time_format(table: ConfigTable) -> TimeFormat:
     return TimeFormat(formats, zone, first_year=first_year)
 
 
-def _check_zone_name(table: ConfigTable, key: str, zone: str) -> None:
+def _check_zone(table: ConfigTable, key: str, zone: str) -> None:
+    if re.fullmatch(r"[+-](?:0[0-9]|1[0-4]):[0-5][0-9]", zone):
+        return
     try:
         zoneinfo.ZoneInfo(zone)
     except (zoneinfo.ZoneInfoNotFoundError, ValueError, OSError):
-        table.add_validation_problem(key, f"{zone!r} is not a time zone: write a name such as Europe/Berlin or UTC")
+        table.add_validation_problem(
+            key, f"{zone!r} is not a time zone: write a name such as Europe/Berlin or UTC, or an offset such as +01:00"
+        )
 
 
 def _add_zone_column(time_format: TimeFormat, time: ConfigTable, resolver: ResourceIriResolver) -> TimeFormat:
@@ -339,8 +343,7 @@ def _add_zone_column(time_format: TimeFormat, time: ConfigTable, resolver: Resou
     names = table.get_table("names")
     zones = {name: names.get_string(name) for name in names.list_keys_and_mark_valid()}
     for name, zone in zones.items():
-        if not re.fullmatch(r"[+-](?:0[0-9]|1[0-4]):[0-5][0-9]", zone):
-            _check_zone_name(names, name, zone)
+        _check_zone(names, name, zone)
     table.reject_unknown_keys()
     return replace(time_format, zone_field=field, zone_names=tuple(zones.items()))
 

@@ -10,6 +10,7 @@ from decimal import Decimal
 from itertools import pairwise
 from typing import Final
 
+from triplewire.clients.historic.plan import TITLE_FIELD
 from triplewire.clients.historic.sources.missing import (
     DEFAULT_MISSING_VALUE_MARKERS,
     build_missing_value_pattern,
@@ -76,7 +77,7 @@ class ColumnRoles:
     unmapped_numeric_columns: tuple[int, ...] = ()
     """Further numeric columns of a row that names a single property."""
     empty_columns: tuple[int, ...] = ()
-    """Columns without a value in the sampled rows."""
+    """Columns that are empty in the first rows, and have no readings later."""
     unused_columns: tuple[int, ...] = ()
     """Columns of texts, flags and numeric identifiers."""
     missing_value_codes: tuple[Decimal, ...] = ()
@@ -114,10 +115,14 @@ def detect_column_roles(
     if sensor_columns is None and (tags := _find_influxdb_tags(sheet)):
         sensor_columns = tags
         sensor_doubt = "the tags of an InfluxDB series name its sensor"
+    elif sensor_columns is None and TITLE_FIELD in sheet.column_names:
+        sensor_columns = sheet.find_columns([TITLE_FIELD])
+        sensor_doubt = "the file has several tables, and the title of each names its sensor"
     candidates = [
         index
         for index in range(len(sheet.column_names))
-        if index not in (*time_indexes, *(sensor_columns or ())) and any(sheet.column_cells(index))
+        if index not in (*time_indexes, *(sensor_columns or ()))
+        and (any(sheet.column_cells(index)) or _is_late_value_or_unit_column(sheet, index))
     ]
     values = tuple(index for index in candidates if _is_measurement_column(sheet, index))
     texts = [
@@ -241,7 +246,14 @@ def is_missing_value_marker(cell: str) -> bool:
 def _is_empty_measurement_column(sheet: CsvSample, index: int) -> bool:
     name = sheet.column_names[index]
     may_hold_values = not name.startswith("column ") and not _NON_MEASUREMENT_HEADER_REGEX.fullmatch(name)
-    return may_hold_values and all(map(is_missing_value_marker, sheet.column_cells(index)))
+    is_empty = all(map(is_missing_value_marker, sheet.column_cells(index)))
+    return may_hold_values and is_empty and not _is_late_value_or_unit_column(sheet, index)
+
+
+def _is_late_value_or_unit_column(sheet: CsvSample, index: int) -> bool:
+    """Return whether a column that starts empty has readings or units later. A late text cannot name every row."""
+    is_unit_column = bool(_UNIT_HEADER_REGEX.fullmatch(sheet.column_names[index]))
+    return index in sheet.late_cells and (is_unit_column or _is_measurement_column(sheet, index))
 
 
 def guess_missing_value_code(cells: Sequence[str]) -> str:
@@ -275,7 +287,7 @@ def _is_measurement_column(sheet: CsvSample, index: int) -> bool:
     is_named_value = bool(_VALUE_HEADER_REGEX.fullmatch(name))
     cells = [
         cell
-        for cell in (sheet.distinct_column_cells(index) if is_named_value else sheet.column_cells(index))
+        for cell in (sheet.distinct_column_cells(index) if is_named_value else sheet.filled_column_cells(index))
         if not is_missing_value_marker(cell) and not _SPREADSHEET_ERROR_REGEX.fullmatch(cell)
     ]
     if is_named_value and any(map(NUMBER_REGEX.fullmatch, cells)):

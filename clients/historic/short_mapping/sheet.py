@@ -7,9 +7,10 @@ import gzip
 import re
 import zlib
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
+from functools import cached_property
 from itertools import islice, pairwise
 from pathlib import Path
 from typing import Final
@@ -18,13 +19,16 @@ from triplewire.broker.text_files import detect_encoding
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.sources.csv_layout import (
     CANDIDATE_DELIMITERS,
+    MAX_PREAMBLE_LINES,
     WHITESPACE_DELIMITER,
     create_csv_reader,
     make_unique_column_names,
 )
+from triplewire.clients.historic.sources.csv_text import GZIP_MAGIC, read_csv_lines
 from triplewire.clients.historic.sources.spreadsheets import UNCALCULATED_FORMULA
+from triplewire.clients.historic.sources.stacked_tables import find_labeled_sensor_name
 
-from .units import UNIT_IRI_BY_SYMBOL
+from .units import UNIT_IRI_BY_SYMBOL, normalize_unit_symbol
 
 GROUPING_CHARACTERS: Final = " \u00a0\u202f'\u2019"
 """The thousands separators that cannot be decimal separators."""
@@ -39,7 +43,7 @@ NUMBER_WITH_SUFFIX_REGEX: Final = re.compile(r"([+\u2212-]?[0-9]+(?:[.,][0-9]+)?
 # Enough for a year of 15-minute values, including the repeated autumn hour.
 _MAX_SAMPLE_BYTES: Final = 4 << 20
 _MAX_ROWS_FOR_LAYOUT_DETECTION: Final = 1000
-_GZIP_MAGIC: Final = b"\x1f\x8b"
+_MAX_LINE_CHARS: Final = 100_000  # The csv module refuses longer cells.
 _STARTS_WITH_TIMESTAMP_REGEX: Final = re.compile(
     r"\s*(?:[0-9]{1,4}[-./][0-9]{1,2}[-./][0-9]{1,4}|[0-9]{8}:[0-9]{4}|[0-9]{8,19}\s*$"
     r"|[12][0-9]{3}-[01][0-9]\s*$|[12][0-9]{9}\.[0-9]+\s*$|[0-9]{1,2}[ /-][A-Za-z]{3}[ /-][0-9]{2})"
@@ -49,7 +53,7 @@ _INFLUXDB_ANNOTATION_REGEX: Final = re.compile(r"^#datatype,", re.MULTILINE)
 _YEAR_MONTH_DAY_CELLS_REGEX: Final = re.compile(r"(?:18|19|20)[0-9]{2} [01]?[0-9] [0-3]?[0-9]")
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class CsvSample:
     """The table detected in a CSV file: its column names, the unit rows below the header, and its first data rows."""
 
@@ -71,6 +75,28 @@ class CsvSample:
     files: tuple[Path, ...] = ()
     has_annotations_between_rows: bool = False
     """Whether the file is an export of InfluxDB that repeats its annotations for each type of value."""
+    late_cells: Mapping[int, tuple[str, ...]] = field(default_factory=dict)
+    """For each column that is empty in the first rows and has values later, the first of those values."""
+    original_encoding: str = ""
+    """The encoding of the user's files, if `files` are converted copies."""
+
+    @property
+    def has_line_breaks_in_cells(self) -> bool:
+        """Whether a quoted cell of the sample spans several lines."""
+        return any("\n" in cell for row in self.all_rows for cell in row)
+
+    @cached_property
+    def unit_line(self) -> tuple[str, ...]:
+        """The cells of a line of units directly above or below the names, or an empty tuple."""
+        records = [record for record in self.split_lines(self.lines_above_data) if any(record)]
+        header_index = next((index for index, record in enumerate(records) if self.is_header(record)), None)
+        if header_index is None:
+            return ()
+        width = len(self.column_names)
+        for record in (*records[header_index + 1 :], *records[:header_index][-1:]):
+            if len(record) == len(records[header_index]) and _is_unit_line(record):
+                return (*record, *[""] * width)[:width]
+        return ()
 
     @property
     def all_rows(self) -> tuple[tuple[str, ...], ...]:
@@ -94,16 +120,70 @@ class CsvSample:
         Raises:
             SourceError: A file cannot be read to its end.
         """
+        return (row[index].strip() for row in self.scan_rows())
+
+    def scan_rows(self) -> Iterator[Sequence[str]]:
+        """Yield the data rows of all files, with their cells in the order of `column_names`.
+
+        Raises:
+            SourceError: A file cannot be read to its end.
+        """
         for path in self.files:
+            names = self.read_column_names(path)
+            positions = [names.index(name) if name in names else None for name in self.column_names]
+            lines = islice(read_csv_lines(path, self.encoding), len(self.read_lines_above_data(path)), None)
             try:
-                with path.open("rb") as raw:
-                    open_file = gzip.open if raw.read(2) == _GZIP_MAGIC else open
-                with open_file(path, "rt", encoding=self.encoding, errors="replace", newline="") as lines:
-                    for record in create_csv_reader(islice(lines, len(self.lines_above_data), None), self.delimiter):
-                        if len(record) == len(self.column_names) and _may_be_data_row(record):
-                            yield record[index].strip()
-            except (OSError, EOFError, zlib.error, csv.Error) as error:
+                for record in create_csv_reader(lines, self.delimiter):
+                    if len(record) != len(names) or not _may_be_data_row(record):
+                        continue
+                    is_in_order = names == self.column_names
+                    yield record if is_in_order else ["" if index is None else record[index] for index in positions]
+            except csv.Error as error:
                 raise SourceError(f"{path}: {error}") from error
+
+    def read_column_names(self, path: Path) -> tuple[str, ...]:
+        """Return the column names of one of `files`, spelled as in `column_names` if they are among those."""
+        headers = filter(self.is_header, self.split_lines(self.read_lines_above_data(path)))
+        header = next(headers, None)
+        return self.column_names if header is None else make_unique_column_names(tuple(header), self.column_names)
+
+    def read_lines_above_data(self, path: Path) -> Sequence[str]:
+        """Return the lines of one of `files` that precede its rows, or for a later file, that end with its header."""
+        if path == self.files[0] or not self.has_header:
+            return self.lines_above_data
+        lines = [line.rstrip("\r\n") for line in islice(read_csv_lines(path, self.encoding), MAX_PREAMBLE_LINES)]
+        headers = (number for number, line in enumerate(lines, 1) if self.is_header(self.split_lines([line])[0]))
+        return lines[: next(headers, 0)]
+
+    def split_lines(self, lines: Iterable[str]) -> list[list[str]]:
+        """Return the stripped cells of each line."""
+        records = (next(create_csv_reader([line[:_MAX_LINE_CHARS]], self.delimiter), []) for line in lines)
+        return [[cell.strip() for cell in record] for record in records]
+
+    def is_header(self, record: Sequence[str]) -> bool:
+        """Return whether a line is a header: it has several cells, and at least half of them are column names."""
+        names = make_unique_column_names(tuple(record), self.column_names)
+        filled_names = [name for name, cell in zip(names, record, strict=True) if cell]
+        known_count = sum(name in self.column_names for name in filled_names)
+        has_enough_names = known_count > 1 or (known_count == 1 and names[0] == self.column_names[0])
+        return self.has_header and len(record) > 1 and has_enough_names and 2 * known_count >= len(filled_names)
+
+    def add_empty_columns(self, names: Sequence[str]) -> CsvSample:
+        """Return the sample with further columns, which have no values in its rows."""
+        if not names:
+            return self
+        padding = ("",) * len(names)
+        return replace(
+            self,
+            column_names=(*self.column_names, *names),
+            unit_rows_below_header=tuple(row + padding for row in self.unit_rows_below_header),
+            first_data_rows=tuple(row + padding for row in self.first_data_rows),
+            remaining_data_rows=tuple(row + padding for row in self.remaining_data_rows),
+        )
+
+    def filled_column_cells(self, index: int) -> list[str]:
+        """Return the stripped cells of one column in the first rows, or its later values if those rows have none."""
+        return list(self.late_cells.get(index, ())) or self.column_cells(index)
 
     def column_cells(self, index: int) -> list[str]:
         """Return the stripped cells of one column in the first rows."""
@@ -111,10 +191,10 @@ class CsvSample:
 
     def distinct_column_cells(self, index: int) -> list[str]:
         """Return the distinct stripped cells of one column, including the later rows."""
-        return list(dict.fromkeys(row[index].strip() for row in self.all_rows))
+        return list(dict.fromkeys((*(row[index].strip() for row in self.all_rows), *self.late_cells.get(index, ()))))
 
 
-def read_csv_sample(path: Path) -> CsvSample:
+def read_csv_sample(path: Path, *, max_lines: int | None = None) -> CsvSample:
     """Read the start of a CSV file, and detect its encoding, delimiter, header and data rows.
 
     Raises:
@@ -123,7 +203,7 @@ def read_csv_sample(path: Path) -> CsvSample:
     try:
         with path.open("rb") as raw:
             data = raw.read(_MAX_SAMPLE_BYTES)
-        if data.startswith(_GZIP_MAGIC):
+        if data.startswith(GZIP_MAGIC):
             with gzip.open(path) as unpacked:
                 data = unpacked.read(_MAX_SAMPLE_BYTES)
     except (OSError, EOFError, zlib.error) as error:
@@ -139,6 +219,8 @@ def read_csv_sample(path: Path) -> CsvSample:
             raise SourceError(f"{path}: the file is not text, so it cannot be CSV") from None
         encoding = "windows-1252"
         text = data.decode(encoding, "replace")
+    if max_lines is not None:
+        text = "".join(text.splitlines(keepends=True)[:max_lines])
     if re.match(r'\s*(?:\[\s*)?\{\s*"', text):
         raise SourceError(f"{path}: the file is JSON, and only CSV can be drafted: write the mapping by hand")
     if UNCALCULATED_FORMULA in text:
@@ -319,15 +401,34 @@ def _find_first_data_row(records: Sequence[Sequence[str]]) -> int:
 
 
 def _choose_header(candidates: Sequence[tuple[str, ...]]) -> tuple[str, ...]:
-    """Choose the header among the lines above the data. A line of units yields to a line of names above it."""
+    """Choose the header among the lines above the data. A line of units yields to a line of names above or below it."""
+    candidates = [line for line in candidates[:-1] if not find_labeled_sensor_name(line)] + [candidates[-1]]
     best = max(candidates, key=_score_header_candidate)
-    labels = {index: cell.strip() for index, cell in enumerate(best) if index and cell.strip()}
-    if not labels or not all(
-        label in UNIT_IRI_BY_SYMBOL or label[0] + label[-1] in ("[]", "()") for label in labels.values()
-    ):
+    if _measure_unit_fraction(best) <= 0.75:  # Names such as `pH` and `count` are units too.
         return best
-    name_lines = [line for line in candidates[: candidates.index(best)] if all(line[index].strip() for index in labels)]
+    unit_indexes = [index for index, cell in enumerate(best) if index and cell.strip()]
+    position = candidates.index(best)
+    name_lines = [line for line in candidates[:position] if all(line[index].strip() for index in unit_indexes)] or [
+        line
+        for line in candidates[position + 1 : position + 2]
+        if all(line[index].strip(" \t-=_*") for index in unit_indexes) and _measure_unit_fraction(line) < 0.5
+    ]
     return max(name_lines, key=_score_header_candidate, default=best)
+
+
+def _is_unit_line(record: Sequence[str]) -> bool:
+    """Return whether a line has mostly units, which are not all single letters or digits as in `Station,A`."""
+    has_distinct_symbol = any(len(cell) > 1 or not cell.isalnum() for cell in record[1:] if cell)
+    return has_distinct_symbol and _measure_unit_fraction(record) > 0.5
+
+
+def _measure_unit_fraction(record: Sequence[str]) -> float:
+    """Return the fraction of the filled cells after the first that are known units, or are in brackets."""
+    labels = [cell.strip() for cell in record[1:] if cell.strip(" \t-")]
+    unit_count = sum(
+        normalize_unit_symbol(label) in UNIT_IRI_BY_SYMBOL or label[0] + label[-1] in ("[]", "()") for label in labels
+    )
+    return unit_count / max(1, len(labels))
 
 
 def _score_header_candidate(record: Sequence[str]) -> tuple[bool, int]:
@@ -352,7 +453,8 @@ def _parse_metadata_above_header(records: Sequence[Sequence[str]]) -> tuple[tupl
 
 
 def _may_be_data_row(record: Sequence[str]) -> bool:
-    return bool(_count_numeric_cells(record) or _find_time_cells(record))
+    """Return whether a line has a number or a time."""
+    return any(map(NUMBER_REGEX.fullmatch, record)) or bool(_count_numeric_cells(record) or _find_time_cells(record))
 
 
 def _count_numeric_cells(record: Sequence[str]) -> int:
@@ -366,6 +468,11 @@ def split_unit_suffix(cell: str) -> tuple[str, str]:
     if match and match[2] in UNIT_IRI_BY_SYMBOL and (" " in cell or len(match[2]) > 1 or not match[2].isalpha()):
         return match[1], match[2]
     return cell, ""
+
+
+def has_time_cell(record: Sequence[str]) -> bool:
+    """Return whether a time starts at any cell of a line."""
+    return any(map(_STARTS_WITH_TIMESTAMP_REGEX.match, record)) or bool(_find_time_cells(record))
 
 
 def _find_time_cells(record: Sequence[str]) -> list[int]:

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import re
+import unicodedata
+from typing import Final
+
 QUDT_UNIT = "http://qudt.org/vocab/unit/"
 
 _SYMBOLS_BY_UNIT: dict[str, tuple[str, ...]] = {
-    "DEG_C": ("°C", "℃", "*C", "oC", "degC", "deg C", "Deg C", "Degree C", "celsius", "Celsius"),
+    "DEG_C": ("°C", "℃", "*C", "oC", "degC", "deg C", "Deg C", "Degree C", "Grad C", "celsius", "Celsius"),
     "DEG_F": ("°F", "℉", "*F", "degF", "deg F", "Deg F", "fahrenheit", "Fahrenheit"),
     "K": ("K", "kelvin"),
     "PERCENT": ("%", "percent", "pct"),
@@ -21,7 +25,7 @@ _SYMBOLS_BY_UNIT: dict[str, tuple[str, ...]] = {
     "KiloM-PER-HR": ("km/h", "kph"),
     "MI-PER-HR": ("mph", "mi/h"),
     "KN": ("kn", "kt", "knot", "knots"),
-    "DEG": ("°", "deg", "degree", "degrees", "Degree", "Degrees"),
+    "DEG": ("°", "deg", "degree", "degrees", "Degree", "Degrees", "Grad"),
     "RAD": ("rad",),
     "MilliM": ("mm", "millimetres", "millimeters"),
     "CentiM": ("cm",),
@@ -73,7 +77,7 @@ _SYMBOLS_BY_UNIT: dict[str, tuple[str, ...]] = {
         "µg/m^3",
         "Micrograms/cubic meter (LC)",
     ),
-    "MilliGM-PER-M3": ("mg/m3", "mg/m³"),
+    "MilliGM-PER-M3": ("mg/m3", "mg/m³", "mgm-3"),
     "GM-PER-M3": ("g/m3", "g/m³"),
     "MilliGM-PER-L": ("mg/L", "mg/l"),
     "KiloGM": ("kg",),
@@ -98,3 +102,22 @@ UNIT_IRI_BY_SYMBOL: dict[str, str] = {
     symbol: QUDT_UNIT + name for name, symbols in _SYMBOLS_BY_UNIT.items() for symbol in symbols
 }
 """Includes both micro signs (U+00B5, U+03BC) and both ohm signs. Omits ambiguous symbols, such as C (also coulomb)."""
+
+ASCII_BY_FULL_WIDTH_CHARACTER: Final = {code: code - 0xFEE0 for code in range(0xFF01, 0xFF5F)} | str.maketrans(
+    "\u3010\u3011\u3014\u3015", "[][]"
+)
+# Where only the case tells milli from mega, as in `mw` or `MS`, the symbol stays unknown.
+_SYMBOL_BY_LOWERCASE: Final = {
+    symbol.lower(): symbol
+    for symbol in reversed(UNIT_IRI_BY_SYMBOL)
+    if len(symbol) > 1 and not re.match(r"[mM][A-Zs]", symbol)
+}
+
+
+def normalize_unit_symbol(text: str) -> str:
+    """Remove the brackets around a symbol, and restore a known symbol that is full-width or all in one case."""
+    symbol = text.translate(ASCII_BY_FULL_WIDTH_CHARACTER).strip(" []()")
+    for spelling in (symbol, unicodedata.normalize("NFKC", symbol)):
+        if spelling in UNIT_IRI_BY_SYMBOL:
+            return spelling
+    return _SYMBOL_BY_LOWERCASE.get(symbol.lower(), symbol) if symbol.isupper() or symbol.islower() else symbol

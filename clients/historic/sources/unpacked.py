@@ -1,7 +1,8 @@
 """Unpacks sources that Spark cannot read directly.
 
 These are spreadsheets, zip files, gzip files with an uppercase suffix, and Parquet files that are gzipped or have times
-in nanoseconds. The files are unpacked into a temporary folder that exists for the duration of the run.
+in nanoseconds. The files are unpacked into a temporary folder that exists for the duration of the run. If a mapping
+reads the column `$title`, the tables of each CSV file are joined there too (`stacked_tables.py`).
 """
 
 from __future__ import annotations
@@ -21,10 +22,12 @@ from zipfile import BadZipFile, ZipFile
 
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.part_files import is_local_path, to_local_path
-from triplewire.clients.historic.plan import MappingPlan, MappingSource
+from triplewire.clients.historic.plan import TITLE_FIELD, MappingPlan, MappingSource
 
+from .csv_layout import ExpectedColumns, find_columns_used_by_mapping
 from .parquet_files import is_parquet_file, needs_rewriting_for_spark, rewrite_for_spark
 from .spreadsheets import write_sheet_as_csv
+from .stacked_tables import join_tables
 
 _COMPRESSED_FILE_SUFFIXES: Final = (".zip", ".xlsx", ".xlsm", ".gz")
 _XLSX_WORKBOOK_MEMBER: Final = "xl/workbook.xml"
@@ -45,6 +48,10 @@ def unpack_sources(mapping: MappingPlan, *, for_spark: bool = False) -> Iterator
             return Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="triplewire-")))
 
         def unpack(source: MappingSource) -> MappingSource:
+            expected = find_columns_used_by_mapping(mapping, source.name)
+            has_titles = source.format == "csv" and TITLE_FIELD in expected.names
+            if has_titles and (source.uses_spark_reader or not is_local_path(source.path)):
+                raise SourceError(f"{source.name}: {TITLE_FIELD} needs local files, and a source without `options`")
             if not is_local_path(source.path):
                 return source
             path = to_local_path(source.path)
@@ -54,9 +61,23 @@ def unpack_sources(mapping: MappingPlan, *, for_spark: bool = False) -> Iterator
                 source = _convert_parquet_files(source, create_folder, _is_gzipped_parquet, _gunzip)
                 if for_spark:
                     source = _convert_parquet_files(source, create_folder, needs_rewriting_for_spark, rewrite_for_spark)
-            return source
+            return _join_source_tables(source, expected, create_folder()) if has_titles else source
 
         yield replace(mapping, sources=tuple(map(unpack, mapping.sources)))
+
+
+def _join_source_tables(source: MappingSource, expected: ExpectedColumns, folder: Path) -> MappingSource:
+    files = [file for file in _list_matching_files(to_local_path(source.path)) if file.stat().st_size]
+    if not files:
+        raise SourceError(f"{source.path}: no local file with content was found")
+    join_tables(files, source, expected, folder)
+    return replace(source, path=str(folder), encoding="UTF-8")
+
+
+def _list_matching_files(path: Path) -> list[Path]:
+    """Return the files at a path, which is a file, a folder or a glob."""
+    matches = [path] if path.exists() else map(Path, sorted(glob.glob(str(path))))  # noqa: PTH207 - absolute
+    return [file for match in matches for file in (list_visible_files(match) if match.is_dir() else [match])]
 
 
 def _convert_parquet_files(
@@ -67,8 +88,7 @@ def _convert_parquet_files(
 ) -> MappingSource:
     """Return a source that reads a converted copy of the files, in the same subfolders, if any file needs that."""
     path = to_local_path(source.path)
-    matches = [path] if path.exists() else map(Path, sorted(glob.glob(str(path))))  # noqa: PTH207 - absolute
-    files = [file for match in matches for file in (list_visible_files(match) if match.is_dir() else [match])]
+    files = _list_matching_files(path)
     converted_files = set(filter(needs_conversion, files))
     if not converted_files:
         return source

@@ -59,6 +59,11 @@ def write_mapping(folder, name="data.csv", sensor='"s"', source="", time=""):
                 "time": 'formats = ["dd.MM.yy"]',
             },
         ),
+        (
+            "data.csv",
+            b"North\nt,v\n,kW\n2024-01-01,1\n2024-01-02,x\n\nSouth\nv,w,t\nkW,,\n2,3,2024-01-01\n4,2024-01-02\n",
+            {"sensor": '{ column = "$title" }', "time": 'zone = "+05:30"'},
+        ),
         ("data.jsonl", b'{"t": "2024-01-01", "v": 1.5}\n{"t": "2024-01-02", "v": NaN}\n{"t":\n', {}),
         (
             "data.geojson",
@@ -68,7 +73,7 @@ def write_mapping(folder, name="data.csv", sensor='"s"', source="", time=""):
         ),
         ("lines.json", b'{"t": "2024-01-01", "v": 1}\n{"t": "2024-01-02", "v": 1, "v": 2}\n', {}),
     ],
-    ids=["messy", "UTF-16", "aligned", "JSON Lines", "GeoJSON", "repeated name"],
+    ids=["messy", "UTF-16", "aligned", "stacked tables", "JSON Lines", "GeoJSON", "repeated name"],
 )
 def test_preview_has_the_same_quads_and_rejected_lines_as_spark(spark, tmp_path, name, content, settings):
     (tmp_path / name).write_bytes(content)

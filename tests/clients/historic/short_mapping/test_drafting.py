@@ -57,7 +57,7 @@ INFLUX_FILE = "#group,false,true\n,result,_time,_value,_field,host\n,,2024-01-01
             HOBO_FILE,
             [
                 'formats = ["MM/dd/yy hh:mm:ss a"]',
-                'zone = "Etc/GMT+4"',
+                'zone = "-04:00"',
                 'property = "Temp"',
                 'unit = "\u00b0F"',
             ],
@@ -143,7 +143,7 @@ def test_drafted_mapping_has_a_comment_on_a_column_left_out_for_units_in_its_cel
         ("TG = in 0.1 degrees\nt,TG\n2024-01-01,171\n", "the file says 'TG = in 0.1 degrees'"),
         ("t,tz,v\n2024-01-01 10:00,CST,3\n", "rows with 'CST' are rejected"),
         ("t,Peak W\n2024-01-01,3\n", '# unit = "W", if'),
-        ("t,v,w\n2024-01-01,3,NaN\n", "the first rows have no value: 'w'"),
+        ("t,v,w\n2024-01-01,3,NaN\n", "they have no numbers: 'w'"),
         ("t,kind,depth,value\n2024-01-01,a,3,4\n", "a row has one property: 'depth'"),
         ("t,v,sky\n2024-01-01,3,blue\n", "they seem to have no readings: 'sky'"),
         pytest.param(f"{LONG_FILE}2024-10-27 02:00,-999\n", "nulls = [-999]", id="a late code"),
@@ -152,8 +152,6 @@ def test_drafted_mapping_has_a_comment_on_a_column_left_out_for_units_in_its_cel
             "# FAILED: 1 observation",
             id="a late autumn",
         ),
-        ("t GMT+05:30,v\n2024-01-01 10:00,3\n", "the file says 't GMT+05:30'"),
-        ("t GMT +0530,v\n2024-01-01 10:00,3\n", "the file says 't GMT +0530'"),
         ("timezone,Asia/Tokyo,\nt,v,w\n2024-01-01 10:00,3,4\n", "the file says 'Asia/Tokyo'"),
     ],
 )

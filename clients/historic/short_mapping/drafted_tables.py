@@ -1,0 +1,100 @@
+"""Decides whether a file has the tables of several sensors below each other, and finds the name of a single sensor."""
+
+from __future__ import annotations
+
+import csv
+import tempfile
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from itertools import islice
+from pathlib import Path
+from typing import Final
+
+from triplewire.clients.historic.errors import SourceError
+from triplewire.clients.historic.plan import MappingSource
+from triplewire.clients.historic.sources.csv_layout import ExpectedColumns, create_csv_reader
+from triplewire.clients.historic.sources.csv_text import read_csv_lines
+from triplewire.clients.historic.sources.stacked_tables import StackedTables, find_labeled_sensor_name, join_tables
+
+from .drafted_times import list_time_candidates
+from .late_columns import add_late_columns
+from .sheet import CsvSample, has_time_cell, read_csv_sample
+
+_MAX_SEARCHED_LINES: Final = 2_000_000
+_MAX_COMPARED_TIMES_PER_TABLE: Final = 1000
+
+
+@contextmanager
+def open_table_sample(files: tuple[Path, ...]) -> Iterator[CsvSample]:
+    """Yield the sample of some CSV files. Their tables are joined if the first file has one for each sensor.
+
+    Raises:
+        SourceError: A file cannot be read, or has no table.
+    """
+    sheet = replace(read_csv_sample(files[0]), files=files)
+    first_table = _read_first_of_several_tables(sheet)
+    candidates = list_time_candidates(first_table) if first_table and first_table.has_header else []
+    if first_table is None or not candidates:
+        yield add_late_columns(sheet)
+        return
+    names = first_table.column_names
+    expected = ExpectedColumns(frozenset(names), frozenset(names[index] for index in candidates[0].indexes))
+    source = MappingSource(files[0].name, "", "csv", delimiter=sheet.delimiter, encoding=sheet.encoding)
+    source = replace(source, multiline=sheet.has_line_breaks_in_cells)
+    if not _has_table_for_each_sensor(StackedTables(files[0], source, expected)):
+        yield add_late_columns(sheet)
+        return
+    with tempfile.TemporaryDirectory(prefix="triplewire-") as folder:
+        joined_files = join_tables(files, source, expected, Path(folder))
+        joined = replace(read_csv_sample(joined_files[0]), files=joined_files)
+        yield replace(add_late_columns(joined), original_encoding=sheet.encoding)
+
+
+def find_sensor_name_above_table(sheet: CsvSample) -> str:
+    """Return the name in the first line above the table such as `Site Name,North`, or an empty string."""
+    records = (record for record in sheet.split_lines(sheet.lines_above_data) if not sheet.is_header(record))
+    return next(filter(None, map(find_labeled_sensor_name, records)), "")
+
+
+def _read_first_of_several_tables(sheet: CsvSample) -> CsvSample | None:
+    """Return the sample of the lines down to the first text that has rows above and below it, if there is one."""
+    if sheet.has_annotations_between_rows:
+        return None
+    lines = islice(read_csv_lines(sheet.files[0], sheet.encoding), _MAX_SEARCHED_LINES)
+    reader = create_csv_reader(lines, sheet.delimiter)
+    row_count = 0
+    first_table_line_count = 0
+    with suppress(csv.Error, SourceError):
+        for record in filter(any, reader):
+            if has_time_cell(record) and sum(map(bool, record)) > 1:
+                if first_table_line_count:
+                    return read_csv_sample(sheet.files[0], max_lines=first_table_line_count)
+                row_count += 1
+            # Above the sample's rows, a single line with a time is more likely the date of the export.
+            elif row_count > 1 or (row_count and reader.line_num > len(sheet.lines_above_data)):
+                first_table_line_count = first_table_line_count or reader.line_num - 1
+            else:
+                row_count = 0
+    return None
+
+
+def _has_table_for_each_sensor(tables: StackedTables) -> bool:
+    """Return whether two tables have titles that are labeled as sensors, or have other titles and mostly equal times.
+
+    Titles such as `January` or `Page 2` divide the rows of one sensor.
+    """
+    labeled_titles = set()
+    title_by_time: dict[tuple[str, ...], str] = {}
+    row_counts = Counter[str]()
+    shared_time_counts = Counter[str]()
+    for table, time in islice(tables.read_times(), _MAX_SEARCHED_LINES):
+        if table.is_titled_by_label:
+            labeled_titles.add(table.title)
+        if table.title and row_counts[table.title] < _MAX_COMPARED_TIMES_PER_TABLE:
+            row_counts[table.title] += 1
+            title_by_time.setdefault(time, table.title)
+        if table.title and title_by_time.get(time, table.title) != table.title:
+            shared_time_counts[table.title] += 1
+    return len(labeled_titles) > 1 or any(2 * count > row_counts[title] for title, count in shared_time_counts.items())
