@@ -75,6 +75,11 @@ def check_update_limits(sparql: str, limits: LimitsConfig) -> None:
     _check_complexity(sparql, limits)
 
 
+def max_planning_cost(limits: LimitsConfig) -> int:
+    """Return the limit of `ComplexityMeter.planning_cost`, which all operations of an update share."""
+    return _MAX_PLANNING_COST_FACTOR * max(limits.joins, _MIN_JOINS_FOR_COST_LIMIT) ** 4
+
+
 def _check_complexity(sparql: str, limits: LimitsConfig, prologue: Prologue | None = None) -> None:
     # Counting characters is cheap, and proves that many short texts cannot exceed any limit.
     if (
@@ -336,7 +341,7 @@ class ComplexityMeter:
 
     def _add_planning_cost(self, scope: _JoinScopeCounters) -> None:
         self.planning_cost += scope.planning_cost()
-        if self.planning_cost > _MAX_PLANNING_COST_FACTOR * max(self.limits.joins, _MIN_JOINS_FOR_COST_LIMIT) ** 4:
+        if self.planning_cost > max_planning_cost(self.limits):
             raise QueryTooComplex(
                 "planning it would take too long: too many joins in or around each other (limits.joins)"
             )

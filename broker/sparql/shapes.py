@@ -121,7 +121,7 @@ def split_into_shape_and_constants(
         split = split_without_lexer_check(
             SparqlTextShape(draft.prologue_text, skeleton, draft.constant_kinds).fill_in_constants(constants)
         )
-    return split if split is not None and _constants_match_lexer_tokens(split[0]) else None
+    return split if split is not None and constants_match_lexer_tokens(split[0]) else None
 
 
 def split_without_lexer_check(text: str) -> tuple[SparqlTextShape, tuple[str, ...]] | None:
@@ -132,11 +132,17 @@ def split_without_lexer_check(text: str) -> tuple[SparqlTextShape, tuple[str, ..
     return _split_constants(text) if len(text) <= MAX_CACHEABLE_TEXT_CHARS else None
 
 
+def read_leading_declarations(text: str) -> str:
+    """Return the declarations at the start of a SPARQL text, with the space and the comments around them."""
+    match = _LEADING_DECLARATIONS_PATTERN.match(text)
+    assert match is not None, "the pattern matches the empty string"
+    return match.group()
+
+
 @lru_cache(maxsize=256)  # the guard and the planner ask for the same text
 def _split_constants(text: str) -> tuple[SparqlTextShape, tuple[str, ...]] | None:
-    declarations_match = _LEADING_DECLARATIONS_PATTERN.match(text)
-    assert declarations_match is not None, "the pattern matches the empty string"
-    parts = _CONSTANT_TERM_PATTERN.split(text[declarations_match.end() :])
+    declarations = read_leading_declarations(text)
+    parts = _CONSTANT_TERM_PATTERN.split(text[len(declarations) :])
     constants = tuple(parts[1::2])
     skeleton = "\0".join(parts[::2])
     # An escape in a prefixed name can hide a quote or a `#`.
@@ -145,11 +151,11 @@ def _split_constants(text: str) -> tuple[SparqlTextShape, tuple[str, ...]] | Non
     if constants and not parts[-1] and constants[-1][0] in "\"'":
         return None  # an unterminated string; no valid text ends with a string
     kinds = tuple(map(_CONSTANT_KIND_BY_FIRST_CHARACTER.get, map(_first_character, constants), constants))
-    return SparqlTextShape(declarations_match.group(), skeleton, kinds), constants
+    return SparqlTextShape(declarations, skeleton, kinds), constants
 
 
 @lru_cache(maxsize=2048)
-def _constants_match_lexer_tokens(candidate: SparqlTextShape) -> bool:
+def constants_match_lexer_tokens(candidate: SparqlTextShape) -> bool:
     """Check that each constant cut out of a SPARQL text is a whole token, and no datatype or declaration."""
     ends = {start: end for start, end, number in candidate.constant_spans() if candidate.constant_kinds[number] != "#"}
     example = candidate.build_example_text()
@@ -175,7 +181,7 @@ def _constants_match_lexer_tokens(candidate: SparqlTextShape) -> bool:
 @lru_cache(maxsize=1024)
 def _expand_prefixed_names(skeleton: str, declarations: str, defaults: Prologue) -> str | None:
     """Replace the prefixed names in a SPARQL text with full IRIs. Return None if it becomes too long to cache."""
-    prologue = _prologue_after_declarations(declarations, defaults)
+    prologue = get_prologue_after_declarations(declarations, defaults)
 
     def expand(match: re.Match[str]) -> str:
         iri = prologue.expand_prefixed_name(match.group()) if match.lastgroup == "pname" else None
@@ -187,7 +193,8 @@ def _expand_prefixed_names(skeleton: str, declarations: str, defaults: Prologue)
 
 
 @lru_cache(maxsize=256)
-def _prologue_after_declarations(declarations: str, defaults: Prologue) -> Prologue:
+def get_prologue_after_declarations(declarations: str, defaults: Prologue) -> Prologue:
+    """Return the shared prologue that results from `defaults` and a text's leading declarations."""
     prologue = defaults.copy()
     prologue.apply_declarations(declarations)
     return prologue

@@ -1,7 +1,7 @@
 """Fast path for small SELECT queries that clients repeat with other constants.
 
 Theory of operation. A query qualifies if it selects from a few plain triple patterns of one graph, and has no modifier
-except one ORDER BY key. Its shape is compiled to slots once (`broker/update/slots.py`), with the patterns in an order
+except one ORDER BY key. Its shape is compiled to slots once (`query_slots.py`), with the patterns in an order
 in which each has a known subject or object. Each text of that shape is then evaluated as nested index lookups, without
 Oxigraph's parser and without a reader process.
 
@@ -11,7 +11,7 @@ the next queries of its shape for a while.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 from operator import itemgetter
@@ -26,18 +26,20 @@ from triplewire.broker.model import Bindings, Row
 from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.budget import SlowQueryCooldowns
 from triplewire.broker.sparql.guard import JENA_EXTENSION_IRI_SUBSTRINGS
-from triplewire.broker.sparql.join_order import TermBinding, pattern_selectivity
 from triplewire.broker.sparql.parser import parse_query
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.shapes import SparqlTextShape, split_into_shape_and_constants
 from triplewire.broker.sparql.workarounds.columns import select_star_columns
-from triplewire.broker.update.slots import (
+from triplewire.broker.update.overlay import NeedsGeneralPlannerError
+from triplewire.broker.update.templates import QuadTemplate, TemplateVariable
+from triplewire.broker.update.where_steps import order_patterns_for_lookup
+
+from .query_slots import (
     CompiledQuadPattern,
     PreparedTermTable,
     TermIndexAllocator,
     UnsupportedPatternError,
 )
-from triplewire.broker.update.templates import QuadTemplate, TemplateTerm, TemplateVariable
 
 _MAX_QUADS_PER_QUERY = 1000
 # In a join, every match leads to another lookup.
@@ -126,18 +128,12 @@ class PreparedQuery:
         Return None if a pattern is unsupported, or would have to be looked up without a subject and an object.
         """
         allocator = TermIndexAllocator()
-        patterns: list[CompiledQuadPattern] = []
-        bound_variables: set[TemplateTerm] = set()
-        remaining = list(where.quads)
         try:
-            while remaining:
-                quad = max(remaining, key=lambda quad: _score_pattern_for_join_order(quad, bound_variables))
-                if not _score_pattern_for_join_order(quad, bound_variables):
-                    return None
-                remaining.remove(quad)
-                patterns.append(CompiledQuadPattern.compile(quad, allocator, bound_variables))
-                bound_variables.update([term for term in quad if isinstance(term, TemplateVariable)])
-        except UnsupportedPatternError:
+            patterns = [
+                CompiledQuadPattern.compile(quad, allocator, bound_variables)
+                for quad, bound_variables in order_patterns_for_lookup(where.quads)
+            ]
+        except (UnsupportedPatternError, NeedsGeneralPlannerError):
             return None
         if not {*columns, *([sort_key] if sort_key else ())} <= set(where.variables):
             return None
@@ -195,19 +191,3 @@ class PreparedQuery:
         for _, slot in pattern.unbound_variable_positions:
             slots[slot] = None
         return quad_budget
-
-
-def _score_pattern_for_join_order(quad: Sequence[TemplateTerm], bound_variables: Collection[TemplateTerm]) -> int:
-    """Score a triple pattern so that more selective ones are looked up first.
-
-    Return 0 if neither its subject nor its object is known.
-    """
-    subject, predicate, object_ = [
-        TermBinding.CONSTANT
-        if not isinstance(term, TemplateVariable)
-        else TermBinding.BOUND
-        if term in bound_variables
-        else TermBinding.FREE
-        for term in quad[:3]
-    ]
-    return 0 if subject is object_ is TermBinding.FREE else pattern_selectivity(subject, predicate, object_)

@@ -69,6 +69,15 @@ def canonicalize_quads(quads: Iterable[Quad]) -> list[Quad]:
     return canonical_quads
 
 
+def canonicalize_literal(term: NamedNode | Literal) -> NamedNode | Literal:
+    """Return a literal as Oxigraph stores it, or an IRI unchanged. Raise `TermTooLong` if the literal is too long."""
+    if not may_be_noncanonical(term):
+        return term
+    (quad,) = canonicalize_quads([Quad(_XSD_STRING, _XSD_STRING, term)])
+    assert isinstance(quad.object, Literal)
+    return quad.object
+
+
 def are_quads_canonical(quads: list[Quad]) -> bool:
     """Return True if Oxigraph would certainly store each literal as written, unlike 020.50, which becomes 20.5.
 

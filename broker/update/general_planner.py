@@ -69,7 +69,7 @@ class GeneralUpdatePlanner:
         self._where_evaluator = where_evaluator
         self._base_iri = base_iri
         self._default_prefix_declarations = format_prefix_declarations(prefixes)
-        self.parser = UpdateOperationParser(prefixes, base_iri)
+        self._parser = UpdateOperationParser(prefixes, base_iri)
 
     def compute_delta(
         self, store: pyoxigraph.Store, update: Update, long_values: LargeValuesBlock | None = None
@@ -82,7 +82,7 @@ class GeneralUpdatePlanner:
             RequestError: The text is not an update, or one of its operations fails.
             SyntaxError: Oxigraph rejects a term or a pattern.
         """
-        operations = self.parser.parse(update.sparql)
+        operations = self._parser.parse(update.sparql)
         evaluator = self._where_evaluator
         is_inline = evaluator is not None and evaluator.is_on_event_loop
         if is_inline and not all(

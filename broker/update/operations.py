@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from enum import Enum
 from typing import NamedTuple, TypeAlias
 
@@ -21,8 +21,6 @@ from triplewire.broker.sparql.prologue import Prologue, has_scheme
 from triplewire.broker.sparql.shapes import SparqlTextShape, split_into_shape_and_constants
 from triplewire.broker.sparql.texts import parse_named_node
 
-from .lookups import SingleTripleWhereClause
-from .prepared import PreparedUpdate
 from .templates import GraphRef, QuadTemplate, decode_constant_placeholder
 
 
@@ -65,7 +63,6 @@ class ModifyOperation:
     using_named_graphs: tuple[NamedNode, ...] = ()
     base_declaration: str = ""
     visible_graphs: VisibleGraphs | None = None
-    single_triple_where: SingleTripleWhereClause | None = None  # set if the WHERE clause is a single pattern
 
     @property
     def templates(self) -> list[QuadTemplate]:
@@ -210,15 +207,6 @@ class UpdateOperationParser:
                 pass  # a constant needs Oxigraph's parser
         return parse_operations(sparql, self._default_prologue.prefixes, self._base_iri)
 
-    def find_prepared_update(self, sparql: str) -> tuple[PreparedUpdate, tuple[str, ...]] | None:
-        """Return the cached, compiled form of an update and the constants in its text, or None if there is none."""
-        shaped = split_into_shape_and_constants(sparql, self._default_prologue)
-        cached = None if shaped is None else self._parsed_updates_by_shape.get(shaped[0])
-        if shaped is None or cached is None or cached.prepared_update is None:
-            return None
-        self._parsed_updates_by_shape.move_to_end(shaped[0])
-        return cached.prepared_update, shaped[1]
-
     def _get_or_parse_update_shape(self, update_shape: SparqlTextShape) -> _ParameterizedUpdate | None:
         if update_shape in self._parsed_updates_by_shape:
             self._parsed_updates_by_shape.move_to_end(update_shape)
@@ -244,20 +232,14 @@ class UpdateOperationParser:
         except (SparqlSyntaxError, SyntaxError):
             return None
         parts: list[tuple[InsertOrDeleteDataOperation | ModifyOperation, placeholders.TextsAndConstantIndexes]] = []
-        for node, operation in zip(parsed.syntax_tree, operations, strict=True):
+        for operation in operations:
             if isinstance(operation, InsertOrDeleteDataOperation):
                 parts.append((operation, ()))
-            elif isinstance(operation, ModifyOperation) and isinstance(node, tree.ModifyUpdate):
-                lookup = SingleTripleWhereClause.from_where_clause(node.where, self._base_iri)
-                parts.append(
-                    (
-                        replace(operation, single_triple_where=lookup),
-                        placeholders.split_at_constants(operation.where_text),
-                    )
-                )
+            elif isinstance(operation, ModifyOperation):
+                parts.append((operation, placeholders.split_at_constants(operation.where_text)))
             else:
                 return None
-        return _ParameterizedUpdate(tuple(parts), _compile_to_prepared_update(parts[0][0]) if len(parts) == 1 else None)
+        return _ParameterizedUpdate(tuple(parts))
 
 
 @dataclass(frozen=True, slots=True)
@@ -270,7 +252,6 @@ class _ParameterizedUpdate:
     operations_and_where_parts: tuple[
         tuple[InsertOrDeleteDataOperation | ModifyOperation, placeholders.TextsAndConstantIndexes], ...
     ]
-    prepared_update: PreparedUpdate | None
 
     def bind_constants(self, constants: Sequence[str]) -> tuple[Operation, ...]:
         """Return the update's operations with their placeholders replaced by the IRIs and literals in `constants`.
@@ -286,28 +267,6 @@ class _ParameterizedUpdate:
                 for operation, where in self.operations_and_where_parts
             ]
         )
-
-
-def _compile_to_prepared_update(
-    operation: InsertOrDeleteDataOperation | ModifyOperation,
-) -> PreparedUpdate | None:
-    """Compile a DELETE/INSERT with a single-pattern WHERE clause and no USING for reuse. Return None otherwise.
-
-    INSERT DATA and DELETE DATA are not compiled, because parsing them is faster.
-    """
-    if (
-        isinstance(operation, InsertOrDeleteDataOperation)
-        or operation.single_triple_where is None
-        or operation.using_graphs
-        or operation.using_named_graphs
-    ):
-        return None
-    return PreparedUpdate.compile(
-        operation.single_triple_where,
-        operation.delete_template,
-        operation.insert_template,
-        operation.with_graph,
-    )
 
 
 def _bind_operation_constants(
@@ -330,9 +289,6 @@ def _bind_operation_constants(
             [_resolve_graph_placeholder(graph, constants) for graph in operation.using_named_graphs]
         ),
         base_declaration=operation.base_declaration,
-        single_triple_where=None
-        if operation.single_triple_where is None
-        else operation.single_triple_where.bind_constants(constants),
     )
 
 

@@ -224,22 +224,9 @@ class UpdateDeltaBuilder:
     def _find_where_solutions(self, index: int, operation: ModifyOperation) -> Iterable[Solution]:
         if self._dry_run_solutions is not None:
             return self._dry_run_solutions.get(index, [])
-        solutions = self._find_solutions_by_index_lookup(operation)
-        if solutions is not None:
-            return solutions
         if not self._pending_changes.is_empty:
             raise _NeedsDryRunError
         return self._find_solutions_by_select(operation)
-
-    def _find_solutions_by_index_lookup(self, operation: ModifyOperation) -> Iterable[Solution] | None:
-        if operation.single_triple_where is None or self._large_values_block is not None:
-            return None
-        if operation.visible_graphs is not None or operation.using_graphs or operation.using_named_graphs:
-            return None
-        quads_per_solution = sum(len(template.quads) for template in operation.templates)
-        return operation.single_triple_where.find_solutions(
-            self._pending_changes, operation.with_graph or DefaultGraph(), quads_per_solution
-        )
 
     def _find_solutions_by_select(self, operation: ModifyOperation) -> Iterator[Solution]:
         variables = operation.template_variables

@@ -4,13 +4,13 @@
 planner                      handles
 ===========================  ============================================================================
 `ShortInsertDataPlanner`     a short INSERT DATA into one graph
-`PreparedUpdatePlanner`      a DELETE/INSERT with a single-pattern WHERE clause, if its shape is cached
 `InsertOrDeleteDataPlanner`  one INSERT DATA or DELETE DATA block of any size
+`PreparedUpdatePlanner`      operations that lookups can evaluate, compiled once for each shape
 `ValidatingUpdatePlanner`    every update; it parses the text, and reports its errors
 ===========================  ============================================================================
 
 The first three are fast paths. Each returns the delta that the general planner would return, or None if it has any
-doubt. The general planner has one fast path inside, for single-pattern WHERE clauses (lookups.py).
+doubt.
 """
 
 from __future__ import annotations
@@ -54,8 +54,8 @@ def build_update_planners(
     general = GeneralUpdatePlanner(config.base_iri, config.prefixes, partial(load_document, limits=limits), evaluator)
     return (
         ShortInsertDataPlanner(config, limits.nesting),
-        PreparedUpdatePlanner(general.parser.find_prepared_update),
         InsertOrDeleteDataPlanner(config, limits, None if evaluator is None else evaluator.release_store_lock_briefly),
+        PreparedUpdatePlanner(config, limits, evaluator),
         ValidatingUpdatePlanner(general, config, limits),
     )
 

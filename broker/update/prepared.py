@@ -1,184 +1,251 @@
-"""Fast planner for updates that a client repeats with other constants, such as replacing a sensor's value.
+"""Prepared updates: the fast planner for operations that are sent again and again with other terms.
 
-Theory of operation. When the general planner parses a new shape that is one DELETE/INSERT with a single-pattern WHERE
-clause (lookups.py), it also compiles the shape to slots (slots.py). A later text of that shape is not parsed: its
-constants go into their slots, one lookup in the store yields the solutions, and each quad of the templates is built
-from four slots.
+Theory of operation. A request is split into operations, and each of those into its shape and its terms (`split.py`).
+An input has done that already. The first operation of a shape is checked by the guard, parsed, and compiled to a
+`PreparedOperation`: its WHERE clause becomes index lookups (`where_steps.py`), and each quad of its templates four
+indexes into a solution. The operations then run in order on an overlay of the store (`overlay.py`), so each sees the
+changes of the earlier ones. The rows of a VALUES block belong to one operation, and all see the same state.
 
-The guard has accepted the first text of the shape, and so would accept the others. This planner declines an update if
-the client has restricted rights, the request names a dataset, a literal may not be canonical, a target graph does not
-exist yet, or there are many solutions.
+This planner refuses nothing. If an update is unsupported or invalid, may exceed a limit or the client's rights, or uses
+up its budget of steps, the planner declines, and the general planner computes the delta or the error.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
-from itertools import filterfalse
-from typing import Any
+from collections import OrderedDict
+from collections.abc import Sequence
+from typing import Any, NamedTuple, TypeAlias
 
 import pyoxigraph
-from pyoxigraph import NamedNode, Quad
+from pyoxigraph import BlankNode, Literal, NamedNode, Quad
 
+from triplewire.broker.config import LimitsConfig, SparqlConfig
+from triplewire.broker.errors import RequestError
 from triplewire.broker.model import QuadDelta, Update
-from triplewire.broker.rights import ALL_RIGHTS
-from triplewire.broker.sparql.long_texts import CHUNK_CHARS
+from triplewire.broker.sparql import placeholders, tree
+from triplewire.broker.sparql.guard import JENA_EXTENSION_IRI_SUBSTRINGS, ComplexityMeter, max_planning_cost
+from triplewire.broker.sparql.network_access import restrict_remote_access
+from triplewire.broker.sparql.parser import parse_update
+from triplewire.broker.sparql.prologue import Prologue
+from triplewire.broker.sparql.shapes import SparqlTextShape, constants_match_lexer_tokens
 
-from .canonical import may_be_noncanonical
-from .lookups import SingleTripleWhereClause
-from .slots import (
-    DEFAULT_GRAPH,
-    CompiledQuadPattern,
-    PreparedTermTable,
-    QuadTermIndexes,
-    TermIndexAllocator,
-    UnsupportedPatternError,
-)
-from .templates import QuadTemplate, decode_constant_placeholder
+from .expressions import Slots, read_clock
+from .general_planner import WhereClauseEvaluator
+from .overlay import DEFAULT_GRAPH, NeedsGeneralPlannerError, StoreOverlay
+from .split import COSTLIEST_LITERAL, SplitOperation, SplitUpdateText, split_update
+from .templates import QuadTemplate, TemplateTerm, TemplateVariable, parse_template_term
+from .where_steps import NOW, QuadSlots, SlotTable, Step, WhereClauseCompiler
 
-# Larger updates are evaluated in a reader process, which can be killed.
-_MAX_FAST_PATH_CHANGED_QUADS = 1000
+_ShapeKey: TypeAlias = tuple[str, str, tuple[type, ...], bool]
+
+_MAX_UPDATE_CHARS = 2 * 1024 * 1024
+# A step takes about 2 µs. Larger updates are evaluated in a reader process, which can be killed.
+_MAX_STEPS = 50_000
+_MAX_STEPS_ON_EVENT_LOOP = 2_000
+_MAX_SLOTS = 256  # each solution is a list of this length
+_MAX_CACHED_SHAPES = 512  # applications have a few dozen updates
+_MAX_NEW_SHAPES_PER_UPDATE = 16  # an update with more is unlikely to be repeated
+_SUBSTRINGS_FOR_GENERAL_PLANNER = (*JENA_EXTENSION_IRI_SUBSTRINGS, placeholders.IRI_NAMESPACE)
+_SUBJECT_TYPES = (NamedNode, BlankNode)
+_SHAPE_KIND_BY_TERM_TYPE: dict[type, str] = {NamedNode: "<", Literal: '"'}
 
 
 class PreparedUpdatePlanner:
-    """A fast planner for updates that differ only in their constants from one that was compiled before.
+    """A fast planner for sequences of DELETE/INSERT and data operations whose shapes recur. It is not thread-safe."""
 
-    Args:
-        find_prepared: Returns the compiled shape of a text and the text's constants, or None.
-    """
-
-    def __init__(self, find_prepared: Callable[[str], tuple[PreparedUpdate, Sequence[str]] | None]) -> None:
-        self._find_prepared = find_prepared
+    def __init__(
+        self, config: SparqlConfig, limits: LimitsConfig, evaluator: WhereClauseEvaluator | None = None
+    ) -> None:
+        self._config = config
+        self._limits = limits
+        self._evaluator = evaluator
+        self._default_prologue = Prologue.get_cached(config.base_iri, config.prefixes)
+        self._max_planning_cost = max_planning_cost(limits)
+        self._operations_by_shape: OrderedDict[_ShapeKey, PreparedOperation | None] = OrderedDict()
 
     def compute_delta(self, store: pyoxigraph.Store, update: Update) -> QuadDelta | None:
-        """Return the quads that an update would change if a compiled form of it is cached and usable, or else None."""
+        """Return the quads that an update would change, or None if it needs the general planner."""
+        text = update.sparql
         if (
-            len(update.sparql) > CHUNK_CHARS
-            or "DATA" in update.sparql
-            or (update.rights is not ALL_RIGHTS and update.rights != ALL_RIGHTS)
+            len(text) > _MAX_UPDATE_CHARS
             or update.using_graphs
             or update.using_named_graphs
+            or any(map(text.__contains__, _SUBSTRINGS_FOR_GENERAL_PLANNER))
         ):
             return None
-        match = self._find_prepared(update.sparql)
-        if match is None:
-            return None
-        prepared, constants = match
+        is_inline = self._evaluator is not None and self._evaluator.is_on_event_loop
+        max_steps = _MAX_STEPS_ON_EVENT_LOOP if is_inline else _MAX_STEPS
         try:
-            return prepared.compute_delta(store, constants)
-        except ValueError:
-            return None  # a constant needs Oxigraph's parser
+            operations = (
+                text.operations if type(text) is SplitUpdateText else split_update(text, self._default_prologue)
+            )
+            overlay = StoreOverlay(store, update.rights, max_steps, len(operations) > 1)
+            for prepared, operation in self._prepare(operations):
+                prepared.run(operation, overlay)
+        except (NeedsGeneralPlannerError, ValueError):
+            return None
+        return overlay.build_delta()
+
+    def _prepare(self, operations: Sequence[SplitOperation]) -> list[tuple[PreparedOperation, SplitOperation]]:
+        """Pair each operation with its compiled shape, and check that the guard would accept them together."""
+        cache = self._operations_by_shape
+        pairs = []
+        planning_cost = new_shape_count = 0
+        for operation in operations:
+            prologue, shape, terms, rows = operation
+            key = (prologue, shape, tuple(map(type, terms)), bool(rows))
+            try:
+                prepared = cache[key]
+                cache.move_to_end(key)
+            except KeyError:
+                new_shape_count += 1
+                prepared = cache[key] = self._compile(key)
+                if len(cache) > _MAX_CACHED_SHAPES:
+                    cache.popitem(last=False)
+            if prepared is None or new_shape_count > _MAX_NEW_SHAPES_PER_UPDATE:
+                raise NeedsGeneralPlannerError
+            planning_cost += prepared.planning_cost * (len(rows) or 1)
+            pairs.append((prepared, operation))
+        if planning_cost > self._max_planning_cost:
+            raise NeedsGeneralPlannerError
+        return pairs
+
+    def _compile(self, key: _ShapeKey) -> PreparedOperation | None:
+        prologue, text, term_types, has_rows = key
+        if type(None) in term_types or len(term_types) > _MAX_SLOTS:
+            return None
+        shape = SparqlTextShape(prologue, text, tuple([_SHAPE_KIND_BY_TERM_TYPE[type_] for type_ in term_types]))
+        example = shape.build_example_text()
+        meter = ComplexityMeter(self._limits)
+        try:
+            meter.measure_and_check_limits(
+                shape.fill_in_constants(COSTLIEST_LITERAL if type_ is Literal else "<urn:x>" for type_ in term_types)
+            )
+            if not constants_match_lexer_tokens(shape) or restrict_remote_access(example, self._config) != example:
+                return None
+            match parse_update(example, self._default_prologue, shape.constant_indexes_by_offset()).syntax_tree:
+                case [tree.DataUpdate() | tree.ModifyUpdate(using_graphs=[], using_named_graphs=[]) as node]:
+                    prepared = PreparedOperation.compile(node, len(term_types), self._config.base_iri, meter)
+                    return prepared if has_rows == bool(prepared.values_slots) else None
+        except (NeedsGeneralPlannerError, RequestError, SyntaxError, ValueError, RecursionError):
+            pass
+        return None
 
 
-@dataclass(frozen=True, slots=True)
-class PreparedUpdate:
-    """A DELETE/INSERT with a single-pattern WHERE clause, compiled once to run with different constants."""
+class _QuadToBuild(NamedTuple):
+    """A quad of a template. If a lookup has the same object, its pattern and the slot of its match are given."""
 
-    term_table: PreparedTermTable
-    where_pattern: CompiledQuadPattern
-    is_where_optional: bool
-    delete_template: tuple[QuadTermIndexes, ...]
-    insert_template: tuple[QuadTermIndexes, ...]
-    target_graph_term_indexes: tuple[int, ...]  # of the named graphs that the operation inserts into
+    slots: QuadSlots
+    lookup: tuple[QuadSlots, int] | None = None
+
+
+class PreparedOperation(NamedTuple):
+    """A DELETE/INSERT or a data operation, compiled once to run with different terms."""
+
+    initial_values: Slots  # of the slots after the parameters
+    values_slots: Sequence[int]
+    now_slot: int | None
+    where_steps: Sequence[Step]
+    blank_node_slots: Sequence[int]
+    delete_template: Sequence[_QuadToBuild]
+    insert_template: Sequence[_QuadToBuild]
+    planning_cost: int  # at least what the guard counts for the operation, or for each row of its VALUES
 
     @classmethod
     def compile(
-        cls,
-        lookup: SingleTripleWhereClause,
-        delete: QuadTemplate | None,
-        insert: QuadTemplate | None,
-        with_graph: NamedNode | None,
-    ) -> PreparedUpdate | None:
-        """Compile an operation that was parsed with placeholders for its constants.
-
-        Return None if it is unsupported.
-        """
-        allocator = TermIndexAllocator(DEFAULT_GRAPH if with_graph is None else decode_constant_placeholder(with_graph))
-        try:
-            where = CompiledQuadPattern.compile(lookup.triple_pattern.quads[0], allocator)
-            delete_slots = allocator.assign_template_indexes(delete)
-            insert_slots = allocator.assign_template_indexes(insert)
-        except UnsupportedPatternError:
-            return None
-        table = allocator.build_term_table()
-        graph_slots = {graph for *_, graph in insert_slots if table.fixed_terms[graph] != DEFAULT_GRAPH}
-        return cls(
-            term_table=table,
-            where_pattern=where,
-            is_where_optional=lookup.is_optional,
-            delete_template=delete_slots,
-            insert_template=insert_slots,
-            target_graph_term_indexes=tuple(graph_slots),
-        )
-
-    def compute_delta(self, store: pyoxigraph.Store, constants: Sequence[str]) -> QuadDelta | None:
-        """Return the quads that the update would change with `constants` filled in.
-
-        Return None if the update needs the general planner, as when it has many solutions or creates a graph.
+        cls, node: tree.DataUpdate | tree.ModifyUpdate, parameter_count: int, base_iri: str, meter: ComplexityMeter
+    ) -> PreparedOperation:
+        """Compile an operation that was parsed with placeholders for its terms, and that `meter` has measured.
 
         Raises:
-            ValueError: A constant needs Oxigraph's parser.
+            NeedsGeneralPlannerError: The operation is unsupported.
+            SyntaxError: Oxigraph rejects one of its terms.
         """
-        slots = self.term_table.bind_constants(constants)
-        for slot in self.term_table.written_object_term_indexes:
-            if may_be_noncanonical(slots[slot]):
-                return None
-        for slot in self.target_graph_term_indexes:
-            if not store.contains_named_graph(slots[slot]):  # the update would create the graph
-                return None
-        deleted: set[Quad] = set()
-        inserted: set[Quad] = set()
-        max_solutions = _MAX_FAST_PATH_CHANGED_QUADS // max(1, len(self.delete_template) + len(self.insert_template))
-        matches = self.where_pattern.find_quads(store, slots, max_solutions)
-        if matches is None:
-            return None
-        for quad in matches:
-            for position, slot in self.where_pattern.unbound_variable_positions:
-                slots[slot] = quad[position]
-            self._fill_templates(slots, quad, deleted, inserted)
-        if self.is_where_optional and not matches:
-            self._fill_templates(slots, None, deleted, inserted)
-        is_stored = store.__contains__
-        return QuadDelta(frozenset(filterfalse(is_stored, inserted)), frozenset(filter(is_stored, deleted - inserted)))
+        if isinstance(node, tree.DataUpdate):
+            blocks = (None, node.data) if node.is_insert else (node.data, None)
+            node = tree.ModifyUpdate(*blocks, tree.GroupGraphPattern(), "")
+        graph: TemplateTerm = (
+            DEFAULT_GRAPH if node.with_graph is None else parse_template_term(node.with_graph, base_iri)
+        )
+        table = SlotTable(parameter_count)
+        compiler = WhereClauseCompiler(table, base_iri)
+        steps = compiler.compile(node.where, graph)
+        delete, insert = [
+            QuadTemplate.from_quad_block(block or tree.QuadBlock(()), base_iri)
+            for block in (node.delete_template, node.insert_template)
+        ]
+        delete_slots = [table.find_quad_slots(quad, graph) for quad in delete.quads]
+        insert_slots = [table.find_quad_slots(quad, graph) for quad in insert.quads]
+        if delete.blank_node_variables or parameter_count + len(table.initial_values) > _MAX_SLOTS:
+            raise NeedsGeneralPlannerError
+        return cls(
+            initial_values=table.initial_values,
+            values_slots=compiler.values_slots,
+            now_slot=table.slot_by_term.get(NOW),
+            where_steps=steps,
+            blank_node_slots=[table.find_slot(TemplateVariable(name)) for name in insert.blank_node_variables],
+            delete_template=[_QuadToBuild(quad, compiler.lookups_by_object_slot.get(quad[2])) for quad in delete_slots],
+            insert_template=[_QuadToBuild(quad) for quad in insert_slots],
+            planning_cost=meter.planning_cost + 1,  # the guard rounds down
+        )
 
-    def _fill_templates(
-        self, slots: Sequence[Any], matched_quad: Quad | None, deleted: set[Quad], inserted: set[Quad]
-    ) -> None:
-        """Fill the DELETE and INSERT templates with one solution, and add the quads to `deleted` and `inserted`."""
-        for quad_slots in self.delete_template:
-            if matched_quad is None or not _is_same_quad(quad_slots, self.where_pattern.term_indexes, slots):
-                deleted.update(_build_quad(quad_slots, slots))
+    def run(self, operation: SplitOperation, overlay: StoreOverlay) -> None:
+        """Apply the operation with the terms of `operation` to an overlay.
+
+        Raises:
+            NeedsGeneralPlannerError, ValueError: The general planner must compute the delta.
+        """
+        slots = [*operation.terms, *self.initial_values]
+        if self.now_slot is not None:
+            slots[self.now_slot] = read_clock()
+        solutions = self._start_solutions(slots, operation.values_rows, overlay) if self.values_slots else [slots]
+        for step in self.where_steps:
+            solutions = step(solutions, overlay)
+        overlay.spend(len(solutions) * (len(self.delete_template) + len(self.insert_template)))
+        for slot in self.blank_node_slots:
+            for slots in solutions:
+                slots[slot] = BlankNode()
+        if self.delete_template:
+            overlay.delete(*_fill_template(self.delete_template, solutions))
+        if self.insert_template:
+            overlay.insert(*_fill_template(self.insert_template, solutions))
+
+    def _start_solutions(self, slots: Slots, rows: Sequence[Sequence[Any]], overlay: StoreOverlay) -> list[Slots]:
+        overlay.spend(len(rows))
+        solutions = []
+        for row in rows:
+            for slot, term in zip(self.values_slots, row, strict=True):
+                slots[slot] = term
+            solutions.append(slots.copy())
+        return solutions
+
+
+def _fill_template(template: Sequence[_QuadToBuild], solutions: list[Slots]) -> tuple[list[Quad], list[Any]]:
+    """Return the quads of a template for all solutions, and their graphs, possibly with repetitions.
+
+    A quad with an unbound or illegal term is left out (SPARQL 1.1 Update, 3.1.3).
+    """
+    quads = []
+    graphs: list[Any] = []
+    for (subject_slot, predicate_slot, object_slot, graph_slot), lookup in template:
+        for slots in solutions:
+            subject, predicate, graph = slots[subject_slot], slots[predicate_slot], slots[graph_slot]
+            if (
+                lookup is not None
+                and slots[lookup[1]] is not None
+                and slots[lookup[0][0]] is subject
+                and slots[lookup[0][1]] is predicate
+                and slots[lookup[0][3]] is graph
+            ):
+                quads.append(slots[lookup[1]])  # pyoxigraph takes 2 µs to build a quad with a literal
+            elif slots[object_slot] is None or type(predicate) is not NamedNode or type(subject) not in _SUBJECT_TYPES:
+                continue
+            elif graph is DEFAULT_GRAPH:
+                quads.append(Quad(subject, predicate, slots[object_slot]))  # passing it would double the time
+            elif type(graph) is NamedNode:
+                quads.append(Quad(subject, predicate, slots[object_slot], graph))
             else:
-                deleted.add(matched_quad)
-        for quad_slots in self.insert_template:
-            inserted.update(_build_quad(quad_slots, slots))
-
-
-def _is_same_quad(first: QuadTermIndexes, second: QuadTermIndexes, slots: Sequence[Any]) -> bool:
-    """Return whether two quads, each given as four indexes into `slots`, are certainly equal.
-
-    Identity is enough, because equal IRIs of a text are one object.
-    """
-    return (
-        slots[first[0]] is slots[second[0]]
-        and slots[first[1]] is slots[second[1]]
-        and slots[first[2]] is slots[second[2]]
-        and slots[first[3]] is slots[second[3]]
-    )
-
-
-def _build_quad(quad: QuadTermIndexes, slots: Sequence[Any]) -> Iterable[Quad]:
-    """Build a quad from four indexes into `slots`, and return it in a tuple.
-
-    The tuple is empty if a term is unbound or illegal in its position (SPARQL 1.1 Update, 3.1.3).
-    """
-    subject = slots[quad[0]]
-    predicate = slots[quad[1]]
-    object_ = slots[quad[2]]
-    graph = slots[quad[3]]
-    if subject is None or predicate is None or object_ is None:
-        return ()
-    try:  # passing the default graph explicitly doubles the time
-        return (Quad(subject, predicate, object_, None if graph is DEFAULT_GRAPH else graph),)
-    except TypeError:
-        return ()
+                raise NeedsGeneralPlannerError
+            if not graphs or graph is not graphs[-1]:
+                graphs.append(graph)
+    return quads, graphs

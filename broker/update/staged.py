@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
-from typing import Any
 
 import pyoxigraph
-from pyoxigraph import BlankNode, Literal, NamedNode, Quad
+from pyoxigraph import BlankNode, NamedNode, Quad
 
 from triplewire.broker.derived_graphs import refuse_derived_graphs
 from triplewire.broker.errors import Forbidden
@@ -20,7 +19,6 @@ from .templates import GraphRef
 
 _QUADS_PER_BATCH = 1024
 _MAX_QUADS_IN_BUILTIN_SET = 50_000  # these take 25 MB
-_DUMMY_IRI = NamedNode("urn:any")
 
 
 class PendingQuadChanges:
@@ -106,36 +104,6 @@ class PendingQuadChanges:
             stored = [quad for quad in batch if quad in self._store] if is_asserted_only else batch
             matches += [quad for quad in stored if quad not in self._deleted_quads] if self._deleted_quads else stored
         return matches + [quad for quad in self._inserted_quads if quad.graph_name == graph]
-
-    def find_quads(
-        self, subject: Any, predicate: Any, object_: Any, graph: GraphName, max_quads: int
-    ) -> list[Quad] | None:
-        """Return the quads that match a pattern after the staged changes. None in the pattern matches any term.
-
-        Return None instead if there are more than `max_quads` matches or staged insertions.
-        """
-        if len(self._inserted_quads) > max_quads:
-            return None
-        matches = list(islice(self._store.quads_for_pattern(subject, predicate, object_, graph), max_quads + 1))
-        if len(matches) > max_quads:
-            return None
-        if self._deleted_quads:
-            matches = [quad for quad in matches if quad not in self._deleted_quads]
-        if self._inserted_quads:
-            if isinstance(object_, Literal):
-                ((_, _, object_, _),) = canonicalize_quads([Quad(subject, predicate or _DUMMY_IRI, object_)])
-            pattern = (subject, predicate, object_, graph)
-            stored_matches = set(matches)
-            matches += [
-                quad
-                for quad in self._inserted_quads
-                if quad not in stored_matches  # an inferred quad can be both stored and inserted
-                and all(
-                    pattern_term is None or pattern_term == quad_term
-                    for pattern_term, quad_term in zip(pattern, quad, strict=True)
-                )
-            ]
-        return matches
 
     def _split_into_batches(self, quads: Iterable[Quad]) -> Iterator[list[Quad]]:
         """Yield the quads in batches.

@@ -64,21 +64,32 @@ class ConstantPlaceholder:
         Raises:
             ValueError: The constant needs Oxigraph's parser.
         """
-        first_character = text[0]
-        if first_character == "<":
-            # Only Oxigraph's parser resolves relative IRIs, dot segments and escapes.
-            if not has_scheme(text) or "\\" in text or "/." in text or ":." in text:
-                raise ValueError(text)
-            return NamedNode(text[1:-1])
-        if first_character in "\"'":
-            value = _unquote(text)
-            if self.language is not None:
-                return Literal(value, language=self.language, direction=self.text_direction)
-            return Literal(value, datatype=self.datatype)
-        for number_regex, datatype in _NUMBER_REGEXES_AND_DATATYPES:
-            if number_regex.fullmatch(text) is not None:
-                return Literal(text, datatype=datatype)
-        return Literal(text, datatype=_XSD_DOUBLE)
+        return parse_constant(text, self.datatype, self.language, self.text_direction)
+
+
+def parse_constant(
+    text: str, datatype: NamedNode | None = None, language: str | None = None, direction: BaseDirection | None = None
+) -> NamedNode | Literal:
+    """Convert an IRI in angle brackets, a quoted string or a number into a term. The other arguments are for a string.
+
+    Raises:
+        ValueError: The constant needs Oxigraph's parser.
+    """
+    first_character = text[0]
+    if first_character == "<":
+        # Only Oxigraph's parser resolves relative IRIs, dot segments and escapes.
+        if not has_scheme(text) or "\\" in text or "/." in text or ":." in text:
+            raise ValueError(text)
+        return NamedNode(text[1:-1])
+    if first_character in "\"'":
+        value = _unquote(text)
+        if language is not None:
+            return Literal(value, language=language, direction=direction)
+        return Literal(value, datatype=datatype)
+    for number_regex, number_datatype in _NUMBER_REGEXES_AND_DATATYPES:
+        if number_regex.fullmatch(text) is not None:
+            return Literal(text, datatype=number_datatype)
+    return Literal(text, datatype=_XSD_DOUBLE)
 
 
 def decode_constant_placeholder(node: NamedNode) -> NamedNode | ConstantPlaceholder:
@@ -227,6 +238,11 @@ class QuadTemplate:
                 else f"GRAPH {serialize_template_term(graph, blank_prefix)} {{ {triple} }}"
             )
         return " ".join(parts)
+
+
+def parse_template_term(constant: tree.Constant, base_iri: str) -> TemplateTerm:
+    """Convert a constant of the parser's tree into a term or a placeholder. Raise `SyntaxError` if it is invalid."""
+    return QuadTemplate.from_quad_block(tree.QuadBlock((f"<urn:s> <urn:p> {constant.text} .",)), base_iri).quads[0][2]
 
 
 def _format_as_trig(node: tree.SubjectOrObject) -> str:

@@ -103,7 +103,7 @@ async def test_kind_of_update_twice_too_slow_for_the_event_loop_is_retried_there
         set_mode(enabled=enabled),
     )[1]
     for number in range(60):
-        await engine.scheduler.submit(update(f"DELETE {{ ?s :p ?o }} WHERE {{ ?s :p ?o ; :q {number} }}"))
+        await engine.scheduler.submit(update(f"DELETE {{ ?s :p ?o }} WHERE {{ ?s :p ?o FILTER(?o > {number}) }}"))
     assert tries.count(True) == 3
 
 

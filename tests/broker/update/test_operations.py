@@ -323,14 +323,19 @@ def test_updates_differing_in_constants_are_parsed_once_and_unicode_escapes_stil
 
 def test_parsed_update_cache_evicts_least_recently_used_and_skips_long_texts(monkeypatch):
     monkeypatch.setattr(operations, "_MAX_CACHED_UPDATE_SHAPES", 2)
+    parse_update, parses = operations.parse_update, []
+    monkeypatch.setattr(operations, "parse_update", lambda *args: parses.append(args) or parse_update(*args))
     reader = UpdateOperationParser({"": EX}, BASE)
-    texts = [f"INSERT {{ :s ?{name} 1 }} WHERE {{ :s ?{name} 1 }}" for name in "abc"]
-    for number in (0, 1, 0, 2):
-        reader.parse(PROLOGUE + texts[number])
+
+    def is_cached(text):
+        parses.clear()
+        reader.parse(PROLOGUE + text)
+        return not parses
+
+    a, b, c = [f"INSERT {{ :s ?{name} 1 }} WHERE {{ :s ?{name} 1 }}" for name in "abc"]
     long_text = f"INSERT {{ :s :p '{'x' * 5000}' }} WHERE {{ :s :p 1 }}"
-    reader.parse(long_text)
-    assert [reader.find_prepared_update(PROLOGUE + text) is not None for text in texts] == [True, False, True]
-    assert reader.find_prepared_update(long_text) is None
+    assert [is_cached(text) for text in (a, b, a, c, long_text, long_text)] == [False, False, True, False, False, False]
+    assert [is_cached(text) for text in (a, c, b)] == [True, True, False]
 
 
 @given(st.text("<>\"'#^+-.019 ,(){};?a:\\\n@_", max_size=30))

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
-
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
@@ -14,7 +12,7 @@ from w3c.isomorphism import isomorphic
 
 from triplewire.broker.errors import BrokerError, SparqlSyntaxError
 from triplewire.broker.update.operations import UpdateOperationParser
-from triplewire.broker.update.plan import UpdateDeltaBuilder, WhereClauseSolvers
+from triplewire.broker.update.plan import UpdateDeltaBuilder
 
 BASE = "http://localhost/"
 # Shared by all tests, so that most texts hit the cache of shapes.
@@ -24,9 +22,9 @@ DATA = """
                   GRAPH <g> { <a> <v> 9 . _:x <q> <a> } } ; CREATE GRAPH <e>"""
 
 
-def plan_delta(store: Store, text: str, solving: WhereClauseSolvers | None = None):
+def plan_delta(store: Store, text: str):
     """Return the delta of an update."""
-    return UpdateDeltaBuilder(store, "", PARSER.parse(text), BASE, solvers=solving).compute_delta()
+    return UpdateDeltaBuilder(store, "", PARSER.parse(text), BASE).compute_delta()
 
 
 def clone_store(store: Store) -> Store:
@@ -151,10 +149,6 @@ def test_plan_matches_oxigraph_for_random_updates_and_datasets(data, text):
     assert_plan_matches_oxigraph(store, text)
 
 
-def fail_if_called(*_):
-    raise AssertionError("Oxigraph was asked to evaluate a WHERE clause")
-
-
 SUBJECTS = ("<urn:a>", "<urn:b>")
 OBJECTS = (
     "?o",
@@ -211,7 +205,7 @@ lookup_updates = st.one_of(
     st.lists(lookup_patterns.filter(lambda pattern: "?" not in pattern), max_size=8),
     st.lists(lookup_updates, min_size=1, max_size=4),
 )
-def test_lookup_matches_oxigraph_and_sees_earlier_operations(data, texts):
+def test_single_pattern_matches_oxigraph_and_sees_earlier_operations(data, texts):
     declared = "PREFIX xsd: <http://www.w3.org/2001/XMLSchema#> "
     store = Store()
     store.update(
@@ -220,8 +214,6 @@ def test_lookup_matches_oxigraph_and_sees_earlier_operations(data, texts):
     )
     text = declared + " ; ".join(texts)
     assert_plan_matches_oxigraph(store, text)
-    with suppress(SparqlSyntaxError):  # two data blocks share a blank node label
-        plan_delta(store, text, WhereClauseSolvers(fail_if_called, fail_if_called))
 
 
 def test_update_with_an_empty_pattern_on_a_missing_graph_has_the_same_effect_as_in_oxigraph():

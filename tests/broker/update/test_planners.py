@@ -10,7 +10,6 @@ import pytest
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.dataset.delta_writer import write_delta
 from triplewire.broker.model import Update
-from triplewire.broker.update.lookups import SingleTripleWhereClause
 from triplewire.broker.update.operations import parse_operations
 from triplewire.broker.update.plan import UpdateDeltaBuilder
 from triplewire.broker.update.planners import build_update_planners
@@ -46,7 +45,6 @@ def generate_update(rng):
 def plan_without_fast_paths(store, sparql):
     """Compute a delta without the shape cache, so that Oxigraph evaluates every WHERE clause."""
     operations = parse_operations(sparql, CONFIG.prefixes, CONFIG.base_iri)
-    assert not any(getattr(operation, "single_triple_where", None) for operation in operations)
     return UpdateDeltaBuilder(store, "", operations, CONFIG.base_iri).compute_delta()
 
 
@@ -61,15 +59,10 @@ def summarize_delta(delta):
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_every_fast_update_planner_computes_the_same_changes_as_unoptimized_planning(seed, monkeypatch):
-    """The last planner stands for `SingleTripleWhereClause`, the fast path inside it."""
+def test_every_fast_update_planner_computes_the_same_changes_as_unoptimized_planning(seed):
     rng, store = Random(seed), pyoxigraph.Store()
     planners = build_update_planners(CONFIG, LimitsConfig())
-    used_planners, lookups = set(), []
-    find_solutions = SingleTripleWhereClause.find_solutions
-    monkeypatch.setattr(
-        SingleTripleWhereClause, "find_solutions", lambda *args: lookups.append(args) or find_solutions(*args)
-    )
+    used_planners = set()
     for _ in range(UPDATES_PER_SEED):
         sparql = generate_update(rng)
         expected = plan_without_fast_paths(store, sparql)
@@ -80,4 +73,3 @@ def test_every_fast_update_planner_computes_the_same_changes_as_unoptimized_plan
                 used_planners.add(planner)
         write_delta(store, expected)
     assert used_planners == set(planners)
-    assert lookups

@@ -1,92 +1,281 @@
-"""Prepared updates compute the same delta as the general planner."""
+"""A prepared update has the delta that the general planner computes, and declines whatever that planner refuses."""
 
 from __future__ import annotations
 
+import re
+from collections import Counter
+from datetime import UTC, datetime
+from random import Random
+from types import SimpleNamespace
+
 import pyoxigraph
-from hypothesis import given
-from hypothesis import strategies as st
+import pytest
 from pyoxigraph import BlankNode, Literal, NamedNode, Quad
 
+from triplewire.broker.config import LimitsConfig, SparqlConfig
+from triplewire.broker.errors import BrokerError, QueryTooComplex
 from triplewire.broker.model import Update
-from triplewire.broker.update.general_planner import GeneralUpdatePlanner
+from triplewire.broker.namespaces import XSD
+from triplewire.broker.rights import ALL_RIGHTS, Rights
+from triplewire.broker.store.cached_view import CachedStoreView
+from triplewire.broker.update.planners import build_update_planners
 from triplewire.broker.update.prepared import PreparedUpdatePlanner
 
-IRIS = ["<urn:a>", "<urn:b>", "<urn:c>"]
-LITERALS = [
-    '"x"',
-    '"x"@en',
-    "1",
-    "01",
-    "-2.50",
-    "+3",
-    "1e3",
-    '"1"^^<http://www.w3.org/2001/XMLSchema#int>',
-    "true",
+CONFIG = SparqlConfig(prefixes={"e": "urn:", "load": "urn:", "xsd": XSD})
+EXAMPLES_PER_SEED = 250
+
+# Each kind of term has its usual spellings, and rare ones that are invalid or need the parser.
+TERMS = {
+    "S": (["<urn:a>", "<urn:b>", "e:a", "e:c"], ["<a>", "<urn:x/../a>", "<urn:%>", "x:a", "e:a\\.b", "1", "[]", "_:n"]),
+    "P": (["<urn:p>", "e:p", "e:q"], ["a", "load:p", "'p'", "^e:p", "e:p/e:q", "e:p+", "<urn:x-arq:DefaultGraph>"]),
+    "G": (["<urn:g>", "e:g", "e:h", "e:new"], ["<urn:triplewire:inferred>", "'g'"]),
+    "T": (
+        [f'"2026-01-01T{time}"^^xsd:dateTime' for time in ("10:00:00Z", "11:00:00+01:00", "10:00:00.50+00:00")],
+        ['"2026-01-01T10:00:00"^^xsd:dateTime', '"2026-02-30T10:00:00Z"^^xsd:dateTime', "1"],
+    ),
+    "N": (["'a'", '"b"', "'''c'''"], ["'a b/ä~'", "'a'@en", "1", "'/.'", "e:a"]),
+    "O": (
+        [
+            *("<urn:a>", "e:b", "1", "01", "-2.50", ".5", "1e1", "+3", "true", "'a'", '"a"@EN', '"a"^^xsd:string'),
+            *(f'"1"^^<{XSD}int>', '"1.0"^^xsd:decimal', '"x"^^xsd:integer', "'#;}\\n\\''", '"1"^^e:unit'),
+        ],
+        [
+            *("UNDEF", "TRUE", "'a' @en", "1 ^^xsd:string", "'a'@en--ltr", "'a'@abcdefghi", "'\\u0061'", "'\\q'"),
+            *("'\ud800'", "<<( e:a e:p 1 )>>", "( 1 )", "'a'^^<http://www.w3.org/1999/02/22-rdf-syntax-ns#langString>"),
+        ],
+    ),
+}
+# A capital letter stands for a term, and `$s` for the same subject throughout an operation.
+OPERATIONS = [
+    "DELETE { $s e:p ?o } INSERT { $s e:p O } WHERE { OPTIONAL { $s e:p ?o } }",
+    "DELETE { $s e:p ?o ; e:q ?x } INSERT { $s e:p O ; P T } WHERE { OPTIONAL { $s e:p ?o ; e:q ?x } }",
+    "DELETE { ?s P ?o } INSERT { ?s e:p O . [] e:of ?s ; e:q O } WHERE { ?s e:q O OPTIONAL { ?s e:p ?o } }",
+    "WITH G DELETE { $s P ?o } INSERT { $s P O . _:n P ?o } WHERE { OPTIONAL { $s P ?o } }",
+    "DELETE { GRAPH G { $s P ?o } } INSERT { GRAPH G { $s P O } } WHERE { GRAPH G { OPTIONAL { $s P ?o } } }",
+    "DELETE { ?s e:p ?o } INSERT { ?s e:p ?v } WHERE { VALUES (?s ?v) { (S O) (S O) (S O) } OPTIONAL { ?s e:p ?o } }",
+    "DELETE { GRAPH ?g { $s e:p ?o } } INSERT { GRAPH ?g { $s e:p O } } "
+    "WHERE { VALUES ?g { G G } OPTIONAL { GRAPH ?g { $s e:p ?o } } }",
+    "DELETE { ?s e:p ?o } INSERT { ?s e:p O } "
+    "WHERE { BIND(IRI(CONCAT('urn:', ENCODE_FOR_URI(N))) AS ?s) OPTIONAL { ?s e:p ?o } }",
+    "DELETE { $s e:t ?o } INSERT { $s e:t ?t } "
+    "WHERE { BIND(T AS ?t) OPTIONAL { $s e:t ?o } FILTER(!BOUND(?o) || ?o <= ?t) }",
+    "DELETE WHERE { $s ?p ?o }",
+    "DELETE WHERE { GRAPH G { $s P ?o . ?o P ?x } }",
+    "INSERT DATA { $s P O , O . GRAPH G { $s P O } }",
+    "INSERT DATA { _:n P O . $s P _:n }",
+    "DELETE DATA { $s P O . GRAPH G { $s P O } }",
 ]
+VARIABLES = ["?s", "?o", "?x"]
+EXPRESSIONS = ["O", "V", "STR(V)", "STR(O)", "IRI(V)", "IRI(N)", "CONCAT(N, STR(V))", "URI(CONCAT('urn:', N))"]
+CONDITIONS = ["BOUND(V)", "!BOUND(V) || V < O", "V = O", "V != V && BOUND(V)", "T >= T", "O > O", "T = T"]
+INSERTED_TEXTS = [*"{}();.,#'\"<>\\@^:-1 \n\0", "# a 'comment' ; }\n", "PREFIX e: <urn:e> ", "USING e:g ", "UNDEF "]
+
+
+def generate_triple(rng):
+    subject = rng.choice(["$s", "$s", "S", "V"])
+    return f"{subject} {rng.choice(['P', 'P', 'P', '?p'])} {rng.choice(['V', 'V', 'V', 'O', 'S'])} ."
+
+
+def generate_group(rng, depth=0):
+    elements = []
+    if rng.random() < (0.03 if depth else 0.25):
+        elements.append(rng.choice(["VALUES V { S S }", "VALUES (V V) { (S O) (S UNDEF) (S O) }"]))
+    for _ in range(rng.randint(1, 2 if depth else 3)):
+        kind = rng.choices(range(5), [8, 5 * (depth < 2), 2 * (depth < 2), *[0.1 if depth else 1.5] * 2])[0]
+        if kind == 0:
+            elements.append(generate_triple(rng))
+        elif kind < 3:
+            keyword = "OPTIONAL" if kind == 1 else rng.choice(["GRAPH G", "GRAPH G", "GRAPH V"])
+            elements.append(f"{keyword} {generate_group(rng, depth + 1)}")
+        else:
+            elements.append(
+                f"BIND({rng.choice(EXPRESSIONS)} AS V)" if kind == 3 else f"FILTER({rng.choice(CONDITIONS)})"
+            )
+    return f"{{ {' '.join(elements)} }}"
+
+
+def generate_operation(rng):
+    if rng.random() < 0.5:
+        return rng.choice(OPERATIONS)
+    delete = rng.choice(["{0}", "{0} {1}", "GRAPH G {{ {0} }}"]).format(generate_triple(rng), generate_triple(rng))
+    insert = rng.choice(["{0}", "{0} [] e:p V ; e:q V", "GRAPH G {{ {0} }}", "GRAPH V {{ {0} }}"])
+    operation = f"DELETE {{ {delete} }} INSERT {{ {insert.format(generate_triple(rng))} }} WHERE {generate_group(rng)}"
+    return rng.choice(["", "", "WITH G "]) + re.sub(r"\bV\b", lambda _: rng.choice(VARIABLES), operation)
+
+
+def generate_update(rng):
+    def choose_term(match):
+        usual, rare = TERMS[match[0]]
+        return rng.choice(rare if rng.random() < 0.01 else usual)
+
+    count = rng.choice([1, 1, 2, 4])
+    operations = [generate_operation(rng)] * count if rng.random() < 0.6 else [generate_operation(rng) for _ in "ab"]
+    text = " ;\n".join(operation.replace("$s", rng.choice(TERMS["S"][0])) for operation in operations)
+    text = re.sub(r"\b[SPGTNO]\b", choose_term, text)
+    text = rng.choice(["", "", "PREFIX x: <urn:> ", "BASE <urn:> # base\n"]) + text + rng.choice(["", " ;", "\n"])
+    if rng.random() < 0.15:
+        offset = rng.randrange(len(text))
+        text = text[:offset] + rng.choice(["", *INSERTED_TEXTS]) + text[offset + rng.randrange(2) :]
+    return text
+
+
+def generate_rights(rng):
+    if rng.random() < 0.7:
+        return ALL_RIGHTS
+    graphs = ["", "urn:g", "urn:h", "urn:new"]
+    return Rights(*[rng.choice([None, frozenset(rng.sample(graphs, rng.randint(1, 4)))]) for _ in range(3)])
+
+
+class StoreWithInferredQuads(CachedStoreView):
+    """A store as the planners see it with inference: patterns match the `inferred` quads, but `in` does not."""
+
+    def __init__(self, store, inferred):
+        super().__init__(store, store.quads_for_pattern)
+        self.inferred = inferred
+
+    def __contains__(self, quad):
+        return quad not in self.inferred and super().__contains__(quad)
+
+
+STORED_BLANK_NODE = BlankNode("stored")
+NODES = [NamedNode("urn:a"), NamedNode("urn:b"), NamedNode("urn:c"), STORED_BLANK_NODE]
 QUADS = [
     Quad(subject, NamedNode(predicate), object_, graph)
-    for graph in (None, NamedNode("urn:g"))
-    for subject in (NamedNode("urn:a"), NamedNode("urn:b"), BlankNode("c"))
-    for predicate in ("urn:a", "urn:b")
-    for object_ in (subject, NamedNode("urn:b"), Literal("x"), Literal(1), Literal("x", language="en"))
+    for graph in (None, NamedNode("urn:g"), NamedNode("urn:h"))
+    for subject in NODES
+    for predicate, objects in {
+        "urn:p": [*NODES, NamedNode("urn:g"), Literal(1), Literal("a")],
+        "urn:q": [NODES[0], Literal(1), Literal("a"), Literal("a", language="en"), Literal(True)],
+        "urn:t": [Literal("2026-01-01T10:00:00.2Z", datatype=NamedNode(f"{XSD}dateTime"))],
+    }.items()
+    for object_ in objects
 ]
 
-stores = st.sets(st.sampled_from(QUADS), max_size=24)
 
-
-def make_store(quads):
+def generate_store(rng):
     store = pyoxigraph.Store()
+    quads = rng.sample(QUADS, rng.choice([3, 30, 60]))
     store.extend(quads)
-    return store
+    return StoreWithInferredQuads(store, set(quads[::3] if rng.random() < 0.2 else ()))
 
 
-UPDATE_TEMPLATES = [
-    "DELETE {{ {0} {1} ?o }} INSERT {{ {0} {1} {2} }} WHERE {{ OPTIONAL {{ {0} {1} ?o }} }}",
-    "DELETE {{ {0} {1} ?o }} INSERT {{ {0} {1} {2} }} WHERE {{ {0} {1} ?o }}",
-    "DELETE {{ {0} ?p ?o }} WHERE {{ {0} ?p ?o }}",
-    "DELETE WHERE {{ {0} {1} ?o }}",
-    "INSERT {{ ?o {1} {2} }} WHERE {{ {0} {1} ?o }}",
-    "DELETE {{ {0} {1} ?o }} INSERT {{ {0} {1} ?o , {2} }} WHERE {{ {0} {1} ?o }}",
-    "WITH <urn:g> DELETE {{ {0} {1} ?o }} INSERT {{ {0} {1} {2} }} WHERE {{ OPTIONAL {{ {0} {1} ?o }} }}",
-    "DELETE {{ GRAPH <urn:g> {{ {0} {1} ?o }} }} INSERT {{ GRAPH <urn:g> {{ {0} {1} {2} }} }} "
-    "WHERE {{ OPTIONAL {{ GRAPH <urn:g> {{ {0} {1} ?o }} }} }}",
-    "DELETE {{ {0} {1} ?o }} INSERT {{ GRAPH <urn:g> {{ {0} {1} ?o }} }} WHERE {{ {0} {1} ?o }}",
-    "WITH <urn:none> DELETE {{ {0} {1} ?o }} WHERE {{ GRAPH <urn:g> {{ {0} {1} ?o }} }}",
-    "DELETE WHERE {{ GRAPH <urn:g> {{ {0} {1} ?o }} }}",
-]
+def summarize_delta(delta):
+    """Describe a delta without the labels of its new blank nodes, each of which is given by the quads that it is in."""
+    quads_by_node = {}
+    for quad in delta.inserted:
+        new_nodes = {term for term in quad if isinstance(term, BlankNode) and term != STORED_BLANK_NODE}
+        for node in new_nodes or [None]:
+            quads_by_node.setdefault(node, []).append(tuple(None if term in new_nodes else term for term in quad))
+    inserted = Counter(frozenset(Counter(quads).items()) for quads in quads_by_node.values())
+    return inserted, set(delta.deleted), delta.created_graphs, delta.dropped_graphs, delta.implicitly_created_graphs
 
 
-@given(
-    stores,
-    st.sampled_from(UPDATE_TEMPLATES),
-    st.sampled_from(IRIS),
-    st.sampled_from(IRIS),
-    st.sampled_from(IRIS + LITERALS),
+def compare_with_general_planner(seed):
+    """Check random updates, and count the outcomes."""
+    rng, outcomes = Random(seed), Counter()
+    planners = [
+        (PreparedUpdatePlanner(CONFIG, limits), build_update_planners(CONFIG, limits)[-1])
+        for limits in (LimitsConfig(), LimitsConfig(nesting=4, operators=3, joins=4))
+    ]
+    for _ in range(EXAMPLES_PER_SEED):
+        prepared, general = planners[rng.random() < 0.1]
+        store, update = generate_store(rng), Update(generate_update(rng), rights=generate_rights(rng))
+        delta = prepared.compute_delta(store, update)
+        try:
+            expected = general.compute_delta(store, update)
+        except BrokerError:
+            assert delta is None, update
+            outcomes["refused"] += 1
+            continue
+        if delta is not None:
+            assert summarize_delta(delta) == summarize_delta(expected), update
+            outcomes["accepted"] += 1
+            outcomes["changed"] += bool(delta)
+            outcomes["restricted"] += update.rights != ALL_RIGHTS
+    return outcomes
+
+
+@pytest.mark.parametrize("seed", [0, 1, *[pytest.param(seed, marks=pytest.mark.slow) for seed in range(2, 10)]])
+def test_delta_and_refusals_equal_those_of_the_general_planner(seed):
+    outcomes = compare_with_general_planner(seed)
+    assert outcomes["accepted"] > EXAMPLES_PER_SEED * 0.3
+    assert outcomes["changed"] > EXAMPLES_PER_SEED * 0.2
+    assert outcomes["restricted"] > 5
+    assert outcomes["refused"] > 20
+
+
+def plan(text, store=None, limits=None, evaluator=None):
+    planner = PreparedUpdatePlanner(CONFIG, limits or LimitsConfig(), evaluator)
+    return planner.compute_delta(pyoxigraph.Store() if store is None else store, Update(text))
+
+
+@pytest.mark.parametrize("operation", OPERATIONS)
+@pytest.mark.parametrize("count", [1, 300])
+def test_typical_operations_are_accepted(operation, count):
+    store = pyoxigraph.Store()
+    store.add_graph(NamedNode("urn:g"))
+    text = re.sub(r"\b[SPGTNO]\b", lambda match: TERMS[match[0]][0][0], operation).replace("_:n", "[]")
+    assert plan(" ; ".join(text.replace("$s", f"e:s{number % 200}") for number in range(count)), store) is not None
+
+
+def test_operations_see_earlier_changes_but_rows_of_values_do_not():
+    replace = "DELETE {{ e:a e:p ?o }} INSERT {{ e:a e:p ?v }} WHERE {{ VALUES ?v {{ {} }} OPTIONAL {{ e:a e:p ?o }} }}"
+    in_sequence = plan(f"{replace.format(1)} ; {replace.format(2)}")
+    assert {quad.object.value for quad in in_sequence.inserted} == {"2"}
+    assert {quad.object.value for quad in plan(replace.format("1 2")).inserted} == {"1", "2"}
+
+
+def test_now_is_one_canonical_time_and_uuids_differ():
+    before = datetime.now(UTC)
+    delta = plan(
+        "INSERT { ?id e:at ?now ; e:name ?name } "
+        "WHERE { VALUES ?n { 1 2 } BIND(UUID() AS ?id) BIND(STRUUID() AS ?name) BIND(NOW() AS ?now) }"
+    )
+    store = pyoxigraph.Store()
+    store.extend(delta.inserted)
+    assert set(store) == delta.inserted
+    (now,) = {quad.object for quad in store if quad.predicate.value == "urn:at"}
+    assert before <= datetime.fromisoformat(now.value) <= datetime.now(UTC)
+    assert len({quad.subject for quad in store}) == 2
+    assert len({quad.object for quad in store}) == 3
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "INSERT { ?a e:p ?c } WHERE { e:s e:p ?a . e:s e:p ?b . e:s e:p ?c }",
+        "INSERT { e:s e:p ?v40 } WHERE { BIND('ab' AS ?v0) "
+        + " ".join(f"BIND(CONCAT(?v{number}, ?v{number}) AS ?v{number + 1})" for number in range(40))
+        + " }",
+    ],
+    ids=["product", "doubled string"],
 )
-def test_prepared_update_computes_the_same_delta_as_the_general_planner(quads, form, subject, predicate, object_):
-    store = make_store(quads)
-    text = form.format(subject, predicate, object_)
-    planner = GeneralUpdatePlanner("http://localhost/", {}, lambda _: [])
-    general_delta = planner.compute_delta(store, Update(text))
-    prepared_delta = PreparedUpdatePlanner(planner.parser.find_prepared_update).compute_delta(store, Update(text))
-    assert prepared_delta is None or (prepared_delta, prepared_delta.implicitly_created_graphs) == (
-        general_delta,
-        general_delta.implicitly_created_graphs,
-    )
+def test_unbounded_work_is_declined(text):
+    store = pyoxigraph.Store()
+    store.extend(Quad(NamedNode("urn:s"), NamedNode("urn:p"), Literal(number)) for number in range(900))
+    assert plan(text, store) is None
 
 
-def test_update_that_repeats_an_earlier_one_with_other_constants_uses_the_prepared_plan():
-    store, planner = (
-        make_store(QUADS),
-        GeneralUpdatePlanner("http://localhost/", {"ex": "urn:"}, lambda _: []),
-    )
-    for template in (
-        *UPDATE_TEMPLATES[:3],
-        *UPDATE_TEMPLATES[5:],
-        "DELETE {{ ex:a ex:b ?o }} INSERT {{ ex:a ex:b {2} }} WHERE {{ ex:a ex:b ?o }}",
-    ):
-        planner.compute_delta(store, Update(template.format("<urn:a>", "<urn:b>", 5)))
-        repeated = Update(template.format("<urn:c>", "<urn:a>", 6))
-        assert PreparedUpdatePlanner(planner.parser.find_prepared_update).compute_delta(store, repeated) is not None, (
-            template
-        )
+def test_event_loop_gets_less_work_than_the_core_thread():
+    store = pyoxigraph.Store()
+    store.extend(Quad(NamedNode("urn:s"), NamedNode("urn:p"), Literal(number)) for number in range(60))
+    text = "INSERT { e:s e:q ?a } WHERE { e:s e:p ?a , ?b }"
+    assert plan(text, store, evaluator=SimpleNamespace(is_on_event_loop=True)) is None
+    assert len(plan(text, store, evaluator=SimpleNamespace(is_on_event_loop=False)).inserted) == 60
+
+
+@pytest.mark.parametrize(
+    "build_text",
+    [
+        lambda where, count: " ; ".join([f"DELETE {{ e:s e:p 1 }} WHERE {{ {where} }}"] * count),
+        lambda where, count: f"DELETE {{ e:s e:p 1 }} WHERE {{ VALUES ?v {{ {'1 ' * count * 500} }} {where} }}",
+    ],
+    ids=["operations", "rows"],
+)
+def test_limit_on_planning_applies_to_the_whole_request(build_text):
+    limits = LimitsConfig(joins=32)
+    where = " . ".join(f"e:s e:p ?o{number}" for number in range(25))
+    assert plan(f"DELETE {{ e:s e:p 1 }} WHERE {{ {where} }}", limits=limits) is not None
+    assert plan(build_text(where, 12), limits=limits) is None
+    with pytest.raises(QueryTooComplex):
+        build_update_planners(CONFIG, limits)[-1].compute_delta(pyoxigraph.Store(), Update(build_text(where, 12)))

@@ -1,4 +1,4 @@
-"""Quad patterns compiled to indexes into a list of terms, for prepared updates and prepared queries.
+"""Quad patterns compiled to indexes into a list of terms, for prepared queries.
 
 Every term, constant and variable of a shape has one *slot*: an index into a list. A quad pattern is then four indexes.
 To run a text of that shape, its constants are put into their slots, and each lookup in the store fills the slots of its
@@ -18,25 +18,21 @@ from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad
 
 from triplewire.broker.model import Term
 from triplewire.broker.sparql.guard import JENA_EXTENSION_IRI_SUBSTRINGS
-
-from .templates import ConstantPlaceholder, QuadTemplate, TemplateTerm, TemplateVariable
+from triplewire.broker.update.templates import ConstantPlaceholder, TemplateTerm, TemplateVariable
 
 QuadTermIndexes: TypeAlias = tuple[int, int, int, int]  # the slots of a subject, predicate, object and graph
 
-DEFAULT_GRAPH = DefaultGraph()
-
 
 class UnsupportedPatternError(Exception):
-    """Raised for a quad pattern that a precompiled request can't hold, as with a blank node or a variable graph."""
+    """Raised for a quad pattern that a prepared query can't hold, as with a blank node or a variable graph."""
 
 
 @dataclass(frozen=True, slots=True)
 class PreparedTermTable:
-    """The list of terms of a prepared query or update, with the indexes at which its constants are put in."""
+    """The list of terms of a prepared query, with the indexes at which its constants are put in."""
 
     fixed_terms: tuple[Term | DefaultGraph | None, ...]
     indexed_placeholders: tuple[tuple[int, ConstantPlaceholder], ...]
-    written_object_term_indexes: tuple[int, ...]  # may hold literals that an update writes
 
     def bind_constants(self, constants: Sequence[str]) -> list[Any]:
         """Return a new list of terms that holds the fixed terms and the parsed `constants` at their indexes.
@@ -59,32 +55,19 @@ def _parse_iri(text: str) -> NamedNode | Literal:
 
 
 class TermIndexAllocator:
-    """An allocator that gives each term, constant and variable of a prepared request an index in a list.
+    """An allocator that gives each term, constant and variable of a prepared query an index in a list.
 
     Such an index is called a slot. The methods raise `UnsupportedPatternError`.
     """
 
-    def __init__(self, default_graph: TemplateTerm = DEFAULT_GRAPH) -> None:
-        self._default_graph = default_graph
+    def __init__(self) -> None:
         self._index_by_term: dict[TemplateTerm, int] = {}
-        self._written_object_term_indexes: set[int] = set()
-
-    def assign_template_indexes(self, template: QuadTemplate | None) -> tuple[QuadTermIndexes, ...]:
-        """Assign list indexes to the terms of a DELETE or INSERT template, and return the four indexes of each quad."""
-        if template is None:
-            return ()
-        quad_slots = tuple([self.assign_quad_indexes(quad) for quad in template.quads])
-        for _, _, object_, _ in template.quads:
-            if isinstance(object_, ConstantPlaceholder | Literal):
-                self._written_object_term_indexes.add(self.assign_term_index(object_))
-        return quad_slots
 
     def assign_quad_indexes(self, quad: Sequence[TemplateTerm]) -> QuadTermIndexes:
         """Assign list indexes to a quad pattern's subject, predicate, object and graph, and return those indexes."""
         subject, predicate, object_, graph = quad
         if isinstance(graph, TemplateVariable):
             raise UnsupportedPatternError
-        graph = self._default_graph if graph == DEFAULT_GRAPH else graph
         allocate = self.assign_term_index
         return allocate(subject), allocate(predicate), allocate(object_), allocate(graph)
 
@@ -107,7 +90,6 @@ class TermIndexAllocator:
         return PreparedTermTable(
             tuple(fixed_terms),  # type: ignore[arg-type]
             tuple(constant_slots),
-            tuple(self._written_object_term_indexes),
         )
 
 

@@ -1,0 +1,125 @@
+"""The expressions that a prepared update evaluates in Python: those that name a sensor, and that compare times.
+
+SPARQL's rules for errors and for mixed types are left to Oxigraph. So a function either returns the value that Oxigraph
+would, or raises `NeedsGeneralPlannerError` or `ValueError`.
+"""
+
+from __future__ import annotations
+
+import operator
+import re
+import uuid
+from collections.abc import Callable, Sequence
+from datetime import UTC, datetime
+from decimal import Decimal
+from typing import Any, TypeAlias
+from urllib.parse import quote
+
+from pyoxigraph import Literal, NamedNode
+
+from triplewire.broker.namespaces import XSD
+from triplewire.broker.sparql import tree
+
+from .canonical import canonicalize_literal, may_be_noncanonical
+from .overlay import NeedsGeneralPlannerError
+from .templates import parse_constant
+
+Slots: TypeAlias = list[Any]  # a solution: the terms of an operation by index, with None for an unbound variable
+SlotFinder: TypeAlias = Callable[[tree.Expression], int]  # of a variable, a constant or NOW()
+
+_MAX_STRING_CHARS = 2048  # a few calls of CONCAT could otherwise fill the memory
+_XSD_STRING = NamedNode(f"{XSD}string")
+_XSD_DATETIME = NamedNode(f"{XSD}dateTime")
+_EXACT_NUMBER_DATATYPES = {NamedNode(f"{XSD}integer"), NamedNode(f"{XSD}decimal")}
+_TIME_WITH_ZONE_PATTERN = re.compile(r"(.{19})(\.[0-9]+|)(Z|[+-].{5})")
+_COMPARISONS = {
+    "=": operator.eq,
+    "!=": operator.ne,
+    "<": operator.lt,
+    "<=": operator.le,
+    ">": operator.gt,
+    ">=": operator.ge,
+}
+
+
+def compile_value(expression: tree.Expression, find_slot: SlotFinder) -> Callable[[Slots], Any]:
+    """Compile an expression to a function that returns its term. Raise `NeedsGeneralPlannerError` if unsupported."""
+    match expression:
+        case tree.Variable() | tree.Term() | tree.FunctionCall("NOW", []):
+            return operator.itemgetter(find_slot(expression))
+        case tree.FunctionCall("UUID", []):
+            return lambda _: NamedNode(uuid.uuid4().urn)
+        case tree.FunctionCall("STRUUID", []):
+            return lambda _: Literal(str(uuid.uuid4()))
+        case tree.FunctionCall("CONCAT", arguments):
+            parts = [compile_value(argument, find_slot) for argument in arguments]
+            return lambda slots: Literal("".join([_get_string(part(slots)) for part in parts]))
+        case tree.FunctionCall(name, [argument]) if name in _UNARY_FUNCTIONS:
+            function, operand = _UNARY_FUNCTIONS[name], compile_value(argument, find_slot)
+            return lambda slots: function(operand(slots))
+    raise NeedsGeneralPlannerError
+
+
+def compile_condition(expression: tree.Expression, find_slot: SlotFinder) -> Callable[[Slots], bool]:
+    """Compile the expression of a FILTER to a predicate. Raise `NeedsGeneralPlannerError` if it is unsupported."""
+    match expression:
+        case tree.FunctionCall("BOUND", [tree.Variable() as variable]):
+            slot = find_slot(variable)
+            return lambda slots: slots[slot] is not None
+        case tree.UnaryOperation("!", operand):
+            condition = compile_condition(operand, find_slot)
+            return lambda slots: not condition(slots)
+        case tree.BinaryOperationChain(["||" | "&&" as symbol, *_], operands):
+            combine = any if symbol == "||" else all
+            conditions = [compile_condition(operand, find_slot) for operand in operands]
+            return lambda slots: combine(condition(slots) for condition in conditions)
+        case tree.BinaryOperationChain([symbol], operands) if symbol in _COMPARISONS:
+            values = [compile_value(operand, find_slot) for operand in operands]
+            return lambda slots: _compare(_COMPARISONS[symbol], [value(slots) for value in values])
+    raise NeedsGeneralPlannerError
+
+
+def read_clock() -> NamedNode | Literal:
+    """Return the value of NOW()."""
+    return canonicalize_literal(Literal(f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%S.%f}Z", datatype=_XSD_DATETIME))
+
+
+def _get_string(term: Any) -> str:
+    if type(term) is not Literal or term.datatype != _XSD_STRING or len(text := term.value) > _MAX_STRING_CHARS:
+        raise NeedsGeneralPlannerError
+    return text
+
+
+def _convert_to_string(term: Any) -> Literal:
+    if not isinstance(term, NamedNode | Literal) or len(text := term.value) > _MAX_STRING_CHARS:
+        raise NeedsGeneralPlannerError
+    return Literal(text)
+
+
+def _convert_to_iri(term: Any) -> Any:
+    return term if type(term) is NamedNode else parse_constant(f"<{_get_string(term)}>")
+
+
+_UNARY_FUNCTIONS: dict[str, Callable[[Any], Any]] = {
+    "IRI": _convert_to_iri,
+    "URI": _convert_to_iri,
+    "STR": _convert_to_string,
+    "ENCODE_FOR_URI": lambda term: Literal(quote(_get_string(term), safe="")),
+}
+
+
+def _compare(comparison: Callable[[Any, Any], bool], terms: Sequence[Any]) -> bool:
+    left, right = map(_convert_to_comparable, terms)
+    if type(left) is not type(right):
+        raise NeedsGeneralPlannerError
+    return comparison(left, right)
+
+
+def _convert_to_comparable(term: Any) -> Decimal | tuple[datetime, Decimal]:
+    """Convert an integer, a decimal, or a time with a zone. A literal that is certainly canonical is also valid."""
+    if type(term) is Literal and not may_be_noncanonical(term):
+        if term.datatype in _EXACT_NUMBER_DATATYPES:
+            return Decimal(term.value)
+        if term.datatype == _XSD_DATETIME and (time := _TIME_WITH_ZONE_PATTERN.fullmatch(term.value)):
+            return datetime.fromisoformat(time[1] + time[3]), Decimal(f"0{time[2]}")
+    raise NeedsGeneralPlannerError

@@ -1,0 +1,128 @@
+"""The store as the operations of a prepared update see it, with the changes of the earlier ones."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from itertools import filterfalse, islice
+from typing import Any
+
+import pyoxigraph
+from pyoxigraph import DefaultGraph, NamedNode, Quad
+
+from triplewire.broker.derived_graphs import is_derived_graph
+from triplewire.broker.model import QuadDelta
+from triplewire.broker.rights import Rights, graph_name_for_rights
+
+DEFAULT_GRAPH = DefaultGraph()  # compared by identity
+
+_MAX_MATCHES_OF_SUBJECT = 1000
+_MAX_MATCHES_OF_OBJECT = 64  # with more, Oxigraph may know a better order of the patterns
+
+
+class NeedsGeneralPlannerError(Exception):
+    """Raised when a prepared update cannot be sure of the result, may be refused, or would take too long."""
+
+
+class StoreOverlay:
+    """The changes of a prepared update on top of a store that they do not touch.
+
+    The methods raise `NeedsGeneralPlannerError` for a graph that `rights` do not permit, and after `max_steps`.
+
+    Args:
+        store: The store, for which `in` may be false of inferred quads.
+        rights: The client's rights.
+        max_steps: The budget. A step is a lookup, a quad that is read or built, or an evaluated expression.
+        is_read_after_writes: Whether `find_quads` can be called after `insert`, which then maintains an index.
+    """
+
+    def __init__(self, store: pyoxigraph.Store, rights: Rights, max_steps: int, is_read_after_writes: bool) -> None:
+        self._store = store
+        self._rights = rights
+        self._remaining_steps = max_steps
+        self._inserted: set[Quad] = set()
+        self._deleted: set[Quad] = set()  # a quad that is in both sets was inserted last
+        self._inserted_by_node: dict[Any, set[Quad]] | None = {} if is_read_after_writes else None
+        self._new_graphs: set[NamedNode] = set()
+
+    def spend(self, steps: int) -> None:
+        """Take steps from the budget."""
+        self._remaining_steps -= steps
+        if self._remaining_steps < 0:
+            raise NeedsGeneralPlannerError
+
+    def find_quads(self, subject: Any, predicate: Any, object_: Any, graph: Any) -> list[Quad]:
+        """Return the quads that match a pattern, in which None is a wildcard. The subject or the object is required."""
+        node = object_ if subject is None else subject
+        if node is None:
+            raise NeedsGeneralPlannerError
+        if graph is not DEFAULT_GRAPH or self._rights.readable_graphs is not None:
+            _check_graph(graph, self._rights.may_read)
+        limit = _MAX_MATCHES_OF_OBJECT if subject is None else _MAX_MATCHES_OF_SUBJECT
+        try:
+            quads = list(islice(self._store.quads_for_pattern(subject, predicate, object_, graph), limit + 1))
+        except TypeError:  # a variable holds a term that can't be a subject or a predicate
+            return []
+        if len(quads) > limit:
+            raise NeedsGeneralPlannerError
+        self.spend(1 + len(quads))
+        if self._deleted and not self._deleted.isdisjoint(quads):
+            # Whether the deletion of an inferred quad hides it depends on how the general planner evaluates the rest.
+            if not all(quad in self._store for quad in self._deleted.intersection(quads)):
+                raise NeedsGeneralPlannerError
+            quads = list(filterfalse(self._deleted.__contains__, quads))
+        if self._inserted_by_node and (candidates := self._inserted_by_node.get(node)):
+            self.spend(len(candidates))
+            quads += [
+                quad
+                for quad in candidates.difference(quads)
+                if (predicate is None or quad.predicate == predicate)
+                and (subject is None or quad.subject == subject)
+                and (object_ is None or quad.object == object_)
+                and quad.graph_name == graph
+            ]
+        return quads
+
+    def require_graph(self, graph: Any) -> None:
+        """Raise `NeedsGeneralPlannerError` unless the store has a named graph, and the client may read it."""
+        _check_graph(graph, self._rights.may_read)
+        if not self._store.contains_named_graph(graph):
+            raise NeedsGeneralPlannerError
+
+    def delete(self, quads: list[Quad], graphs: Iterable[Any]) -> None:
+        """Delete canonical quads. `graphs` are the graphs that they are in."""
+        for graph in graphs:
+            _check_graph(graph, self._rights.may_write)
+        self._deleted.update(quads)
+        if self._inserted_by_node:
+            for quad in self._inserted.intersection(quads):
+                self._inserted.remove(quad)
+                self._inserted_by_node[quad.subject].discard(quad)
+                self._inserted_by_node[quad.object].discard(quad)
+
+    def insert(self, quads: list[Quad], graphs: Iterable[Any]) -> None:
+        """Insert canonical quads. `graphs` are the graphs that they are in."""
+        for graph in graphs:
+            _check_graph(graph, self._rights.may_append)
+            if graph is not DEFAULT_GRAPH and not self._store.contains_named_graph(graph):
+                self._new_graphs.add(graph)
+        self._inserted.update(quads)
+        if (index := self._inserted_by_node) is not None:
+            for quad in quads:
+                index.setdefault(quad.subject, set()).add(quad)
+                index.setdefault(quad.object, set()).add(quad)
+
+    def build_delta(self) -> QuadDelta:
+        """Return the net changes."""
+        is_stored = self._store.__contains__
+        inserted = frozenset(filterfalse(is_stored, self._inserted))
+        deleted = frozenset(filter(is_stored, self._deleted - self._inserted))
+        if not self._new_graphs:
+            return QuadDelta(inserted, deleted)
+        implied = frozenset(self._new_graphs.intersection([quad.graph_name for quad in inserted]))
+        return QuadDelta(inserted, deleted, frozenset(self._new_graphs - implied), implicitly_created_graphs=implied)
+
+
+def _check_graph(graph: Any, is_permitted: Callable[[str], bool]) -> None:
+    is_ordinary = graph is DEFAULT_GRAPH or (type(graph) is NamedNode and not is_derived_graph(graph))
+    if not (is_ordinary and is_permitted(graph_name_for_rights(graph))):
+        raise NeedsGeneralPlannerError

@@ -1,0 +1,229 @@
+"""Splitting an update into the shapes of its operations and their terms, which is what a prepared update runs on.
+
+One regular expression cuts the IRIs, prefixed names and literals out of the text. The rest is divided at the semicolons
+between operations, and the rows of a VALUES block are taken out of it. So the shape of an operation depends neither on
+its terms, nor on the number of its rows, nor on the other operations of the request.
+
+The expression knows no grammar. A term that it does not recognize stays in the shape, for the parser to read. A wrong
+cut is detected when the shape is compiled (`prepared.py`), because the lexer and the parser then check it.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from functools import lru_cache
+from typing import NamedTuple, Self
+
+from pyoxigraph import Literal, NamedNode
+
+from triplewire.broker.namespaces import RDF
+from triplewire.broker.sparql.lexer import IRI_REGEX, STRING_REGEX_BY_QUOTES
+from triplewire.broker.sparql.long_texts import CHUNK_CHARS
+from triplewire.broker.sparql.prologue import Prologue
+from triplewire.broker.sparql.shapes import (
+    MAX_CACHEABLE_TEXT_CHARS,
+    get_prologue_after_declarations,
+    read_leading_declarations,
+)
+
+from .canonical import canonicalize_literal
+from .templates import parse_constant
+
+Parameter = NamedNode | Literal | None  # None is UNDEF
+
+# The literal that counts most towards the guard's limits: it has a sign and two terms.
+COSTLIEST_LITERAL = '-""^^<urn:x>'
+
+_MAX_PROLOGUE_CHARS = 16 * 1024
+_MAX_CACHED_TERMS = 4096
+_MAX_CACHED_TERM_CHARS = 200
+
+_SPACE = r"[ \t\r\n]*+"
+_WORD_CHARACTER = r"""[^ \t\r\n(){}\[\],;"'<#]"""
+_WORD_END = rf"(?=\.?+(?!{_WORD_CHARACTER}))"
+# rdf:type stays in the shape, where it affects the order of the lookups.
+_NAME = r"(?!rdf:type\b)(?:[A-Za-z][\w-]*+|):(?:\w(?:[\w.-]*[\w-]|)|)"
+_BARE_TERM = rf"(?:{_NAME}|-?(?:[0-9]*\.|)[0-9]++(?:[eE][+-]?[0-9]++|)|true|false|UNDEF){_WORD_END}"
+_STRING = "|".join(
+    f"{STRING_REGEX_BY_QUOTES[quote * 3]}|(?!{quote * 3}){STRING_REGEX_BY_QUOTES[quote]}" for quote in "\"'"
+)
+_LANGUAGE = r"[A-Za-z]++(?>-[A-Za-z0-9]++)*+"
+_TEXT_AND_TERM_PATTERN = re.compile(
+    rf"((?>[ \t\r\n(){{}}\[\],;]++|(?!{_BARE_TERM}){_WORD_CHARACTER}++|\#[^\r\n]*+|(?!{IRI_REGEX})<)*+)"
+    rf"({IRI_REGEX}|(?:{_STRING})(?:@{_LANGUAGE}|\^\^(?:{IRI_REGEX}|{_NAME}{_WORD_END})|)|{_BARE_TERM}"
+    r"|.*)",  # the end, or an unterminated string, which takes the rest so that nothing is scanned twice
+    re.ASCII | re.DOTALL,
+)
+_LITERAL_PATTERN = re.compile(rf"({_STRING})(?:@({_LANGUAGE})|\^\^(.+)|)", re.DOTALL)
+_COMMENT_PATTERN = re.compile(r"#[^\r\n]*")
+_OPERATION_END_PATTERN = re.compile(rf"\}}{_SPACE}(?:;{_SPACE}|\Z)")
+_VALUES_PATTERN = re.compile(
+    rf"\{{{_SPACE}(?i:VALUES){_SPACE}(?P<header>\([^()\0]*+\)|[?$]\w++){_SPACE}\{{(?P<rows>[\0() \t\r\n]*+)\}}",
+    re.ASCII,
+)
+_VARIABLE_PATTERN = re.compile(r"[?$]([^?$\s)]+)")
+_BLANK_NODE_LABEL_PATTERN = re.compile(r"_:[\w-]*", re.ASCII)
+_WITHOUT_SPACE = str.maketrans("", "", " \t\r\n")
+_DATATYPES_THAT_NEED_A_LANGUAGE = {NamedNode(f"{RDF}langString"), NamedNode(f"{RDF}dirLangString")}
+
+
+class SplitOperation(NamedTuple):
+    """One operation of an update, without its terms, and those terms in the form in which Oxigraph stores them.
+
+    Attributes:
+        prologue: The declarations at the start of the request.
+        shape: The text of the operation, with a NUL for each of `terms`.
+        values_rows: The rows of its VALUES block, if it has one. The shape has one example row in their place.
+    """
+
+    prologue: str
+    shape: str
+    terms: Sequence[Parameter]
+    values_rows: Sequence[Sequence[Parameter]] = ()
+
+
+class SplitUpdateText(str):
+    """The text of an update whose author already has its operations, so that the planner need not split it.
+
+    Journals, leaders and remote stores see an ordinary string. Any edit gives a plain `str`, so the operations cannot
+    become outdated.
+    """
+
+    __slots__ = ("operations",)
+    operations: Sequence[SplitOperation]
+
+    def __new__(cls, text: str, operations: Sequence[SplitOperation] = ()) -> Self:
+        """Attach `operations` to a text that has the same meaning."""
+        self = super().__new__(cls, text)
+        self.operations = operations
+        return self
+
+
+class TermCache(dict[str, Parameter]):
+    """A mapping from the SPARQL text of a term to the term as Oxigraph stores it, which parses each new text.
+
+    A lookup raises `ValueError` if the text is invalid or needs Oxigraph's parser.
+    """
+
+    def __init__(self, prologue: Prologue) -> None:
+        self._prologue = prologue
+
+    def __missing__(self, text: str) -> Parameter:
+        term = self._parse(text)
+        if len(text) <= _MAX_CACHED_TERM_CHARS:
+            if len(self) >= _MAX_CACHED_TERMS:
+                self.clear()
+            self[text] = term
+        return term
+
+    def _parse(self, text: str) -> Parameter:
+        if len(text) > CHUNK_CHARS:
+            raise ValueError("the term is too long")
+        first_character = text[0]
+        if first_character == "<":
+            return parse_constant(text)
+        if first_character in "\"'":
+            return canonicalize_literal(self._parse_quoted_literal(text))
+        if first_character in "-.0123456789":
+            return canonicalize_literal(parse_constant(text))
+        if ":" not in text:
+            return None if text == "UNDEF" else Literal(text == "true")
+        iri = self._prologue.expand_prefixed_name(text)
+        if iri is None or text[:4].upper() == "LOAD":  # which the check of hosts may take for the keyword
+            raise ValueError(text)
+        return parse_constant(iri)
+
+    def _parse_quoted_literal(self, text: str) -> NamedNode | Literal:
+        match = _LITERAL_PATTERN.fullmatch(text)
+        if match is None:
+            raise ValueError("the string is not terminated")
+        string, language, datatype_text = match.groups()
+        if datatype_text is None:
+            return parse_constant(string, language=language)
+        datatype = self[datatype_text]
+        if not isinstance(datatype, NamedNode) or datatype in _DATATYPES_THAT_NEED_A_LANGUAGE:
+            raise ValueError(datatype_text)
+        return parse_constant(string, datatype)
+
+
+def split_update(text: str, defaults: Prologue) -> list[SplitOperation]:
+    """Split an update into its operations. `defaults` has the base IRI and the prefixes that need no declaration.
+
+    Raises:
+        ValueError: The text is invalid, or only the parser can read it.
+    """
+    prologue = read_leading_declarations(text)
+    if len(prologue) > _MAX_PROLOGUE_CHARS:
+        raise ValueError("the declarations are too long")
+    skeleton, term_texts = _cut_out_terms(text, len(prologue))
+    terms = list(map(_get_term_cache(prologue, defaults).__getitem__, term_texts))
+    *pieces, rest = _OPERATION_END_PATTERN.split(skeleton)
+    if rest or not pieces:
+        raise ValueError("the update does not end with a block")
+    if len(pieces) == 1:
+        return [_split_operation(prologue, pieces[0] + "}", terms)]
+    if "_:" in skeleton:
+        _check_labels_are_not_shared(pieces)
+    operations = []
+    start = 0
+    for piece in pieces:
+        end = start + piece.count("\0")
+        operations.append(_split_operation(prologue, piece + "}", terms[start:end]))
+        start = end
+    return operations
+
+
+def _cut_out_terms(text: str, start: int) -> tuple[str, Sequence[str]]:
+    """Return the text from `start` on, with a NUL for each term and without comments, and the texts of the terms."""
+    if len(text) <= CHUNK_CHARS:
+        pairs = _TEXT_AND_TERM_PATTERN.findall(text, start)
+    else:  # one call would hold the GIL for too long
+        pairs = [match.groups() for match in _TEXT_AND_TERM_PATTERN.finditer(text, start)]
+    pairs.pop()  # the empty match at the end
+    if not pairs or pairs[-1][1] or "\0" in text:
+        raise ValueError("the update ends with a term, or has a NUL")
+    fragments, term_texts = zip(*pairs, strict=True)
+    skeleton = "\0".join(fragments)
+    if "#" in skeleton:
+        skeleton = _COMMENT_PATTERN.sub(" ", skeleton)
+    # An escape in a prefixed name can hide a quote or a `#`. The other two may belong to the literal before them.
+    if "\\" in skeleton or "^" in skeleton or "@" in skeleton:
+        raise ValueError("a term was not recognized as a whole")
+    return skeleton, term_texts[:-1]
+
+
+@lru_cache(maxsize=16)
+def _get_term_cache(declarations: str, defaults: Prologue) -> TermCache:
+    return TermCache(get_prologue_after_declarations(declarations, defaults))
+
+
+def _check_labels_are_not_shared(shapes: Sequence[str]) -> None:
+    """Raise `ValueError` if two data blocks may have a blank node label in common (SPARQL 1.1 Query, 19.6)."""
+    labels = [
+        label for shape in shapes if "DATA" in shape.upper() for label in set(_BLANK_NODE_LABEL_PATTERN.findall(shape))
+    ]
+    if len(set(labels)) < len(labels):
+        raise ValueError("operations share a blank node label")
+
+
+def _split_operation(prologue: str, shape: str, terms: list[Parameter]) -> SplitOperation:
+    values = _VALUES_PATTERN.search(shape)
+    rows: Sequence[Sequence[Parameter]] = ()
+    if values is not None:
+        names = _VARIABLE_PATTERN.findall(values["header"])
+        width = len(names)
+        row_shape = f"({width * chr(0)})" if values["header"][0] == "(" else "\0"
+        rows_shape = values["rows"].translate(_WITHOUT_SPACE)
+        count = len(rows_shape) // len(row_shape)
+        if not width or not count or rows_shape != row_shape * count or len(set(names)) < width:
+            raise ValueError("the VALUES block is empty or invalid")
+        start = shape.count("\0", 0, values.start())
+        end = start + width * count
+        rows = [terms[index : index + width] for index in range(start, end, width)]
+        terms = terms[:start] + terms[end:]
+        example_row = row_shape.replace("\0", f"{COSTLIEST_LITERAL[1:]} ")  # a sign counts for nothing here
+        shape = f"{shape[: values.start('rows')]}{example_row}{shape[values.end('rows') :]}"
+    if len(shape) > MAX_CACHEABLE_TEXT_CHARS:
+        raise ValueError("the operation is too long")
+    return SplitOperation(prologue, shape, terms, rows)

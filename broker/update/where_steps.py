@@ -1,0 +1,250 @@
+"""The WHERE clause of a prepared update, compiled to steps that extend solutions by index lookups.
+
+Every term and variable of an operation has a *slot*, which is an index into a list, and a solution is such a list. The
+first slots are the operation's parameters. An unbound variable holds None, which is also Oxigraph's wildcard.
+
+The steps run in the order of the clause, and each sees the bindings of the earlier ones. SPARQL instead evaluates an
+inner group on its own, and joins it afterwards. The two agree if an OPTIONAL in that group uses no outer variable
+that the group has not bound before it (a *well-designed* pattern), so other clauses are not compiled.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Set as AbstractSet
+from functools import partial
+from typing import Any, TypeAlias
+
+from pyoxigraph import DefaultGraph, Literal, NamedNode
+
+from triplewire.broker.namespaces import RDF
+from triplewire.broker.sparql import tree
+from triplewire.broker.sparql.join_order import TermBinding, pattern_selectivity
+
+from .canonical import canonicalize_literal
+from .expressions import Slots, compile_condition, compile_value
+from .overlay import DEFAULT_GRAPH, NeedsGeneralPlannerError, StoreOverlay
+from .templates import ConstantPlaceholder, QuadTemplate, TemplateTerm, TemplateVariable, parse_template_term
+
+QuadSlots: TypeAlias = tuple[int, int, int, int]  # of a subject, predicate, object and graph
+Step: TypeAlias = Callable[[list[Slots], StoreOverlay], list[Slots]]
+
+NOW = TemplateVariable("NOW()")  # no variable of a client has this name
+_RDF_TYPE = NamedNode(f"{RDF}type")
+
+
+class SlotTable:
+    """The slots of one operation, of which the first `parameter_count` are its parameters.
+
+    Attributes:
+        initial_values: The fixed term or None for each slot after the parameters.
+        slot_by_term: The slots of the fixed terms and the variables.
+    """
+
+    def __init__(self, parameter_count: int) -> None:
+        self._parameter_count = parameter_count
+        self.initial_values: Slots = []
+        self.slot_by_term: dict[TemplateTerm, int] = {}
+
+    def add_slot(self, value: Any = None) -> int:
+        """Return a new slot."""
+        self.initial_values.append(value)
+        return self._parameter_count + len(self.initial_values) - 1
+
+    def find_slot(self, term: TemplateTerm) -> int:
+        """Return the slot of a term, and add one if necessary. Raise `NeedsGeneralPlannerError` for a triple term."""
+        if isinstance(term, ConstantPlaceholder):
+            return term.constant_index
+        if term not in self.slot_by_term:
+            match term:
+                case TemplateVariable():
+                    self.slot_by_term[term] = self.add_slot()
+                case DefaultGraph():
+                    self.slot_by_term[term] = self.add_slot(DEFAULT_GRAPH)
+                case NamedNode() | Literal():
+                    self.slot_by_term[term] = self.add_slot(canonicalize_literal(term))
+                case _:
+                    raise NeedsGeneralPlannerError
+        return self.slot_by_term[term]
+
+    def find_quad_slots(self, quad: Sequence[TemplateTerm], default_graph: TemplateTerm) -> QuadSlots:
+        """Return the slots of a quad, which is in `default_graph` unless it names another."""
+        subject, predicate, object_, graph = quad
+        find = self.find_slot
+        return find(subject), find(predicate), find(object_), find(default_graph if graph == DEFAULT_GRAPH else graph)
+
+
+class WhereClauseCompiler:
+    """A compiler of one WHERE clause. Its methods raise `NeedsGeneralPlannerError` if the clause is unsupported.
+
+    Attributes:
+        values_slots: The slots of the variables of the clause's VALUES block, which the caller fills for each row.
+        lookups_by_object_slot: For the slot of an object, a pattern that has it and the slot of the matched quad.
+    """
+
+    def __init__(self, slots: SlotTable, base_iri: str) -> None:
+        self._slots = slots
+        self._base_iri = base_iri
+        self.values_slots: list[int] = []
+        self.lookups_by_object_slot: dict[int, tuple[QuadSlots, int]] = {}
+
+    def compile(self, where: tree.GroupGraphPattern, default_graph: TemplateTerm) -> list[Step]:
+        """Compile a clause of a leading VALUES block, triple patterns, OPTIONAL, GRAPH, BIND and FILTER."""
+        steps: list[Step] = []
+        filters: list[Step] = []
+        variables: set[str] = set()
+        for element in where.elements:
+            match element:
+                case tree.Values(rows=[row]) if element is where.elements[0]:
+                    self.values_slots = [self._slots.find_slot(TemplateVariable(name)) for name in row]
+                case tree.Bind(expression, name) if name not in variables:
+                    value = compile_value(expression, self._find_operand_slot)
+                    slot = self._slots.find_slot(TemplateVariable(name))
+                    steps.append(partial(_bind, slot, value, _count_operations(expression)))
+                case tree.Filter(expression):
+                    condition = compile_condition(expression, self._find_operand_slot)
+                    filters.append(partial(_filter, condition, _count_operations(expression)))
+                case _:
+                    steps += self._compile_pattern(element, default_graph, variables)
+            variables |= tree.variables_in_scope(element)
+        return steps + filters
+
+    def _find_operand_slot(self, operand: tree.Expression) -> int:
+        if isinstance(operand, tree.Term):
+            return self._slots.find_slot(parse_template_term(operand.constant, self._base_iri))
+        return self._slots.find_slot(TemplateVariable(operand.name) if isinstance(operand, tree.Variable) else NOW)
+
+    def _compile_pattern(self, element: tree.GroupElement, graph: TemplateTerm, earlier: set[str]) -> list[Step]:
+        """Compile an element of a group. `earlier` has the variables that the steps before it can bind."""
+        match element:
+            case tree.TriplesBlock():
+                return self._compile_triples(element, graph, earlier)
+            case tree.OptionalPattern(group):
+                return [partial(_extend_if_possible, self._compile_inner_group(group, graph, earlier))]
+            case tree.NamedGraphPattern(name, group) if not isinstance(name, str) or name in earlier:
+                graph = TemplateVariable(name) if isinstance(name, str) else parse_template_term(name, self._base_iri)
+                steps = self._compile_inner_group(group, graph, earlier)
+                if any(isinstance(inner, tree.TriplesBlock) for inner in group.elements):
+                    return steps
+                return [partial(_require_graph, self._slots.find_slot(graph)), *steps]
+        raise NeedsGeneralPlannerError
+
+    def _compile_inner_group(self, group: tree.GroupGraphPattern, graph: TemplateTerm, outer: set[str]) -> list[Step]:
+        steps: list[Step] = []
+        earlier = set(outer)
+        only_outer = set(outer)
+        for element in group.elements:
+            variables = tree.variables_in_scope(element)
+            if isinstance(element, tree.TriplesBlock):
+                only_outer -= variables
+            elif isinstance(element, tree.OptionalPattern) and not only_outer.isdisjoint(variables):
+                raise NeedsGeneralPlannerError
+            steps += self._compile_pattern(element, graph, earlier)
+            earlier |= variables
+        return steps
+
+    def _compile_triples(self, block: tree.TriplesBlock, graph: TemplateTerm, earlier: set[str]) -> list[Step]:
+        template = QuadTemplate.from_pattern_group(tree.GroupGraphPattern([block]), self._base_iri)
+        if template is None or template.blank_node_variables:
+            raise NeedsGeneralPlannerError
+        steps: list[Step] = []
+        for quad, _ in order_patterns_for_lookup(template.quads, set(map(TemplateVariable, earlier))):
+            pattern = self._slots.find_quad_slots(quad, graph)
+            variables = [term for term in quad if isinstance(term, TemplateVariable)]
+            if len(set(variables)) < len(variables):
+                raise NeedsGeneralPlannerError
+            quad_slot = self._slots.add_slot()
+            self.lookups_by_object_slot.setdefault(pattern[2], (pattern, quad_slot))
+            steps.append(partial(_look_up, pattern, quad_slot))
+        return steps
+
+
+def order_patterns_for_lookup(
+    quads: Iterable[Sequence[TemplateTerm]], bound_variables: AbstractSet[TemplateTerm] = frozenset()
+) -> Iterator[tuple[Sequence[TemplateTerm], AbstractSet[TemplateTerm]]]:
+    """Yield quad patterns, the most selective first, each with the variables that are bound before it.
+
+    Raises:
+        NeedsGeneralPlannerError: A pattern would have to be looked up without a subject and without an object.
+    """
+    remaining = list(quads)
+    while remaining:
+        quad = max(remaining, key=partial(_score_pattern, bound_variables))
+        if not _score_pattern(bound_variables, quad)[0]:
+            raise NeedsGeneralPlannerError
+        remaining.remove(quad)
+        yield quad, bound_variables
+        bound_variables = bound_variables | {term for term in quad if isinstance(term, TemplateVariable)}
+
+
+def _score_pattern(bound_variables: Collection[TemplateTerm], quad: Sequence[TemplateTerm]) -> tuple[bool, bool, int]:
+    """Return whether a pattern can be looked up, whether it avoids listing a whole class, and its selectivity."""
+    subject, predicate, object_ = [
+        TermBinding.CONSTANT
+        if not isinstance(term, TemplateVariable)
+        else TermBinding.BOUND
+        if term in bound_variables
+        else TermBinding.FREE
+        for term in quad[:3]
+    ]
+    has_subject = subject is not TermBinding.FREE
+    return (
+        has_subject or object_ is not TermBinding.FREE,
+        has_subject or quad[1] != _RDF_TYPE,
+        pattern_selectivity(subject, predicate, object_),
+    )
+
+
+def _count_operations(expression: tree.Expression) -> int:
+    return sum(1 for _ in expression.subexpressions())
+
+
+def _look_up(pattern: QuadSlots, quad_slot: int, solutions: list[Slots], overlay: StoreOverlay) -> list[Slots]:
+    subject, predicate, object_, graph = pattern
+    results = []
+    for slots in solutions:
+        for quad in overlay.find_quads(slots[subject], slots[predicate], slots[object_], slots[graph]):
+            result = slots.copy()
+            if slots[subject] is None:
+                result[subject] = quad.subject
+            if slots[predicate] is None:
+                result[predicate] = quad.predicate
+            if slots[object_] is None:
+                result[object_] = quad.object
+            result[quad_slot] = quad
+            results.append(result)
+    return results
+
+
+def _extend_if_possible(steps: Sequence[Step], solutions: list[Slots], overlay: StoreOverlay) -> list[Slots]:
+    overlay.spend(len(solutions))
+    results = []
+    for slots in solutions:
+        extended = [slots]
+        for step in steps:
+            extended = step(extended, overlay)
+        results += extended or [slots]
+    return results
+
+
+def _require_graph(graph_slot: int, solutions: list[Slots], overlay: StoreOverlay) -> list[Slots]:
+    overlay.spend(len(solutions))
+    for slots in solutions:
+        overlay.require_graph(slots[graph_slot])
+    return solutions
+
+
+def _bind(
+    slot: int, value: Callable[[Slots], Any], cost: int, solutions: list[Slots], overlay: StoreOverlay
+) -> list[Slots]:
+    overlay.spend(cost * len(solutions))
+    for slots in solutions:
+        slots[slot] = value(slots)
+    return solutions
+
+
+def _filter(
+    condition: Callable[[Slots], bool], cost: int, solutions: list[Slots], overlay: StoreOverlay
+) -> list[Slots]:
+    overlay.spend(cost * len(solutions))
+    return list(filter(condition, solutions))
