@@ -14,6 +14,7 @@ from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import RequestError
 from triplewire.broker.wire.depth import check_rdf_nesting_depth
 from triplewire.broker.wire.media import GRAPH_FORMATS, rdf_format
+from triplewire.broker.wire.plain_json import NO_RDF_IN_JSON, is_plain_json
 
 # A LOAD blocks all later updates. Each network wait may take half of this time, and none starts after the other
 # half.
@@ -33,9 +34,12 @@ def load_document(url: str, limits: LimitsConfig) -> list[Quad]:
         content_type, data = _download(url, limits.body_bytes)
         format_ = _detect_rdf_format(content_type, url)
         check_rdf_nesting_depth(data, format_, limits.nesting)
-        return list(pyoxigraph.parse(data, format=format_, base_iri=url, rename_blank_nodes=True))
+        quads = list(pyoxigraph.parse(data, format=format_, base_iri=url, rename_blank_nodes=True))
     except (httpx.HTTPError, httpx.InvalidURL, SyntaxError, ValueError) as error:
         raise RequestError(f"LOAD <{url:.200}> failed: {error!s:.300}", code="update_failed") from error
+    if not quads and is_plain_json(data, format_):
+        raise RequestError(f"LOAD <{url:.200}> failed: {NO_RDF_IN_JSON}", code="update_failed")
+    return quads
 
 
 def _download(url: str, max_bytes: int) -> tuple[str | None, bytes]:

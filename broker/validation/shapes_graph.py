@@ -16,6 +16,7 @@ from triplewire.broker.namespaces import SHACL, STANDARD_PREFIXES, XSD
 from triplewire.broker.text_files import transcode_to_utf8
 from triplewire.broker.update.canonical import canonicalize_quads
 from triplewire.broker.wire.depth import check_rdf_nesting_depth
+from triplewire.broker.wire.plain_json import is_plain_json
 
 from .reachability import find_reachable
 from .vocabulary import FIRST, NIL, REST, SUBCLASS_OF, TYPE
@@ -62,6 +63,8 @@ class ShapesGraph:
             raise InvalidSetting(SHAPES_SETTING, f"{file} is not {format_.name}: {error.msg:.300}") from error
         except (OSError, ValueError, MemoryError, RequestError) as error:
             raise InvalidSetting(SHAPES_SETTING, f"cannot read {file}: {error}") from error
+        if not quads and is_plain_json(data, format_):
+            raise InvalidSetting(SHAPES_SETTING, f"{file} has no RDF, because no @context maps its names to IRIs")
         self._prefixes = {iri: name for name, iri in parser.prefixes.items()} | self._prefixes
         return quads
 

@@ -20,6 +20,7 @@ from triplewire.broker.text_files import transcode_to_utf8
 from .depth import check_rdf_nesting_depth
 from .dumps import DumpMarkers
 from .media import bare_media_type, media_type_parameter, rdf_format
+from .plain_json import NO_RDF_IN_JSON, is_plain_json
 
 _MAX_MULTIPART_FORM_PARTS = 100_000
 _BLANK_LINE = re.compile(rb"\r?\n\r?\n")
@@ -140,7 +141,11 @@ def _parse_quads(document: RdfDocument, base: str, max_depth: int) -> Iterator[Q
     try:
         data = transcode_to_utf8(document.data)
         check_rdf_nesting_depth(data, document.format, max_depth)
-        yield from pyoxigraph.parse(data, format=document.format, base_iri=base, rename_blank_nodes=True)
+        quads = pyoxigraph.parse(data, format=document.format, base_iri=base, rename_blank_nodes=True)
+        first_quads = list(islice(quads, 1))
+        if not first_quads and is_plain_json(data, document.format):
+            raise RequestError(NO_RDF_IN_JSON, code="parsing failed")
+        yield from chain(first_quads, quads)
     except SyntaxError as error:
         location = f"line {error.lineno}, column {error.offset}: " if error.lineno else ""
         raise RequestError(

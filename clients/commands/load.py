@@ -18,6 +18,7 @@ from rich.progress import Progress
 
 from triplewire.broker.errors import ClientError
 from triplewire.broker.model import Term
+from triplewire.broker.wire.plain_json import NO_RDF_IN_JSON
 from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.settings import ClientSettings
 from triplewire.clients.sparql import SparqlClient
@@ -25,10 +26,10 @@ from triplewire.clients.sparql import SparqlClient
 from .common import CredentialAndTlsOptions, credential_and_tls_options, url_option, warn_of_expired_times
 from .dump_files import may_be_dump, read_asserted_quads
 from .help import SectionedCommand, format_examples
-from .rdf_files import RDF_FORMATS, SUPPORTED_EXTENSIONS, detect_format, open_rdf_file
+from .rdf_files import RDF_FORMATS, SUPPORTED_EXTENSIONS, detect_format, has_triples, is_plain_json_file, open_rdf_file
 
 _BULK_LOAD_HTTP_URGENCY = 6  # Lets other clients' updates go first.
-_TABLE_EXTENSIONS = (".csv", ".tsv", ".parquet")
+_TABLE_EXTENSIONS = (".csv", ".tsv", ".xlsx", ".xlsm", ".parquet", ".orc")
 GraphIri: TypeAlias = str | None  # None is the default graph
 
 # About 10,000 triples, which is below a broker's default limit on a SPARQL text. Other updates run between batches.
@@ -83,8 +84,9 @@ def load(  # noqa: PLR0917 - one for each option
 
     A dump of a broker with inference keeps its asserted and inferred triples apart, if it is one file.
 
-    --data is much faster, and loads each file completely or not at all. For CSV and other data that
-    is not RDF, use `triplewire import`.
+    --data is much faster, and loads each file completely or not at all. For CSV, plain JSON and other data that
+    is not RDF, use `triplewire import`: such a file is an error here. A file with only prefixes or comments gets a
+    warning.
     """
     formats = {file: choose_rdf_format(file, format_) for file in files}
     with _progress_bar(files) as advance:
@@ -155,17 +157,27 @@ def load_into_directory(
 
 
 def choose_rdf_format(file: Path, format_name: str | None) -> RdfFormat:
-    """Return the named format, or else the one that a file seems to have. Raise `click.UsageError` if it has none."""
+    """Return the named format, or else the one that a file seems to have. Warn if the file is an empty graph.
+
+    Raises:
+        click.UsageError: The file has data that is not RDF, or no format can be detected.
+    """
     if format_name is None and file.name.lower().removesuffix(".gz").endswith(_TABLE_EXTENSIONS):
         raise click.UsageError(
-            f"{file} is a table, not RDF: map it with `triplewire import`, or import a CSV file in the web interface"
+            f"{file} is a table, not RDF: map it with `triplewire import`, or import it in the web interface"
         )
     format_ = RDF_FORMATS[format_name] if format_name is not None else detect_format(file)
     if format_ is None:
         raise click.UsageError(
             f"{file}: cannot detect the format from the extension or the content: give --format; "
-            f"extensions are {SUPPORTED_EXTENSIONS}"
+            f"extensions are {SUPPORTED_EXTENSIONS}. For data that is not RDF, use `triplewire import`"
         )
+    if not (finds_triples := has_triples(file, format_)):
+        is_valid = finds_triples is not None
+        if is_plain_json_file(file, format_, is_valid=is_valid):
+            raise click.UsageError(f"{file}: {NO_RDF_IN_JSON}")
+        if is_valid:
+            print(f"warning: {file} has no triples", file=sys.stderr)
     return format_
 
 

@@ -6,14 +6,16 @@ import codecs
 import gzip
 import io
 import re
+import zlib
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import IO, Final, cast
 
-from pyoxigraph import RdfFormat
+from pyoxigraph import RdfFormat, parse
 
 from triplewire.broker.text_files import detect_encoding
+from triplewire.broker.wire.plain_json import MAX_EMPTY_GRAPH_BYTES, is_plain_json
 
 RDF_FORMATS: Final = {
     "ntriples": RdfFormat.N_TRIPLES,
@@ -46,6 +48,7 @@ _FORMAT_DETECTION_PATTERNS: Final = (
         RdfFormat.TRIG,
     ),
 )
+_JSON_LD_KEYWORD_REGEX: Final = re.compile(rb'"@(?:context|graph|id)"')
 _LEADING_COMMENTS_REGEX: Final = re.compile(r"(?:\s+|#[^\n]*(?:\n|$))*")
 
 
@@ -62,6 +65,27 @@ def detect_format(path: Path) -> RdfFormat | None:
             return by_extension
     text = text[_LEADING_COMMENTS_REGEX.match(text).end() :]  # type: ignore[union-attr]  # the pattern always matches
     return next((format_ for start, format_ in _FORMAT_DETECTION_PATTERNS if start.match(text)), None) or by_extension
+
+
+def has_triples(path: Path, format_: RdfFormat) -> bool | None:
+    """Return whether a file has a triple, by parsing it up to the first. Return None if an error comes first."""
+    try:
+        with open_rdf_file(path) as source:
+            return next(parse(source, format_, base_iri=path.resolve().as_uri()), None) is not None
+    except (SyntaxError, EOFError, OSError, ValueError, MemoryError, zlib.error):
+        return None
+
+
+def is_plain_json_file(path: Path, format_: RdfFormat, *, is_valid: bool) -> bool:
+    """Return whether a file without triples is JSON or JSON Lines, rather than empty or invalid JSON-LD."""
+    try:
+        with open_rdf_file(path) as source:
+            head = b""
+            while len(head) <= MAX_EMPTY_GRAPH_BYTES and (block := source.read(_SNIFF_BYTES)):
+                head += block
+    except (EOFError, OSError, ValueError, zlib.error):
+        return False
+    return is_plain_json(head, format_) and (is_valid or not _JSON_LD_KEYWORD_REGEX.search(head))
 
 
 @contextmanager

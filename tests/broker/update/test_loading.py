@@ -141,3 +141,8 @@ def test_slowly_dripping_response_times_out(monkeypatch):
         load_document(f"http://127.0.0.1:{server.getsockname()[1]}/", LIMITS)
     thread.join()
     server.close()
+
+
+def test_load_of_json_without_rdf_fails(stub):
+    stub.answer = (200, "application/json", '{"type": "FeatureCollection", "features": []}')
+    assert_load_fails(stub, "triplewire import", path="/quakes.json")

@@ -91,3 +91,40 @@ def test_query_file_may_have_a_byte_order_mark(fake, tmp_path, capsys):
         path.write_text("ASK {}", encoding=encoding)
         assert cli.run(["query", "--url", fake.http, "-f", str(path)]) == 0
     assert capsys.readouterr().out == "true\n" * 2
+
+
+@pytest.mark.parametrize(
+    ("name", "data"),
+    [
+        ("a.geojson", b'{"type": "FeatureCollection", "features": []}'),
+        ("a.json", b'{"@context": {}, "@graph": [{"name": "Roof"}]}'),
+        ("a.json.gz", gzip.compress(b'[{"t": 1}]')),
+        ("a.jsonl", b'{"t": 1}\n{"t": 2}\n'),
+        ("a.jsonld", '{"t": 1}'.encode("utf-16")),
+        ("a.xlsx", b"PK"),
+    ],
+)
+def test_data_without_rdf_is_an_error_before_any_file_is_loaded(fake, tmp_path, capsys, name, data):
+    (tmp_path / name).write_bytes(data)
+    (tmp_path / "rooms.ttl").write_text(TURTLE, encoding="utf-8")
+    files = [str(tmp_path / "rooms.ttl"), str(tmp_path / name)]
+    for destination in (["--url", fake.http], ["--data", str(tmp_path / "data")]):
+        assert cli.run(["load", *destination, *files]) == 2
+        assert "triplewire import" in capsys.readouterr().err
+    assert len(fake.store) == 0
+    assert not (tmp_path / "data").exists()
+
+
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [
+        ("a.nq", ""),
+        ("a.ttl", "# none\n@prefix a: <a:> ."),
+        ("a.json", "[]"),
+        ("a.jsonld", '{"@context": {"a": "urn:a:"}}'),
+    ],
+)
+def test_empty_graph_is_loaded_with_a_warning(fake, tmp_path, capsys, name, text):
+    (tmp_path / name).write_text(text)
+    assert cli.run(["load", "--url", fake.http, str(tmp_path / name)]) == 0
+    assert name in capsys.readouterr().err
