@@ -115,6 +115,7 @@ nav:
   - Connect other systems:
       - use/integrations.md
       - use/device-messages.md
+      - use/http-inputs.md
       - use/webhooks.md
       - use/mqtt.md
       - use/kafka.md

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from dataclasses import astuple
 
 from triplewire.broker.errors import ConfigError
 
-from .connector_kinds import INPUT_KINDS, MQTT, OUTPUT_KINDS, WEBHOOK, ConnectorKind
+from .connector_kinds import FEED, INPUT_KINDS, MQTT, OUTPUT_KINDS, POST, WEBHOOK, ConnectorKind
 from .connectors import (
     INPUT_FORMATS,
+    INPUTS_URL_PATH,
     MAX_UNACKNOWLEDGED_MESSAGES,
     MQTT_VERSIONS,
     SASL_MECHANISMS,
@@ -24,18 +26,30 @@ from .topic_address import TopicAddress
 
 _CONNECTOR_NAME_PATTERN = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9_.-]{0,99}")  # It is used as a file name.
 _CLIENT_ID_PATTERN = re.compile(r"[!-~]{1,200}")
-_WEBHOOK_URL_PATTERN = re.compile(r"https?://[^/\s]+(/\S*)?")
+_HTTP_URL_PATTERN = re.compile(r"https?://[^/\s]+(/\S*)?")
 _MQTT_TOPIC_KEY_PLACEHOLDER = "{key}"
 _HTTP_HEADER_NAME_PATTERN = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")  # RFC 9110, 5.1
 _HTTP_HEADER_VALUE_PATTERN = re.compile(r"[!-~]([ -~]*[!-~])?")
 _RESERVED_HTTP_HEADER_PATTERN = re.compile(r"(?i)content-(type|length)|transfer-encoding|(ce|webhook)-.*")
+_RESERVED_FEED_HEADER_PATTERN = re.compile(r"(?i)content-length|(accept|transfer)-encoding|if-.*|range")
+_TLS_SETTINGS = ("ca", "certificate", "certificate_key")
+_FEED_SETTINGS = ("every_s", "headers", "secret_header", "document_bytes")
+_TOPIC_SETTINGS = (
+    *("retained", "batch", "in_flight", "client_id", "mqtt_version"),
+    *("sasl", "token_url", "token_scope", "sasl_extensions"),
+)
+# The settings that would have no effect on an input of a kind.
+_UNUSED_INPUT_SETTINGS = {
+    FEED: _TOPIC_SETTINGS,
+    POST: ("url", "timeout_s", "max_lag_s", *_TLS_SETTINGS, *_FEED_SETTINGS, *_TOPIC_SETTINGS),
+}
 _SASL_EXTENSION_NAME_PATTERN = re.compile(r"(?!auth$)[A-Za-z]+")  # RFC 7628, 3.1
 _SASL_EXTENSION_VALUE_PATTERN = re.compile(r"[ -~]+")
 _MQTT_TOPIC_FILTER_PATTERN = re.compile(r"(([^/+#]*|\+)/)*([^/+#]*|\+|#)")  # MQTT 5, 4.7.1
 
 
 def check_connectors(config: Config) -> None:
-    """Raise `ConfigError` if the settings of a webhook, MQTT or Kafka connector (output or input) are invalid."""
+    """Raise `ConfigError` if the settings of an output or an input are invalid."""
     for name, output in config.outputs.items():
         _check_name("outputs", name)
         if output.url:
@@ -44,23 +58,27 @@ def check_connectors(config: Config) -> None:
             raise ConfigError(f"outputs.{name} needs url: where its messages go")
     for name, input_ in config.inputs.items():
         _check_name("inputs", name)
-        if input_.url:
+        if input_.url or input_.receive:
             _check_input(f"inputs.{name}", input_)
         elif input_ != InputConfig():
-            raise ConfigError(f"inputs.{name} needs url: where its messages come from")
-        if input_.url and config.follow.url and config.follow.updates == "refuse":
+            raise ConfigError(f"inputs.{name} needs url, where its messages come from, or receive = true")
+        if input_.receive and INPUTS_URL_PATH in astuple(config.paths):
+            raise ConfigError(
+                f"inputs.{name}.receive needs the path {INPUTS_URL_PATH}, which [paths] gives another use"
+            )
+        if input_.kind and config.follow.url and config.follow.updates == "refuse":
             raise ConfigError(f'inputs.{name} and follow.updates = "refuse" exclude each other')
     _check_state_names("outputs", config.outputs)
     _check_state_names("inputs", config.inputs)
     _check_client_ids(config.inputs)
 
 
-def _check_state_names(section: str, connectors: Mapping[str, ConnectorConfig]) -> None:
+def _check_state_names(section: str, connectors: Mapping[str, InputConfig | OutputConfig]) -> None:
     owners: dict[str, str] = {}
     for name, connector in connectors.items():
         if connector.state_name and not _CONNECTOR_NAME_PATTERN.fullmatch(connector.state_name):
             raise ConfigError(f"{section}.{name}.state_name may contain only letters, digits, '_', '-' and '.'")
-        if connector.url and (owner := owners.setdefault(connector.state_name or name, name)) != name:
+        if connector.kind and (owner := owners.setdefault(connector.state_name or name, name)) != name:
             raise ConfigError(f"{section}.{name} and {section}.{owner} would share their state; change state_name")
 
 
@@ -106,7 +124,7 @@ def _check_output(path: str, output: OutputConfig) -> None:
 
 
 def _check_webhook(path: str, output: OutputConfig) -> None:
-    if not _WEBHOOK_URL_PATTERN.fullmatch(output.url):
+    if not _HTTP_URL_PATTERN.fullmatch(output.url):
         raise ConfigError(f"{path}.url is not a valid webhook URL")
     if output.content_type != OutputConfig().content_type and not (output.body or output.body_removed):
         raise ConfigError(f"{path}.content_type needs body or body_removed")
@@ -116,8 +134,12 @@ def _check_webhook(path: str, output: OutputConfig) -> None:
         raise ConfigError(f"{path}.escape needs body or body_removed")
     if not _HTTP_HEADER_VALUE_PATTERN.fullmatch(output.content_type):
         raise ConfigError(f"{path}.content_type must be printable ASCII")
-    for name, value in output.headers.items():
-        if not _HTTP_HEADER_NAME_PATTERN.fullmatch(name) or _RESERVED_HTTP_HEADER_PATTERN.fullmatch(name):
+    _check_headers(path, output.headers, _RESERVED_HTTP_HEADER_PATTERN)
+
+
+def _check_headers(path: str, headers: Mapping[str, str], reserved_names: re.Pattern[str]) -> None:
+    for name, value in headers.items():
+        if not _HTTP_HEADER_NAME_PATTERN.fullmatch(name) or reserved_names.fullmatch(name):
             raise ConfigError(f"{path}.headers: {name!r} is not a header that can be set")
         if not _HTTP_HEADER_VALUE_PATTERN.fullmatch(value):
             # The value is often a secret, so the error omits it.
@@ -147,7 +169,30 @@ def _check_input(path: str, input_: InputConfig) -> None:
     if input_.format not in INPUT_FORMATS:
         raise ConfigError(f"{path}.format must be one of {', '.join(INPUT_FORMATS)}")
     _check_input_limits(path, input_)
+    if (kind := input_.kind) is not None:
+        defaults = InputConfig()
+        for name in _UNUSED_INPUT_SETTINGS.get(kind, _FEED_SETTINGS):
+            if getattr(input_, name) != getattr(defaults, name):
+                raise ConfigError(f"{path}.{name} does not apply to an input of {kind.name} messages")
     _check_connection(path, input_)
+    if kind is FEED:
+        _check_feed(path, input_)
+    elif kind is not POST:
+        _check_topic_input(path, input_)
+
+
+def _check_feed(path: str, input_: InputConfig) -> None:
+    if not _HTTP_URL_PATTERN.fullmatch(input_.url):
+        raise ConfigError(f"{path}.url is not a valid URL")
+    _check_headers(path, input_.headers, _RESERVED_FEED_HEADER_PATTERN)
+    if name := input_.secret_header:
+        if not _HTTP_HEADER_NAME_PATTERN.fullmatch(name) or _RESERVED_FEED_HEADER_PATTERN.fullmatch(name):
+            raise ConfigError(f"{path}.secret_header must be only the name of a header, such as X-API-Key")
+        if not input_.secret:
+            raise ConfigError(f"{path}.secret_header needs secret: the file with the header's value")
+
+
+def _check_topic_input(path: str, input_: InputConfig) -> None:
     address = _parse_topic_url(path, input_.url, INPUT_KINDS)
     if input_.kind is MQTT and not _MQTT_TOPIC_FILTER_PATTERN.fullmatch(address.topic):
         raise ConfigError(f"{path}.url: + must be a whole level of the topic, and # the whole last level")
@@ -155,7 +200,7 @@ def _check_input(path: str, input_: InputConfig) -> None:
 
 
 def _check_input_limits(path: str, input_: InputConfig) -> None:
-    for name in ("timeout_s", "max_lag_s"):
+    for name in ("timeout_s", "max_lag_s", "every_s", "document_bytes"):
         if not getattr(input_, name) > 0:
             raise ConfigError(f"{path}.{name} must be more than 0")
     for name in ("max_silence_s", "set_aside_bytes"):

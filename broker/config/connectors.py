@@ -2,11 +2,12 @@
 
 from dataclasses import dataclass, field
 
-from .connector_kinds import INPUT_KINDS, OUTPUT_KINDS, ConnectorKind, find_kind
+from .connector_kinds import INPUT_KINDS, OUTPUT_KINDS, POST, ConnectorKind, find_kind
 
 SASL_MECHANISMS = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER")
 MQTT_VERSIONS = ("auto", "5", "3.1.1")
 INPUT_FORMATS = ("json", "senml")
+INPUTS_URL_PATH = "/inputs"  # an input receives posts below it
 # The messages in flight and the remembered ones together must stay below MQTT's 65,535 packet identifiers.
 MAX_UNACKNOWLEDGED_MESSAGES = 30_000
 
@@ -36,7 +37,7 @@ class ServerLogin:
 class ConnectorConfig(ServerLogin):
     """The settings shared by connectors that send to or read from webhooks, MQTT or Kafka (outputs and inputs).
 
-    Without a `url`, the connector does not run.
+    Without a `url`, the connector does not run, unless it is an input that receives posts.
     """
 
     url: str = ""
@@ -81,7 +82,10 @@ class OutputConfig(ConnectorConfig):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class InputConfig(ConnectorConfig):
-    """Settings of an input, which runs a SPARQL update for each message of the MQTT or Kafka topic at `url`.
+    """Settings of an input, which runs a SPARQL update for each message.
+
+    The messages are those of the MQTT or Kafka topic at `url`, the documents of the HTTP feed at `url`, or with
+    `receive` the posts to the broker.
 
     The update is either the text `update`, or is defined in the application profile `jsap`. `bindings` maps its
     variables to paths in a message. `types` declares the variables of `update`, as a profile's forced bindings do.
@@ -102,8 +106,13 @@ class InputConfig(ConnectorConfig):
     set_aside_bytes: int = 64 * 1024 * 1024
     client_id: str = ""
     must_change: bool = False
+    receive: bool = False
+    every_s: float = 60.0
+    headers: dict[str, str] = field(default_factory=dict)
+    secret_header: str = ""
+    document_bytes: int = 16 * 1024 * 1024
 
     @property
     def kind(self) -> ConnectorKind | None:
         """The kind that the settings select, or None if the input does not run."""
-        return find_kind(self.url, INPUT_KINDS)
+        return POST if self.receive else find_kind(self.url, INPUT_KINDS)

@@ -1,16 +1,19 @@
-"""Format settings as TOML that `config.load` can read, without the passwords in URLs."""
+"""Format settings as TOML that `config.load` can read, without the passwords in URLs and the keys of feeds."""
 
 from __future__ import annotations
 
 import json
 import re
 from collections.abc import Iterator
-from dataclasses import fields, is_dataclass
+from dataclasses import fields, is_dataclass, replace
 from typing import Any
 
+from .connector_kinds import FEED
+from .connectors import InputConfig
 from .sections import Config
 
 _URL_CREDENTIALS_PATTERN = re.compile(r"//[^/?#\s<>\"]*@")
+_QUERY_VALUE_PATTERN = re.compile(r"(?<==)[^&]+|(?<![^&])[^&=]+(?=&|$)")  # or a parameter without a name
 _REDACTED_CREDENTIALS = "//***@"
 
 
@@ -22,7 +25,8 @@ def as_toml(config: Config, defaults: Config) -> str:
 def _format_table(settings: Any, defaults: Any, path: str) -> Iterator[str]:
     subtables: list[tuple[str, Any, Any]] = []
     lines = []
-    for name, value in _list_setting_names_and_values(settings):
+    shown = _redact_feed(settings) if isinstance(settings, InputConfig) and settings.kind is FEED else settings
+    for name, value in _list_setting_names_and_values(shown):
         default = _default_value(defaults, name)
         if is_dataclass(value) or (isinstance(value, dict) and any(map(is_dataclass, value.values()))):
             subtables.append((name, value, default))
@@ -31,11 +35,19 @@ def _format_table(settings: Any, defaults: Any, path: str) -> Iterator[str]:
         formatted = _format_value(value)
         if _REDACTED_CREDENTIALS in formatted:
             comment = f"{comment or '  #'} without its name and password"
+        elif shown is not settings and value != getattr(settings, name):
+            comment = f"{comment or '  #'} without the values that may be keys"
         lines.append(f"{_format_key(name)} = {formatted}{comment}")
     if lines:
         yield from ("", f"[{path}]", *lines)
     for name, value, default in subtables:
         yield from _format_table(value, default, f"{path}.{_format_key(name)}" if path else name)
+
+
+def _redact_feed(feed: InputConfig) -> InputConfig:
+    address, separator, query = feed.url.partition("?")
+    url = address + separator + _QUERY_VALUE_PATTERN.sub("***", query)
+    return replace(feed, url=url, headers=dict.fromkeys(feed.headers, "***"))
 
 
 def _list_setting_names_and_values(settings: Any) -> list[tuple[str, Any]]:

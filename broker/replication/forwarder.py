@@ -115,6 +115,7 @@ class UpdateForwarder:
         base = url.rstrip("/")
         paths = self._paths
         self._leader_url = url
+        self._journal_url = f"{base}{paths.journal}"
         self._state_url = f"{base}{paths.journal}/state"
         self._restricted_write_url = f"{base}{paths.journal}{restricted_writes.SUBPATH}"
         self._history_edit_url = f"{base}{paths.journal}{history_edits.SUBPATH}"
@@ -172,6 +173,20 @@ class UpdateForwarder:
         if response.status_code != httpx.codes.NO_CONTENT:
             raise _error_from_response(response)
         return await self._wait_until_record_replicated(int(response.headers[JOURNAL_SEQUENCE_HEADER]))
+
+    async def post_to_journal_route(self, subpath: str, content: bytes) -> bytes:
+        """Post to a path below the leader's journal, wait for the resulting changes, and return the response's body.
+
+        Raises:
+            BrokerError: The leader refused the request or is unreachable, or the changes were not replicated in time.
+        """
+        headers = build_traceparent_headers() | {LAST_SEQUENCE_HEADER: "?1"}
+        response = await _await_response(self._http.post(self._journal_url + subpath, content=content, headers=headers))
+        if response.status_code != httpx.codes.OK:
+            raise _error_from_response(response)
+        if (last_sequence := response.headers.get(LAST_SEQUENCE_HEADER)) is not None:
+            await self._wait_until_record_replicated(int(last_sequence))
+        return response.content
 
     async def compare_and_set(self, namespace: str, expected: StateChanges, changes: StateChanges) -> tuple[bool, int]:
         """Ask the writer of a Kafka journal to change the shared state. Return whether it did, and its next offset."""

@@ -33,14 +33,20 @@ def needs_restricted_route(write: Update | GraphStoreWrite) -> bool:
     return is_restricted(write.rights) or (isinstance(write, GraphStoreWrite) and write.precondition is not None)
 
 
+def encode_rights(rights: Rights) -> dict[str, Any]:
+    """Return a client's rights to graphs as members of a JSON object."""
+    graph_sets = {"read": rights.readable_graphs, "append": rights.appendable_graphs, "write": rights.writable_graphs}
+    return {name: None if graphs is None else sorted(graphs) for name, graphs in graph_sets.items()}
+
+
+def decode_rights(head: dict[str, Any]) -> Rights:
+    """Decode the result of `encode_rights`. Raise KeyError or TypeError for any other object."""
+    return Rights(*(None if head[name] is None else frozenset(head[name]) for name in ("read", "append", "write")))
+
+
 def encode_restricted_write(write: Update | GraphStoreWrite) -> bytes:
     """Encode a write and its client's rights as a request body. The idempotency key goes into the headers."""
-    rights = write.rights
-    head: dict[str, Any] = {
-        "read": rights.readable_graphs,
-        "append": rights.appendable_graphs,
-        "write": rights.writable_graphs,
-    }
+    head = encode_rights(write.rights)
     if isinstance(write, Update):
         head |= {"using": write.using_graphs, "using_named": write.using_named_graphs}
         text = write.sparql
@@ -49,7 +55,7 @@ def encode_restricted_write(write: Update | GraphStoreWrite) -> bytes:
         # The nesting makes a broker that knows no preconditions refuse the write.
         head |= target if write.precondition is None else {"if": write.precondition, "then": target}
         text = write.triples
-    return f"{json.dumps(head, default=sorted)}\n{text}".encode()
+    return f"{json.dumps(head)}\n{text}".encode()
 
 
 def decode_restricted_write(body: str) -> Update | GraphStoreWrite:
@@ -57,8 +63,7 @@ def decode_restricted_write(body: str) -> Update | GraphStoreWrite:
     line, _, text = body.partition("\n")
     try:
         head = json.loads(line)
-        graph_lists = head["read"], head["append"], head["write"]
-        rights = Rights(*(None if graphs is None else frozenset(graphs) for graphs in graph_lists))
+        rights = decode_rights(head)
         precondition = None
         if "if" in head:
             precondition = GraphPrecondition(*head["if"])
@@ -77,6 +82,14 @@ def require_post(request: HttpRequest) -> None:
         raise MethodNotAllowed(f"{request.method} is not allowed; use POST", allowed_methods=METHODS)
 
 
+def require_forwarder(request: HttpRequest) -> None:
+    """Raise `RequestError` unless the request is a POST from a client that may read and update all graphs."""
+    require_post(request)
+    request.client_access.require_scope(Scope.UPDATE)
+    if is_restricted(request.client_access.rights):
+        raise Forbidden("a broker that forwards updates needs the rights to read and write all graphs")
+
+
 class RestrictedWriteGate:
     """The HTTP handler that applies a forwarded write with the rights of its original client."""
 
@@ -86,14 +99,10 @@ class RestrictedWriteGate:
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
         """Apply the write, and respond as the Graph Store does. The forwarder hides what its client may not learn."""
-        require_post(request)
-        access = request.client_access
-        access.require_scope(Scope.UPDATE)
-        if is_restricted(access.rights):
-            raise Forbidden("a broker that forwards updates needs the rights to read and write all graphs")
+        require_forwarder(request)
         write: Any = decode_restricted_write(await request.read_text())
         if (key := read_idempotency_key(request)) is not None:
-            write = key.attach_to_write_request(write, access, "")
+            write = key.attach_to_write_request(write, request.client_access, "")
         if isinstance(write, GraphStoreWrite):
             await self._digests.prepare_write(write)
         result = await self._write_executor.submit(write, bulk=request.is_low_priority)

@@ -190,7 +190,7 @@ def list_outside_locations(config: Config) -> list[OutsideLocation]:
                 PurePath(section),
             )
             for name, connector in connectors.items()
-            if connector.url and connector.directory
+            if connector.kind and connector.directory
         ]
     return [location for location in locations if not is_within(location.folder, config.store.data)]
 

@@ -8,9 +8,10 @@ import time
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from dataclasses import astuple
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 from triplewire.broker.config import Config, PathsConfig, TracingConfig
+from triplewire.broker.config.connectors import INPUTS_URL_PATH
 from triplewire.broker.config.derived import select_source_graphs
 from triplewire.broker.engine.background import BackgroundQueryCoordinator
 from triplewire.broker.engine.core import Core
@@ -19,7 +20,7 @@ from triplewire.broker.engine.subscriptions import SubscriptionRegistry
 from triplewire.broker.engine.timetable import QueryDeadlineSchedule
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.model import ClockTick
-from triplewire.broker.replication import history_edits, restricted_writes
+from triplewire.broker.replication import forwarded_posts, history_edits, restricted_writes
 from triplewire.broker.replication.last_record import LastRecordGate
 from triplewire.broker.replication.writer_role import WriterRole
 from triplewire.broker.rights import Scope
@@ -30,6 +31,7 @@ from triplewire.broker.store.preconditions import check_precondition
 from triplewire.broker.wire.reload import RELOAD_URL_PATH
 from triplewire.gates import journal_feed
 from triplewire.gates.connectors import gate as connectors_gate
+from triplewire.gates.connectors import post_gate
 from triplewire.gates.connectors.connectors import Connectors
 from triplewire.gates.connectors.names import CONNECTORS_URL_PATH
 from triplewire.gates.history import paths as history_paths
@@ -366,6 +368,7 @@ class Broker:
         if self.cluster is not None:
             self.cluster.add_routes(router, query_gate)
         self._add_history_route(router)
+        self._add_post_routes(router)
         explainer = QueryExplainer(config, self.scheduler, choose_query_analyzer(self.config))
         router.add_route(
             explain.EXPLAIN_URL_PATH, explain.ExplainGate(explainer.explain), explain.METHODS, Scope.SUBSCRIBE
@@ -385,6 +388,25 @@ class Broker:
         if paths.query == paths.update:
             router.add_route(paths.query, endpoint_gate, endpoint.METHODS, None)
         return router
+
+    def _add_post_routes(self, router: Router) -> None:
+        leader = cast("UpdateForwarder", self.update_forwarder) if self.config.follow.url else None
+        writer = None if self.cluster is None else self.cluster.replica.write_router
+        post_router = forwarded_posts.PostRouter(self.connectors, leader, writer)
+        forwarded_path = f"{self.config.paths.journal}{forwarded_posts.SUBPATH}"
+        if self.config.store.data or self.config.journal.kafka:
+            router.add_route(forwarded_path, self._wrap_write_gate(post_router), post_gate.METHODS, Scope.ADMIN)
+        if INPUTS_URL_PATH in astuple(self.config.paths):  # the operator has given it another use
+            return
+        gate = post_gate.PostGate(self.connectors, post_router.deliver)
+        router.add_route(
+            INPUTS_URL_PATH,
+            self._wrap_with_tracing(gate),
+            post_gate.METHODS,
+            Scope.UPDATE,
+            with_subpaths=True,
+            authenticate=gate.authenticate,
+        )
 
     def _add_history_route(self, router: Router) -> None:
         if history_paths.HISTORY_URL_PATH in astuple(self.config.paths):  # the operator has given it another use

@@ -1,4 +1,4 @@
-"""Deciding whether a reload must reconnect an input to its MQTT or Kafka server. Many settings do not need that."""
+"""Deciding whether a reload must reconnect an input to its server. Many settings do not need that."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 
 from triplewire.broker.config.connectors import InputConfig
 
-# The settings that concern only what happens to a message after it has arrived.
+# The settings that an input can change while it stays connected.
 _PROCESSING_SETTINGS = (
     "update",
     "jsap",
@@ -25,6 +25,7 @@ _PROCESSING_SETTINGS = (
     "max_lag_s",
     "max_silence_s",
     "set_aside_bytes",
+    "every_s",
 )
 
 
@@ -34,6 +35,8 @@ def describe_connection(config: InputConfig) -> tuple[object, ...]:
     The value covers all settings except `_PROCESSING_SETTINGS`, and the contents of the secret and the TLS files.
     """
     defaults = InputConfig()
+    if config.receive:  # the HTTP handler checks the secret
+        config = replace(config, secret="")
     files = (config.secret, config.ca, config.certificate, config.certificate_key)
     settings = replace(config, **{name: getattr(defaults, name) for name in _PROCESSING_SETTINGS})
     return settings, *(_digest_file(Path(file)) for file in files if file)

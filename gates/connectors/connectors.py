@@ -31,9 +31,10 @@ from triplewire.broker.runtime.tasks import finish_before_cancel
 from triplewire.gates.sparql.update import WriteExecutor
 
 from .changes import describe_connection
-from .factory import ConnectorFactory, WriterInputExecutor
+from .factory import ConnectorFactory, JournaledKeyExecutor
 from .names import SECTIONS, ConnectorName, list_configured_connectors
 from .output import OutputConnector
+from .post import Post, PostOutcome, read_secret_hashes
 from .stored_states import OrphanedState, StoredStates
 
 if TYPE_CHECKING:
@@ -61,7 +62,7 @@ class _Supervision:
 
 
 class Connectors:
-    """All MQTT, Kafka and webhook connectors of a broker.
+    """All inputs and outputs of a broker.
 
     Outputs subscribe through `scheduler`, and inputs submit updates to `writes`. Brokers on Kafka pass their
     `shared_state`, and enter `running` once for each term as the writer. A follower passes its `leader`.
@@ -80,8 +81,10 @@ class Connectors:
     ) -> None:
         self._config = config
         self.configured = list_configured_connectors(config)
+        self.post_secret_hashes = read_secret_hashes(config)
         self._scheduler = scheduler
-        input_executor = writes if shared_state is None else WriterInputExecutor(scheduler)
+        # On Kafka, an input's update is never forwarded, since the next writer runs the inputs itself.
+        input_executor = writes if shared_state is None else JournaledKeyExecutor(scheduler)
         self._factory = ConnectorFactory(config, scheduler, input_executor)
         self._factory.message_converters = dict(message_converters or {})
         self._states = StoredStates(config, shared_state)
@@ -97,7 +100,7 @@ class Connectors:
 
     @contextlib.asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
-        """Run all configured MQTT, Kafka and webhook connectors until the `async with` block ends.
+        """Run all configured connectors until the `async with` block ends.
 
         Raises:
             ConfigError: A connector's settings are invalid.
@@ -160,6 +163,30 @@ class Connectors:
             raise Conflict(f"the input {input_name} does not run on this broker; /health has the reason")
         hint = _suggest_names(input_name, self._input_connectors)
         raise NotFound(f"there is no input {input_name!r:.120}{hint}")
+
+    def get_post_settings(self, input_name: str) -> InputConfig:
+        """Return the settings of an input that receives posts. Raise `NotFound` if there is none with this name."""
+        config = self._config.inputs.get(input_name)
+        if config is None or not config.receive:
+            raise NotFound(f"there is no input {input_name!r:.120} with receive = true")
+        return config
+
+    def runs_at_leader(self, input_name: str) -> bool:
+        """Return whether this broker is a follower that leaves an input to its leader."""
+        return self._leader is not None and ConnectorName("inputs", input_name) in self._leader.repeated
+
+    async def apply_post(self, post: Post) -> PostOutcome:
+        """Apply a posted message on this broker. Raise `BrokerError` if it is refused, or its input does not run."""
+        from .post_input import PostInput
+
+        self.get_post_settings(post.input_name)
+        connector = self._input_connectors.get(post.input_name)
+        if isinstance(connector, PostInput):
+            return await connector.apply(post)
+        # After status 503, a sender repeats its message. On Kafka, so does the broker that has received it.
+        is_between_terms = bool(self._config.journal.kafka) and not self._is_running
+        error_class = NotTheJournalWriter if is_between_terms and self._config.connectors.enabled else Overloaded
+        raise error_class(f"the input {post.input_name} does not run at the moment; /health has the reason")
 
     async def forget_orphan(self, name: ConnectorName) -> None:
         """Delete orphaned state, and start the connectors that have waited because of it.
@@ -224,6 +251,7 @@ class Connectors:
             StoreError: The state of a connector cannot be used. Nothing has changed.
         """
         states = self._states.copy_for(config)
+        post_secret_hashes = read_secret_hashes(config)
         changed = [name for name in list_configured_connectors(config) if str(name) not in unchanged_sections]
         async with self._lock, contextlib.AsyncExitStack() as stack:
             leader = self._leader
@@ -245,6 +273,7 @@ class Connectors:
                 await commit()
                 self._config, self._states, self._leader = config, states, leader
                 self.configured = list_configured_connectors(config)
+                self.post_secret_hashes = post_secret_hashes
                 self._factory.message_converters = dict(message_converters)
                 inputs = self._change_inputs_in_place(unchanged_sections)
                 if self._is_running:

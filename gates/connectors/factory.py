@@ -22,7 +22,7 @@ from .copies import write_origin_note
 from .input_state import InputConnectorStateFile
 from .output import OutputConnector
 from .sink import OutputSink
-from .transports import create_sink, create_source
+from .transports import create_sink, create_source, find_input_class
 
 if TYPE_CHECKING:
     from .event_queue import UndeliveredEventQueue
@@ -98,16 +98,15 @@ class ConnectorFactory:
         self, name: str, config: InputConfig, state_path: Path | None, session: StateSession | None
     ) -> InputConnector:
         """Create an input without running it. Raise `ConfigError` or `StoreError` if a file cannot be used."""
-        from .input import InputConnector
         from .template import MessageToUpdateConverter
 
         path = f"inputs.{name}"
         if name not in self.message_converters:  # only once, because it logs warnings about the settings
             self.message_converters[name] = MessageToUpdateConverter(path, config, self._config)
         state = InputConnectorStateFile(state_path, config.in_flight, session, config.client_id)
-        if state_path is not None and session is None:
+        if state_path is not None and session is None and config.kind is not None and config.kind.has_topics:
             write_origin_note(state_path, config.url, state.mqtt_or_kafka_client_name)
-        return InputConnector(
+        return find_input_class(path, config)(
             name,
             (create_source(path, config, state), state),
             self.message_converters[name],
@@ -117,16 +116,17 @@ class ConnectorFactory:
         )
 
 
-class WriterInputExecutor:
-    """The `WriteExecutor` of inputs on Kafka. It never forwards, since the next writer runs the inputs itself."""
+class JournaledKeyExecutor:
+    """A `WriteExecutor` that has the keys of an input written to the journal even if an update changes nothing."""
 
-    def __init__(self, scheduler: Scheduler) -> None:
-        self._scheduler = scheduler
+    def __init__(self, writes: WriteExecutor) -> None:
+        self._writes = writes
 
     async def submit(self, request: CoreRequest, *, bulk: bool = False) -> UpdateResult | None:
-        """Apply an update on this broker, or raise `BrokerError`."""
+        """Apply an update, or raise `BrokerError`."""
         assert isinstance(request, Update)
+        update = replace(request, request_digest=request.request_digest or BROKER_REQUEST_FINGERPRINT)
         try:
-            return await self._scheduler.submit(replace(request, request_digest=BROKER_REQUEST_FINGERPRINT), bulk=bulk)
+            return await self._writes.submit(update, bulk=bulk)
         except IdempotencyKeyOutOfOrder:  # a later message of the same partition was applied, so this one was too
             return UpdateResult(was_already_applied=True)

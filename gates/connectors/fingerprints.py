@@ -7,12 +7,20 @@ import json
 import re
 import socket
 
+from triplewire.broker.config.connector_kinds import POST
 from triplewire.broker.config.connectors import InputConfig, OutputConfig
 
 from .names import ConnectorName
 
 _USER_PATTERN = re.compile(r"(?<=://)[^/]*@")
 _LOOPBACK_URL_PATTERN = re.compile(r"[^/]*//(localhost|127\.[0-9.]+|\[::1\])[:/].*", re.IGNORECASE)
+FEED_ID_PREFIX = "feed:"
+
+
+def identify_feed(url: str) -> str:
+    """Return a name for a feed that reveals no secret, and that stays the same if its login or its query changes."""
+    address = _USER_PATTERN.sub("", url, 1).partition("?")[0]
+    return FEED_ID_PREFIX + hashlib.blake2b(address.encode(), digest_size=8).hexdigest()
 
 
 def compute_fingerprints(name: ConnectorName, config: OutputConfig | InputConfig) -> list[str]:
@@ -28,7 +36,9 @@ def compute_fingerprints(name: ConnectorName, config: OutputConfig | InputConfig
     machine = socket.gethostname() if _LOOPBACK_URL_PATTERN.fullmatch(f"{url}/") else ""
     sparql = config.query if isinstance(config, OutputConfig) else config.update
     work = [sparql.split(), config.id, sorted(config.bindings.items())]
+    # Posts to another name are other messages, whatever the update is.
+    identities = [name.name] if config.kind is POST else [name.name, work]
     return [
         hashlib.blake2b(json.dumps([name.section, url, machine, identity]).encode(), digest_size=16).hexdigest()
-        for identity in (name.name, work)
+        for identity in identities
     ]

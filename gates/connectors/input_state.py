@@ -76,7 +76,7 @@ class InputConnectorStateFile(ConnectorStateFile):
         self._executor.shutdown(wait=False)
 
     def list_topics(self) -> set[str]:
-        """Return the MQTT topic filters or the Kafka topic that the input has last read.
+        """Return the MQTT topic filters, the Kafka topic or the feed that the input has last read.
 
         Raises:
             StoreError: If the file cannot be read.
@@ -84,7 +84,7 @@ class InputConnectorStateFile(ConnectorStateFile):
         with self._translate_sqlite_errors():
             filters = {topic for (topic,) in self._database.execute("SELECT topic FROM subscriptions")}
             last_delivery = self._database.execute("SELECT mark FROM taken ORDER BY place DESC LIMIT 1")
-            return filters or {mark.partition(" ")[0] for (mark,) in last_delivery}  # Kafka's ID starts with the topic
+            return filters or {mark.partition(" ")[0] for (mark,) in last_delivery}  # the ID starts with the topic
 
     def assign_idempotency_keys(self, messages: Sequence[InputMessage]) -> list[IdempotencyKey]:
         """Return an idempotency key for each message. A redelivered message gets the key that it had before.
@@ -99,6 +99,27 @@ class InputConnectorStateFile(ConnectorStateFile):
                 (self._max_retained_idempotency_keys,),
             )
         return keys
+
+    def repeat_last_delivery(self, delivery_id: str) -> bool:
+        """Return whether a feed's document is the same as the last one that is not set aside.
+
+        If so, it becomes the latest delivery, and keeps its idempotency key. The first word of a delivery ID names the
+        feed, and is not compared.
+
+        Raises:
+            StoreError: If the file cannot be written.
+        """
+        with self._transaction("NORMAL"):
+            row = self._database.execute(
+                "SELECT mark, key FROM taken WHERE NOT EXISTS ("
+                "  SELECT 1 FROM set_aside_deliveries AS delivery JOIN set_aside USING (number)"
+                "  WHERE delivery.key = taken.key AND retry_key = ''"
+                ") ORDER BY place DESC LIMIT 1"
+            ).fetchone()
+            if row is None or row[0].partition(" ")[2] != delivery_id.partition(" ")[2]:
+                return False
+            self._database.execute("INSERT OR REPLACE INTO taken (mark, key) VALUES (?, ?)", (delivery_id, row[1]))
+        return True
 
     def record_pending_mqtt_subscription(self, topic: str) -> tuple[list[str], bool]:
         """Record that the connector's MQTT session is about to subscribe to `topic`.

@@ -22,8 +22,8 @@ class ConnectorName(NamedTuple):
 
 
 def list_configured_connectors(config: Config) -> dict[ConnectorName, OutputConfig | InputConfig]:
-    """Return the settings of the outputs and inputs that have a URL."""
+    """Return the settings of the outputs and inputs that are meant to run."""
     connectors: dict[ConnectorName, OutputConfig | InputConfig] = {}
-    connectors |= {ConnectorName("outputs", name): output for name, output in config.outputs.items() if output.url}
-    connectors |= {ConnectorName("inputs", name): input_ for name, input_ in config.inputs.items() if input_.url}
+    connectors |= {ConnectorName("outputs", name): output for name, output in config.outputs.items() if output.kind}
+    connectors |= {ConnectorName("inputs", name): input_ for name, input_ in config.inputs.items() if input_.kind}
     return connectors

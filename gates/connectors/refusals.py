@@ -55,11 +55,16 @@ def describe_refusal(error: Exception) -> str:
 
 
 class RefusalMonitor:
-    """The statistics and the log of one input's refusals."""
+    """The statistics and the log of one input's refusals.
+
+    With `reports_last_refusal`, it is a problem whenever the last message was refused. That suits a feed, which sends
+    no further message for as long as it has the same document.
+    """
 
     def __init__(self, input_name: str, max_set_aside_bytes: int, *, is_persistent: bool) -> None:
         self.refused_count = 0
         self.last_refusal = ""
+        self.reports_last_refusal = False
         self._input_name = input_name
         self.max_set_aside_bytes = max_set_aside_bytes
         self._is_persistent = is_persistent
@@ -102,6 +107,8 @@ class RefusalMonitor:
         facts = []
         if self.is_refusing_most:
             facts.append(f"most of the recent messages were refused, the last on {self.last_refusal}")
+        elif self._has_unresolved_last_refusal(summary):
+            facts.append(f"the current document was refused ({self.last_refusal or 'before the start'})")
         if not self.max_set_aside_bytes and not summary.message_count:
             return "".join(facts)
         if summary.dropped_count:
@@ -116,3 +123,7 @@ class RefusalMonitor:
         remedy = f"correct the cause and run `triplewire connectors retry {name}`, then {discard} for the rest"
         place = "" if self._is_persistent else " in memory, where a restart loses them"
         return "; ".join([*facts, f"{summary.message_count} messages are set aside{place}: {remedy}"])
+
+    def _has_unresolved_last_refusal(self, summary: SetAsideSummary) -> bool:
+        is_last_refused = self.reports_last_refusal and bool(self._recent_outcomes) and self._recent_outcomes[-1]
+        return is_last_refused and bool(summary.message_count or not self.max_set_aside_bytes)

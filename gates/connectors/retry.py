@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import json
 import uuid
 from collections.abc import Callable
 from dataclasses import dataclass, replace
@@ -22,9 +23,23 @@ from triplewire.gates.sparql.update import WriteExecutor
 
 from .combined_update import combine_updates
 from .input_state import InputConnectorStateFile
+from .message import InputMessage
 from .refusals import describe_refusal, is_broker_trouble
-from .set_aside import SetAsideMessage
-from .template import MessageToUpdateConverter
+from .set_aside import ALL_NUMBERS, SetAsideMessage
+from .template import MessageConversionResult, MessageToUpdateConverter
+
+
+def encode_sender_key(sender: str, key: str, fingerprint: str) -> str:
+    """Encode the idempotency key of a client's request as a text that can be stored with a set-aside message."""
+    return json.dumps([sender, key, fingerprint])
+
+
+def attach_stored_key(update: Update, stored_key: str) -> Update:
+    """Return an update with an idempotency key, which is either the input's own or from `encode_sender_key`."""
+    if not stored_key.startswith("["):
+        return replace(update, idempotency_key=stored_key)
+    sender, key, fingerprint = json.loads(stored_key)
+    return replace(update, sender_client_id=sender, idempotency_key=key, request_digest=fingerprint)
 
 
 @dataclass(slots=True)
@@ -41,7 +56,8 @@ class RetryReport:
 class SetAsideRetrier:
     """The executor of the requests to list, apply and discard an input's set-aside messages, one at a time.
 
-    It calls `on_emptied` when a request has removed the last message.
+    It calls `on_emptied` when a request has removed the last message. `restore_body` undoes what the input changed in a
+    body before it stored the message.
 
     The methods raise `Overloaded` if the input stops, and `StoreError` if its file cannot be used.
     """
@@ -57,6 +73,7 @@ class SetAsideRetrier:
         self._state_file = state_file
         self._messages = state_file.set_aside
         self.converter = converter
+        self.restore_body: Callable[[bytes], bytes] = bytes
         self._update_executor = update_executor
         self._on_emptied = on_emptied
         self._lock = asyncio.Lock()
@@ -107,9 +124,12 @@ class SetAsideRetrier:
         if self._is_closed:
             raise ShuttingDown("the input is stopping; the remaining messages stay set aside")
 
+    def _convert(self, message: InputMessage) -> MessageConversionResult:
+        return self.converter.convert(replace(message, body=self.restore_body(message.body)))
+
     async def _retry_message(self, stored: SetAsideMessage, report: RetryReport) -> None:
         try:
-            conversion = await self._state_file.call(self.converter.convert, stored.message)
+            conversion = await self._state_file.call(self._convert, stored.message)
         except Exception as error:  # noqa: BLE001 - one bad message must not affect the others
             await self._keep(stored, error, report)
             return
@@ -127,7 +147,7 @@ class SetAsideRetrier:
 
     async def _apply(self, stored: SetAsideMessage, update: Update, key: str, report: RetryReport) -> None:
         try:
-            result = await self._update_executor.submit(replace(update, idempotency_key=key))
+            result = await self._update_executor.submit(attach_stored_key(update, key))
         except Exception as error:
             if is_broker_trouble(error):
                 raise
@@ -149,6 +169,6 @@ class SetAsideRetrier:
 
     async def _delete(self, numbers: range) -> int:
         count = await self._state_file.call(self._messages.remove, numbers)
-        if count and not self._messages.summary.message_count:
+        if (count or numbers == ALL_NUMBERS) and not self._messages.summary.message_count:
             self._on_emptied()
         return count

@@ -36,11 +36,15 @@ _MAX_PAGE_BYTES = 1024 * 1024
 
 
 class Refusal(NamedTuple):
-    """A message that could not become an update. `delivery_key` is its idempotency key, if it has one."""
+    """A message that could not become an update. `delivery_key` is its idempotency key, if it has one.
+
+    A message with a `retry_key` must be applied under that key, because its sender can repeat it.
+    """
 
     message: InputMessage
     reason: str
     delivery_key: str = ""
+    retry_key: str = ""
 
 
 class SetAsideMessage(NamedTuple):
@@ -106,10 +110,11 @@ class SetAsideMessages:
         """Store messages durably, in at most `max_bytes` together with the stored ones.
 
         The oldest messages are dropped to make room, and a message that exceeds `max_bytes` by itself is never stored.
-        Both count toward `dropped_count`.
+        Both count toward `dropped_count`. A message replaces a stored one with the same `delivery_key`.
         """
         with self._change("FULL"):
             for refusal in refusals:
+                self._delete_delivery(refusal.delivery_key)
                 self._insert(refusal, max_bytes)
             self._database.execute(
                 "DELETE FROM set_aside_deliveries WHERE number <= ?",
@@ -167,6 +172,22 @@ class SetAsideMessages:
                 self._draft = replace(self._draft, dropped_count=0)
             return self._delete(numbers)
 
+    def remove_delivery(self, delivery_key: str) -> None:
+        """Delete the message with this idempotency key, if one is stored."""
+        query = "SELECT 1 FROM set_aside_deliveries JOIN set_aside USING (number) WHERE key = ?"
+        with self._transaction("NORMAL"):
+            is_stored = self._database.execute(query, (delivery_key,)).fetchall()
+        if is_stored:
+            with self._change("NORMAL"):
+                self._delete_delivery(delivery_key)
+
+    def remove_copies(self, body: bytes, *, keeps_newest: bool) -> None:
+        """Delete the messages with this body, or all but the newest of them."""
+        query = "SELECT number FROM set_aside WHERE length(body) = ? AND body = ? ORDER BY number DESC"
+        with self._change("NORMAL"):
+            for (number,) in self._database.execute(query, (len(body), body)).fetchall()[keeps_newest:]:
+                self._delete(range(number, number + 1))
+
     @contextmanager
     def _change(self, synchronous: str) -> Iterator[None]:
         """Run a transaction that changes `_draft`, which becomes the summary once it is committed."""
@@ -196,7 +217,8 @@ class SetAsideMessages:
         time = None if message.timestamp is None else message.timestamp.isoformat()
         content = (message.topic, time, message.kafka_record_key, message.is_mqtt_retained, message.body)
         self._database.execute(
-            "INSERT INTO set_aside VALUES (?, ?, ?, '', ?, ?, ?, ?, ?)", (number, size, refusal.reason, *content)
+            "INSERT INTO set_aside VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)",
+            (number, size, refusal.reason, refusal.retry_key, *content),
         )
         self._adjust_totals(1, size)
 
@@ -207,6 +229,11 @@ class SetAsideMessages:
         self._database.execute("DELETE FROM set_aside WHERE number >= ? AND number < ?", bounds)
         self._adjust_totals(-count, -size)
         return int(count)
+
+    def _delete_delivery(self, delivery_key: str) -> None:
+        query = "SELECT number FROM set_aside_deliveries WHERE key = ?"
+        for (number,) in self._database.execute(query, (delivery_key,)).fetchall():
+            self._delete(range(number, number + 1))
 
     def _adjust_totals(self, count: int, size: int) -> None:
         draft = self._draft

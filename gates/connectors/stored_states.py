@@ -29,6 +29,7 @@ from triplewire.gates.subscribers.internal_subscription import load_configured_q
 
 from .copies import NOTE_SUFFIX, find_running_original
 from .event_queue import UndeliveredEventQueue
+from .fingerprints import FEED_ID_PREFIX, identify_feed
 from .input_state import InputConnectorStateFile
 from .names import SECTIONS, ConnectorName, list_configured_connectors
 from .shared_tables import ConnectorSession
@@ -228,8 +229,11 @@ class StoredStates:
         with closing(InputConnectorStateFile(place.path, session=self._open_session(place.name))) as state:
             client_id = state.mqtt_or_kafka_client_name
             count = state.set_aside.summary.message_count
-            contents = f"{count} messages are set aside, and more may wait at the server for the client {client_id}"
-            return contents, client_id, state.list_topics()
+            topics = state.list_topics()
+        contents = f"{count} messages are set aside"
+        if not all(topic.startswith(FEED_ID_PREFIX) for topic in topics):
+            contents += f", and more may wait at the server for the client {client_id}"
+        return contents, client_id, topics
 
     def _inspect_input(self, place: _Place, newcomers: list[ConnectorName]) -> tuple[str, list[ConnectorName]]:
         contents, client_id, topics = self._read_input_state(place)
@@ -237,10 +241,7 @@ class StoredStates:
             name
             for name in newcomers
             if isinstance(config := self._configured[name], InputConfig)
-            and (
-                config.client_id == client_id
-                or any(filters_overlap(topic, TopicAddress.parse(config.url).topic) for topic in topics)
-            )
+            and (config.client_id == client_id or any(_reads_topic(config, topic) for topic in topics))
         ]
 
     def _inspect_output(self, place: _Place, newcomers: list[ConnectorName]) -> tuple[str, list[ConnectorName]]:
@@ -257,6 +258,13 @@ class StoredStates:
                 if columns <= stored_columns or stored_columns <= columns:
                     heirs.append(name)
         return contents, heirs
+
+
+def _reads_topic(config: InputConfig, topic: str) -> bool:
+    """Return whether an input would get messages that an input with `topic` in its state has been getting."""
+    if config.kind is not None and config.kind.has_topics:
+        return filters_overlap(topic, TopicAddress.parse(config.url).topic)
+    return topic == identify_feed(config.url)
 
 
 def _delete_database(path: Path | None) -> None:

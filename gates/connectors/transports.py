@@ -18,6 +18,7 @@ from .message import MessageSource
 from .sink import OutputSink
 
 if TYPE_CHECKING:
+    from .input import InputConnector
     from .query_variables import QueryVariables
 
 log = logging.getLogger("triplewire.gates.connectors")
@@ -55,6 +56,13 @@ def create_source(path: str, config: InputConfig, state: InputConnectorStateFile
     """Create an input's source without connecting. Raise `ConfigError` if a file or a library is missing."""
     source: MessageSource = _import_module_of(path, config.kind).create_source(path, config, state)
     return source
+
+
+def find_input_class(path: str, config: InputConfig) -> type[InputConnector]:
+    """Return the class of an input's connector."""
+    from .input import InputConnector
+
+    return getattr(_import_module_of(path, config.kind), "INPUT_CLASS", InputConnector)
 
 
 def _import_module_of(path: str, kind: ConnectorKind | None) -> ModuleType:

@@ -13,7 +13,6 @@ import hmac
 import re
 import time
 from collections.abc import Collection, Sequence
-from email.utils import parsedate_to_datetime
 from http import HTTPStatus
 from pathlib import Path
 from urllib.parse import quote
@@ -22,10 +21,17 @@ import httpx
 
 from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.errors import ConfigError
-from triplewire.broker.runtime.server_login import load_tls_context
 
 from .body import WebhookBodyTemplate
 from .events import OutputEvent
+from .http_client import (
+    create_http_client,
+    describe_unreachable,
+    list_path_secrets,
+    list_request_secrets,
+    parse_retry_after,
+    redact_secrets,
+)
 from .placeholders import SparqlJsonRow, TemplateParser
 from .request_head import HeaderTemplate, UnusableValueError, UrlTemplate
 from .sink import (
@@ -47,7 +53,6 @@ _TEAMS_FAILURE_PATTERN = re.compile(
 _SIGNING_KEY_PREFIX = "whsec_"
 _MIN_SIGNING_KEY_BYTES = 24  # required by Standard Webhooks
 _MAX_RESPONSE_EXCERPT_CHARACTERS = 200  # of a response body that is quoted in an error message
-_MIN_SECRET_CHARACTERS = 8  # a shorter text is too likely to occur in a response by chance
 _MAX_RESPONSE_BYTES = 64 * 1024  # the connection is closed instead of reading a longer body
 # Printable ASCII characters that the HTTP binding of CloudEvents does not percent-encode (3.1.3.2).
 _UNESCAPED_HEADER_CHARACTERS = "!#$&'()*+,-./:;<=>?@[\\]^_`{|}~"
@@ -92,10 +97,8 @@ class WebhookSink:
             **{variable: f"headers.{name}" for name, header in self._headers.items() for variable in header.variables},
             **{variable: name for name, body in self._bodies.items() for variable in body.variables},
         }
-        self._http_client = httpx.AsyncClient(
-            timeout=config.timeout_s,
-            verify=load_tls_context(path, config),
-            headers={"content-type": config.content_type, "accept-encoding": "identity"},
+        self._http_client = create_http_client(
+            path, config, {"content-type": config.content_type, "accept-encoding": "identity"}
         )
 
     async def send(self, events: Sequence[OutputEvent]) -> None:
@@ -147,7 +150,7 @@ class WebhookSink:
             self._first_not_found_at = None
             # Some servers close the connection in the middle of a body that is too large.
             was_cut_off = isinstance(error, httpx.ReadError | httpx.WriteError | httpx.RemoteProtocolError)
-            reason = f"{self._url.host} can't be reached: {str(error) or type(error).__name__}"
+            reason = describe_unreachable(self._url.host, error)
             raise EventDeliveryError(
                 reason, first_unconfirmed_event=event, event_may_be_too_large=was_cut_off
             ) from error
@@ -157,9 +160,10 @@ class WebhookSink:
         if status != HTTPStatus.NOT_FOUND:
             self._first_not_found_at = None
         if not httpx.codes.is_success(status):
-            excerpt = _redact_request(text, url, configured_headers.values())[:_MAX_RESPONSE_EXCERPT_CHARACTERS]
+            secrets = list_path_secrets(url) + list_request_secrets(url, configured_headers.values())
+            excerpt = redact_secrets(text, secrets)[:_MAX_RESPONSE_EXCERPT_CHARACTERS]
             reason = f"{self._url.host} answered {response.status_code} {excerpt}".rstrip()
-            retry_after_s = _parse_retry_after(response.headers.get("retry-after", ""))
+            retry_after_s = parse_retry_after(response.headers.get("retry-after", ""))
             raise self._build_response_error(status, retry_after_s, reason, event)
 
     def _build_response_error(
@@ -216,24 +220,3 @@ async def _read_response_text(response: httpx.Response) -> str:
         if len(body) > _MAX_RESPONSE_BYTES:
             break
     return body.decode("utf-8", "replace").strip()
-
-
-def _redact_request(text: str, url: httpx.URL, header_values: Collection[str]) -> str:
-    """Remove the request's path, query and headers from a response. Error pages repeat them, and they hold tokens."""
-    path, _, query = url.raw_path.decode().partition("?")
-    credentials = [value.rpartition(" ")[2] for value in header_values]  # without a scheme such as Bearer
-    secrets = [path, url.path, *query.split("&"), *header_values, *credentials]
-    for secret in sorted(secrets, key=len, reverse=True):
-        if len(secret) >= _MIN_SECRET_CHARACTERS:
-            text = text.replace(secret, "***")
-    return text
-
-
-def _parse_retry_after(header: str) -> float:
-    """Convert a Retry-After header (RFC 9110, 10.2.3) to seconds. Return 0 if it is neither a number nor a date."""
-    if header.isdecimal() and header.isascii():
-        return float(header[:9])
-    try:
-        return max(0.0, parsedate_to_datetime(header).timestamp() - time.time())
-    except (ValueError, OverflowError):
-        return 0.0

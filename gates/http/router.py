@@ -129,6 +129,7 @@ class _Route(NamedTuple):
     required_token_scope: Scope | None
     # None without a fast path.
     create_fast_path_operation: Callable[[HttpRequest], FastPathOperation | None] | None
+    authenticate: Callable[[HttpRequest], Access | None] | None
 
 
 class Router:
@@ -170,6 +171,7 @@ class Router:
         scope: Scope | None,
         *,
         with_subpaths: bool = False,
+        authenticate: Callable[[HttpRequest], Access | None] | None = None,
     ) -> None:
         """Register `gate` as the request handler for `path`, and for the same path under /secure.
 
@@ -179,8 +181,10 @@ class Router:
             methods: The methods to list in the response to OPTIONS.
             scope: The scope that clients need. If None, any valid token is accepted, and the gate checks the scope.
             with_subpaths: Whether to route all paths below `path` too.
+            authenticate: Checks a credential that is valid only for this path. If it returns None, the token counts.
         """
-        route = self._routes[path] = _Route(gate, methods, scope, getattr(gate, "create_fast_path_operation", None))
+        create_operation = getattr(gate, "create_fast_path_operation", None)
+        route = self._routes[path] = _Route(gate, methods, scope, create_operation, authenticate)
         if with_subpaths:
             self._prefix_routes.append((f"{path}/", route))
 
@@ -231,7 +235,7 @@ class Router:
             await respond_to_options(request, route.methods if route else _FALLBACK_APP_HTTP_METHODS)
         elif route is None:
             await self._serve_with_fallback_app(request)
-        elif await self._authorize(request, route.required_token_scope):
+        elif await self._authorize(request, route.required_token_scope, route):
             await _serve_and_report_errors(route.handler, request)
 
     def _find_route(self, path: str) -> _Route | None:
@@ -264,13 +268,14 @@ class Router:
         except BrokerError:
             return None
 
-    async def _authorize(self, request: HttpRequest, scope: Scope | None) -> bool:
+    async def _authorize(self, request: HttpRequest, scope: Scope | None, route: _Route | None = None) -> bool:
         """Authenticate the client and return True if it has `scope`. Otherwise send an error and return False.
 
         The client's permissions are stored in `request.client_access`.
         """
         try:
-            request.client_access = await self._authenticate(request)
+            access = route.authenticate(request) if route and route.authenticate else None
+            request.client_access = access or await self._authenticate(request)
             if not request.is_counted_against_rate_limit:
                 self._quotas.count_request(request.client_access.client_id, None)
             if scope is not None:

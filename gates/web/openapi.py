@@ -17,6 +17,7 @@ from fastapi.openapi.utils import get_openapi
 from fastapi.routing import APIRoute
 
 from triplewire.broker.config import PathsConfig
+from triplewire.broker.config.connectors import INPUTS_URL_PATH
 from triplewire.broker.wire.aggregates import AGGREGATES, COMBINATIONS
 from triplewire.broker.wire.media import GRAPH_FORMATS, RESULTS_FORMATS
 from triplewire.gates.history.paths import HISTORY_URL_PATH
@@ -160,6 +161,15 @@ def _describe_sparql_paths(paths: PathsConfig) -> OpenApiObject:
                     _describe_parameter("updates", {"type": "boolean"}),
                 ],
                 body=_describe_content({"type": "string", "format": "binary"}, FILE_MEDIA_TYPE),
+            )
+        },
+        f"{INPUTS_URL_PATH}/{{name}}": {
+            "post": _build_operation(
+                "Apply a message with the update of an input that receives posts",
+                ok=_describe_content({"type": "object"}, _JSON_MEDIA_TYPE),
+                parameters=[_describe_parameter("name", _STRING_SCHEMA, required=True) | {"in": "path"}],
+                body=_describe_content({}, _JSON_MEDIA_TYPE),
+                refusals=(404, 409, 422, 500, 502),
             )
         },
         WHOAMI_URL_PATH: {

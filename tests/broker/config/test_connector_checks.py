@@ -64,7 +64,7 @@ def test_invalid_output_connector_setting_is_refused_with_its_name(settings, exp
     [
         ({"url": ""}, "inputs.a needs url"),
         ({"id": ""}, "inputs.a needs jsap and id"),
-        ({"url": "https://a.example/t"}, "inputs.a.url must begin with one of mqtt://"),
+        ({"url": "ftp://a.example/t"}, "inputs.a.url must begin with one of mqtt://"),
         ({"url": "mqtt://a.example/t/#/x"}, "inputs.a.url: +"),
         ({"url": "mqtt://a.example/t+"}, "inputs.a.url: +"),
         ({"update": "CLEAR ALL"}, "inputs.a takes either update"),

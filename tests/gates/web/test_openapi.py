@@ -50,6 +50,7 @@ def test_openapi_document_lists_the_sparql_paths_and_all_fastapi_routes(document
         "/explain/patterns",
         "/explain/removals",
         "/import/preview",
+        "/inputs/{name}",
         "/echo",
         "/whoami",
         "/history",

@@ -1,0 +1,57 @@
+"""What webhooks and feeds share as HTTP clients: the client, the secrets in a request, and Retry-After."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Collection, Mapping
+from email.utils import parsedate_to_datetime
+
+import httpx
+
+from triplewire.broker.config.connectors import ConnectorConfig
+from triplewire.broker.runtime.server_login import load_tls_context
+
+MIN_SECRET_CHARACTERS = 8  # a shorter text is too likely to occur in a response by chance
+
+
+def create_http_client(path: str, config: ConnectorConfig, headers: Mapping[str, str]) -> httpx.AsyncClient:
+    """Create a client that follows no redirects. Raise `ConfigError` if a file for TLS cannot be used."""
+    return httpx.AsyncClient(timeout=config.timeout_s, verify=load_tls_context(path, config), headers=headers)
+
+
+def describe_unreachable(host: str, error: Exception) -> str:
+    """Return the reason why a request got no complete response."""
+    return f"{host} can't be reached: {str(error) or type(error).__name__}"
+
+
+def list_request_secrets(url: httpx.URL, header_values: Collection[str]) -> list[str]:
+    """Return the parts of a request's query and headers that may be tokens."""
+    parameters = url.query.decode().split("&")
+    values = [parameter.partition("=")[2] for parameter in parameters]
+    decoded_values = [value for _, value in url.params.multi_items()]
+    credentials = [value.rpartition(" ")[2] for value in header_values]  # without a scheme such as Bearer
+    texts = [*parameters, *values, *decoded_values, *header_values, *credentials]
+    return [text for text in texts if len(text) >= MIN_SECRET_CHARACTERS]
+
+
+def list_path_secrets(url: httpx.URL) -> list[str]:
+    """Return the spellings of a URL's path, which may contain a token too."""
+    paths = (url.raw_path.decode().partition("?")[0], url.path)
+    return [path for path in paths if len(path) >= MIN_SECRET_CHARACTERS]
+
+
+def redact_secrets(text: str, secrets: Collection[str]) -> str:
+    """Replace each of `secrets` in a text from a server with asterisks. Error pages often repeat the request."""
+    for secret in sorted(secrets, key=len, reverse=True):
+        text = text.replace(secret, "***")
+    return text
+
+
+def parse_retry_after(header: str) -> float:
+    """Convert a Retry-After header (RFC 9110, 10.2.3) to seconds. Return 0 if it is neither a number nor a date."""
+    if header.isdecimal() and header.isascii():
+        return float(header[:9])
+    try:
+        return max(0.0, parsedate_to_datetime(header).timestamp() - time.time())
+    except (ValueError, OverflowError):
+        return 0.0

@@ -1,0 +1,56 @@
+"""A message that a client posts to an input, its outcome, and the secrets of such inputs."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from triplewire.broker.config import Config
+from triplewire.broker.config.connectors import InputConfig
+from triplewire.broker.errors import ConfigError, Unauthorized
+from triplewire.broker.rights import ALL_RIGHTS, Rights, hash_token
+from triplewire.broker.runtime.server_login import read_password
+from triplewire.gates.bearer import parse_bearer_token
+
+_MIN_SECRET_CHARACTERS = 16
+
+
+class Post(NamedTuple):
+    """A posted message with the rights of its sender. `sender` is the client that owns the `idempotency_key`."""
+
+    input_name: str
+    body: bytes
+    rights: Rights = ALL_RIGHTS
+    sender: str = ""
+    idempotency_key: str = ""
+
+
+class PostOutcome(NamedTuple):
+    """The numbers of a message's `applied` and `skipped` elements. It is `replayed` if its key had been applied."""
+
+    applied: int
+    skipped: int
+    replayed: bool = False
+
+
+def read_secret_hash(path: str, config: InputConfig) -> bytes:
+    """Return the hash of the bearer token in the file `config.secret`. Raise `ConfigError` if it has no good one."""
+    secret = read_password(path, config) or ""
+    try:
+        is_valid = len(secret) >= _MIN_SECRET_CHARACTERS and parse_bearer_token(f"Bearer {secret}") == secret
+    except Unauthorized:
+        is_valid = False
+    if not is_valid:
+        raise ConfigError(
+            f"{path}.secret = {config.secret!r}: expected a token of {_MIN_SECRET_CHARACTERS} or more letters, digits "
+            "and -._~+/; generate one with `openssl rand -hex 32`"
+        )
+    return hash_token(secret)
+
+
+def read_secret_hashes(config: Config) -> dict[str, bytes]:
+    """Return the hashes of the secrets of the inputs that receive posts, by name. Raise like `read_secret_hash`."""
+    return {
+        name: read_secret_hash(f"inputs.{name}", input_)
+        for name, input_ in config.inputs.items()
+        if input_.receive and input_.secret
+    }

@@ -1,0 +1,68 @@
+"""The HTTP handler of /inputs/NAME, at which an input receives posts."""
+
+from __future__ import annotations
+
+import hmac
+import json
+from collections.abc import Awaitable, Callable
+
+from triplewire.broker.config.connectors import INPUTS_URL_PATH
+from triplewire.broker.errors import MethodNotAllowed, Unauthorized
+from triplewire.broker.rights import Access, Scope, hash_token
+from triplewire.gates.http.request import HttpRequest
+from triplewire.gates.http.response import IDEMPOTENT_REPLAYED_HEADER, JSON_CONTENT_TYPE, HttpResponse
+from triplewire.gates.sparql.idempotency import read_idempotency_key
+
+from .connectors import Connectors
+from .post import Post, PostOutcome
+
+METHODS = ("POST", "OPTIONS")
+_SENDER_PREFIX = "input\N{NO-BREAK SPACE}"  # no client can register a name with this space
+
+
+class PostGate:
+    """The handler that reads a posted message, and passes it to `deliver`. Its route needs the scope `update`."""
+
+    def __init__(self, connectors: Connectors, deliver: Callable[[Post], Awaitable[PostOutcome]]) -> None:
+        self._connectors = connectors
+        self._deliver = deliver
+
+    def authenticate(self, request: HttpRequest) -> Access | None:
+        """Return the sender's access to this one request, or None if the input has no secret.
+
+        Raises:
+            Unauthorized: The request lacks the input's secret.
+        """
+        name = _read_input_name(request)
+        secret_hash = self._connectors.post_secret_hashes.get(name)
+        if secret_hash is None:
+            return None
+        if not hmac.compare_digest(hash_token(request.bearer_token() or ""), secret_hash):
+            raise Unauthorized(
+                "send the input's secret as Authorization: Bearer SECRET",
+                code="invalid_token",
+                www_authenticate_challenge='Bearer realm="triplewire"',
+            )
+        state_name = self._connectors.get_post_settings(name).state_name or name
+        return Access(f"{_SENDER_PREFIX}{state_name}", frozenset({Scope.UPDATE}))
+
+    async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
+        """Respond after the message's update has been applied. Raise `BrokerError` if it has not."""
+        name = _read_input_name(request)
+        self._connectors.get_post_settings(name)  # fail before reading the body
+        if request.method != "POST":
+            raise MethodNotAllowed(f"{request.method} is not allowed for an input; use POST", allowed_methods=METHODS)
+        key = read_idempotency_key(request)
+        access = request.client_access
+        post = Post(name, await request.read_body(), access.rights, access.client_id, "" if key is None else key.text)
+        await send_outcome(response, await self._deliver(post))
+
+
+async def send_outcome(response: HttpResponse, outcome: PostOutcome) -> None:
+    """Respond to a post whose update has been applied."""
+    headers = [(IDEMPOTENT_REPLAYED_HEADER, "true")] if outcome.replayed else []
+    await response.send(200, JSON_CONTENT_TYPE, json.dumps(outcome._asdict()).encode(), headers)
+
+
+def _read_input_name(request: HttpRequest) -> str:
+    return request.path.partition(INPUTS_URL_PATH)[2].strip("/")
