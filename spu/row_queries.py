@@ -62,19 +62,19 @@ class RowQuery:
         return results
 
 
-def aggregate_values(function: str, values: Iterable[Term], *, is_distinct: bool) -> Term | None:
+def aggregate_values(function: str, values: Iterable[Term]) -> Term | None:
     """Return an aggregate such as "SUM" of some values, or None if that is an error."""
     store = Store()
     store.extend(Quad(BlankNode(), _HAS_VALUE, value) for value in values)
-    solutions = run_translated_query(store, _build_aggregate_query(function, is_distinct))
+    solutions = run_translated_query(store, _build_aggregate_query(function))
     assert isinstance(solutions, QuerySolutions), "the query is a SELECT"
     result: Term | None = next(solutions)[0]
     return result
 
 
 @cache
-def _build_aggregate_query(function: str, is_distinct: bool) -> str:
-    sparql = f"SELECT ({function}({'DISTINCT ' * is_distinct}?value) AS ?result) {{ ?row {_HAS_VALUE} ?value }}"
+def _build_aggregate_query(function: str) -> str:
+    sparql = f"SELECT ({function}(?value) AS ?result) {{ ?row {_HAS_VALUE} ?value }}"
     return translate_query_for_oxigraph(sparql, Prologue.get_cached()).build_text()
 
 

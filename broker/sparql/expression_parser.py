@@ -184,12 +184,14 @@ class ExpressionParser(TripleParser, ABC):
         self.consume()
         distinct = self.accept("DISTINCT")
         arguments = () if name == "COUNT" and self.accept("*") else (self.read_expression(),)
+        separator = None
         if name == "GROUP_CONCAT" and self.accept(";"):
             self.expect("SEPARATOR")
             self.expect("=")
             self.expect("string", "a string")
+            separator = Constant(TermKind.STRING, self.normalized_token_texts[-1])
         self.expect(")", '; SEPARATOR="…" or )' if name == "GROUP_CONCAT" else "an operator or )")
-        return FunctionCall(name, arguments, distinct)
+        return FunctionCall(name, arguments, distinct, separator)
 
     def _read_triple_expression(self) -> FunctionCall:
         self.syntax_extensions.add(SyntaxExtension.TRIPLE_TERM)

@@ -301,12 +301,14 @@ class BinaryOperationChain(Expression):
 class FunctionCall(Expression):
     """A call of a function or an aggregate. The name is a keyword in upper case, or an IRI in angle brackets.
 
-    `IN`, `NOT IN` and triple terms (`TRIPLE`) are calls too. `COUNT(*)` has no arguments.
+    `IN`, `NOT IN` and triple terms (`TRIPLE`) are calls too. `COUNT(*)` has no arguments. Only GROUP_CONCAT can have a
+    `separator`.
     """
 
     name: str
     arguments: tuple[Expression, ...]
     distinct: bool = False
+    separator: Constant | None = None
 
     @property
     def children(self) -> tuple[Expression, ...]:

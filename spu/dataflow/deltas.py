@@ -18,6 +18,7 @@ Only the terms for the keys in `Run.changed_keys` run. A term is compiled when i
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from functools import cached_property, partial
 from typing import Any, NamedTuple, TypeAlias, TypeVar
 
@@ -213,6 +214,31 @@ def _find_time_changes(compiler: Compiler, item: TimeTest, run: Run) -> Weighted
     return changes
 
 
+class RowLimit(NamedTuple):
+    """The number of rows after which a rule stops. With `is_distinct`, further copies of a row do not count."""
+
+    row_count: int
+    is_distinct: bool = False
+
+
+class _LimitReached(Exception):
+    """A join has found enough rows."""
+
+
+class _LimitedRows(RowChanges):
+    """The output of a join that adds one copy of a row at a time. It stops the join at a limit."""
+
+    def __init__(self, limit: RowLimit) -> None:
+        self._limit = limit
+        self._copy_count = 0
+
+    def __setitem__(self, row: tuple[Any, ...], count: int) -> None:
+        super().__setitem__(row, count)
+        self._copy_count += 1
+        if (len(self) if self._limit.is_distinct else self._copy_count) >= self._limit.row_count:
+            raise _LimitReached
+
+
 class CompiledRule:
     """A rule that can run. Its methods change no operator, so they can be repeated after an error.
 
@@ -283,17 +309,21 @@ class CompiledRule:
         run.instance = instance
         return _repeat_until_complete(partial(self._terms.compute_parts, parts=parts), run)
 
-    def evaluate(self, run: Run, instance: ParameterRow, key: Row = ()) -> RowChanges:
-        """Return the rule's current rows for one instance. A non-empty `key` filters them by their first columns."""
+    def evaluate(self, run: Run, instance: ParameterRow, key: Row = (), limit: RowLimit | None = None) -> RowChanges:
+        """Return the rule's current rows for one instance, or only the first ones up to a `limit`.
+
+        A non-empty `key` filters the rows by their first columns.
+        """
         functions = self._functions_by_key_length
         if len(key) not in functions:
             steps = [Step(item, NEW) for item in self._body]
             functions[len(key)] = self._compiler.compile_join(self._head[: 1 + len(key)], steps, self._head)
 
         def find_rows(run: Run) -> RowChanges:
-            rows: RowChanges = {}
+            rows: RowChanges = {} if limit is None else _LimitedRows(limit)
             run.evaluated_rows = rows
-            functions[len(key)](run, [((instance, *key), 1)], rows)
+            with suppress(_LimitReached):
+                functions[len(key)](run, [((instance, *key), 1)], rows)
             return rows
 
         return _repeat_until_complete(find_rows, run)

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator
 
 from triplewire.spu.units.unit import EvaluationStrategy
 
+from .operators.choices import CHOOSING_AGGREGATES
 from .planner.queries import PlannedQuery
 from .rules import (
     IN_LIST,
@@ -33,6 +34,7 @@ from .rules import (
     RankingStage,
     Repetition,
     Rule,
+    SliceStage,
     Slot,
     Stage,
     TimeTest,
@@ -48,7 +50,7 @@ from .rules import (
 def choose_label(plan: Plan) -> EvaluationStrategy:
     """Return the label of a plan, which depends on its last operator."""
     match plan.stages:
-        case [*_, RankingStage()]:
+        case [*_, RankingStage() | SliceStage()]:
             return EvaluationStrategy.SLICED
         case [*_, ConstructStage()]:
             return EvaluationStrategy.CONSTRUCTED
@@ -79,12 +81,15 @@ def describe_plan(plan: Plan) -> str:
 def _summarize(stage: Stage) -> str:
     match stage:
         case AggregateStage(_, key_count):
-            subject = "counts" if _has_only_counts(stage) else "totals"
+            has_choices = any(function.split()[0] in CHOOSING_AGGREGATES for function, _ in stage.calls)
+            subject = "counts" if _has_only_counts(stage) else "the values" if has_choices else "totals"
             return f"{subject} are kept{' for each group' if key_count else ''}"
         case DistinctStage():
             return "the solutions of each row are counted"
-        case RankingStage():
-            return "the top rows are kept"
+        case SliceStage():
+            return "the chosen rows are kept while they match"
+        case RankingStage(_, window):
+            return "the top rows are kept" if window.has_limit else "the rows are kept in order"
     return "the solutions of each triple are counted"
 
 

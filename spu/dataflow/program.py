@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from functools import cached_property, lru_cache
+from functools import cached_property, lru_cache, partial
 from typing import TypeAlias
 
 from triplewire.broker.errors import BrokerError, RequestTooLarge
@@ -16,12 +16,13 @@ from triplewire.spu.analysis.analysis import QueryAnalysis, QueryAnalyzer
 from triplewire.spu.mistakes import InconsistentState
 
 from .codegen import Compiler
-from .deltas import CompiledRule, RowChanges
+from .deltas import CompiledRule, RowChanges, RowLimit
 from .isolation import compute_changes_separately
 from .operators.aggregate import AggregateOperator
 from .operators.distinct import ConstructOperator, DistinctOperator
 from .operators.operator import Operator, QueryState, RowBag, RowWeights
 from .operators.ranking import RankingOperator
+from .operators.slicing import SliceOperator
 from .operators.sources import SelectSource
 from .operators.totals import AggregatePlan
 from .parameters import ParameterRow, ParameterTable
@@ -35,6 +36,7 @@ from .rules import (
     OperatorSource,
     Plan,
     RankingStage,
+    SliceStage,
     Source,
     Stage,
 )
@@ -109,12 +111,15 @@ class Program:
         known = {INSTANCE, *self._compiler.constants, *self._plan.parameters}
         return all(self._compiler.order.is_selective(rule.body, known) for rule in self._plan.rules)
 
-    def evaluate(self, number: int, instance: ParameterRow, run: Run, key: Row = ()) -> list[tuple[Row, int]]:
+    def evaluate(
+        self, number: int, instance: ParameterRow, run: Run, key: Row = (), limit: RowLimit | None = None
+    ) -> list[tuple[Row, int]]:
         """Return one instance's current rows of rule `number`, with their counts. Raises BrokerError.
 
-        If `key` is given, only the rows whose first columns have those values are returned.
+        If `key` is given, only the rows whose first columns have those values are returned. With a `limit`, the
+        rule stops as soon as it has found that many.
         """
-        return _group_by_instance(self._rules[number].evaluate(run, instance, key)).get(instance, [])
+        return _group_by_instance(self._rules[number].evaluate(run, instance, key, limit)).get(instance, [])
 
     def create_state(self, query: Query, instance: ParameterRow, run: Run, *, use_store: bool) -> QueryState:
         """Create and fill an instance's operators, and store them in `instance.state`. Raises BrokerError.
@@ -132,7 +137,7 @@ class Program:
                 if is_loaded_by_store:
                     operators[number].load(inputs)
                 else:
-                    operators[number].apply(inputs.read_rows(), inputs)
+                    operators[number].fill(inputs)
                 operators[number].commit()
             elif not is_loaded_by_store and not self._has_operator_as_output:
                 results.update(self.evaluate(number, instance, run))
@@ -240,8 +245,8 @@ class _Inputs:
     def needs_large_reserves(self) -> bool:
         return self.run.needs_large_reserves
 
-    def spend(self) -> None:
-        self.run.budget.spend()
+    def spend(self, steps: int = 1) -> None:
+        self.run.budget.spend(steps)
 
     def get_source(self) -> SelectSource:
         assert not self.depends_on_choice, "the store might choose other rows than the earlier operators have"
@@ -254,6 +259,14 @@ class _Inputs:
     def read_rows(self, key: Row = ()) -> RowWeights:
         return self.program.evaluate(self.number, self.instance, self.run, key)
 
+    def read_first_rows(self, count: int, *, is_distinct: bool) -> RowWeights:
+        return self.program.evaluate(self.number, self.instance, self.run, (), RowLimit(count, is_distinct))
+
+    def try_count_copies(self, row: Row, max_count: int, max_steps: int) -> int | None:
+        evaluate = partial(self.program.evaluate, self.number, self.instance, self.run, row, RowLimit(max_count))
+        rows = self.run.budget.attempt(max_steps, evaluate)
+        return None if rows is None else sum(count for _, count in rows)
+
 
 @lru_cache(maxsize=16)  # a source holds the query's syntax tree, which is too large to keep for each instance
 def _find_sources(query: Query, analyze: Callable[[Query], QueryAnalysis]) -> tuple[SelectSource, ...]:
@@ -262,12 +275,15 @@ def _find_sources(query: Query, analyze: Callable[[Query], QueryAnalysis]) -> tu
 
 def _create_operator(stage: Stage, query: Query) -> Operator:
     match stage:
-        case AggregateStage(_, key_count, calls):
-            return AggregateOperator(key_count, _get_aggregate_plan(calls))
+        case AggregateStage(_, key_count, calls, separators):
+            plan = _get_aggregate_plan(calls, separators)
+            return AggregateOperator(key_count, plan, has_computed_key=stage.has_computed_key)
         case DistinctStage():
             return DistinctOperator()
         case RankingStage(rule, window):
             return RankingOperator(window, reads_operators=rule.reads(OperatorSource))
+        case SliceStage(rule, window):
+            return SliceOperator(window, reads_operators=rule.reads(OperatorSource))
     return ConstructOperator(query)
 
 

@@ -355,25 +355,56 @@ class AggregateStage(_Stage):
     Attributes:
         key_count: The number of group keys.
         calls: For each aggregate, the function's name and the index of its argument, or None for `*`.
+        separators: For each aggregate, the SEPARATOR. Only GROUP_CONCAT uses it.
     """
 
     key_count: int
     calls: tuple[tuple[str, int | None], ...]
+    separators: tuple[str, ...] = ()
+
+    @property
+    def has_computed_key(self) -> bool:
+        """Whether a group key comes from an expression, so that no index can find the solutions of one group."""
+        items = list(walk_items(self.rule.body))
+        computed = {item.target for item in items if isinstance(item, Compute)}
+        for item in items:  # a union copies the variables of its branches
+            if isinstance(item, Equal) and item.right in computed:
+                computed.add(item.left)
+        return not computed.isdisjoint(self.rule.head[: self.key_count])
 
     @property
     def chooses_freely(self) -> bool:
-        """Whether an aggregate has a choice: of the order in which it adds doubles, or between `1` and `1.0`."""
+        """Whether an aggregate can choose a sample, the order of a text or of additions, or `1` instead of `1.0`."""
         return not all(function.startswith("COUNT") for function, _ in self.calls)
 
 
 @dataclass(frozen=True, slots=True)
 class DistinctStage(_Stage):
-    """A stage that has each of its rule's rows once."""
+    """A stage that has each of its rule's rows once, for DISTINCT or for REDUCED."""
+
+    is_reduced: bool = False
+
+    @property
+    def chooses_freely(self) -> bool:
+        """Whether the query allows duplicates to remain."""
+        return self.is_reduced
+
+
+@dataclass(frozen=True, slots=True)
+class SliceStage(_Stage):
+    """A stage for LIMIT or OFFSET without ORDER BY. It has as many of its rule's rows as fall into `window`."""
+
+    window: WindowSpec
+
+    @property
+    def chooses_freely(self) -> bool:
+        """True, because any of the rows may be in the window."""
+        return True
 
 
 @dataclass(frozen=True, slots=True)
 class RankingStage(_Stage):
-    """A stage for ORDER BY with LIMIT or OFFSET.
+    """A stage for ORDER BY with LIMIT or OFFSET, or for an ORDER BY of rows that the store would not have chosen.
 
     A row of the rule is `(*columns, *sort_keys)`. The operator has the `columns` of the rows that are in `window`.
     """
@@ -397,7 +428,7 @@ class ConstructStage(_Stage):
     template_tokens: tuple[str, ...]
 
 
-Stage: TypeAlias = AggregateStage | DistinctStage | RankingStage | ConstructStage
+Stage: TypeAlias = AggregateStage | DistinctStage | SliceStage | RankingStage | ConstructStage
 
 
 @dataclass(frozen=True, slots=True)

@@ -312,7 +312,12 @@ class DataflowSpu(Spu):
     def _account_for_state(self, state: QueryState) -> None:
         """Add a query's growth to the network's total of stored rows. Raise StateUnavailable if it exceeds a limit."""
         network, size = self._network, state.size
-        total = network.state_row_count + size - state.counted_size
+        others_size = network.state_row_count - state.counted_size
+        max_size = min(network.limits.state_rows_per_query, network.limits.state_rows - others_size)
+        if size > max_size:
+            state.shrink(int(max_size) // 2)  # far enough that the next writes need not do so again
+            size = state.size
+        total = others_size + size
         if size > network.limits.state_rows_per_query:
             raise StateUnavailable("the query's state is too large (limits.state_rows_per_query)")
         if size > state.counted_size and total > network.limits.state_rows:

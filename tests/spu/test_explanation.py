@@ -54,7 +54,9 @@ def describe(text):
             "one pattern; changes with time",
         ),
         ("CONSTRUCT { ?s :r ?o } { ?s :p ?o }", "one pattern; the solutions of each triple are counted"),
-        ("SELECT * { ?s :p ?o } LIMIT 3", "full: LIMIT or OFFSET"),
+        ("SELECT * { ?s :p ?o } LIMIT 3", "one pattern; the chosen rows are kept"),
+        ("SELECT (SAMPLE(?o) AS ?x) { ?s :p ?o } GROUP BY ?s", "one pattern; the values are kept for each group"),
+        ("SELECT * { { SELECT * { ?s :p ?o } ORDER BY ?o } } LIMIT 3", "full: LIMIT or OFFSET"),
         (
             "SELECT * { { ?s :p ?o } UNION { ?x :q ?y } }",
             "joined from the changed quads",
@@ -96,7 +98,7 @@ def test_explanations_of_sepa_application_queries_match_the_recorded_file():
         ("SELECT (COUNT(*) AS ?n) { ?s :p ?o }", "counted"),
         ("SELECT ?s (MIN(?o) AS ?least) { ?s :p ?o } GROUP BY ?s", "grouped"),
         ("CONSTRUCT { ?s :r ?o } WHERE { ?s :p ?o }", "constructed"),
-        ("SELECT * { ?s :p ?o } LIMIT 1", "whole"),
+        ("SELECT (RAND() AS ?r) { ?s :p ?o }", "whole"),
     ],
 )
 def test_each_kind_of_query_is_labeled_with_the_name_of_its_evaluation_strategy(text, word):
@@ -121,4 +123,4 @@ def test_explanation_shows_the_plan_with_the_names_and_constants_of_the_query():
 
 
 def test_fully_evaluated_query_has_no_plan():
-    assert explain_query(Query("SELECT * { ?s ?p ?o } LIMIT 1"), analyze_query).plan == ()
+    assert explain_query(Query("SELECT (RAND() AS ?r) { ?s ?p ?o }"), analyze_query).plan == ()

@@ -168,7 +168,7 @@ def assume_removed_solution_was_last(monkeypatch):
     """Empty a group whenever one of its solutions is removed."""
     update = AggregateOperator._try_update_group
 
-    def wrong(self, key, group, solutions):
+    def wrong(self, key, group, solutions, inputs):
         emptied = [(values, weight if weight > 0 else -group.solution_count) for values, weight in solutions]
         return update(self, key, group, emptied)
 
@@ -189,8 +189,8 @@ def ignore_vanished_groups(monkeypatch):
     """Update only the groups that still have solutions."""
     update = AggregateOperator._try_update_group
 
-    def wrong(self, key, group, solutions):
-        old_row, is_updated = group.row, update(self, key, group, solutions)
+    def wrong(self, key, group, solutions, inputs):
+        old_row, is_updated = group.row, update(self, key, group, solutions, inputs)
         group.row = group.row or old_row
         return is_updated
 
@@ -201,9 +201,9 @@ def keep_empty_groups(monkeypatch):
     """Keep a group without solutions, with a count of 0."""
     update = AggregateOperator._try_update_group
 
-    def wrong(self, key, group, solutions):
-        update(self, key, group, solutions)
-        group.row = (*key, *self._plan.compute_aggregates(group))
+    def wrong(self, key, group, solutions, inputs):
+        update(self, key, group, solutions, inputs)
+        group.row = self._plan.compute_row(key, group, inputs.spend)
         return True
 
     monkeypatch.setattr(AggregateOperator, "_try_update_group", wrong)

@@ -55,10 +55,11 @@ def run_query(tally, rng, text):
 
 
 @pytest.mark.hypothesis
-def test_notifications_agree_with_full_reevaluation_on_generated_queries():
+@pytest.mark.parametrize("rule", ["QUERY", "CHOICE"])
+def test_notifications_agree_with_full_reevaluation_on_generated_queries(rule):
     tally = CoverageCounts()
     for rng in map(Random, range(EXAMPLES)):
-        run_query(tally, rng, expand_rule(rng, "QUERY"))
+        run_query(tally, rng, expand_rule(rng, rule))
     assert tally.changed.total() > EXAMPLES
 
 

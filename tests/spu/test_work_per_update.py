@@ -56,8 +56,8 @@ def test_queries_that_differ_in_constants_share_one_spu(text):
 @pytest.mark.parametrize(
     "text",
     [
-        "SELECT (GROUP_CONCAT(STR(?v)) AS ?all) { :ahu# :feeds+/^:in/:v ?v }",
-        "SELECT ?v { ?s :in :room# ; :v ?v } LIMIT 5",
+        "SELECT (GROUP_CONCAT(STR(?v)) AS ?all) { SELECT ?v { :ahu# :feeds+/^:in/:v ?v } ORDER BY ?v }",
+        "SELECT ?v { ?s :in :room# ; :v ?v MINUS { ?x :unused ?y } }",
     ],
 )
 def test_update_evaluates_only_the_query_whose_constant_it_is_linked_to(text):

@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable
 from fractions import Fraction
-from functools import cache
-from itertools import combinations
+from functools import cache, partial
+from itertools import combinations, permutations
 from typing import NamedTuple
 
 INTEGER, DECIMAL, DOUBLE = range(3)  # in the order of type promotion
@@ -63,7 +63,17 @@ def _list_means(numbers):
     return {Number(Fraction(float(total.value) / len(numbers)), DOUBLE) for total in sums}
 
 
+def _list_concatenations(numbers, *, is_distinct):
+    digits = ["2" if number.value > 1 else "1" for number in numbers]
+    orders = set(permutations(set(digits) if is_distinct else digits))
+    return {Number(Fraction("0".join(order)), INTEGER) for order in orders}
+
+
+_CONCATENATION = "xsd:integer(GROUP_CONCAT(%s IF({} > 1, 2, 1); SEPARATOR='0'))"
 AGGREGATES = {
+    "SAMPLE({})": set,
+    _CONCATENATION % "": partial(_list_concatenations, is_distinct=False),
+    _CONCATENATION % "DISTINCT": partial(_list_concatenations, is_distinct=True),
     "COUNT({})": lambda numbers: {Number(Fraction(len(numbers)), INTEGER)},
     "SUM({})": _list_sums,
     "SUM(DISTINCT {})": lambda numbers: _list_sums(tuple(sorted(set(numbers)))),
@@ -129,7 +139,32 @@ def _add_aggregate(rng, chain, name):
         return results
 
     columns = f"{chain.player} ({call.format(chain.number)} AS {name})"
+    if rng.random() < 0.3:
+        key = f"(IRI(STR({chain.player})) AS {name}k)"
+        text = f"{{ SELECT {columns.replace(chain.player, f'{name}k', 1)} {{ {chain.text} }} GROUP BY {key} }}"
+        return chain.extend(text, step, f"{name}k", name)
     return chain.extend(f"{{ SELECT {columns} {{ {chain.text} }} GROUP BY {chain.player} }}", step, number=name)
+
+
+def _add_slice(rng, chain, _):
+    distinct, offset, limit = rng.random() < 0.4, rng.choice([0, 0, 1]), rng.randint(1, 3)
+
+    def step(_, bag):
+        rows = sorted(set(bag)) if distinct else bag
+        return set(combinations(rows, len(rows[offset : offset + limit])))
+
+    columns = f"{'DISTINCT ' * distinct}{chain.player} {chain.number}"
+    return chain.extend(f"{{ SELECT {columns} {{ {chain.text} }} LIMIT {limit} OFFSET {offset} }}", step)
+
+
+def _add_reduced(_, chain, __):
+    def step(_, bag):
+        results = [()]
+        for row, count in Counter(bag).items():
+            results = [result + (row,) * copies for result in results for copies in range(1, count + 1)]
+        return results
+
+    return chain.extend(f"{{ SELECT REDUCED {chain.player} {chain.number} {{ {chain.text} }} }}", step)
 
 
 def _add_link(_, chain, name):
@@ -173,15 +208,24 @@ def _add_distinct(_, chain, __):
     return chain.extend(text, lambda _, bag: [set(bag)])
 
 
-_CHOICES = [_add_ranking, _add_aggregate]
+_CHOICES = [
+    _add_ranking,
+    _add_ranking,
+    _add_aggregate,
+    _add_aggregate,
+    _add_aggregate,
+    _add_slice,
+    _add_slice,
+    _add_reduced,
+]
 _JOINS = [_add_link, _add_link, _add_optional_link, _add_bonus, _add_same_bonus, _add_absence]
 
 
 def draw_chain(rng):
     """Return a chain in which a choice is joined with the data. Its text has ROOM in the place of a room."""
     chain = Chain("?p :in ROOM ; :score ?n .", "?p", "?n", _list_scores)
-    layers = [*rng.choices(_JOINS + _CHOICES, k=rng.randint(0, 1)), rng.choice(_CHOICES), rng.choice(_JOINS)]
-    layers += rng.choices([*_JOINS, *_CHOICES * 3, _add_distinct], k=rng.randint(0, 2))
+    layers = [*rng.choices(_JOINS * 3 + _CHOICES, k=rng.randint(0, 1)), rng.choice(_CHOICES), rng.choice(_JOINS)]
+    layers += rng.choices([*_JOINS, *_CHOICES, _add_distinct], k=rng.randint(0, 2))
     for position, add_layer in enumerate(layers):
         chain = add_layer(rng, chain, f"?v{position}")
     return chain

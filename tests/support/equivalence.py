@@ -4,7 +4,8 @@
 whole query, whether or not the core considered it affected, and each subscription must have received exactly the
 difference. Steps are recorded, so that a mismatch can be replayed and minimized (`shrink_steps`).
 
-One other difference is accepted: the MIN or MAX of `1` and `1.0` may be either. The query's comparison ends there.
+One other difference is accepted: the MIN or MAX of `1` and `1.0` may be either. The query's comparison ends there. If
+the dataflow makes a free choice for the outermost SELECT, an oracle (`choice_oracles`) takes the reference's place.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import starmap
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.engine.core import Core
@@ -39,6 +40,7 @@ from triplewire.spu.analysis.analysis import analyze_query
 from triplewire.spu.numbers import parse_number
 from triplewire.spu.units.naive import NaiveSpu
 
+from .choice_oracles import create_choice_oracle
 from .stores import embedded
 
 LIMITS, SPARQL = LimitsConfig(), SparqlConfig()
@@ -110,6 +112,8 @@ class _CheckedQuery:
     kind: UnitKind
     sequences: dict[str, int]
     min_and_max_columns: set[str]
+    choice_oracle: Any = None
+    rows: Counter[Row] = field(default_factory=Counter)  # that the subscribers have, if there is an oracle
 
 
 class CheckedCore:
@@ -163,7 +167,6 @@ class CheckedCore:
             self.tally.tied += 1
             self._drop_query(query, {**dict.fromkeys(checked.sequences), received.spuid: received})
             return True
-        self._check_first(query, received.delta, fresh)
         if checked is None:
             unit, _ = self._subscriptions.find_or_create_query_group(query)
             analysis = self.analyse(query)
@@ -171,6 +174,12 @@ class CheckedCore:
                 reference, id(unit), _classify_unit(analysis, unit), {}, _find_min_and_max_columns(analysis)
             )
             reference.current_results(self.store)
+            if checked.kind.unit != "whole":
+                checked.choice_oracle = create_choice_oracle(analysis)
+        if checked.choice_oracle is None:
+            self._check_first(query, received.delta, fresh)
+        else:
+            self._check_choice(query, checked, Counter(received.delta.added))
         checked.sequences[received.spuid] = received.sequence
         return True
 
@@ -180,6 +189,11 @@ class CheckedCore:
             raise NotificationMismatch(f"first results of {query}\nreceived {received}\nmust be {fresh}")
         if _ORDERED.search(query.sparql) and list(received.added) != list(dict.fromkeys(fresh.rows)):
             raise NotificationMismatch(f"the order of {query}\nreceived {received}\nmust be {fresh}")
+
+    def _check_choice(self, query: Query, checked: _CheckedQuery, rows: Counter[Row]) -> None:
+        if not checked.choice_oracle.accepts(checked.rows, rows, self.store):
+            raise NotificationMismatch(f"{query}\nhad {checked.rows}\nmust not have {rows}")
+        checked.rows = rows
 
     def _leave(self, query: Query) -> bool:
         checked = self._checked_queries.get(query)
@@ -215,7 +229,13 @@ class CheckedCore:
             self.tally.abandoned += 1
             self._drop_query(query, messages)
             return
-        if all(self._differs_only_by_tie(checked, message, expected) for message in messages.values()):
+        if checked.choice_oracle is not None:
+            first, old_rows = next(iter(messages.values())), checked.rows
+            self._check_choice(
+                query, checked, first.delta.apply(old_rows) if isinstance(first, Notification) else old_rows
+            )
+            expected = BindingsDelta.between(expected.vars, old_rows, checked.rows)
+        elif all(self._differs_only_by_tie(checked, message, expected) for message in messages.values()):
             self.tally.tied += 1
             self._drop_query(query, messages)
             return

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from triplewire.broker import model
 from triplewire.spu.dataflow import functions, network, paths, tables, unit
-from triplewire.spu.dataflow.operators import aggregate, group_reader, ranking, sums, totals
+from triplewire.spu.dataflow.operators import aggregate, group_reader, ranking, slicing, sums, totals
 from triplewire.spu.lookups import neighbors
 
 
@@ -13,11 +13,14 @@ def set_tiny_limits(monkeypatch):
     for module, name, value in [
         (ranking, "_FIRST_RESERVE", 1),
         (ranking, "_MAX_RESERVE", 2),
+        (slicing, "_FIRST_RESERVE", 1),
+        (slicing, "_MAX_RESERVE", 2),
         (totals, "_MIN_SUCCESSOR_COUNT", 1),
         (totals, "MAX_FLOATS_SUMMED_BY_STORE", 2),
         (sums, "MAX_FLOATS_SUMMED_BY_STORE", 2),
         (group_reader, "_MIN_GROUP_SIZE_FOR_SUCCESSORS", 4),
-        (group_reader, "_VALUES_PER_SUCCESSOR", 2),
+        (group_reader, "VALUES_PER_SUCCESSOR", 2),
+        (group_reader, "_MAX_OPTIONAL_VALUES", 6),
         (aggregate, "_MAX_GROUPS_TO_PRELOAD_TOTALS", 2),
         (model, "_MAX_SMALL_DELTA_QUADS", 4),
         (neighbors, "MAX_NEIGHBORS", 4),

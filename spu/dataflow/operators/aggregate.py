@@ -2,7 +2,8 @@
 
 The millionth solution of a group therefore costs as much as the tenth. If a value cannot be derived that way
 (`StoreEvaluationRequired`), the store evaluates the affected groups (`group_reader.py`). If the solutions depend on an
-earlier operator's free choice, the rule finds them instead, and Oxigraph only aggregates their values.
+earlier operator's free choice, the rule finds them instead. Neither can find one group by a computed key without
+evaluating all groups. So in that case the operator stores the groups' values too, as far as the limits on state allow.
 
 Each group's row is stored as subscribers received it, because another evaluation could differ: a sum of doubles in its
 last digit, or the minimum of `1` and `1.0`.
@@ -29,11 +30,12 @@ _BY_WEIGHT = itemgetter(1)
 class AggregateOperator(Operator):
     """The groups of one query. A row of its rule has `key_count` keys, and then the arguments."""
 
-    def __init__(self, key_count: int, plan: AggregatePlan) -> None:
+    def __init__(self, key_count: int, plan: AggregatePlan, *, has_computed_key: bool) -> None:
         super().__init__()
         self._key_count = key_count
         self._plan = plan
-        self._groups: Groups = {}
+        self._has_optional_values = has_computed_key and not plan.has_only_counts
+        self._groups: Groups = {}  # the most recently changed one is the last
         self._value_count = 0
         self._reader: GroupReader | None = None  # most queries never need it after they are loaded
 
@@ -45,16 +47,36 @@ class AggregateOperator(Operator):
     def load(self, inputs: OperatorInputs) -> None:
         """Let the store evaluate all groups. If there are many, the totals of each are read when it first changes."""
         reader, groups = self._create_reader(inputs), None
-        if reader.can_select_groups and not self._plan.has_only_counts:
-            groups = reader.read_groups(None, inputs.dataset, with_totals=False)
+        needs_totals = self._plan.has_only_counts or self._plan.has_choices or self._has_optional_values
+        if reader.can_select_groups and not needs_totals:
+            groups = reader.read_rows(inputs.dataset)
         if groups is None or len(groups) <= _MAX_GROUPS_TO_PRELOAD_TOTALS:
-            groups = reader.read_groups(None, inputs.dataset)
+            groups = reader.read_groups(None, inputs.dataset, with_optional_values=self._has_optional_values)
+            for group in groups.values():
+                self._fill_in_choices(group, None, inputs)
         self._groups = groups
         self._value_count = sum(group.stored_value_count for group in groups.values())
         self.rows.update((group.row, 1) for group in groups.values() if group.row is not None)
 
+    def shrink(self, size: int) -> None:
+        """Drop the optional values of the groups that have been unchanged for longest."""
+        for group in self._groups.values() if self._has_optional_values else ():
+            if self.size <= size:
+                break
+            self._value_count -= group.stored_value_count
+            group.drop_optional_values()
+            self._value_count += group.stored_value_count
+
     def _create_reader(self, inputs: OperatorInputs) -> GroupReader:
-        return GroupReader(inputs.get_source().build_grouped_source(), self._plan, inputs.analyze)
+        reader = GroupReader(inputs.get_source().build_grouped_source(), self._plan, inputs.analyze)
+        if self._key_count and not reader.can_select_groups and not self._plan.has_only_counts:
+            self._has_optional_values = True
+        return reader
+
+    def _fill_in_choices(self, group: StoredAggregateGroup, previous_row: Row | None, inputs: OperatorInputs) -> None:
+        """Complete the row of a group that the store has evaluated."""
+        if self._plan.has_choices and group.row is not None:
+            group.row = self._plan.fill_in_choices(group.row, group, previous_row, inputs.spend)
 
     def _compute_change(self, changes: RowWeights, inputs: OperatorInputs) -> Mapping[Row, int]:
         key_count, groups = self._key_count, self._groups
@@ -63,9 +85,9 @@ class AggregateOperator(Operator):
         for row, weight in changes:
             changes_by_key.setdefault(row[:key_count], []).append((row[key_count:], weight))
         change: dict[Row, int] = {}
-        keys_to_read: list[Row] = []
+        previous_rows: dict[Row, Row | None] = {}  # of the groups that the store must evaluate
         for key, solutions in changes_by_key.items():
-            group = groups.pop(key, None) or self._plan.empty_group()
+            group = groups.pop(key, None) or self._plan.empty_group(has_optional_values=self._has_optional_values)
             self._count_group(group, -1, change)
             was_empty = group.solution_count == 0
             if self._try_update_group(key, group, solutions, inputs):
@@ -74,21 +96,29 @@ class AggregateOperator(Operator):
                 all_solutions = (
                     solutions if was_empty else [(row[key_count:], weight) for row, weight in inputs.read_rows(key)]
                 )
-                self._store_group(key, self._build_group(key, all_solutions, inputs), change)
+                self._store_group(key, self._build_group(key, group.row, all_solutions, inputs), change)
             else:
-                keys_to_read.append(key)
-        if keys_to_read:
+                previous_rows[key] = group.row
+        if previous_rows:
             self._reader = self._reader or self._create_reader(inputs)
-            read_groups = self._reader.read_groups(keys_to_read, inputs.dataset)
-            for key in keys_to_read:
-                self._store_group(key, read_groups.get(key, StoredAggregateGroup()), change)
+            read_groups = self._reader.read_groups(
+                list(previous_rows), inputs.dataset, with_optional_values=self._has_optional_values
+            )
+            for key, previous_row in previous_rows.items():
+                if key in read_groups:
+                    self._fill_in_choices(read_groups[key], previous_row, inputs)
+                    self._store_group(key, read_groups[key], change)
         return change
 
-    def _build_group(self, key: Row, solutions: list[tuple[Row, int]], inputs: OperatorInputs) -> StoredAggregateGroup:
+    def _build_group(
+        self, key: Row, previous_row: Row | None, solutions: list[tuple[Row, int]], inputs: OperatorInputs
+    ) -> StoredAggregateGroup:
         """Return the group that has exactly these solutions."""
-        group = self._plan.empty_group()
-        if not self._try_update_group(key, group, solutions, inputs):
-            group.row = (*key, *self._plan.aggregate_solutions(group, solutions))
+        group = self._plan.empty_group(has_optional_values=True)
+        group.row = previous_row
+        self._try_update_group(key, group, solutions, inputs)  # with the values, this succeeds
+        if not self._has_optional_values:
+            group.drop_optional_values()
         return group
 
     def _try_update_group(
@@ -109,7 +139,7 @@ class AggregateOperator(Operator):
             raise InconsistentState
         has_row = group.solution_count or not self._key_count
         try:
-            group.row = (*key, *self._plan.compute_aggregates(group)) if has_row else None
+            group.row = self._plan.compute_row(key, group, inputs.spend) if has_row else None
         except StoreEvaluationRequired:
             return False
         return True
@@ -121,7 +151,7 @@ class AggregateOperator(Operator):
 
     def _count_group(self, group: StoredAggregateGroup, sign: int, change: dict[Row, int]) -> None:
         """Add a group's row to `change` and its stored values to the size, or subtract both if `sign` is -1."""
-        if self._plan.stores_values:
+        if self._plan.stores_values or self._has_optional_values:
             self._value_count += sign * group.stored_value_count
         if group.row is not None:
             add_weight(change, group.row, sign)

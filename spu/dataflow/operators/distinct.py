@@ -1,4 +1,4 @@
-"""The operators that count how many solutions give each row: for DISTINCT, and for CONSTRUCT."""
+"""The operators that count how many solutions give each row: for DISTINCT and REDUCED, and for CONSTRUCT."""
 
 from __future__ import annotations
 
@@ -12,6 +12,15 @@ from triplewire.spu.units.construct_template import ConstructTemplate, split_con
 
 from .operator import Operator, OperatorInputs, RowWeights, add_weight
 from .sources import format_variables
+
+
+def count_solutions_in_store(inputs: OperatorInputs) -> RowWeights:
+    """Return each row of an operator's SELECT before DISTINCT, with the number of its solutions."""
+    source = inputs.get_source()
+    new_names, columns = source.create_names(), format_variables(source.columns)
+    rows, _ = source.build_rows(new_names)
+    query = rows.select_from(f"{columns} (COUNT(*) AS ?{next(new_names)})").build(f"GROUP BY {columns}")
+    return ((row[:-1], parse_count(row[-1])) for row in inputs.dataset.evaluate(query).rows)
 
 
 class DistinctOperator(Operator):
@@ -28,11 +37,7 @@ class DistinctOperator(Operator):
 
     def load(self, inputs: OperatorInputs) -> None:
         """Let the store count the solutions of each row."""
-        source = inputs.get_source()
-        new_names, columns = source.create_names(), format_variables(source.columns)
-        rows, _ = source.build_rows(new_names)
-        query = rows.select_from(f"{columns} (COUNT(*) AS ?{next(new_names)})").build(f"GROUP BY {columns}")
-        self.apply(((row[:-1], parse_count(row[-1])) for row in inputs.dataset.evaluate(query).rows), inputs)
+        self.apply(count_solutions_in_store(inputs), inputs)
 
     def _compute_change(self, changes: RowWeights, inputs: OperatorInputs) -> Mapping[Row, int]:
         change: dict[Row, int] = {}

@@ -1,14 +1,13 @@
 """Reads the groups of an aggregate from the store: their rows, and the totals from which to update them.
 
-One query gives the rows and the basic totals. Further queries follow only for the groups that need more: the values
-behind COUNT(DISTINCT), the parts of a long floating-point sum, and the successors of a large group's minimum and
-maximum.
+One query gives the rows and the basic totals. Further queries follow only for the groups that need more: the single
+values, the parts of a long floating-point sum, and the successors of a large group's minimum and maximum.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import lru_cache
@@ -16,6 +15,7 @@ from typing import TypeAlias
 
 from pyoxigraph import Variable
 
+from triplewire.broker.errors import RequestTooLarge
 from triplewire.broker.model import DatasetView, Query, Row, Term
 from triplewire.broker.sparql.parser import unused_variable_names
 from triplewire.spu.analysis.analysis import QueryAnalyzer
@@ -24,14 +24,15 @@ from triplewire.spu.term_order import StoreEvaluationRequired
 
 from .sources import GroupedSource, format_variables
 from .sums import RunningSum
-from .totals import COUNT_DISTINCT, AggregatePlan, RunningTotals, StoredAggregateGroup
+from .totals import VALUES_PER_SUCCESSOR, AggregatePlan, RunningTotals, StoredAggregateGroup
 
 Groups: TypeAlias = dict[Row, StoredAggregateGroup]  # by their keys
 
 _MAX_SELECTED_GROUPS = 1000  # with more, evaluating all groups is usually cheaper
 # A smaller group is read again whenever its minimum or maximum is removed.
 _MIN_GROUP_SIZE_FOR_SUCCESSORS = 256
-_VALUES_PER_SUCCESSOR, _MAX_SUCCESSORS = 8, 2048
+_MAX_SUCCESSORS = 2048
+_MAX_OPTIONAL_VALUES = 200_000  # for one argument; reading more would delay the initial results by seconds
 
 
 class GroupReader:
@@ -57,20 +58,27 @@ class GroupReader:
         """Whether the store can evaluate some groups without all the others."""
         return bool(self._selectable_keys)
 
-    def read_groups(self, keys: Sequence[Row] | None, dataset: DatasetView, *, with_totals: bool = True) -> Groups:
+    def read_rows(self, dataset: DatasetView) -> Groups:
+        """Read all groups without their totals."""
+        key_count, width = self._key_count, self._key_count + len(self._source.calls)
+        return {row[:key_count]: StoredAggregateGroup(row[:width]) for row in dataset.evaluate(self._rows_query).rows}
+
+    def read_groups(self, keys: Sequence[Row] | None, dataset: DatasetView, *, with_optional_values: bool) -> Groups:
         """Read the groups with these keys, or all groups if `keys` is None.
 
-        The result lacks the groups that have no solutions, and can include groups that were not requested.
+        The result lacks the groups that have no solutions, and can include groups that were not requested. Its rows
+        have stand-ins for SAMPLE and GROUP_CONCAT.
         """
         key_count, width = self._key_count, self._key_count + len(self._source.calls)
-        if not with_totals:
-            rows = self._evaluate(self._rows_query, keys, dataset)
-            return {row[:key_count]: StoredAggregateGroup(row[:width]) for row in rows}
         rows = self._evaluate(self._totals_query, keys, dataset)
         groups = {row[:key_count]: self._plan.build_group(row[:width], row[width:]) for row in rows}
         for position, name in enumerate(self._source.arguments):
             totals_by_group = {key: group.running_totals[position] for key, group in groups.items()}
-            self._read_distinct_values(name, totals_by_group, keys, dataset)
+            if any(totals.needs_values for totals in totals_by_group.values()):
+                self._read_values(name, totals_by_group, keys, dataset)
+            elif with_optional_values and _are_values_worth_reading(totals_by_group.values()):
+                with suppress(RequestTooLarge):
+                    self._read_values(name, totals_by_group, keys, dataset)
             self._read_floating_sums(name, totals_by_group, keys, dataset)
             if len(self._selectable_keys) == key_count:
                 for key, totals in totals_by_group.items():
@@ -78,15 +86,14 @@ class GroupReader:
                         self._read_successors(name, totals, key, dataset)
         return groups
 
-    def _read_distinct_values(
+    def _read_values(
         self, name: str, totals_by_group: Mapping[Row, RunningTotals], keys: Sequence[Row] | None, dataset: DatasetView
     ) -> None:
-        if any(COUNT_DISTINCT in totals.functions for totals in totals_by_group.values()):
-            rows_by_group: dict[Row, list[Row]] = {}
-            for row in self._evaluate(self._build_query(["COUNT(*)"], name), keys, dataset):
-                rows_by_group.setdefault(row[: self._key_count], []).append(row)
-            for key, rows in rows_by_group.items():
-                totals_by_group[key].value_counts = self._count_values(name, rows)
+        rows_by_group: dict[Row, list[Row]] = {}
+        for row in self._evaluate(self._build_query(["COUNT(*)"], name), keys, dataset):
+            rows_by_group.setdefault(row[: self._key_count], []).append(row)
+        for key, rows in rows_by_group.items():
+            totals_by_group[key].value_counts = self._count_values(name, rows)
 
     def _read_floating_sums(
         self, name: str, totals_by_group: Mapping[Row, RunningTotals], keys: Sequence[Row] | None, dataset: DatasetView
@@ -100,7 +107,7 @@ class GroupReader:
 
     def _read_successors(self, name: str, totals: RunningTotals, key: Row, dataset: DatasetView) -> None:
         """Store a group's next least or greatest values, which can replace a removed minimum or maximum."""
-        limit = min(totals.bound_value_count // _VALUES_PER_SUCCESSOR, _MAX_SUCCESSORS)
+        limit = min(totals.bound_value_count // VALUES_PER_SUCCESSOR, _MAX_SUCCESSORS)
         for function in list(totals.extremes):
             order = f"ORDER BY {'DESC' if function == 'MAX' else 'ASC'}(?{name}) LIMIT {limit}"
             rows = self._evaluate(self._build_query(["COUNT(*)"], name, order), [key], dataset)
@@ -126,3 +133,7 @@ class GroupReader:
         given = [dict(zip(selectable, values, strict=True)) for values in distinct_values]
         restricted, accepts_values = self._restrict(query, tuple(selectable))
         return dataset.evaluate(restricted, given, accepts_values).rows  # type: ignore[arg-type]  # selectable keys are always bound
+
+
+def _are_values_worth_reading(all_totals: Collection[RunningTotals]) -> bool:
+    return 0 < sum(totals.bound_value_count for totals in all_totals if totals.can_use_values) <= _MAX_OPTIONAL_VALUES

@@ -94,14 +94,14 @@ class OperatorInputs(Protocol):
 
     @property
     def depends_on_choice(self) -> bool:
-        """Whether the input depends on an earlier operator's free choice. Only `read_rows` can then provide it."""
+        """Whether the input depends on an earlier operator's free choice. Only the rule can then provide it."""
 
     @property
     def needs_large_reserves(self) -> bool:
         """Whether a ranking should load as many successors as it may, because its query has been too slow."""
 
-    def spend(self) -> None:
-        """Count the work for one row toward the query's budget."""
+    def spend(self, steps: int = 1) -> None:
+        """Count work toward the query's budget. A step is about the work for one row."""
 
     def get_source(self) -> SelectSource:
         """Return the part of the query from which the store computes the state. Not allowed if `depends_on_choice`."""
@@ -112,12 +112,18 @@ class OperatorInputs(Protocol):
     def read_rows(self, key: Row = ()) -> RowWeights:
         """Run the operator's rule, and return its current rows whose first columns have the values `key`."""
 
+    def read_first_rows(self, count: int, *, is_distinct: bool) -> RowWeights:
+        """Run the operator's rule until it has found `count` rows, or `count` distinct rows, and return those."""
+
+    def try_count_copies(self, row: Row, max_count: int, max_steps: int) -> int | None:
+        """Return how often the operator's rule has a row, up to `max_count`, or None if that takes too many steps."""
+
 
 class Operator(ABC):
     """An operator of one subscribed query. After an error, only its `rows` may still be used.
 
-    A new operator is empty. The program fills it with `load`, or by passing all its rule's rows to `apply`. For each
-    change, the program then calls `apply`, runs the later rules, which call `find`, and calls `commit`.
+    A new operator is empty. The program calls either `load` or `fill`. For each change, the program then
+    calls `apply`, runs the later rules, which call `find`, and calls `commit`.
 
     Attributes:
         rows: The operator's current rows.
@@ -131,6 +137,10 @@ class Operator(ABC):
     def load(self, inputs: OperatorInputs) -> None:
         """Let the store compute the state and the rows. Any thread may call this. Raises BrokerError."""
 
+    def fill(self, inputs: OperatorInputs) -> None:
+        """Compute the state and the rows from the rows of the operator's rule. Raises BrokerError."""
+        self.apply(inputs.read_rows(), inputs)
+
     @abstractmethod
     def _compute_change(self, changes: RowWeights, inputs: OperatorInputs) -> Mapping[Row, int]:
         """Update the state, and return the change of the operator's rows. A weight in it may be zero."""
@@ -139,6 +149,9 @@ class Operator(ABC):
     @abstractmethod
     def size(self) -> int:
         """The number of rows and values that the operator stores."""
+
+    def shrink(self, size: int) -> None:  # noqa: B027 - most operators need all that they store
+        """Drop stored values that only save work, until `self.size` is at most `size` or none are left."""
 
     def apply(self, changes: RowWeights, inputs: OperatorInputs) -> Mapping[Row, int]:
         """Take the changed rows of the operator's rule, update `rows`, and return the weights of its changed rows.
@@ -193,3 +206,8 @@ class QueryState:
     def size(self) -> int:
         """The number of rows and values that the operators store."""
         return sum([operator.size for operator in self.operators])
+
+    def shrink(self, size: int) -> None:
+        """Drop stored values that only save work, until `self.size` is at most `size` or none are left."""
+        for operator in self.operators:
+            operator.shrink(size - (self.size - operator.size))

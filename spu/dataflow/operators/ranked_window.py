@@ -23,6 +23,7 @@ from triplewire.spu.term_order import StoreEvaluationRequired, to_order_key
 
 ItemT = TypeVar("ItemT", bound=Hashable)
 
+MAX_POSITION = 2**31  # no query has as many rows, and Oxigraph accepts this number as a LIMIT
 _BY_POSITION = attrgetter("sort_key", "age")
 
 
@@ -40,6 +41,11 @@ class WindowSpec(NamedTuple):
     start: int
     end: int
     is_distinct: bool
+
+    @property
+    def has_limit(self) -> bool:
+        """Whether the window can end before the last item."""
+        return self.end - self.start < MAX_POSITION
 
 
 @dataclass(slots=True)

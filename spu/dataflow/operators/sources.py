@@ -9,6 +9,8 @@ from triplewire.broker.model import Query
 from triplewire.broker.sparql.parser import ParsedSparql, SparqlTextRewriter, unused_variable_names
 from triplewire.broker.sparql.tree import Constant, Expression, FunctionCall, Select, Variable
 
+from .choices import CHOOSING_AGGREGATES
+
 
 def format_variables(names: Iterable[str]) -> str:
     """Write a list of variables in SPARQL."""
@@ -56,6 +58,10 @@ class SourceQuery:
         text = f"{self.base_declaration} SELECT {self.projection} {self.dataset_clauses} {self.body} {modifiers}"
         return replace(self.original, sparql=text)
 
+    def make_distinct(self) -> SourceQuery:
+        """Return the query with DISTINCT."""
+        return replace(self, projection=f"DISTINCT {self.projection}")
+
     def select_from(self, projection: str) -> SourceQuery:
         """Return a query that has this one as its sub-SELECT."""
         return replace(self, projection=projection, body=f"{{ SELECT {self.projection} {self.body} }}")
@@ -69,7 +75,7 @@ class GroupedSource:
         solutions: A query whose body has the solutions.
         keys: The variables of the keys.
         arguments: The variables of the arguments.
-        calls: The text of each aggregate.
+        calls: The text of each aggregate. COUNT(*) stands in for those whose values the operator chooses itself.
         used_names: All names of variables in the query.
     """
 
@@ -120,8 +126,9 @@ class SelectSource:
         keys = [name if expression is None else bind(expression, name) for name, expression in self.grouping.keys]
         arguments = tuple(map(bind, self.grouping.arguments))
         calls = tuple(
-            f"{call.name}({'DISTINCT ' * call.distinct}"
-            f"{_format_expression(call.arguments[0], rewriter) if call.arguments else '*'})"
+            f"{call.name}({'DISTINCT ' * call.distinct}{_format_expression(call.arguments[0], rewriter)})"
+            if call.arguments and call.name not in CHOOSING_AGGREGATES
+            else "COUNT(*)"
             for call in self.grouping.calls
         )
         where = self._format_where(rewriter, *graph)
@@ -159,7 +166,7 @@ class SelectSource:
         modifiers += [
             f"{name} {size.text}" for name, size in (("LIMIT", select.limit), ("OFFSET", select.offset)) if size
         ]
-        return replace(rows, projection=f"{'DISTINCT ' * select.distinct}{rows.projection}").build(" ".join(modifiers))
+        return (rows.make_distinct() if select.distinct or select.reduced else rows).build(" ".join(modifiers))
 
     def _format_where(self, rewriter: SparqlTextRewriter, graph_variable: str = "") -> str:
         where = rewriter.text_between(self.select.where_body_start_offset - 1, self.select.where_end_offset)

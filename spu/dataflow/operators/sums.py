@@ -2,8 +2,8 @@
 
 Integers and decimals are added with exactly Oxigraph's arithmetic. A sum of doubles or floats has no single right
 value, because its last digits depend on the order of the additions. A running sum adds them without rounding, so errors
-do not accumulate, and rounds only the result. The store still computes short sums, in which a different last digit is
-conspicuous and which cost little.
+do not accumulate, and rounds only the result. Short sums, in which a different last digit is conspicuous and which cost
+little, are still added one by one: by the store, or by `add_doubles_in_order` if the group's values are in memory.
 """
 
 from __future__ import annotations
@@ -112,6 +112,24 @@ class RunningSum:
         if self.decimal_count:
             return format_scaled_decimal(self.scaled_exact_sum)
         return Literal(self.scaled_exact_sum // DECIMAL_SCALE)
+
+
+def add_doubles_in_order(function: str, terms: Sequence[Term]) -> Term:
+    """Return the SUM or the AVG of doubles with a rounding after each addition, as Oxigraph computes it.
+
+    Raises:
+        StoreEvaluationRequired: A term is no finite double, or the sum overflows.
+    """
+    total = 0.0
+    for term in terms:
+        number = parse_number(term) if isinstance(term, Literal) and term.datatype == DOUBLE else None
+        if number is None:
+            raise StoreEvaluationRequired
+        total += number.float_value
+    if not terms or not math.isfinite(total):
+        raise StoreEvaluationRequired
+    result = total / len(terms) if function == "AVG" else total
+    return format_floating_point(result, repr(result), DOUBLE)
 
 
 def is_floating_point(term: Term | None) -> bool:

@@ -1,17 +1,21 @@
 """Running totals of a group's values, from which aggregates are computed without reading the group again.
 
 Counts, sums (`sums.py`), and the minimum and maximum (`ranked_window.py`) are updated from the added and removed
-solutions. If that cannot be exact, as for values of several kinds, `StoreEvaluationRequired` is raised, and the store
-evaluates the group.
+solutions. If that cannot be exact, as for values of several kinds, the aggregate is computed from the group's stored
+values. If those are not stored, `StoreEvaluationRequired` is raised, and the store evaluates the group.
+
+DISTINCT, SAMPLE and GROUP_CONCAT (`choices.py`) need the values. For other aggregates they are *optional*: the operator
+stores them only if the store cannot evaluate one group without the others, and can drop them at any time.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import chain
+from typing import TypeAlias
 
 from pyoxigraph import Literal
 
@@ -22,18 +26,28 @@ from triplewire.spu.numbers import parse_count
 from triplewire.spu.row_queries import aggregate_values
 from triplewire.spu.term_order import StoreEvaluationRequired, literal_kind_expression
 
+from .choices import GROUP_CONCAT, SAMPLE, choose_sample, concatenate
 from .ranked_window import RankedWindow, WindowSpec
-from .sums import MAX_FLOATS_SUMMED_BY_STORE, RunningSum, is_floating_point
+from .sums import MAX_FLOATS_SUMMED_BY_STORE, RunningSum, add_doubles_in_order, is_floating_point
 
 _SUM_FUNCTIONS, _MIN_MAX_FUNCTIONS = frozenset({"SUM", "AVG"}), frozenset({"MIN", "MAX"})
 _EXTREME_WINDOWS = {name: WindowSpec((name == "MAX",), 0, 1, is_distinct=True) for name in _MIN_MAX_FUNCTIONS}
 _MIN_SUCCESSOR_COUNT = 64
-COUNT_DISTINCT = "COUNT DISTINCT"
+VALUES_PER_SUCCESSOR = 8
+_CHARS_PER_STORED_VALUE = 200  # a concatenation counts toward the limits on state by its length
+_DISTINCT = " DISTINCT"
+_COUNT_DISTINCT = f"COUNT{_DISTINCT}"
+_DISTINCT_SUM_FUNCTIONS = frozenset(name + _DISTINCT for name in _SUM_FUNCTIONS)
+_CONCAT_FUNCTIONS = frozenset({GROUP_CONCAT, GROUP_CONCAT + _DISTINCT})
+_CHOOSING_FUNCTIONS = _CONCAT_FUNCTIONS | {SAMPLE}
+_FUNCTIONS_OF_VALUES = _DISTINCT_SUM_FUNCTIONS | _CHOOSING_FUNCTIONS | {_COUNT_DISTINCT}
+
+Spend: TypeAlias = Callable[[int], None]  # counts steps toward the query's budget
 
 
 def name_aggregate_function(call: FunctionCall) -> str:
-    """Return the name by which `RunningTotals` knows an aggregate. The store computes those that it does not know."""
-    return f"{call.name} DISTINCT" if call.distinct and call.name not in _MIN_MAX_FUNCTIONS else call.name
+    """Return the name by which `RunningTotals` knows an aggregate. It includes DISTINCT where that matters."""
+    return call.name + _DISTINCT if call.distinct and call.name not in {*_MIN_MAX_FUNCTIONS, SAMPLE} else call.name
 
 
 class RunningTotals:
@@ -44,12 +58,14 @@ class RunningTotals:
     Attributes:
         has_long_floating_sum: Whether the store's sum was floating-point, and has enough values to be worth
             maintaining.
-        value_counts: The number of solutions with each value, for COUNT(DISTINCT).
+        value_counts: The number of solutions with each value.
+        distinct_sum: The sum of the distinct values.
         extremes: The least values for MIN, and the greatest for MAX.
     """
 
     __slots__ = (
         "bound_value_count",
+        "distinct_sum",
         "extremes",
         "functions",
         "has_long_floating_sum",
@@ -57,13 +73,15 @@ class RunningTotals:
         "value_counts",
     )
 
-    def __init__(self, functions: frozenset[str]) -> None:
+    def __init__(self, functions: frozenset[str], *, has_optional_values: bool = False) -> None:
         """Create the totals of an empty group for these aggregate functions."""
         self.functions = functions
         self.bound_value_count = 0
         self.running_sum = RunningSum() if functions & _SUM_FUNCTIONS else None
         self.has_long_floating_sum = False
-        self.value_counts: Counter[Term] | None = Counter() if COUNT_DISTINCT in functions else None
+        self.distinct_sum = RunningSum() if functions & _DISTINCT_SUM_FUNCTIONS else None
+        has_values = self.needs_values or (has_optional_values and self.can_use_values)
+        self.value_counts: Counter[Term] | None = Counter() if has_values else None
         self.extremes: dict[str, RankedWindow[Term]] = {
             name: RankedWindow(_EXTREME_WINDOWS[name], _MIN_SUCCESSOR_COUNT) for name in functions & _MIN_MAX_FUNCTIONS
         }
@@ -75,7 +93,7 @@ class RunningTotals:
         totals.bound_value_count = count = parse_count(column_values[0])
         if not count:
             return totals
-        totals.running_sum, totals.value_counts, totals.extremes = None, None, {}
+        totals.running_sum, totals.distinct_sum, totals.value_counts, totals.extremes = None, None, None, {}
         if functions & _SUM_FUNCTIONS:
             totals.has_long_floating_sum = count > MAX_FLOATS_SUMMED_BY_STORE and is_floating_point(column_values[1])
             with suppress(StoreEvaluationRequired):
@@ -86,6 +104,16 @@ class RunningTotals:
                 if function in functions and term is not None and parse_count(kind_count) == 1:
                     totals.set_extreme_values(function, {term: 1})
         return totals
+
+    @property
+    def needs_values(self) -> bool:
+        """Whether an aggregate cannot be maintained without `value_counts`."""
+        return not self.functions.isdisjoint(_FUNCTIONS_OF_VALUES)
+
+    @property
+    def can_use_values(self) -> bool:
+        """Whether `value_counts` can spare an evaluation by the store."""
+        return self.functions != {"COUNT"}
 
     @property
     def stored_value_count(self) -> int:
@@ -108,11 +136,7 @@ class RunningTotals:
             return
         self.bound_value_count += count
         if self.value_counts is not None:
-            self.value_counts[term] += count
-            if self.value_counts[term] < 0:
-                raise InconsistentState
-            if not self.value_counts[term]:
-                del self.value_counts[term]
+            self._change_value_count(self.value_counts, term, count)
         if self.running_sum is not None:
             try:
                 self.running_sum.add(term, count)
@@ -124,6 +148,18 @@ class RunningTotals:
         except StoreEvaluationRequired:
             self.extremes = {}
 
+    def _change_value_count(self, counts: Counter[Term], term: Term, change: int) -> None:
+        count = counts[term] = counts[term] + change
+        if count < 0:
+            raise InconsistentState
+        if not count:
+            del counts[term]
+        if self.distinct_sum is not None and (step := bool(count) - bool(count - change)):
+            try:
+                self.distinct_sum.add(term, step)
+            except StoreEvaluationRequired:
+                self.distinct_sum = None
+
     def compute_aggregate(self, function: str, group_size: int) -> Term | None:
         """Return the value of the aggregate `function` for a group of `group_size` solutions, or None if unbound.
 
@@ -131,16 +167,55 @@ class RunningTotals:
         """
         if function == "COUNT":
             return Literal(self.bound_value_count)
-        if function == COUNT_DISTINCT:
+        if function == _COUNT_DISTINCT:
             if self.value_counts is not None:
                 return Literal(len(self.value_counts))
         elif self.bound_value_count < group_size:
             return None  # aggregating an unbound value is an error
         elif function in _SUM_FUNCTIONS and self.running_sum is not None:
             return self.running_sum.compute(function, self.bound_value_count)
+        elif function in _DISTINCT_SUM_FUNCTIONS and self.distinct_sum is not None:
+            return self.distinct_sum.compute(function.removesuffix(_DISTINCT), len(self.value_counts or ()))
         elif function in self.extremes and not self.extremes[function].is_exhausted:
             return next(iter(self.extremes[function].items()), None)
         raise StoreEvaluationRequired
+
+    def compute_from_values(self, function: str, counts: Mapping[Term, int], spend: Spend) -> Term | None:
+        """Return a SUM, AVG, MIN or MAX from all values of the group, and build its total again if that is possible."""
+        name = function.removesuffix(_DISTINCT)
+        if function in _DISTINCT_SUM_FUNCTIONS:
+            counts = dict.fromkeys(counts, 1)
+        spend(size := sum(counts.values()))
+        if name in _SUM_FUNCTIONS and size <= MAX_FLOATS_SUMMED_BY_STORE:
+            with suppress(StoreEvaluationRequired):
+                return add_doubles_in_order(name, _list_in_fixed_order(counts))
+        try:
+            return self._rebuild_total(function, counts)
+        except StoreEvaluationRequired:
+            return aggregate_values(name, _list_in_fixed_order(counts))
+
+    def _rebuild_total(self, function: str, counts: Mapping[Term, int]) -> Term | None:
+        """Replace the total for an aggregate, and return the aggregate. Raises StoreEvaluationRequired."""
+        if function in _MIN_MAX_FUNCTIONS:
+            reserve = max(len(counts) // VALUES_PER_SUCCESSOR, _MIN_SUCCESSOR_COUNT)
+            window: RankedWindow[Term] = RankedWindow(_EXTREME_WINDOWS[function], reserve)
+            for term, count in counts.items():
+                window.update(term, (term,), count)
+            self.extremes[function] = window
+        else:
+            total = RunningSum()
+            for term, count in counts.items():
+                total.add(term, count)
+            if function in _SUM_FUNCTIONS:
+                self.running_sum = total
+            else:
+                self.distinct_sum = total
+        return self.compute_aggregate(function, self.bound_value_count)
+
+
+def _list_in_fixed_order(counts: Mapping[Term, int]) -> list[Term]:
+    """List each copy of some values, in an order that gives equal groups the same sum."""
+    return [term for term in sorted(counts, key=str) for _ in range(counts[term])]
 
 
 def running_totals_expressions(functions: frozenset[str], name: str) -> list[str]:
@@ -161,28 +236,41 @@ class StoredAggregateGroup:
         row: The group's keys and aggregates, or None if the group has no row.
         solution_count: The number of the group's solutions, or None if only the row has been loaded.
         running_totals: The totals of each argument of the aggregates. Empty if only the row has been loaded.
+        concatenated_chars: The length of the row's values of GROUP_CONCAT.
     """
 
     row: Row | None = None
     solution_count: int | None = None
     running_totals: tuple[RunningTotals, ...] = ()
+    concatenated_chars: int = 0
 
     @property
     def stored_value_count(self) -> int:
         """The number of single values that the totals store."""
-        return sum([totals.stored_value_count for totals in self.running_totals])
+        count = sum([totals.stored_value_count for totals in self.running_totals])
+        return count + self.concatenated_chars // _CHARS_PER_STORED_VALUE
+
+    def drop_optional_values(self) -> None:
+        """Drop the values that no aggregate needs."""
+        for totals in self.running_totals:
+            if not totals.needs_values:
+                totals.value_counts = None
 
 
 class AggregatePlan:
     """The running totals that some aggregates need, and the columns through which the store provides them.
 
-    `calls` has the name of each function, and the number of its argument or None for `*`.
+    `calls` has the name of each function, and the number of its argument or None for `*`. `separators` has an
+    entry for each call, which only GROUP_CONCAT uses.
     """
 
-    def __init__(self, calls: tuple[tuple[str, int | None], ...]) -> None:
+    def __init__(self, calls: tuple[tuple[str, int | None], ...], separators: tuple[str, ...]) -> None:
         self._calls = calls
+        self._separators = separators
+        self._choosing_positions = [at for at, (function, _) in enumerate(calls) if function in _CHOOSING_FUNCTIONS]
+        self.has_choices = bool(self._choosing_positions)
         self.has_only_counts = all(function == "COUNT" for function, _ in calls)
-        self.stores_values = any(function in {COUNT_DISTINCT, *_MIN_MAX_FUNCTIONS} for function, _ in calls)
+        self.stores_values = any(function in _FUNCTIONS_OF_VALUES | _MIN_MAX_FUNCTIONS for function, _ in calls)
         self._functions_by_argument = [
             frozenset(function for function, argument in calls if argument == number)
             for number in sorted({argument for _, argument in calls if argument is not None})
@@ -203,31 +291,54 @@ class AggregatePlan:
             del remaining[:count]
         return StoredAggregateGroup(row, parse_count(size), tuple(totals))
 
-    def empty_group(self) -> StoredAggregateGroup:
+    def empty_group(self, *, has_optional_values: bool = False) -> StoredAggregateGroup:
         """Create the stored state of a group that has no solutions."""
-        return StoredAggregateGroup(None, 0, tuple(map(RunningTotals, self._functions_by_argument)))
+        totals = [
+            RunningTotals(names, has_optional_values=has_optional_values) for names in self._functions_by_argument
+        ]
+        return StoredAggregateGroup(None, 0, tuple(totals))
 
-    def compute_aggregates(self, group: StoredAggregateGroup) -> list[Term | None]:
-        """Compute the aggregates from a group's running totals, or raise StoreEvaluationRequired."""
+    def compute_row(self, key: Row, group: StoredAggregateGroup, spend: Spend) -> Row:
+        """Compute a group's row from its totals and values, with the samples of its current row if those are valid.
+
+        Raises:
+            StoreEvaluationRequired: The totals do not give the row, and the values are not stored.
+        """
         size = group.solution_count
         if size is None:
             raise StoreEvaluationRequired
-        return [
-            Literal(size) if argument is None else group.running_totals[argument].compute_aggregate(function, size)
-            for function, argument in self._calls
-        ]
-
-    def aggregate_solutions(
-        self, group: StoredAggregateGroup, solutions: Sequence[tuple[Row, int]]
-    ) -> Iterator[Term | None]:
-        """Yield the aggregates of a group. Oxigraph computes from `solutions` those that the totals do not give."""
-        size = sum(count for _, count in solutions)
+        row = list(key)
         for function, argument in self._calls:
-            if argument is None:
-                yield Literal(size)
+            if argument is None or function in _CHOOSING_FUNCTIONS:
+                row.append(Literal(size))
                 continue
+            totals = group.running_totals[argument]
             try:
-                yield group.running_totals[argument].compute_aggregate(function, size)
+                row.append(totals.compute_aggregate(function, size))
             except StoreEvaluationRequired:
-                values = [value for row, count in solutions for value in [row[argument]] * count if value is not None]
-                yield aggregate_values(function.removesuffix(" DISTINCT"), values, is_distinct=" " in function)
+                if totals.value_counts is None:
+                    raise
+                row.append(totals.compute_from_values(function, totals.value_counts, spend))
+        return self.fill_in_choices(row, group, group.row, spend) if self.has_choices else tuple(row)
+
+    def fill_in_choices(
+        self, row: Sequence[Term | None], group: StoredAggregateGroup, previous_row: Row | None, spend: Spend
+    ) -> Row:
+        """Return a group's row with the values of SAMPLE and GROUP_CONCAT in the place of their stand-ins."""
+        values, group.concatenated_chars = list(row), 0
+        for position in self._choosing_positions:
+            (function, argument), column = self._calls[position], position - len(self._calls)
+            assert argument is not None, "only COUNT takes `*`"
+            totals = group.running_totals[argument]
+            assert totals.value_counts is not None, "these aggregates need the values"
+            if function == SAMPLE:
+                values[column] = choose_sample(
+                    totals.value_counts, previous_row[column] if previous_row else None, spend
+                )
+            elif totals.bound_value_count == group.solution_count:
+                separator, is_distinct = self._separators[position], function != GROUP_CONCAT
+                text = values[column] = concatenate(totals.value_counts, separator, spend, is_distinct=is_distinct)
+                group.concatenated_chars += 0 if text is None else len(text.value)
+            else:
+                values[column] = None  # aggregating an unbound value is an error
+        return tuple(values)

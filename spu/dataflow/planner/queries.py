@@ -13,7 +13,8 @@ from triplewire.broker.sparql import tree
 from triplewire.spu.analysis.analysis import QueryAnalysis
 from triplewire.spu.analysis.occurrence import UnsupportedQuery
 from triplewire.spu.analysis.reasons import FullEvaluationReason
-from triplewire.spu.dataflow.operators.ranked_window import WindowSpec
+from triplewire.spu.dataflow.operators.choices import CHOOSING_AGGREGATES
+from triplewire.spu.dataflow.operators.ranked_window import MAX_POSITION, WindowSpec
 from triplewire.spu.dataflow.operators.sources import Grouping, SelectSource
 from triplewire.spu.dataflow.operators.totals import name_aggregate_function
 from triplewire.spu.dataflow.rules import (
@@ -35,6 +36,7 @@ from triplewire.spu.dataflow.rules import (
     RankingStage,
     Repetition,
     Rule,
+    SliceStage,
     Slot,
     Stage,
     list_slots,
@@ -46,11 +48,17 @@ from .groups import GroupPlanner
 from .lists import ListConstant
 from .triples import Binding, Context, Fragment, check_size
 
-_MAX_POSITION = 2**31  # no query has as many rows, and Oxigraph accepts this number as a LIMIT
 _ESTIMATED_OPERATOR_ROWS = 500
 # The analysis reports these features too, but the dataflow has operators for them.
 _PLANNED_REASONS = frozenset(
-    {FullEvaluationReason.DESCRIBE, FullEvaluationReason.SLICE, FullEvaluationReason.UNGROUPED_AGGREGATE}
+    {
+        FullEvaluationReason.DESCRIBE,
+        FullEvaluationReason.GROUP_CONCAT,
+        FullEvaluationReason.REDUCED,
+        FullEvaluationReason.SAMPLE,
+        FullEvaluationReason.SLICE,
+        FullEvaluationReason.UNGROUPED_AGGREGATE,
+    }
 )
 
 
@@ -109,6 +117,12 @@ class _Solutions:
         """Inside `GRAPH ?g`, the slot that keeps the solutions of different graphs apart."""
         return tuple(slot for slot in self.context.graph_slots if slot >= 0)
 
+    @property
+    def can_feed_row_stage(self) -> bool:
+        """Whether the rows of the SELECT have columns, and can be computed from its WHERE clause alone."""
+        is_nested = self.context.outer or self.graph_slots or self.source.select.has_trailing_values
+        return bool(self.source.columns) and not is_nested
+
 
 class _QueryPlanner(GroupPlanner):
     """The last layer of the planner, which collects the plan's stages. An object plans a single query."""
@@ -119,16 +133,22 @@ class _QueryPlanner(GroupPlanner):
         self._columns = tuple(variable.value for variable in analysis.projected_variables)
         self._stages: list[Stage] = []
         self._sources: list[SelectSource] = []
+        self._selects = [node for node in tree.walk(self.parsed.syntax_tree) if isinstance(node, tree.Select)]
+        self._arbitrary_choice = next(filter(None, map(_name_arbitrary_choice, self._selects)), "")
 
     def plan(self) -> PlannedQuery:
         select = self.parsed.syntax_tree
+        # SPARQL does not promise that the order of a sub-SELECT survives. But it does in Oxigraph, and applications
+        # rely on that, for example to concatenate values in order. The operators would choose regardless of it.
+        if self._arbitrary_choice and any(part.order_by for part in self._selects if part is not select):
+            raise UnsupportedQuery(f"{self._arbitrary_choice} in a query that has a sub-SELECT with ORDER BY")
         if select.form == "SELECT":
             if not self._columns and not self.create_source(None, Context()).graphs.is_single_graph:
                 # The store then adds an unbound column (`broker/sparql/workarounds/datasets.py`).
                 raise UnsupportedQuery("SELECT * without variables, over several default graphs")
             fragment = self._plan_select(select, self._columns, Context())
             output = self._create_rule(fragment, list(map(fragment.get_slot, self._columns)))
-        elif select.is_aggregate or select.has_limit_or_offset:
+        elif select.is_aggregate or (select.has_limit_or_offset and (select.form != "CONSTRUCT" or select.order_by)):
             raise UnsupportedQuery(f"{select.form} with aggregates, LIMIT or OFFSET")
         else:
             plan_form = {"ASK": self._plan_ask, "CONSTRUCT": self._plan_construct, "DESCRIBE": self._plan_describe}
@@ -195,7 +215,7 @@ class _QueryPlanner(GroupPlanner):
         solutions = self._plan_where(select, context)
         fragment = solutions.fragment
         if select.is_aggregate:
-            grouping = _find_grouping(select)
+            grouping = _find_grouping(select, with_sort_keys=self._is_ranking(select))
             total, total_scope = self._extract_overall_aggregate(fragment, grouping)
             self._add_aggregates(solutions, grouping)
             fragment.items += total
@@ -206,11 +226,23 @@ class _QueryPlanner(GroupPlanner):
             if column.expression is not None:
                 self.add_binding(column.variable, column.expression, fragment, context)
         solutions.source = replace(solutions.source, columns=tuple(columns), grouping=None)
-        if select.has_limit_or_offset:
+        if self._is_ranking(select):
             self._add_ranking(solutions)
+        elif select.has_limit_or_offset:
+            self._add_slice(solutions)
         elif select.distinct:
             self._add_distinct(solutions)
+        elif select.reduced:
+            self._add_reduced(solutions)
         return Fragment(fragment.items, {name: fragment.scope[name] for name in columns if name in fragment.scope})
+
+    def _is_ranking(self, select: tree.Select) -> bool:
+        """Check whether an operator must apply the ORDER BY of a SELECT.
+
+        Without LIMIT or OFFSET, only the initial results have an order, which usually comes from the store. But the
+        store cannot sort rows that it would not have chosen.
+        """
+        return bool(select.order_by and (select.has_limit_or_offset or self._arbitrary_choice))
 
     def _extract_overall_aggregate(
         self, fragment: Fragment, grouping: Grouping
@@ -254,11 +286,12 @@ class _QueryPlanner(GroupPlanner):
         arguments = [self.plan_value(argument, fragment, context).slot for argument in grouping.arguments]
         rule = self._create_rule(fragment, [*solutions.graph_slots, *(key.slot for key in keys), *arguments])
         calls = tuple((name_aggregate_function(call), grouping.find_argument(call)) for call in grouping.calls)
+        separators = tuple(map(self._find_separator, grouping.calls))
         key_slots = [self.create_slot(name) for name, _ in grouping.keys]
         self.aggregate_slots.update({call: self.create_slot() for call in grouping.calls})
         solutions.source = replace(solutions.source, grouping=grouping)
         self._add_stage(
-            AggregateStage(rule, len(solutions.graph_slots) + len(keys), calls),
+            AggregateStage(rule, len(solutions.graph_slots) + len(keys), calls, separators),
             solutions,
             [*solutions.graph_slots, *key_slots, *(self.aggregate_slots[call] for call in grouping.calls)],
             _ESTIMATED_OPERATOR_ROWS if keys else 1,
@@ -268,6 +301,13 @@ class _QueryPlanner(GroupPlanner):
             for (name, _), slot, key in zip(grouping.keys, key_slots, keys, strict=True)
             if name
         }
+
+    def _find_separator(self, call: tree.FunctionCall) -> str:
+        if call.separator is None:
+            return " "
+        separator = self.resolve(call.separator)
+        assert isinstance(separator, Literal), "the grammar requires a string"
+        return separator.value
 
     def _add_distinct(self, solutions: _Solutions) -> None:
         """Plan DISTINCT, as a `Distinct` item that stores nothing or as an operator that counts each row's solutions.
@@ -280,28 +320,32 @@ class _QueryPlanner(GroupPlanner):
         subjects = {
             item.slots[0] for item in fragment.items if isinstance(item, Lookup) and isinstance(item.source, QuadSource)
         }
-        is_nested = solutions.context.outer or solutions.graph_slots or solutions.source.select.has_trailing_values
-        if is_nested or not columns or any(slot in subjects for slot in slots if slot >= 0):
+        if not solutions.can_feed_row_stage or any(slot in subjects for slot in slots if slot >= 0):
             body = tuple(fragment.items)
             fragment.items = [Distinct(body, self.list_shared_slots([body], solutions.first_slot, slots))]
         else:
             self._add_row_stage(DistinctStage(self._create_rule(fragment, slots)), solutions, _ESTIMATED_OPERATOR_ROWS)
 
+    def _add_reduced(self, solutions: _Solutions) -> None:
+        """Plan REDUCED like DISTINCT. It always takes an operator, because the store keeps some of the duplicates."""
+        if not solutions.can_feed_row_stage:
+            raise UnsupportedQuery("REDUCED inside EXISTS or GRAPH ?g, with a final VALUES, or without variables")
+        rule = self._create_rule(solutions.fragment, list(map(solutions.fragment.get_slot, solutions.source.columns)))
+        self._add_row_stage(DistinctStage(rule, is_reduced=True), solutions, _ESTIMATED_OPERATOR_ROWS)
+
+    def _add_slice(self, solutions: _Solutions) -> None:
+        fragment, window = solutions.fragment, _find_window(solutions)
+        rule = self._create_rule(fragment, list(map(fragment.get_slot, solutions.source.columns)))
+        self._add_row_stage(SliceStage(rule, window), solutions, _estimate_row_count(window))
+
     def _add_ranking(self, solutions: _Solutions) -> None:
         fragment, select, columns = solutions.fragment, solutions.source.select, solutions.source.columns
-        if not select.order_by or not columns:
-            raise UnsupportedQuery("LIMIT or OFFSET without ORDER BY")
-        if select.has_trailing_values or solutions.context.outer:
-            raise UnsupportedQuery("LIMIT or OFFSET with a final VALUES")
-        sort_keys = [key.expression for key in select.order_by]
-        if select.distinct and not all(key.is_function_of(columns) for key in sort_keys):
+        window, sort_keys = _find_window(solutions), [key.expression for key in select.order_by]
+        if window.is_distinct and not all(key.is_function_of(columns) for key in sort_keys):
             sort_keys = self._group_by_columns(solutions)
         sort_slots = [self.plan_value(key, fragment, solutions.context).slot for key in sort_keys]
-        start = 0 if select.offset is None else _parse_position(select.offset)
-        end = start + (_MAX_POSITION if select.limit is None else _parse_position(select.limit))
-        window = WindowSpec(tuple(key.descending for key in select.order_by), start, end, select.distinct)
         rule = self._create_rule(fragment, [*map(fragment.get_slot, columns), *sort_slots])
-        self._add_row_stage(RankingStage(rule, window), solutions, min(end - start, _ESTIMATED_OPERATOR_ROWS))
+        self._add_row_stage(RankingStage(rule, window), solutions, _estimate_row_count(window))
 
     def _group_by_columns(self, solutions: _Solutions) -> list[tree.Expression]:
         """Plan DISTINCT with a sort key that is not a column, by grouping. Return the sort keys to use instead.
@@ -315,7 +359,8 @@ class _QueryPlanner(GroupPlanner):
         binding = solutions.fragment.scope.get(variable.name) if isinstance(variable, tree.Variable) else None
         has_plain_columns = not select.is_aggregate and not any(column.expression for column in select.columns)
         if other_keys or not has_plain_columns or binding is None or not binding.is_certain:
-            raise UnsupportedQuery("DISTINCT with LIMIT, and sort keys that are not among the columns")
+            feature = "LIMIT" if select.has_limit_or_offset else self._arbitrary_choice
+            raise UnsupportedQuery(f"DISTINCT with {feature}, and sort keys that are not among the columns")
         call = tree.FunctionCall("MAX" if hidden_key.descending else "MIN", (variable,))
         self._add_aggregates(solutions, Grouping([(name, None) for name in columns], [call]))
         return [call if key is hidden_key else key.expression for key in select.order_by]
@@ -344,6 +389,9 @@ class _QueryPlanner(GroupPlanner):
         fragment, template = solutions.fragment, solutions.source.select.construct_template
         assert template is not None, "the query is a CONSTRUCT"
         names = self.parsed.variable_names(template.start_offset, template.end_offset)
+        if solutions.source.select.has_limit_or_offset:
+            solutions.source = replace(solutions.source, columns=tuple(names))
+            self._add_slice(solutions)
         numbered = {f"?{name}": f"?{number}" for number, name in enumerate(names)}
         tokens = tuple(
             numbered.get(text, text)
@@ -380,7 +428,30 @@ class _QueryPlanner(GroupPlanner):
         return list(map(self.create_slot, self._columns))
 
 
-def _find_grouping(select: tree.Select) -> Grouping:
+def _name_arbitrary_choice(select: tree.Select) -> str:
+    """Return the feature of a SELECT whose result in the store depends on the order of the solutions, or ""."""
+    if select.has_limit_or_offset and not select.order_by:
+        return "LIMIT or OFFSET without ORDER BY"
+    return "REDUCED" if select.reduced else min(select.functions_outside_where & CHOOSING_AGGREGATES, default="")
+
+
+def _find_window(solutions: _Solutions) -> WindowSpec:
+    select = solutions.source.select
+    if not solutions.can_feed_row_stage:
+        feature = "LIMIT or OFFSET" if select.has_limit_or_offset else "ORDER BY of freely chosen rows"
+        raise UnsupportedQuery(
+            f"{feature} {'with a final VALUES' if solutions.source.columns else 'without variables'}"
+        )
+    start = 0 if select.offset is None else _parse_position(select.offset)
+    end = start + (MAX_POSITION if select.limit is None else _parse_position(select.limit))
+    return WindowSpec(tuple(key.descending for key in select.order_by), start, end, select.distinct or select.reduced)
+
+
+def _estimate_row_count(window: WindowSpec) -> int:
+    return min(window.end - window.start, _ESTIMATED_OPERATOR_ROWS)
+
+
+def _find_grouping(select: tree.Select, *, with_sort_keys: bool) -> Grouping:
     if select.star_text_span is not None:
         raise UnsupportedQuery("SELECT * with aggregates")
     keys: list[tuple[str, tree.Expression | None]] = []
@@ -391,7 +462,7 @@ def _find_grouping(select: tree.Select) -> Grouping:
         if (name, expression) not in keys:
             keys.append((name, expression))
     outputs = [*(column.expression for column in select.columns if column.expression), *select.having]
-    outputs += [key.expression for key in select.order_by if select.has_limit_or_offset]
+    outputs += [key.expression for key in select.order_by if with_sort_keys]
     parts = [part for output in outputs for part in output.subexpressions()]
     calls = [part for part in parts if isinstance(part, tree.FunctionCall) and part.name in tree.AGGREGATES]
     if any(call.distinct and not call.arguments for call in calls):
@@ -412,4 +483,4 @@ def _tests_if_bound(node: tree.TreeNode, names: Container[str]) -> bool:
 
 
 def _parse_position(constant: tree.Constant) -> int:
-    return int(min(float(constant.text), _MAX_POSITION))  # `int` alone refuses thousands of digits
+    return int(min(float(constant.text), MAX_POSITION))  # `int` alone refuses thousands of digits

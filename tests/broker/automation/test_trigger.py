@@ -135,7 +135,7 @@ def test_solution_that_always_fails_does_not_block_the_others():
 
 
 def test_failed_subscription_is_renewed_without_repeating_solutions():
-    log = "INSERT { [] :of ?s } WHERE { { SELECT ?s { ?s :value ?v } LIMIT 9 } }"
+    log = "INSERT { [] :of ?s } WHERE { ?s :value ?v MINUS { ?x :unused ?y } }"  # full evaluation
     with AutomatedBroker(triggers=triggers(log=log), limits={"result_rows": 2}) as broker:
         set_value(broker, "a", 1)
         broker.update("INSERT DATA { :b :value 1 . :c :value 1 }")

@@ -92,7 +92,7 @@ def test_change_is_not_lost_if_reading_timestamps_is_too_slow_after_a_clock_setb
         broker.timeout_probability = 0
         broker.now = START + 100 * SECOND
         broker.take(Update(f"{PROLOGUE} INSERT DATA {{ :a :seen {time_literal(50)} }}"))
-        query = Query(PROLOGUE + "SELECT REDUCED ?s { ?s :seen ?t FILTER(?t < NOW()) }")
+        query = Query(PROLOGUE + "SELECT ?s { ?s :seen ?t FILTER(?t < NOW()) MINUS { ?x :unused ?y } }")
         broker.subscribe(query)
         (subscriber,) = broker.results_by_spuid.values()
         assert len(subscriber.rows) == 1

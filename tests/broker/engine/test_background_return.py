@@ -15,7 +15,7 @@ QUERIES = [
     "SELECT ?v { ?s :v ?v }",
     "SELECT (SUM(?v) AS ?sum) { ?s :v ?v }",
     "SELECT ?v { ?s :v ?v } ORDER BY DESC(?v) LIMIT 2",
-    "SELECT REDUCED ?s ?v { ?s :v ?v }",
+    "SELECT ?s ?v { ?s :v ?v MINUS { ?x :unused ?y } }",  # full evaluation
 ]
 _values = count()
 

@@ -29,7 +29,7 @@ QUERIES = (
     "ASK { :a :p 1 }",
     "SELECT ?o { ?s :q ?o } ORDER BY ?o LIMIT 2",
     "CONSTRUCT { ?s :made ?o } { GRAPH ?g { ?s :r ?o } }",
-    "SELECT REDUCED * { ?s :r ?o }",
+    "SELECT * { ?s :r ?o MINUS { ?x :unused ?y } }",
 )
 UPDATE_TEMPLATES = (
     "INSERT DATA {{ {s} {p} {o} }}",

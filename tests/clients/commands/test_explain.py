@@ -27,8 +27,8 @@ def test_explain_lists_the_triple_patterns_whose_changes_affect_a_query(capsys, 
 
 
 def test_explain_names_limit_as_the_reason_a_query_is_not_evaluated_incrementally(capsys):
-    assert cli.run(["explain", "SELECT * { ?s <urn:p> ?o } LIMIT 1"]) == 0
-    assert capsys.readouterr().out.startswith("re-evaluated: LIMIT")
+    assert cli.run(["explain", "SELECT (RAND() AS ?r) { ?s <urn:p> ?o }"]) == 0
+    assert capsys.readouterr().out.startswith("re-evaluated: RAND")
 
 
 def test_explain_prints_the_plan_of_an_incremental_query(capsys):

@@ -57,7 +57,9 @@ def test_explain_reports_the_earliest_time_at_which_now_may_change_the_results(s
 def test_explain_reports_that_queries_with_rand_or_limit_are_fully_reevaluated(sparql):
     explanation = sparql.http.get("/explain", params={"query": "SELECT (RAND() AS ?t) { ?s ?p ?o }"}).json()
     assert explanation["touched_by"] == ["every change"]
-    limited = sparql.http.get("/explain", params={"query": "SELECT * { ?s <urn:p> ?o } LIMIT 1"}).json()
+    limited = sparql.http.get(
+        "/explain", params={"query": "SELECT * { ?s <urn:p> ?o } LIMIT 1 VALUES ?o { 1 2 }"}
+    ).json()
     assert limited["followed"].startswith("full: LIMIT")
 
 

@@ -41,6 +41,7 @@ QUERIES_BY_LABEL = {
         "SELECT DISTINCT (SUM(?o) AS ?n) { ?s :p ?o } GROUP BY ?s",
         "SELECT DISTINCT (COUNT(*) AS ?n) { ?s :p ?o } GROUP BY ?s",
         "ASK {}",
+        "SELECT REDUCED ?s { ?s :p ?o }",
     ],
     "keyed": [
         "SELECT ?s ?x { ?s :p ?o OPTIONAL { ?s :q ?x } }",
@@ -55,6 +56,7 @@ QUERIES_BY_LABEL = {
     ],
     "grouped": [
         "SELECT (SUM(?o) AS ?n) { ?s :p ?o }",
+        "SELECT ?s (SAMPLE(?o) AS ?n) (GROUP_CONCAT(?o) AS ?all) { ?s :p ?o } GROUP BY ?s",
         "SELECT ?s (AVG(?o) AS ?n) { ?s :p ?o } GROUP BY ?s",
         "SELECT ?s (SUM(?v) AS ?n) { ?s :p ?v ; :q :a } GROUP BY ?s",
         "SELECT ?s (MAX(?x) AS ?n) { ?s :p ?o OPTIONAL { ?o :q ?x } } GROUP BY ?s",
@@ -63,20 +65,27 @@ QUERIES_BY_LABEL = {
     "constructed": [
         "CONSTRUCT { ?s :made ?o } { ?s :p ?o ; :q ?x }",
         "CONSTRUCT WHERE { ?s :p ?o }",
+        "CONSTRUCT { ?s :made [], ?unbound } { ?s :p ?o } LIMIT 9",
         "CONSTRUCT { ?s :made [] } { ?s :p ?o OPTIONAL { ?s :q ?x } }",
         "CONSTRUCT { :a :made ?o } { :a :p ?o }",
     ],
-    "whole": [
+    "sliced": [
         "SELECT ?s { ?s :p ?o } LIMIT 3",
-        "SELECT ?s { ?s :p :a } LIMIT 3",
-        "SELECT ?s (SAMPLE(?o) AS ?n) { ?s :p ?o } GROUP BY ?s",
+        "SELECT DISTINCT ?s { ?s :p ?o } OFFSET 1",
+        "SELECT REDUCED ?s { ?s :p ?o } LIMIT 2",
+        "SELECT ?s { { SELECT ?s { ?s :p ?o } LIMIT 9 } ?s :q ?x }",
+        "SELECT ?s (SAMPLE(?o) AS ?n) { ?s :p ?o } GROUP BY ?s ORDER BY ?n",
+    ],
+    "whole": [
+        "SELECT ?s { ?s :p ?o OPTIONAL { SELECT ?s { ?s :q ?x } LIMIT 1 } }",
+        "SELECT (SAMPLE(?o) AS ?n) { SELECT ?o { ?s :p ?o } ORDER BY ?o }",
+        "SELECT * { GRAPH ?g { SELECT REDUCED ?s { ?s :p ?o } } }",
         "SELECT ?s (NOW() AS ?t) { ?s :p ?o }",
         "SELECT ?s { ?s :p ?o FILTER(RAND() > 0.5) }",
-        "SELECT ?s { { SELECT ?s { ?s :p ?o } LIMIT 1 } ?s :q ?x }",
         "SELECT ?s { ?s :p* ?o }",
         "SELECT ?s { << ?s :p ?o >> :q ?x }",
         "CONSTRUCT { << ?s :p ?o >> :q ?x } { ?s :p ?o ; :q ?x }",
-        "CONSTRUCT { ?s :made ?o } { ?s :p ?o } LIMIT 3",
+        "CONSTRUCT { ?s :made ?o } { ?s :p ?o } ORDER BY ?o LIMIT 3",
         "CONSTRUCT { ?s :made ?o } { ?s :p* ?o }",
         "SELECT nonsense",
     ],
