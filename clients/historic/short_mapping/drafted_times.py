@@ -41,6 +41,14 @@ _DIGITS_ONLY_FORMAT_BY_LENGTH: Final = {
     14: "yyyyMMddHHmmss",
 }
 _EPOCH_FORMAT_BY_LENGTH: Final = {10: "epoch_s", 13: "epoch_ms", 16: "epoch_us", 19: "epoch_ns"}
+# The day and the hour matter too, because Unix times start with 18 from 2027 on.
+_DIGITS_ONLY_DATE_REGEX: Final = re.compile(
+    r"(?:18|19|20)\d\d(?:0[1-9]|1[0-2])(?:[0-2]\d|3[01])(?:(?:[01]\d|2[0-4])\d*)?"
+)
+_UNIX_TIME_HEADER_REGEX: Final = re.compile(
+    r"(?i)(?:unix[ _]?)?(?:time(?:[ _]?stamp)?|date(?:[ _]?time)?|epoch|ts|dt|t)"
+)
+_EVENT_HEADER_REGEX: Final = re.compile(r"(?i:time|date|reported|created|seen|_at$|_ts$)|[a-z]At$")
 _FORMAT_BY_TEXT_PATTERN: Final = {
     r"[0-9]{8}:[0-9]{4}": "yyyyMMdd:HHmm",
     r"[12][0-9]{9}\.[0-9]+": "epoch_s",
@@ -116,7 +124,7 @@ def list_time_candidates(sheet: CsvSample) -> list[DetectedTimeColumns]:
     timestamps = {
         index: times
         for index, cells in enumerate(columns)
-        if (times := _detect_column_time_format(index, list(filter(None, cells)))) is not None
+        if (times := _detect_column_time_format(index, list(filter(None, cells)), names[index])) is not None
     }
     dates = {
         index: date_format
@@ -146,7 +154,7 @@ def list_time_candidates(sheet: CsvSample) -> list[DetectedTimeColumns]:
 def detect_format_of_columns(sheet: CsvSample, indexes: tuple[int, ...]) -> DetectedTimeColumns:
     """Detect the format of the time columns that the user has chosen: a time, or a date and a time of day."""
     cells = list(filter(None, sheet.column_cells(indexes[0])))
-    times = _detect_column_time_format(indexes[0], cells) or DetectedTimeColumns(indexes, "")
+    times = _detect_column_time_format(indexes[0], cells, "time") or DetectedTimeColumns(indexes, "")
     if len(indexes) == 1:
         return times
     date_format = _detect_date_format(times, cells)
@@ -234,9 +242,16 @@ def _are_times_evenly_spaced(clocks: Sequence[str]) -> bool:
     return step > 0 and count > 1 and count >= _MIN_MATCHING_CELL_FRACTION * steps.total()
 
 
-def _detect_column_time_format(index: int, cells: Sequence[str]) -> DetectedTimeColumns | None:
+def _detect_column_time_format(index: int, cells: Sequence[str], name: str = "") -> DetectedTimeColumns | None:
+    may_be_before_2001 = bool(_UNIX_TIME_HEADER_REGEX.fullmatch(name))
     format_counts = Counter(
-        time_format for cell in cells if (time_format := _detect_cell_time_format(cell)) is not None
+        time_format
+        for cell in cells
+        if (
+            time_format := _detect_cell_time_format(cell)
+            or (_detect_early_epoch_format(cell) if may_be_before_2001 else None)
+        )
+        is not None
     )
     # A short file can have one other cell, such as `Total`.
     if not format_counts or format_counts.total() < min(
@@ -244,7 +259,9 @@ def _detect_column_time_format(index: int, cells: Sequence[str]) -> DetectedTime
     ):
         return None
     time_format = format_counts.most_common(1)[0][0]
-    if time_format.startswith("epoch") and len(cells) > 1 and len(set(cells)) == 1:
+    # A long number that never changes is a serial number, unless the rows are a snapshot of several sensors.
+    is_constant = len(cells) > 1 and len(set(cells)) == 1
+    if time_format.startswith("epoch") and is_constant and not (may_be_before_2001 or _EVENT_HEADER_REGEX.search(name)):
         return None
     if time_format == _ISO_FORMAT:
         has_zone = all(
@@ -262,6 +279,11 @@ def _detect_column_time_format(index: int, cells: Sequence[str]) -> DetectedTime
     )
 
 
+def _detect_early_epoch_format(text: str) -> str | None:
+    """Return the unit of a Unix time from 1973 to 2001, which has one digit less than today's."""
+    return _EPOCH_FORMAT_BY_LENGTH.get(len(text) + 1) if text.isdigit() else None
+
+
 def _normalize_iso_time(text: str) -> str:
     for pattern, replacement in ISO_VARIANT_REPLACEMENTS:
         text = re.sub(pattern, re.sub(r"\$(\d)", r"\\g<\1>", replacement), text)
@@ -271,9 +293,7 @@ def _normalize_iso_time(text: str) -> str:
 def _detect_cell_time_format(text: str) -> str | None:
     """Return the datetime pattern of one text, with `?1` and `?2` for fields that may be either day or month."""
     if text.isdigit():
-        is_date = (
-            text[:2] in ("18", "19", "20") and len(text) in _DIGITS_ONLY_FORMAT_BY_LENGTH and "01" <= text[4:6] <= "12"
-        )
+        is_date = len(text) in _DIGITS_ONLY_FORMAT_BY_LENGTH and _DIGITS_ONLY_DATE_REGEX.fullmatch(text)
         # Epoch times since 2001 start with 1 or 2. Other long numbers are identifiers.
         is_epoch = text[0] in "12" and len(text) in _EPOCH_FORMAT_BY_LENGTH
         return (

@@ -103,6 +103,10 @@ class CsvSample:
         """All data rows of the sample."""
         return self.first_data_rows + self.remaining_data_rows
 
+    def with_plain_names(self) -> CsvSample:
+        """Return the table with the column names from which roles and units are guessed. A header has those."""
+        return self
+
     def find_columns(self, names: Sequence[str]) -> tuple[int, ...]:
         """Return the indexes of the named columns.
 
@@ -222,7 +226,9 @@ def read_csv_sample(path: Path, *, max_lines: int | None = None) -> CsvSample:
     if max_lines is not None:
         text = "".join(text.splitlines(keepends=True)[:max_lines])
     if re.match(r'\s*(?:\[\s*)?\{\s*"', text):
-        raise SourceError(f"{path}: the file is JSON, and only CSV can be drafted: write the mapping by hand")
+        raise SourceError(
+            f"{path}: the file is JSON: the name of a gzipped file must end in .gz, and a folder needs one format"
+        )
     if UNCALCULATED_FORMULA in text:
         row = text.count("\n", 0, text.index(UNCALCULATED_FORMULA)) + 1
         raise SourceError(

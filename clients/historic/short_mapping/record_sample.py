@@ -1,0 +1,289 @@
+"""Reads the first records of JSON, JSON Lines and Parquet files as a table, so that a draft can treat them like CSV."""
+
+from __future__ import annotations
+
+import gzip
+import json
+import re
+import zlib
+from collections import Counter
+from collections.abc import Generator, Iterator, Sequence
+from contextlib import closing, contextmanager
+from dataclasses import dataclass, replace
+from functools import cached_property
+from pathlib import Path
+from typing import Any, Final
+
+from triplewire.broker.text_files import detect_encoding, explain_syntax_error
+from triplewire.clients.historic.errors import SourceError
+from triplewire.clients.historic.plain.json_values import parse_json
+from triplewire.clients.historic.plain.rows import MAX_JSON_DOCUMENT_CHARS, SourceReader
+from triplewire.clients.historic.plan import MappingPlan, MappingSource
+from triplewire.clients.historic.references import JsonPathSteps
+from triplewire.clients.historic.sources.csv_layout import ExpectedColumns
+from triplewire.clients.historic.sources.unpacked import list_visible_files, unpack_sources
+
+from .record_fields import (
+    UNIT_NAME_REGEX,
+    flatten_record,
+    format_cell,
+    format_column_name,
+    format_json_path,
+    is_geometry,
+    label_fields,
+)
+from .record_search import RecordList, find_records
+from .roles import is_missing_value_marker, is_sensor_or_place_header
+from .sheet import CsvSample
+
+_FIRST_ROWS: Final = 1000
+_MAX_SAMPLED_VALUES: Final = 300_000
+_MAX_COLUMNS: Final = 2000
+_MAX_SEARCHED_FILES: Final = 5
+_MAX_SEARCHED_LINES: Final = 50
+_MAX_SEARCHED_CHARS: Final = 4 << 20
+_MIN_SHARE_OF_USUAL_TYPE: Final = 0.8
+
+
+@dataclass(frozen=True, kw_only=True)
+class RecordSample(CsvSample):
+    """The fields of records as a table. The column names are the paths by which a mapping reads the fields.
+
+    Attributes:
+        source: The unpacked files, their format and their iterator.
+        labels: A name for each column like the header of a CSV file, from which its role can be guessed.
+        geometry_columns: The columns whose cells are GeoJSON geometries.
+        list_fields: The fields that are no columns, because they have lists.
+    """
+
+    source: MappingSource
+    records: RecordList
+    paths: tuple[JsonPathSteps, ...]
+    labels: tuple[str, ...]
+    geometry_columns: tuple[int, ...] = ()
+    list_fields: tuple[str, ...] = ()
+
+    def with_plain_names(self) -> CsvSample:
+        """Return the table with the labels as column names, and without the geometries, which name no sensor."""
+        return self._labeled_table
+
+    @cached_property
+    def _labeled_table(self) -> RecordSample:
+        rows = self.all_rows
+        if self.geometry_columns:
+            rows = tuple(
+                tuple("" if index in self.geometry_columns else cell for index, cell in enumerate(row)) for row in rows
+            )
+        return replace(
+            self, column_names=self.labels, first_data_rows=rows[:_FIRST_ROWS], remaining_data_rows=rows[_FIRST_ROWS:]
+        )
+
+    def find_columns(self, names: Sequence[str]) -> tuple[int, ...]:
+        """Return the indexes of the columns with these paths, even in a table whose column names are labels."""
+        path_names = tuple(format_column_name(path, self.source.format) for path in self.paths)
+        return CsvSample(self.delimiter, self.encoding, path_names).find_columns(names)
+
+    def scan_rows(self) -> Iterator[tuple[str, ...]]:
+        """Yield the cells of all records in all files, beyond the sample."""
+        if self.covers_whole_file:
+            return iter(self.all_rows)
+        return (tuple(format_cell(fields.get(path)) for path in self.paths) for _, fields in _read_fields(self.source))
+
+    def read_lines_above_data(self, path: Path) -> tuple[str, ...]:
+        """Return no lines, because records have no header."""
+        return ()
+
+
+@contextmanager
+def open_record_sample(path: Path, format_: str) -> Iterator[RecordSample]:
+    """Find the records in a file or a folder, and yield the first of them. The files stay unpacked in the block.
+
+    Raises:
+        SourceError: A file is invalid, has no records, or has a layout that no mapping can read.
+    """
+    with unpack_sources(MappingPlan((MappingSource(path.name, str(path), format_),), ())) as plan:
+        unpacked_path = Path(plan.sources[0].path)
+        files = list_visible_files(unpacked_path) if unpacked_path.is_dir() else [unpacked_path]
+        try:
+            sheet = _read_sample(plan.sources[0], files)
+        except SourceError as error:  # The user does not know the folder of the unpacked files.
+            unpacked_name = str(unpacked_path if path.is_dir() or len(files) > 1 else files[0])
+            raise SourceError(str(error).replace(unpacked_name, str(path))) from error
+        yield sheet
+
+
+def _read_sample(source: MappingSource, files: Sequence[Path]) -> RecordSample:
+    records = RecordList((), 0, has_times=False)
+    metadata: tuple[tuple[str, str], ...] = ()
+    if source.format != "parquet":
+        documents, encoding = _read_first_documents(files, source.format)
+        records = _choose_records(documents, source.format, files[0])
+        iterator = format_json_path(records.iterator) if source.format == "json" else ""
+        source = replace(source, iterator=iterator, encoding=encoding)
+        if records.iterator and isinstance(documents[0], dict):
+            metadata = tuple((name, value) for name, value in documents[0].items() if isinstance(value, str))
+    rows: list[dict[JsonPathSteps, Any]] = []
+    row_files: set[Path] = set()
+    value_count = 0
+    with closing(_read_fields(source)) as all_rows:
+        for file, fields in all_rows:
+            rows.append(fields)
+            row_files.add(file)
+            value_count += len(fields)
+            if value_count >= _MAX_SAMPLED_VALUES:
+                break
+    sheet = _build_table(rows, source, records, files[0])
+    # A file with a single record is one message of a sensor, so its name is not the sensor's.
+    has_file_for_each_sensor = len(row_files) < len(rows)
+    return replace(
+        sheet,
+        files=tuple(files if has_file_for_each_sensor else files[:1]),
+        covers_whole_file=value_count < _MAX_SAMPLED_VALUES,
+        metadata_above_header=metadata,
+    )
+
+
+def _read_fields(source: MappingSource) -> Generator[tuple[Path, dict[JsonPathSteps, Any]]]:
+    with closing(SourceReader(source, ExpectedColumns()).read_rows()) as rows:
+        yield from ((row.file, flatten_record(row.cells)) for row in rows if row.fault is None)
+
+
+def _read_first_documents(files: Sequence[Path], format_: str) -> tuple[list[Any], str]:
+    """Parse the first valid files or lines. Return their values, and the encoding of the first."""
+    documents: list[Any] = []
+    errors = []
+    encodings = []
+    char_count = 0
+    for file in files[:_MAX_SEARCHED_FILES]:
+        text, encoding = _read_text(file, format_)
+        encodings.append(encoding)
+        for part in re.split(r"[\r\n]+", text)[:_MAX_SEARCHED_LINES] if format_ == "jsonl" else [text]:
+            try:
+                documents.append(parse_json(part))
+            except json.JSONDecodeError as error:
+                hint = explain_syntax_error(part, error.lineno, error.colno)
+                errors.append(f"{file}: line {error.lineno}, column {error.colno} is not JSON: {error.msg}{hint}")
+            except ValueError as error:
+                errors.append(f"{file}: {error}")
+        char_count += len(text)
+        if documents and char_count > _MAX_SEARCHED_CHARS:
+            break
+    if not documents:
+        raise SourceError(errors[0])
+    return documents, encodings[0]
+
+
+def _read_text(file: Path, format_: str) -> tuple[str, str]:
+    """Return a whole document or the first lines of JSON Lines, and the name of the encoding for a mapping."""
+    try:
+        with gzip.open(file) if file.suffix == ".gz" else file.open("rb") as stream:
+            data = (
+                stream.read(MAX_JSON_DOCUMENT_CHARS + 1)
+                if format_ == "json"
+                else b"".join(stream.readlines(_MAX_SEARCHED_CHARS))
+            )
+    except (OSError, EOFError, zlib.error) as error:
+        raise SourceError(f"{file}: {error}") from error
+    if len(data) > MAX_JSON_DOCUMENT_CHARS:
+        raise SourceError(
+            f"{file}: the document is over {MAX_JSON_DOCUMENT_CHARS >> 20} MiB: draft from a smaller file of its kind"
+        )
+    encoding, bom_length = detect_encoding(data)
+    if encoding != "utf-8":
+        if format_ == "jsonl":
+            raise SourceError(f"{file}: JSON Lines can't be read from UTF-16: save the file as UTF-8")
+        return data[bom_length:].decode(encoding, "replace"), encoding.upper().replace("-LE", "LE").replace("-BE", "BE")
+    text = data[bom_length:].decode(encoding, "replace")
+    # A few damaged lines do not make a UTF-8 file windows-1252.
+    if "\ufffd" in text and text.replace("\ufffd", "").isascii() and "\ufffd".encode() not in data:
+        return data.decode("windows-1252", "replace"), "windows-1252"
+    return text, "UTF-8"
+
+
+def _choose_records(documents: list[Any], format_: str, file: Path) -> RecordList:
+    records = find_records(documents)
+    if records is None:
+        raise SourceError(f"{file}: no records were found: the file has no object with values, and no list of them")
+    if records.obstacle:
+        raise SourceError(f"{file}: {records.obstacle}")
+    if format_ == "json" or not records.iterator:
+        return records
+    if records.has_times:
+        raise SourceError(
+            f"{file}: each line has a list of records at {format_json_path(records.iterator)}, but a line is one row: "
+            "write each record on its own line, or each line into its own file"
+        )
+    return RecordList((), 0, has_times=False)
+
+
+def _build_table(
+    rows: list[dict[JsonPathSteps, Any]], source: MappingSource, records: RecordList, file: Path
+) -> RecordSample:
+    all_paths = dict.fromkeys(path for row in rows for path in row)
+    if not all_paths:
+        raise SourceError(f"{file}: there are no records with values")
+    if len(all_paths) > _MAX_COLUMNS:
+        raise SourceError(f"{file}: the records have over {_MAX_COLUMNS:,} different fields: write the mapping by hand")
+    filled_paths = {path for row in rows for path, value in row.items() if format_cell(value)}
+    list_paths = {path for row in rows for path, value in row.items() if isinstance(value, list)} - filled_paths
+    parents = {path[:length] for path in all_paths for length in range(1, len(path))} - filled_paths
+    paths = _place_units_after_values([path for path in all_paths if path not in list_paths | parents], filled_paths)
+    cells = tuple(tuple(format_cell(row.get(path)) for path in paths) for row in rows)
+    geometry_paths = {path for row in rows[:_FIRST_ROWS] for path, value in row.items() if is_geometry(value)}
+    return RecordSample(
+        ",",
+        source.encoding,
+        tuple(format_column_name(path, source.format) for path in paths),
+        first_data_rows=cells[:_FIRST_ROWS],
+        remaining_data_rows=cells[_FIRST_ROWS:],
+        late_cells=_find_late_cells(cells),
+        source=source,
+        records=records,
+        paths=tuple(paths),
+        labels=_qualify_misleading_labels(label_fields(paths, records.index_names), cells),
+        geometry_columns=tuple(index for index, path in enumerate(paths) if path in geometry_paths),
+        list_fields=tuple(format_column_name(path, source.format) for path in all_paths if path in list_paths),
+    )
+
+
+def _place_units_after_values(paths: list[JsonPathSteps], filled_paths: set[JsonPathSteps]) -> list[JsonPathSteps]:
+    """Move each `unit` behind the `value` of its object, because the order of members means nothing."""
+    value_by_parent = {path[:-1]: path for path in paths if str(path[-1]).lower() == "value"}
+    unit_by_value = {
+        value_by_parent[path[:-1]]: path
+        for path in paths
+        if UNIT_NAME_REGEX.fullmatch(str(path[-1])) and path[:-1] in value_by_parent
+    }
+    units = set(unit_by_value.values())
+    ordered = []
+    for path in paths:
+        if path not in units:
+            ordered.append(path)
+        if path in unit_by_value and path in filled_paths:
+            ordered.append(unit_by_value[path])
+    return ordered
+
+
+def _find_late_cells(rows: Sequence[Sequence[str]]) -> dict[int, tuple[str, ...]]:
+    late_cells = {
+        index: tuple(row[index] for row in rows[_FIRST_ROWS:] if not is_missing_value_marker(row[index]))[:_FIRST_ROWS]
+        for index in range(len(rows[0]))
+        if all(is_missing_value_marker(row[index]) for row in rows[:_FIRST_ROWS])
+    }
+    return {index: cells for index, cells in late_cells.items() if cells}
+
+
+def _qualify_misleading_labels(labels: Sequence[str], rows: Sequence[Sequence[str]]) -> tuple[str, ...]:
+    """Rename an `id` or a `type` that describes the record. In a CSV file, these name the sensor and the property."""
+    has_value_column = any(label.lower() == "value" for label in labels)
+    has_other_sensor = any(is_sensor_or_place_header(label) and label.lower() not in ("id", "name") for label in labels)
+    qualified = []
+    for index, label in enumerate(labels):
+        describes_record = False
+        if label.lower() == "id":
+            describes_record = has_other_sensor and len({row[index] for row in rows}) == len(rows)
+        elif label.lower() in ("type", "kind") and not has_value_column:
+            ((_, count),) = Counter(row[index] for row in rows).most_common(1)
+            describes_record = count >= _MIN_SHARE_OF_USUAL_TYPE * len(rows)
+        qualified.append(f"record {label}" if describes_record else label)
+    return tuple(qualified)
