@@ -88,17 +88,20 @@ class WatchList:
     @cached_property
     def equality_keys(self) -> frozenset[EqualityKey]:
         """The keys of the terms in the first column, except for those of `UNKNOWN_KIND`."""
-        keys = (to_equality_key(row[0]) for row in self.rows if row[0] is not None)
-        return frozenset(key for key in keys if key.kind != UNKNOWN_KIND)
+        return frozenset(key for key in self._keys_by_term.values() if key.kind != UNKNOWN_KIND)
 
     @cached_property
     def literals_by_type(self) -> Mapping[tuple[str, NamedNode], Sequence[Literal]]:
         """The literals in the first column, by their kind and their datatype."""
         groups: dict[tuple[str, NamedNode], list[Literal]] = {}
-        for term, *_ in self.rows:
+        for term, key in self._keys_by_term.items():
             if isinstance(term, Literal):
-                groups.setdefault((to_equality_key(term).kind, term.datatype), []).append(term)
+                groups.setdefault((key.kind, term.datatype), []).append(term)
         return groups
+
+    @cached_property
+    def _keys_by_term(self) -> dict[Term, EqualityKey]:
+        return {row[0]: to_equality_key(row[0]) for row in self.rows if row[0] is not None}
 
 
 _LISTS_IN_USE: WeakValueDictionary[tuple[Row, ...], WatchList] = WeakValueDictionary()

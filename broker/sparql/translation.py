@@ -30,6 +30,7 @@ from .workarounds.copies import OperandCopier
 from .workarounds.datasets import BasicGraphPatternRewriter
 from .workarounds.functions import rewrite_count, rewrite_empty_in_list, rewrite_group_concat
 from .workarounds.graphs import rename_shadowing_variables, rewrite_group_in_graph
+from .workarounds.long_lists import rewrite_long_in_list
 from .workarounds.patterns import find_group_contexts
 from .workarounds.products import rewrite_product
 from .workarounds.replacements import rewrite_replacement
@@ -151,6 +152,7 @@ def _apply_oxigraph_workarounds(parsed: ParsedSparql[Select], merges_graphs: boo
             rewrite_count(node, copier)
             rewrite_group_concat(node, copier)
             rewrite_empty_in_list(node, rewriter)
+            rewrite_long_in_list(node, rewriter)
         elif isinstance(node, GroupGraphPattern) and node.end_offset:  # else it only joins a trailing VALUES
             patterns.rewrite_group(node)
             rewrite_group_in_graph(node, contexts[node.start_offset], rewriter)

@@ -8,6 +8,7 @@
 | `datasets`        | Matches a triple once for each default graph that has it.                                    |
 | `functions`       | Fails on `IN ()`, on errors in COUNT, and on IRIs and numbers in GROUP_CONCAT.               |
 | `graphs`          | Does not evaluate a sub-SELECT, VALUES or MINUS in each graph of `GRAPH ?g`.                 |
+| `long_lists`      | Compares each solution with every entry of an `IN`, however long the list is.                |
 | `paths`           | Finds no path of length zero at a constant that is not in the data.                          |
 | `products`        | Leaves many products and quotients of decimals without a value.                              |
 | `replacements`    | Reads the replacement string of REPLACE in another syntax.                                   |
