@@ -13,7 +13,7 @@ from pyspark.sql import functions as F
 
 from triplewire.clients.historic.execution.compiled import CompiledMapping
 from triplewire.clients.historic.execution.point_records import describe_point_lines
-from triplewire.clients.historic.execution.records import NQUADS_LINES, QUADS_COLUMN, SUBJECT_COLUMN
+from triplewire.clients.historic.execution.records import NQUADS_LINES, QUADS_COLUMN, SUBJECT_COLUMN, LineFormat
 from triplewire.clients.historic.parts.omissions import OmissionCounter
 from triplewire.clients.historic.parts.parts import (
     PartFileSettings,
@@ -63,6 +63,38 @@ class MappingRunSettings:
     part_file_settings: PartFileSettings = field(default_factory=PartFileSettings)
 
 
+class _QuadContent:
+    """The steps of a run that depend on what its parts contain, for parts with quads."""
+
+    part_format = NQUADS_FORMAT
+
+    def __init__(self, plan: MappingPlan) -> None:
+        self.plan = plan
+
+    def prepare_records(self, _compiled: CompiledMapping) -> LineFormat:
+        return NQUADS_LINES
+
+    def adjust_report(self, report: MappingReport) -> MappingReport:
+        return report
+
+
+class _PointContent:
+    """The steps of `_QuadContent`, for parts with the points of a history."""
+
+    part_format = POINTS_FORMAT
+
+    def __init__(self, points: PointMapping) -> None:
+        self.plan = points.plan
+        self._points = points
+
+    def prepare_records(self, compiled: CompiledMapping) -> LineFormat:
+        compiled.switch_to_points(self._points)
+        return describe_point_lines(self._points)
+
+    def adjust_report(self, report: MappingReport) -> MappingReport:
+        return replace(report, quads=0, points=report.observations)
+
+
 def run_mapping(
     spark: SparkSession,
     mapping: MappingPlan | PointMapping,
@@ -81,21 +113,20 @@ def run_mapping(
         HistoryError: `out` already has parts, or cannot be written, or the session would misread times.
     """
     settings = settings or MappingRunSettings()
-    points = mapping if isinstance(mapping, PointMapping) else None
-    mapping = override_source_paths(mapping.plan if isinstance(mapping, PointMapping) else mapping, paths)
+    content = _PointContent(mapping) if isinstance(mapping, PointMapping) else _QuadContent(mapping)
+    mapping = override_source_paths(content.plan, paths)
     quarantine_path = settings.rejected_rows_folder or f"{out.rstrip('/')}/{REJECTED_ROWS_FOLDER}"
     make_file_splits_deterministic(spark)
     omissions = OmissionCounter(mapping)
     with map_to_quads(spark, mapping) as mapped:
         compiled = mapped.compiled
-        if points is not None:
-            compiled.switch_to_points(points)
+        line_format = content.prepare_records(compiled)
         output = write_sorted_quad_records(
             compiled.build_records(omissions.observe),
             out,
             settings.part_file_settings,
             _map_sample_of_rows(compiled),
-            NQUADS_LINES if points is None else describe_point_lines(points),
+            line_format,
         )
         quarantine = RejectedRowQuarantine(spark, output, list(compiled.tables.values()))
         rejected_count, reasons = quarantine.count_rejections()
@@ -115,10 +146,8 @@ def run_mapping(
         message = f"{rejected_count} of {row_count} rows were rejected, over the limit of {settings.rejected_row_limit}"
         raise TooManyRejectedRows(message, MappingReport(rows=row_count, notes=notes, **rejection_fields))
     sources = tuple(source.path for source in mapping.sources)
-    part_format = NQUADS_FORMAT if points is None else POINTS_FORMAT
-    write_manifest(output, PartsManifest(parts, hash_mapping_plan(mapping), sources, part_format))
-    if points is not None:
-        report = replace(report, quads=0, points=report.observations)
+    write_manifest(output, PartsManifest(parts, hash_mapping_plan(mapping), sources, content.part_format))
+    report = content.adjust_report(report)
     if report.conflicts is not None:
         report = replace(report, conflicts=_add_separating_columns(report.conflicts, mapping))
     return replace(report, rows=row_count, notes=(*notes, *report.notes), **rejection_fields)

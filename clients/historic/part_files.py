@@ -60,8 +60,8 @@ class NQuadsPartFiles:
                 f"{directory}: there is no {MANIFEST_FILE}, which is written last: its parts were never finished"
             ) from error
         self.manifest_hash = hashlib.sha256(data).hexdigest()
-        self.manifest_entries = _parse_manifest(data, f"{directory}/{MANIFEST_FILE}")
-        self.has_points = json.loads(data).get("format") == POINTS_FORMAT
+        self.manifest_entries, part_format = _parse_manifest(data, f"{directory}/{MANIFEST_FILE}")
+        self.has_points = part_format == POINTS_FORMAT
 
     @property
     def total_lines(self) -> int:
@@ -139,10 +139,11 @@ def to_local_path(directory: str) -> Path:
     return Path(unquote(url_parts.path)) if url_parts.scheme == "file" else Path(directory)
 
 
-def _parse_manifest(data: bytes, location: str) -> tuple[PartFileManifestEntry, ...]:
+def _parse_manifest(data: bytes, location: str) -> tuple[tuple[PartFileManifestEntry, ...], str]:
+    """Return the parts of a manifest, and the format of their lines."""
     try:
         document = json.loads(data)
-        return tuple(_parse_part_entry(entry) for entry in document["parts"])
+        return tuple(_parse_part_entry(entry) for entry in document["parts"]), document.get("format", NQUADS_FORMAT)
     except (ValueError, RecursionError, KeyError, TypeError) as error:
         raise PartFilesError(
             f"{location} is not a valid manifest of parts: {type(error).__name__} {error!s:.200}"

@@ -7,12 +7,10 @@ request is simply repeated, and the progress file may lag behind. A history is a
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from typing import Final
 
-from triplewire.broker.errors import BrokerRefused, ConnectionLost
-from triplewire.broker.runtime.backoff import Backoff
 from triplewire.clients.historic.errors import HistoryError, format_did_you_mean
 from triplewire.clients.historic.part_files import NQuadsPartFiles, PartFilesError
 from triplewire.clients.history_editor import HistoryEditor
@@ -20,8 +18,9 @@ from triplewire.clients.protocol.histories import History
 from triplewire.clients.protocol.history_edits import Backfill
 from triplewire.clients.sparql import SparqlClient
 
-from .online import LoadInterrupted, OnlineLoadSettings, is_retryable_status
+from .online import OnlineLoadSettings
 from .resume import LoadPosition, LoadProgressFile
+from .retries import send_with_retries
 
 # Larger chunks cost the broker no less for each point, and delay other clients for longer.
 POINTS_PER_CHUNK: Final = 5_000
@@ -87,21 +86,12 @@ class PointUploader:
     def upload_lines(self, lines: Iterator[bytes]) -> Iterator[int]:
         """Send lines in chunks, and yield the number of lines in each chunk once the broker has acknowledged it."""
         while chunk := _read_chunk(lines):
-            self.result += self._upload_with_retries(self._header + b"".join(chunk))
+            self.result += send_with_retries(
+                partial(self._editor.upload, self._header + b"".join(chunk)),
+                self._retry_timeout_s,
+                lambda: "a part of the points is stored, so run this again",
+            )
             yield len(chunk)
-
-    def _upload_with_retries(self, tsv: bytes) -> Backfill:
-        backoff = Backoff()
-        deadline = time.monotonic() + self._retry_timeout_s
-        while True:
-            try:
-                return self._editor.upload(tsv)
-            except (ConnectionLost, BrokerRefused) as error:
-                if isinstance(error, BrokerRefused) and not is_retryable_status(error.status):
-                    raise
-                if time.monotonic() >= deadline:
-                    raise LoadInterrupted(f"{error}; a part of the points is stored, so run this again") from error
-            time.sleep(backoff.next_delay_s())
 
 
 def _read_chunk(lines: Iterator[bytes]) -> list[bytes]:

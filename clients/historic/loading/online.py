@@ -19,7 +19,6 @@ from dataclasses import dataclass, field
 from itertools import islice
 
 from triplewire.broker.errors import BrokerRefused, ClientError, ConnectionLost
-from triplewire.broker.runtime.backoff import Backoff
 from triplewire.clients.historic.part_files import NQuadsPartFiles, PartFileManifestEntry, PartFilesError
 from triplewire.clients.sparql import SparqlClient
 
@@ -27,13 +26,12 @@ from .chunks import ChunkReader, find_split_index
 from .insert_data import UnloadableLineError, build_insert_updates
 from .resume import START_POSITION, LoadPosition, LoadProgressFile
 from .retention_watch import RetentionWatch
+from .retries import STATUS_TOO_MANY_REQUESTS, LoadInterrupted, is_retryable_status, send_with_retries
 
 # Response times are smoothed, because a snapshot or a compaction can delay a single response.
 _RESPONSE_TIME_SMOOTHING_WEIGHT = 0.25
 _MAX_CHUNK_GROWTH_FACTOR, _MIN_CHUNK_SHRINK_FACTOR = 1.5, 0.5
 STATUS_TOO_LARGE = 413
-STATUS_TOO_MANY_REQUESTS = 429
-STATUS_SERVER_ERROR = 500
 # Number of recently acknowledged lines that are looked up before a load continues.
 _DATA_LOSS_CHECK_LINE_COUNT = 8
 # A broker that has not responded for this long may have restarted.
@@ -98,10 +96,6 @@ class UploadChunkSizer:
 
     def _clamp_line_count(self, lines: float) -> int:
         return max(1, min(max(int(lines), self._settings.min_lines), self._max_lines))
-
-
-class LoadInterrupted(ConnectionLost):
-    """The broker was unavailable for too long. The progress is saved, and the same command resumes the load."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -337,32 +331,29 @@ class OnlineLoader:
             self._chunk_sizer.record_chunk_duration(len(chunk.nquads_lines), time.perf_counter() - started_at)
 
     def _send_with_retries(self, update: str) -> None:
-        backoff = Backoff()
-        first_attempt_at = time.monotonic()
         expired_time_count = self._client.expired_time_count
-        while True:
-            try:
-                if (
-                    self._broker_may_have_restarted
-                    or time.monotonic() > self._last_response_at + _SUSPECT_BROKER_RESTART_AFTER_S
-                ):
-                    self._verify_acknowledged_data()
-                self.summary.request_count += 1
-                self._retention.record_request()
-                self._client.update(update)
-            except (ConnectionLost, BrokerRefused) as error:
-                if isinstance(error, BrokerRefused) and not is_retryable_status(error.status):
-                    raise
-                self._broker_may_have_restarted = True
-                if isinstance(error, ConnectionLost) or error.status != STATUS_TOO_MANY_REQUESTS:
-                    self._retention.record_break()
-                if time.monotonic() - first_attempt_at >= self._settings.retry_timeout_s:
-                    raise LoadInterrupted(f"{error}; {self._describe_progress()}") from error
-                self._sleep(backoff.next_delay_s())
-            else:
-                self._last_response_at = time.monotonic()
-                self._watch_retention(has_expired_times=self._client.expired_time_count > expired_time_count)
-                return
+        send_with_retries(
+            lambda: self._send_update(update),
+            self._settings.retry_timeout_s,
+            self._describe_progress,
+            on_failure=self._record_failure,
+            sleep=self._sleep,
+        )
+        self._last_response_at = time.monotonic()
+        self._watch_retention(has_expired_times=self._client.expired_time_count > expired_time_count)
+
+    def _send_update(self, update: str) -> None:
+        has_been_silent = time.monotonic() > self._last_response_at + _SUSPECT_BROKER_RESTART_AFTER_S
+        if self._broker_may_have_restarted or has_been_silent:
+            self._verify_acknowledged_data()
+        self.summary.request_count += 1
+        self._retention.record_request()
+        self._client.update(update)
+
+    def _record_failure(self, error: ConnectionLost | BrokerRefused) -> None:
+        self._broker_may_have_restarted = True
+        if isinstance(error, ConnectionLost) or error.status != STATUS_TOO_MANY_REQUESTS:
+            self._retention.record_break()
 
     def _watch_retention(self, *, has_expired_times: bool) -> None:
         """Record an acknowledged update, and raise `_RetentionMayHaveRun` if the load must go back."""
@@ -404,11 +395,6 @@ class OnlineLoader:
             f"{self._loaded_line_count} of {self._part_files.total_lines} lines are loaded; "
             "run the same command again to resume"
         )
-
-
-def is_retryable_status(status: int) -> bool:
-    """Return whether a request that failed with this HTTP status may succeed later."""
-    return status == STATUS_TOO_MANY_REQUESTS or status >= STATUS_SERVER_ERROR
 
 
 def _build_ask_any_quad_query(lines: list[bytes], graph: str | None) -> str:
