@@ -6,6 +6,7 @@ Exit codes: 0 success, 1 the broker refused or problems were found, 2 wrong usag
 
 from __future__ import annotations
 
+import os
 import sys
 from pathlib import Path
 
@@ -30,6 +31,7 @@ EXIT_UNREACHABLE = 3
 EXIT_INTERRUPTED = 130
 HTTP_UNAUTHORIZED = 401
 _LOGIN_HINT = "; give --identity NAME, which `triplewire register` creates, or --token-file FILE"
+_ENCODING_HINT = "set PYTHONUTF8=1, and leave PYTHONIOENCODING unset"
 _POSIX_ONLY_MODULES = ("fcntl", "resource")
 _WINDOWS_HINT = "Windows can neither run a server nor open its data directory: use WSL or the container"
 _SERVER_COMMANDS_PACKAGE = "triplewire.broker.server.commands"
@@ -108,6 +110,10 @@ def cli() -> None:
 
 def main() -> None:
     """Run the command in `sys.argv`, and exit with its exit code."""
+    if sys.getfilesystemencoding() == "ascii" and "utf8" not in sys._xoptions:  # noqa: SLF001 - documented
+        # Only Python's UTF-8 mode also covers arguments, file names and child processes, and it is set at startup.
+        arguments = [sys.executable, "-X", "utf8", *sys.orig_argv[1:]]
+        os.execve(sys.executable, arguments, os.environ | {"PYTHONUTF8": "1"})  # noqa: S606 - this same program
     sys.exit(run(sys.argv[1:]))
 
 
@@ -151,6 +157,11 @@ def _invoke_command(arguments: list[str]) -> object:
         if error.name in _POSIX_ONLY_MODULES:
             raise ConfigError(_WINDOWS_HINT) from error
         raise
+    except UnicodeEncodeError as error:
+        if error.encoding == "utf-8":
+            raise
+        text = error.object[error.start : error.end]
+        raise click.ClickException(f"{text!r:.50} cannot be written in this encoding: {_ENCODING_HINT}") from error
 
 
 def _describe_refusal(error: BrokerRefused) -> str:

@@ -1,3 +1,4 @@
+import os
 import subprocess
 import sys
 
@@ -110,3 +111,26 @@ def test_401_error_suggests_the_identity_option(fake, capsys):
 
     assert cli.run(["query", "--url", fake.http, "ASK {}"]) == 1
     assert "--identity NAME" in capsys.readouterr().err
+
+
+def run_config_with_accents(folder, environment):
+    (folder / "r\u00e9glages.toml").write_text('[store]\ndata = "donn\u00e9es-\u20ac"\n', encoding="utf-8")
+    command = [sys.executable, "-m", "triplewire.clients", "config", "--config", "r\u00e9glages.toml"]
+    command += ["--set", "sparql.prefixes.e=http://example.org/\u00e4"]
+    return subprocess.run(command, cwd=folder, env=os.environ | environment, capture_output=True, check=False)
+
+
+@pytest.mark.slow
+def test_command_uses_utf_8_in_an_ascii_locale(tmp_path):
+    result = run_config_with_accents(tmp_path, {"LC_ALL": "C", "PYTHONUTF8": "0", "PYTHONCOERCECLOCALE": "0"})
+    assert result.returncode == 0, result.stderr
+    assert "donn\u00e9es-\u20ac" in result.stdout.decode()
+    assert "http://example.org/\u00e4" in result.stdout.decode()
+
+
+@pytest.mark.slow
+def test_text_that_the_chosen_encoding_lacks_gives_one_line_with_the_remedy(tmp_path):
+    result = run_config_with_accents(tmp_path, {"PYTHONIOENCODING": "latin-1"})
+    assert result.returncode == 1
+    (line,) = result.stderr.splitlines()
+    assert b"PYTHONUTF8" in line
