@@ -7,7 +7,7 @@ import re
 import pytest
 from browser.actions import post_update
 from browser.audit import audit_on_desktop_and_phone
-from browser.building import load_building
+from browser.building import HQ, load_building
 from browser.test_resource import PROLOGUE, assert_incremental, open_resource, subscribed_queries
 from playwright.sync_api import expect
 from support.pages import open_page, until_handled
@@ -130,3 +130,48 @@ def test_number_of_sensors_is_bounded_and_their_subscriptions_end_with_the_page(
     expect(page.get_by_role("region", name="Sensors")).to_contain_text("Only the first 24")
     page.get_by_role("link", name="All data").click()
     until_handled(page, lambda: not subscribed_queries(empty_broker))
+
+
+def test_sensors_whose_values_are_loading_are_not_counted_as_empty(page, empty_broker):
+    observations = (OBSERVATION.replace("hq:s ", f"hq:s{n} ").replace("VALUE", "21") for n in range(6))
+    insert(empty_broker, " . ".join(f"hq:room sosa:hosts hq:s{n} . {text}" for n, text in enumerate(observations)))
+    page.evaluate(
+        """() => {
+          window.hasHiddenCard = false;
+          new MutationObserver(() => {
+            window.hasHiddenCard ||= Boolean(document.querySelector(".linked-sensors li[hidden]"));
+          }).observe(document.body, { subtree: true, childList: true, attributes: true });
+        }"""
+    )
+    open_resource(page, "room")
+    expect(sensors(page).locator("strong")).to_have_text(["21"] * 6)
+    assert not page.evaluate("hasHiddenCard")
+
+
+def test_sensor_with_a_number_stays_when_its_observations_expire(page, empty_broker):
+    insert(empty_broker, f"hq:s hq:in hq:room ; hq:bikes 7 . {OBSERVATION.replace('VALUE', '21')}")
+    open_resource(page, "room")
+    expect(sensors(page).locator("strong")).to_have_text(["21"])
+    post_update(empty_broker, f"{PROLOGUE} DELETE WHERE {{ ?observation sosa:madeBySensor ?s ; ?p ?o }}")
+    insert(empty_broker, "hq:t hq:in hq:room ; hq:value 3")  # The new link starts another search.
+    expect(sensors(page).locator("strong")).to_have_text(["3", "7"])
+
+
+def test_station_or_recorded_resource_with_a_number_is_a_sensor(browser, tmp_path):
+    (tmp_path / "broker.toml").write_text(
+        f'[history.bikes]\nquery = "SELECT ?s ?n {{ ?s <{HQ}bikes> ?n }}"\nkey = "s"\nvalue = "n"\n', encoding="utf-8"
+    )
+    running = RunningBroker.start(
+        "--allow-origin=local", f"--config={tmp_path / 'broker.toml'}", f"--data={tmp_path / 'data'}", memory=False
+    )
+    try:
+        insert(
+            running,
+            """hq:a hq:in hq:area ; hq:bikes 7 . hq:b hq:in hq:area ; a hq:Station ; hq:docks 9 .
+            hq:c hq:in hq:area ; hq:floors 4 . hq:d hq:in hq:area ; a hq:Station ; hq:lat 59.9""",
+        )
+        with open_page(browser, running.http) as page:
+            open_resource(page, "area")
+            expect(sensors(page)).to_have_text([re.compile("^a7"), re.compile("^b9")])
+    finally:
+        running.stop()

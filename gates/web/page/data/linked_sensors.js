@@ -43,7 +43,7 @@ export class LinkedSensors {
     this.stopSearch();
     const { signal } = (this.controller = new AbortController());
     try {
-      const sensors = await discoverSensors(this.iri, links, signal);
+      const sensors = await discoverSensors(this.iri, links, new Set(this.cardsByIri.keys()), signal);
       signal.throwIfAborted();
       this.show(sensors.slice(0, MAX_SENSORS));
       setText(this.note, sensors.length > MAX_SENSORS ? `Only the first ${MAX_SENSORS} are shown.` : "");
@@ -171,7 +171,8 @@ class SensorCard {
     const values = this.listValues().slice(0, MAX_VALUES_PER_SENSOR);
     const [time] = values.map(value => value.time).sort((a, b) => termToTimestamp(b) - termToTimestamp(a));
     const isLoading = this.series === null || subscriptions.some(({ hasResults }) => !hasResults);
-    this.isEmpty = values.length === 0 && !problem;
+    const isBlank = values.length === 0 && !problem;
+    this.isEmpty = isBlank && !isLoading;
     this.element.classList.toggle("is-stale", Boolean(problem));
     patchChildren(this.values, [
       ...values.map(({ name, value, unit }) =>
@@ -183,7 +184,7 @@ class SensorCard {
           name && el("small", {}, name),
         ),
       ),
-      ...(this.isEmpty ? [el("p", {}, isLoading ? "Loading…" : "No value")] : []),
+      ...(isBlank ? [el("p", {}, isLoading ? "Loading…" : "No value")] : []),
       el("small", {}, problem ?? termText(time)),
     ]);
     this.onRender();

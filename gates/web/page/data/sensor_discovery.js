@@ -2,9 +2,13 @@
 //
 // Candidates are the resource's neighbors, and the points of its *holders*: the zones that it is part of, the equipment
 // that feeds it or those zones, and the devices and observable properties that it has. A candidate is a sensor if it has
-// a value or readings, or if its class says so. Every query starts from known resources, and has a limit.
+// a value or readings, or if its class says so. Readings expire, so a candidate with other numbers is a sensor too if
+// it is a station or a logger, if a history records it, or if it was a sensor before. Every query starts from known
+// resources, and has a limit.
 
 import { selectRows } from "../api/broker.js";
+import { fetchHistories } from "../api/histories.js";
+import { COORDINATE_PROPERTY } from "../rdf/query_builder.js";
 import { RDF_TYPE } from "../rdf/query_writer.js";
 import { inAnyGraph } from "./dataset_statistics.js";
 
@@ -12,7 +16,9 @@ const VALUE_PROPERTY = /(value|reading)$/i;
 const LIMIT_PROPERTY = /(min|max|minimum|maximum|default|limit|threshold|nominal)_?(value|reading)$/i;
 const READING_LINK = /(observation|measurement|result|madeBy(Sensor)?)$/i;
 const SENSOR_CLASS = /(sensor|setpoint|[^a]meter|Brick#Point)$/i; // but not Parameter
+const STATION_CLASS = /(station|logger|probe)$/i;
 const MAX_CANDIDATES = 200;
+const MAX_HISTORY_REQUESTS = 25; // one more than the page shows
 const MAX_LINKS = 10;
 const MAX_HOLDERS = 10;
 const PREFIXES = `PREFIX brick: <https://brickschema.org/schema/Brick#> PREFIX rec: <https://w3id.org/rec#>
@@ -47,8 +53,9 @@ const hasClass = (variable, regex) => exists(`${variable} a ?class FILTER(${matc
  * Fetch the sensors of a resource, given the results of `fetchLinks`. Those with values come first.
  *
  * Each is { iri, holder, hasValue, hasReadings, isSetpoint }. `holder` is the holder's IRI, or undefined for a neighbor.
+ * `knownIris` is the Set of the sensors that an earlier call has returned.
  */
-export async function discoverSensors(iri, allLinks, signal) {
+export async function discoverSensors(iri, allLinks, knownIris, signal) {
   const links = allLinks.filter(
     ({ leadsToNodes, count, property }) =>
       leadsToNodes && count <= MAX_CANDIDATES && property !== RDF_TYPE && !READING_LINK.test(property),
@@ -70,7 +77,7 @@ export async function discoverSensors(iri, allLinks, signal) {
     candidates.map(({ from, to }) => [to.value, from.value === iri ? undefined : from.value]),
   );
   holdersBySensor.delete(iri);
-  const sensors = await selectSensors([...holdersBySensor.keys()], signal);
+  const sensors = await selectSensors([...holdersBySensor.keys()], knownIris, signal);
   return sensors.map(sensor => ({ ...sensor, holder: holdersBySensor.get(sensor.iri) }));
 }
 
@@ -84,27 +91,48 @@ function follow(starts, paths, condition, limit, signal) {
   );
 }
 
-async function selectSensors(iris, signal) {
+async function selectSensors(iris, knownIris, signal) {
   if (iris.length === 0) return [];
   const valuePattern = `?sensor ?property ?value
     FILTER(isLiteral(?value) && ${matches("?property", VALUE_PROPERTY)} && !${matches("?property", LIMIT_PROPERTY)})`;
+  const numberPattern = `?sensor ?property ?value
+    FILTER(isNumeric(?value) && !${matches("?property", COORDINATE_PROPERTY)})`;
   const rows = await selectRows(
-    `${PREFIXES} SELECT ?sensor ?hasValue ?hasReadings ?isSetpoint {
+    `${PREFIXES} SELECT ?sensor ?hasValue ?hasReadings ?isSetpoint ?isCertain {
       VALUES ?sensor { ${iris.map(iri => `<${iri}>`).join(" ")} }
       BIND(${exists(`?sensor ${READING_PATH} ?reading`)} AS ?hasReadings)
       BIND(${exists(valuePattern)} AS ?hasValue)
       BIND(${hasClass("?sensor", /setpoint$/)} AS ?isSetpoint)
-      FILTER(?hasValue || ?hasReadings || ${hasClass("?sensor", SENSOR_CLASS)})
+      BIND(${exists(numberPattern)} AS ?hasNumber)
+      BIND(?hasValue || ?hasReadings || ${hasClass("?sensor", SENSOR_CLASS)}
+        || (?hasNumber && ${hasClass("?sensor", STATION_CLASS)}) AS ?isCertain)
+      FILTER(?isCertain || ?hasNumber)
       FILTER(!${hasClass("?sensor", /(observation|measurement)$/)})
-    } ORDER BY DESC(?hasValue || ?hasReadings) ?sensor`,
+    } ORDER BY DESC(?hasValue || ?hasReadings) DESC(?hasNumber) ?sensor`,
     signal,
   );
-  return rows
-    .filter(({ sensor }) => sensor)
+  const candidates = rows.filter(({ sensor }) => sensor);
+  const isSensor = ({ sensor, isCertain }) => isCertain.value === "true" || knownIris.has(sensor.value);
+  const recordedIris = await selectRecorded(
+    candidates.filter(row => !isSensor(row)).map(({ sensor }) => sensor.value),
+    signal,
+  );
+  return candidates
+    .filter(row => isSensor(row) || recordedIris.includes(row.sensor.value))
     .map(({ sensor, hasValue, hasReadings, isSetpoint }) => ({
       iri: sensor.value,
       hasValue: hasValue.value === "true",
       hasReadings: hasReadings.value === "true",
       isSetpoint: isSetpoint.value === "true",
     }));
+}
+
+/** Return those of the first IRIs that are in a key of a history. */
+async function selectRecorded(iris, signal) {
+  // A client that may not read histories still gets the other sensors.
+  const hasHistory = async key => (await fetchHistories(signal, key).catch(() => [])).length > 0;
+  if (iris.length === 0 || !(await hasHistory(null))) return [];
+  const recordedIris = [];
+  for (const iri of iris.slice(0, MAX_HISTORY_REQUESTS)) if (await hasHistory(`<${iri}>`)) recordedIris.push(iri);
+  return recordedIris;
 }
