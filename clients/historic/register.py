@@ -22,8 +22,9 @@ from dataclasses import dataclass
 from typing import Final
 from urllib.parse import unquote
 
-from triplewire.broker.namespaces import RDF
+from triplewire.broker.namespaces import RDF, RDFS
 
+from .geometries import GEOSPARQL
 from .plain.evaluation import Quad
 from .plan import ConstantTerm, MappingPlan
 
@@ -145,6 +146,14 @@ class Register:
             f"?thing <{IN_REGISTER}> ?register }}"
         )
         return f"SELECT DISTINCT ?thing ?register {'' if graph is None else f'FROM <{graph}> '}{{ {pattern} }}"
+
+    def build_view_query(self) -> str:
+        """Return a query that lists the things with their labels and geometries."""
+        return (
+            f"PREFIX rdfs: <{RDFS}>\nPREFIX geo: <{GEOSPARQL}>\n"
+            f"SELECT ?thing ?label ?place {{\n  ?thing <{IN_REGISTER}> {self.term}\n"
+            "  OPTIONAL { ?thing rdfs:label ?label }\n  OPTIONAL { ?thing geo:asWKT ?place }\n}"
+        )
 
     def build_updates(self, graph: str | None = None, max_chars: int = MAX_UPDATE_CHARS) -> Iterator[str]:
         """Yield the requests that replace the register in the default graph or in `graph`.

@@ -27,11 +27,13 @@ from triplewire.clients.historic.plain.preview import ImportPreview, preview_fil
 from triplewire.clients.historic.short_mapping.corrections import DraftCorrections
 from triplewire.clients.historic.short_mapping.drafting import MappingDraft, draft_mapping
 from triplewire.clients.historic.short_mapping.mapping_file import parse_toml_mapping
+from triplewire.clients.historic.short_mapping.register_drafting import RegisterDraft, draft_register
 from triplewire.clients.historic.short_mapping.units import SYMBOL_BY_UNIT_IRI
 
 from .errors import HistoryError
 from .lexical import SOSA
 from .reading_table import build_reading_table, describe_reading_count
+from .register import Register
 
 MAX_IMPORTED_READINGS: Final = 50_000
 _MAX_CHECKED_VALUES: Final = 2 * MAX_IMPORTED_READINGS  # Some cells are empty.
@@ -44,7 +46,8 @@ _MAX_WRITTEN_FILE_BYTES: Final = 128 << 20
 _MAX_CPU_S: Final = 120  # Ends the process if the broker was killed first.
 _LABEL_BY_KEY: Final = {"column": "time", "template": "time", "formats": "time format", "nulls": "missing values"}
 _GUESS_REGEX: Final = re.compile(
-    r"(?P<key>\w+) = (?:\{ \w+ = )?(?P<value>.*?)(?: \})?  # guess: (?P<reason>.*)|# (?P<remark>(?:guess|left out).*)"
+    r'"?(?P<key>\w+)"? = (?:\{ \w+ = )?(?P<value>.*?)(?: \})?  # guess: (?P<reason>.*)'
+    r"|# (?P<remark>(?:guess|left out).*)"
 )
 
 
@@ -54,11 +57,14 @@ def preview_upload(path: Path, corrections: DraftCorrections, *, with_updates: b
     If the draft cannot be evaluated, the object says why in `problem`, so that the user can correct it.
 
     Raises:
-        HistoryError: The file has no table of readings.
+        HistoryError: The file has no table.
     """
+    if (register_draft := draft_register(path, corrections)) is not None:
+        return _preview_register(register_draft, path, with_updates=with_updates)
     draft = draft_mapping(path, corrections)
     values = tomllib.loads(draft.text)
     response: dict[str, Any] = {
+        "kind": "readings",
         "mapping": draft.text,
         "settings": _describe_settings(draft, values),
         "guesses": list(dict.fromkeys(_list_guesses(draft.text))),
@@ -76,6 +82,64 @@ def preview_upload(path: Path, corrections: DraftCorrections, *, with_updates: b
         updates = list(_build_updates(preview.quads))
         response |= {"updates": updates} if sum(map(len, updates)) <= _MAX_UPDATES_CHARS else {"is_too_large": True}
     return response
+
+
+def _preview_register(draft: RegisterDraft, path: Path, *, with_updates: bool) -> dict[str, Any]:
+    response: dict[str, Any] = {
+        "kind": "register",
+        "mapping": draft.text,
+        "settings": _describe_register_settings(draft),
+        "guesses": list(dict.fromkeys(_list_guesses(draft.text))),
+    }
+    try:
+        mapping = parse_toml_mapping(tomllib.loads(draft.text), path)
+        preview = preview_files(mapping, max_values=_MAX_CHECKED_VALUES, max_quads=sys.maxsize)
+    except HistoryError as error:
+        return response | {"problem": str(error).removeprefix(f"{path}: ")}
+    register = Register.from_quads(mapping, preview.quads)
+    headings, *table = register.build_table()
+    response |= {"headings": headings, "table": table, "is_too_large": not preview.is_complete}
+    response |= _describe_rejections(preview)
+    if conflicts := register.describe_conflicts():
+        return response | {"problem": conflicts}
+    if not preview.is_complete:
+        return response
+    response |= {
+        "register": register.term[1:-1],
+        "things": [thing[1:-1] for thing in register.facts_by_thing],
+        "members_query": register.build_members_query(),
+        "view_query": register.build_view_query(),
+        "has_points": any(quad[2].startswith('"POINT(') for quad in preview.quads),
+    }
+    return response | {"updates": list(register.build_updates())} if with_updates else response
+
+
+def _describe_register_settings(draft: RegisterDraft) -> dict[str, Any]:
+    """Return the choices of a register's draft, under the names by which `DraftCorrections` changes them."""
+    local_times = [
+        times
+        for times in draft.times
+        if draft.columns[times.indexes[0]].role == "dateTime" and not times.values_include_time_zone
+    ]
+    return {
+        "columns": [column.name for column in draft.columns],
+        "column_roles": {column.name: column.role for column in draft.columns},
+        "sensor_columns": draft.sensor_columns,
+        "register_name": draft.register_name,
+        "class_name": draft.class_name,
+        "iri_prefix": draft.iri_prefix,
+        "date_order": next((times.date_order for times in draft.times if times.date_order), ""),
+        "zone": next((times.zone for times in local_times if times.zone), "UTC"),
+        "has_offsets": not local_times,
+    }
+
+
+def _describe_rejections(preview: ImportPreview) -> dict[str, Any]:
+    return {
+        "rejected": len(preview.rejections),
+        "rejections": preview.rejections[:_MAX_LISTED_REJECTIONS],
+        "notes": preview.notes,
+    }
 
 
 def _describe_settings(draft: MappingDraft, values: dict[str, Any]) -> dict[str, Any]:
@@ -112,9 +176,7 @@ def _describe_result(preview: ImportPreview, base_iri: str) -> dict[str, Any]:
         "table": build_reading_table(preview.readings, base_iri),
         "readings": preview.total_readings,
         "summary": describe_reading_count(preview),
-        "rejected": len(preview.rejections),
-        "rejections": preview.rejections[:_MAX_LISTED_REJECTIONS],
-        "notes": preview.notes,
+        **_describe_rejections(preview),
         "warning": preview.conflicts and preview.conflicts.describe(),
         "sensors": list(dict.fromkeys(reading.sensor for reading in preview.readings))[:_MAX_LISTED_IRIS],
         "properties": list(dict.fromkeys(reading.property for reading in preview.readings))[:_MAX_LISTED_IRIS],

@@ -11,7 +11,9 @@ import click
 from triplewire.clients.commands.help import SectionedCommand, format_examples
 from triplewire.clients.historic.generator import generate_sensor_csv_rows
 from triplewire.clients.historic.mappings import read_mapping
-from triplewire.clients.historic.short_mapping.drafting import draft_mapping
+from triplewire.clients.historic.short_mapping.corrections import DraftCorrections, DraftKind
+from triplewire.clients.historic.short_mapping.drafting import MappingDraft, draft_mapping
+from triplewire.clients.historic.short_mapping.register_drafting import draft_register
 
 from .options import (
     FractionParam,
@@ -55,20 +57,27 @@ def parts(directory: str, destination: LoadDestination, pace: LoadPacingOptions,
     type=click.Path(dir_okay=False, path_type=Path),
     help="Write the mapping to this file, and show the first readings.",
 )
+@click.option(
+    "--as",
+    "kind",
+    type=click.Choice(["readings", "register"]),
+    help="Whether the rows are readings with times, or things such as stations.  [detected]",
+)
 @spark_options
 @click.argument("file", type=click.Path(exists=True, path_type=Path))
-def draft(file: Path, out: Path | None, spark: SparkOptions) -> None:
+def draft(file: Path, out: Path | None, kind: DraftKind | None, spark: SparkOptions) -> None:
     """Write a first mapping for FILE by detecting its separator, decimal mark, header, times, units and gap codes.
 
-    FILE can also be a folder of similar files. Check the lines that are marked as guesses.
+    FILE can also be a folder of similar files. A file of things without times is drafted as a register.
+    Check the lines that are marked as guesses.
 
     The mapping is printed, or written to --out, which must not exist. With --out, the command then shows the first
     readings, as `triplewire import --dry-run` does.
     """
-    drafted = draft_mapping(file)
+    drafted = draft_register(file, DraftCorrections(kind=kind or "")) or draft_mapping(file)
     if out is None:
         print(drafted.text, end="")
-        if drafted.failure:
+        if isinstance(drafted, MappingDraft) and drafted.failure:
             print_warning(f"the draft failed: {drafted.failure}")
         return
     try:
@@ -76,7 +85,7 @@ def draft(file: Path, out: Path | None, spark: SparkOptions) -> None:
             mapping_file.write(drafted.text)
     except FileExistsError as error:
         raise click.ClickException(f"{out} already exists: name a new file") from error
-    if drafted.key.times is None:
+    if isinstance(drafted, MappingDraft) and drafted.key.times is None:
         raise click.ClickException(f"the draft in {out} is incomplete: {drafted.failure}")
     mapping = read_mapping(out)
     print_mapping_preview(out, mapping, {mapping.sources[0].name: str(file.absolute())}, spark)

@@ -4,7 +4,26 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Literal
+from typing import Literal, TypeAlias
+
+ColumnRole: TypeAlias = Literal[
+    "string",
+    "integer",
+    "decimal",
+    "double",
+    "boolean",
+    "date",
+    "dateTime",
+    "link",
+    "label",
+    "latitude",
+    "longitude",
+    "altitude",
+    "geometry",
+    "ignored",
+]
+"""What a register makes of a column: a property of some datatype, a link, or a key of `[[description]]`."""
+DraftKind: TypeAlias = Literal["", "readings", "register"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,6 +40,12 @@ class DraftCorrections:
         units: A symbol or an IRI for each value column. An empty text means no unit.
         series_units: A symbol or an IRI for each name, if one value column has several properties or entities.
         ignored_columns: The numeric columns that have no readings.
+        kind: Whether the rows are readings or the things of a register. A register takes its IDs from
+            `sensor_columns`, and applies `date_order` and `zone` to all its times.
+        register_name: The name of the register, which follows `register/` in its IRI.
+        class_name: The local name of the things' class.
+        iri_prefix: The path between the base and a thing's ID.
+        column_roles: The role of each column of a register.
     """
 
     time_columns: tuple[str, ...] = ()
@@ -32,3 +57,8 @@ class DraftCorrections:
     units: Mapping[str, str] = field(default_factory=dict)
     series_units: Mapping[str, str] = field(default_factory=dict)
     ignored_columns: tuple[str, ...] = ()
+    kind: DraftKind = ""
+    register_name: str = ""
+    class_name: str = ""
+    iri_prefix: str = ""
+    column_roles: Mapping[str, ColumnRole] = field(default_factory=dict)

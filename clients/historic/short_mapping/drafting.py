@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import json
 import re
 import textwrap
 import tomllib
-from collections import Counter
 from collections.abc import Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
@@ -17,7 +15,6 @@ from triplewire.clients.historic.errors import HistoryError, SourceError
 from triplewire.clients.historic.plain.preview import preview_files
 from triplewire.clients.historic.plain.terms import encode_template_value
 from triplewire.clients.historic.plan import FILE_NAME_FIELD, TITLE_FIELD, MappingPlan, MappingSource, PercentEncoding
-from triplewire.clients.historic.sources.spreadsheets import list_visible_sheets
 from triplewire.clients.historic.sources.unpacked import list_visible_files, unpack_sources
 
 from .column_units import (
@@ -29,6 +26,14 @@ from .column_units import (
 )
 from .corrections import DraftCorrections
 from .date_order import choose_first_year
+from .draft_text import (
+    draft_number_separators,
+    draft_source_section,
+    format_name_from_columns,
+    format_placeholder,
+    mark_guess,
+    to_toml_string,
+)
 from .drafted_tables import find_sensor_name_above_table, open_table_sample
 from .drafted_times import DetectedTimeColumns
 from .mapping_file import parse_toml_mapping
@@ -41,20 +46,18 @@ from .roles import (
     is_missing_value_marker,
 )
 from .row_keys import RowKey, search_row_key
-from .sheet import GROUPING_CHARACTERS, NUMBER_REGEX, CsvSample
+from .sheet import CsvSample
 from .units import UNIT_IRI_BY_SYMBOL
 
 # In a header these more often mean minimum, horizontal or daily.
 _DURATION_SYMBOLS: Final = ("min", "h", "d")
 _NO_TIME_FAILURE: Final = (
-    "no column has times in a known format: name the column and its format. A table without times needs RML."
+    "no column has times in a known format: name the column and its format, or draft the file as a register of things"
 )
 _MAX_SERIES_WITH_UNITS: Final = 100
 _MAX_FLAG_VALUES: Final = 10
 _MIN_ROWS_PER_FLAG_VALUE: Final = 10
-_GUESSED_KEY_REGEX: Final = re.compile(r"^(\w+) = .*  # guess: ", re.MULTILINE)
-_COMMA_THOUSANDS_NUMBER_REGEX: Final = re.compile(r"[+-]?[1-9][0-9]{0,2}(?:,[0-9]{3})+(?:\.[0-9]+)?")
-_POINT_THOUSANDS_NUMBER_REGEX: Final = re.compile(r"[+-]?[1-9][0-9]{0,2}(?:\.[0-9]{3})+(?:,[0-9]+)?")
+_GUESSED_KEY_REGEX: Final = re.compile(r'^"?(\w+)"? = .*  # guess: ', re.MULTILINE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,14 +139,14 @@ def _format_chosen_unit(sheet: CsvSample, roles: ColumnRoles, name: str, correct
     column, names = _find_series(sheet, roles) if any(corrections.series_units.values()) else ("", ())
     if not names:
         unit = corrections.units.get(name)
-        return unit and _to_toml_string(unit)
+        return unit and to_toml_string(unit)
     pairs = []
     for series in names:
         unit = corrections.series_units.get(series) or "unit:UNKNOWN"  # A name without a unit would reject its rows.
         if ":" not in unit and unit not in UNIT_IRI_BY_SYMBOL:
-            return _to_toml_string(unit)  # As a constant it is reported; among `names` it would be a relative IRI.
-        pairs.append(f"{_to_toml_string(series)} = {_to_toml_string(UNIT_IRI_BY_SYMBOL.get(unit, unit))}")
-    return f"{{ column = {_to_toml_string(column)}, names = {{ {', '.join(pairs)} }} }}"
+            return to_toml_string(unit)  # As a constant it is reported; among `names` it would be a relative IRI.
+        pairs.append(f"{to_toml_string(series)} = {to_toml_string(UNIT_IRI_BY_SYMBOL.get(unit, unit))}")
+    return f"{{ column = {to_toml_string(column)}, names = {{ {', '.join(pairs)} }} }}"
 
 
 def _check_rows(text: str, path: Path, times: DetectedTimeColumns) -> str:
@@ -165,7 +168,7 @@ def _format_draft(sheet: CsvSample, key: RowKey, path: Path, corrections: DraftC
         'base = "http://example.org/"',
         *_draft_sensor_setting(sheet, roles, path, corrections.sensor_name),
         "",
-        *_draft_source_section(sheet, path),
+        *draft_source_section(sheet, path),
         *_draft_row_filter(sheet, roles),
         "",
         *_draft_time_section(sheet, key.times),
@@ -213,89 +216,45 @@ def describe_unchecked_guesses(mapping_file: Path) -> tuple[str, ...]:
     )
 
 
-def _mark_guess(line: str, reason: str) -> str:
-    """Append the reason for a guess to a line of TOML. Without a reason, the line is a fact."""
-    return f"{line}  # guess: {reason}" if reason else line
-
-
 def _draft_row_filter(sheet: CsvSample, roles: ColumnRoles) -> list[str]:
     """Draft `drop` if a column of validity flags has both positive and negative numbers, or for annotations."""
     if sheet.has_annotations_between_rows:
-        return [f'drop = {{ {_to_toml_string(sheet.column_names[0])} = ["#datatype", "#group", "#default"] }}']
+        return [f'drop = {{ {to_toml_string(sheet.column_names[0])} = ["#datatype", "#group", "#default"] }}']
     for index in roles.unused_columns:
         name = sheet.column_names[index]
         flags = sheet.distinct_column_cells(index)
         negative = [flag for flag in flags if re.fullmatch("-[1-9][0-9]*", flag)]
         if name.casefold().startswith("valid") and 0 < len(negative) < len(flags):
             return [
-                _mark_guess(
-                    f"drop = {{ {_to_toml_string(name)} = [{', '.join(negative)}] }}",
+                mark_guess(
+                    f"drop = {{ {to_toml_string(name)} = [{', '.join(negative)}] }}",
                     "a negative flag marks an invalid row",
                 )
             ]
     return []
 
 
-def _format_name_from_columns(kind: str, sheet: CsvSample, indexes: Sequence[int]) -> str:
-    """Return the TOML value that names a sensor or a property after one or more columns."""
-    names = [sheet.column_names[index] for index in indexes]
-    if len(names) == 1:
-        return f"{{ column = {_to_toml_string(names[0])} }}"
-    return f"{{ template = {_to_toml_string('/'.join([kind, *map(_format_placeholder, names)]))} }}"
-
-
-def _format_placeholder(column_name: str) -> str:
-    return "{" + re.sub(r"([{}\\])", r"\\\1", column_name) + "}"
-
-
 def _draft_sensor_setting(sheet: CsvSample, roles: ColumnRoles, path: Path, sensor_name: str) -> list[str]:
     """Draft the `sensor` setting. Without a recognized column, use the file's name and suggest an unused column."""
     if roles.sensor_columns:
-        value = _format_name_from_columns("sensor", sheet, roles.sensor_columns)
-        return [_mark_guess(f"sensor = {value}", roles.sensor_doubt)]
+        value = format_name_from_columns("sensor", sheet, roles.sensor_columns)
+        return [mark_guess(f"sensor = {value}", roles.sensor_doubt)]
     if sensor_name:
-        return [f"sensor = {_to_toml_string('sensor/' + encode_template_value(sensor_name, PercentEncoding.IRI))}"]
+        return [f"sensor = {to_toml_string('sensor/' + encode_template_value(sensor_name, PercentEncoding.IRI))}"]
     if len(sheet.files) > 1:
-        return [_mark_guess(f'sensor = {{ column = "{FILE_NAME_FIELD}" }}', "each file is named after its sensor")]
+        return [mark_guess(f'sensor = {{ column = "{FILE_NAME_FIELD}" }}', "each file is named after its sensor")]
     if stated_name := find_sensor_name_above_table(sheet):
         name = encode_template_value(stated_name, PercentEncoding.IRI)
         reason = "from a line above the table"
     else:
         name = re.sub(r"[^A-Za-z0-9]+", "-", path.name.partition(".")[0]).strip("-").lower() or "1"
         reason = "one for all rows, because no sensor column was recognized"
-    lines = [_mark_guess(f"sensor = {_to_toml_string('sensor/' + name)}", reason)]
+    lines = [mark_guess(f"sensor = {to_toml_string('sensor/' + name)}", reason)]
     for index in roles.unused_columns:
         cells = list(filter(None, sheet.column_cells(index)))
         if 1 < len(set(cells)) < len(cells):  # The names of several sensors both differ and repeat.
-            column = _to_toml_string(sheet.column_names[index])
+            column = to_toml_string(sheet.column_names[index])
             return [*lines, f"# sensor = {{ column = {column} }}, if that column names the sensor"]
-    return lines
-
-
-def _draft_source_section(sheet: CsvSample, path: Path) -> list[str]:
-    lines = ["[source]", f"path = {_to_toml_string(path.name)}"]
-    if not re.search(r"(?i)\.(?:csv|tsv|txt|xlsx|xlsm)(?:\.gz)?$", path.name):
-        lines.append('format = "csv"')
-    if len(titles := list_visible_sheets(path)) > 1:
-        lines[-1] = _mark_guess(
-            lines[-1], f"only the sheet {titles[0]!r} is read, not {', '.join(map(repr, titles[1:]))}"
-        )
-    if sheet.delimiter != ",":
-        lines.append(f"delimiter = {_to_toml_string(sheet.delimiter)}")
-    if sheet.has_line_breaks_in_cells:
-        lines.append(_mark_guess("multiline = true", "a quoted cell has a line break, unless a quote is missing"))
-    if "windows-1252" in (sheet.encoding, sheet.original_encoding):
-        lines.append('encoding = "windows-1252"  # guess: the file is not UTF-8')
-    if not sheet.has_header:
-        names = ", ".join(map(_to_toml_string, sheet.column_names))
-        reason = (
-            "put together from the lines above the data"
-            if sheet.has_rebuilt_header
-            else "no header was found: choose the names"
-        )
-        lines += ["header = false", _mark_guess(f"columns = [{names}]", reason)]
-        if sheet.lines_above_data:
-            lines.append(_mark_guess(f"skip = {len(sheet.lines_above_data)}", "these lines precede the data"))
     return lines
 
 
@@ -312,22 +271,22 @@ def _draft_time_section(sheet: CsvSample, times: DetectedTimeColumns | None) -> 
         ]
     names = [sheet.column_names[index] for index in times.indexes]
     if len(names) == 1:
-        setting = f"column = {_to_toml_string(names[0])}"
+        setting = f"column = {to_toml_string(names[0])}"
     else:
-        setting = f"template = {_to_toml_string(' '.join(map(_format_placeholder, names)))}"
-    lines = ["[time]", _mark_guess(setting, times.column_doubt)]
+        setting = f"template = {to_toml_string(' '.join(map(format_placeholder, names)))}"
+    lines = ["[time]", mark_guess(setting, times.column_doubt)]
     if times.format:
-        lines.append(_mark_guess(f"formats = [{_to_toml_string(times.format)}]", times.format_doubt))
+        lines.append(mark_guess(f"formats = [{to_toml_string(times.format)}]", times.format_doubt))
     if times.format.count("y") == 2:
         year = choose_first_year()
-        lines.append(_mark_guess(f"first_year = {year}", f"the two-digit years are between {year} and {year + 99}"))
+        lines.append(mark_guess(f"first_year = {year}", f"the two-digit years are between {year} and {year + 99}"))
     if times.zone_column is not None:
         lines.append(_draft_zone_column_setting(sheet.column_names[times.zone_column], times))
     elif times.zone_key:
         lines.append(_draft_zone_column_setting(times.zone_key, times))
     elif times.zone:
         doubt = "all tables have the zone of the first" if TITLE_FIELD in sheet.column_names else ""
-        lines.append(_mark_guess(f"zone = {_to_toml_string(times.zone)}", doubt))
+        lines.append(mark_guess(f"zone = {to_toml_string(times.zone)}", doubt))
     elif not times.values_include_time_zone:
         zone_remark = (
             f"says {times.unresolved_time_zone_text!r}: name that zone"
@@ -342,14 +301,12 @@ def _draft_time_section(sheet: CsvSample, times: DetectedTimeColumns | None) -> 
 
 def _draft_zone_column_setting(column: str, times: DetectedTimeColumns) -> str:
     names = ", ".join(
-        f"{_to_toml_string(name)} = {_to_toml_string(zone)}"
-        for name, zone in times.zone_names
-        if zone not in ("", name)
+        f"{to_toml_string(name)} = {to_toml_string(zone)}" for name, zone in times.zone_names if zone not in ("", name)
     )
-    line = f"zone = {{ column = {_to_toml_string(column)}{f', names = {{ {names} }}' if names else ''} }}"
+    line = f"zone = {{ column = {to_toml_string(column)}{f', names = {{ {names} }}' if names else ''} }}"
     if unknown := [name for name, zone in times.zone_names if not zone]:
         return f"{line}  # rows with {', '.join(map(repr, unknown[:5]))} are rejected until `names` has their offsets"
-    return _mark_guess(line, "" if times.zone_key else "the column has the zone of the clock")
+    return mark_guess(line, "" if times.zone_key else "the column has the zone of the clock")
 
 
 def _quote_legend(sheet: CsvSample, name: str) -> list[str]:
@@ -375,22 +332,22 @@ def _draft_observation_section(
     slugs = [re.sub(r"[^\w.]+", "-", text).strip("-") for text in (unit.label, name, f"column {index + 1}")]
     slug = next(slug for slug in slugs if slug and slug not in used_properties)
     used_properties.add(slug)
-    property_value = _to_toml_string(slug)
+    property_value = to_toml_string(slug)
     if roles.property_columns:
-        property_value = _mark_guess(
-            _format_name_from_columns("property", sheet, roles.property_columns), "the column says what was measured"
+        property_value = mark_guess(
+            format_name_from_columns("property", sheet, roles.property_columns), "the column says what was measured"
         )
     lines = [
         "[[observation]]",
         f"property = {property_value}",
-        _mark_guess(
-            f"value = {_to_toml_string(name)}",
+        mark_guess(
+            f"value = {to_toml_string(name)}",
             _doubt_readings(sheet, index, has_unit=unit.symbol in UNIT_IRI_BY_SYMBOL),
         ),
     ]
     lines += _quote_legend(sheet, name)
     if suffix:
-        lines.append(f"suffix = {_to_toml_string(suffix)}")
+        lines.append(f"suffix = {to_toml_string(suffix)}")
     unit_index = roles.find_unit_column(index)
     if chosen_unit is not None:
         lines += [f"unit = {chosen_unit}"] if chosen_unit else []
@@ -399,22 +356,22 @@ def _draft_observation_section(
     else:
         lines += _draft_constant_unit(name, unit, roles)
     numbers = [cell.removesuffix(suffix).strip().replace("\u2212", "-") for cell in sheet.distinct_column_cells(index)]
-    return lines + _draft_number_separators(sheet, numbers) + _draft_missing_values(numbers, roles)
+    return lines + draft_number_separators(sheet, numbers) + _draft_missing_values(numbers, roles)
 
 
 def _draft_constant_unit(name: str, unit: ColumnUnit, roles: ColumnRoles) -> list[str]:
     """Draft the `unit` of a column from the symbol in its header or its cells, or a comment if that is too unsure."""
     symbol = unit.symbol
     if symbol in _DURATION_SYMBOLS and not unit.is_certain:
-        return [f"# unit = {_to_toml_string(symbol)}, if the values are durations"]
+        return [f"# unit = {to_toml_string(symbol)}, if the values are durations"]
     if symbol in UNIT_IRI_BY_SYMBOL or symbol in UNIT_BY_AMBIGUOUS_SYMBOL.values():
         is_certain = symbol in UNAMBIGUOUS_UNIT_SYMBOLS or not symbol.isalnum() or unit.is_certain
         doubt = "" if is_certain else f"{symbol!r} in the header is a unit"
-        return [_mark_guess(f"unit = {_to_toml_string(symbol)}", doubt)]
+        return [mark_guess(f"unit = {to_toml_string(symbol)}", doubt)]
     if symbol and not roles.property_columns:
         return [f"# unit: the file says {symbol!r}, which is not known: write its IRI, such as unit:DEG_C"]
     if possible_unit := guess_unit_from_column_name(name):
-        return [f"# unit = {_to_toml_string(possible_unit)}, if that is what the name means"]
+        return [f"# unit = {to_toml_string(possible_unit)}, if that is what the name means"]
     return []
 
 
@@ -434,7 +391,7 @@ def _doubt_readings(sheet: CsvSample, index: int, *, has_unit: bool) -> str:
 def _draft_missing_values(cells: Sequence[str], roles: ColumnRoles) -> list[str]:
     lines = []
     if codes := find_missing_value_markers(cells, roles.missing_value_codes):
-        lines.append(_mark_guess(f"nulls = [{', '.join(codes)}]", "these look like codes for missing values"))
+        lines.append(mark_guess(f"nulls = [{', '.join(codes)}]", "these look like codes for missing values"))
     lines += [
         f"# guess: {extreme} is a reading; add it to `nulls` if it means no value"
         for extreme in find_extreme_codes(cells)
@@ -447,46 +404,9 @@ def _draft_missing_values(cells: Sequence[str], roles: ColumnRoles) -> list[str]
     return lines
 
 
-def _draft_number_separators(sheet: CsvSample, cells: Sequence[str]) -> list[str]:
-    """Guess a column's decimal and thousands separators from its cells, and return the TOML lines that set them.
-
-    1,013 means a thousand if commas delimit the cells, and so does 1.013 if other numbers have a decimal comma.
-    """
-    with_comma, with_point = (
-        [cell for cell in cells if separator in cell and NUMBER_REGEX.fullmatch(cell)] for separator in ",."
-    )
-    groupings = Counter(
-        mark for cell in cells for mark in GROUPING_CHARACTERS if mark in cell and NUMBER_REGEX.fullmatch(cell)
-    )
-    if groupings:
-        decimal = ['decimal = ","'] if len(with_comma) > len(with_point) else []
-        return [*decimal, f"grouping = {json.dumps(groupings.most_common(1)[0][0])}"]
-    if with_comma and all(map(_COMMA_THOUSANDS_NUMBER_REGEX.fullmatch, with_comma)):
-        if with_point:
-            return ['grouping = ","']
-        if sheet.delimiter == ",":
-            return [f'grouping = ","  # guess: or decimal = ",", if {with_comma[0]} has no thousands separator']
-        return [f'decimal = ","  # guess: or grouping = ",", if {with_comma[0]} has a thousands separator']
-    if with_point and all(map(_POINT_THOUSANDS_NUMBER_REGEX.fullmatch, with_point)):
-        if with_comma:
-            return ['decimal = ","', 'grouping = "."']
-        other_cells = (cell.strip() for row in sheet.first_data_rows for cell in row if "," in cell)
-        if any(
-            NUMBER_REGEX.fullmatch(cell) and not _COMMA_THOUSANDS_NUMBER_REGEX.fullmatch(cell) for cell in other_cells
-        ):
-            return [
-                'decimal = ","',
-                f'grouping = "."  # guess: or neither, if {with_point[0]} has no thousands separator',
-            ]
-    if with_comma and with_point:
-        decimal_mark, other = (",", with_point[0]) if len(with_comma) >= len(with_point) else (".", with_comma[0])
-        return [_mark_guess(f'decimal = "{decimal_mark}"', f"most numbers have it, and {other} is rejected")]
-    return ['decimal = ","'] if with_comma else []
-
-
 def _draft_unit_column_setting(sheet: CsvSample, unit_index: int, value_index: int) -> list[str]:
     """Draft the `unit` setting for a column of units, or a comment if the column has unknown symbols."""
-    name = _to_toml_string(sheet.column_names[unit_index])
+    name = to_toml_string(sheet.column_names[unit_index])
     rows = zip(sheet.column_cells(unit_index), sheet.column_cells(value_index), strict=True)
     symbols = {
         cell
@@ -498,14 +418,9 @@ def _draft_unit_column_setting(sheet: CsvSample, unit_index: int, value_index: i
         examples = ", ".join(map(repr, unknown[:5]))
         return [f"# unit: the column {name} has {examples}, which are not known: give them `names`"]
     names = ", ".join(
-        f"{_to_toml_string(symbol)} = {_to_toml_string(UNIT_BY_AMBIGUOUS_SYMBOL[symbol])}" for symbol in nonstandard
+        f"{to_toml_string(symbol)} = {to_toml_string(UNIT_BY_AMBIGUOUS_SYMBOL[symbol])}" for symbol in nonstandard
     )
     is_certain = abs(unit_index - value_index) == 1 and not names
     doubt = "C and F are temperatures" if names else "the nearest column of units belongs to this value"
     line = f"unit = {{ column = {name}{f', names = {{ {names} }}' if names else ''} }}"
-    return [_mark_guess(line, "" if is_certain else doubt)]
-
-
-def _to_toml_string(text: str) -> str:
-    """Return a text as a TOML string, with quotes, backslashes and control characters escaped."""
-    return json.dumps(text, ensure_ascii=False)
+    return [mark_guess(line, "" if is_certain else doubt)]

@@ -1,19 +1,25 @@
 // The import of a CSV or XLSX file. The broker reads the file with the code of `triplewire import draft`. The user
-// checks the readings, corrects the draft, and imports them.
+// checks the readings, or the things of a register, corrects the draft, and imports them.
 
 import { COUNT_REMARK, previewFile, sendUpdate } from "../api/broker.js";
 import { brokerUrl } from "../api/settings.js";
 import { buildObservationQuery } from "../rdf/query_builder.js";
 import { copyButton } from "../ui/clipboard.js";
+import { dropdown, field } from "../ui/controls.js";
 import { button, el, pluralize, preventOverlap, statusLine } from "../ui/dom.js";
 import { downloadFile } from "../ui/download.js";
 import { iconButton, labeledButton } from "../ui/icons.js";
 import { navigate } from "../ui/router.js";
+import { compareWithBroker, createRegisterForm, createReplacementNotices } from "./register_import.js";
 import { createSettingsForm } from "./table_settings.js";
 
 const MAX_FILE_BYTES = 5 * 1024 * 1024; // as in gates/web/file_import.py
 const LIMITS = "The page imports files of up to 5 MiB and 50,000 readings.";
 const HEADINGS = ["Sensor", "Property", "Time (UTC)", "Value", "Unit"];
+const KINDS = [
+  ["readings", "Readings with times"],
+  ["register", "Things, such as stations"],
+];
 const MAPPING_FILE_NAME = "mapping.toml";
 
 /** Import form for one table file. */
@@ -22,7 +28,7 @@ export class TableImport {
   static async open(file, onImported) {
     try {
       if (file.size <= MAX_FILE_BYTES)
-        return new TableImport(file, await previewFile(file, {}, false), onImported).element;
+        return new TableImport(file, await loadPreview(file, {}, false), onImported).element;
     } catch (error) {
       if (error.status !== 413 && error.status !== 504) throw error;
     }
@@ -37,16 +43,23 @@ export class TableImport {
     this.corrections = {};
     this.request = null; // aborts the preview that is on its way
     this.status = statusLine();
+    this.kindDropdown = dropdown(KINDS, preview.kind, { on: { change: () => this.changeKind() } });
     this.settingsForm = el("div");
+    this.controls = el(
+      "div",
+      { class: "import-settings" },
+      field("The file has", this.kindDropdown),
+      this.settingsForm,
+    );
     this.result = el("div", { class: "import-result" });
-    this.viewButton = button("View chart", () => this.viewReadings(), { class: "primary" });
+    this.viewButton = button("", () => this.viewResult(), { class: "primary" });
     this.importButton = button("", () => startImport());
-    const startImport = preventOverlap(this.importButton, () => this.importReadings());
+    const startImport = preventOverlap(this.importButton, () => this.importFile());
     const saveMapping = () => downloadFile(MAPPING_FILE_NAME, "application/toml", this.preview.mapping);
     this.element = createCard(
       file.name,
       () => this.request?.abort(),
-      el("div", { class: "data-columns" }, this.settingsForm, this.result),
+      el("div", { class: "data-columns" }, this.controls, this.result),
       el(
         "div",
         { class: "tools" },
@@ -59,6 +72,11 @@ export class TableImport {
     this.showPreview(preview);
   }
 
+  changeKind() {
+    this.corrections = {};
+    this.correct({ kind: this.kindDropdown.value });
+  }
+
   /** Add corrections, and show the preview that results. */
   async correct(changes) {
     Object.assign(this.corrections, changes);
@@ -68,7 +86,7 @@ export class TableImport {
     this.importButton.disabled = true;
     this.status.show("Reading…");
     try {
-      this.showPreview(await previewFile(this.file, this.corrections, false, signal));
+      this.showPreview(await loadPreview(this.file, this.corrections, false, signal));
       this.status.show("");
     } catch (error) {
       if (signal.aborted) return;
@@ -79,13 +97,18 @@ export class TableImport {
 
   showPreview(preview) {
     this.preview = preview;
-    this.replaceSettingsForm(createSettingsForm(preview.settings, this.corrections, changes => this.correct(changes)));
-    const advice = `This file has too many readings for the page. ${LIMITS} Save the mapping in the file's folder, and run this command there.`;
+    const isRegister = preview.kind === "register";
+    const createForm = isRegister ? createRegisterForm : createSettingsForm;
+    this.corrections.kind = preview.kind; // a corrected column must not change the kind
+    this.replaceSettingsForm(createForm(preview.settings, this.corrections, changes => this.correct(changes)));
+    const advice = `This file has too many values for the page. ${LIMITS} Save the mapping in the file's folder, and run this command there.`;
     this.result.replaceChildren(
       ...[
         preview.problem && el("p", { class: "notice error", role: "alert" }, preview.problem),
         preview.warning && el("p", { class: "notice error", role: "alert" }, el("b", {}, "Warning: "), preview.warning),
-        preview.table?.length > 0 && createReadingTable(preview.table),
+        ...(preview.comparison ? createReplacementNotices(preview.comparison, preview.settings.register_name) : []),
+        preview.table?.length > 0 &&
+          createTable(preview.headings ?? HEADINGS, preview.table, `Some of the ${isRegister ? "things" : "readings"}`),
         preview.summary && el("p", { class: "muted" }, preview.summary),
         preview.rejected > 0 &&
           createList(
@@ -97,8 +120,11 @@ export class TableImport {
         ...(preview.is_too_large ? createCommandAdvice(advice, importCommand(this.file)) : []),
       ].filter(Boolean),
     );
-    this.importButton.textContent = `Import ${pluralize(preview.readings ?? 0, "reading")}${preview.warning ? " anyway" : ""}`;
-    this.importButton.disabled = !preview.readings;
+    const removedCount = preview.comparison?.removed.length;
+    const remark = removedCount ? ` and remove ${removedCount}` : isDoubtful(preview) ? " anyway" : "";
+    this.importButton.textContent = `Import ${describeCount(preview)}${remark}`;
+    this.importButton.disabled = !countItems(preview) || Boolean(preview.problem);
+    this.viewButton.textContent = isRegister ? "View things" : "View chart";
     this.importButton.hidden = preview.is_too_large === true;
     this.setImported(false);
   }
@@ -119,30 +145,34 @@ export class TableImport {
     successor?.focus();
   }
 
-  async importReadings() {
+  async importFile() {
     let addedCount = 0;
     let hasStarted = false;
-    this.settingsForm.inert = true;
+    this.controls.inert = true;
     try {
       this.status.show("Reading…");
-      const preview = await previewFile(this.file, this.corrections, true);
+      const announcedRemovals = this.preview.comparison?.removed.length;
+      const preview = await loadPreview(this.file, this.corrections, true);
       this.showPreview(preview);
       this.status.show("");
       if (!preview.updates) return;
+      if (preview.comparison?.removed.length > announcedRemovals)
+        throw new Error("The register has changed in the meantime. Check what will be removed, and import again.");
       hasStarted = true;
       for (const [index, update] of preview.updates.entries()) {
         this.status.show(`Importing… ${Math.round((100 * index) / preview.updates.length)}%`);
         addedCount += (await sendUpdate(update)).added ?? 0;
       }
       const effect = addedCount ? pluralize(addedCount, "new triple") + COUNT_REMARK : "no new triples";
-      this.status.show(`${pluralize(preview.readings, "reading")} imported: ${effect}.`);
+      if (preview.comparison) this.showPreview({ ...preview, comparison: null });
+      this.status.show(`${describeCount(preview)} imported: ${effect}.`);
       this.setImported(true);
       this.viewButton.focus();
     } catch (error) {
-      const remark = hasStarted ? "\nThe readings imported so far remain. Importing again creates no duplicates." : "";
+      const remark = hasStarted ? "\nWhat was imported so far remains. Importing again creates no duplicates." : "";
       this.status.show(error.message + remark, true);
     } finally {
-      this.settingsForm.inert = false;
+      this.controls.inert = false;
       this.preview.updates = null;
     }
     this.onImported();
@@ -150,16 +180,31 @@ export class TableImport {
 
   setImported(isImported) {
     this.viewButton.hidden = !isImported;
-    this.importButton.classList.toggle("primary", !isImported && !this.preview.warning);
+    this.importButton.classList.toggle("primary", !isImported && !isDoubtful(this.preview));
   }
 
-  /** Open a live query for the imported readings. */
-  viewReadings() {
+  /** Open a live query for the imported readings or things. */
+  viewResult() {
+    if (this.preview.kind === "register") {
+      navigate("query", { sparql: this.preview.view_query, live: 1, view: this.preview.has_points ? "map" : "table" });
+      return;
+    }
     const { sensors, properties, readings } = this.preview;
     const sparql = buildObservationQuery(this.file.name.replace(/\.[^.]*$/, ""), sensors, properties, readings);
     navigate("query", { sparql, live: 1, view: "chart" });
   }
 }
+
+/** Fetch a file's preview. That of a register also gets a `comparison` with the broker's data. */
+async function loadPreview(file, corrections, withUpdates, signal) {
+  const preview = await previewFile(file, corrections, withUpdates, signal);
+  return preview.members_query ? { ...preview, comparison: await compareWithBroker(preview, signal) } : preview;
+}
+
+const countItems = preview => preview.things?.length ?? preview.readings ?? 0;
+const describeCount = preview => pluralize(countItems(preview), preview.kind === "register" ? "thing" : "reading");
+const isDoubtful = ({ warning, comparison }) =>
+  Boolean(warning || comparison?.removed.length || comparison?.shared.length);
 
 function createCard(title, onClose, ...content) {
   const close = () => {
@@ -171,15 +216,15 @@ function createCard(title, onClose, ...content) {
   return card;
 }
 
-function createReadingTable(rows) {
-  const alignment = column => (HEADINGS[column] === "Value" ? "number" : null);
-  const headings = HEADINGS.map((text, column) => el("th", { scope: "col", class: alignment(column) }, text));
+function createTable(names, rows, label) {
+  const alignment = column => (names[column] === "Value" ? "number" : null);
+  const headings = names.map((text, column) => el("th", { scope: "col", class: alignment(column) }, text));
   const body = rows.map(row =>
     el("tr", {}, ...row.map((text, column) => el("td", { class: alignment(column) }, text))),
   );
   return el(
     "div",
-    { class: "wide", tabindex: 0, role: "group", "aria-label": "Some of the readings" },
+    { class: "wide", tabindex: 0, role: "group", "aria-label": label },
     el("table", {}, el("thead", {}, el("tr", {}, ...headings)), el("tbody", {}, ...body)),
   );
 }

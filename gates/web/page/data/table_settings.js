@@ -29,16 +29,6 @@ function createTimeFields(settings, correct) {
   const columns = settings.time_columns;
   const setColumns = chosen => correct({ time_columns: chosen, time_format: undefined, date_order: undefined });
   const [dateColumns, clockColumns] = columns.length === 2 ? columns.map(name => [name]) : [columns, []];
-  const zones = suggestions(["UTC", ...Intl.supportedValuesOf("timeZone")]);
-  const zoneInput = textInput("zone", settings.zone, zone => correct({ zone }), {
-    list: zones.id,
-    disabled: settings.has_offsets,
-    placeholder: settings.has_offsets ? "Given by the times" : "Given by a column",
-  });
-  const orderDropdown = dropdown(DATE_ORDERS, settings.date_order, {
-    name: "date order",
-    on: { change: () => correct({ date_order: orderDropdown.value }) },
-  });
   return [
     field(
       "Time",
@@ -52,16 +42,34 @@ function createTimeFields(settings, correct) {
           setColumns([...dateColumns, ...chosen]),
         ),
       ),
-    settings.date_order !== "" && field("Date order", orderDropdown),
+    settings.date_order !== "" && createDateOrderField(settings, correct),
     field(
       "Time format",
       textInput("time format", settings.time_format, format => correct({ time_format: format }), {
         placeholder: "ISO 8601",
       }),
     ),
-    field("Time zone", zoneInput),
-    zones,
+    ...createZoneField(settings, correct),
   ];
+}
+
+export function createDateOrderField(settings, correct) {
+  const select = dropdown(DATE_ORDERS, settings.date_order, {
+    name: "date order",
+    on: { change: () => correct({ date_order: select.value }) },
+  });
+  return field("Date order", select);
+}
+
+/** Create the field for the time zone, and its list of suggestions. */
+export function createZoneField(settings, correct) {
+  const zones = suggestions(["UTC", ...Intl.supportedValuesOf("timeZone")]);
+  const input = textInput("zone", settings.zone, zone => correct({ zone }), {
+    list: zones.id,
+    disabled: settings.has_offsets,
+    placeholder: settings.has_offsets ? "Given by the times" : "Given by a column",
+  });
+  return [field("Time zone", input), zones];
 }
 
 function createSensorFields(settings, correct) {
@@ -133,7 +141,7 @@ function createUnitTable(settings, corrections, correct) {
 }
 
 /** Create a <select> for an array of column names: none if there is a `noneText`, one, or the present combination. */
-function columnDropdown(name, columns, selected, noneText, onChange) {
+export function columnDropdown(name, columns, selected, noneText, onChange) {
   const choices = [
     ...(noneText ? [[]] : []),
     ...(selected.length > 1 ? [selected] : []),
@@ -147,7 +155,7 @@ function columnDropdown(name, columns, selected, noneText, onChange) {
   return select;
 }
 
-function textInput(name, value, onChange, attributes = {}) {
+export function textInput(name, value, onChange, attributes = {}) {
   const change = () => onChange(input.value.trim());
   const input = el("input", { name, value, autocomplete: "off", spellcheck: "false", ...attributes, on: { change } });
   return input;

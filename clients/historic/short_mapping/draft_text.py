@@ -1,0 +1,105 @@
+"""The lines of TOML that the drafts for readings and for registers share."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections import Counter
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final
+
+from triplewire.clients.historic.sources.spreadsheets import list_visible_sheets
+
+from .sheet import GROUPING_CHARACTERS, NUMBER_REGEX, CsvSample
+
+_COMMA_THOUSANDS_NUMBER_REGEX: Final = re.compile(r"[+-]?[1-9][0-9]{0,2}(?:,[0-9]{3})+(?:\.[0-9]+)?")
+_POINT_THOUSANDS_NUMBER_REGEX: Final = re.compile(r"[+-]?[1-9][0-9]{0,2}(?:\.[0-9]{3})+(?:,[0-9]+)?")
+
+
+def to_toml_string(text: str) -> str:
+    """Return a text as a TOML string, with quotes, backslashes and control characters escaped."""
+    return json.dumps(text, ensure_ascii=False)
+
+
+def mark_guess(line: str, reason: str) -> str:
+    """Append the reason for a guess to a line of TOML. Without a reason, the line is a fact."""
+    return f"{line}  # guess: {reason}" if reason else line
+
+
+def format_name_from_columns(kind: str, sheet: CsvSample, indexes: Sequence[int]) -> str:
+    """Return the TOML value that names a sensor or a property after one or more columns."""
+    names = [sheet.column_names[index] for index in indexes]
+    if len(names) == 1:
+        return f"{{ column = {to_toml_string(names[0])} }}"
+    return f"{{ template = {to_toml_string('/'.join([kind, *map(format_placeholder, names)]))} }}"
+
+
+def format_placeholder(column_name: str) -> str:
+    """Return the part of a template that stands for a column."""
+    return "{" + re.sub(r"([{}\\])", r"\\\1", column_name) + "}"
+
+
+def draft_source_section(sheet: CsvSample, path: Path) -> list[str]:
+    """Draft the `[source]` table that reads the file of a sample."""
+    lines = ["[source]", f"path = {to_toml_string(path.name)}"]
+    if not re.search(r"(?i)\.(?:csv|tsv|txt|xlsx|xlsm)(?:\.gz)?$", path.name):
+        lines.append('format = "csv"')
+    if len(titles := list_visible_sheets(path)) > 1:
+        lines[-1] = mark_guess(
+            lines[-1], f"only the sheet {titles[0]!r} is read, not {', '.join(map(repr, titles[1:]))}"
+        )
+    if sheet.delimiter != ",":
+        lines.append(f"delimiter = {to_toml_string(sheet.delimiter)}")
+    if sheet.has_line_breaks_in_cells:
+        lines.append(mark_guess("multiline = true", "a quoted cell has a line break, unless a quote is missing"))
+    if "windows-1252" in (sheet.encoding, sheet.original_encoding):
+        lines.append('encoding = "windows-1252"  # guess: the file is not UTF-8')
+    if not sheet.has_header:
+        names = ", ".join(map(to_toml_string, sheet.column_names))
+        reason = (
+            "put together from the lines above the data"
+            if sheet.has_rebuilt_header
+            else "no header was found: choose the names"
+        )
+        lines += ["header = false", mark_guess(f"columns = [{names}]", reason)]
+        if sheet.lines_above_data:
+            lines.append(mark_guess(f"skip = {len(sheet.lines_above_data)}", "these lines precede the data"))
+    return lines
+
+
+def draft_number_separators(sheet: CsvSample, cells: Sequence[str]) -> list[str]:
+    """Guess a column's decimal and thousands separators from its cells, and return the TOML lines that set them.
+
+    1,013 means a thousand if commas delimit the cells, and so does 1.013 if other numbers have a decimal comma.
+    """
+    with_comma, with_point = (
+        [cell for cell in cells if separator in cell and NUMBER_REGEX.fullmatch(cell)] for separator in ",."
+    )
+    groupings = Counter(
+        mark for cell in cells for mark in GROUPING_CHARACTERS if mark in cell and NUMBER_REGEX.fullmatch(cell)
+    )
+    if groupings:
+        decimal = ['decimal = ","'] if len(with_comma) > len(with_point) else []
+        return [*decimal, f"grouping = {json.dumps(groupings.most_common(1)[0][0])}"]
+    if with_comma and all(map(_COMMA_THOUSANDS_NUMBER_REGEX.fullmatch, with_comma)):
+        if with_point:
+            return ['grouping = ","']
+        if sheet.delimiter == ",":
+            return [f'grouping = ","  # guess: or decimal = ",", if {with_comma[0]} has no thousands separator']
+        return [f'decimal = ","  # guess: or grouping = ",", if {with_comma[0]} has a thousands separator']
+    if with_point and all(map(_POINT_THOUSANDS_NUMBER_REGEX.fullmatch, with_point)):
+        if with_comma:
+            return ['decimal = ","', 'grouping = "."']
+        other_cells = (cell.strip() for row in sheet.first_data_rows for cell in row if "," in cell)
+        if any(
+            NUMBER_REGEX.fullmatch(cell) and not _COMMA_THOUSANDS_NUMBER_REGEX.fullmatch(cell) for cell in other_cells
+        ):
+            return [
+                'decimal = ","',
+                f'grouping = "."  # guess: or neither, if {with_point[0]} has no thousands separator',
+            ]
+    if with_comma and with_point:
+        decimal_mark, other = (",", with_point[0]) if len(with_comma) >= len(with_point) else (".", with_comma[0])
+        return [mark_guess(f'decimal = "{decimal_mark}"', f"most numbers have it, and {other} is rejected")]
+    return ['decimal = ","'] if with_comma else []

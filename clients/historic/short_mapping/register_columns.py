@@ -1,0 +1,249 @@
+"""Detects whether a table is a register, and the role of each column: ID, label, position, or a typed property."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import Final
+
+from triplewire.clients.historic.geometries import convert_to_wkt
+from triplewire.clients.historic.sources.missing import parse_finite_number
+
+from .corrections import ColumnRole, DraftCorrections
+from .descriptions import BOOLEAN_BY_TEXT
+from .drafted_times import list_time_candidates
+from .roles import find_unit_suffix, is_missing_value_marker, is_sensor_or_place_header
+from .sheet import NUMBER_REGEX, CsvSample
+
+SINGLE_ROLES: Final = ("label", "latitude", "longitude", "altitude", "geometry")
+"""The roles that at most one column can have."""
+ID_WORD_PATTERN: Final = r"(?:id|uu?id|identifier|identifiant|code|key|ref|no|nr|num|number|nummer|serial|eui|mac)"
+SENSOR_WORD_PATTERN: Final = r"(?:station|sensor|device|meter|site|entity|logger|probe|node)"
+
+# These expressions match the words of a header. The IDs are in the order of preference.
+_ID_HEADER_REGEXES: Final = tuple(
+    map(
+        re.compile,
+        (
+            rf"{SENSOR_WORD_PATTERN} ?{ID_WORD_PATTERN}",
+            "id",
+            rf"(?:.* )?{ID_WORD_PATTERN}|id .*|.*stations?(?:id|nummer)|(?:object|f|g|dev)(?:id|eui)",
+        ),
+    )
+)
+_CODE_HEADER_REGEX: Final = re.compile(r"(?:.* )?(?:zip|plz|post(?:al)?code|phone|tel|fax|version|address)|code .*")
+_LABEL_HEADER_REGEXES: Final = tuple(
+    map(re.compile, (r"name|label|title|nom|nombre|naam|navn|namn|bezeichnung", r".*name|(?:name|nom) .*"))
+)
+_HEADER_REGEX_BY_COORDINATE: Final[dict[ColumnRole, re.Pattern[str]]] = {
+    "latitude": re.compile(r"(?:.* )?(?:lat|latitude?|breite?ngrad|geo ?breite)(?: (?:deg\w*|dd|wgs ?84|n))?"),
+    "longitude": re.compile(
+        r"(?:.* )?(?:lon|lng|long|longitude?|l(?:\u00e4|ae)ngengrad|geo ?l(?:\u00e4|ae)nge)"
+        r"(?: (?:deg\w*|dd|wgs ?84|e))?"
+    ),
+    "altitude": re.compile(r"(?:altitude|elevation) m"),  # Without a unit, these are often in feet.
+}
+_AXIS_BY_COORDINATE: Final[dict[ColumnRole, str]] = {"longitude": "x", "latitude": "y"}
+_TIME_HEADER_REGEX: Final = re.compile(
+    r"(?:.* )?(?:t|ts|date|day|hour|month|year|when|period|datum|zeit\w*|\w*time|timestamp|epoch|at)(?: .*)?"
+)
+# Such a date is a fact about a thing. `created` and `updated` are missing, because many services give readings these.
+_LIFE_DATE_HEADER_REGEX: Final = re.compile(
+    r"instal|commission|built|construct|manufactur|purchas|open|clos|found|establish|since|until|expir|calibrat|inspect"
+    r"|servic|mainten|warrant|inbetrieb|einbau|baujahr|er\u00f6ffn"
+)
+_GEOMETRY_REGEX: Final = re.compile(
+    r'(?i)(?:SRID=\d+;)?(?:MULTI)?(?:POINT|LINESTRING|POLYGON) ?[ZM]* ?\(|\{.*"coordinates"'
+)
+_PAIR_REGEX: Final = re.compile(r"[(\[]?-?[0-9]{1,3}\.[0-9]+ ?, ?-?[0-9]{1,3}\.[0-9]+[)\]]?")
+_NUMERIC_CODE_REGEX: Final = re.compile(r"0[0-9]+|\+?[0-9]{13,}|\+[0-9]{8,}")
+# A spreadsheet writes a date as midnight.
+_CLOCK_REGEX: Final = re.compile(r"^[0-9]{10}|[ T](?!00:00(?::00)?$)[0-9]{1,2}[:.][0-9]")
+_MIN_DISTINCT_FRACTION: Final = 0.9
+
+
+@dataclass(frozen=True, slots=True)
+class RegisterColumn:
+    """A column with its role, and the reason for doubt if the role is only a guess.
+
+    `words` has the words of its name. `values` has the distinct cells, without the markers of missing values.
+    """
+
+    index: int
+    name: str
+    words: str
+    values: tuple[str, ...]
+    role: ColumnRole = "string"
+    doubt: str = ""
+
+
+def _split_headers(table: CsvSample) -> list[str]:
+    """Return the words of each column's name in lowercase, such as `station id` for `stationId`."""
+    names = table.column_names
+    return [" ".join(re.findall(r"[^\W_]+", re.sub(r"(?<=[a-z])(?=[A-Z])", " ", name))).lower() for name in names]
+
+
+def find_id_column(table: CsvSample) -> int | None:
+    """Return the column whose name and distinct cells most suggest that it identifies the rows."""
+    candidates = []
+    for index, words in enumerate(_split_headers(table)):
+        rank = next((rank for rank, regex in enumerate(_ID_HEADER_REGEXES) if regex.fullmatch(words)), None)
+        if rank is None and (is_sensor_or_place_header(words) or _LABEL_HEADER_REGEXES[0].fullmatch(words)):
+            rank = len(_ID_HEADER_REGEXES)
+        fraction = len(set(table.distinct_column_cells(index)) - {""}) / len(table.all_rows) if rank is not None else 0
+        # A few repeated IDs are mistakes that the user should see, so they do not make a column of names win.
+        if rank is not None and fraction > 0.5:
+            candidates.append((rank > 1, fraction < _MIN_DISTINCT_FRACTION, rank, index))
+    return min(candidates)[-1] if candidates else None
+
+
+def is_register(table: CsvSample) -> bool:
+    """Return whether each row seems to be another thing, and no column seems to have the times of readings."""
+    columns = map(table.column_cells, range(len(table.column_names)))
+    has_things = find_id_column(table) is not None or any(map(has_geometries, columns))
+    return has_things and not _has_reading_times(table)
+
+
+def _has_reading_times(table: CsvSample) -> bool:
+    words = _split_headers(table)
+    indexes = {times.indexes[0] for times in list_time_candidates(table)}
+    # These may have times in a format that the draft does not know.
+    indexes |= {index for index, text in enumerate(words) if _TIME_HEADER_REGEX.fullmatch(text) and "zone" not in text}
+    return any(
+        not _LIFE_DATE_HEADER_REGEX.search(words[index]) and not _is_code_header(words[index]) for index in indexes
+    )
+
+
+def _is_code_header(words: str) -> bool:
+    return any(regex.fullmatch(words) for regex in (*_ID_HEADER_REGEXES, _CODE_HEADER_REGEX))
+
+
+def detect_register_columns(
+    table: CsvSample, id_indexes: Sequence[int], corrections: DraftCorrections
+) -> list[RegisterColumn]:
+    """Return each column with the role that the user has chosen, or else with the role that it seems to have.
+
+    Raises:
+        SourceError: `corrections` names a column that the table lacks.
+    """
+    table.find_columns(list(corrections.column_roles))
+    time_indexes = {times.indexes[0] for times in list_time_candidates(table) if len(times.indexes) <= 2}
+    columns = []
+    for index, (name, words) in enumerate(zip(table.column_names, _split_headers(table), strict=True)):
+        values = tuple(cell for cell in table.distinct_column_cells(index) if not is_missing_value_marker(cell))
+        column = RegisterColumn(index, name, words, values)
+        if index not in id_indexes:
+            column = _detect_datatype(column, table, has_times=index in time_indexes)
+        columns.append(column)
+    for column in (*_detect_label(columns), *_detect_place(columns)):
+        if column.role not in corrections.column_roles.values():
+            columns[column.index] = column
+    return [
+        replace(column, role=corrections.column_roles[column.name], doubt="")
+        if column.name in corrections.column_roles
+        else column
+        for column in columns
+    ]
+
+
+def _detect_datatype(column: RegisterColumn, table: CsvSample, *, has_times: bool) -> RegisterColumn:
+    words, values = column.words, column.values
+    if not values:
+        return replace(column, role="ignored")
+    if _is_code_header(words) or any(regex.fullmatch(words) for regex in _LABEL_HEADER_REGEXES):
+        return column
+    is_date_header = _TIME_HEADER_REGEX.fullmatch(words) or _LIFE_DATE_HEADER_REGEX.search(words)
+    if has_times and (not values[0].isdigit() or (is_date_header and len(values[0]) >= 8)):
+        return replace(column, role="dateTime" if any(map(_CLOCK_REGEX.search, values)) else "date")
+    truth_values = {BOOLEAN_BY_TEXT.get(cell) for cell in values}
+    # A column that has only NO may be a country, and 0 and 1 may be counts.
+    is_certain = len(truth_values) == 2 or values[0].lower() in ("true", "false", "yes")
+    if None not in truth_values and is_certain and not any(map(str.isdigit, values)):
+        return replace(column, role="boolean")
+    return _detect_number_type(column, table)
+
+
+def _detect_number_type(column: RegisterColumn, table: CsvSample) -> RegisterColumn:
+    """Choose a numeric type if most cells are numbers, so that the import reports the others."""
+    if code := next(filter(_NUMERIC_CODE_REGEX.fullmatch, column.values), None):
+        return replace(column, doubt=f"{code} is a code and not a number")
+    suffix = find_unit_suffix(column.values)
+    cells = [cell for row in table.all_rows if not is_missing_value_marker(cell := row[column.index].strip())]
+    numbers = [text for cell in cells if NUMBER_REGEX.fullmatch(text := cell.removesuffix(suffix).strip())]
+    if 2 * len(numbers) <= len(cells):
+        has_digits = sum(bool(re.match(r"\W{0,2}[0-9][0-9.,]*\W{0,2}$", cell)) for cell in cells) >= len(cells) / 5
+        return replace(column, doubt="some cells look like numbers, but most are not valid" if has_digits else "")
+    if any("e" in text.lower() for text in numbers):
+        return replace(column, role="double")
+    return replace(column, role="decimal" if any(re.search("[.,]", text) for text in numbers) else "integer")
+
+
+def _detect_label(columns: Sequence[RegisterColumn]) -> list[RegisterColumn]:
+    return [
+        replace(column, role="label")
+        for regex in _LABEL_HEADER_REGEXES
+        for column in columns
+        if column.values and regex.fullmatch(column.words)
+    ][:1]
+
+
+def _detect_place(columns: Sequence[RegisterColumn]) -> list[RegisterColumn]:
+    """Return the columns of the position or the shape with their roles, and those that only seem to be with a doubt."""
+    geometries = [replace(column, role="geometry") for column in columns if has_geometries(column.values)][:1]
+    coordinates = {
+        role: column
+        for role, regex in _HEADER_REGEX_BY_COORDINATE.items()
+        for column in reversed(columns)
+        if column.values and regex.fullmatch(column.words)
+    }
+    place = [replace(column, role=role, doubt="") for role, column in coordinates.items() if _are_numbers(column)]
+    if {"latitude", "longitude"} <= {column.role for column in place}:
+        return [*place, *geometries]
+    if geometries:
+        return geometries
+    doubt = "a position needs both a latitude and a longitude in decimal degrees"
+    return _detect_unnamed_position(columns) or [
+        replace(column, doubt=doubt) for role, column in coordinates.items() if role != "altitude"
+    ]
+
+
+def _detect_unnamed_position(columns: Sequence[RegisterColumn]) -> list[RegisterColumn]:
+    """Find a column of pairs of coordinates, or the columns `x` and `y`."""
+    for column in columns:
+        if 2 * sum(map(bool, map(_PAIR_REGEX.fullmatch, column.values))) > len(column.values):
+            return [replace(column, role="geometry")]
+    axes = {
+        role: column
+        for role, axis in _AXIS_BY_COORDINATE.items()
+        for column in columns
+        if column.words == axis and _are_numbers(column)
+    }
+    if len(axes) < 2:
+        return []
+    if all(column.role == "decimal" and _are_numbers(column, limit=180) for column in axes.values()):
+        return [replace(column, role=role, doubt="x and y are in degrees") for role, column in axes.items()]
+    return [replace(column, doubt="x and y are not in degrees, so they give no position") for column in axes.values()]
+
+
+def has_geometries(cells: Sequence[str]) -> bool:
+    """Return whether most of the filled cells look like WKT or GeoJSON."""
+    return 2 * sum(map(bool, map(_GEOMETRY_REGEX.match, cells))) > len(list(filter(None, cells)))
+
+
+def _are_numbers(column: RegisterColumn, limit: float = float("inf")) -> bool:
+    numbers = [
+        parse_finite_number(cell.replace(",", ".").replace("\u2212", "-").rstrip(" \u00b0")) for cell in column.values
+    ]
+    return 2 * sum(number is not None and abs(number) <= limit for number in numbers) > len(numbers)
+
+
+def choose_first_axis(column: RegisterColumn) -> str:
+    """Return which coordinate comes first in a column of pairs, or an empty string for a column of WKT or GeoJSON."""
+    if has_geometries(column.values):
+        return ""
+    if re.search(r"\b(?:lon|lng)\w* ?lat", column.words):
+        return "longitude"
+    return max(
+        ("latitude", "longitude"), key=lambda axis: sum(bool(convert_to_wkt(cell, axis)) for cell in column.values)
+    )

@@ -1,0 +1,246 @@
+"""Drafts the mapping of a register. What the file does not state is marked `# guess:`.
+
+Things are named as the draft for readings names sensors, `sensor/` and the ID, so that both drafts agree.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from triplewire.clients.historic.errors import SourceError
+from triplewire.clients.historic.plain.terms import encode_template_value
+from triplewire.clients.historic.plan import PercentEncoding
+
+from .corrections import DraftCorrections
+from .date_order import choose_first_year
+from .draft_text import (
+    draft_number_separators,
+    draft_source_section,
+    format_name_from_columns,
+    format_placeholder,
+    mark_guess,
+    to_toml_string,
+)
+from .drafted_times import DetectedTimeColumns, complete_time_columns, detect_format_of_columns
+from .register_columns import (
+    ID_WORD_PATTERN,
+    SENSOR_WORD_PATTERN,
+    SINGLE_ROLES,
+    RegisterColumn,
+    choose_first_axis,
+    detect_register_columns,
+    find_id_column,
+    has_geometries,
+    is_register,
+)
+from .register_table import open_register_table
+from .roles import find_unit_suffix
+from .sheet import CsvSample
+
+_SENSOR_PREFIX: Final = "sensor"
+_SHAPE_REGEX: Final = re.compile(r"(?i)polygon|linestring")
+
+
+@dataclass(frozen=True, slots=True)
+class RegisterDraft:
+    """A drafted register as TOML text, with its choices under the names by which `DraftCorrections` changes them."""
+
+    text: str
+    columns: tuple[RegisterColumn, ...]
+    sensor_columns: tuple[str, ...]
+    register_name: str
+    class_name: str
+    iri_prefix: str
+    times: tuple[DetectedTimeColumns, ...]
+
+
+def draft_register(path: Path, corrections: DraftCorrections | None = None) -> RegisterDraft | None:
+    """Draft a register for a file. Return None if the file seems to have readings, or `corrections` says so.
+
+    Raises:
+        SourceError: The user has asked for a register, and the file has no table or lacks a corrected column.
+    """
+    corrections = corrections or DraftCorrections()
+    if corrections.kind == "readings" or (not corrections.kind and corrections.time_columns):
+        return None
+    try:
+        with open_register_table(path) as table:
+            return _build_draft(table, path, corrections) if corrections.kind or is_register(table) else None
+    except SourceError:
+        if corrections.kind:
+            raise
+        return None  # The draft for readings knows more layouts, and reports what it cannot read.
+
+
+def _build_draft(table: CsvSample, path: Path, corrections: DraftCorrections) -> RegisterDraft:
+    id_indexes, id_doubt = _choose_id_columns(table, corrections)
+    columns = detect_register_columns(table, id_indexes, corrections)
+    file_name = _name_after_file(path)
+    register_name = corrections.register_name or file_name
+    class_name = corrections.class_name or _guess_class_name(columns[id_indexes[0]].words, file_name)
+    has_shapes = any(column.role == "geometry" and any(map(_SHAPE_REGEX.search, column.values)) for column in columns)
+    iri_prefix = corrections.iri_prefix.strip("/") or (class_name.lower() if has_shapes else _SENSOR_PREFIX)
+    times = {
+        column.index: complete_time_columns(detect_format_of_columns(table, (column.index,)), table, corrections)
+        for column in columns
+        if column.role in ("date", "dateTime")
+    }
+    kind_doubt = (
+        "" if corrections.kind or not times else "the rows are things, and their dates are not those of readings"
+    )
+    lines = [
+        'base = "http://example.org/"',
+        mark_guess(f"register = {to_toml_string('register/' + _encode(register_name))}", kind_doubt),
+        "",
+        *draft_source_section(table, path),
+        "",
+        "[[description]]",
+        mark_guess(_draft_subject(table, id_indexes, iri_prefix), id_doubt),
+        mark_guess(f"type = {to_toml_string(_encode(class_name))}", "" if corrections.class_name else "from the file"),
+        *(_draft_single_role(column) for role in SINGLE_ROLES for column in _select(columns, role)[:1]),
+        "",
+        "[description.properties]",
+        *_draft_properties(table, columns, times),
+        *_describe_omissions(table, columns),
+    ]
+    return RegisterDraft(
+        "\n".join(lines) + "\n",
+        tuple(columns),
+        tuple(table.column_names[index] for index in id_indexes),
+        register_name,
+        class_name,
+        iri_prefix,
+        tuple(times.values()),
+    )
+
+
+def _select(columns: Sequence[RegisterColumn], role: str) -> list[RegisterColumn]:
+    return [column for column in columns if column.role == role]
+
+
+def _encode(name: str) -> str:
+    return encode_template_value(name, PercentEncoding.IRI)
+
+
+def _choose_id_columns(table: CsvSample, corrections: DraftCorrections) -> tuple[tuple[int, ...], str]:
+    """Return the columns that name the things, and why they are only a guess."""
+    if corrections.sensor_columns:
+        return table.find_columns(corrections.sensor_columns), ""
+    if (index := find_id_column(table)) is not None:
+        return (index,), "from the column's name"
+    indexes = [index for index in range(len(table.column_names)) if not has_geometries(table.column_cells(index))]
+    if not indexes:
+        raise SourceError("the features have no ID and no properties: add a name to each")
+    index = max(indexes, key=lambda index: len(table.distinct_column_cells(index)))
+    return (index,), "no column is named like an ID, and this one has the most distinct values"
+
+
+def _name_after_file(path: Path) -> str:
+    """Return a file's name without its suffixes, and without the date or the number of a later copy."""
+    stem = re.sub(r" ?\([0-9]+\)$|[ _-]*20[0-9]{2}-?[01][0-9](?:-?[0-3][0-9])?$", "", path.name.partition(".")[0])
+    return "-".join(re.findall(r"\w+", stem)).lower() or "things"
+
+
+def _guess_class_name(id_words: str, file_name: str) -> str:
+    """Return `Station` for the ID `station id`, or else for the file `stations` or `city-stations`."""
+    match = re.fullmatch(rf"(?!record )([^\W\d]{{3,}}) {ID_WORD_PATTERN}", id_words)
+    words = re.findall(r"[^\W\d_]{2,}", file_name) or ["thing"]
+    noun = match[1] if match else next((word for word in reversed(words) if word.endswith("s")), words[0])
+    return re.sub(r"(?<![su])s$", "", re.sub(r"ies$", "y", noun)).title()
+
+
+def _draft_subject(table: CsvSample, id_indexes: Sequence[int], iri_prefix: str) -> str:
+    if iri_prefix == _SENSOR_PREFIX:
+        return f"sensor = {format_name_from_columns(_SENSOR_PREFIX, table, id_indexes)}"
+    return _format_thing(iri_prefix, [table.column_names[index] for index in id_indexes])
+
+
+def _format_thing(iri_prefix: str, column_names: Sequence[str]) -> str:
+    template = "/".join([*map(_encode, iri_prefix.split("/")), *map(format_placeholder, column_names)])
+    return f"thing = {{ template = {to_toml_string(template)} }}"
+
+
+def _draft_single_role(column: RegisterColumn) -> str:
+    """Draft the label, a coordinate or the geometry."""
+    settings = []
+    doubt = column.doubt
+    if column.role == "geometry":
+        if first_axis := choose_first_axis(column):
+            settings.append(f'first = "{first_axis}"')
+            doubt = f"the {first_axis} comes first in {column.values[0] if column.values else ''!r:.60}"
+    elif column.role != "label":
+        # Degrees have no thousands, so a comma is the decimal mark.
+        if 2 * sum("," in cell for cell in column.values) > len(column.values):
+            settings.append('decimal = ","')
+        if any(cell.endswith("\u00b0") for cell in column.values):
+            settings.append('suffix = "\u00b0"')
+    value = _format_column(column, settings) if settings else to_toml_string(column.name)
+    return mark_guess(f"{column.role} = {value}", doubt)
+
+
+def _format_column(column: RegisterColumn, settings: Sequence[str]) -> str:
+    return f"{{ {', '.join([f'column = {to_toml_string(column.name)}', *settings])} }}"
+
+
+def _draft_properties(
+    table: CsvSample, columns: Sequence[RegisterColumn], times: dict[int, DetectedTimeColumns]
+) -> list[str]:
+    lines = []
+    used_names: set[str] = set()
+    for column in columns:
+        if column.role == "ignored" or (column.role in SINGLE_ROLES and _select(columns, column.role)[0] is column):
+            continue
+        name = column.words.replace(" ", "_") or "column"
+        while name in used_names:
+            name += f"_{column.index + 1}"
+        used_names.add(name)
+        value, doubts = _draft_property_value(table, column, times.get(column.index))
+        key = name if name.isascii() else to_toml_string(name)
+        lines.append(mark_guess(f"{key} = {value}", "; ".join(filter(None, (column.doubt, *doubts)))))
+    return lines
+
+
+def _draft_property_value(
+    table: CsvSample, column: RegisterColumn, times: DetectedTimeColumns | None
+) -> tuple[str, list[str]]:
+    """Return the inline table of a property, and the reasons why its settings are only guesses."""
+    if column.role == "link":
+        noun = re.sub(rf" {ID_WORD_PATTERN}$", "", column.words).replace(" ", "_") or "thing"
+        prefix = _SENSOR_PREFIX if re.fullmatch(f"{SENSOR_WORD_PATTERN}|parent", noun) else noun
+        return f"{{ {_format_thing(prefix, [column.name])} }}", [f"the IRIs of the linked things start with {prefix}/"]
+    lines = [f'datatype = "{"string" if column.role in SINGLE_ROLES else column.role}"']
+    if times is not None:
+        lines += _draft_time_settings(times, has_clock=column.role == "dateTime")
+    elif column.role in ("integer", "decimal", "double"):
+        suffix = find_unit_suffix(column.values)
+        lines += [f"suffix = {to_toml_string(suffix)}"] if suffix else []
+        lines += draft_number_separators(table, [cell.removesuffix(suffix).strip() for cell in column.values])
+    settings, _, doubts = zip(*(line.partition("  # guess: ") for line in lines), strict=True)
+    return _format_column(column, settings), list(doubts)
+
+
+def _draft_time_settings(times: DetectedTimeColumns, *, has_clock: bool) -> list[str]:
+    lines = []
+    if times.format:
+        lines.append(mark_guess(f"formats = [{to_toml_string(times.format)}]", times.format_doubt))
+    if times.format.count("y") == 2:
+        year = choose_first_year()
+        lines.append(mark_guess(f"first_year = {year}", f"the two-digit years are between {year} and {year + 99}"))
+    if has_clock and not times.values_include_time_zone:
+        doubt = "" if times.zone else "the file does not state the zone"
+        lines.append(mark_guess(f"zone = {to_toml_string(times.zone or 'UTC')}", doubt))
+    return lines
+
+
+def _describe_omissions(table: CsvSample, columns: Sequence[RegisterColumn]) -> list[str]:
+    omissions = {
+        "they have no values": [column.name for column in _select(columns, "ignored") if not column.values],
+    }
+    lines = [f"# left out, as {reason}: {', '.join(map(repr, names))}" for reason, names in omissions.items() if names]
+    if not table.covers_whole_file:
+        lines.append(f"# based on the first {len(table.all_rows):,} rows")
+    return ["", *lines] if lines else []

@@ -1,0 +1,93 @@
+"""Reads a CSV file as a register. Unlike a table of readings, it need not have a time or a number in any row."""
+
+from __future__ import annotations
+
+import csv
+import re
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from itertools import islice
+from pathlib import Path
+from typing import Final
+
+from triplewire.clients.historic.errors import SourceError
+from triplewire.clients.historic.plain.file_formats import detect_record_format
+from triplewire.clients.historic.plan import MappingPlan, MappingSource
+from triplewire.clients.historic.sources.csv_layout import (
+    CANDIDATE_DELIMITERS,
+    MAX_PREAMBLE_LINES,
+    make_unique_column_names,
+)
+from triplewire.clients.historic.sources.csv_text import read_csv_lines
+from triplewire.clients.historic.sources.unpacked import list_visible_files, unpack_sources
+
+from .sheet import NUMBER_REGEX, CsvSample
+
+_MAX_SAMPLE_LINES: Final = 20_000
+_FIRST_ROWS: Final = 1000
+_YEAR_REGEX: Final = re.compile(r"(?:19|20)[0-9]{2}")
+
+
+@contextmanager
+def open_register_table(path: Path) -> Iterator[CsvSample]:
+    """Yield the header and the first rows of a file, or of the first file in a folder.
+
+    Raises:
+        SourceError: The file cannot be read, or has no line of column names with rows below it.
+    """
+    if detect_record_format(path):
+        raise SourceError(f"{path}: only a table can be drafted as a register")
+    with unpack_sources(MappingPlan((MappingSource(path.name, str(path), "csv"),), ())) as plan:
+        unpacked_path = Path(plan.sources[0].path)
+        files = tuple(list_visible_files(unpacked_path)) if unpacked_path.is_dir() else (unpacked_path,)
+        table = _read_table(files) if files else None
+        if table is None:
+            raise SourceError(f"{path}: no table was found: a register needs a line of column names, and rows below it")
+        yield table
+
+
+def _read_table(files: tuple[Path, ...]) -> CsvSample | None:
+    encoding = "utf-8"
+    try:
+        lines = list(islice(read_csv_lines(files[0], encoding, "strict"), _MAX_SAMPLE_LINES))
+    except SourceError:
+        encoding = "windows-1252"
+        lines = list(islice(read_csv_lines(files[0], encoding), _MAX_SAMPLE_LINES))
+    layouts = {delimiter: _find_width(lines[:MAX_PREAMBLE_LINES], delimiter) for delimiter in CANDIDATE_DELIMITERS}
+    delimiter = max(layouts, key=layouts.__getitem__)
+    records = [record for record in _parse_records(lines, delimiter) if len(record) == layouts[delimiter][1]]
+    header = next(filter(_may_be_header, records[:MAX_PREAMBLE_LINES]), None)
+    rows = () if header is None else tuple(row for row in records[records.index(header) :] if row != header)
+    if header is None or not rows:
+        return None
+    return CsvSample(
+        delimiter,
+        encoding,
+        make_unique_column_names(header),
+        first_data_rows=rows[:_FIRST_ROWS],
+        remaining_data_rows=rows[_FIRST_ROWS:],
+        covers_whole_file=len(lines) < _MAX_SAMPLE_LINES,
+        files=files,
+    )
+
+
+def _parse_records(lines: Sequence[str], delimiter: str) -> list[tuple[str, ...]]:
+    try:
+        records = csv.reader(lines, delimiter=delimiter, skipinitialspace=True)
+        return [tuple(record) for record in records if any(map(str.strip, record))]
+    except csv.Error:
+        return []
+
+
+def _find_width(lines: Sequence[str], delimiter: str) -> tuple[int, int]:
+    """Return how many lines have the most common number of cells, and that number."""
+    widths = Counter(len(record) for record in _parse_records(lines, delimiter) if len(record) > 1)
+    return max(((count, width) for width, count in widths.items()), default=(0, 0))
+
+
+def _may_be_header(record: Sequence[str]) -> bool:
+    """Return whether most cells have a name, which excludes a title that a spreadsheet has padded with empty cells."""
+    names = [cell.strip() for cell in record if cell.strip()]
+    has_numbers = any(NUMBER_REGEX.fullmatch(name) and not _YEAR_REGEX.fullmatch(name) for name in names)
+    return len(names) > 1 and 2 * len(names) > len(record) and not has_numbers
