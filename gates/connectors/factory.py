@@ -104,7 +104,7 @@ class ConnectorFactory:
         if name not in self.message_converters:  # only once, because it logs warnings about the settings
             self.message_converters[name] = MessageToUpdateConverter(path, config, self._config)
         state = InputConnectorStateFile(state_path, config.in_flight, session, config.client_id)
-        if state_path is not None and session is None and config.kind is not None and config.kind.has_topics:
+        if state_path is not None and session is None:
             write_origin_note(state_path, config.url, state.mqtt_or_kafka_client_name)
         return find_input_class(path, config)(
             name,

@@ -29,7 +29,6 @@ from triplewire.broker.runtime.backoff import Backoff
 from .factory import JournaledKeyExecutor
 from .feed_client import FeedClient, FeedDocument, PollFailed
 from .fingerprints import identify_feed
-from .http_client import redact_secrets
 from .input import InputConnector
 from .input_state import InputConnectorStateFile
 from .message import Backlog, InputMessage
@@ -158,10 +157,9 @@ class FeedInput(InputConnector):
         self._state_file.set_aside.remove_copies(self._mask.hide(body), keeps_newest=bool(self._refused_indexes))
 
     async def _set_aside(self, refusals_by_index: dict[int, Refusal]) -> None:
-        secrets = self._message_source.client.secrets
         for index, refusal in refusals_by_index.items():
             message = replace(refusal.message, body=await asyncio.to_thread(self._mask.hide, refusal.message.body))
-            reason = redact_secrets(refusal.reason, secrets)
+            reason = self._mask.hide_in_reason(refusal.reason)
             await super()._set_aside({index: refusal._replace(message=message, reason=reason)})
 
     def _count_message_without_effect(self, message: InputMessage) -> None:

@@ -15,6 +15,9 @@ from urllib.parse import quote
 
 from triplewire.broker.errors import MalformedRequest
 
+from .http_client import MIN_SECRET_CHARACTERS, redact_secrets
+
+_QUOTED_LENGTHS = range(MIN_SECRET_CHARACTERS, 300)  # `describe_refusal` cuts off the rest
 _MASK_PATTERN = re.compile(rb"\*\*\*[0-9a-f]{6}\*\*\*")  # too few digits to confirm a guessed secret
 
 
@@ -23,6 +26,8 @@ class SecretMask:
 
     def __init__(self, secrets: Collection[str]) -> None:
         spellings = {spelling.encode() for secret in secrets for spelling in _list_spellings(secret)}
+        starts = {secret[:end] for secret in secrets for end in _QUOTED_LENGTHS}
+        self._secrets_and_starts = {*secrets, *starts}
         self._masks = {text: b"***%b***" % hashlib.sha256(text).hexdigest()[:6].encode() for text in spellings}
         self._secrets = {mask: text for text, mask in self._masks.items()}
         self._pattern = re.compile(b"|".join(map(re.escape, sorted(spellings, key=len, reverse=True))))
@@ -30,6 +35,10 @@ class SecretMask:
     def hide(self, body: bytes) -> bytes:
         """Replace each secret with its mask."""
         return self._pattern.sub(lambda match: self._masks[match[0]], body) if self._masks else body
+
+    def hide_in_reason(self, reason: str) -> str:
+        """Remove the secrets from the reason for a refusal, which can also quote only the start of a long value."""
+        return redact_secrets(reason, self._secrets_and_starts)
 
     def reveal(self, body: bytes) -> bytes:
         """Undo `hide`. Raise `MalformedRequest` if a mask stands for a secret of earlier settings."""

@@ -150,12 +150,16 @@ def test_takeover_neither_loses_nor_repeats_documents_and_posts(kafka, feed, sec
         assert post(second, 2, key="k").status_code == post(second, 3).status_code == 200
         assert fetch_readings(second) == [1, 2, 3]
         assert post(second, "many").status_code == 400
+        feed.document = encode_readings(*range(200_000))  # too many elements, and more than a Kafka record holds
+        wait_until(feed.has_more_requests())
+        feed.document = encode_readings(1)
+        wait_until(feed.has_more_requests())
         cluster.kill(first)
         assert post(second, 4).json()["replayed"] is False
         assert post(second, 2, key="k").json()["replayed"] is True
         wait_until(feed.has_more_requests())
         assert fetch_readings(second) == [1, 2, 3, 4]
-        assert len(list_set_aside(second, "p")) == 1
+        assert len(list_set_aside(second, "p")) == len(list_set_aside(second, "f")) == 1
         feed.document = encode_readings(5)
         wait_until(feed.has_more_requests())
         assert fetch_readings(second) == [1, 2, 3, 4, 5]

@@ -235,6 +235,13 @@ async def test_secrets_that_the_feed_repeats_are_not_recorded(poll, feed, secret
     assert not [secret for secret in (KEY, "of+the-feed", "password-in-url", "token-in-header") if secret in text]
 
 
+async def test_reason_has_no_part_of_a_long_key(poll, feed):
+    feed.document = encode_readings(KEY * 100)
+    async with poll(f"{feed.url}?key={KEY * 100}") as connectors:
+        await until(lambda: read_health(connectors)["set_aside"])
+        assert KEY not in json.dumps(connectors.health())
+
+
 async def test_retry_of_a_masked_document_stores_its_values_as_text(poll, feed, engine):
     text = 'Amsterdam" } ; DROP ALL ; #'
     settings = {"update": "INSERT DATA { [] <urn:text> ?n }", "bindings": {}, "types": {"n": "xsd:string"}}
