@@ -40,7 +40,7 @@ returns the rows that the subscribers have, if the plan has operators.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import NamedTuple
@@ -65,6 +65,7 @@ from .operators.operator import QueryState
 from .operators.ranking import RankingOperator
 from .operators.sorting import sort_by_columns
 from .parameters import ParameterRow, ParameterTable
+from .path_loading import LoadedReachability, PathLoader
 from .paths import PathTable
 from .program import Outcome, Program, has_operator_as_output
 from .rules import GraphMode, PathSource, Plan, QuadSource, RankingStage, Source, list_links
@@ -107,6 +108,7 @@ class _LoadedQuery(NamedTuple):
     query: Query
     evaluated: Bindings | None  # the store's results, if they were needed
     state: QueryState | None
+    reachabilities: Sequence[LoadedReachability] = ()
 
 
 class DataflowSpu(Spu):
@@ -124,6 +126,7 @@ class DataflowSpu(Spu):
         self._parameters = ParameterTable(())
         self._tables: dict[Source, QuadTable | PathTable] = {}
         self._program: Program | None = None
+        self._path_loader = PathLoader(plan, network)
         self._compiled_instance_count = 0
         self._missed_writes: dict[QueryTemplateInstance, _MissedWrites] = {}
         self._errors: dict[QueryTemplateInstance, BrokerError] = {}
@@ -133,6 +136,7 @@ class DataflowSpu(Spu):
     def add_template_instance(self, instance: QueryTemplateInstance) -> None:
         """Start computing changes for a query. If its operators are not loaded yet, collect the writes for them."""
         self._prepare_program(instance)
+        self._path_loader.add(instance, self._tables)
         row = self._parameters.rows.get(instance.parameter_values)
         if row is None and self.plan.stages:
             self._missed_writes[instance] = _MissedWrites()
@@ -143,6 +147,7 @@ class DataflowSpu(Spu):
 
     def remove_template_instance(self, instance: QueryTemplateInstance) -> None:
         """Stop computing changes for a query. Its state is freed with the last query that shares it."""
+        self._path_loader.remove(instance)
         if self._missed_writes.pop(instance, None) is None:
             row = self._parameters.rows[instance.parameter_values]
             row.instances = tuple(other for other in row.instances if other != instance)
@@ -256,10 +261,11 @@ class DataflowSpu(Spu):
         is_needed = needs_store or self.plan.is_loaded_by_store(self.plan.output)
         evaluated = dataset.evaluate(query) if is_needed else None
         row = self._parameters.rows.get(instance.parameter_values)
+        paths = self._path_loader.load(instance, dataset, len(evaluated.rows) if evaluated else 0, background)
         if not self.plan.stages or (row is not None and instance in row.instances):
-            return _LoadedQuery(query, evaluated, None)
+            return _LoadedQuery(query, evaluated, None, paths)
         state = self._create_loader().load(query, instance.parameter_values, dataset, evaluated, background)
-        return _LoadedQuery(query, evaluated, state)
+        return _LoadedQuery(query, evaluated, state, paths)
 
     def _create_loader(self) -> StateLoader:
         return StateLoader(self.plan, self._analyze, self._network.limits, self._network.budget.write_budget)
@@ -282,6 +288,7 @@ class DataflowSpu(Spu):
         self._is_validated = True
         if not self.plan.stages:
             assert state.evaluated is not None
+            self._install_paths(instance, state)
             return state.evaluated
         missed = self._missed_writes.get(instance)
         row = self._parameters.rows.get(instance.parameter_values)
@@ -295,7 +302,13 @@ class DataflowSpu(Spu):
             self._parameters.add(row)
         if self._missed_writes.pop(instance, None) is not None:
             row.instances += (instance,)
+        self._install_paths(instance, state)
         return self._get_results(state, instance)
+
+    def _install_paths(self, instance: QueryTemplateInstance, loaded: _LoadedQuery) -> None:
+        if loaded.reachabilities:
+            self._prepare_program(instance)
+            self._path_loader.install(instance, loaded.reachabilities, self._tables, self._parameters)
 
     def _catch_up(self, row: ParameterRow, missed: _MissedWrites, program: Program, dataset: DatasetView) -> None:
         """Apply the writes since the snapshot to a loaded state. Raises CannotRunOnCore."""
