@@ -16,6 +16,7 @@ No text of a query reaches the code. Terms, tables and functions are objects in 
 from __future__ import annotations
 
 import math
+import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import count
 from typing import Any, NamedTuple, TypeAlias
@@ -59,7 +60,7 @@ from .rules import (
     walk_expression,
 )
 from .run import Run, WeightedRows
-from .tables import QuadTable
+from .tables import QuadTable, list_candidates
 
 # Adds the rows of a join's head to `out`, for the solutions that extend the given weighted rows.
 JoinFunction: TypeAlias = Callable[[Run, WeightedRows, dict[tuple[Any, ...], int]], None]
@@ -349,8 +350,7 @@ class _FunctionWriter:
         ):
             # Several lookups can find the subject, and any of their objects may have very many subjects. So the code
             # iterates over the smallest bucket, and all these lookups remain as steps that check the subject.
-            buckets = ", ".join(self._format_bucket(candidate, known=None) for candidate in (step, *others))
-            self.write_loop(unknown, f"min({buckets}, key=len)", is_bucket=True)
+            self.write_loop(unknown, self._format_candidates([step, *others]), is_bucket=True)
             self._steps.append(step._replace(is_required=True))
         else:
             self.write_loop(unknown, self._format_bucket(step, known), is_bucket=True)
@@ -362,7 +362,7 @@ class _FunctionWriter:
         self.write_loop([None if position in known else slot for position, slot in enumerate(slots)], rows)
 
     def _is_selective_backward_lookup(self, step: Step, unknown: list[Slot]) -> bool:
-        """Check whether a step looks up subjects by their object, where the subject is the only slot in `unknown`.
+        """Check whether a step looks up subjects by their object, where `unknown` has only the subject, and its graph.
 
         A lookup of the members of a class does not count, because it is expected to find too many.
         """
@@ -370,16 +370,27 @@ class _FunctionWriter:
         return (
             isinstance(item, Lookup)
             and isinstance(item.source, QuadSource)
-            and _has_distinct_rows(item.source)
-            and [slot for slot in item.slots if slot not in self.names] == unknown == [item.slots[0]]
+            and [slot for slot in item.slots if slot not in self.names] == unknown
+            and item.slots[0] not in self.names
+            and all(slot in self.names for slot in item.slots[1 : 2 + (item.source.predicate is None)])
             and self._order.estimate(item, self.names.keys()) < MEMBERS_OF_CLASS
         )
 
+    def _format_candidates(self, steps: Sequence[Step]) -> str:
+        """Return code for the smallest bucket of several lookups. The size of a large bucket is unknown."""
+        buckets = ", ".join(self._format_bucket(step, known=None) for step in steps)
+        candidates = f"{self._name_object(list_candidates)}(run.budget, {buckets})"
+        sources = [step.item.source for step in steps if isinstance(step.item, Lookup)]
+        if not all(isinstance(source, QuadSource) and _has_distinct_rows(source) for source in sources):
+            return candidates
+        self.write(f"{(smallest := next(self._new_names))} = min({buckets}, key=len)")
+        return f"({smallest} if len({smallest}) < {sys.maxsize} else {candidates})"
+
     def _format_bucket(self, step: Step, known: Sequence[int] | None) -> str:
-        """Return code for the bucket whose key has the columns `known`, or all but the subject if that is None."""
+        """Return code for the bucket whose key has the columns `known`, or all that have values if that is None."""
         assert isinstance(step.item, Lookup)
         slots = step.item.slots
-        positions = tuple(range(1, len(slots)) if known is None else known)
+        positions = tuple([at for at, slot in enumerate(slots) if slot in self.names] if known is None else known)
         table = self._compiler.get_rooted_table(step.item) or self._compiler.tables[step.item.source]
         views = self._name_object(table.get_views(positions))
         return f"{views}[{step.state}][{self._format_key([slots[position] for position in positions])}]"

@@ -7,6 +7,7 @@ its lists come from actual rows. A bad guess costs steps, but never changes the 
 from __future__ import annotations
 
 import math
+from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from collections.abc import Set as AbstractSet
 
@@ -47,6 +48,7 @@ _RDF_TYPE = NamedNode(f"{RDF}type")
 _CHEAP_FILTER, _CHECK, _MATCH_IN_MEMORY, _OBJECTS_OF_SUBJECT, _CHEAP_VALUE, _EXISTS = 0.1, 0.5, 0.9, 1.2, 1.5, 3
 _SUBJECTS_OF_OBJECT, _STORE_FUNCTION, _PATH_FROM_VARIABLE, _ALL_PREDICATES = 4, 4.5, 6, 8
 _PATH_FROM_CONSTANT, _SUBJECTS_OF_CONSTANT, MEMBERS_OF_CLASS, _SCAN = 200, 300, 1000, 1e6
+_TIE_BREAK = 0.2
 _LONG_LIST = 250  # one instance's long list must not make the others scan the store
 
 
@@ -63,6 +65,7 @@ class JoinOrder:
             slot: position for position, slot in enumerate(plan.parameters) if position not in parameters.common_values
         }
         self._list_lengths = {plan.parameters[position]: length for position, length in parameters.list_lengths.items()}
+        self._subject_counts = Counter(slot for lookup in set(plan.list_lookups()) for slot in _list_subjects(lookup))
         self._slots_by_item: dict[int, frozenset[Slot]] = {}
         self._costs: dict[tuple[int, frozenset[Slot]], float] = {}
 
@@ -92,7 +95,7 @@ class JoinOrder:
             case Lookup(ValuesSource(), slots):
                 return self._estimate_list_join(slots[0], slots[1:], known)
             case Lookup():
-                return _estimate_lookup(item, known)
+                return self._break_tie(item, _estimate_lookup(item, known))
             case ParameterLookup():
                 positions = tuple(position for slot, position in self.varying_positions.items() if slot in known)
                 return 0 if INSTANCE in known else _MATCH_IN_MEMORY * self._parameters.estimate_bucket_size(positions)
@@ -110,6 +113,17 @@ class JoinOrder:
             case TimeTest(target) | Exists(target) if unknown <= {target}:
                 return _EXISTS if isinstance(item, Exists) else _CHEAP_FILTER
         return math.inf
+
+    def _break_tie(self, lookup: Lookup, cost: float) -> float:
+        """Rank the lookups by an object, and those by a part of an operator's row, which have the same estimate.
+
+        An object that the query describes further, such as an observation, tends to have few subjects. Any other, such
+        as a time or an observed property, may be shared by all sensors. So may a part of an operator's row.
+        """
+        if cost != _SUBJECTS_OF_OBJECT:
+            return cost
+        subject_count = self._subject_counts[lookup.slots[1]] if isinstance(lookup.source, QuadSource) else 0
+        return cost + _TIE_BREAK / (1 + subject_count + isinstance(lookup.source, QuadSource))
 
     def _estimate_list_join(self, list_slot: Slot, slots: Sequence[Slot], known: AbstractSet[Slot]) -> float:
         columns = tuple(position for position, slot in enumerate(slots) if slot in known)
@@ -141,6 +155,13 @@ class JoinOrder:
             if cost == math.inf or isinstance(item, Lookup | Union | Distinct):
                 row_count *= max(cost, 1)
         return row_count if known.issuperset(wanted) else math.inf
+
+
+def _list_subjects(lookup: Lookup) -> Sequence[Slot]:
+    """List the slots about which a lookup says something: the subject of a pattern, or the keys of an operator."""
+    if isinstance(lookup.source, OperatorSource):
+        return lookup.slots[: lookup.source.key_count]
+    return lookup.slots[:1]
 
 
 def _estimate_lookup(lookup: Lookup, known: AbstractSet[Slot]) -> float:

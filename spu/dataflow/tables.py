@@ -59,6 +59,20 @@ def make_picker(positions: Sequence[int]) -> Callable[[Any], Any]:
     return itemgetter(*positions) if positions else lambda _: ()
 
 
+def list_candidates(budget: Budget, *buckets: Collection[Any]) -> Iterator[Any]:
+    """Yield distinct items that include all those which every bucket has, without knowing the buckets' sizes.
+
+    The buckets are read in turn until one ends, so the smallest determines the cost.
+    """
+    seen = set()
+    for items in zip(*buckets, strict=False):
+        budget.spend(len(items))
+        for item in items:
+            if item not in seen:
+                seen.add(item)
+                yield item
+
+
 class QuadTable:
     """The quads that a `QuadSource` describes.
 

@@ -16,12 +16,26 @@ from collections.abc import Sequence
 
 from triplewire.broker.sparql import tree
 from triplewire.spu.analysis.occurrence import UnsupportedQuery
-from triplewire.spu.dataflow.rules import UNBOUND, Call, Compute, Equal, Filter, Item, Lookup, Slot, ValuesSource
+from triplewire.spu.dataflow.rules import (
+    UNBOUND,
+    Call,
+    Compute,
+    Equal,
+    Filter,
+    Item,
+    Lookup,
+    OperatorSource,
+    Slot,
+    ValuesSource,
+    walk_items,
+)
 
 from .expressions import ExpressionPlanner
 from .graph_nodes import GraphNodes
 from .lists import ListConstant
 from .triples import Binding, Context, Fragment, Scope, check_size, select_certain
+
+_MAX_SPLIT_LOOKUPS = 16
 
 
 class GroupPlanner(ExpressionPlanner, ABC):
@@ -98,6 +112,10 @@ class GroupPlanner(ExpressionPlanner, ABC):
                 branches = [[Equal(ours.slot, other), *items] for other in (UNBOUND, theirs.slot)]
                 outputs = [binding.slot for binding in right.scope.values()]
                 items, is_split = [self.create_union(branches, first_right_slot, outputs)], True
+            elif ours.is_certain and not is_split and _can_split_for_operator(left, right):
+                # The same for a sub-SELECT after the patterns, whose MAX, for example, may be unbound.
+                branches = [[Equal(theirs.slot, other), *left.items] for other in (UNBOUND, ours.slot)]
+                left.items, is_split = [self.create_union(branches, self.next_slot, ())], True
             elif ours.is_certain and _is_list_column(theirs.slot, right):
                 links.append(self._match_list_column(theirs.slot, ours.slot))
             elif theirs.is_certain and _is_list_column(ours.slot, left):
@@ -179,6 +197,14 @@ class GroupPlanner(ExpressionPlanner, ABC):
         list_slot = self.add_parameter(ListConstant.from_values(values.rows, names))
         scope = {name: Binding(self.create_slot(name), name in values.always_bound_variables) for name in names}
         return Fragment([Lookup(ValuesSource(), (list_slot, *(binding.slot for binding in scope.values())))], scope)
+
+
+def _can_split_for_operator(left: Fragment, right: Fragment) -> bool:
+    """Check whether `right` starts with the rows of an operator, and `left` is small enough to be planned twice."""
+    match right.items:
+        case [Lookup(OperatorSource()), *_]:
+            return 0 < sum(isinstance(item, Lookup) for item in walk_items(left.items)) <= _MAX_SPLIT_LOOKUPS
+    return False
 
 
 def _is_list_column(slot: Slot, fragment: Fragment) -> bool:
