@@ -24,7 +24,14 @@ GRAMMAR_RULES = {
     " | $NODE $PATH $NODE . | $WHO :v $N . | ?o :p ?s ; :t ?t ; :v ?v .",
     "EXISTS": "EXISTS { $GROUP } | NOT EXISTS { $GROUP }",
     "TEST": "$WHAT $OP $N | $WHAT $OP $WHAT | $WHO != $NODE | BOUND($WHAT) | !BOUND($WHO) | $EXISTS | $EXISTS"
-    " | ($TEST || $TEST) | ($TEST && $TEST)",
+    " | ($TEST || $TEST) | ($TEST && $TEST) | $WATCH | $WATCH",
+    "WATCH": "$WHO IN ($THINGS) | $WHO IN ($THINGS) | $WHO NOT IN ($THINGS) | $WHAT IN ($ENTRIES)"
+    " | $WHAT NOT IN ($ENTRIES) | $WHO IN () | (?s = $THING || $THING = ?s) | (?v = $VALUE || ?v IN ($ENTRIES))"
+    " | $WHO = $THING | $WHAT = 'a' | STR($WHAT) = '$N'",
+    "THINGS": "$THING | $THING, $THING | $THING, $THING, $THING",
+    "ENTRIES": "$N | $N, $VALUE | $N, 1.0, $VALUE, 2e0",
+    "ROWS": "$THING $THING | $THING $THING $THING | $THING $THING $THING $THING",
+    "PAIR": "($THING $N) | ($THING $N) | ($THING UNDEF) | (UNDEF $N)",
     "NUMBER": "$WHAT | $WHAT | $WHAT | ($WHAT + $N) | COALESCE($WHAT, $N) | IF($TEST, $WHAT, 0)",
     "DISTINCT": " |  |  | DISTINCT",
     "FUNCTION": "SUM | MIN | MAX | AVG | COUNT",
@@ -35,7 +42,8 @@ GRAMMAR_RULES = {
     "PICK": "$CONCAT | SAMPLE($DISTINCT $NUMBER) | SAMPLE($WHO)",
     "SLICE": "LIMIT $N | LIMIT $N | LIMIT $N OFFSET $N | OFFSET $N",
     "HAVING": " |  |  | HAVING($TOTAL > $N) | HAVING($EXISTS)",
-    "VALUES": "VALUES $WHO { $THING $THING } | VALUES $WHO { $THING UNDEF } | VALUES $WHAT { $N $N }",
+    "VALUES": "VALUES $WHO { $ROWS } | VALUES $WHO { $THING UNDEF } | VALUES $WHAT { $N $N }"
+    " | VALUES ($WHO $WHAT) { $PAIR $PAIR $PAIR }",
     "PART": "$TRIPLE | $TRIPLE | $TRIPLE | FILTER($TEST) | FILTER($TEST) | OPTIONAL { $GROUP } | OPTIONAL { $GROUP }"
     " | MINUS { $GROUP } | { $GROUP } UNION { $GROUP } | GRAPH :g { $GROUP } | GRAPH ?g { $GROUP } | { $SELECT }"
     " | BIND($NUMBER AS $WHAT) | BIND($NODE AS $WHO) | BIND($TEST AS ?b) | $VALUES | LATERAL { $SELECT }",
@@ -86,6 +94,11 @@ DATASETS = [
     {"readable_graphs": frozenset({G, H})},
 ]
 _RECURSIVE_RULES, _MAX_DEPTH = {"PATH", "TEST", "NUMBER", "PART", "GROUP"}, 7
+_LIST_PATTERNS = {
+    "THINGS": r"(?<=IN \():[^)]*",
+    "ENTRIES": r"(?<=IN \()\d[^)]*",
+    "ROWS": r"(?<=VALUES \?\w \{ ):\w(?: :\w)+",
+}
 
 
 def expand_rule(rng, name, depth=0):
@@ -95,7 +108,9 @@ def expand_rule(rng, name, depth=0):
 
 
 def vary_query(rng, text):
-    """Return a query with the same structure, but other constants, and sometimes other names of variables."""
+    """Return a query with the same structure, but other constants and lists, and sometimes other variables."""
     variant = re.sub(r":[abcd]\b", lambda _: expand_rule(rng, "THING"), text)
     variant = re.sub(r"(?<=[<>=] )\d\b", lambda _: expand_rule(rng, "N"), variant)
+    for name, pattern in _LIST_PATTERNS.items():
+        variant = re.sub(pattern, lambda _, name=name: expand_rule(rng, name), variant)
     return re.sub(r"\?(\w+)", r"?\g<1>2", variant) if rng.random() < 0.3 else variant
