@@ -30,6 +30,7 @@ from triplewire.broker.update.plan import Solution
 from triplewire.broker.update.templates import QuadTemplate, reject_quads_with_placeholders
 from triplewire.broker.update.validation import validate_update
 from triplewire.spu.analysis.analysis import analyze_query
+from triplewire.spu.dataflow.aligned_queries import align_choices
 from triplewire.spu.deadlines import now_comparison_deadlines
 
 from .binds import BindEvaluator, cut_bind, find_changing_binds
@@ -141,11 +142,10 @@ class TriggerUpdate:
             for name in self._leading_variables
             if all(isinstance(solution.get(name), NamedNode) for solution in solutions)
         ]
-        if not names:
-            return replace(self.query, sparql=self._format_select(columns))
         header = " ".join(f"?{name}" for name in names)
         rows = {f"({' '.join(str(solution[name]) for name in names)})" for solution in solutions}
-        return replace(self.query, sparql=self._format_select(columns, f"VALUES ({header}) {{ {' '.join(rows)} }} "))
+        text = self._format_select(columns, f"VALUES ({header}) {{ {' '.join(rows)} }} " if names else "")
+        return align_choices(self.analysis, replace(self.query, sparql=text))
 
     def build_runs(self, solutions: Sequence[Solution], now_ns: int) -> list[Run]:
         """Return the run for each solution, with `now_ns` as NOW(). Raise `RequestError` for an illegal term."""

@@ -397,13 +397,16 @@ class BackgroundQueryCoordinator:
             )
             if key not in groups:
                 log.info("evaluating in the background: %.200s", " ".join(query.sparql.split()))
-                groups[key] = self._create_background_group(query, spu or NaiveSpu(query, delivered))
+                groups[key] = self._create_background_group(query, spu or self._create_spu(query, delivered))
                 self._postpone_retry_on_core_thread(groups[key])
             self._subscriptions.move_to_query_group(subscription, groups[key], UNPARAMETERIZED_QUERY_INSTANCE)
         return list(groups.values())
 
+    def _create_spu(self, query: Query, delivered: Bindings | None = None) -> NaiveSpu:
+        return NaiveSpu(self._subscriptions.prepare_full_evaluation(query), delivered)
+
     def _create_background_group(self, query: Query, spu: NaiveSpu | None) -> BackgroundQueryGroup:
-        group = BackgroundQueryGroup(query, spu or NaiveSpu(query), self._evaluation_backlog.append)
+        group = BackgroundQueryGroup(query, spu or self._create_spu(query), self._evaluation_backlog.append)
         self._subscriptions.register_background_query_group(group)
         return group
 

@@ -41,6 +41,7 @@ from triplewire.broker.sparql.tree import Select
 from triplewire.spu.analysis.analysis import QueryAnalysis, ResultOrder
 from triplewire.spu.analysis.occurrence import UnsupportedQuery
 from triplewire.spu.analysis.timing import QueryTimeDependence
+from triplewire.spu.dataflow.aligned_queries import align_choices
 from triplewire.spu.dataflow.network import DataflowLimits, Network
 from triplewire.spu.dataflow.planner.cache import PlanCache
 from triplewire.spu.dataflow.unit import DataflowSpu
@@ -168,8 +169,14 @@ class SubscriptionRegistry:
                 return self._find_or_create_dataflow_group(analysis)
             except UnsupportedQuery as error:
                 reason = str(error)
-        group = QueryGroup(query, self._create_full_spu(query), analysis, reason)
+        group = QueryGroup(query, self._create_full_spu(self.prepare_full_evaluation(query)), analysis, reason)
         return self._initialize_query_group(group), UNPARAMETERIZED_QUERY_INSTANCE
+
+    def prepare_full_evaluation(self, query: Query) -> Query:
+        """Return the form of a query whose full evaluation makes the same free choices as the dataflow."""
+        if self._analyze_query is None or not self._has_exact_deltas:
+            return query
+        return align_choices(self._analyze_query(query))
 
     def _find_or_create_dataflow_group(self, analysis: QueryAnalysis) -> tuple[QueryGroup, QueryTemplateInstance]:
         assert self._analyze_query is not None

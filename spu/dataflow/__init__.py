@@ -24,18 +24,19 @@ orders their lookups, and `codegen` writes a Python function of nested loops for
 add up to the exact change. Running a rule changes no state, so the rule can run again for fewer instances, or run once
 for the sum of several writes.
 
-**Operators.** Aggregates (including the count behind ASK), ORDER BY with LIMIT or OFFSET, CONSTRUCT and some DISTINCT
-need state for each instance (`operators`). An *operator* takes the changed rows of one rule, and is a table for later
-rules. `program` runs the rules and operators in order, so subscribers never see an intermediate state.
+**Operators.** Aggregates (including the count behind ASK), LIMIT and OFFSET, CONSTRUCT, REDUCED and some DISTINCT need
+state for each instance (`operators`). An *operator* takes the changed rows of one rule, and is a table for later rules.
+`program` runs the rules and operators in order, so subscribers never see an intermediate state.
 
 **Initial results** and the first state of the operators (`loading`) come from Oxigraph, in the background if that takes
 long. For a further instance of a running plan, the SPU first tries to find them with a few steps of the plan's rules.
 The docstring of `unit` describes the life cycle of an instance.
 
-**Free choices.** For some operators SPARQL allows several results, such as any of the rows that tie at a LIMIT. Their
-stage in the plan has `chooses_freely` set. Oxigraph could choose differently in each query, so the dataflow never asks
-it for rows that depend on such an operator (`Plan.depends_on_choice`). The rules compute those rows from the operator's
-own rows, even for the initial results.
+**Free choices.** For some operators SPARQL allows several results, such as any value for SAMPLE, or any rows at a
+LIMIT. Their stage in the plan has `chooses_freely` set. Oxigraph could choose differently in each query, so the
+dataflow never asks it for rows that depend on such an operator (`Plan.depends_on_choice`). The rules compute those rows
+from the operator's own rows, even for the initial results. If the query moves to full evaluation, `aligned_queries`
+lets the store choose like the operators.
 
 **Exactness.** Oxigraph defines the results. The planner refuses a query whose results depend on the order in which
 Oxigraph evaluates it, and `NaiveSpu` serves that query. Python computes an expression only where it is certain to get

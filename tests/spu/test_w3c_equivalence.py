@@ -19,6 +19,7 @@ from random import Random
 
 import pytest
 from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad, RdfFormat, parse
+from support.choice_oracles import has_choice_without_oracle
 from support.equivalence import (
     CheckedCore,
     CoverageCounts,
@@ -108,8 +109,8 @@ def _run_dataset(judged: CheckedCore, rng: Random, data: DatasetFiles, dataset_c
     wanted, subscribed = [], []
     for query in queries:
         analysis = judged.analyse(query)
-        if analysis.nondeterminism_reasons:
-            continue  # its results differ at each evaluation
+        if analysis.nondeterminism_reasons or has_choice_without_oracle(analysis):
+            continue  # its results can differ at each evaluation
         if rng.random() < 0.8 and not judged.take(query):
             continue  # the replaced constant made the query invalid
         subscribed.append(query)

@@ -12,7 +12,7 @@ from dataclasses import replace
 
 from pyoxigraph import Literal, NamedNode
 
-from triplewire.broker.sparql.tree import FunctionCall
+from triplewire.broker.sparql.tree import Column, FunctionCall, Select
 from triplewire.spu.analysis.occurrence import parse_canonical_term
 
 _CHOOSING_AGGREGATES = {"SAMPLE", "GROUP_CONCAT"}
@@ -29,11 +29,20 @@ def create_choice_oracle(analysis):
     if select.reduced:
         return _ReducedOracle(query)
     names = [column.variable for column in select.columns]
-    has_visible_keys = len(select.group_by_variables) == len(select.group_by) and {*select.group_by_variables} <= {
-        *names
-    }
+    has_visible_keys = all(isinstance(key, Column) and key.variable in names for key in select.group_by)
     has_choice = any(_is_choice(column.expression) for column in select.columns)
     return _GroupOracle(query, select) if has_choice and has_visible_keys and not select.distinct else None
+
+
+def has_choice_without_oracle(analysis):
+    """Check whether a query makes a free choice that neither an oracle nor a new evaluation can confirm."""
+    selects = [node for node in analysis.walk_syntax_tree() if isinstance(node, Select)]
+    choice_count = sum(
+        bool(select.reduced or select.functions_outside_where & _CHOOSING_AGGREGATES)
+        or (select.has_limit_or_offset and not select.order_by)
+        for select in selects
+    )
+    return choice_count > (create_choice_oracle(analysis) is not None)
 
 
 def _is_choice(expression):
@@ -68,11 +77,11 @@ class _ReducedOracle:
 
 class _GroupOracle:
     def __init__(self, query, select):
-        text, columns, keys = query.sparql, select.columns, select.group_by_variables
+        text, columns, keys = query.sparql, select.columns, select.group_by
         self._query = query
-        self._key_positions = [[column.variable for column in columns].index(key) for key in keys]
+        self._key_positions = [[column.variable for column in columns].index(key.variable) for key in keys]
         self._calls = {at: column.expression for at, column in enumerate(columns) if _is_choice(column.expression)}
-        projection = [f"?{key}" for key in keys]
+        projection = [text[key.start_offset : key.end_offset] for key in keys]
         for position, call in self._calls.items():
             projection.append(
                 f"({text[call.arguments[0].start_offset : call.arguments[0].end_offset]} AS ?arg{position})"

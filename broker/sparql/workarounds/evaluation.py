@@ -7,7 +7,7 @@ from typing import Any
 
 from pyoxigraph import NamedNode, QueryBoolean, QuerySolutions, QueryTriples, Store
 
-from .functions import COUNT_DISTINCT_AGGREGATE, DistinctCounter
+from .functions import COUNT_DISTINCT_AGGREGATE, SORTED_JOIN_FUNCTION, DistinctCounter, join_sorted_parts
 from .products import PRODUCT_FUNCTION, compute_product
 from .registers import STORE_FUNCTION, create_register_functions
 from .replacements import REPLACEMENT_FUNCTION, convert_replacement
@@ -16,6 +16,7 @@ from .time_arithmetic import TIME_SUM_FUNCTION, compute_time_sum
 WORKAROUND_FUNCTIONS: dict[NamedNode, Callable[..., Any]] = {
     PRODUCT_FUNCTION: compute_product,
     REPLACEMENT_FUNCTION: convert_replacement,
+    SORTED_JOIN_FUNCTION: join_sorted_parts,
     TIME_SUM_FUNCTION: compute_time_sum,
 }
 _COMMON_IRI_PREFIX = "<urn:x-triplewire:"

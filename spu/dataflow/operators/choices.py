@@ -1,17 +1,19 @@
 """SAMPLE and GROUP_CONCAT, for which SPARQL leaves the choice of a value, or of an order, to the implementation.
 
-The choices here depend only on a group's values, and not on the order in which they arrived. An unchanged group thus
-has the same row after a restart, and on every broker of a cluster. The one exception is that a sample stays for as long
-as the group has it.
+A new group's choices depend only on its values, and not on the order in which those arrived: the sample is the least,
+and the texts are sorted. An unchanged group thus has the same row after a restart, on every broker of a cluster, and in
+the background (`aligned_queries`). A sample then stays for as long as the group has it, even if lesser values arrive.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from typing import Any
 
 from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.model import Term
+from triplewire.spu.term_order import StoreEvaluationRequired, to_order_key
 from triplewire.spu.units.unit import StateUnavailable
 
 SAMPLE, GROUP_CONCAT = "SAMPLE", "GROUP_CONCAT"
@@ -19,6 +21,7 @@ CHOOSING_AGGREGATES = frozenset({SAMPLE, GROUP_CONCAT})
 
 _MAX_CONCATENATED_CHARS = 10_000_000  # a longer text is left to a reader process, whose memory is limited
 _CHARS_PER_STEP = 32
+_MAX_VALUES_TO_REPLACE_WITH_LEAST = 256
 
 
 def choose_sample(counts: Mapping[Term, int], previous: Term | None, spend: Callable[[int], None]) -> Term | None:
@@ -26,7 +29,18 @@ def choose_sample(counts: Mapping[Term, int], previous: Term | None, spend: Call
     if previous in counts:
         return previous
     spend(len(counts))
-    return max(counts, key=str, default=None)  # of timestamps and numbered IRIs, the greatest tends to stay longest
+    # Where old observations expire, the least value is the next to go, and a large group would be searched each time.
+    choose = max if previous is not None and len(counts) > _MAX_VALUES_TO_REPLACE_WITH_LEAST else min
+    return choose(counts, key=_make_sort_key, default=None)
+
+
+def _make_sort_key(term: Term) -> tuple[Any, ...]:
+    """Return a key for any term, which orders terms of one kind as MIN does."""
+    try:
+        kind, value = to_order_key(term)
+    except StoreEvaluationRequired:
+        return (True, str(term))
+    return (False, kind, value, str(term))
 
 
 def concatenate(
