@@ -9,6 +9,7 @@ from triplewire.broker.model import Query
 from triplewire.spu.analysis.analysis import QueryAnalysis
 from triplewire.spu.analysis.occurrence import AnalyzedTriplePattern, UnsupportedQuery
 from triplewire.spu.analysis.timing import QueryTimeDependence
+from triplewire.spu.dataflow.cost_warnings import CostWarning, find_cost_warnings
 from triplewire.spu.dataflow.description import describe_plan, format_rules
 from triplewire.spu.dataflow.planner.queries import plan_query
 
@@ -54,11 +55,13 @@ class QueryExplanation:
         followed: A description of how the query's results are kept up to date.
         touched_by: The patterns of the quads that affect the query, in which `_` matches any term.
         plan: The lines of the query's plan in the dataflow. Empty if the query is fully evaluated.
+        warnings: The reasons for which the cost of an update can grow with the data, although the query has a plan.
     """
 
     followed: str
     touched_by: tuple[str, ...]
     plan: tuple[str, ...] = ()
+    warnings: tuple[CostWarning, ...] = ()
 
 
 def explain_query(
@@ -91,7 +94,7 @@ def explain_query(
     parameters = ", ".join(map(str, dict.fromkeys(planned.instance.parameter_values)))
     sharing = f"; shared by queries that differ only in {parameters}" if parameters else ""
     followed = f"{describe_plan(planned.plan)}{time_suffix}{sharing}"
-    return QueryExplanation(followed, touched_by, tuple(format_rules(planned)))
+    return QueryExplanation(followed, touched_by, tuple(format_rules(planned)), tuple(find_cost_warnings(planned)))
 
 
 def _format_triple_pattern(occurrence: AnalyzedTriplePattern) -> str:

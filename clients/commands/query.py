@@ -194,3 +194,5 @@ def explain(sparql: str | None, file: IO[bytes] | None) -> None:
         print(f"affected by {pattern}")
     for line in report.plan:
         print(line)
+    for warning in report.warnings:
+        print(f"warning: {warning.message}")

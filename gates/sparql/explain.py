@@ -37,7 +37,7 @@ class ExplainGate:
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
         """Respond with JSON that says how a subscription is evaluated, and which quad patterns affect it.
 
-        The object is `{"followed": description, "touched_by": [pattern, ...]}`.
+        The object has the fields of `QueryExplanation`.
 
         The object also has `next` if the passing of time alone can change the results.
 

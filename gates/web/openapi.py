@@ -225,6 +225,10 @@ def _describe_explain_endpoint() -> OpenApiObject:
         "properties": {
             "followed": _STRING_SCHEMA,
             "touched_by": {"type": "array", "items": _STRING_SCHEMA},
+            "warnings": {
+                "type": "array",
+                "items": {"type": "object", "properties": {"kind": _STRING_SCHEMA, "message": _STRING_SCHEMA}},
+            },
             "next": {"type": "string", "format": "date-time"},
         },
     }

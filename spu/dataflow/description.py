@@ -95,10 +95,12 @@ def _summarize(stage: Stage) -> str:
 
 def format_rules(planned: PlannedQuery) -> list[str]:
     """Write the rules of a plan as indented lines, with the variables and constants of one of its queries."""
-    return list(_RuleFormatter(planned).format_plan())
+    return list(RuleFormatter(planned).format_plan())
 
 
-class _RuleFormatter:
+class RuleFormatter:
+    """A writer of a plan's rules, with the variables and constants of one of its queries."""
+
     def __init__(self, planned: PlannedQuery) -> None:
         self._plan = plan = planned.plan
         self._slot_names = planned.slot_names
@@ -106,18 +108,22 @@ class _RuleFormatter:
         self._names = {slot: "UNDEF" if term is None else str(term) for slot, term in terms.items()}
 
     def format_plan(self) -> Iterator[str]:
+        """Yield the lines of all rules."""
         for number, stage in enumerate(self._plan.stages, 1):
             yield from self._format_rule(f"operator {number} ({_summarize(stage)}) takes", stage.rule)
         yield from self._format_rule("the results take", self._plan.output)
 
-    def _format_rule(self, reader: str, rule: Rule) -> Iterator[str]:
-        """Format a rule. A slot has its variable's name, with a number if that name is missing or taken."""
+    def name_slots(self, rule: Rule) -> None:
+        """Name the slots of a rule. A slot has its variable's name, with a number if that name is missing or taken."""
         slots = {*rule.head, *(slot for item in walk_items(rule.body) for slot in list_slots(item))}
         taken: set[str] = set()
         for slot in sorted(slots & self._slot_names.keys()):
             variable = "" if self._slot_names[slot].startswith("_:") else self._slot_names[slot]
             self._names[slot] = f"?{variable}" if variable and variable not in taken else f"?{variable}_{slot}"
             taken.add(variable)
+
+    def _format_rule(self, reader: str, rule: Rule) -> Iterator[str]:
+        self.name_slots(rule)
         yield f"{reader} {self._format_slots(rule.head)} from"
         yield from self._format_body(rule.body)
 
@@ -127,10 +133,11 @@ class _RuleFormatter:
     def _format_body(self, body: Body) -> Iterator[str]:
         for item in body:
             for number, inner in enumerate(list_inner_bodies(item) or [()]):
-                yield f"  {'or' if number else self._format_item(item)}"
+                yield f"  {'or' if number else self.format_item(item)}"
                 yield from (f"  {line}" for line in self._format_body(inner))
 
-    def _format_item(self, item: Item) -> str:
+    def format_item(self, item: Item) -> str:
+        """Format an item without its nested bodies. Its rule must have been passed to `name_slots`."""
         match item:
             case Lookup():
                 return self._format_lookup(item)

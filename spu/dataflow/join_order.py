@@ -42,12 +42,13 @@ from .rules import (
     list_slots,
 )
 
-_RDF_TYPE = NamedNode(f"{RDF}type")
+RDF_TYPE = NamedNode(f"{RDF}type")
 
 # The cost of a lookup is the number of rows that it is expected to yield. Other items are ranked among those.
 _CHEAP_FILTER, _CHECK, _MATCH_IN_MEMORY, _OBJECTS_OF_SUBJECT, _CHEAP_VALUE, _EXISTS = 0.1, 0.5, 0.9, 1.2, 1.5, 3
 _SUBJECTS_OF_OBJECT, _STORE_FUNCTION, _PATH_FROM_VARIABLE, _ALL_PREDICATES = 4, 4.5, 6, 8
 _PATH_FROM_CONSTANT, _SUBJECTS_OF_CONSTANT, MEMBERS_OF_CLASS, _SCAN = 200, 300, 1000, 1e6
+MANY_ROWS = _PATH_FROM_CONSTANT  # the least cost of a lookup whose rows may be a large part of the data
 _TIE_BREAK = 0.2
 _LONG_LIST = 250  # one instance's long list must not make the others scan the store
 
@@ -193,6 +194,6 @@ def _estimate_quad_lookup(source: QuadSource, slots: Sequence[Slot], is_known: S
         return _OBJECTS_OF_SUBJECT * factor
     if not is_known[1]:
         return _SCAN * factor / (1 + sum(is_known))
-    if source.predicate == _RDF_TYPE:
+    if source.predicate == RDF_TYPE:
         return MEMBERS_OF_CLASS
     return (_SUBJECTS_OF_CONSTANT if slots[1] < 0 else _SUBJECTS_OF_OBJECT) * factor

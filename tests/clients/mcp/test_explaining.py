@@ -16,6 +16,7 @@ from triplewire.clients.mcp.tools import explain_query_as_dict
         "SELECT ?v { <http://x/a> <http://x/p> ?v }",
         "SELECT ?v FROM <http://x/g> FROM NAMED <http://x/h> { ?s ?p ?v GRAPH ?g { ?v a ?c } }",
         "SELECT (COUNT(*) AS ?n) { ?s a ?c } GROUP BY ?c",
+        "SELECT * { ?s <http://x/p> ?v . ?r <http://x/q> ?w }",
         "SELECT * { ?s ?p",
     ],
 )
@@ -24,4 +25,5 @@ def test_explain_tool_reports_same_evaluation_strategy_and_patterns_as_explain_c
     first, *others = CliRunner().invoke(cli, ["explain", sparql]).output.splitlines()
     assert explanation["followed"].removeprefix("full: ") == first.partition(": ")[2]
     assert explanation["followed"].startswith("full: ") == first.startswith("re-evaluated: ")
-    assert [*(f"affected by {line}" for line in explanation["touched_by"]), *explanation["plan"]] == others
+    warnings = [f"warning: {warning['message']}" for warning in explanation["warnings"]]
+    assert [*(f"affected by {line}" for line in explanation["touched_by"]), *explanation["plan"], *warnings] == others

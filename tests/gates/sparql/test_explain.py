@@ -25,6 +25,14 @@ def test_explain_returns_evaluation_strategy_and_triple_patterns_for_get_form_an
     assert explanation["followed"].startswith("joined from the changed quads")
     assert "  ?s <urn:p> ?v" in explanation["plan"]
     assert explanation["touched_by"][0] == "?s <urn:p> ?v in the default graph"
+    assert explanation["warnings"] == []
+
+
+def test_explain_warns_of_an_incremental_query_whose_cost_grows_with_the_data(sparql):
+    response = sparql.http.get("/explain", params={"query": "SELECT * { ?s <urn:p> ?v . ?r <urn:q> ?w }"})
+    (warning,) = response.json()["warnings"]
+    assert warning["kind"] == "cross_product"
+    assert "?r <urn:q> ?w" in warning["message"]
 
 
 def test_explain_reports_the_same_evaluation_strategy_as_a_running_subscription_uses(sparql):

@@ -56,7 +56,9 @@ export function createEvaluationBadge(results) {
     const explanation = isLive && (await explainQuery(sparql).catch(() => null)); // the subscription reports errors itself
     if (!explanation || results.sparql !== sparql || !results.isLive) return;
     const isIncremental = !explanation.followed.startsWith(FULL_EVALUATION_PREFIX);
-    badge.textContent = isIncremental ? "Incremental" : "Re-evaluated";
+    const warnings = explanation.warnings.map(({ message }) => el("p", {}, message));
+    const incrementalLabel = warnings.length ? "Incremental, with a warning" : "Incremental";
+    badge.textContent = isIncremental ? incrementalLabel : "Re-evaluated";
     badge.hidden = false;
     details = [
       el(
@@ -67,6 +69,7 @@ export function createEvaluationBadge(results) {
           : "After each update that can affect it, the broker runs the whole query again. That is slow on a large dataset.",
       ),
       el("pre", { tabindex: 0 }, explanation.followed.replace(FULL_EVALUATION_PREFIX, "Reason: ")),
+      ...(warnings.length ? [el("h3", {}, "The cost of an update can grow with the data"), ...warnings] : []),
       el("h3", {}, "Triples that can affect it"),
       el("pre", { tabindex: 0 }, explanation.touched_by.join("\n") || "None"),
     ];
