@@ -6,7 +6,8 @@ key, so the store decides whether it was applied, also after a crash or a takeov
 
 - A document that returns after another one is applied again, but not if the other one is still set aside.
 - After a correction of the update, the current document is applied again. Another URL or interval has no such effect.
-- A document that is set aside is tried again after each start and reload, and replaces its stored copy.
+- A document that is set aside is tried again after each start and reload, and replaces its stored copy. The
+  operator's retry waits for that, so that the two do not both apply it.
 
 Requests are conditional only after a document has been processed, and the first after a start or a reload never is.
 """
@@ -44,7 +45,10 @@ _MAX_RETRY_AFTER_S = 24 * 3600.0
 
 
 class FeedSource:
-    """A `MessageSource` that fetches a document every `every_s`, and delivers it if it has changed."""
+    """A `MessageSource` that fetches a document every `every_s`, and delivers it if it has changed.
+
+    `is_settled` is clear from a start or a `restart` until the poll that follows has been processed.
+    """
 
     acknowledges_without_round_trip = False
     dropped_message_count = 0
@@ -58,13 +62,17 @@ class FeedSource:
         self._processed_document: FeedDocument | None = None
         self._next_poll_at = 0.0
         self._retry_after_ends_at = 0.0
+        self.is_settled = asyncio.Event()
         self._restart_requested = asyncio.Event()
+        self._restart_requested.set()
         self._backoff = Backoff(_FIRST_RETRY_DELAY_S, _MAX_RETRY_DELAY_S)
 
     def restart(self, every_s: float) -> None:
         """Use a new interval, poll as soon as the server allows it, and deliver even an unchanged document."""
         self._every_s = every_s
         self._restart_requested.set()
+        if not self._is_suspended:
+            self.is_settled.clear()
 
     async def receive(self) -> list[InputMessage]:
         """Wait for the next poll, and return its document if that is new. A failure goes to `last_error`."""
@@ -94,7 +102,13 @@ class FeedSource:
         """Close the connection."""
         await self.client.close()
 
+    @property
+    def _is_suspended(self) -> bool:
+        return time.monotonic() < self._retry_after_ends_at
+
     async def _wait_for_next_poll(self) -> None:
+        if self._is_suspended or not self._restart_requested.is_set():
+            self.is_settled.set()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(self._next_poll_at - time.monotonic()):
                 await self._restart_requested.wait()
@@ -123,6 +137,7 @@ class FeedInput(InputConnector):
         self._update_executor = JournaledKeyExecutor(self._update_executor)
         self._mask = SecretMask(self._message_source.client.secrets)
         self.retrier.restore_body = self._mask.reveal
+        self.retrier.is_ready = self._message_source.is_settled
         self._refusals.reports_last_refusal = True
         self._next_converter = self._message_converter
         self._applied_delivery_id = ""  # spares the store a repetition, which a remote one would not recognize

@@ -121,6 +121,8 @@ class RefusalMonitor:
         if not summary.message_count:
             return "; ".join([*facts, f"{discard} ends this report"])
         remedy = f"correct the cause and run `triplewire connectors retry {name}`, then {discard} for the rest"
+        if self._has_unresolved_last_refusal(summary) and not summary.has_urgent_messages:
+            remedy = f"correct the feed, or the settings and reload; {discard} deletes those that remain"
         place = "" if self._is_persistent else " in memory, where a restart loses them"
         return "; ".join([*facts, f"{summary.message_count} messages are set aside{place}: {remedy}"])
 

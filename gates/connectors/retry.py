@@ -17,7 +17,7 @@ import uuid
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 
-from triplewire.broker.errors import ShuttingDown
+from triplewire.broker.errors import Overloaded, ShuttingDown
 from triplewire.broker.model import Update
 from triplewire.gates.sparql.update import WriteExecutor
 
@@ -27,6 +27,8 @@ from .message import InputMessage
 from .refusals import describe_refusal, is_broker_trouble
 from .set_aside import ALL_NUMBERS, SetAsideMessage
 from .template import MessageConversionResult, MessageToUpdateConverter
+
+_MAX_READY_WAIT_S = 10.0
 
 
 def encode_sender_key(sender: str, key: str, fingerprint: str) -> str:
@@ -57,7 +59,7 @@ class SetAsideRetrier:
     """The executor of the requests to list, apply and discard an input's set-aside messages, one at a time.
 
     It calls `on_emptied` when a request has removed the last message. `restore_body` undoes what the input changed in a
-    body before it stored the message.
+    body before it stored the message. The input clears `is_ready` while it may apply a stored message by itself.
 
     The methods raise `Overloaded` if the input stops, and `StoreError` if its file cannot be used.
     """
@@ -73,6 +75,8 @@ class SetAsideRetrier:
         self._state_file = state_file
         self._messages = state_file.set_aside
         self.converter = converter
+        self.is_ready = asyncio.Event()
+        self.is_ready.set()
         self.restore_body: Callable[[bytes], bytes] = bytes
         self._update_executor = update_executor
         self._on_emptied = on_emptied
@@ -98,6 +102,11 @@ class SetAsideRetrier:
             BrokerError: The broker cannot apply updates. The remaining messages stay set aside.
         """
         report = RetryReport()
+        try:
+            async with asyncio.timeout(_MAX_READY_WAIT_S):
+                await self.is_ready.wait()
+        except TimeoutError:
+            raise Overloaded("the input is still fetching its current document; try again later") from None
         async with self._lock:
             for stored in await self.read_page(numbers):
                 self._check_is_open()
@@ -117,6 +126,7 @@ class SetAsideRetrier:
     async def close(self) -> None:
         """Refuse further requests, and wait for the message that is being applied."""
         self._is_closed = True
+        self.is_ready.set()
         async with self._lock:
             pass
 

@@ -9,7 +9,7 @@ import time
 import httpx
 import pytest
 from support.feeds import FeedServer, build_feed_settings, build_post_settings, encode_readings
-from support.numbered_readings import fetch_readings, format_overrides, list_set_aside
+from support.numbered_readings import fetch_readings, format_overrides, list_set_aside, run_connectors_command
 from support.secured import SecuredBroker
 from support.sharing import SharedDatasetCluster
 from support.waiting import wait_until
@@ -42,6 +42,7 @@ def test_reload_applies_an_unchanged_document_only_with_another_update(reloadabl
     broker = reloadable(inputs={"f": build_feed_settings(feed.url, each="reading", every_s=3600)})
     wait_until(lambda: "inputs" in broker.health()["problems"])
     broker.reload(inputs={"f": build_feed_settings(feed.url, every_s=3600)})
+    assert run_connectors_command(broker, "retry", "f").exit_code == 0
     wait_until(lambda: fetch_readings(broker) == [1] and broker.health()["status"] == "ok")
     broker.reload(inputs={"f": build_feed_settings(feed.url, elements=5)})
     wait_until(feed.has_more_requests())

@@ -115,6 +115,7 @@ async def test_refused_document_is_applied_once_after_a_correction(poll, feed, r
             assert read_health(connectors)["trouble"]
             assert read_health(connectors)["set_aside"] == 1
     async with poll() as connectors:
+        await connectors.get_retrier("a").retry_page(ALL_NUMBERS)  # before the first poll
         await until(feed.has_more_requests())
         assert not read_health(connectors)["trouble"]
         assert read_health(connectors)["set_aside"] == 0
