@@ -50,9 +50,11 @@ _STRING = "|".join(
 )
 _LANGUAGE = r"[A-Za-z]++(?>-[A-Za-z0-9]++)*+"
 _TEXT_AND_TERM_PATTERN = re.compile(
-    rf"((?>[ \t\r\n(){{}}\[\],;]++|(?!{_BARE_TERM}){_WORD_CHARACTER}++|\#[^\r\n]*+|(?!{IRI_REGEX})<)*+)"
+    r"((?>[ \t\r\n(){}\[\],;]++"
+    rf"|\?{_WORD_CHARACTER}*+|(?={_WORD_CHARACTER})(?!{_BARE_TERM}){_WORD_CHARACTER}++"
+    rf"|\#[^\r\n]*+|(?=<[ \t\r\n=?])(?!{IRI_REGEX})<)*+)"
     rf"({IRI_REGEX}|(?:{_STRING})(?:@{_LANGUAGE}|\^\^(?:{IRI_REGEX}|{_NAME}{_WORD_END})|)|{_BARE_TERM}"
-    r"|.*)",  # the end, or an unterminated string, which takes the rest so that nothing is scanned twice
+    r"|.*)",  # the end, or an unterminated string or IRI, which takes the rest so that nothing is scanned twice
     re.ASCII | re.DOTALL,
 )
 _LITERAL_PATTERN = re.compile(rf"({_STRING})(?:@({_LANGUAGE})|\^\^(.+)|)", re.DOTALL)
@@ -86,7 +88,7 @@ class SplitOperation(NamedTuple):
 class SplitUpdateText(str):
     """The text of an update whose author already has its operations, so that the planner need not split it.
 
-    Journals, leaders and remote stores see an ordinary string. Any edit gives a plain `str`, so the operations cannot
+    Leaders and remote stores see an ordinary string. Any edit gives a plain `str`, so the operations cannot
     become outdated.
     """
 

@@ -8,22 +8,26 @@ from dataclasses import replace
 from triplewire.broker.model import Update
 from triplewire.broker.sparql.lexer import replace_text_spans, tokens
 from triplewire.broker.sparql.prologue import end_of_declarations
+from triplewire.broker.update.split import SplitUpdateText
 
 
 def combine_updates(updates: Sequence[Update]) -> Update:
     """Join updates filled in from the same template into one atomic update that applies them in order."""
     if len(updates) == 1:
         return updates[0]
-    first = updates[0].sparql
+    texts = [update.sparql for update in updates]
+    first = texts[0]
     first_tokens = list(tokens(first, end_of_declarations(first)))
     # No value is filled into the prologue or after the last operation, so those parts are the same in each update.
     start = first_tokens[0].start_offset
     tail = len(first) - first_tokens[-2 if first_tokens[-1].text == ";" else -1].end_offset
-    operations = [
-        _rename_blank_nodes(update.sparql[start : len(update.sparql) - tail], number)
-        for number, update in enumerate(updates)
-    ]
-    return replace(updates[0], sparql=first[:start] + " ;\n".join(operations))
+    combined = first[:start] + " ;\n".join(
+        [_rename_blank_nodes(text[start : len(text) - tail], number) for number, text in enumerate(texts)]
+    )
+    split_texts = [text for text in texts if isinstance(text, SplitUpdateText)]
+    if len(split_texts) == len(texts):
+        combined = SplitUpdateText(combined, [operation for text in split_texts for operation in text.operations])
+    return replace(updates[0], sparql=combined)
 
 
 def _rename_blank_nodes(text: str, number: int) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from decimal import Decimal
 from typing import Any, NamedTuple
@@ -27,6 +28,7 @@ from .paths import (
     compile_json_elements_path,
     compile_variable_value_path,
 )
+from .prepared_template import PreparedTemplate
 from .times import MessageTimestampParser
 
 _DATETIME_XSD_DATATYPES = {XSD + "dateTime", XSD + "dateTimeStamp"}
@@ -62,6 +64,9 @@ class MessageToUpdateConverter:
         self._config = config
         self.digest = digest_conversion(config, self._profile, self._update_id, (broker_config or Config()).sparql)
         self._update_variables = self._profile.updates[self._update_id].forced_bindings
+        self._prepared_template: PreparedTemplate | None = None
+        with suppress(ValueError):
+            self._prepared_template = PreparedTemplate(self._profile, self._update_id)
         self._datatypes_by_variable = {
             name: expand_iri(variable.datatype, self._profile.namespaces)
             for name, variable in self._update_variables.items()
@@ -107,6 +112,8 @@ class MessageToUpdateConverter:
 
     def _fill_update(self, values: Mapping[str, object]) -> Update:
         """Give the update's variables their values. Raise ValueError, which names the variable, if one is invalid."""
+        if self._prepared_template is not None and (text := self._prepared_template.fill(values)) is not None:
+            return Update(text, must_change=self._config.must_change)
         try:
             update = self._profile.update(self._update_id, values)
         except ProfileError as error:
