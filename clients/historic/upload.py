@@ -78,6 +78,7 @@ def preview_upload(path: Path, corrections: DraftCorrections, *, with_updates: b
         return response | {"problem": str(error).removeprefix(f"{path}: ")}
     is_too_large = not preview.is_complete or len(preview.readings) > MAX_IMPORTED_READINGS
     response |= _describe_result(preview, mapping.base_iri) | {"is_too_large": is_too_large}
+    response["warning"] = draft.failure or response["warning"]
     if with_updates and not is_too_large:
         updates = list(_build_updates(preview.quads))
         response |= {"updates": updates} if sum(map(len, updates)) <= _MAX_UPDATES_CHARS else {"is_too_large": True}
@@ -212,6 +213,7 @@ def _limit_resources() -> None:
         import resource
 
         os.nice(10)
+        os.environ["ARROW_DEFAULT_MEMORY_POOL"] = "system"  # PyArrow's own allocator reserves gigabytes of addresses.
         for kind, limit in (
             (resource.RLIMIT_AS, _MAX_MEMORY_BYTES),
             (resource.RLIMIT_FSIZE, _MAX_WRITTEN_FILE_BYTES),

@@ -118,3 +118,18 @@ def test_large_file_shows_the_commands_with_its_name_quoted(page, broker):
     )
     assert draft == ["triplewire", "import", "draft", name, "--out", "mapping.toml"]
     assert load == ["triplewire", "import", name, "--mapping", "mapping.toml", "--url", broker.http]
+
+
+def test_json_files_are_told_apart_by_their_content(page):
+    stations = b'{"data": {"stations": [{"station_id": "7", "last_reported": 1715680800, "bikes": 4}]}}'
+    form = open_file(page, "status.json.gz", gzip.compress(stations))
+    expect(first_reading(form)).to_have_text(["7", "bikes", "2024-05-14T10:00:00Z", "4", ""])
+    click_button(form, "Import 1 reading")
+    expect(form).to_contain_text("1 reading imported")
+    choose_file(page, "data-file", "plain.jsonld", stations)
+    expect(page.locator("#panel-data .notice.error")).to_contain_text("triplewire import")
+    choose_file(page, "data-file", "rdf.json", '{"@context": {"p": "urn:p"}, "@id": "urn:s", "p": 1}')
+    expect(page.locator("#panel-data .notice.success")).to_contain_text("rdf.json")
+    expect(page.locator("#panel-jsap")).to_be_hidden()
+    choose_file(page, "data-file", "profile.json", '{"queries": {"ALL": {"sparql": "SELECT * { ?s ?p ?o }"}}}')
+    expect(page.locator("#panel-jsap")).to_be_visible()

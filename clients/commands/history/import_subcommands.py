@@ -49,7 +49,7 @@ def parts(directory: str, destination: LoadDestination, pace: LoadPacingOptions,
 
 @click.command(
     cls=SectionedCommand,
-    short_help="Write a first mapping for a CSV file",
+    short_help="Write a first mapping for a file",
     epilog=format_examples("triplewire import draft readings.csv --out readings.toml"),
 )
 @click.option(
@@ -68,8 +68,8 @@ def parts(directory: str, destination: LoadDestination, pace: LoadPacingOptions,
 def draft(file: Path, out: Path | None, kind: DraftKind | None, spark: SparkOptions) -> None:
     """Write a first mapping for FILE by detecting its separator, decimal mark, header, times, units and gap codes.
 
-    FILE can also be a folder of similar files. A file of things without times is drafted as a register.
-    Check the lines that are marked as guesses.
+    FILE is CSV, XLSX, JSON, JSON Lines, GeoJSON or Parquet, or a folder of similar files. A file of things without
+    times is drafted as a register. Check the lines that are marked as guesses.
 
     The mapping is printed, or written to --out, which must not exist. With --out, the command then shows the first
     readings, as `triplewire import --dry-run` does.

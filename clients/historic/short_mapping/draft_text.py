@@ -11,6 +11,8 @@ from typing import Final
 
 from triplewire.clients.historic.sources.spreadsheets import list_visible_sheets
 
+from .mapping_file import find_format_by_suffix
+from .record_sample import RecordSample
 from .sheet import GROUPING_CHARACTERS, NUMBER_REGEX, CsvSample
 
 _COMMA_THOUSANDS_NUMBER_REGEX: Final = re.compile(r"[+-]?[1-9][0-9]{0,2}(?:,[0-9]{3})+(?:\.[0-9]+)?")
@@ -42,6 +44,8 @@ def format_placeholder(column_name: str) -> str:
 
 def draft_source_section(sheet: CsvSample, path: Path) -> list[str]:
     """Draft the `[source]` table that reads the file of a sample."""
+    if isinstance(sheet, RecordSample):
+        return _draft_record_source_section(sheet, path)
     lines = ["[source]", f"path = {to_toml_string(path.name)}"]
     if not re.search(r"(?i)\.(?:csv|tsv|txt|xlsx|xlsm)(?:\.gz)?$", path.name):
         lines.append('format = "csv"')
@@ -65,6 +69,22 @@ def draft_source_section(sheet: CsvSample, path: Path) -> list[str]:
         lines += ["header = false", mark_guess(f"columns = [{names}]", reason)]
         if sheet.lines_above_data:
             lines.append(mark_guess(f"skip = {len(sheet.lines_above_data)}", "these lines precede the data"))
+    return lines
+
+
+def _draft_record_source_section(sheet: RecordSample, path: Path) -> list[str]:
+    """Draft `[source]`. It states the format unless the suffix does, because the mapping may be saved elsewhere."""
+    source = sheet.source
+    lines = ["[source]", f"path = {to_toml_string(path.name)}"]
+    if find_format_by_suffix(path.name) != source.format:
+        lines.append(f"format = {to_toml_string(source.format)}")
+    if source.iterator:
+        lines.append(mark_guess(f"iterator = {to_toml_string(source.iterator)}", sheet.records.remark))
+    if source.encoding != "UTF-8":
+        doubt = "the file is not UTF-8" if source.encoding == "windows-1252" else ""
+        lines.append(mark_guess(f"encoding = {to_toml_string(source.encoding)}", doubt))
+    if sheet.list_fields:
+        lines.append(f"# left out, as they are lists: {', '.join(map(repr, sheet.list_fields))}")
     return lines
 
 

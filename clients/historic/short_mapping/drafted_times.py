@@ -53,6 +53,7 @@ _FORMAT_BY_TEXT_PATTERN: Final = {
     r"[0-9]{8}:[0-9]{4}": "yyyyMMdd:HHmm",
     r"[12][0-9]{9}\.[0-9]+": "epoch_s",
     r"[12][0-9]{3}-(?:0[1-9]|1[0-2])": "yyyy-MM",
+    r"[12][0-9]{3}-[01][0-9]-[0-3][0-9]T[0-2][0-9]": "yyyy-MM-dd'T'HH",
 }
 _GMT_OFFSET_REGEX: Final = re.compile(
     r"(?:GMT|UTC|(?<![a-z])(?:gmt|utc))\s*(?:[+-]\s*\d{1,2}?(?::?\d\d|\.\d+)?)?(?![A-Za-z0-9])"

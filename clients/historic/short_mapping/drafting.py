@@ -1,17 +1,18 @@
-"""Drafts a short mapping for a CSV file or a folder of them. What the file does not state is marked `# guess:`."""
+"""Drafts a short mapping for a file of readings or a folder. What the file does not state is marked `# guess:`."""
 
 from __future__ import annotations
 
 import re
 import textwrap
 import tomllib
-from collections.abc import Sequence
-from contextlib import ExitStack
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
 from triplewire.clients.historic.errors import HistoryError, SourceError
+from triplewire.clients.historic.plain.file_formats import detect_record_format
 from triplewire.clients.historic.plain.preview import preview_files
 from triplewire.clients.historic.plain.terms import encode_template_value
 from triplewire.clients.historic.plan import FILE_NAME_FIELD, TITLE_FIELD, MappingPlan, MappingSource, PercentEncoding
@@ -37,6 +38,7 @@ from .draft_text import (
 from .drafted_tables import find_sensor_name_above_table, open_table_sample
 from .drafted_times import DetectedTimeColumns
 from .mapping_file import parse_toml_mapping
+from .record_sample import RecordSample, open_record_sample
 from .roles import (
     ColumnRoles,
     find_extreme_codes,
@@ -85,12 +87,34 @@ def draft_mapping_from_csv(path: Path) -> str:
 
 
 def draft_mapping(path: Path, corrections: DraftCorrections | None = None) -> MappingDraft:
-    """Draft a mapping for a CSV file, a spreadsheet or a folder, and check that it keeps the rows distinct.
+    """Draft a mapping for a table, a file of records or a folder, and check that it keeps the rows distinct.
 
     Raises:
         SourceError: The file cannot be read, has no column of numbers, or lacks a column that `corrections` names.
     """
     corrections = corrections or DraftCorrections()
+    format_ = detect_record_format(path)
+    with open_record_sample(path, format_) if format_ else _open_csv_sample(path) as sheet:
+        key = search_row_key(sheet.with_plain_names(), corrections)
+    if not key.roles.measurement_columns:
+        lists = ", ".join(map(repr, sheet.list_fields)) if isinstance(sheet, RecordSample) else ""
+        remark = lists and f", and the lists {lists:.200} are not columns"
+        raise SourceError(f"{path}: no column has numbers{remark}: write the mapping by hand")
+    text = _format_draft(sheet, key, path, corrections)
+    failure = _find_failure(sheet, key, text, path)
+    if failure:
+        text = (
+            "".join(
+                f"# {line}\n"
+                for line in textwrap.wrap(f"FAILED: {failure}", 116, break_long_words=False, break_on_hyphens=False)
+            )
+            + text
+        )
+    return MappingDraft(text, sheet.column_names, key, failure, _find_series(sheet, key.roles)[1])
+
+
+@contextmanager
+def _open_csv_sample(path: Path) -> Iterator[CsvSample]:
     with (
         unpack_sources(MappingPlan((MappingSource(path.name, str(path), "csv"),), ())) as unpacked_plan,
         ExitStack() as stack,
@@ -105,22 +129,20 @@ def draft_mapping(path: Path, corrections: DraftCorrections | None = None) -> Ma
             raise SourceError(
                 str(error).replace(str(files[0]), str(path)) if len(files) == 1 else str(error)
             ) from error
-        key = search_row_key(sheet, corrections)
-    if not key.roles.measurement_columns:
-        raise SourceError(f"{path}: no column has numbers: write the mapping by hand")
-    text = _format_draft(sheet, key, path, corrections)
-    failure = (
-        _NO_TIME_FAILURE if key.times is None else _check_rows(text, path, key.times) if key.surplus_values else ""
-    )
-    if failure:
-        text = (
-            "".join(
-                f"# {line}\n"
-                for line in textwrap.wrap(f"FAILED: {failure}", 116, break_long_words=False, break_on_hyphens=False)
-            )
-            + text
+        yield sheet
+
+
+def _find_failure(sheet: CsvSample, key: RowKey, text: str, path: Path) -> str:
+    """Return why a draft cannot be used as it is, or an empty string."""
+    if key.times is None:
+        return _NO_TIME_FAILURE
+    is_unnamed = not key.roles.sensor_columns and not key.roles.property_columns
+    if isinstance(sheet, RecordSample) and sheet.records.lost_names and (is_unnamed or key.surplus_values):
+        return (
+            f"{sheet.records.lost_names}, and a mapping reads only the fields of a row, so the groups are merged: copy "
+            "the name of its group into each row, or change `iterator` to select one group"
         )
-    return MappingDraft(text, sheet.column_names, key, failure, _find_series(sheet, key.roles)[1])
+    return _check_rows(text, path, key.times) if key.surplus_values else ""
 
 
 def _find_series(sheet: CsvSample, roles: ColumnRoles) -> tuple[str, tuple[str, ...]]:
@@ -327,7 +349,8 @@ def _draft_observation_section(
     `_format_chosen_unit`.
     """
     name = sheet.column_names[index]
-    unit = find_column_unit(sheet, index)
+    labeled_sheet = sheet.with_plain_names()
+    unit = find_column_unit(labeled_sheet, index)
     suffix = find_unit_suffix(sheet.filled_column_cells(index))
     slugs = [re.sub(r"[^\w.]+", "-", text).strip("-") for text in (unit.label, name, f"column {index + 1}")]
     slug = next(slug for slug in slugs if slug and slug not in used_properties)
@@ -354,7 +377,7 @@ def _draft_observation_section(
     elif unit_index is not None and not suffix:
         lines += _draft_unit_column_setting(sheet, unit_index, index)
     else:
-        lines += _draft_constant_unit(name, unit, roles)
+        lines += _draft_constant_unit(labeled_sheet.column_names[index], unit, roles)
     numbers = [cell.removesuffix(suffix).strip().replace("\u2212", "-") for cell in sheet.distinct_column_cells(index)]
     return lines + draft_number_separators(sheet, numbers) + _draft_missing_values(numbers, roles)
 

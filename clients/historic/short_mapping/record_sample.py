@@ -33,7 +33,7 @@ from .record_fields import (
     label_fields,
 )
 from .record_search import RecordList, find_records
-from .roles import is_missing_value_marker, is_sensor_or_place_header
+from .roles import is_missing_value_marker
 from .sheet import CsvSample
 
 _FIRST_ROWS: Final = 1000
@@ -43,6 +43,7 @@ _MAX_SEARCHED_FILES: Final = 5
 _MAX_SEARCHED_LINES: Final = 50
 _MAX_SEARCHED_CHARS: Final = 4 << 20
 _MIN_SHARE_OF_USUAL_TYPE: Final = 0.8
+_SENSOR_LABEL_REGEX: Final = re.compile(r"(?i)(?:station|sensor|device|meter|entity)(?:[ _]?id)?")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -276,12 +277,12 @@ def _find_late_cells(rows: Sequence[Sequence[str]]) -> dict[int, tuple[str, ...]
 def _qualify_misleading_labels(labels: Sequence[str], rows: Sequence[Sequence[str]]) -> tuple[str, ...]:
     """Rename an `id` or a `type` that describes the record. In a CSV file, these name the sensor and the property."""
     has_value_column = any(label.lower() == "value" for label in labels)
-    has_other_sensor = any(is_sensor_or_place_header(label) and label.lower() not in ("id", "name") for label in labels)
+    has_other_sensor = any(map(_SENSOR_LABEL_REGEX.fullmatch, labels))
     qualified = []
     for index, label in enumerate(labels):
         describes_record = False
         if label.lower() == "id":
-            describes_record = has_other_sensor and len({row[index] for row in rows}) == len(rows)
+            describes_record = has_other_sensor
         elif label.lower() in ("type", "kind") and not has_value_column:
             ((_, count),) = Counter(row[index] for row in rows).most_common(1)
             describes_record = count >= _MIN_SHARE_OF_USUAL_TYPE * len(rows)

@@ -121,6 +121,8 @@ def _rate_records(records: list[Any], iterator: JsonPathSteps) -> RecordList | N
     has_times = _has_times(label_fields(paths), cells)
     value_count = len(records) * sum(bool(cell) for row in cells for cell in row) / len(rows)
     # Arrays without times are mostly coordinates, or the cells of a grid.
+    if isinstance(records[0], list) and not has_times and iterator.count(None) > 1:
+        return None
     weight = _WEIGHT_WITH_TIMES if has_times else 1 / _WEIGHT_WITH_TIMES if isinstance(records[0], list) else 1
     return RecordList(iterator, value_count * weight, has_times)
 

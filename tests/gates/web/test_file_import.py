@@ -138,3 +138,17 @@ def test_preview_requires_the_scope_update(tmp_path):
         assert send_file(secured.http).status_code == 401
         assert send_file(secured.http, headers=secured.headers("reader")).status_code == 403
         assert send_file(secured.http, headers=secured.headers("all")).status_code == 200
+
+
+def test_parquet_is_read_within_the_limits_of_the_process(sparql, tmp_path):
+    pa, pq = pytest.importorskip("pyarrow"), pytest.importorskip("pyarrow.parquet")
+    times = pa.array([1715680800 * 10**9], pa.timestamp("ns", "UTC"))
+    pq.write_table(pa.table({"t": times, "v": pa.array([0.1], pa.float32())}), tmp_path / "a.parquet")
+    preview = send_file(sparql.http, (tmp_path / "a.parquet").read_bytes(), name="a.parquet").json()
+    assert preview["table"] == [["a", "v", "2024-05-14T10:00:00Z", "0.1", ""]]
+
+
+def test_merged_series_of_a_json_file_get_a_warning(tmp_path):
+    rooms = [{"room": room, "rows": [{"t": f"2024-05-0{room}", "v": 1.5}]} for room in (1, 2)]
+    (tmp_path / "a.json").write_text(json.dumps(rooms))
+    assert "iterator" in preview_upload(tmp_path / "a.json", DraftCorrections())["warning"]

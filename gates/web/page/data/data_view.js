@@ -24,9 +24,10 @@ const DELETE_ALL_BUT_DASHBOARDS = `DELETE { GRAPH ?graph { ?s ?p ?o } }
   WHERE { GRAPH ?graph { ?s ?p ?o } ${DATA_GRAPH_FILTER} } ; CLEAR DEFAULT`;
 const FILE_OPTIONS = {
   class: "needs-update",
-  accept: ".ttl,.nt,.n3,.rdf,.owl,.xml,.jsonld,.trig,.nq,.csv,.tsv,.txt,.dat,.xlsx,.xlsm,.zip,.jsap,.json,.rq,.ru,.gz",
+  accept:
+    ".ttl,.nt,.n3,.rdf,.owl,.xml,.jsonld,.trig,.nq,.csv,.tsv,.txt,.dat,.xlsx,.xlsm,.zip,.jsap,.json,.jsonl,.ndjson,.geojson,.parquet,.rq,.ru,.gz",
   multiple: true,
-  title: "Choose RDF, CSV or XLSX files, or drop them anywhere on the page",
+  title: "Choose RDF, CSV, XLSX, JSON or Parquet files, or drop them anywhere on the page",
 };
 
 /** Create the Data view. `fileHandlers` has a function for each kind of file that another view opens. */
@@ -126,11 +127,12 @@ class DataBrowser {
 
   /** Import or open a file. Each file has its own message, so that a later file does not hide an error. */
   async importFile(file) {
-    const kind = detectFileKind(file.name);
     const message = el("p", { class: "notice" }, `Importing ${file.name}…`);
     this.messages.append(message);
     try {
-      if (kind === null) throw new Error("unknown file extension; RDF, CSV, XLSX, JSAP and SPARQL are supported");
+      const kind = await detectFileKind(file);
+      if (kind === null)
+        throw new Error("unknown file extension; RDF, CSV, XLSX, JSON, Parquet, JSAP and SPARQL are supported");
       if (kind === "rdf") {
         message.textContent = await importRdfFile(file);
         message.classList.add("success");

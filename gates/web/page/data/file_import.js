@@ -20,8 +20,14 @@ const GRAPH_MEDIA_TYPES = {
   owl: "application/rdf+xml",
   xml: "application/rdf+xml",
   jsonld: "application/ld+json",
+  json: "application/ld+json",
 };
 const DATASET_MEDIA_TYPES = { trig: "application/trig", nq: "application/n-quads" };
+// A profile has the settings of a protocol, or a section whose first entry has a SPARQL text or its bindings.
+const JSAP_MEMBER =
+  /"sparql11(?:se)?protocol"\s*:\s*\{|"(?:queries|updates)"\s*:\s*\{\s*"[^"]*"\s*:\s*\{[^{]{0,2000}?"(?:sparql|forcedBindings|graphs)"\s*:/;
+const JSON_LD_MEMBER = /"@(?:context|graph)"\s*:|^\s*(?:\[\s*)?\{\s*"@id"\s*:/;
+const GEOJSON_TYPE = /"type"\s*:\s*"Feature(?:Collection)?"/;
 const OTHER_FILE_KINDS = {
   csv: "table",
   tsv: "table",
@@ -30,27 +36,48 @@ const OTHER_FILE_KINDS = {
   xlsx: "table",
   xlsm: "table",
   zip: "table",
+  jsonl: "table",
+  ndjson: "table",
+  geojson: "table",
+  parquet: "table",
   jsap: "profile",
-  json: "profile",
   rq: "query",
   sparql: "query",
   ru: "update",
 };
 
-/** Classify a file by its name as "rdf", "table", "profile", "query" or "update". Return null for any other file. */
-export function detectFileKind(fileName) {
-  const extension = extensionOf(fileName);
+/** Classify a file as "rdf", "table", "profile", "query" or "update". Return null for any other file. */
+export async function detectFileKind(file) {
+  const extension = extensionOf(file.name);
+  if (extension === "json") return classifyJson(await readHead(file));
   if (extension in GRAPH_MEDIA_TYPES || extension in DATASET_MEDIA_TYPES) return "rdf";
   return OTHER_FILE_KINDS[extension] ?? null;
 }
 
+/** Tell a JSAP profile and JSON-LD from data. The text may be invalid, or only the start of a file. */
+function classifyJson(text) {
+  if (JSAP_MEMBER.test(text)) return "profile";
+  // Some GeoJSON has a context too, but mostly a remote one, which the broker does not fetch.
+  return JSON_LD_MEMBER.test(text) && !GEOJSON_TYPE.test(text) ? "rdf" : "table";
+}
+
+/** Read the start of a file as text, and decompress it if its name ends in .gz. */
+async function readHead(file) {
+  const reader = openStream(file).pipeThrough(new TextDecoderStream()).getReader();
+  let text = "";
+  while (text.length < MAX_PARSED_BYTES) {
+    const { done, value } = await reader.read();
+    if (done) return text;
+    text += value;
+  }
+  await reader.cancel();
+  return text;
+}
+
 const extensionOf = fileName => fileName.toLowerCase().replace(/\.gz$/, "").split(".").at(-1);
 
-/** Read a file, and decompress it if its name ends in .gz. */
-function readBytes(file) {
-  const isGzip = file.name.toLowerCase().endsWith(".gz");
-  return new Response(isGzip ? file.stream().pipeThrough(new DecompressionStream("gzip")) : file).arrayBuffer();
-}
+const openStream = file =>
+  file.name.toLowerCase().endsWith(".gz") ? file.stream().pipeThrough(new DecompressionStream("gzip")) : file.stream();
 
 /**
  * Upload an RDF file, remember its prefixes, and return a sentence that says how many triples came.
@@ -61,7 +88,7 @@ function readBytes(file) {
 export async function importRdfFile(file) {
   const extension = extensionOf(file.name);
   const mediaType = DATASET_MEDIA_TYPES[extension] ?? GRAPH_MEDIA_TYPES[extension];
-  const bytes = await readBytes(file);
+  const bytes = await new Response(openStream(file)).arrayBuffer();
   const head = new TextDecoder().decode(bytes.slice(0, MAX_PARSED_BYTES));
   const tripleCount = bytes.byteLength <= MAX_PARSED_BYTES ? await countDocumentTriples(head).catch(() => null) : null;
   const sizeBefore = tripleCount === null ? await countStoredTriples() : NaN;
