@@ -20,7 +20,7 @@ from triplewire.clients.historic.sources.stacked_tables import StackedTables, fi
 
 from .drafted_times import list_time_candidates
 from .late_columns import add_late_columns
-from .sheet import CsvSample, has_time_cell, read_csv_sample
+from .sheet import NUMBER_REGEX, CsvSample, has_time_cell, read_csv_sample
 
 _MAX_SEARCHED_LINES: Final = 2_000_000
 _MAX_COMPARED_TIMES_PER_TABLE: Final = 1000
@@ -68,12 +68,14 @@ def _read_first_of_several_tables(sheet: CsvSample) -> CsvSample | None:
     first_table_line_count = 0
     with suppress(csv.Error, SourceError):
         for record in filter(any, reader):
-            if has_time_cell(record) and sum(map(bool, record)) > 1:
+            # The sample has the rows of the most common width, so other tables can be above them. So can the period of
+            # the export, which has no numbers.
+            is_above_sample = reader.line_num <= len(sheet.lines_above_data)
+            if has_time_cell(record) and (not is_above_sample or any(map(NUMBER_REGEX.fullmatch, record))):
                 if first_table_line_count:
                     return read_csv_sample(sheet.files[0], max_lines=first_table_line_count)
                 row_count += 1
-            # Above the sample's rows, a single line with a time is more likely the date of the export.
-            elif row_count > 1 or (row_count and reader.line_num > len(sheet.lines_above_data)):
+            elif row_count > (1 if is_above_sample else 0):
                 first_table_line_count = first_table_line_count or reader.line_num - 1
             else:
                 row_count = 0

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
-from itertools import islice, pairwise
+from itertools import filterfalse, islice, pairwise
 from pathlib import Path
 from typing import Final
 
@@ -408,7 +408,7 @@ def _find_first_data_row(records: Sequence[Sequence[str]]) -> int:
 
 def _choose_header(candidates: Sequence[tuple[str, ...]]) -> tuple[str, ...]:
     """Choose the header among the lines above the data. A line of units yields to a line of names above or below it."""
-    candidates = [line for line in candidates[:-1] if not find_labeled_sensor_name(line)] + [candidates[-1]]
+    candidates = [*filterfalse(_is_name_and_value, candidates[:-1]), candidates[-1]]
     best = max(candidates, key=_score_header_candidate)
     if _measure_unit_fraction(best) <= 0.75:  # Names such as `pH` and `count` are units too.
         return best
@@ -420,6 +420,11 @@ def _choose_header(candidates: Sequence[tuple[str, ...]]) -> tuple[str, ...]:
         if all(line[index].strip(" \t-=_*") for index in unit_indexes) and _measure_unit_fraction(line) < 0.5
     ]
     return max(name_lines, key=_score_header_candidate, default=best)
+
+
+def _is_name_and_value(record: Sequence[str]) -> bool:
+    """Return whether a line states a sensor or a time, and so is not the header of a table with two columns."""
+    return bool(find_labeled_sensor_name(record)) or (not any(record[2:]) and has_time_cell(record))
 
 
 def _is_unit_line(record: Sequence[str]) -> bool:

@@ -42,8 +42,9 @@ UNCLOSED_QUOTE_HINT: Final = "a quoted cell does not end in a quote; if cells ha
 MAX_PREAMBLE_LINES: Final = 200
 _MAX_UNIT_ROWS_BELOW_HEADER: Final = 5
 _DIGIT_REGEX: Final = re.compile(r"[0-9]")
-# A column's width and type, such as `20d` below a time column in files of the US Geological Survey.
-_COLUMN_WIDTH_TYPE_CODE_REGEX: Final = re.compile(r"[0-9]+[a-z]")
+# Labels with digits below the name of a time column: a width and a type such as `20d` in files of the US Geological
+# Survey, or an offset.
+_TIME_COLUMN_LABEL_REGEX: Final = re.compile(r"[0-9]+[a-z]|\W*(?:UTC|GMT) ?[+-][0-9:.]+\W*")
 _NUMERIC_CELL_REGEX: Final = re.compile(r"\s*[+-]?[0-9][0-9., ]*(?:[eE][+-]?[0-9]+)?\s*")
 
 
@@ -223,7 +224,7 @@ def _is_unit_row_below_header(cells: tuple[str, ...], columns: tuple[str, ...], 
     times = [row[name] for name in expected.time_column_names if name in row]
     others = [row[name] for name in expected.names - expected.time_column_names if name in row]
     is_data_row = any(
-        _DIGIT_REGEX.search(time) and not _COLUMN_WIDTH_TYPE_CODE_REGEX.fullmatch(time) for time in times
+        _DIGIT_REGEX.search(time) and not _TIME_COLUMN_LABEL_REGEX.fullmatch(time) for time in times
     ) or any(map(_NUMERIC_CELL_REGEX.fullmatch, others))
     return bool(expected.time_column_names & set(columns)) and not is_data_row
 

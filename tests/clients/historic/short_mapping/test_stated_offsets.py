@@ -33,6 +33,7 @@ def read_times(path, corrections=None):
         ("# utc_offset: -0330\n" + TABLE, "05:30"),
         ("# Time zone: UTC+01:00\n" + TABLE, "01:00"),
         ("time GMT+05:30,t\n2024-03-10T02:00,1\n", "20:30"),
+        ("time,t\nUTC+1,K\n2024-03-10T02:00,1\n", "01:00"),
         ("time,utc_offset_seconds,t\n2024-03-10T02:00,3600,1\n", "01:00"),
         (describe_place(-14400) + "time (UTC),t\n2024-03-10T02:00,1\n", "02:00"),
         (describe_place(-14400) + "time,t\n2024-03-10T02:00Z,1\n", "02:00"),

@@ -54,7 +54,7 @@ def test_draft_names_each_sensor_after_its_table(tmp_path, content):
 
 
 def test_draft_reads_the_tables_of_a_workbook(tmp_path):
-    rows = [["Station", "North, South"], [None], ["North, South"]]
+    rows = [["Station", "North, South"], ["Start", "2024-01-01"], ["End", "2024-01-02"], [None], ["North, South"]]
     for title, values in (("North", (1.5, 2.5)), ("South", (3.5, 4.5))):
         rows += [[" ", f"{title} "], ["From", "v"], *([f"2024-01-0{day}", v] for day, v in enumerate(values, 1))]
     write_spreadsheet(tmp_path / "data.xlsx", rows)
