@@ -221,14 +221,24 @@ class Network:
         return {**groups, _ANY_PREDICATE: _WeightedQuads(delta)} if _ANY_PREDICATE in self._quad_tables else groups
 
     def trim_caches(self) -> None:
-        """Empty the caches if they are full."""
+        """Empty the caches if they are full. The reachabilities stay if they take at most half the room."""
         if self.cached_term_count > _MAX_CACHED_TERMS:
-            self.clear_caches()
+            size = sum(table.measure_reachabilities() for table in self._path_tables.values())
+            if size > _MAX_CACHED_TERMS // 2:
+                self.clear_caches()
+            else:
+                self._clear_buckets()
+                self.cached_term_count = size
 
     def clear_caches(self) -> None:
         """Empty the caches."""
         for path_table in self._path_tables.values():
             path_table.clear_caches()
+        self._clear_buckets()
+
+    def _clear_buckets(self) -> None:
+        for path_table in self._path_tables.values():
+            path_table.clear_buckets()
         for tables in self._quad_tables.values():
             for table in tables.by_source.values():
                 table.clear_caches()

@@ -101,18 +101,23 @@ class PathTable:
     def update_caches(self, new_subjects: Collection[Any]) -> None:
         """Drop the cached buckets after a write, and mark the searches in the changed graphs as outdated."""
         del new_subjects
-        self._clear_buckets()
+        self.clear_buckets()
         graphs = self.list_changed_graphs()
         for key in [key for key in self.reachabilities if key[1] in graphs]:
             self.outdated_reachabilities[key] = self.reachabilities.pop(key)
 
     def clear_caches(self) -> None:
         """Drop the results of all searches."""
-        self._clear_buckets()
+        self.clear_buckets()
         self.reachabilities.clear()
         self.outdated_reachabilities.clear()
 
-    def _clear_buckets(self) -> None:
+    def measure_reachabilities(self) -> int:
+        """Return the memory of the reachabilities, as a number of cached terms."""
+        return sum(other.measure() for other in (*self.reachabilities.values(), *self.outdated_reachabilities.values()))
+
+    def clear_buckets(self) -> None:
+        """Drop the results of the lookups, but not the reachabilities."""
         for views in self._views.values():
             views[NEW].clear()
 

@@ -110,6 +110,10 @@ class Reachability:
         """Whether the search has finished, so that `find_roots` omits no root."""
         return not self._queue
 
+    def measure(self) -> int:
+        """Return the memory that is in use, as a number of cached terms."""
+        return _CACHED_TERMS_PER_RANK * sum(map(len, self._ranks.values()))
+
     def take_growth(self) -> int:
         """Return the memory that has been allocated since the last call, as a number of cached terms."""
         growth, self._new_rank_count = _CACHED_TERMS_PER_RANK * self._new_rank_count, 0

@@ -21,7 +21,9 @@ GRAMMAR_RULES = {
     "OP": "< | > | >= | = | !=",
     "PATH": "$LINK | $LINK | ($PATH/$PATH) | ($PATH|$PATH) | (^$PATH) | ($PATH+) | ($PATH*) | ($PATH?) | !(:v|:t|:p)",
     "TRIPLE": "$NODE $HAS $WHAT . | $NODE $HAS $WHAT . | $NODE $LINK $NODE . | $NODE $LINK $NODE ."
-    " | $NODE $PATH $NODE . | $WHO :v $N . | ?o :p ?s ; :t ?t ; :v ?v .",
+    " | $NODE $PATH $NODE . | $WHO :v $N . | ?o :p ?s ; :t ?t ; :v ?v . | $CLOSURE",
+    "CLOSURE": "$THING ($LINK|^$LINK)+ $WHO . | $WHO $PATH* $THING . | ?s $LINK $WHO $NESTING { ?s $LINK* $WHO }",
+    "NESTING": "FILTER EXISTS | FILTER NOT EXISTS | OPTIONAL | MINUS",
     "EXISTS": "EXISTS { $GROUP } | NOT EXISTS { $GROUP }",
     "TEST": "$WHAT $OP $N | $WHAT $OP $WHAT | $WHO != $NODE | BOUND($WHAT) | !BOUND($WHO) | $EXISTS | $EXISTS"
     " | ($TEST || $TEST) | ($TEST && $TEST) | $WATCH | $WATCH",
@@ -50,7 +52,9 @@ GRAMMAR_RULES = {
     "GROUP": "$TRIPLE | $TRIPLE $PART | $TRIPLE $PART | $TRIPLE $PART $PART | $PART $PART",
     "LATEST": "?o :p ?s ; :t ?t ; :v ?v FILTER NOT EXISTS { ?x :p ?s ; :t ?w . $PART FILTER(?w $OP ?t) }"
     " | ?o :p ?s ; :t ?t ; :v ?v OPTIONAL { ?x :p ?s ; :t ?w FILTER(?w $OP ?t) } FILTER(!BOUND(?x)) $PART"
-    " | { SELECT ?s ($FUNCTION(?w) AS ?t) { ?x :p ?s ; :t ?w } GROUP BY ?s } ?o :p ?s ; :t ?t ; :v ?v . $PART",
+    " | { SELECT ?s ($FUNCTION(?w) AS ?t) { ?x :p ?s ; :t ?w } GROUP BY ?s } ?o :p ?s ; :t ?t ; :v ?v . $PART"
+    " | ?o :p ?s ; :t ?t ; :v ?v . $PART { SELECT ?s ($FUNCTION(?w) AS ?t) { ?x :p ?s ; :t ?w } GROUP BY ?s }"
+    " | ?o :p ?s ; :t ?t ; :v ?v MINUS { ?o :p ?s ; :t ?t . ?x :p ?s ; :t ?w FILTER(?w $OP ?t) } $PART",
     # Rows that tie at the LIMIT are equal, so the results are deterministic.
     "SELECT": "SELECT $DISTINCT $WHO $WHAT { $GROUP } | SELECT $DISTINCT * { $GROUP } | "
     "SELECT ?s ($TEST AS ?e) { $GROUP }"

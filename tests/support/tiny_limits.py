@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from triplewire.broker import model
-from triplewire.spu.dataflow import functions, network, paths, tables, unit
+from triplewire.spu.dataflow import functions, network, path_loading, paths, tables, unit
 from triplewire.spu.dataflow.operators import aggregate, group_reader, ranking, slicing, sums, totals
 from triplewire.spu.lookups import neighbors
 
@@ -28,6 +28,7 @@ def set_tiny_limits(monkeypatch):
         (tables, "MAX_CACHED_BUCKET_SIZE", 2),
         (network, "_MAX_CACHED_TERMS", 200),
         (network, "_MAX_STORED_CHANGES", 6),
+        (path_loading, "_MIN_RESULT_ROWS", 1),
         (paths, "_FIRST_ALLOWANCE_STEPS", 8),
         (functions, "_MAX_SINGLE_QUESTIONS", 1),
         (functions, "_MAX_REMEMBERED_VALUES", 4),

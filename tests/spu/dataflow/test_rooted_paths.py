@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+from contextlib import closing
 from random import Random
 
 import pytest
+from support.background_evaluation import RandomlyDeferringCore
+from support.clocked import PROLOGUE
 from support.counting_core import CountingCore
 from support.examples import examples
+from support.growth import count_work, toggle
 
-from triplewire.spu.dataflow import paths
+from triplewire.broker.model import Query, Update
+from triplewire.spu.dataflow import network, paths
 
 PATHS = [":p+", ":p*", "(:p|^:p)+", "(:p/:q)*", "(:p+/:q?)+", "(!:q)+", "(^:p*/:q|:p?)", "((:p?/:q*/^:p)+|:q)"]
 
@@ -51,3 +56,32 @@ def test_cycle_does_not_keep_itself_reachable(monkeypatch):
     assert core.count_changes("DELETE DATA { :root :p :n0 }") == (0, 0)
     assert core.count_changes("DELETE DATA { :root :p :n10 }") == (0, 20)
     assert core.count_changes("INSERT DATA { :root :p :n5 }") == (20, 0)
+
+
+@pytest.mark.parametrize("columns", ["?x", "?x (COUNT(*) AS ?n)"])
+@pytest.mark.parametrize(
+    "change", ["INSERT DATA { :n80 :p :next }", "DELETE DATA { :n40 :p :n41 }", "INSERT DATA { :n0 :q 1 }"]
+)
+def test_link_that_changes_during_a_background_load_is_not_missed(columns, change):
+    chain = " . ".join(f":n{number} :p :n{number + 1}" for number in range(80))
+    with closing(RandomlyDeferringCore(0, forks=False)) as core:
+        core.steps, core.timeout_probability = 10**6, 0
+        core.take(Update(f"{PROLOGUE}INSERT DATA {{ {chain} }}"))
+        core.timeout_probability = 1
+        core.subscribe(Query(f"{PROLOGUE}SELECT {columns} {{ :n0 :p+ ?x }} {'GROUP BY ?x' * ('COUNT' in columns)}"))
+        core.timeout_probability = 0
+        assert core.tasks
+        core.take(Update(PROLOGUE + change))
+        core.check()
+        core.take(Update(f"{PROLOGUE}INSERT DATA {{ :next :p :leaf . :n70 :p :twig }}"))
+        core.check()
+        core.check_state_is_freed()
+
+
+def test_reachability_survives_when_other_lookups_fill_the_caches(monkeypatch):
+    monkeypatch.setattr(network, "_MAX_CACHED_TERMS", 1000)
+    core = CountingCore(f":n{number} :p :n{number + 1}" for number in range(200))
+    core.subscribe("SELECT ?x { :n0 (:p|^:p)+ ?x }")
+    core.subscribe("SELECT * { ?s :v ?v ; :in ?room }")
+    core.update(f"INSERT DATA {{ {' . '.join(f':s{number} :v 1' for number in range(900))} }}")
+    assert count_work(core, toggle(":n200 :p :leaf")) < 100
