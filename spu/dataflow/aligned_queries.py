@@ -23,7 +23,7 @@ from triplewire.spu.analysis.analysis import QueryAnalysis
 from triplewire.spu.analysis.occurrence import UnsupportedQuery
 from triplewire.spu.analysis.reasons import FullEvaluationReason
 
-from .operators.choices import CHOOSING_AGGREGATES, SAMPLE
+from .operators.sources import CHOOSING_AGGREGATES, SAMPLE
 from .planner.queries import plan_query
 
 _CHOICES = frozenset({FullEvaluationReason.GROUP_CONCAT, FullEvaluationReason.SAMPLE, FullEvaluationReason.REDUCED})

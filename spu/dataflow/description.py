@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 
 from triplewire.spu.units.unit import EvaluationStrategy
 
-from .operators.choices import CHOOSING_AGGREGATES
+from .operators.sources import CHOOSING_AGGREGATES
 from .planner.queries import PlannedQuery
 from .rules import (
     IN_LIST,

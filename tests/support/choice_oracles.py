@@ -24,6 +24,8 @@ def create_choice_oracle(analysis):
     if analysis.syntax_tree is None or analysis.syntax_tree.form != "SELECT":
         return None
     query, select = analysis.query, analysis.parse().syntax_tree
+    if (select.has_limit_or_offset or select.reduced) and select.functions_outside_where & _CHOOSING_AGGREGATES:
+        return None
     if select.has_limit_or_offset:
         return _SliceOracle(query, select) if not select.order_by and _FINAL_SLICE.search(query.sparql) else None
     if select.reduced:

@@ -19,7 +19,7 @@ def set_tiny_limits(monkeypatch):
         (totals, "MAX_FLOATS_SUMMED_BY_STORE", 2),
         (sums, "MAX_FLOATS_SUMMED_BY_STORE", 2),
         (group_reader, "_MIN_GROUP_SIZE_FOR_SUCCESSORS", 4),
-        (group_reader, "VALUES_PER_SUCCESSOR", 2),
+        (totals, "_VALUES_PER_SUCCESSOR", 2),
         (group_reader, "_MAX_OPTIONAL_VALUES", 6),
         (aggregate, "_MAX_GROUPS_TO_PRELOAD_TOTALS", 2),
         (model, "_MAX_SMALL_DELTA_QUADS", 4),

@@ -7,7 +7,7 @@ the background (`aligned_queries`). A sample then stays for as long as the group
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from typing import Any
 
 from pyoxigraph import Literal, NamedNode
@@ -16,22 +16,20 @@ from triplewire.broker.model import Term
 from triplewire.spu.term_order import StoreEvaluationRequired, to_order_key
 from triplewire.spu.units.unit import StateUnavailable
 
-SAMPLE, GROUP_CONCAT = "SAMPLE", "GROUP_CONCAT"
-CHOOSING_AGGREGATES = frozenset({SAMPLE, GROUP_CONCAT})
+from .operator import Spend, spend_for_each
 
 _MAX_CONCATENATED_CHARS = 10_000_000  # a longer text is left to a reader process, whose memory is limited
 _CHARS_PER_STEP = 32
 _MAX_VALUES_TO_REPLACE_WITH_LEAST = 256
 
 
-def choose_sample(counts: Mapping[Term, int], previous: Term | None, spend: Callable[[int], None]) -> Term | None:
+def choose_sample(counts: dict[Term, int], previous: Term | None, spend: Spend) -> Term | None:
     """Return the `previous` sample if it is among the values, or else another value, or None if there is none."""
     if previous in counts:
         return previous
-    spend(len(counts))
-    # Where old observations expire, the least value is the next to go, and a large group would be searched each time.
-    choose = max if previous is not None and len(counts) > _MAX_VALUES_TO_REPLACE_WITH_LEAST else min
-    return choose(counts, key=_make_sort_key, default=None)
+    if previous is not None and len(counts) > _MAX_VALUES_TO_REPLACE_WITH_LEAST:
+        return next(reversed(counts))  # the newest value needs no search, and is the last to expire
+    return min(spend_for_each(counts, spend), key=_make_sort_key, default=None)
 
 
 def _make_sort_key(term: Term) -> tuple[Any, ...]:
@@ -43,9 +41,7 @@ def _make_sort_key(term: Term) -> tuple[Any, ...]:
     return (False, kind, value, str(term))
 
 
-def concatenate(
-    counts: Mapping[Term, int], separator: str, spend: Callable[[int], None], *, is_distinct: bool
-) -> Literal | None:
+def concatenate(counts: Mapping[Term, int], separator: str, spend: Spend, *, is_distinct: bool) -> Literal | None:
     """Join the sorted texts of some values, or return None if a value has no text.
 
     DISTINCT works as in the store (`broker/sparql/workarounds/functions.py`): it compares texts and languages.
@@ -53,10 +49,9 @@ def concatenate(
     Raises:
         StateUnavailable: The result would be too long.
     """
-    spend(len(counts))
     parts: list[tuple[str, int]] = []
     distinct_keys = set()
-    for term, count in counts.items():
+    for term, count in spend_for_each(counts.items(), spend):
         if not isinstance(term, Literal | NamedNode):
             return None
         if not is_distinct:
@@ -68,4 +63,5 @@ def concatenate(
     if length > _MAX_CONCATENATED_CHARS:
         raise StateUnavailable("a GROUP_CONCAT is too long")
     spend(length // _CHARS_PER_STEP)
-    return Literal("".join([(separator + text) * count for text, count in sorted(parts)])[len(separator) :])
+    texts = [(separator + text) * count for text, count in spend_for_each(sorted(parts), spend)]
+    return Literal("".join(texts)[len(separator) :])

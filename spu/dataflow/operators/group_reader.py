@@ -24,14 +24,13 @@ from triplewire.spu.term_order import StoreEvaluationRequired
 
 from .sources import GroupedSource, format_variables
 from .sums import RunningSum
-from .totals import VALUES_PER_SUCCESSOR, AggregatePlan, RunningTotals, StoredAggregateGroup
+from .totals import AggregatePlan, RunningTotals, StoredAggregateGroup, count_successors
 
 Groups: TypeAlias = dict[Row, StoredAggregateGroup]  # by their keys
 
 _MAX_SELECTED_GROUPS = 1000  # with more, evaluating all groups is usually cheaper
 # A smaller group is read again whenever its minimum or maximum is removed.
 _MIN_GROUP_SIZE_FOR_SUCCESSORS = 256
-_MAX_SUCCESSORS = 2048
 _MAX_OPTIONAL_VALUES = 200_000  # for one argument; reading more would delay the initial results by seconds
 
 
@@ -80,10 +79,13 @@ class GroupReader:
                 with suppress(RequestTooLarge):
                     self._read_values(name, totals_by_group, keys, dataset)
             self._read_floating_sums(name, totals_by_group, keys, dataset)
-            if len(self._selectable_keys) == key_count:
-                for key, totals in totals_by_group.items():
-                    if totals.bound_value_count >= _MIN_GROUP_SIZE_FOR_SUCCESSORS:
-                        self._read_successors(name, totals, key, dataset)
+            for key, totals in totals_by_group.items():
+                if totals.bound_value_count < _MIN_GROUP_SIZE_FOR_SUCCESSORS:
+                    continue
+                if totals.value_counts is not None:
+                    totals.prepare_totals()
+                elif len(self._selectable_keys) == key_count:
+                    self._read_successors(name, totals, key, dataset)
         return groups
 
     def _read_values(
@@ -107,7 +109,7 @@ class GroupReader:
 
     def _read_successors(self, name: str, totals: RunningTotals, key: Row, dataset: DatasetView) -> None:
         """Store a group's next least or greatest values, which can replace a removed minimum or maximum."""
-        limit = min(totals.bound_value_count // VALUES_PER_SUCCESSOR, _MAX_SUCCESSORS)
+        limit = count_successors(totals.bound_value_count)
         for function in list(totals.extremes):
             order = f"ORDER BY {'DESC' if function == 'MAX' else 'ASC'}(?{name}) LIMIT {limit}"
             rows = self._evaluate(self._build_query(["COUNT(*)"], name, order), [key], dataset)

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from typing import Protocol, TypeAlias
+from typing import Protocol, TypeAlias, TypeVar
 
 from triplewire.broker.model import DatasetView, Query, Row
 from triplewire.spu.analysis.analysis import QueryAnalysis
@@ -16,6 +16,16 @@ from .sources import SelectSource
 
 # Pairs of a row and the number of its copies that were added, which is negative for removed copies.
 RowWeights: TypeAlias = Iterable[tuple[Row, int]]
+Spend: TypeAlias = Callable[[int], None]  # counts steps toward the query's budget
+
+_T = TypeVar("_T")
+
+
+def spend_for_each(items: Iterable[_T], spend: Spend) -> Iterator[_T]:
+    """Yield the items, and count a step for each, so that the budget can stop a long loop."""
+    for item in items:
+        spend(1)
+        yield item
 
 
 def add_weight(counts: dict[Row, int], row: Row, weight: int) -> int:

@@ -9,7 +9,8 @@ from triplewire.broker.model import Query
 from triplewire.broker.sparql.parser import ParsedSparql, SparqlTextRewriter, unused_variable_names
 from triplewire.broker.sparql.tree import Constant, Expression, FunctionCall, Select, Variable
 
-from .choices import CHOOSING_AGGREGATES
+SAMPLE, GROUP_CONCAT = "SAMPLE", "GROUP_CONCAT"
+CHOOSING_AGGREGATES = frozenset({SAMPLE, GROUP_CONCAT})  # the operator computes these itself (`choices.py`)
 
 
 def format_variables(names: Iterable[str]) -> str:

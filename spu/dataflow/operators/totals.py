@@ -11,11 +11,10 @@ stores them only if the store cannot evaluate one group without the others, and 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import chain
-from typing import TypeAlias
 
 from pyoxigraph import Literal
 
@@ -26,14 +25,16 @@ from triplewire.spu.numbers import parse_count
 from triplewire.spu.row_queries import aggregate_values
 from triplewire.spu.term_order import StoreEvaluationRequired, literal_kind_expression
 
-from .choices import GROUP_CONCAT, SAMPLE, choose_sample, concatenate
+from .choices import choose_sample, concatenate
+from .operator import Spend, spend_for_each
 from .ranked_window import RankedWindow, WindowSpec
+from .sources import GROUP_CONCAT, SAMPLE
 from .sums import MAX_FLOATS_SUMMED_BY_STORE, RunningSum, add_doubles_in_order, is_floating_point
 
 _SUM_FUNCTIONS, _MIN_MAX_FUNCTIONS = frozenset({"SUM", "AVG"}), frozenset({"MIN", "MAX"})
 _EXTREME_WINDOWS = {name: WindowSpec((name == "MAX",), 0, 1, is_distinct=True) for name in _MIN_MAX_FUNCTIONS}
 _MIN_SUCCESSOR_COUNT = 64
-VALUES_PER_SUCCESSOR = 8
+_VALUES_PER_SUCCESSOR, _MAX_SUCCESSORS = 8, 2048
 _CHARS_PER_STORED_VALUE = 200  # a concatenation counts toward the limits on state by its length
 _DISTINCT = " DISTINCT"
 _COUNT_DISTINCT = f"COUNT{_DISTINCT}"
@@ -41,8 +42,6 @@ _DISTINCT_SUM_FUNCTIONS = frozenset(name + _DISTINCT for name in _SUM_FUNCTIONS)
 _CONCAT_FUNCTIONS = frozenset({GROUP_CONCAT, GROUP_CONCAT + _DISTINCT})
 _CHOOSING_FUNCTIONS = _CONCAT_FUNCTIONS | {SAMPLE}
 _FUNCTIONS_OF_VALUES = _DISTINCT_SUM_FUNCTIONS | _CHOOSING_FUNCTIONS | {_COUNT_DISTINCT}
-
-Spend: TypeAlias = Callable[[int], None]  # counts steps toward the query's budget
 
 
 def name_aggregate_function(call: FunctionCall) -> str:
@@ -180,42 +179,58 @@ class RunningTotals:
             return next(iter(self.extremes[function].items()), None)
         raise StoreEvaluationRequired
 
-    def compute_from_values(self, function: str, counts: Mapping[Term, int], spend: Spend) -> Term | None:
-        """Return a SUM, AVG, MIN or MAX from all values of the group, and build its total again if that is possible."""
-        name = function.removesuffix(_DISTINCT)
-        if function in _DISTINCT_SUM_FUNCTIONS:
-            counts = dict.fromkeys(counts, 1)
-        spend(size := sum(counts.values()))
-        if name in _SUM_FUNCTIONS and size <= MAX_FLOATS_SUMMED_BY_STORE:
-            with suppress(StoreEvaluationRequired):
-                return add_doubles_in_order(name, _list_in_fixed_order(counts))
-        try:
-            return self._rebuild_total(function, counts)
-        except StoreEvaluationRequired:
-            return aggregate_values(name, _list_in_fixed_order(counts))
+    def compute_from_values(self, function: str, spend: Spend) -> Term | None:
+        """Return a SUM, AVG, MIN or MAX from all values of the group, and build its total again if that is possible.
 
-    def _rebuild_total(self, function: str, counts: Mapping[Term, int]) -> Term | None:
-        """Replace the total for an aggregate, and return the aggregate. Raises StoreEvaluationRequired."""
+        Raises StoreEvaluationRequired if the values are not stored.
+        """
+        name, counts = function.removesuffix(_DISTINCT), self._get_counts(function)
+        if name in _SUM_FUNCTIONS and sum(counts.values()) <= MAX_FLOATS_SUMMED_BY_STORE:
+            with suppress(StoreEvaluationRequired):
+                return add_doubles_in_order(name, list(_repeat_in_fixed_order(counts)))
+        try:
+            self._rebuild_total(function, spend_for_each(counts.items(), spend))
+            return self.compute_aggregate(function, self.bound_value_count)
+        except StoreEvaluationRequired:
+            return aggregate_values(name, spend_for_each(_repeat_in_fixed_order(counts), spend))
+
+    def prepare_totals(self) -> None:
+        """Build from the stored values the totals that the store cannot provide, so that no update has to."""
+        for function in self.functions & (_DISTINCT_SUM_FUNCTIONS | _MIN_MAX_FUNCTIONS):
+            with suppress(StoreEvaluationRequired):
+                self._rebuild_total(function, self._get_counts(function).items())
+
+    def _get_counts(self, function: str) -> Mapping[Term, int]:
+        if self.value_counts is None:
+            raise StoreEvaluationRequired
+        return dict.fromkeys(self.value_counts, 1) if function.endswith(_DISTINCT) else self.value_counts
+
+    def _rebuild_total(self, function: str, counts: Iterable[tuple[Term, int]]) -> None:
+        """Replace the total for an aggregate with one of all values. Raises StoreEvaluationRequired."""
         if function in _MIN_MAX_FUNCTIONS:
-            reserve = max(len(counts) // VALUES_PER_SUCCESSOR, _MIN_SUCCESSOR_COUNT)
+            reserve = max(count_successors(self.bound_value_count), _MIN_SUCCESSOR_COUNT)
             window: RankedWindow[Term] = RankedWindow(_EXTREME_WINDOWS[function], reserve)
-            for term, count in counts.items():
+            for term, count in counts:
                 window.update(term, (term,), count)
             self.extremes[function] = window
+            return
+        total = RunningSum()
+        for term, count in counts:
+            total.add(term, count)
+        if function in _SUM_FUNCTIONS:
+            self.running_sum = total
         else:
-            total = RunningSum()
-            for term, count in counts.items():
-                total.add(term, count)
-            if function in _SUM_FUNCTIONS:
-                self.running_sum = total
-            else:
-                self.distinct_sum = total
-        return self.compute_aggregate(function, self.bound_value_count)
+            self.distinct_sum = total
 
 
-def _list_in_fixed_order(counts: Mapping[Term, int]) -> list[Term]:
-    """List each copy of some values, in an order that gives equal groups the same sum."""
-    return [term for term in sorted(counts, key=str) for _ in range(counts[term])]
+def count_successors(value_count: int) -> int:
+    """Return how many of a large group's next least or greatest values are worth storing."""
+    return min(value_count // _VALUES_PER_SUCCESSOR, _MAX_SUCCESSORS)
+
+
+def _repeat_in_fixed_order(counts: Mapping[Term, int]) -> Iterator[Term]:
+    """Yield each copy of some values, in an order that gives equal groups the same sum."""
+    return (term for term in sorted(counts, key=str) for _ in range(counts[term]))
 
 
 def running_totals_expressions(functions: frozenset[str], name: str) -> list[str]:
@@ -316,9 +331,7 @@ class AggregatePlan:
             try:
                 row.append(totals.compute_aggregate(function, size))
             except StoreEvaluationRequired:
-                if totals.value_counts is None:
-                    raise
-                row.append(totals.compute_from_values(function, totals.value_counts, spend))
+                row.append(totals.compute_from_values(function, spend))
         return self.fill_in_choices(row, group, group.row, spend) if self.has_choices else tuple(row)
 
     def fill_in_choices(

@@ -13,9 +13,8 @@ from triplewire.broker.sparql import tree
 from triplewire.spu.analysis.analysis import QueryAnalysis
 from triplewire.spu.analysis.occurrence import UnsupportedQuery
 from triplewire.spu.analysis.reasons import FullEvaluationReason
-from triplewire.spu.dataflow.operators.choices import CHOOSING_AGGREGATES
 from triplewire.spu.dataflow.operators.ranked_window import MAX_POSITION, WindowSpec
-from triplewire.spu.dataflow.operators.sources import Grouping, SelectSource
+from triplewire.spu.dataflow.operators.sources import CHOOSING_AGGREGATES, Grouping, SelectSource
 from triplewire.spu.dataflow.operators.totals import name_aggregate_function
 from triplewire.spu.dataflow.rules import (
     AggregateStage,

@@ -60,7 +60,7 @@ def test_new_reading_costs_only_its_group(text):
             delete = f"DELETE WHERE {{ :s{number} :f ?f ; :d ?d }}"
             work.append(count_work(core, f"{delete} ; INSERT DATA {{ {describe_sensor(number, -1 - number)} }}"))
             assert core.store.evaluations == 0
-        return sum(work[1:])  # a total may be built from the loaded values at its first change
+        return sum(work)
 
     assert measure(640) <= 2 * measure(40)
 
@@ -83,6 +83,17 @@ def test_removal_of_shown_rows_costs_only_their_successors(text):
         return work
 
     assert measure(1280) <= 2 * measure(80)
+
+
+@pytest.mark.parametrize("call", ["GROUP_CONCAT(?v)", "SUM(DISTINCT STR(?v))"])
+def test_group_that_takes_too_long_to_compute_continues_in_the_background(call):
+    with closing(LimitedCore(evaluation_s=0.0002)) as core:  # 400 steps
+        core.update(f"INSERT DATA {{ :s :v {', '.join(map(str, range(3000)))} }}")
+        results = core.start(f"SELECT (STRLEN(STR({call})) AS ?length) {{ ?s :v ?v }}", [])
+        assert core.get_label(results) == "grouped"
+        core.update("INSERT DATA { :s :v -1 }")
+        assert core.get_label(results) == "beside"
+        core.check()
 
 
 @pytest.mark.parametrize("later_updates", [None, []])
