@@ -1,4 +1,4 @@
-"""The path /import/preview, at which the web interface has a small CSV or XLSX file read by the importer's own code.
+"""The path /import/preview, at which the web interface has a small data file read by the importer's own code.
 
 Each file is read in a separate process (`clients/historic/upload.py`). Parsing in a thread would hold the GIL, and
 could not be stopped when the client leaves. The dataset is not touched: the page sends the resulting updates itself.

@@ -153,7 +153,7 @@ def _describe_sparql_paths(paths: PathsConfig) -> OpenApiObject:
         },
         PREVIEW_URL_PATH: {
             "post": _build_operation(
-                "Draft a mapping for a small CSV or XLSX file, and show its readings",
+                "Draft a mapping for a small CSV, XLSX, JSON or Parquet file, and show its readings",
                 ok=_describe_content({"type": "object"}, _JSON_MEDIA_TYPE),
                 parameters=[
                     _describe_parameter("name", _STRING_SCHEMA),

@@ -1,4 +1,4 @@
-"""The import of CSV and XLSX files in the Data view."""
+"""The import of CSV, XLSX and JSON files in the Data view."""
 
 from __future__ import annotations
 
