@@ -19,6 +19,8 @@ _HEAD_BYTES: Final = 1 << 20
 _MAX_INSPECTED_FILES: Final = 9
 # A CSV file can start with a bracket too, as in `[Header]` or `[2024-01-01 10:00]`.
 _JSON_START_REGEX: Final = re.compile(r'\s*(?:\[\s*)*\{\s*["}]|\s*\[\s*[\["\]]|\s*\[\s*-?[0-9.]+\s*,')
+_LEADING_REMARKS_REGEX: Final = re.compile(r"\A(?:(?://|```|/\*).*\s+)+")
+_JSON_NAME_REGEX: Final = re.compile(r"(?i)\.(?:geo|nd)?jsonl?(?:\.gz)?$")
 _JSON_LINES_NAME_REGEX: Final = re.compile(r"(?i)\.(?:jsonl|ndjson)(?:\.gz)?$")
 
 
@@ -68,7 +70,9 @@ def _detect_stream_format(stream: IO[bytes], name: str) -> str:
     if _JSON_LINES_NAME_REGEX.search(name) and re.search(r"(?m)^\s*[{\[].*[}\]]\s*$", text):
         # The first line of a log can be cut off, and the name can be wrong.
         return "json" if "\n" in text and _is_json(text) else "jsonl"
-    if not _JSON_START_REGEX.match(text):
+    if _JSON_NAME_REGEX.search(name) and text[:1] in ("", "<"):
+        return "json"  # The JSON parser explains a failed download best.
+    if not _JSON_START_REGEX.match(_LEADING_REMARKS_REGEX.sub("", text)):
         return ""
     first_line, *other_lines = re.split(r"[\r\n]+", text, maxsplit=1)
     return "jsonl" if other_lines and _is_json(first_line) else "json"

@@ -44,10 +44,12 @@ def read_partition_cells(root: Path, files: Sequence[Path]) -> dict[Path, dict[s
     """Return for each file the columns that its folders below `root` state, as in `station=7/part-0.parquet`.
 
     Raises:
-        SparkRequired: A file is in a subfolder that is not a partition.
+        SparkRequired: A file is in a subfolder that is not a partition, or `root` is a glob that matches partitions.
     """
     cells_by_file: dict[Path, dict[str, Any]] = {}
     for file in files:
+        if not root.exists() and "=" in str(file.parent):
+            raise SparkRequired(f"only Spark finds the partitions that match {root}")
         folders = file.relative_to(root).parts[:-1] if root.is_dir() else ()
         if not all("=" in folder for folder in folders):
             raise SparkRequired(f"{file.parent} is a subfolder of Parquet files whose name is not like `column=value`")

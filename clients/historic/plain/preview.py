@@ -23,6 +23,7 @@ from triplewire.clients.historic.execution.hour_order import (
 )
 from triplewire.clients.historic.lexical import SOSA
 from triplewire.clients.historic.plan import (
+    FILE_NAME_FIELD,
     ConstantTerm,
     MappingPlan,
     MappingSource,
@@ -34,6 +35,7 @@ from triplewire.clients.historic.sources.csv_layout import UNCLOSED_QUOTE_HINT, 
 from triplewire.clients.historic.sources.unpacked import unpack_sources
 
 from .evaluation import Quad, RowEvaluator, SourceMapper
+from .record_fields import flatten_record, format_cell, format_column_name
 from .rows import SourceReader, SourceRow
 from .times import find_zone, read_clock
 
@@ -117,7 +119,7 @@ def preview_files(
 
     Raises:
         SourceError: A source cannot be read, or does not match the mapping.
-        SparkRequired: The mapping has a join, a source other than local CSV and JSON files, or a rare time format.
+        SparkRequired: The mapping has a join, a source other than local CSV, JSON and Parquet, or a rare time format.
     """
     if not mapping.rules or any(rule.join for rule in mapping.rules):
         raise SparkRequired("the mapping joins sources" if mapping.rules else "the mapping has no rules")
@@ -174,11 +176,11 @@ def _add_source(
     preview.total_readings = (preview.total_readings or 0) + round(
         len(readings) / (1 if is_complete else reader.read_fraction)
     )
-    preview.conflicts = preview.conflicts or _find_conflicts(values_by_observation, rows, mapping)
+    preview.conflicts = preview.conflicts or _find_conflicts(values_by_observation, rows, mapping, source)
 
 
 def _apply_nulls(row: SourceRow, source: MappingSource) -> SourceRow:
-    if source.format != "csv":
+    if source.format not in ("csv", "parquet"):
         return row
     return replace(row, cells={name: None if cell in source.nulls else cell for name, cell in row.cells.items()})
 
@@ -216,19 +218,28 @@ def _find_rows_in_second_hour(
 
 
 def _find_conflicts(
-    values_by_observation: dict[str, list[tuple[int, Hashable]]], rows: Sequence[SourceRow], mapping: MappingPlan
+    values_by_observation: dict[str, list[tuple[int, Hashable]]],
+    rows: Sequence[SourceRow],
+    mapping: MappingPlan,
+    source: MappingSource,
 ) -> ValueConflicts | None:
     groups = {iri: group for iri, group in values_by_observation.items() if select_conflicting_groups([group])}
     if not groups:
         return None
     value_columns = {
-        reference.name
+        reference.json_path_steps or (reference.name,)
         for rule in mapping.rules
         if rule.predicate.expression == ConstantTerm(_SIMPLE_RESULT[1:-1])
         for reference in list_field_references(rule.object.expression)
     }
-    names = dict.fromkeys(name for row in rows for name in row.cells if name not in value_columns)
-    columns = {name: [str(row.cells.get(name) or "") for row in rows] for name in names}
+    records = [flatten_record(row.cells) | {(FILE_NAME_FIELD,): row.cells.get(FILE_NAME_FIELD)} for row in rows]
+    paths = dict.fromkeys(path for record in records for path in record if path not in value_columns)
+    columns = {
+        path[0] if len(path) == 1 and isinstance(path[0], str) else format_column_name(path, source.format): [
+            format_cell(record.get(path)) for record in records
+        ]
+        for path in paths
+    }
     # Names that recur come first, and numbers last: InfluxDB numbers its series, but also names them.
     candidates = sorted(
         (name for name, cells in columns.items() if not _are_readings_or_row_numbers(cells)),

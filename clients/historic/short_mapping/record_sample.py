@@ -17,13 +17,7 @@ from typing import Any, Final
 from triplewire.broker.text_files import detect_encoding, explain_syntax_error
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.plain.json_values import parse_json
-from triplewire.clients.historic.plain.rows import MAX_JSON_DOCUMENT_CHARS, SourceReader
-from triplewire.clients.historic.plan import MappingPlan, MappingSource
-from triplewire.clients.historic.references import JsonPathSteps
-from triplewire.clients.historic.sources.csv_layout import ExpectedColumns
-from triplewire.clients.historic.sources.unpacked import list_visible_files, unpack_sources
-
-from .record_fields import (
+from triplewire.clients.historic.plain.record_fields import (
     UNIT_NAME_REGEX,
     flatten_record,
     format_cell,
@@ -32,6 +26,12 @@ from .record_fields import (
     is_geometry,
     label_fields,
 )
+from triplewire.clients.historic.plain.rows import MAX_JSON_DOCUMENT_CHARS, SourceReader
+from triplewire.clients.historic.plan import MappingPlan, MappingSource
+from triplewire.clients.historic.references import JsonPathSteps
+from triplewire.clients.historic.sources.csv_layout import ExpectedColumns
+from triplewire.clients.historic.sources.unpacked import list_visible_files, unpack_sources
+
 from .record_search import RecordList, find_records
 from .roles import is_missing_value_marker
 from .sheet import CsvSample
@@ -229,6 +229,8 @@ def _build_table(
     list_paths = {path for row in rows for path, value in row.items() if isinstance(value, list)} - filled_paths
     parents = {path[:length] for path in all_paths for length in range(1, len(path))} - filled_paths
     paths = _place_units_after_values([path for path in all_paths if path not in list_paths | parents], filled_paths)
+    label_by_path = dict(zip(paths, label_fields(paths, records.index_names), strict=True))
+    paths.sort(key=lambda path: _rank_sensor_label(label_by_path[path]))
     cells = tuple(tuple(format_cell(row.get(path)) for path in paths) for row in rows)
     geometry_paths = {path for row in rows[:_FIRST_ROWS] for path, value in row.items() if is_geometry(value)}
     return RecordSample(
@@ -241,7 +243,7 @@ def _build_table(
         source=source,
         records=records,
         paths=tuple(paths),
-        labels=_qualify_misleading_labels(label_fields(paths, records.index_names), cells),
+        labels=_qualify_misleading_labels([label_by_path[path] for path in paths], cells),
         geometry_columns=tuple(index for index, path in enumerate(paths) if path in geometry_paths),
         list_fields=tuple(format_column_name(path, source.format) for path in all_paths if path in list_paths),
     )
@@ -263,6 +265,12 @@ def _place_units_after_values(paths: list[JsonPathSteps], filled_paths: set[Json
         if path in unit_by_value and path in filled_paths:
             ordered.append(unit_by_value[path])
     return ordered
+
+
+def _rank_sensor_label(label: str) -> int:
+    """Return a sort key that puts IDs first. The first such column names the sensor, whatever the order of members."""
+    is_id = label.lower().endswith("id")
+    return (0 if is_id else 1) if _SENSOR_LABEL_REGEX.fullmatch(label) else 2 if label.lower() == "id" else 3
 
 
 def _find_late_cells(rows: Sequence[Sequence[str]]) -> dict[int, tuple[str, ...]]:

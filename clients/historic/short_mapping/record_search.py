@@ -12,10 +12,16 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
+from triplewire.clients.historic.plain.record_fields import (
+    flatten_record,
+    format_cell,
+    format_json_path,
+    is_geometry,
+    label_fields,
+)
 from triplewire.clients.historic.references import JsonPathSteps
 
 from .drafted_times import list_time_candidates
-from .record_fields import flatten_record, format_cell, format_json_path, is_geometry, label_fields
 from .sheet import CsvSample
 
 _MAX_DEPTH: Final = 10

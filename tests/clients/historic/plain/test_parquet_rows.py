@@ -12,6 +12,7 @@ from support.drafts import list_readings
 from support.mapping_files import form
 
 from triplewire.clients.historic.errors import SourceError, SparkRequired
+from triplewire.clients.historic.mappings import override_source_paths
 from triplewire.clients.historic.plain.evaluation import format_quad
 from triplewire.clients.historic.plain.preview import preview_files
 
@@ -66,11 +67,12 @@ def test_damaged_file_missing_column_and_missing_library_are_errors(tmp_path, mo
         preview_files(write_mapping(tmp_path, path.name))
 
 
-def test_subfolder_that_is_no_partition_needs_spark(tmp_path):
-    (tmp_path / "in/2024").mkdir(parents=True)
-    pq.write_table(pa.table({"t": TIMES["date"][0], "v": [7]}), tmp_path / "in/2024/a.parquet")
+@pytest.mark.parametrize(("folder", "path"), [("in/2024", "in"), ("in/year=2024", "i*")])
+def test_other_subfolders_and_partitions_below_a_glob_need_spark(tmp_path, folder, path):
+    (tmp_path / folder).mkdir(parents=True)
+    pq.write_table(pa.table({"t": TIMES["date"][0], "v": [7]}), tmp_path / folder / "a.parquet")
     with pytest.raises(SparkRequired):
-        preview_files(write_mapping(tmp_path, "in"))
+        preview_files(override_source_paths(write_mapping(tmp_path, "in"), {"in": str(tmp_path / path)}))
 
 
 @pytest.mark.parametrize("time_kind", ["instant", "clock", "int96"])

@@ -77,6 +77,7 @@ DOCUMENTS = {
         [("data", "p", T1, 1.25, ""), ("data", "q", T1, 1.25, "")],
     ),
     "milliseconds as a float": ([{"ts": S1 * 1000.0, "v": 1e-7}], [("data", "v", T1, 1e-7, "")]),
+    "name before the ID": ([{"name": "Pier", "device_id": "a", "time": T1, "level": 1.5}], READINGS[:1]),
     "hours": ([{"period": "2024-05-14T10", "v": 1}], [("data", "v", T1, 1, "")]),
     "IDs beside a place": (
         [{"id": name, "time": time, "room": "hall", "v": 1.5} for name, time in (("a", T1), ("b", T2))],
@@ -159,6 +160,10 @@ def test_corrections_name_fields_by_their_paths(tmp_path):
         ("a.json", '[{"time": 1},\n]', "line 2.*comma"),
         ("a.json", '[{"time": 1, "time": 2}]', "'time' twice"),
         ("a.json", "[]", "no records"),
+        ("a.json", "", "empty"),
+        ("a.json", "<html>Too many requests</html>", "not JSON"),
+        ("a.json", f"// exported\n{json.dumps(ROWS)}", "comment"),
+        ("a.txt", f"```json\n{json.dumps(ROWS)}\n```", "```"),
     ],
 )
 def test_unreadable_layout_is_refused_with_its_cause(tmp_path, name, text, cause):
@@ -172,6 +177,12 @@ def test_series_that_only_their_place_names_fail_and_other_lists_are_named(tmp_p
     assert draft_mapping(write_json(tmp_path, [{"id": "a", "rows": first}, {"id": "b", "rows": second}])).failure
     assert draft_mapping(write_json(tmp_path, {"hall": first[0], "roof": second[0]})).failure
     assert "$.humidity[*]" in draft_mapping(write_json(tmp_path, {"air": first, "humidity": second})).text
+
+
+def test_conflict_names_the_nested_field_that_separates_the_rows(tmp_path):
+    rows = [{"time": T1, "m": {"v": number + 0.5, "side": side}} for number, side in enumerate(("north", "south"))]
+    preview = preview_draft(write_json(tmp_path, rows), DraftCorrections(sensor_columns=()))
+    assert preview.conflicts.separating_columns == ("m.side",)
 
 
 @pytest.mark.parametrize("name", ["arrays with names", "features", "members as rows", "nested fields with units"])

@@ -6,8 +6,8 @@ import json
 
 import pytest
 
+from triplewire.clients.historic.plain.record_fields import format_column_name
 from triplewire.clients.historic.references import parse_json_path
-from triplewire.clients.historic.short_mapping.record_fields import format_column_name
 from triplewire.clients.historic.short_mapping.record_sample import open_record_sample
 
 

@@ -35,8 +35,8 @@ def flatten_record(record: Any) -> dict[JsonPathSteps, Any]:
 
     add_members(dict(enumerate(record)) if isinstance(record, list) else record, ())
     fields.pop((FILE_NAME_FIELD,), None)
-    if fields.get(("type",)) == "Feature":
-        del fields["type",]
+    if isinstance(record, dict) and (record.get("type") == "Feature" or record.keys() >= {"geometry", "properties"}):
+        fields.pop(("type",), None)
     return fields
 
 
