@@ -68,6 +68,7 @@ class QuadPatternIndex(Generic[KeyT]):
     """
 
     def __init__(self) -> None:
+        self.is_empty = True  # an attribute, because every write reads it
         self._keys_by_pattern: dict[WildcardQuadPattern, dict[KeyT, None]] = {}
         # The number of masks with each layout, so that unused layouts are not looked up.
         self._pattern_counts_by_layout: Counter[_ConstantPositionLayout] = Counter()
@@ -109,6 +110,7 @@ class QuadPatternIndex(Generic[KeyT]):
                     self._rebuild_lookup_layouts()
 
     def _rebuild_lookup_layouts(self) -> None:
+        self.is_empty = not self._pattern_counts_by_layout
         self._default_graph_lookup_layouts = [
             layout_in_use
             for layout_in_use in self._pattern_counts_by_layout

@@ -17,7 +17,7 @@ from typing import Generic, TypeVar
 
 from pyoxigraph import BlankNode, NamedNode, Quad, Variable
 
-from triplewire.broker.model import DatasetView, PossibleDatasetChanges, QuadDelta, Term
+from triplewire.broker.model import DatasetView, PossibleDatasetChanges, QuadDelta, QuadPattern, Term
 from triplewire.spu.analysis.analysis import QueryAnalysis
 from triplewire.spu.analysis.occurrence import AnalyzedTriplePattern, Anchor, QuadRoute, TriplePatternTerm
 
@@ -69,8 +69,9 @@ class AffectedQueryIndex(Generic[KeyT]):
         self._queries_by_route: dict[tuple[WildcardQuadPattern, QuadRoute], _AnchoredQueries[KeyT]] = {}
         self._anchors_by_key: dict[KeyT, set[tuple[WildcardQuadPattern, Anchor]]] = {}
         self._keys_affected_by_every_write: dict[KeyT, None] = {}
-        self._keys_affected_by_blank_subjects: dict[KeyT, None] = {}
-        self._graph_existence_patterns_by_key: dict[KeyT, tuple[AnalyzedTriplePattern, ...]] = {}
+        # The patterns in these two have only graphs.
+        self._blank_subject_index: QuadPatternIndex[KeyT] = QuadPatternIndex()
+        self._graph_existence_index: QuadPatternIndex[KeyT] = QuadPatternIndex()
 
     def add(self, key: KeyT, analysis: QueryAnalysis, *, use_anchors: bool = False) -> None:
         """Index an analyzed query under `key`, so that `find_affected_queries` returns it for relevant writes.
@@ -82,18 +83,16 @@ class AffectedQueryIndex(Generic[KeyT]):
             return
         anchors = analysis.find_anchors() if use_anchors else {}
         for number, pattern in enumerate(analysis.triple_patterns):
+            if pattern.depends_on_graph_existence:
+                self._graph_existence_index.add(key, _build_masks([pattern]))
             if pattern.has_blank_subject:
-                self._keys_affected_by_blank_subjects[key] = None
+                self._blank_subject_index.add(key, _build_masks([pattern]))
             elif number in anchors:
                 for mask in _build_masks([pattern]):
                     self._add_anchor(key, mask, anchors[number])
             else:
                 self._keys_in_pattern_index.add(key)
                 self._pattern_index.add(key, _build_masks([pattern]))
-        if graph_patterns := tuple(
-            pattern for pattern in analysis.triple_patterns if pattern.depends_on_graph_existence
-        ):
-            self._graph_existence_patterns_by_key[key] = graph_patterns
 
     def add_patterns(self, key: KeyT, patterns: Iterable[WildcardQuadPattern]) -> None:
         """Index a query that is affected by exactly the quads which match one of `patterns`."""
@@ -116,10 +115,10 @@ class AffectedQueryIndex(Generic[KeyT]):
     def remove(self, key: KeyT, analysis: QueryAnalysis) -> None:
         """Remove the query indexed under `key`. `analysis` must be the analysis with which it was added."""
         self._keys_affected_by_every_write.pop(key, None)
-        self._keys_affected_by_blank_subjects.pop(key, None)
-        self._graph_existence_patterns_by_key.pop(key, None)
         self._keys_in_pattern_index.discard(key)
-        self._pattern_index.remove(key, _build_masks(analysis.triple_patterns))
+        masks = list(_build_masks(analysis.triple_patterns))
+        for index in (self._pattern_index, self._blank_subject_index, self._graph_existence_index):
+            index.remove(key, masks)
         for mask, (route, constant) in self._anchors_by_key.pop(key, ()):
             keys_by_constant = self._queries_by_route[mask, route].keys_by_constant
             del keys_by_constant[constant][key]
@@ -140,7 +139,7 @@ class AffectedQueryIndex(Generic[KeyT]):
         affected_keys = dict(self._keys_affected_by_every_write)
         if isinstance(change, PossibleDatasetChanges):
             assert not self._anchors_by_key, "anchors need exact deltas"
-            affected_keys.update(self._keys_affected_by_blank_subjects)
+            affected_keys.update(self._blank_subject_index.find_keys_for_patterns(change.quad_patterns))
             affected_keys.update(self._pattern_index.find_keys_for_patterns(change.quad_patterns))
             affected_keys.update(self._find_dependent_on_graph_existence(change.created_or_dropped_graphs))
             return affected_keys
@@ -152,10 +151,9 @@ class AffectedQueryIndex(Generic[KeyT]):
         if self._queries_by_route:
             for keys in self._find_by_anchors(change, dataset):
                 affected_keys.update(keys)
-        if self._keys_affected_by_blank_subjects and any(
-            isinstance(quad.subject, BlankNode) for quad in chain(change.inserted, change.deleted)
-        ):
-            affected_keys.update(self._keys_affected_by_blank_subjects)
+        if not self._blank_subject_index.is_empty:
+            quads = (quad for quad in chain(change.inserted, change.deleted) if isinstance(quad.subject, BlankNode))
+            affected_keys.update(self._blank_subject_index.find_keys_matching_quads(quads))
         if change.created_graphs or change.dropped_graphs:
             affected_keys.update(
                 self._find_dependent_on_graph_existence((*change.created_graphs, *change.dropped_graphs))
@@ -177,11 +175,8 @@ class AffectedQueryIndex(Generic[KeyT]):
             yield from queries.find_reached(quads, walker)
 
     def _find_dependent_on_graph_existence(self, graphs: Iterable[NamedNode]) -> dict[KeyT, None]:
-        affected_keys: dict[KeyT, None] = {}
-        for key, occurrences in self._graph_existence_patterns_by_key.items():
-            if any(occurrence.depends_on_existence_of(graph) for graph in graphs for occurrence in occurrences):
-                affected_keys[key] = None
-        return affected_keys
+        patterns = (QuadPattern(None, None, None, graph) for graph in graphs)
+        return self._graph_existence_index.find_keys_for_patterns(patterns)
 
 
 def _build_masks(patterns: Iterable[AnalyzedTriplePattern]) -> Iterator[WildcardQuadPattern]:

@@ -200,6 +200,23 @@ def test_update_costs_nothing_for_queries_about_other_graphs(text, dataset):
     core.assert_results_are_current()
 
 
+@pytest.mark.parametrize(
+    ("text", "update"),
+    [
+        ("SELECT * FROM :g# { ?s :v* ?o }", "INSERT DATA { GRAPH :g0 { :a :v 1 } }"),
+        ("DESCRIBE ?s FROM :g# { ?s :v* ?o }", "INSERT DATA { GRAPH :g0 { [] :v 1 } }"),
+        ("SELECT ?g FROM NAMED :g# { GRAPH ?g { } }", "INSERT DATA { GRAPH :g0 { :a :v 1 } }"),
+    ],
+)
+def test_update_evaluates_no_query_about_other_graphs(text, update):
+    core = CountingCore()
+    for number in range(10):
+        core.subscribe(text.replace("#", str(number)))
+    core.update(update)
+    assert core.store.evaluations <= 1
+    core.assert_results_are_current()
+
+
 WATCH_LISTS = [
     "?s :v ?v FILTER(?s IN (:s{0}, :s{1}))",
     "?s :v ?v FILTER(?s = :s{0} || ?s = :s{1})",
