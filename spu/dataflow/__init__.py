@@ -8,7 +8,8 @@ Theory of operation
 rule, and need no state for each query. Variables are numbered, and most constants become *parameters*. So queries that
 differ only in names, spelling or constants have equal plans. Each such query is an *instance* of the plan, and all
 instances share one `DataflowSpu` (`unit`). Their parameter values are the rows of one more table (`parameters`), which
-every rule joins. One run of a rule therefore serves all instances.
+every rule joins. One run of a rule therefore serves all instances. A whole VALUES block or IN list is one
+parameter (`spu/watch_list.py`), and an index finds the lists that have a changed term (`list_indexes`).
 
 **Tables.** The tables are views of the store (`tables`, `paths`), with hash indexes that all plans share (`network`).
 An index is a bounded cache, which can be emptied at any time. The dataflow runs after a write has succeeded, so the

@@ -3,7 +3,7 @@
 One object plans one query. Its class is split into four layers, each a subclass of the one above:
 
     TriplePlanner       triples.py        slots, constants and parameters; triple patterns and paths
-    ExpressionPlanner   expressions.py    FILTER, BIND, EXISTS, and comparisons with NOW()
+    ExpressionPlanner   expressions.py    FILTER, BIND, EXISTS, IN (with `lists`), and comparisons with NOW()
     GroupPlanner        groups.py         joins, OPTIONAL, MINUS, UNION, GRAPH and VALUES
     _QueryPlanner       queries.py        SELECT and the other query forms; all operators
 
