@@ -19,7 +19,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Hashable, Iterator, Mapping
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any, TypeVar, overload
 
 from triplewire.broker.model import Term
 
@@ -33,9 +33,14 @@ START, END, _GRAPH = range(3)
 _FIRST_ALLOWANCE_STEPS, _ALLOWANCE_GROWTH = 256, 4
 
 _T = TypeVar("_T")
+_U = TypeVar("_U")
 
 
-def race(budget: Budget, *methods: Callable[[], _T], resumable: Callable[[], _T] | None = None) -> _T:
+@overload
+def race(budget: Budget, *methods: Callable[[], _T]) -> _T: ...
+@overload
+def race(budget: Budget, *methods: Callable[[], _T], resumable: Callable[[], _U]) -> _T | _U: ...
+def race(budget: Budget, *methods: Callable[[], Any], resumable: Callable[[], Any] | None = None) -> Any:
     """Try methods in turn, with a growing limit on steps, and return the result of the first that finishes.
 
     The `resumable` method comes last. It gets more steps, because it does not lose its progress when it is stopped.

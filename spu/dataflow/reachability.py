@@ -159,7 +159,8 @@ class Reachability:
 
         `search` must show the new state. After an error, this object must be discarded.
         """
-        self._was_reached = was_reached = {}
+        was_reached: dict[tuple[Term, Term], bool] = {}
+        self._was_reached = was_reached
         self.apply_links(search)
         self.complete(search)
         self._was_reached = None

@@ -60,7 +60,7 @@ def test_cycle_does_not_keep_itself_reachable(monkeypatch):
 
 @pytest.mark.parametrize("columns", ["?x", "?x (COUNT(*) AS ?n)"])
 @pytest.mark.parametrize(
-    "change", ["INSERT DATA { :n80 :p :next }", "DELETE DATA { :n40 :p :n41 }", "INSERT DATA { :n0 :q 1 }"]
+    "change", ["INSERT DATA { :n0 :p :next }", "DELETE DATA { :n40 :p :n41 }", "INSERT DATA { :n0 :q 1 }"]
 )
 def test_link_that_changes_during_a_background_load_is_not_missed(columns, change):
     chain = " . ".join(f":n{number} :p :n{number + 1}" for number in range(80))
