@@ -14,6 +14,7 @@ parameter (`spu/watch_list.py`), and an index finds the lists that have a change
 **Tables.** The tables are views of the store (`tables`, `paths`), with hash indexes that all plans share (`network`).
 An index is a bounded cache, which can be emptied at any time. The dataflow runs after a write has succeeded, so the
 caches show the *new* state of the dataset. A second view of each index undoes the write, and shows the *old* state.
+A path from a constant can also cache what that constant reaches, and update it from the changed links (`rooted_paths`).
 
 **Deltas.** A change is a collection of rows with weights. The *weight* is the number of copies that were added, and is
 negative for removed copies. The change of a join is a sum with one term for each of its tables:
@@ -38,6 +39,9 @@ LIMIT. Their stage in the plan has `chooses_freely` set. Oxigraph could choose d
 dataflow never asks it for rows that depend on such an operator (`Plan.depends_on_choice`). The rules compute those rows
 from the operator's own rows, even for the initial results. If the query moves to full evaluation, `aligned_queries`
 lets the store choose like the operators.
+
+**Costs.** A term is cheap if each lookup starts from a value that the changed row leads to. `cost_warnings` finds the
+plans for which that does not hold, so that `explain` can report them.
 
 **Exactness.** Oxigraph defines the results. The planner refuses a query whose results depend on the order in which
 Oxigraph evaluates it, and `NaiveSpu` serves that query. Python computes an expression only where it is certain to get

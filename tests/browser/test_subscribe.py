@@ -65,6 +65,10 @@ def test_badge_says_how_a_live_query_is_evaluated(page):
     click_button(page, "Incremental")
     expect(page.get_by_role("dialog")).to_contain_text("<urn:badge>")
     page.keyboard.press("Escape")
+    subscribe(page, "SELECT * { ?a <urn:left> ?b . ?c <urn:right> ?d }")
+    click_button(page, "Incremental, with a warning")
+    expect(page.get_by_role("dialog").locator("p", has_text="?c <urn:right> ?d")).to_be_visible()
+    page.keyboard.press("Escape")
     subscribe(page, "DESCRIBE ?s { ?s <urn:p> ?o FILTER(RAND() < 2) }")
     expect(page.get_by_role("button", name="Re-evaluated")).to_be_visible()
 
