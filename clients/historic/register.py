@@ -31,7 +31,7 @@ from .plan import ConstantTerm, MappingPlan
 IN_REGISTER: Final = "urn:triplewire:inRegister"
 REGISTER_PROPERTY: Final = "urn:triplewire:registerProperty"
 REGISTER_CLASS: Final = "urn:triplewire:registerClass"
-MAX_UPDATE_CHARS: Final = 4 << 20
+MAX_UPDATE_CHARS: Final = 1 << 20
 _RDF_TYPE: Final = f"{RDF}type"
 _MAX_LISTED_THINGS: Final = 5
 _MAX_TABLE_THINGS: Final = 8
@@ -138,7 +138,7 @@ class Register:
 
         `?register` is that register.
         """
-        properties = " ".join(quad[2] for quad in self.ownership if quad[1][1:-1] == REGISTER_PROPERTY)
+        properties = " ".join(self._list_properties())
         pattern = (
             f"{{ ?thing <{IN_REGISTER}> {self.term} BIND({self.term} AS ?register) }} UNION "
             f"{{ {{ SELECT DISTINCT ?register {{ VALUES ?property {{ {properties} }} "
@@ -161,15 +161,19 @@ class Register:
         Each request replaces whole things, with about `max_chars` of triples. The last also removes the things that
         the file no longer has. Until then, the register owns both its old and its new properties.
         """
-        insert_ownership = _build_insert([f"{' '.join(quad)} .\n" for quad in self.ownership], graph)
-        operations = [insert_ownership]
-        for number, statements in enumerate(self._split_statements(max_chars)):
-            if number:
-                yield " ;\n".join(operations)
-                operations = []
-            operations += self._build_deletes(f"VALUES ?thing {{ {' '.join(statements)} }}", graph)
-            operations.append(_build_insert(statements.values(), graph))
-        yield " ;\n".join([*operations, *self._build_removal(graph), insert_ownership])
+        ownership = "".join(f"{' '.join(quad)} .\n" for quad in self.ownership)
+        batches = list(self._split_statements(max_chars))
+        for statements in batches:
+            patterns = [self._match_owned_facts(f"VALUES ?thing {{ {' '.join(statements)} }}")]
+            if statements is batches[-1]:
+                patterns += self._match_outdated_facts()
+            # The broker evaluates a request much faster if only its first operation has a WHERE clause.
+            delete = f"DELETE {{ ?thing ?property ?value }} WHERE {{ {{ {' } UNION { '.join(patterns)} }} }}"
+            triples = f"{{\n{ownership}{''.join(statements.values())}}}"
+            if graph is None:
+                yield f"{delete} ;\nINSERT DATA {triples}"
+            else:
+                yield f"WITH <{graph}> {delete} ;\nINSERT DATA {{ GRAPH <{graph}> {triples} }}"
 
     def _split_statements(self, max_chars: int) -> Iterator[dict[str, str]]:
         """Yield batches that have the triples of each thing as one statement."""
@@ -185,32 +189,27 @@ class Register:
             size += len(statements[thing])
         yield statements
 
-    def _build_removal(self, graph: str | None) -> list[str]:
-        """Return operations that delete the things that the file lacks, and then the list of owned properties."""
-        membership = f"?thing <{IN_REGISTER}> {self.term}"
-        removed = f"{{ {membership} MINUS {{ VALUES ?thing {{ {' '.join(self.facts_by_thing)} }} }} }}"
-        ownership = f"{self.term} ?kind ?owned"
+    def _match_owned_facts(self, things_pattern: str) -> str:
+        """Return a pattern for the facts of each `?thing` that the old or the new version of the register owns."""
+        conditions = (
+            f"?property IN ({', '.join(self._list_properties())})",
+            f"(?property = <{IN_REGISTER}> && sameTerm(?value, {self.term}))",
+            f"(?property = <{_RDF_TYPE}> && EXISTS {{ {self.term} <{REGISTER_CLASS}> ?value }})",
+            f"EXISTS {{ {self.term} <{REGISTER_PROPERTY}> ?property }}",
+        )
+        return f"{things_pattern} ?thing ?property ?value FILTER({' || '.join(conditions)})"
+
+    def _match_outdated_facts(self) -> list[str]:
+        """Return patterns for the things that the file lacks, and for the list of owned properties and classes."""
+        present = f"VALUES ?thing {{ {' '.join(self.facts_by_thing)} }}"
         return [
-            *self._build_deletes(removed, graph),
-            _build_delete(membership, removed, graph),
-            _build_delete(ownership, f"VALUES ?kind {{ <{REGISTER_PROPERTY}> <{REGISTER_CLASS}> }} {ownership}", graph),
+            self._match_owned_facts(f"?thing <{IN_REGISTER}> {self.term} MINUS {{ {present} }}"),
+            f"VALUES (?thing ?property) {{ ({self.term} <{REGISTER_PROPERTY}>) ({self.term} <{REGISTER_CLASS}>) }} "
+            "?thing ?property ?value",
         ]
 
-    def _build_deletes(self, things_pattern: str, graph: str | None) -> list[str]:
-        """Return operations that delete the register's properties and classes of each `?thing` of a pattern."""
-        return [
-            _build_delete(triple, f"{things_pattern} {triple} . {self.term} <{kind}> ?owned", graph)
-            for triple, kind in (("?thing ?owned ?value", REGISTER_PROPERTY), ("?thing a ?owned", REGISTER_CLASS))
-        ]
-
-
-def _build_insert(statements: Iterable[str], graph: str | None) -> str:
-    triples = f"{{\n{''.join(statements)}}}"
-    return f"INSERT DATA {triples}" if graph is None else f"INSERT DATA {{ GRAPH <{graph}> {triples} }}"
-
-
-def _build_delete(template: str, pattern: str, graph: str | None) -> str:
-    return f"{'' if graph is None else f'WITH <{graph}> '}DELETE {{ {template} }} WHERE {{ {pattern} }}"
+    def _list_properties(self) -> list[str]:
+        return [quad[2] for quad in self.ownership if quad[1][1:-1] == REGISTER_PROPERTY]
 
 
 def _get_local_name(term: str) -> str:

@@ -13,6 +13,7 @@ from triplewire.clients.historic.parts.report import RejectedRowLimit
 from triplewire.clients.historic.plain.preview import ImportPreview
 from triplewire.clients.historic.plan import MappingPlan
 from triplewire.clients.historic.register import Register
+from triplewire.clients.prefixes import escape_control_characters
 from triplewire.clients.sparql import SparqlClient
 
 from .options import LoadDestination, LoadPacingOptions, SparkOptions, is_option_given
@@ -86,16 +87,18 @@ class RegisterDestination:
                 client.update(update)
         things = register.facts_by_thing.keys()
         removed = sorted(previous_things - things)
-        print(
-            f"{register.shorten(register.term)} has {len(things):,} things: {len(things - previous_things):,} are new, "
-            f"and {len(removed):,} were removed{f' ({register.list_things(removed)})' if removed else ''}",
-            file=sys.stderr,
+        summary = (
+            f"{register.shorten(register.term)} has {len(things):,} {'thing' if len(things) == 1 else 'things'}: "
+            f"{len(things - previous_things):,} added, {len(removed):,} removed"
         )
+        if removed:
+            summary += f" ({register.list_things(removed)})"
+        print(escape_control_characters(summary), file=sys.stderr)
 
     def _check_present_things(self, register: Register, client: SparqlClient) -> set[str]:
         """Return the things that the register has in the broker, after a check for the signs of a wrong file."""
         members = [
-            (f"<{row['thing'].value}>", f"<{row['register'].value}>")
+            (str(row["thing"]), str(row["register"]))
             for row in client.select(register.build_members_query(self.broker.graph))
         ]
         previous_things = {thing for thing, owner in members if owner == register.term}

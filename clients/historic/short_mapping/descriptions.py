@@ -80,7 +80,7 @@ def parse_description_section(
 ) -> list[QuadMappingRule]:
     """Parse one `[[description]]`, and record its problems in the table.
 
-    `requires_subject` makes a register reject a row without an ID.
+    `requires_subject` makes a register reject a row that has values but no ID.
     """
     kinds = [name for name in _SUBJECT_KEYS if name in table]
     if len(kinds) != 1:
@@ -96,15 +96,17 @@ def parse_description_section(
     if register_iri is None:
         return [build_rule(subject, fact) for fact in facts]
     register = constant_iri_term_map(register_iri)
-    membership = _Fact(IN_REGISTER, register, is_required=requires_subject)
+    facts = [replace(fact, object=_treat_empty_as_null(fact.object)).isolate() for fact in facts]
+    if requires_subject:
+        facts = [replace(fact, is_required=bool(fact.inputs)) for fact in facts]
     ownership = [
-        _Fact(REGISTER_CLASS, fact.object).isolate()
+        _Fact(REGISTER_CLASS, fact.object)
         if fact.predicate == _RDF_TYPE
         else _Fact(REGISTER_PROPERTY, constant_iri_term_map(fact.predicate))
         for fact in facts
     ]
     return [
-        *(build_rule(_treat_empty_as_null(subject), fact.isolate()) for fact in (*facts, membership)),
+        *(build_rule(_treat_empty_as_null(subject), fact) for fact in (*facts, _Fact(IN_REGISTER, register))),
         *(build_rule(register, fact) for fact in ownership),
     ]
 
@@ -125,15 +127,20 @@ def _parse_name(table: ConfigTable, key: str, resolver: ResourceIriResolver) -> 
     return table.parse_or_record_problem(key, parse, PARSE_ERROR_PLACEHOLDER_IRI).term_map
 
 
-def _treat_empty_as_null(name: TermMap) -> TermMap:
-    """Return a name that gives no IRI for an empty string, which JSON has in place of an empty cell."""
-    if not isinstance(name.expression, StringTemplate):
-        return name
+def _treat_empty_as_null(term: TermMap) -> TermMap:
+    """Return a term map that gives no term for an empty string, which JSON has in place of an empty cell."""
+    expression = term.expression
+    if isinstance(expression, SourceFieldReference) and not expression.concatenated_parts:
+        return replace(
+            term, expression=replace(expression, missing_value_markers=expression.missing_value_markers or ("",))
+        )
+    if not isinstance(expression, StringTemplate):
+        return term
     parts = tuple(
         replace(part, missing_value_markers=("",)) if isinstance(part, SourceFieldReference) else part
-        for part in name.expression.parts
+        for part in expression.parts
     )
-    return replace(name, expression=StringTemplate(parts))
+    return replace(term, expression=StringTemplate(parts))
 
 
 def _parse_facts(table: ConfigTable, resolver: ResourceIriResolver, *, is_register: bool) -> list[_Fact]:
@@ -276,10 +283,11 @@ def _build_position_facts(latitude: _Fact, longitude: _Fact) -> list[_Fact]:
         concatenated_parts=(latitude_part, ", ", longitude_part),
     )
     point = TermMap(pair, TermType.LITERAL, datatype=_WKT_LITERAL, value_format=GeometryFormat("latitude"))
+    groups: list[tuple[SourceFieldReference, ...]] = [(column,) for column in columns]
     # The facts are repeated for each column, so that either coordinate without the other is rejected.
     return [
         fact
-        for inputs in [(column,) for column in columns] or [()]
+        for inputs in groups or [()]
         for fact in (
             replace(latitude, inputs=inputs, is_required=bool(inputs)),
             replace(longitude, inputs=inputs, is_required=bool(inputs)),

@@ -18,6 +18,7 @@ from .sheet import NUMBER_REGEX, CsvSample
 
 SINGLE_ROLES: Final = ("label", "latitude", "longitude", "altitude", "geometry")
 """The roles that at most one column can have."""
+NUMERIC_ROLES: Final = ("integer", "decimal", "double")
 ID_WORD_PATTERN: Final = r"(?:id|uu?id|identifier|identifiant|code|key|ref|no|nr|num|number|nummer|serial|eui|mac)"
 SENSOR_WORD_PATTERN: Final = r"(?:station|sensor|device|meter|site|entity|logger|probe|node)"
 
@@ -56,10 +57,12 @@ _LIFE_DATE_HEADER_REGEX: Final = re.compile(
 _GEOMETRY_REGEX: Final = re.compile(
     r'(?i)(?:SRID=\d+;)?(?:MULTI)?(?:POINT|LINESTRING|POLYGON) ?[ZM]* ?\(|\{.*"coordinates"'
 )
+_SHAPE_REGEX: Final = re.compile(r"(?i)polygon|linestring")
 _PAIR_REGEX: Final = re.compile(r"[(\[]?-?[0-9]{1,3}\.[0-9]+ ?, ?-?[0-9]{1,3}\.[0-9]+[)\]]?")
 _NUMERIC_CODE_REGEX: Final = re.compile(r"0[0-9]+|\+?[0-9]{13,}|\+[0-9]{8,}")
 # A spreadsheet writes a date as midnight.
 _CLOCK_REGEX: Final = re.compile(r"^[0-9]{10}|[ T](?!00:00(?::00)?$)[0-9]{1,2}[:.][0-9]")
+_SERIAL_DATE_REGEX: Final = re.compile(r"[2-5][0-9]{4}")
 _MIN_DISTINCT_FRACTION: Final = 0.9
 
 
@@ -77,10 +80,15 @@ class RegisterColumn:
     role: ColumnRole = "string"
     doubt: str = ""
 
+    @property
+    def has_shapes(self) -> bool:
+        """Whether the column has lines or polygons."""
+        return self.role == "geometry" and any(map(_SHAPE_REGEX.search, self.values))
+
 
 def _split_headers(table: CsvSample) -> list[str]:
     """Return the words of each column's name in lowercase, such as `station id` for `stationId`."""
-    names = table.column_names
+    names = table.with_plain_names().column_names
     return [" ".join(re.findall(r"[^\W_]+", re.sub(r"(?<=[a-z])(?=[A-Z])", " ", name))).lower() for name in names]
 
 
@@ -99,15 +107,24 @@ def find_id_column(table: CsvSample) -> int | None:
 
 
 def is_register(table: CsvSample) -> bool:
-    """Return whether each row seems to be another thing, and no column seems to have the times of readings."""
+    """Return whether each row seems to be another thing, and the table lacks the times or the values of readings."""
     columns = map(table.column_cells, range(len(table.column_names)))
-    has_things = find_id_column(table) is not None or any(map(has_geometries, columns))
-    return has_things and not _has_reading_times(table)
+    if find_id_column(table) is None and not any(map(has_geometries, columns)):
+        return False
+    if not _has_reading_times(table):
+        return True
+    detected = detect_register_columns(table, (), DraftCorrections())
+    return any(column.has_shapes for column in detected) or not any(map(_may_have_readings, detected))
+
+
+def _may_have_readings(column: RegisterColumn) -> bool:
+    is_text = column.role == "string" and not _is_code_header(column.words)
+    return column.role in NUMERIC_ROLES or (is_text and any(map(NUMBER_REGEX.fullmatch, column.values)))
 
 
 def _has_reading_times(table: CsvSample) -> bool:
     words = _split_headers(table)
-    indexes = {times.indexes[0] for times in list_time_candidates(table)}
+    indexes = {times.indexes[0] for times in list_time_candidates(table.with_plain_names())}
     # These may have times in a format that the draft does not know.
     indexes |= {index for index, text in enumerate(words) if _TIME_HEADER_REGEX.fullmatch(text) and "zone" not in text}
     return any(
@@ -128,7 +145,9 @@ def detect_register_columns(
         SourceError: `corrections` names a column that the table lacks.
     """
     table.find_columns(list(corrections.column_roles))
-    time_indexes = {times.indexes[0] for times in list_time_candidates(table) if len(times.indexes) <= 2}
+    time_indexes = {
+        times.indexes[0] for times in list_time_candidates(table.with_plain_names()) if len(times.indexes) <= 2
+    }
     columns = []
     for index, (name, words) in enumerate(zip(table.column_names, _split_headers(table), strict=True)):
         values = tuple(cell for cell in table.distinct_column_cells(index) if not is_missing_value_marker(cell))
@@ -156,6 +175,8 @@ def _detect_datatype(column: RegisterColumn, table: CsvSample, *, has_times: boo
     is_date_header = _TIME_HEADER_REGEX.fullmatch(words) or _LIFE_DATE_HEADER_REGEX.search(words)
     if has_times and (not values[0].isdigit() or (is_date_header and len(values[0]) >= 8)):
         return replace(column, role="dateTime" if any(map(_CLOCK_REGEX.search, values)) else "date")
+    if is_date_header and all(map(_SERIAL_DATE_REGEX.fullmatch, values)):
+        return replace(column, role="integer", doubt="if these are a spreadsheet's day numbers, export them as dates")
     truth_values = {BOOLEAN_BY_TEXT.get(cell) for cell in values}
     # A column that has only NO may be a country, and 0 and 1 may be counts.
     is_certain = len(truth_values) == 2 or values[0].lower() in ("true", "false", "yes")

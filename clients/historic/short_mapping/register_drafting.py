@@ -28,6 +28,7 @@ from .draft_text import (
 from .drafted_times import DetectedTimeColumns, complete_time_columns, detect_format_of_columns
 from .register_columns import (
     ID_WORD_PATTERN,
+    NUMERIC_ROLES,
     SENSOR_WORD_PATTERN,
     SINGLE_ROLES,
     RegisterColumn,
@@ -42,7 +43,6 @@ from .roles import find_unit_suffix
 from .sheet import CsvSample
 
 _SENSOR_PREFIX: Final = "sensor"
-_SHAPE_REGEX: Final = re.compile(r"(?i)polygon|linestring")
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +82,7 @@ def _build_draft(table: CsvSample, path: Path, corrections: DraftCorrections) ->
     file_name = _name_after_file(path)
     register_name = corrections.register_name or file_name
     class_name = corrections.class_name or _guess_class_name(columns[id_indexes[0]].words, file_name)
-    has_shapes = any(column.role == "geometry" and any(map(_SHAPE_REGEX.search, column.values)) for column in columns)
+    has_shapes = any(column.has_shapes for column in columns)
     iri_prefix = corrections.iri_prefix.strip("/") or (class_name.lower() if has_shapes else _SENSOR_PREFIX)
     times = {
         column.index: complete_time_columns(detect_format_of_columns(table, (column.index,)), table, corrections)
@@ -97,6 +97,7 @@ def _build_draft(table: CsvSample, path: Path, corrections: DraftCorrections) ->
         mark_guess(f"register = {to_toml_string('register/' + _encode(register_name))}", kind_doubt),
         "",
         *draft_source_section(table, path),
+        *_draft_total_filter(columns[id_indexes[0]]),
         "",
         "[[description]]",
         mark_guess(_draft_subject(table, id_indexes, iri_prefix), id_doubt),
@@ -131,6 +132,8 @@ def _choose_id_columns(table: CsvSample, corrections: DraftCorrections) -> tuple
     if corrections.sensor_columns:
         return table.find_columns(corrections.sensor_columns), ""
     if (index := find_id_column(table)) is not None:
+        if any(re.fullmatch(r"[0-9]+\.0", cell) for cell in table.column_cells(index)):
+            return (index,), "the IDs have a decimal point, so their IRIs differ from those of whole numbers"
         return (index,), "from the column's name"
     indexes = [index for index in range(len(table.column_names)) if not has_geometries(table.column_cells(index))]
     if not indexes:
@@ -151,6 +154,15 @@ def _guess_class_name(id_words: str, file_name: str) -> str:
     words = re.findall(r"[^\W\d_]{2,}", file_name) or ["thing"]
     noun = match[1] if match else next((word for word in reversed(words) if word.endswith("s")), words[0])
     return re.sub(r"(?<![su])s$", "", re.sub(r"ies$", "y", noun)).title()
+
+
+def _draft_total_filter(id_column: RegisterColumn) -> list[str]:
+    """Draft `drop` for a row of sums at the end of a spreadsheet."""
+    last_id = id_column.values[-1] if id_column.values else ""
+    if not re.fullmatch(r"(?i)(?:grand )?totals?:?|sum(?:me)?:?|gesamt:?", last_id):
+        return []
+    line = f"drop = {{ {to_toml_string(id_column.name)} = [{to_toml_string(last_id)}] }}"
+    return [mark_guess(line, "the last row has sums")]
 
 
 def _draft_subject(table: CsvSample, id_indexes: Sequence[int], iri_prefix: str) -> str:
@@ -176,6 +188,8 @@ def _draft_single_role(column: RegisterColumn) -> str:
         # Degrees have no thousands, so a comma is the decimal mark.
         if 2 * sum("," in cell for cell in column.values) > len(column.values):
             settings.append('decimal = ","')
+        if any(re.search("[0-9][eE]", cell) for cell in column.values):
+            settings.append("factor = 1")  # An xsd:decimal has no exponent, but a product is written without one.
         if any(cell.endswith("\u00b0") for cell in column.values):
             settings.append('suffix = "\u00b0"')
     value = _format_column(column, settings) if settings else to_toml_string(column.name)
@@ -215,10 +229,13 @@ def _draft_property_value(
     lines = [f'datatype = "{"string" if column.role in SINGLE_ROLES else column.role}"']
     if times is not None:
         lines += _draft_time_settings(times, has_clock=column.role == "dateTime")
-    elif column.role in ("integer", "decimal", "double"):
+    elif column.role in NUMERIC_ROLES:
         suffix = find_unit_suffix(column.values)
         lines += [f"suffix = {to_toml_string(suffix)}"] if suffix else []
         lines += draft_number_separators(table, [cell.removesuffix(suffix).strip() for cell in column.values])
+        if 'decimal = ","' in lines and table.delimiter == ",":
+            lines.remove('decimal = ","')
+            lines.append(mark_guess('decimal = ","', "the commas are decimal marks, and do not separate a list"))
     settings, _, doubts = zip(*(line.partition("  # guess: ") for line in lines), strict=True)
     return _format_column(column, settings), list(doubts)
 
@@ -237,10 +254,8 @@ def _draft_time_settings(times: DetectedTimeColumns, *, has_clock: bool) -> list
 
 
 def _describe_omissions(table: CsvSample, columns: Sequence[RegisterColumn]) -> list[str]:
-    omissions = {
-        "they have no values": [column.name for column in _select(columns, "ignored") if not column.values],
-    }
-    lines = [f"# left out, as {reason}: {', '.join(map(repr, names))}" for reason, names in omissions.items() if names]
+    names = [repr(column.name) for column in _select(columns, "ignored") if not column.values]
+    lines = [f"# left out, as they have no values: {', '.join(names)}"] if names else []
     if not table.covers_whole_file:
         lines.append(f"# based on the first {len(table.all_rows):,} rows")
     return ["", *lines] if lines else []

@@ -1,4 +1,4 @@
-"""Reads a CSV file as a register. Unlike a table of readings, it need not have a time or a number in any row."""
+"""Reads the first rows of a register. Unlike a CSV file of readings, it need not have a time or a number in any row."""
 
 from __future__ import annotations
 
@@ -22,6 +22,7 @@ from triplewire.clients.historic.sources.csv_layout import (
 from triplewire.clients.historic.sources.csv_text import read_csv_lines
 from triplewire.clients.historic.sources.unpacked import list_visible_files, unpack_sources
 
+from .record_sample import open_record_sample
 from .sheet import NUMBER_REGEX, CsvSample
 
 _MAX_SAMPLE_LINES: Final = 20_000
@@ -36,8 +37,10 @@ def open_register_table(path: Path) -> Iterator[CsvSample]:
     Raises:
         SourceError: The file cannot be read, or has no line of column names with rows below it.
     """
-    if detect_record_format(path):
-        raise SourceError(f"{path}: only a table can be drafted as a register")
+    if format_ := detect_record_format(path):
+        with open_record_sample(path, format_) as records:
+            yield records
+        return
     with unpack_sources(MappingPlan((MappingSource(path.name, str(path), "csv"),), ())) as plan:
         unpacked_path = Path(plan.sources[0].path)
         files = tuple(list_visible_files(unpacked_path)) if unpacked_path.is_dir() else (unpacked_path,)

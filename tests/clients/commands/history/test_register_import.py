@@ -104,6 +104,14 @@ def test_register_with_other_properties_can_describe_the_same_things(client, run
     assert read_quads(client) == before
 
 
+@pytest.mark.slow
+def test_register_that_needs_several_updates_is_replaced(client, run_import):
+    for count in (3000, 2900):
+        assert run_import("".join(f"{number:040},n,1,2,{count},a\n" for number in range(count))) == 0
+    rows = client.rows(PREFIXES + "SELECT ?c (COUNT(*) AS ?n) { ?s ex:capacity ?c } GROUP BY ?c")
+    assert [(row["c"], row["n"]) for row in rows] == [(2900, 2900)]
+
+
 def test_data_directory_is_refused(run_import, tmp_path):
     assert run_import(ROWS, "--data", str(tmp_path / "data")) == 2
     assert not (tmp_path / "data").exists()

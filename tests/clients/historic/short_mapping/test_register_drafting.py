@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 from support.drafts import preview_draft
 from support.mapping_files import form
@@ -32,11 +34,13 @@ def map_draft(folder, text, *, name="stations.csv", encoding="utf-8", **correcti
             "stationId\tName\tLatitude (deg)\tLongitude (deg)\tCapacity\n007\tSk\u00f8yen\t59.952\t10.727\t18\n",
             "utf-16",
         ),
+        ("station_id,name,lat,lon,capacity\n007,Sk\u00f8yen,5.9952E+01,10.727,18\nTotal,,,,18\n", "utf-8"),
         ('station_id,name,x,y,capacity\n007,Sk\u00f8yen,"10,727","59,952",18\n', "utf-8-sig"),
     ],
 )
 def test_layouts_of_one_register_give_the_same_facts(tmp_path, text, encoding):
-    facts, _ = map_draft(tmp_path, text, encoding=encoding)
+    facts, rejections = map_draft(tmp_path, text, encoding=encoding)
+    assert not rejections
     expected = {"type": "<Station>", "label": "Sk\u00f8yen", "station_id": "007", "capacity": "18^integer"}
     assert facts == {"sensor/007": expected | POSITION}
 
@@ -81,6 +85,45 @@ def test_text_among_numbers_is_reported(tmp_path):
 def test_geometry_in_one_column_is_found(tmp_path, header, cell, thing, wkt):
     facts, _ = map_draft(tmp_path, f'id,{header}\n1,"{cell}"\n', name="areas.csv")
     assert facts[thing]["asWKT"] == f"{wkt}^wktLiteral"
+
+
+def test_geojson_features_get_their_properties_and_geometries(tmp_path):
+    features = [
+        {"type": "Feature", "properties": properties, "geometry": geometry}
+        for properties, geometry in (
+            (
+                {"stationId": "007", "name": "Park", "docks": 18, "open": True, "lines": [1]},
+                {"type": "Point", "coordinates": [10.7, 59.9, 12]},
+            ),
+            ({"stationId": 8, "name": None, "docks": "30", "open": False}, None),
+            ({"stationId": 9, "docks": 2}, {"type": "Point", "coordinates": [597000, 6643000]}),
+        )
+    ]
+    text = json.dumps({"type": "FeatureCollection", "features": features})
+    facts, (rejection,) = map_draft(tmp_path, text, name="map.geojson")
+    assert facts["sensor/007"] == {
+        "type": "<Station>",
+        "station_id": "007",
+        "label": "Park",
+        "docks": "18^integer",
+        "open": "true^boolean",
+        "asWKT": "POINT(10.7 59.9)^wktLiteral",
+    }
+    assert facts["sensor/8"] == {"type": "<Station>", "station_id": "8", "docks": "30^integer", "open": "false^boolean"}
+    assert "597000" in rejection
+
+
+def test_register_is_found_in_a_json_document(tmp_path):
+    stations = [{"station_id": "1", "name": "Park", "location": {"lat": 59.952, "lon": 10.727}}]
+    facts, _ = map_draft(
+        tmp_path, json.dumps({"last_updated": 1743466320, "data": {"stations": stations}}), name="a.json"
+    )
+    assert facts == {"sensor/1": {"type": "<Station>", "station_id": "1", "label": "Park"} | POSITION}
+
+
+def test_table_with_times_but_no_values_is_a_register(tmp_path):
+    facts, _ = map_draft(tmp_path, "id,name,updated\n1,Park,2026-05-04T10:00:00Z\n")
+    assert facts["sensor/1"]["updated"] == "2026-05-04T10:00:00Z^dateTime"
 
 
 def test_projected_coordinates_are_no_position(tmp_path):
