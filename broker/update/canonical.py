@@ -19,6 +19,8 @@ from triplewire.broker.namespaces import XSD
 from triplewire.broker.sparql.long_texts import iter_chunks
 
 _XSD_STRING = NamedNode(f"{XSD}string")
+_XSD_INTEGER = NamedNode(f"{XSD}integer")
+_XSD_DECIMAL = NamedNode(f"{XSD}decimal")
 # These patterns match only canonical forms, though not all of them: no redundant sign, zero or fraction, no hour
 # 24, no February 31.
 _MONTH_AND_DAY_PATTERN = "(?:0[1-9]|1[0-2])-(?:0[1-9]|1[0-9]|2[0-8])|(?:0[13-9]|1[0-2])-(?:29|30)|(?:0[13578]|1[02])-31"
@@ -37,6 +39,9 @@ _CANONICAL_LITERAL_PATTERNS = {
 _CANONICAL_REGEX_BY_DATATYPE = {
     NamedNode(f"{XSD}{name}"): re.compile(form) for name, form in _CANONICAL_LITERAL_PATTERNS.items()
 }
+_CANONICAL_NUMBER_REGEX = re.compile(
+    f"({_CANONICAL_LITERAL_PATTERNS['integer']})|{_CANONICAL_LITERAL_PATTERNS['decimal']}"
+)
 # Matches, in N-Quads, an object with an XSD datatype that has none of the canonical forms above.
 _NONCANONICAL_LITERAL_REGEX = re.compile(
     (
@@ -76,6 +81,12 @@ def canonicalize_literal(term: NamedNode | Literal) -> NamedNode | Literal:
     (quad,) = canonicalize_quads([Quad(_XSD_STRING, _XSD_STRING, term)])
     assert isinstance(quad.object, Literal)
     return quad.object
+
+
+def parse_canonical_number(text: str) -> Literal | None:
+    """Convert an integer or a decimal in SPARQL's syntax to a literal if it is certainly canonical, or return None."""
+    match = _CANONICAL_NUMBER_REGEX.fullmatch(text)
+    return None if match is None else Literal(text, datatype=_XSD_INTEGER if match[1] else _XSD_DECIMAL)
 
 
 def are_quads_canonical(quads: list[Quad]) -> bool:

@@ -11,7 +11,7 @@ from pyoxigraph import DefaultGraph, NamedNode, Quad
 
 from triplewire.broker.derived_graphs import is_derived_graph
 from triplewire.broker.model import QuadDelta
-from triplewire.broker.rights import Rights, graph_name_for_rights
+from triplewire.broker.rights import ALL_RIGHTS, Rights, graph_name_for_rights
 
 DEFAULT_GRAPH = DefaultGraph()  # compared by identity
 
@@ -55,16 +55,16 @@ class StoreOverlay:
         node = object_ if subject is None else subject
         if node is None:
             raise NeedsGeneralPlannerError
-        if graph is not DEFAULT_GRAPH or self._rights.readable_graphs is not None:
+        if graph is not DEFAULT_GRAPH or self._rights is not ALL_RIGHTS:
             _check_graph(graph, self._rights.may_read)
         limit = _MAX_MATCHES_OF_OBJECT if subject is None else _MAX_MATCHES_OF_SUBJECT
         try:
             quads = list(islice(self._store.quads_for_pattern(subject, predicate, object_, graph), limit + 1))
         except TypeError:  # a variable holds a term that can't be a subject or a predicate
-            return []
-        if len(quads) > limit:
+            quads = []
+        self._remaining_steps -= 1 + len(quads)
+        if len(quads) > limit or self._remaining_steps < 0:
             raise NeedsGeneralPlannerError
-        self.spend(1 + len(quads))
         if self._deleted and not self._deleted.isdisjoint(quads):
             # Whether the deletion of an inferred quad hides it depends on how the general planner evaluates the rest.
             if not all(quad in self._store for quad in self._deleted.intersection(quads)):
@@ -91,7 +91,8 @@ class StoreOverlay:
     def delete(self, quads: list[Quad], graphs: Iterable[Any]) -> None:
         """Delete canonical quads. `graphs` are the graphs that they are in."""
         for graph in graphs:
-            _check_graph(graph, self._rights.may_write)
+            if graph is not DEFAULT_GRAPH or self._rights is not ALL_RIGHTS:
+                _check_graph(graph, self._rights.may_write)
         self._deleted.update(quads)
         if self._inserted_by_node:
             for quad in self._inserted.intersection(quads):
@@ -102,7 +103,8 @@ class StoreOverlay:
     def insert(self, quads: list[Quad], graphs: Iterable[Any]) -> None:
         """Insert canonical quads. `graphs` are the graphs that they are in."""
         for graph in graphs:
-            _check_graph(graph, self._rights.may_append)
+            if graph is not DEFAULT_GRAPH or self._rights is not ALL_RIGHTS:
+                _check_graph(graph, self._rights.may_append)
             if graph is not DEFAULT_GRAPH and not self._store.contains_named_graph(graph):
                 self._new_graphs.add(graph)
         self._inserted.update(quads)

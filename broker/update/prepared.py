@@ -66,13 +66,11 @@ class PreparedUpdatePlanner:
     def compute_delta(self, store: pyoxigraph.Store, update: Update) -> QuadDelta | None:
         """Return the quads that an update would change, or None if it needs the general planner."""
         text = update.sparql
-        if (
-            len(text) > _MAX_UPDATE_CHARS
-            or update.using_graphs
-            or update.using_named_graphs
-            or any(map(text.__contains__, _SUBSTRINGS_FOR_GENERAL_PLANNER))
-        ):
+        if len(text) > _MAX_UPDATE_CHARS or update.using_graphs or update.using_named_graphs:
             return None
+        for substring in _SUBSTRINGS_FOR_GENERAL_PLANNER:
+            if substring in text:
+                return None
         is_inline = self._evaluator is not None and self._evaluator.is_on_event_loop
         max_steps = _MAX_STEPS_ON_EVENT_LOOP if is_inline else _MAX_STEPS
         try:

@@ -18,7 +18,7 @@ from typing import NamedTuple, Self
 from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.namespaces import RDF
-from triplewire.broker.sparql.lexer import IRI_REGEX, STRING_REGEX_BY_QUOTES
+from triplewire.broker.sparql.lexer import STRING_REGEX_BY_QUOTES
 from triplewire.broker.sparql.long_texts import CHUNK_CHARS
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.shapes import (
@@ -27,7 +27,7 @@ from triplewire.broker.sparql.shapes import (
     read_leading_declarations,
 )
 
-from .canonical import canonicalize_literal
+from .canonical import canonicalize_literal, parse_canonical_number
 from .templates import parse_constant
 
 Parameter = NamedNode | Literal | None  # None is UNDEF
@@ -49,11 +49,13 @@ _STRING = "|".join(
     f"{STRING_REGEX_BY_QUOTES[quote * 3]}|(?!{quote * 3}){STRING_REGEX_BY_QUOTES[quote]}" for quote in "\"'"
 )
 _LANGUAGE = r"[A-Za-z]++(?>-[A-Za-z0-9]++)*+"
+_IRI = r'<[^<>"{}|^`\\\x00-\x20]*+>'  # without escapes
+# Whole words without any of the characters of which every term has one. Most text is skipped this way.
+_PLAIN_WORDS = r"""[^"'<#:0-9fuU]*[ \t\r\n(){}\[\],;]"""
+_OTHER_TEXT = rf"(?={_WORD_CHARACTER})(?!{_BARE_TERM}){_WORD_CHARACTER}++|\#[^\r\n]*+|(?!{_IRI})<(?=[ \t\r\n=?])"
 _TEXT_AND_TERM_PATTERN = re.compile(
-    r"((?>[ \t\r\n(){}\[\],;]++"
-    rf"|\?{_WORD_CHARACTER}*+|(?={_WORD_CHARACTER})(?!{_BARE_TERM}){_WORD_CHARACTER}++"
-    rf"|\#[^\r\n]*+|(?=<[ \t\r\n=?])(?!{IRI_REGEX})<)*+)"
-    rf"({IRI_REGEX}|(?:{_STRING})(?:@{_LANGUAGE}|\^\^(?:{IRI_REGEX}|{_NAME}{_WORD_END})|)|{_BARE_TERM}"
+    rf"((?:{_PLAIN_WORDS}|)(?:(?=<[a-z]|\Z)|(?>{_PLAIN_WORDS}|{_OTHER_TEXT})*+))"
+    rf"({_IRI}|{_BARE_TERM}|(?:{_STRING})(?:@{_LANGUAGE}|\^\^(?:{_IRI}|{_NAME}{_WORD_END})|)"
     r"|.*)",  # the end, or an unterminated string or IRI, which takes the rest so that nothing is scanned twice
     re.ASCII | re.DOTALL,
 )
@@ -66,6 +68,7 @@ _VALUES_PATTERN = re.compile(
 )
 _VARIABLE_PATTERN = re.compile(r"[?$]([^?$\s)]+)")
 _BLANK_NODE_LABEL_PATTERN = re.compile(r"_:[\w-]*", re.ASCII)
+_NUMBER_STARTS = "-.0123456789"
 _WITHOUT_SPACE = str.maketrans("", "", " \t\r\n")
 _DATATYPES_THAT_NEED_A_LANGUAGE = {NamedNode(f"{RDF}langString"), NamedNode(f"{RDF}dirLangString")}
 
@@ -83,6 +86,14 @@ class SplitOperation(NamedTuple):
     shape: str
     terms: Sequence[Parameter]
     values_rows: Sequence[Sequence[Parameter]] = ()
+
+
+class _OperationLayout(NamedTuple):
+    """The shape of an operation, and the range of the request's terms that belong to it and to its VALUES rows."""
+
+    shape: str
+    terms: slice
+    row_starts: range  # counted from the operation's first term; the step is the width of a row
 
 
 class SplitUpdateText(str):
@@ -112,6 +123,8 @@ class TermCache(dict[str, Parameter]):
         self._prologue = prologue
 
     def __missing__(self, text: str) -> Parameter:
+        if text[0] in _NUMBER_STARTS and (number := parse_canonical_number(text)) is not None:
+            return number  # quickly parsed, and readings would evict the terms that recur
         term = self._parse(text)
         if len(text) <= _MAX_CACHED_TERM_CHARS:
             if len(self) >= _MAX_CACHED_TERMS:
@@ -127,7 +140,7 @@ class TermCache(dict[str, Parameter]):
             return parse_constant(text)
         if first_character in "\"'":
             return canonicalize_literal(self._parse_quoted_literal(text))
-        if first_character in "-.0123456789":
+        if first_character in _NUMBER_STARTS:
             return canonicalize_literal(parse_constant(text))
         if ":" not in text:
             return None if text == "UNDEF" else Literal(text == "true")
@@ -159,25 +172,21 @@ def split_update(text: str, defaults: Prologue) -> list[SplitOperation]:
     if len(prologue) > _MAX_PROLOGUE_CHARS:
         raise ValueError("the declarations are too long")
     skeleton, term_texts = _cut_out_terms(text, len(prologue))
-    terms = list(map(_get_term_cache(prologue, defaults).__getitem__, term_texts))
-    *pieces, rest = _OPERATION_END_PATTERN.split(skeleton)
-    if rest or not pieces:
-        raise ValueError("the update does not end with a block")
-    if len(pieces) == 1:
-        return [_split_operation(prologue, pieces[0] + "}", terms)]
-    if "_:" in skeleton:
-        _check_labels_are_not_shared(pieces)
+    layouts = _find_layouts_cached(skeleton) if len(skeleton) <= MAX_CACHEABLE_TEXT_CHARS else _find_layouts(skeleton)
+    all_terms = [*map(_get_term_cache(prologue, defaults).__getitem__, term_texts)]
     operations = []
-    start = 0
-    for piece in pieces:
-        end = start + piece.count("\0")
-        operations.append(_split_operation(prologue, piece + "}", terms[start:end]))
-        start = end
+    for shape, term_slice, row_starts in layouts:
+        terms = all_terms[term_slice]
+        rows: Sequence[Sequence[Parameter]] = ()
+        if row_starts:
+            rows = [terms[start : start + row_starts.step] for start in row_starts]
+            del terms[row_starts.start : row_starts.stop]
+        operations.append(SplitOperation(prologue, shape, terms, rows))
     return operations
 
 
 def _cut_out_terms(text: str, start: int) -> tuple[str, Sequence[str]]:
-    """Return the text from `start` on, with a NUL for each term and without comments, and the texts of the terms."""
+    """Return the text from `start` on, with a NUL for each term, and the texts of the terms."""
     if len(text) <= CHUNK_CHARS:
         pairs = _TEXT_AND_TERM_PATTERN.findall(text, start)
     else:  # one call would hold the GIL for too long
@@ -185,14 +194,34 @@ def _cut_out_terms(text: str, start: int) -> tuple[str, Sequence[str]]:
     pairs.pop()  # the empty match at the end
     if not pairs or pairs[-1][1] or "\0" in text:
         raise ValueError("the update ends with a term, or has a NUL")
-    fragments, term_texts = zip(*pairs, strict=True)
-    skeleton = "\0".join(fragments)
-    if "#" in skeleton:
-        skeleton = _COMMENT_PATTERN.sub(" ", skeleton)
+    fragments, term_texts = zip(*pairs)  # noqa: B905 - these are pairs, and the keyword doubles the time
+    return "\0".join(fragments), term_texts[:-1]
+
+
+def _find_layouts(skeleton: str) -> list[_OperationLayout]:
+    """Divide the text of a request, with a NUL for each term and without its prologue, into operations."""
+    skeleton = _COMMENT_PATTERN.sub(" ", skeleton)
     # An escape in a prefixed name can hide a quote or a `#`. The other two may belong to the literal before them.
     if "\\" in skeleton or "^" in skeleton or "@" in skeleton:
         raise ValueError("a term was not recognized as a whole")
-    return skeleton, term_texts[:-1]
+    *pieces, rest = _OPERATION_END_PATTERN.split(skeleton)
+    if rest or not pieces:
+        raise ValueError("the update does not end with a block")
+    if "_:" in skeleton:
+        _check_labels_are_not_shared(pieces)
+    layouts = []
+    start = 0
+    for piece in pieces:
+        end = start + piece.count("\0")
+        shape, row_starts = _cut_out_values_rows(piece + "}")
+        if len(shape) > MAX_CACHEABLE_TEXT_CHARS:
+            raise ValueError("the operation is too long")
+        layouts.append(_OperationLayout(shape, slice(start, end), row_starts))
+        start = end
+    return layouts
+
+
+_find_layouts_cached = lru_cache(maxsize=256)(_find_layouts)
 
 
 @lru_cache(maxsize=16)
@@ -209,23 +238,21 @@ def _check_labels_are_not_shared(shapes: Sequence[str]) -> None:
         raise ValueError("operations share a blank node label")
 
 
-def _split_operation(prologue: str, shape: str, terms: list[Parameter]) -> SplitOperation:
+def _cut_out_values_rows(shape: str) -> tuple[str, range]:
+    """Replace the rows of an operation's VALUES block by an example. Also return the index of each row's first term."""
     values = _VALUES_PATTERN.search(shape)
-    rows: Sequence[Sequence[Parameter]] = ()
-    if values is not None:
-        names = _VARIABLE_PATTERN.findall(values["header"])
-        width = len(names)
-        row_shape = f"({width * chr(0)})" if values["header"][0] == "(" else "\0"
-        rows_shape = values["rows"].translate(_WITHOUT_SPACE)
-        count = len(rows_shape) // len(row_shape)
-        if not width or not count or rows_shape != row_shape * count or len(set(names)) < width:
-            raise ValueError("the VALUES block is empty or invalid")
-        start = shape.count("\0", 0, values.start())
-        end = start + width * count
-        rows = [terms[index : index + width] for index in range(start, end, width)]
-        terms = terms[:start] + terms[end:]
-        example_row = row_shape.replace("\0", f"{COSTLIEST_LITERAL[1:]} ")  # a sign counts for nothing here
-        shape = f"{shape[: values.start('rows')]}{example_row}{shape[values.end('rows') :]}"
-    if len(shape) > MAX_CACHEABLE_TEXT_CHARS:
-        raise ValueError("the operation is too long")
-    return SplitOperation(prologue, shape, terms, rows)
+    if values is None:
+        return shape, range(0)
+    names = _VARIABLE_PATTERN.findall(values["header"])
+    width = len(names)
+    row_shape = f"({width * chr(0)})" if values["header"][0] == "(" else "\0"
+    rows_shape = values["rows"].translate(_WITHOUT_SPACE)
+    count = len(rows_shape) // len(row_shape)
+    if not width or not count or rows_shape != row_shape * count or len(set(names)) < width:
+        raise ValueError("the VALUES block is empty or invalid")
+    start = shape.count("\0", 0, values.start())
+    example_row = row_shape.replace("\0", f"{COSTLIEST_LITERAL[1:]} ")  # a sign counts for nothing here
+    return (
+        f"{shape[: values.start('rows')]}{example_row}{shape[values.end('rows') :]}",
+        range(start, start + width * count, width),
+    )

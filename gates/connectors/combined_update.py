@@ -21,20 +21,22 @@ def combine_updates(updates: Sequence[Update]) -> Update:
     # No value is filled into the prologue or after the last operation, so those parts are the same in each update.
     start = first_tokens[0].start_offset
     tail = len(first) - first_tokens[-2 if first_tokens[-1].text == ";" else -1].end_offset
-    combined = first[:start] + " ;\n".join(
-        [_rename_blank_nodes(text[start : len(text) - tail], number) for number, text in enumerate(texts)]
-    )
     split_texts = [text for text in texts if isinstance(text, SplitUpdateText)]
-    if len(split_texts) == len(texts):
+    is_split = len(split_texts) == len(texts)
+    # No value of a split text is a blank node, so each has as many labels as the first.
+    label_count = sum(token.kind == "bnode" for token in first_tokens) if is_split else 0
+    combined = first[:start] + " ;\n".join(
+        [_rename_blank_nodes(text[start : len(text) - tail], number, label_count) for number, text in enumerate(texts)]
+    )
+    if is_split:
         combined = SplitUpdateText(combined, [operation for text in split_texts for operation in text.operations])
     return replace(updates[0], sparql=combined)
 
 
-def _rename_blank_nodes(text: str, number: int) -> str:
+def _rename_blank_nodes(text: str, number: int, min_label_count: int) -> str:
     """Make blank node labels unique, because operations of one request cannot share them (SPARQL 1.1, 19.6)."""
-    if "_:" not in text:
-        return text
-    return replace_text_spans(
-        text,
-        [(token.end_offset, token.end_offset, f"_{number}") for token in tokens(text) if token.kind == "bnode"],
-    )
+    new_start = f"_:n{number}_"
+    if text.count("_:") == min_label_count:  # so none is inside a string, an IRI or a comment
+        return text.replace("_:", new_start)
+    starts = [token.start_offset for token in tokens(text) if token.kind == "bnode"]
+    return replace_text_spans(text, [(start, start + len("_:"), new_start) for start in starts])

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from decimal import Decimal
 from functools import lru_cache
 
 from pyoxigraph import NamedNode
@@ -22,6 +23,7 @@ from triplewire.jsap.terms import format_term
 from triplewire.jsap.variable_scan import VariableRole, scan_variables
 
 _MARKER_PATTERN = re.compile(f"<{placeholders.CONSTANT_IRI_PREFIX}([0-9]+)>")
+_RECURRING_TYPES = {str, int, Decimal}  # names of sensors, their readings, and the time of a message
 _MAX_CACHED_VALUES = 4096
 _MAX_CACHED_VALUE_CHARS = 200
 
@@ -38,7 +40,10 @@ class PreparedTemplate:
         self._bindings = entry.forced_bindings
         self._namespaces = profile.namespaces
         self._terms_by_text = TermCache(Prologue())
-        self._convert_recurring_value = lru_cache(_MAX_CACHED_VALUES)(self._convert_value)
+        # The spelling is part of the key, because 1.0 equals 1.00.
+        self._convert_recurring_value = lru_cache(_MAX_CACHED_VALUES, typed=True)(
+            lambda name, value, _spelling: self._convert_value(name, value)
+        )
         uses = [use for use in scan_variables(entry.sparql).variable_uses if use.name in self._bindings]
         markers = [NamedNode(f"{placeholders.CONSTANT_IRI_PREFIX}{index}") for index in range(len(self._bindings))]
         try:
@@ -69,9 +74,10 @@ class PreparedTemplate:
         try:
             for name in self._bindings:
                 value = values[name]
-                # Sensors and times recur. Equal numbers may be spelled differently, so they are not cached.
-                is_short_string = type(value) is str and len(value) <= _MAX_CACHED_VALUE_CHARS
-                text, term = (self._convert_recurring_value if is_short_string else self._convert_value)(name, value)
+                if type(value) in _RECURRING_TYPES and len(spelling := str(value)) <= _MAX_CACHED_VALUE_CHARS:
+                    text, term = self._convert_recurring_value(name, value, spelling)
+                else:
+                    text, term = self._convert_value(name, value)
                 texts.append(text)
                 row.append(term)
         except (ProfileError, ValueError):

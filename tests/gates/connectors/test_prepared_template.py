@@ -77,6 +77,16 @@ def test_filled_template_equals_the_update_of_the_profile(sparql):
     assert accepted_count > 45
 
 
+def test_each_combined_update_has_its_own_blank_nodes_and_keeps_its_strings():
+    template = PreparedTemplate(create_profile("INSERT DATA { _:b e:of ?s . _:b e:v ?v ; e:n ?n }"), "u")
+    update = combine_updates([Update(template.fill({"s": "e:a", "v": value, "n": 1})) for value in ("a", "_:b", "a")])
+    *_, prepared, general = build_update_planners(SparqlConfig(), LimitsConfig())
+    for planner in (prepared, general):
+        quads = planner.compute_delta(pyoxigraph.Store(), update).inserted
+        assert len({quad.subject for quad in quads}) == 3
+        assert sorted(quad.object.value for quad in quads if quad.predicate.value == "urn:v") == ["_:b", "a", "a"]
+
+
 def test_combination_with_a_plain_text_is_a_plain_text():
     profile = create_profile(UPDATES[0])
     split = Update(PreparedTemplate(profile, "u").fill({"s": "urn:a", "v": "a", "n": 1}))
