@@ -88,7 +88,8 @@ class DeletedQuadTracker:
         if not delta.deleted:
             return
         self.deleted_quad_count += len(delta.deleted)
-        if delta.is_large and self._has_too_many_deleted_quads:  # a compaction is due anyway
+        is_large = delta.is_large
+        if is_large and self._has_too_many_deleted_quads:  # a compaction is due anyway
             return
         skipped_quads = 0
         for quad in delta.deleted:
@@ -103,7 +104,7 @@ class DeletedQuadTracker:
             return
         if self.current_quad_count <= _MAX_SMALL_DATASET_QUADS:
             self.record_skipped_quads(skipped_quads * _ESTIMATED_LOOKUPS_PER_CHANGE)
-        if not delta.is_large:
+        if not is_large:
             for quad in delta.deleted:
                 self.deletions_by_predicate.add(quad.predicate)
                 self.deletions_by_object.add(quad.object)

@@ -59,7 +59,7 @@ class StoreOverlay:
             _check_graph(graph, self._rights.may_read)
         limit = _MAX_MATCHES_OF_OBJECT if subject is None else _MAX_MATCHES_OF_SUBJECT
         try:
-            quads = list(islice(self._store.quads_for_pattern(subject, predicate, object_, graph), limit + 1))
+            quads = [*islice(self._store.quads_for_pattern(subject, predicate, object_, graph), limit + 1)]
         except TypeError:  # a variable holds a term that can't be a subject or a predicate
             quads = []
         self._remaining_steps -= 1 + len(quads)

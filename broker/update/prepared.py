@@ -12,9 +12,10 @@ up its budget of steps, the planner declines, and the general planner computes t
 
 from __future__ import annotations
 
-from collections import OrderedDict
 from collections.abc import Sequence
-from typing import Any, NamedTuple, TypeAlias
+from dataclasses import dataclass
+from functools import lru_cache
+from typing import Any, TypeAlias
 
 import pyoxigraph
 from pyoxigraph import BlankNode, Literal, NamedNode, Quad
@@ -36,7 +37,8 @@ from .split import COSTLIEST_LITERAL, SplitOperation, SplitUpdateText, split_upd
 from .templates import QuadTemplate, TemplateTerm, TemplateVariable, parse_template_term
 from .where_steps import NOW, QuadSlots, SlotTable, Step, WhereClauseCompiler
 
-_ShapeKey: TypeAlias = tuple[str, str, tuple[type, ...], bool]
+# A quad of a template. If a lookup has the same object, then also its pattern and the slot of its match.
+_QuadToBuild: TypeAlias = tuple[QuadSlots, tuple[QuadSlots, int] | None]
 
 _MAX_UPDATE_CHARS = 2 * 1024 * 1024
 # A step takes about 2 µs. Larger updates are evaluated in a reader process, which can be killed.
@@ -61,7 +63,8 @@ class PreparedUpdatePlanner:
         self._evaluator = evaluator
         self._default_prologue = Prologue.get_cached(config.base_iri, config.prefixes)
         self._max_planning_cost = max_planning_cost(limits)
-        self._operations_by_shape: OrderedDict[_ShapeKey, PreparedOperation | None] = OrderedDict()
+        self._compile_cached = lru_cache(_MAX_CACHED_SHAPES)(self._compile)
+        self._new_shape_count = 0  # in the current update
 
     def compute_delta(self, store: pyoxigraph.Store, update: Update) -> QuadDelta | None:
         """Return the quads that an update would change, or None if it needs the general planner."""
@@ -86,21 +89,12 @@ class PreparedUpdatePlanner:
 
     def _prepare(self, operations: Sequence[SplitOperation]) -> list[tuple[PreparedOperation, SplitOperation]]:
         """Pair each operation with its compiled shape, and check that the guard would accept them together."""
-        cache = self._operations_by_shape
         pairs = []
-        planning_cost = new_shape_count = 0
+        planning_cost = self._new_shape_count = 0
         for operation in operations:
-            prologue, shape, terms, rows = operation
-            key = (prologue, shape, tuple(map(type, terms)), bool(rows))
-            try:
-                prepared = cache[key]
-                cache.move_to_end(key)
-            except KeyError:
-                new_shape_count += 1
-                prepared = cache[key] = self._compile(key)
-                if len(cache) > _MAX_CACHED_SHAPES:
-                    cache.popitem(last=False)
-            if prepared is None or new_shape_count > _MAX_NEW_SHAPES_PER_UPDATE:
+            rows = operation.values_rows
+            prepared = self._compile_cached(operation.prologue, operation.shape, not rows, *map(type, operation.terms))
+            if prepared is None:
                 raise NeedsGeneralPlannerError
             planning_cost += prepared.planning_cost * (len(rows) or 1)
             pairs.append((prepared, operation))
@@ -108,8 +102,10 @@ class PreparedUpdatePlanner:
             raise NeedsGeneralPlannerError
         return pairs
 
-    def _compile(self, key: _ShapeKey) -> PreparedOperation | None:
-        prologue, text, term_types, has_rows = key
+    def _compile(self, prologue: str, text: str, has_no_rows: bool, *term_types: type) -> PreparedOperation | None:
+        self._new_shape_count += 1
+        if self._new_shape_count > _MAX_NEW_SHAPES_PER_UPDATE:
+            raise NeedsGeneralPlannerError  # which, unlike None, is not cached
         if type(None) in term_types or len(term_types) > _MAX_SLOTS:
             return None
         shape = SparqlTextShape(prologue, text, tuple([_SHAPE_KIND_BY_TERM_TYPE[type_] for type_ in term_types]))
@@ -124,20 +120,14 @@ class PreparedUpdatePlanner:
             match parse_update(example, self._default_prologue, shape.constant_indexes_by_offset()).syntax_tree:
                 case [tree.DataUpdate() | tree.ModifyUpdate(using_graphs=[], using_named_graphs=[]) as node]:
                     prepared = PreparedOperation.compile(node, len(term_types), self._config.base_iri, meter)
-                    return prepared if has_rows == bool(prepared.values_slots) else None
+                    return prepared if has_no_rows != bool(prepared.values_slots) else None
         except (NeedsGeneralPlannerError, RequestError, SyntaxError, ValueError, RecursionError):
             pass
         return None
 
 
-class _QuadToBuild(NamedTuple):
-    """A quad of a template. If a lookup has the same object, its pattern and the slot of its match are given."""
-
-    slots: QuadSlots
-    lookup: tuple[QuadSlots, int] | None = None
-
-
-class PreparedOperation(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class PreparedOperation:
     """A DELETE/INSERT or a data operation, compiled once to run with different terms."""
 
     initial_values: Slots  # of the slots after the parameters
@@ -182,8 +172,8 @@ class PreparedOperation(NamedTuple):
             now_slot=table.slot_by_term.get(NOW),
             where_steps=steps,
             blank_node_slots=[table.find_slot(TemplateVariable(name)) for name in insert.blank_node_variables],
-            delete_template=[_QuadToBuild(quad, compiler.lookups_by_object_slot.get(quad[2])) for quad in delete_slots],
-            insert_template=[_QuadToBuild(quad) for quad in insert_slots],
+            delete_template=[(quad, compiler.lookups_by_object_slot.get(quad[2])) for quad in delete_slots],
+            insert_template=[(quad, None) for quad in insert_slots],
             planning_cost=meter.planning_cost + 1,  # the guard rounds down
         )
 
@@ -204,9 +194,11 @@ class PreparedOperation(NamedTuple):
             for slots in solutions:
                 slots[slot] = BlankNode()
         if self.delete_template:
-            overlay.delete(*_fill_template(self.delete_template, solutions))
+            quads, graphs = _fill_template(self.delete_template, solutions)
+            overlay.delete(quads, graphs)
         if self.insert_template:
-            overlay.insert(*_fill_template(self.insert_template, solutions))
+            quads, graphs = _fill_template(self.insert_template, solutions)
+            overlay.insert(quads, graphs)
 
     def _start_solutions(self, slots: Slots, rows: Sequence[Sequence[Any]], overlay: StoreOverlay) -> list[Slots]:
         overlay.spend(len(rows))

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from dataclasses import dataclass
 from functools import lru_cache
 from typing import NamedTuple, Self
 
@@ -73,7 +74,8 @@ _WITHOUT_SPACE = str.maketrans("", "", " \t\r\n")
 _DATATYPES_THAT_NEED_A_LANGUAGE = {NamedNode(f"{RDF}langString"), NamedNode(f"{RDF}dirLangString")}
 
 
-class SplitOperation(NamedTuple):
+@dataclass(slots=True)
+class SplitOperation:
     """One operation of an update, without its terms, and those terms in the form in which Oxigraph stores them.
 
     Attributes:

@@ -100,10 +100,10 @@ class WhereClauseCompiler:
                 case tree.Bind(expression, name) if name not in variables:
                     value = compile_value(expression, self._find_operand_slot)
                     slot = self._slots.find_slot(TemplateVariable(name))
-                    steps.append(partial(_bind, slot, value, _count_operations(expression)))
+                    steps.append(_create_bind_step(slot, value, _count_operations(expression)))
                 case tree.Filter(expression):
                     condition = compile_condition(expression, self._find_operand_slot)
-                    filters.append(partial(_filter, condition, _count_operations(expression)))
+                    filters.append(_create_filter_step(condition, _count_operations(expression)))
                 case _:
                     steps += self._compile_pattern(element, default_graph, variables)
             variables |= tree.variables_in_scope(element)
@@ -119,14 +119,16 @@ class WhereClauseCompiler:
         match element:
             case tree.TriplesBlock():
                 return self._compile_triples(element, graph, earlier)
-            case tree.OptionalPattern(group):
-                return [partial(_extend_if_possible, self._compile_inner_group(group, graph, earlier))]
+            case tree.OptionalPattern(group) if any(
+                isinstance(inner, tree.TriplesBlock | tree.NamedGraphPattern) for inner in group.elements[:1]
+            ):  # so its first step takes from the budget
+                return [_create_optional_step(self._compile_inner_group(group, graph, earlier))]
             case tree.NamedGraphPattern(name, group) if not isinstance(name, str) or name in earlier:
                 graph = TemplateVariable(name) if isinstance(name, str) else parse_template_term(name, self._base_iri)
                 steps = self._compile_inner_group(group, graph, earlier)
                 if any(isinstance(inner, tree.TriplesBlock) for inner in group.elements):
                     return steps
-                return [partial(_require_graph, self._slots.find_slot(graph)), *steps]
+                return [_create_graph_check_step(self._slots.find_slot(graph)), *steps]
         raise NeedsGeneralPlannerError
 
     def _compile_inner_group(self, group: tree.GroupGraphPattern, graph: TemplateTerm, outer: set[str]) -> list[Step]:
@@ -155,7 +157,7 @@ class WhereClauseCompiler:
                 raise NeedsGeneralPlannerError
             quad_slot = self._slots.add_slot()
             self.lookups_by_object_slot.setdefault(pattern[2], (pattern, quad_slot))
-            steps.append(partial(_look_up, pattern, quad_slot))
+            steps.append(_create_lookup_step(pattern, quad_slot))
         return steps
 
 
@@ -199,52 +201,63 @@ def _count_operations(expression: tree.Expression) -> int:
     return sum(1 for _ in expression.subexpressions())
 
 
-def _look_up(pattern: QuadSlots, quad_slot: int, solutions: list[Slots], overlay: StoreOverlay) -> list[Slots]:
+def _create_lookup_step(pattern: QuadSlots, quad_slot: int) -> Step:
     subject, predicate, object_, graph = pattern
-    results = []
-    for slots in solutions:
-        for quad in overlay.find_quads(slots[subject], slots[predicate], slots[object_], slots[graph]):
-            result = slots.copy()
-            if slots[subject] is None:
-                result[subject] = quad.subject
-            if slots[predicate] is None:
-                result[predicate] = quad.predicate
-            if slots[object_] is None:
-                result[object_] = quad.object
-            result[quad_slot] = quad
-            results.append(result)
-    return results
+
+    def look_up(solutions: list[Slots], overlay: StoreOverlay) -> list[Slots]:
+        results = []
+        for slots in solutions:
+            for quad in overlay.find_quads(slots[subject], slots[predicate], slots[object_], slots[graph]):
+                result = slots.copy()
+                if slots[subject] is None:
+                    result[subject] = quad.subject
+                if slots[predicate] is None:
+                    result[predicate] = quad.predicate
+                if slots[object_] is None:
+                    result[object_] = quad.object
+                result[quad_slot] = quad
+                results.append(result)
+        return results
+
+    return look_up
 
 
-def _extend_if_possible(steps: Sequence[Step], solutions: list[Slots], overlay: StoreOverlay) -> list[Slots]:
-    overlay.spend(len(solutions))
-    results = []
-    for slots in solutions:
-        extended = [slots]
-        for step in steps:
-            extended = step(extended, overlay)
-        results += extended or [slots]
-    return results
+def _create_optional_step(steps: Sequence[Step]) -> Step:
+    def extend_if_possible(solutions: list[Slots], overlay: StoreOverlay) -> list[Slots]:
+        results = []
+        for slots in solutions:
+            extended = [slots]
+            for step in steps:
+                extended = step(extended, overlay)
+            results += extended or [slots]
+        return results
+
+    return extend_if_possible
 
 
-def _require_graph(graph_slot: int, solutions: list[Slots], overlay: StoreOverlay) -> list[Slots]:
-    overlay.spend(len(solutions))
-    for slots in solutions:
-        overlay.require_graph(slots[graph_slot])
-    return solutions
+def _create_graph_check_step(graph_slot: int) -> Step:
+    def check_graph(solutions: list[Slots], overlay: StoreOverlay) -> list[Slots]:
+        overlay.spend(len(solutions))
+        for slots in solutions:
+            overlay.require_graph(slots[graph_slot])
+        return solutions
+
+    return check_graph
 
 
-def _bind(
-    slot: int, value: Callable[[Slots], Any], cost: int, solutions: list[Slots], overlay: StoreOverlay
-) -> list[Slots]:
-    overlay.spend(cost * len(solutions))
-    for slots in solutions:
-        slots[slot] = value(slots)
-    return solutions
+def _create_bind_step(slot: int, value: Callable[[Slots], Any], cost: int) -> Step:
+    def bind(solutions: list[Slots], overlay: StoreOverlay) -> list[Slots]:
+        overlay.spend(cost * len(solutions))
+        for slots in solutions:
+            slots[slot] = value(slots)
+        return solutions
+
+    return bind
 
 
-def _filter(
-    condition: Callable[[Slots], bool], cost: int, solutions: list[Slots], overlay: StoreOverlay
-) -> list[Slots]:
-    overlay.spend(cost * len(solutions))
-    return list(filter(condition, solutions))
+def _create_filter_step(condition: Callable[[Slots], bool], cost: int) -> Step:
+    def filter_solutions(solutions: list[Slots], overlay: StoreOverlay) -> list[Slots]:
+        overlay.spend(cost * len(solutions))
+        return list(filter(condition, solutions))
+
+    return filter_solutions

@@ -86,8 +86,8 @@ class PreparedTemplate:
         fragments = self._fragments.copy()
         fragments[1::2] = [texts[index] for index in self._variable_indexes]
         operations = [
-            SplitOperation(prologue, shape, [row[column] for column in columns], values_rows)
-            for (prologue, shape, _, values_rows), columns in self._operations_and_columns
+            SplitOperation(example.prologue, example.shape, [row[column] for column in columns], example.values_rows)
+            for example, columns in self._operations_and_columns
         ]
         return SplitUpdateText("".join(fragments), operations)
 
