@@ -16,6 +16,7 @@ BENCHMARKS = {
     "realistic": ("test_realistic_load.py", "cpu_time", {}),
     "first-subscribers": ("test_first_subscription.py", "", {}),
     "drasi": ("test_similar_queries.py", "", {}),
+    "readings": ("test_readings.py", "", {}),
     "tutorial": ("test_tutorial_reading.py", "", {}),
     "reload": ("test_reload.py", "", {}),
     "latency": ("test_round_trip.py", "latency and 0", {}),

@@ -6,6 +6,7 @@ run.
 
 from __future__ import annotations
 
+import json
 import os
 import sysconfig
 import time
@@ -15,11 +16,13 @@ from contextlib import ExitStack, closing, contextmanager, suppress
 from http.client import HTTPConnection
 from pathlib import Path
 
+import paho.mqtt.client as paho
 import psutil
 from bench.fanout.processes import cpu_s
 from prometheus_client.parser import text_string_to_metric_families
 from support.running import RunningBroker
 from support.subscriber import Subscriber
+from support.waiting import wait_until
 
 TIMEOUT_S = 300
 EXECUTABLE = str(Path(sysconfig.get_path("scripts"), "triplewire"))
@@ -73,6 +76,16 @@ class MeasuredBroker:
         """Open a WebSocket that buffers without limit, so that the broker never has to coalesce notifications."""
         return Subscriber(self._running.ws, compression=None, max_queue=None, open_timeout=TIMEOUT_S)
 
+    def wait_for_messages(self, count: int) -> None:
+        """Wait until the broker's inputs have taken `count` messages since its start."""
+
+        def has_taken_all() -> bool:
+            time.sleep(0.1)
+            self.read_cpu_ms_when_idle()  # each health report costs the broker CPU time, so few are requested
+            return json.loads(self.get("/health"))["inputs"]["taken"] == count
+
+        wait_until(has_taken_all, TIMEOUT_S)
+
     def count_strategies(self) -> dict[str, int]:
         """Return the number of SPUs for each evaluation strategy in use, by its label in /metrics."""
         counts = Counter()
@@ -118,9 +131,27 @@ def _read_idle_cpu_ms(root_pid: int) -> float | None:
     return total_s * 1000
 
 
+def list_executables() -> dict[str, str]:
+    """Return the `triplewire` script of this installation and, second, that of the baseline if there is one."""
+    executables = {"current": EXECUTABLE, "baseline": os.environ.get("TRIPLEWIRE_BENCH_BASELINE")}
+    return {name: path for name, path in executables.items() if path}
+
+
 @contextmanager
 def start_brokers() -> Iterator[list[MeasuredBroker]]:
-    """Start the broker of this installation and, second, that of the baseline if there is one."""
-    executables = {"current": EXECUTABLE, "baseline": os.environ.get("TRIPLEWIRE_BENCH_BASELINE")}
+    """Start a broker in memory for each of `list_executables`."""
     with ExitStack() as stack:
-        yield [stack.enter_context(closing(MeasuredBroker(name, path))) for name, path in executables.items() if path]
+        yield [stack.enter_context(closing(MeasuredBroker(name, path))) for name, path in list_executables().items()]
+
+
+@contextmanager
+def connect_publisher(port: int) -> Iterator[paho.Client]:
+    """Connect a client to an MQTT server on this machine."""
+    client = paho.Client(paho.CallbackAPIVersion.VERSION2)
+    client.connect("127.0.0.1", port)
+    client.loop_start()
+    try:
+        yield client
+    finally:
+        client.disconnect()
+        client.loop_stop()

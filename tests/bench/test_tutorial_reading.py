@@ -1,21 +1,22 @@
-"""The broker's CPU time for a reading through MQTT, with Soda Hall and all settings of the building tutorial."""
+"""The broker's CPU time for a reading through MQTT, with Soda Hall and all settings of the building tutorial.
+
+With `TRIPLEWIRE_BENCH_BASELINE`, another installation takes turns with this one.
+"""
 
 from __future__ import annotations
 
 import json
 import random
 import time
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, chdir, closing
 from itertools import cycle, islice
 
-import paho.mqtt.client as paho
 import pytest
-from bench.measured_broker import TIMEOUT_S, MeasuredBroker
+from bench.measured_broker import MeasuredBroker, connect_publisher, list_executables
 from support.applications import Mosquitto
 from support.benchmarks import BenchmarkTable
 from support.building import copy_soda_hall_files, read_tutorial_file
 from support.running import free_port
-from support.waiting import wait_until
 
 PREPARATION = """
     INSERT { ?setpoint b:value 22 . ?sensor b:topic ?topic } WHERE {
@@ -26,51 +27,50 @@ PREPARATION = """
 PHASES = {"warm-up": (500, 0), "10 a second": (100, 0.1), "100 a second": (500, 0.01), "a burst": (3000, 0)}
 
 
-def start_broker(folder, mqtt_port):
+def start_broker(folder, mqtt_port, executable):
     settings = read_tutorial_file("broker.toml").replace(":1883", f":{mqtt_port}").replace(":5000", f":{free_port()}")
     (folder / "broker.toml").write_text(settings, encoding="utf-8")
     (folder / "shapes.ttl").write_text(read_tutorial_file("shapes.ttl"), encoding="utf-8")
-    return MeasuredBroker("tutorial", store_arguments=["--config", "broker.toml", "--data", "data"])
+    return MeasuredBroker("tutorial", executable, ["--config", "broker.toml", "--data", "data"])
 
 
 def select_values(broker, query):
     return [row["x"]["value"] for row in json.loads(broker.query(query))["results"]["bindings"]]
 
 
-def wait_for_readings(broker, count):
-    def has_taken_all():
-        time.sleep(0.5)  # each health report costs the broker CPU time
-        return json.loads(broker.get("/health"))["inputs"]["taken"] == count
-
-    wait_until(has_taken_all, TIMEOUT_S)
+def start_building(stack, folder, executable):
+    """Start a broker with the building and an MQTT server of its own. Return the broker and a client of that server."""
+    folder.mkdir()
+    mosquitto = Mosquitto(folder)
+    stack.callback(mosquitto.stop)
+    with chdir(folder):
+        broker = stack.enter_context(closing(start_broker(folder, mosquitto.port, executable)))
+    for path in copy_soda_hall_files(folder):
+        broker.load_turtle(path.read_bytes())
+    broker.update(PREPARATION)
+    return broker, stack.enter_context(connect_publisher(mosquitto.port))
 
 
 @pytest.mark.timeout(900)
-def test_reports_cpu_time_of_a_reading_through_mqtt(tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-    table = BenchmarkTable("The tutorial's reading through MQTT", "readings arrive", "count", "CPU ms each")
+def test_reports_cpu_time_of_a_reading_through_mqtt(tmp_path):
     with ExitStack() as stack:
-        mosquitto = Mosquitto(tmp_path)
-        stack.callback(mosquitto.stop)
-        broker = stack.enter_context(closing(start_broker(tmp_path, mosquitto.port)))
-        for path in copy_soda_hall_files(tmp_path):
-            broker.load_turtle(path.read_bytes())
-        broker.update(PREPARATION)
-        topics = cycle(select_values(broker, "SELECT ?x { ?sensor b:topic ?x }"))
-        client = paho.Client(paho.CallbackAPIVersion.VERSION2)
-        client.connect("127.0.0.1", mosquitto.port)
-        client.loop_start()
-        stack.callback(client.loop_stop)
-        stack.callback(client.disconnect)
-
+        buildings = [start_building(stack, tmp_path / name, path) for name, path in list_executables().items()]
+        columns = ["count", "CPU ms each", *["ratio to the baseline"] * (len(buildings) - 1)]
+        table = BenchmarkTable("The tutorial's reading through MQTT", "readings arrive", *columns)
+        topics = cycle(select_values(buildings[0][0], "SELECT ?x { ?sensor b:topic ?x }"))
         rng, total = random.Random(1), 0
         for name, (count, pause_s) in PHASES.items():
-            before_ms = broker.read_cpu_ms_when_idle()
-            for topic in islice(topics, count):
-                client.publish(topic, f"{rng.uniform(19, 21.9):.1f}", qos=1)
-                time.sleep(pause_s)
+            messages = [(topic, f"{rng.uniform(19, 21.9):.1f}") for topic in islice(topics, count)]
             total += count
-            wait_for_readings(broker, total)
-            table.add(name, count, (broker.read_cpu_ms_when_idle() - before_ms) / count)
+            times_ms = []
+            for broker, client in buildings:
+                before_ms = broker.read_cpu_ms_when_idle()
+                for topic, body in messages:
+                    client.publish(topic, body, qos=1)
+                    time.sleep(pause_s)
+                broker.wait_for_messages(total)
+                times_ms.append(broker.read_cpu_ms_when_idle() - before_ms)
+            table.add(name, count, times_ms[0] / count, *[times_ms[0] / other_ms for other_ms in times_ms[1:]])
         table.print()
-        assert select_values(broker, "SELECT (COUNT(*) AS ?x) { ?o sosa:hasSimpleResult ?t }") == [str(total)]
+        for broker, _ in buildings:
+            assert select_values(broker, "SELECT (COUNT(*) AS ?x) { ?o sosa:hasSimpleResult ?t }") == [str(total)]
