@@ -121,6 +121,7 @@ nav:
       - use/kafka.md
       - use/streams.md
       - use/import.md
+      - use/registers.md
       - use/spark.md
       - use/archive.md
   - Run a broker:
