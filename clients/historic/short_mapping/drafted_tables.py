@@ -54,8 +54,8 @@ def open_table_sample(files: tuple[Path, ...]) -> Iterator[CsvSample]:
 
 def find_sensor_name_above_table(sheet: CsvSample) -> str:
     """Return the name in the first line above the table such as `Site Name,North`, or an empty string."""
-    records = (record for record in sheet.split_lines(sheet.lines_above_data) if not sheet.is_header(record))
-    return next(filter(None, map(find_labeled_sensor_name, records)), "")
+    records = sheet.split_lines(sheet.lines_above_data)
+    return next(filter(None, map(find_labeled_sensor_name, records[: sheet.find_header_index(records)])), "")
 
 
 def _read_first_of_several_tables(sheet: CsvSample) -> CsvSample | None:

@@ -19,7 +19,9 @@ def add_late_columns(sheet: CsvSample) -> CsvSample:
     Raises:
         SourceError: A file cannot be read to its end.
     """
-    later_names = (name for file in sheet.files[1:] for name in sheet.read_column_names(file))
+    headers = map(sheet.read_column_names, sheet.files[1:])
+    # A file that shares only one name, such as a list of stations, is not a table of the same kind.
+    later_names = (name for header in headers if len(set(header) & set(sheet.column_names)) > 1 for name in header)
     sheet = sheet.add_empty_columns([name for name in dict.fromkeys(later_names) if name not in sheet.column_names])
     cells_by_index: dict[int, list[str]] = {
         index: []

@@ -21,6 +21,7 @@ from triplewire.clients.historic.sources.csv_layout import (
     CANDIDATE_DELIMITERS,
     MAX_PREAMBLE_LINES,
     WHITESPACE_DELIMITER,
+    count_header_matches,
     create_csv_reader,
     make_unique_column_names,
 )
@@ -89,7 +90,7 @@ class CsvSample:
     def unit_line(self) -> tuple[str, ...]:
         """The cells of a line of units directly above or below the names, or an empty tuple."""
         records = [record for record in self.split_lines(self.lines_above_data) if any(record)]
-        header_index = next((index for index, record in enumerate(records) if self.is_header(record)), None)
+        header_index = self.find_header_index(records)
         if header_index is None:
             return ()
         width = len(self.column_names)
@@ -147,30 +148,29 @@ class CsvSample:
 
     def read_column_names(self, path: Path) -> tuple[str, ...]:
         """Return the column names of one of `files`, spelled as in `column_names` if they are among those."""
-        headers = filter(self.is_header, self.split_lines(self.read_lines_above_data(path)))
-        header = next(headers, None)
-        return self.column_names if header is None else make_unique_column_names(tuple(header), self.column_names)
+        records = self.split_lines(self.read_lines_above_data(path))
+        index = self.find_header_index(records)
+        return (
+            self.column_names if index is None else make_unique_column_names(tuple(records[index]), self.column_names)
+        )
 
     def read_lines_above_data(self, path: Path) -> Sequence[str]:
         """Return the lines of one of `files` that precede its rows, or for a later file, that end with its header."""
         if path == self.files[0] or not self.has_header:
             return self.lines_above_data
         lines = [line.rstrip("\r\n") for line in islice(read_csv_lines(path, self.encoding), MAX_PREAMBLE_LINES)]
-        headers = (number for number, line in enumerate(lines, 1) if self.is_header(self.split_lines([line])[0]))
-        return lines[: next(headers, 0)]
+        index = self.find_header_index(self.split_lines(lines))
+        return () if index is None else lines[: index + 1]
 
     def split_lines(self, lines: Iterable[str]) -> list[list[str]]:
         """Return the stripped cells of each line."""
         records = (next(create_csv_reader([line[:_MAX_LINE_CHARS]], self.delimiter), []) for line in lines)
         return [[cell.strip() for cell in record] for record in records]
 
-    def is_header(self, record: Sequence[str]) -> bool:
-        """Return whether a line is a header: it has several cells, and at least half of them are column names."""
-        names = make_unique_column_names(tuple(record), self.column_names)
-        filled_names = [name for name, cell in zip(names, record, strict=True) if cell]
-        known_count = sum(name in self.column_names for name in filled_names)
-        has_enough_names = known_count > 1 or (known_count == 1 and names[0] == self.column_names[0])
-        return self.has_header and len(record) > 1 and has_enough_names and 2 * known_count >= len(filled_names)
+    def find_header_index(self, records: Sequence[Sequence[str]]) -> int | None:
+        """Return the index of the first line that has the most column names, or None if no line has any."""
+        counts = [count_header_matches(tuple(record), self.column_names) for record in records]
+        return counts.index(max(counts)) if self.has_header and any(counts) else None
 
     def add_empty_columns(self, names: Sequence[str]) -> CsvSample:
         """Return the sample with further columns, which have no values in its rows."""

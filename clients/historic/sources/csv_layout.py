@@ -86,15 +86,13 @@ def detect_layout(text: str, source: MappingSource, expected: ExpectedColumns = 
     candidates = []
     for delimiter in dict.fromkeys((source.delimiter, *CANDIDATE_DELIMITERS)):
         records = list(_parse_records(lines, delimiter, source.quote))
-        best = max(records, key=lambda record: _count_header_matches(record.cells, expected.names), default=None)
+        best = max(records, key=lambda record: count_header_matches(record.cells, expected.names), default=None)
         if best is not None:
             candidates.append((delimiter, records, best))
     if not candidates:
         return CsvLayout((), source.delimiter)
-    delimiter, records, header = max(
-        candidates, key=lambda entry: _count_header_matches(entry[2].cells, expected.names)
-    )
-    if not _count_header_matches(header.cells, expected.names):
+    delimiter, records, header = max(candidates, key=lambda entry: count_header_matches(entry[2].cells, expected.names))
+    if not count_header_matches(header.cells, expected.names):
         delimiter, records, _ = candidates[0]
         header = next((record for record in records if any(map(str.strip, record.cells))), records[0])
     columns = make_unique_column_names(header.cells, expected.names)
@@ -203,7 +201,7 @@ def make_unique_column_names(cells: tuple[str, ...], names: Collection[str] = ()
     return tuple(columns)
 
 
-def _count_header_matches(cells: tuple[str, ...], names: Collection[str]) -> int:
+def count_header_matches(cells: tuple[str, ...], names: Collection[str]) -> int:
     """Count how many of the expected column `names` occur in `cells`, to judge whether that line is the header.
 
     Numbered duplicates such as `t (2)` count, and empty cells do not.

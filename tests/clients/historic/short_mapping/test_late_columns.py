@@ -36,6 +36,14 @@ def test_column_that_starts_beyond_the_sample_is_drafted(tmp_path):
 def test_column_that_only_a_later_file_fills_is_drafted(tmp_path, first_file):
     (tmp_path / "data").mkdir()
     (tmp_path / "data" / "1.csv").write_text(first_file, encoding="utf-8")
-    (tmp_path / "data" / "2.csv").write_text("Export\ntime,b,A\n1700000060,2.5,3.5\n", encoding="utf-8")
+    (tmp_path / "data" / "2.csv").write_text("Time,noon\ntime,b,A,c,d,e\n1700000060,2.5,3.5,,,\n", encoding="utf-8")
     readings = list_readings(preview_draft(tmp_path / "data"))
     assert [(name, value) for _, name, _, value, _ in readings] == [("a", 1.5), ("a", 3.5), ("b", 2.5)]
+
+
+def test_line_that_starts_like_the_header_does_not_hide_later_rows(tmp_path):
+    rows = "".join(f"01/02/2024 {hour:02}:{minute:02},1.5,\n" for hour in range(20) for minute in range(60))
+    (tmp_path / "data.csv").write_text(f"Date,Monday\nDate,a,b\n{rows}01/13/2024 00:00,1.5,2.5\n", encoding="utf-8")
+    mapping = tomllib.loads(draft_mapping_from_csv(tmp_path / "data.csv"))
+    assert mapping["time"]["formats"] == ["MM/dd/yyyy HH:mm"]
+    assert [observation["value"] for observation in mapping["observation"]] == ["a", "b"]
