@@ -12,6 +12,7 @@ from dataclasses import replace
 
 from pyoxigraph import Literal, NamedNode
 
+from triplewire.broker.errors import RequestError
 from triplewire.broker.sparql.tree import Column, FunctionCall, Select
 from triplewire.spu.analysis.occurrence import parse_canonical_term
 
@@ -23,7 +24,10 @@ def create_choice_oracle(analysis):
     """Return the oracle for a query, or None if its outermost SELECT makes no choice that an oracle covers."""
     if analysis.syntax_tree is None or analysis.syntax_tree.form != "SELECT":
         return None
-    query, select = analysis.query, analysis.parse().syntax_tree
+    try:
+        query, select = analysis.query, analysis.parse().syntax_tree
+    except RequestError:  # a constant that the shape hides is invalid, as in LIMIT 1.5
+        return None
     if (select.has_limit_or_offset or select.reduced) and select.functions_outside_where & _CHOOSING_AGGREGATES:
         return None
     if select.has_limit_or_offset:
