@@ -187,7 +187,13 @@ class CheckedCore:
         self.tally.initial_results += 1
         if received.vars != fresh.vars or received.added != fresh.bag() or received.removed:
             raise NotificationMismatch(f"first results of {query}\nreceived {received}\nmust be {fresh}")
-        if _ORDERED.search(query.sparql) and list(received.added) != list(dict.fromkeys(fresh.rows)):
+        select = self.analyse(query).syntax_tree
+        has_unordered_groups = select is not None and select.is_aggregate and not select.order_by
+        if (
+            _ORDERED.search(query.sparql)
+            and not has_unordered_groups
+            and list(received.added) != list(dict.fromkeys(fresh.rows))
+        ):
             raise NotificationMismatch(f"the order of {query}\nreceived {received}\nmust be {fresh}")
 
     def _check_choice(self, query: Query, checked: _CheckedQuery, rows: Counter[Row]) -> None:
