@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 from browser.actions import choose_file, click_button, row_count
 from playwright.sync_api import expect
@@ -45,6 +47,18 @@ def test_second_import_announces_removals_and_replaces_the_register(shared_page,
     expect(row_count(shared_page)).to_have_text("2 rows")
     form = open_file(shared_page, "rooms.csv", "id,name\n8,Hall\n")
     expect(form.get_by_role("alert")).to_contain_text("sensor/8")
+
+
+@pytest.mark.usefixtures("empty_broker")
+def test_geojson_points_are_imported_and_shown_on_the_map(shared_page):
+    point = {"type": "Point", "coordinates": [10.68, 59.92]}
+    feature = {"type": "Feature", "id": "a", "properties": {"name": "Park"}, "geometry": point}
+    form = open_file(shared_page, "parks.geojson", json.dumps({"type": "FeatureCollection", "features": [feature]}))
+    expect(form.get_by_label("Some of the things")).to_contain_text("POINT(10.68 59.92)")
+    click_button(form, "Import 1 thing")
+    click_button(form, "View things")
+    expect(row_count(shared_page)).to_have_text("1 row")
+    assert "view=map" in shared_page.url
 
 
 @pytest.mark.usefixtures("empty_broker")

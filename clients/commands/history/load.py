@@ -7,7 +7,6 @@ import os
 import shutil
 import sys
 from collections.abc import Mapping as Named
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
@@ -16,7 +15,7 @@ from uuid import uuid4
 import click
 
 from triplewire.clients.commands.help import SectionedCommand, format_examples
-from triplewire.clients.historic.errors import HistoryError, MappingError, SparkRequired
+from triplewire.clients.historic.errors import HistoryError, MappingError
 from triplewire.clients.historic.loading.loading import open_part_files
 from triplewire.clients.historic.loading.resume import (
     InputFingerprintFile,
@@ -28,7 +27,6 @@ from triplewire.clients.historic.loading.resume import (
 from triplewire.clients.historic.mappings import override_source_paths, read_mapping
 from triplewire.clients.historic.part_files import PartFilesError, is_local_path
 from triplewire.clients.historic.parts.report import MappingReport, RejectedRowLimit, TooManyRejectedRows
-from triplewire.clients.historic.plain.preview import map_all_rows
 from triplewire.clients.historic.plan import MappingPlan
 from triplewire.clients.historic.point_mapping import PointMapping
 from triplewire.clients.historic.register import find_register_iri
@@ -46,7 +44,7 @@ from .options import (
     load_pacing_options,
     spark_options,
 )
-from .preview import print_mapping_preview
+from .preview import map_without_spark, print_mapping_preview
 from .progress import show_spinner
 from .register import RegisterDestination, is_spark_option_given
 
@@ -215,9 +213,8 @@ def load(  # noqa: PLR0917 - one for each option
         print_mapping_preview(mapping_file, mapping, paths, spark)
         return
     if register is not None and not is_spark_option_given():
-        with suppress(SparkRequired):
-            with show_spinner("mapping"):
-                result = map_all_rows(override_source_paths(mapping, paths))
+        result = map_without_spark(override_source_paths(mapping, paths), "this import")
+        if result is not None:
             result.notes += describe_unchecked_guesses(mapping_file)
             register.load_rows(result, _parse_rejection_limit(max_rejected))
             return

@@ -96,13 +96,24 @@ def print_warning(text: str) -> None:
     click.secho(f"\nWARNING: {escape_control_characters(text)}", fg="red", bold=True, err=True)
 
 
-def _create_preview(mapping: MappingPlan, spark: SparkOptions) -> ImportPreview:
+def map_without_spark(mapping: MappingPlan, purpose: str) -> ImportPreview | None:
+    """Map all rows of a register, or the first rows of other sources. Return None if that needs Spark.
+
+    Raises:
+        click.ClickException: The mapping needs Spark for `purpose`, and Spark is not installed.
+    """
     try:
         with show_spinner("mapping"):
             return preview_files(mapping) if find_register_iri(mapping) is None else map_all_rows(mapping)
     except SparkRequired as error:
         if find_spec("pyspark") is None:
-            raise click.ClickException(f"{error}; {describe_missing_extra('any other preview', 'spark')}") from error
+            raise click.ClickException(f"{error}; {describe_missing_extra(purpose, 'spark')}") from error
+        return None
+
+
+def _create_preview(mapping: MappingPlan, spark: SparkOptions) -> ImportPreview:
+    if (preview := map_without_spark(mapping, "any other preview")) is not None:
+        return preview
     session = spark.start_session(input_bytes=0)
     from triplewire.clients.historic.mapping_run import PREVIEW_ROWS, preview_mapping
 

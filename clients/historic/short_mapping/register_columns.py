@@ -170,6 +170,8 @@ def _detect_datatype(column: RegisterColumn, table: CsvSample, *, has_times: boo
     words, values = column.words, column.values
     if not values:
         return replace(column, role="ignored")
+    if re.search(r"\b(?:num|number|no)$", words) and all(map(str.isdigit, values)):
+        return replace(column, doubt="the numbers are codes, and not counts")
     if _is_code_header(words) or any(regex.fullmatch(words) for regex in _LABEL_HEADER_REGEXES):
         return column
     is_date_header = _TIME_HEADER_REGEX.fullmatch(words) or _LIFE_DATE_HEADER_REGEX.search(words)
