@@ -19,14 +19,16 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Final
+from typing import TYPE_CHECKING, Final
 from urllib.parse import unquote
 
 from triplewire.broker.namespaces import RDF, RDFS
 
 from .geometries import GEOSPARQL
-from .plain.evaluation import Quad
 from .plan import ConstantTerm, MappingPlan
+
+if TYPE_CHECKING:
+    from .plain.evaluation import Quad
 
 IN_REGISTER: Final = "urn:triplewire:inRegister"
 REGISTER_PROPERTY: Final = "urn:triplewire:registerProperty"
