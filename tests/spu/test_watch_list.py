@@ -5,6 +5,7 @@ from __future__ import annotations
 from random import Random
 
 import pytest
+from support.clocked import SECOND, START, ManualClockCore, time_literal
 from support.counting_core import CountingCore
 from support.examples import examples
 from support.plans import plan_text
@@ -115,6 +116,19 @@ def test_each_term_is_compared_with_each_entry_as_in_the_store(condition):
 )
 def test_lists_of_different_lengths_share_a_plan(wheres):
     assert len({plan_text(f"SELECT ?s ?v {{ {where} }}").plan for where in wheres}) == 1
+
+
+@pytest.mark.parametrize("watch", ["VALUES ?s {{ :s{} :s{} }}", "FILTER(?s IN (:s{}, :s{}))"])
+def test_rows_of_each_list_expire_although_the_queries_share_a_clock(watch):
+    core = ManualClockCore()
+    core.update(f"INSERT DATA {{ {' '.join(f':o{n} :by :s{n} ; :at {time_literal(-n)} .' for n in range(6))} }}")
+    recent = "?o :by ?s ; :at ?t FILTER(?t > NOW() - 'PT10S'^^xsd:duration)"
+    views = [core.subscribe(f"SELECT ?o {{ {recent} {watch.format(n, n + 1)} }}") for n in range(5)]
+    assert core.subscriptions.query_group_count == 1
+    for seconds in range(11):
+        core.pass_to(START + seconds * SECOND)
+        assert [view.bag for view in views] == [core.fresh(view.query) for view in views]
+    assert all(len(view.notifications) == 2 for view in views)
 
 
 def test_queries_with_equal_lists_are_one_instance():
