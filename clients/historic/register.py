@@ -110,6 +110,12 @@ class Register:
             "Correct the rows, or name the things after other columns"
         )
 
+    def describe_empty_properties(self) -> str:
+        """Return a message if no thing has some property, as after a JSON member was renamed, or an empty string."""
+        used = {predicate for facts in self.facts_by_thing.values() for predicate in facts}
+        names = [_get_local_name(predicate) for predicate in self._list_properties() if predicate not in used]
+        return f"no thing has a value for {', '.join(names)}: check the mapping's columns" if names else ""
+
     def shorten(self, term: str) -> str:
         """Return the start of a literal's text, or an IRI without the mapping's base."""
         if term.startswith("<"):

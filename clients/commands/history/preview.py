@@ -66,8 +66,8 @@ def _print_register_preview(mapping_file: Path, register: Register, preview: Imp
     count = f"things: {len(register.facts_by_thing):,}"
     _print_lines([*lines, count if preview.is_complete else f"the first {preview.checked_rows:,} rows were checked"])
     print_rejections(preview, describe_unchecked_guesses(mapping_file))
-    if conflicts := register.describe_conflicts():
-        print_warning(conflicts)
+    for warning in filter(None, (register.describe_conflicts(), register.describe_empty_properties())):
+        print_warning(warning)
 
 
 def _print_first_quads(quads: Sequence[Quad]) -> None:

@@ -17,7 +17,7 @@ from triplewire.clients.prefixes import escape_control_characters
 from triplewire.clients.sparql import SparqlClient
 
 from .options import LoadDestination, LoadPacingOptions, SparkOptions, is_option_given
-from .preview import print_rejections, split_quad
+from .preview import print_rejections, print_warning, split_quad
 
 _MAX_REMOVED_FRACTION: Final = 0.5
 _OPTIONS_FOR_SPARK: Final = ("out", "report", "quarantine", "master", "spark_conf")
@@ -94,6 +94,8 @@ class RegisterDestination:
         if removed:
             summary += f" ({register.list_things(removed)})"
         print(escape_control_characters(summary), file=sys.stderr)
+        if warning := register.describe_empty_properties():
+            print_warning(warning)
 
     def _check_present_things(self, register: Register, client: SparqlClient) -> set[str]:
         """Return the things that the register has in the broker, after a check for the signs of a wrong file."""

@@ -112,6 +112,12 @@ def test_register_that_needs_several_updates_is_replaced(client, run_import):
     assert [(row["c"], row["n"]) for row in rows] == [(2900, 2900)]
 
 
+@pytest.mark.usefixtures("client")
+def test_property_without_any_value_is_reported(run_import, capsys):
+    assert run_import("007,Park,59.9,10.7,,west\n") == 0
+    assert "capacity" in capsys.readouterr().err
+
+
 def test_data_directory_is_refused(run_import, tmp_path):
     assert run_import(ROWS, "--data", str(tmp_path / "data")) == 2
     assert not (tmp_path / "data").exists()
