@@ -145,11 +145,10 @@ def read_json_table(spark: SparkSession, source: MappingSource) -> SourceTable:
 
 def _read_documents(spark: SparkSession, files: list[str], charset: str) -> DataFrame:
     """Read each file as one string in the column `value`."""
-    name = F.col("_metadata.file_path").alias(FILE_URI_COLUMN)
-    if charset == UTF_8:
-        return spark.read.text(to_spark_reader_paths(files), wholetext=True).select("value", name)
-    binary_files = spark.read.format("binaryFile").load(to_spark_reader_paths(files))
-    return binary_files.select(decode_bytes(F.col("content"), charset).alias("value"), name)
+    # Spark's text reader returns the raw bytes of the file and, unlike its binary reader, decompresses them.
+    value = F.col("value") if charset == UTF_8 else decode_bytes(F.col("value").cast("binary"), charset)
+    documents = spark.read.text(to_spark_reader_paths(files), wholetext=True)
+    return documents.select(value.alias("value"), F.col("_metadata.file_path").alias(FILE_URI_COLUMN))
 
 
 def _select_rows_by_json_path(text: Column, path: tuple[str | int | None, ...]) -> tuple[Column, Column]:
