@@ -188,10 +188,13 @@ class CheckedCore:
         if received.vars != fresh.vars or received.added != fresh.bag() or received.removed:
             raise NotificationMismatch(f"first results of {query}\nreceived {received}\nmust be {fresh}")
         select = self.analyse(query).syntax_tree
-        has_unordered_groups = select is not None and select.is_aggregate and not select.order_by
+        # Groups and unions have the store's order, which a write can change without changing the stored rows.
+        may_be_reordered = bool(self._checked_queries[query].sequences) and (
+            select is None or (not select.order_by and (select.is_aggregate or "UNION" in query.sparql))
+        )
         if (
             _ORDERED.search(query.sparql)
-            and not has_unordered_groups
+            and not may_be_reordered
             and list(received.added) != list(dict.fromkeys(fresh.rows))
         ):
             raise NotificationMismatch(f"the order of {query}\nreceived {received}\nmust be {fresh}")
