@@ -37,7 +37,7 @@ from .split import COSTLIEST_LITERAL, SplitOperation, SplitUpdateText, split_upd
 from .templates import QuadTemplate, TemplateTerm, TemplateVariable, parse_template_term
 from .where_steps import NOW, QuadSlots, SlotTable, Step, WhereClauseCompiler
 
-# A quad of a template. If a lookup has the same object, then also its pattern and the slot of its match.
+# A quad of a template and, if a lookup has the same object, that lookup's pattern and the slot of its match.
 _QuadToBuild: TypeAlias = tuple[QuadSlots, tuple[QuadSlots, int] | None]
 
 _MAX_UPDATE_CHARS = 2 * 1024 * 1024
@@ -150,8 +150,8 @@ class PreparedOperation:
             SyntaxError: Oxigraph rejects one of its terms.
         """
         if isinstance(node, tree.DataUpdate):
-            blocks = (None, node.data) if node.is_insert else (node.data, None)
-            node = tree.ModifyUpdate(*blocks, tree.GroupGraphPattern(), "")
+            deleted, inserted = (None, node.data) if node.is_insert else (node.data, None)
+            node = tree.ModifyUpdate(deleted, inserted, tree.GroupGraphPattern(), "")
         graph: TemplateTerm = (
             DEFAULT_GRAPH if node.with_graph is None else parse_template_term(node.with_graph, base_iri)
         )

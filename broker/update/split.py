@@ -14,6 +14,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import lru_cache
+from itertools import islice
 from typing import NamedTuple, Self
 
 from pyoxigraph import Literal, NamedNode
@@ -36,7 +37,8 @@ Parameter = NamedNode | Literal | None  # None is UNDEF
 # The literal that counts most towards the guard's limits: it has a sign and two terms.
 COSTLIEST_LITERAL = '-""^^<urn:x>'
 
-_MAX_PROLOGUE_CHARS = 16 * 1024
+_MAX_PROLOGUE_CHARS = 8 * 1024
+_MAX_TERMS = 100_000
 _MAX_CACHED_TERMS = 4096
 _MAX_CACHED_TERM_CHARS = 200
 
@@ -55,9 +57,9 @@ _IRI = r'<[^<>"{}|^`\\\x00-\x20]*+>'  # without escapes
 _PLAIN_WORDS = r"""[^"'<#:0-9fuU]*[ \t\r\n(){}\[\],;]"""
 _OTHER_TEXT = rf"(?={_WORD_CHARACTER})(?!{_BARE_TERM}){_WORD_CHARACTER}++|\#[^\r\n]*+|(?!{_IRI})<(?=[ \t\r\n=?])"
 _TEXT_AND_TERM_PATTERN = re.compile(
-    rf"((?:{_PLAIN_WORDS}|)(?:(?=<[a-z]|\Z)|(?>{_PLAIN_WORDS}|{_OTHER_TEXT})*+))"
+    rf"((?:{_PLAIN_WORDS}|)(?:(?=<[a-z]|\Z)|(?>{_PLAIN_WORDS}|{_OTHER_TEXT}){{0,{MAX_CACHEABLE_TEXT_CHARS}}}+))"
     rf"({_IRI}|{_BARE_TERM}|(?:{_STRING})(?:@{_LANGUAGE}|\^\^(?:{_IRI}|{_NAME}{_WORD_END})|)"
-    r"|.*)",  # the end, or an unterminated string or IRI, which takes the rest so that nothing is scanned twice
+    r"|.*)",  # the end, or what cannot be split, which takes the rest so that nothing is scanned twice
     re.ASCII | re.DOTALL,
 )
 _LITERAL_PATTERN = re.compile(rf"({_STRING})(?:@({_LANGUAGE})|\^\^(.+)|)", re.DOTALL)
@@ -101,8 +103,8 @@ class _OperationLayout(NamedTuple):
 class SplitUpdateText(str):
     """The text of an update whose author already has its operations, so that the planner need not split it.
 
-    Leaders and remote stores see an ordinary string. Any edit gives a plain `str`, so the operations cannot
-    become outdated.
+    Leaders and remote stores see an ordinary string. Any edit gives a plain `str`, so the operations cannot become
+    outdated.
     """
 
     __slots__ = ("operations",)
@@ -192,10 +194,10 @@ def _cut_out_terms(text: str, start: int) -> tuple[str, Sequence[str]]:
     if len(text) <= CHUNK_CHARS:
         pairs = _TEXT_AND_TERM_PATTERN.findall(text, start)
     else:  # one call would hold the GIL for too long
-        pairs = [match.groups() for match in _TEXT_AND_TERM_PATTERN.finditer(text, start)]
+        pairs = [match.groups() for match in islice(_TEXT_AND_TERM_PATTERN.finditer(text, start), _MAX_TERMS)]
     pairs.pop()  # the empty match at the end
     if not pairs or pairs[-1][1] or "\0" in text:
-        raise ValueError("the update ends with a term, or has a NUL")
+        raise ValueError("the update was not split to its end, or has a NUL")
     fragments, term_texts = zip(*pairs)  # noqa: B905 - these are pairs, and the keyword doubles the time
     return "\0".join(fragments), term_texts[:-1]
 
