@@ -49,6 +49,8 @@ ALLOWED_IMPORTS: dict[str, tuple[str, ...]] = {
     # Protocols and clients
     "gates": ("broker.engine", "broker.security", "clients", "jsap"),
     "gates.connectors.configured_update": ("broker.update", "jsap"),  # checks an update before any message arrives
+    "gates.connectors.combined_update": ("broker.update.split",),  # these two pass terms to prepared updates
+    "gates.connectors.prepared_template": ("broker.update.split", "jsap"),
     "gates.history": ("broker.engine", "broker.history", "gates", "spu.analysis.clock"),
     "gates.journal_feed": ("broker.dataset", "broker.journal", "broker.security", "gates"),
     "broker.replication": (

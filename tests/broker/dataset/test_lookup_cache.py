@@ -194,7 +194,7 @@ def test_only_evaluations_that_bypass_the_cache_bring_a_compaction_of_a_large_da
         return tracker.wasted_lookup_time_s > wasted_s
 
     assert not adds_waste(store.apply_update, Update(REPLACE.format(200)))
-    assert adds_waste(store.apply_update, Update(PROLOGUE + "DELETE WHERE { :a :p ?old ; :q ?other }"))
+    assert adds_waste(store.apply_update, Update(PROLOGUE + "DELETE { :a :q ?old } WHERE { :a :p|:q ?old }"))
     assert adds_waste(store.evaluate, Query(PROLOGUE + "SELECT * { :a :p ?value }"))
 
 
