@@ -1,4 +1,20 @@
-"""A graph of the dataset as the shapes see it: the stored triples, with the changes of an unwritten update."""
+"""A graph of the dataset as the shapes see it: the stored triples, with the changes of an unwritten update.
+
+The default graph is validated by itself. A named graph G is validated as follows:
+
+1. Targets, paths and constraints all see the *union* of G and the default graph, each with its inferred triples. A
+   triple that both have counts once. No other graph is visible, and the graphs that mark inferred triples add nothing.
+2. G's report has the results of that union, except for those that the default graph also has by itself, whether or not
+   the default graph is validated. Results are the same if they agree in focus node, constraint, path and value.
+3. That exception does not apply to G's *own* focus nodes, which keep all their results. A focus node is G's own if
+   - it is the subject of a triple in G, or
+   - a triple in G makes it a target of the shape, through `sh:targetObjectsOf`, or
+   - the shape names it with `sh:targetNode`, and it is not the subject of a triple in the default graph.
+
+So if the default graph is valid, G has exactly the results that its triples would have in the default graph. A fault of
+the schema is not repeated for each graph that uses the schema, and a triple in the default graph cannot hide a result
+on a node that G describes.
+"""
 
 from __future__ import annotations
 
