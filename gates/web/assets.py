@@ -55,7 +55,10 @@ class AssetBundle:
 @cache
 def load_page_assets() -> AssetBundle:
     """Return the static files of the broker's web interface."""
-    return build_bundle(_read_static_files(files(__package__).joinpath("page")))
+    # The page shares the description of a dashboard with the command line. Not all browsers can import JSON.
+    schema = files("triplewire.clients.dashboards").joinpath("schema.json").read_bytes()
+    schema_module = ("dashboards/schema.js", b"export default " + schema)
+    return build_bundle([*_read_static_files(files(__package__).joinpath("page")), schema_module])
 
 
 def load_javascript_client_asset() -> Asset:

@@ -118,7 +118,7 @@ def test_invalid_file_names_the_cause_and_keeps_the_current_dashboard(page):
         "{": "not JSON",
         "[]": '"tiles"',
         '{"version": 2, "tiles": []}': "version 2",
-        '{"tiles": [{"sparql": "ASK {}"}, null]}': 'tile 2: "sparql"',
+        '{"tiles": [{"sparql": "ASK {}"}, null]}': "tile 2",
         '{"tiles": [{"sparql": "ASK {}", "width": 13}]}': 'tile 1: "width"',
         '{"tiles": [{"sparql": "ASK {}", "view": "pie"}]}': 'tile 1: "view"',
         json.dumps({"tiles": DASHBOARD["tiles"] * 17}): "at most 50",

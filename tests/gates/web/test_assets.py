@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import gzip
 import re
-from importlib.resources import files
 from urllib.parse import urljoin
 
 import pytest
@@ -50,12 +49,10 @@ def test_page_files_are_served_but_not_build_sources_or_other_versions(sparql):
 
 
 def test_modules_import_only_existing_files_by_relative_path():
-    folder = files("triplewire.gates.web") / "page"
-    for path in load_page_assets().assets_by_url_path:
+    for path, asset in load_page_assets().assets_by_url_path.items():
         name = path.removeprefix(f"{BASE}/")
         if name.endswith(".js") and not name.startswith("vendor/"):
-            text = folder.joinpath(name).read_text(encoding="utf-8")
-            for specifier in re.findall(r'from "([^"]+)"', text):
+            for specifier in re.findall(r'from "([^"]+)"', asset.content.decode()):
                 assert specifier.startswith(("./", "../")), (name, specifier)
                 assert urljoin(path, specifier) in load_page_assets().assets_by_url_path, (name, specifier)
 

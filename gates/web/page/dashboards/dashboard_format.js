@@ -5,136 +5,58 @@
 //
 // In place of "sparql", a chart or a number can have "history": { "name", "keys": { variable: [term, ...] },
 // "keyQuery", "range", "aggregate", "every", "combine" }, with terms in N-Triples, and a range as in
-// history/time_ranges.js. docs/use/dashboards.md describes each member.
+// history/time_ranges.js. dashboard_check.js checks the members.
 //
 // Tiles flow in their order through a grid of GRID_COLUMNS columns. A link holds the JSON, compressed and in base64url.
 
-import { AGGREGATES, CALENDAR_INTERVALS, COMBINATIONS } from "../history/aggregates.js";
-import { ALL_TIME, RANGE_FORMS, measureRange } from "../history/time_ranges.js";
-import { VIEWS } from "../results/results_display.js";
 import { decodeText } from "../ui/text_decoding.js";
+import { checkDashboard } from "./dashboard_check.js";
+import SCHEMA from "./schema.js";
 
-export const FORMAT_VERSION = 1;
-export const GRID_COLUMNS = 12;
-export const SIZE_LIMITS = { width: [2, GRID_COLUMNS], height: [2, 12] };
-export const MAX_TILES = 50;
-const MAX_VARIABLES = 10;
-const MAX_BYTES = 1024 * 1024;
-const VARIABLE_NAME = /^\p{L}[\p{L}\d_]*$/u;
-const AGGREGATION_CHOICES = {
-  aggregate: [...AGGREGATES.keys()],
-  every: CALENDAR_INTERVALS.map(({ duration }) => duration),
-  combine: [...COMBINATIONS.keys()],
-};
-const RANGE_REQUIREMENT = `"range" must be ${RANGE_FORMS}`;
+export { defaultSize } from "./dashboard_check.js";
 
-/** Return the { width, height } that a new tile with a view gets. */
-export const defaultSize = view => (view === "number" ? { width: 3, height: 2 } : { width: 6, height: 4 });
+const { width, height } = SCHEMA.objects.tile;
+export const GRID_COLUMNS = width.max;
+export const SIZE_LIMITS = { width: [width.min, width.max], height: [height.min, height.max] };
+const MAX_BYTES = SCHEMA.maxBytes;
+const JSON_STRING_OR_BRACE = /("[^"\\]*(?:\\.[^"\\]*)*")(\s*:)?|[{}]/g;
 
-/** Return a dashboard with defaults filled in and unknown members dropped, or throw an error that says what is wrong. */
+/** Return a problem of `checkDashboard` as text. */
+export const describeProblem = ({ subject, message }) => (subject ? `${subject}: ${message}` : message);
+
+/** Return a dashboard with its defaults filled in, or throw an error that says what is wrong. Warnings do not count. */
 export function validateDashboard(document) {
-  if (!Array.isArray(document?.tiles)) throw new Error('this is not a dashboard: it has no list "tiles"');
-  const { version = FORMAT_VERSION, title = "Dashboard", range = null, variables = [], tiles } = document;
-  if (version !== FORMAT_VERSION)
-    throw new Error(
-      `it has format version ${JSON.stringify(version)}, and this broker reads version ${FORMAT_VERSION}`,
-    );
-  if (!isText(title)) throw new Error('"title" must be a text');
-  if (tiles.length > MAX_TILES) throw new Error(`a dashboard can have at most ${MAX_TILES} tiles`);
-  if (range !== null && measureRange(range) === null) throw new Error(RANGE_REQUIREMENT);
-  if (!Array.isArray(variables) || variables.length > MAX_VARIABLES)
-    throw new Error(`"variables" must be a list of at most ${MAX_VARIABLES} variables`);
-  return {
-    version,
-    title,
-    ...(range && { range }),
-    ...(variables.length > 0 && { variables: variables.map(validateVariable) }),
-    tiles: tiles.map(validateTile),
-  };
+  const { dashboard, errors } = checkDashboard(document);
+  if (errors.length) throw new Error(describeProblem(errors[0]));
+  return dashboard;
 }
 
-const createCheck = subject => (isValid, message) => {
-  if (!isValid) throw new Error(`${subject}: ${message}`);
-};
-
-function validateVariable(variable, index, variables) {
-  const check = createCheck(`variable ${index + 1}`);
-  const { name, title = name, sparql, all = false } = { ...variable };
-  check(
-    isText(name) && VARIABLE_NAME.test(name),
-    '"name" must start with a letter, and have only letters, digits and _',
-  );
-  check(variables.findIndex(other => other?.name === name) === index, `another variable is named ${name}`);
-  check(isText(title), '"title" must be a text');
-  check(isText(sparql), '"sparql" must be the text of a query');
-  check(typeof all === "boolean", '"all" must be true or false');
-  return { name, title, sparql, all };
+/** Check the bytes of a file. Return the result of `checkDashboard`, or throw if the file is too large or not JSON. */
+export async function checkDashboardFile(stream) {
+  const json = await readText(stream);
+  const result = checkDashboard(parseJson(json));
+  return { ...result, warnings: [...result.warnings, ...findRepeatedKeys(json)] };
 }
 
-function validateTile(tile, index) {
-  const check = createCheck(`tile ${index + 1}`);
-  const {
-    title = `Tile ${index + 1}`,
-    sparql,
-    history = null,
-    view = history ? "chart" : "table",
-    options = {},
-    action = null,
-    width,
-    height,
-  } = { ...defaultSize(tile?.view), ...tile };
-  if (history === null) check(isText(sparql), '"sparql" must be the text of a query');
-  else
-    check(
-      sparql === undefined && ["chart", "number"].includes(view),
-      'a tile with "history" is a chart or a number, and has no "sparql"',
-    );
-  check(isText(title), '"title" must be a text');
-  check(
-    VIEWS.some(({ id }) => id === view),
-    `"view" must be one of ${VIEWS.map(({ id }) => id).join(", ")}`,
-  );
-  check(
-    options?.constructor === Object && Object.values(options).every(value => typeof value === "string"),
-    '"options" must be an object of texts',
-  );
-  for (const [name, size] of Object.entries({ width, height })) {
-    const [min, max] = SIZE_LIMITS[name];
-    check(
-      Number.isInteger(size) && size >= min && size <= max,
-      `"${name}" must be a whole number from ${min} to ${max}`,
-    );
+/** Return a warning for each key that an object repeats. JSON.parse drops the earlier value. */
+function findRepeatedKeys(json) {
+  const [warnings, openObjects] = [[], []];
+  for (const [token, string, colon] of json.matchAll(JSON_STRING_OR_BRACE)) {
+    if (token === "{") openObjects.push(new Set());
+    if (token === "}") openObjects.pop();
+    if (!colon) continue;
+    const key = JSON.parse(string);
+    if (openObjects.at(-1).has(key))
+      warnings.push({ subject: "", message: `an object repeats the key ${string}, and only the last value counts` });
+    openObjects.at(-1).add(key);
   }
-  check(!(parseFloat(options.warnBelow) > parseFloat(options.warnAbove)), "the lower limit is above the upper limit");
-  if (action !== null) {
-    check(isText(action.title) && isText(action.update), '"action" must be an object with a "title" and an "update"');
-    check(view === "table", 'only a table can have an "action"');
-  }
-  const button = action && { action: { title: action.title, update: action.update } };
-  const source = history === null ? { sparql } : { history: validateHistory(history, check) };
-  return { title, ...source, view, options, ...button, width, height };
+  return warnings;
 }
-
-function validateHistory(history, check) {
-  const { name, keys = {}, keyQuery = null, range = ALL_TIME } = { ...history };
-  check(isText(name), '"history" must be an object with a "name"');
-  check(
-    keys?.constructor === Object && Object.values(keys).every(terms => Array.isArray(terms) && terms.every(isText)),
-    '"keys" must be an object with a list of terms for each variable, such as {"sensor": ["<urn:sensor1>"]}',
-  );
-  check(keyQuery === null || isText(keyQuery), '"keyQuery" must be the text of a query');
-  check(measureRange(range) !== null, RANGE_REQUIREMENT);
-  const choices = Object.entries(AGGREGATION_CHOICES).filter(([member]) => (history[member] ?? null) !== null);
-  for (const [member, values] of choices)
-    check(values.includes(history[member]), `"${member}" must be one of ${values.join(", ")}`);
-  const aggregation = Object.fromEntries(choices.map(([member]) => [member, history[member]]));
-  return { name, keys, ...(keyQuery && { keyQuery }), range, ...aggregation };
-}
-
-const isText = value => typeof value === "string" && value.trim() !== "";
 
 /** Read and validate a dashboard from a stream of bytes. */
-export async function readDashboard(stream) {
+export const readDashboard = async stream => validateDashboard(parseJson(await readText(stream)));
+
+async function readText(stream) {
   let size = 0;
   const limit = new TransformStream({
     transform(chunk, controller) {
@@ -145,7 +67,7 @@ export async function readDashboard(stream) {
   });
   const bytes = await new Response(stream.pipeThrough(limit)).arrayBuffer();
   checkSize(size);
-  return validateDashboard(parseJson(decodeText(bytes)));
+  return decodeText(bytes);
 }
 
 /** Throw if a dashboard of this many bytes is too large. */

@@ -45,7 +45,7 @@ export async function editSettings(dashboard, edit) {
       throw new Error(CONFLICT_MESSAGE);
     }
     const variables = [...variableFields].map(({ read }) => read());
-    return { ...latest, title: title.value, range: range.value || null, variables };
+    return { title: title.value, range: range.value || null, variables, tiles: latest.tiles };
   };
   await confirmDialog({
     title: "Dashboard settings",

@@ -13,8 +13,7 @@ import { enableMoving, enableResizing } from "./tile_dragging.js";
 
 const CONFLICT_MESSAGE = "Someone else has changed or removed this tile in the meantime.";
 
-const contentKey = ({ title, sparql, history, view, options, action }) =>
-  JSON.stringify([title, sparql, history, view, options, action]);
+const contentKey = ({ width, height, ...content }) => JSON.stringify(content);
 
 /** Return the position of a tile's definition, preferring `expectedIndex`, or -1. */
 function findTile(definitions, definition, expectedIndex) {

@@ -1,0 +1,1 @@
+"""The dashboards of the web interface: their format, and their storage in a broker."""
