@@ -144,6 +144,8 @@ def _build_response(
         body = _REPEATED_REQUEST_RESPONSE_BODY
     headers = build_write_response_headers(updated)
     if encode_quads is not None and delta is not None:
+        if readable_graphs is None and not updated.was_already_applied:
+            body = b'%b, "notifications": %d}' % (body[:-1], notification_count)
         body = b'%b, "quads": %b}' % (
             body[:-1],
             encode_quads(delta.restricted_to_graphs(readable_graphs)).encode(),

@@ -52,7 +52,7 @@ _ERROR_SCHEMA: OpenApiObject = {
 _UPDATE_RESPONSE_SCHEMA: OpenApiObject = {
     "type": "object",
     "required": ["response"],
-    "properties": {"response": {"type": "object"}, "quads": {"type": "object"}},
+    "properties": {"response": {"type": "object"}, "notifications": {"type": "integer"}, "quads": {"type": "object"}},
 }
 # Errors that any path can return: invalid requests, missing or invalid tokens, exceeded limits, and unavailability.
 _COMMON_ERROR_STATUSES = (400, 401, 403, 405, 413, 415, 429, 503, 504)

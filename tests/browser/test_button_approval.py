@@ -87,8 +87,17 @@ def test_only_an_explicit_approval_covers_other_rows(page, show, broker):
         ("", {"link": {"var.plan": "<urn:g:locks>"}}, "g:locks"),
         ("", {"link": {"range": "P7D"}}, "P7D"),
         ("", {"options": {"hiddenColumns": "room"}}, "urn:attic"),
+        ("", {"variables": [PLAN]}, "?mode"),
     ],
-    ids=["variable's query", "variable's data", "choice's name", "link", "time range", "hidden column"],
+    ids=[
+        "variable's query",
+        "variable's data",
+        "choice's name",
+        "link",
+        "time range",
+        "hidden column",
+        "removed variable",
+    ],
 )
 def test_button_asks_again_after_a_change_outside_its_own_text(page, show, broker, *, data_update, changes, shown_text):
     show()

@@ -208,10 +208,12 @@ def test_update_response_hides_activity_in_unreadable_graphs(filled_broker):
     result = filled_broker.update(text.format(4), some, quads="")
     assert [quad["graph"]["value"] for quad in result.json()["quads"]["added"]] == ["http://localhost/g"]
     assert result.json()["response"]["body"] == "Update done"
+    assert "notifications" not in result.json()
     assert "triplewire-sequence" not in result.headers
     result = filled_broker.update(text.format(5), all_, quads="")
     assert len(result.json()["quads"]["added"]) == 2
     assert "notifications" in result.json()["response"]["body"]
+    assert result.json()["notifications"] == 0
     assert "triplewire-sequence" in result.headers
 
 

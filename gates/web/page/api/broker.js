@@ -1,6 +1,8 @@
-// HTTP requests to the broker. An error response is thrown as an Error with the broker's description and `status`.
+// HTTP requests to the broker. An error response is thrown as an Error with the broker's description and `status`,
+// and a missing response as a ConnectionError.
 
 import { formatNumber } from "../ui/format.js";
+import { awaitNetwork } from "./connection_error.js";
 import { describePasswordProxy } from "./login_requests.js";
 import { authorizationHeader, session } from "./session.js";
 import { isValidationEnabled, paths } from "./settings.js";
@@ -46,16 +48,15 @@ export async function sendUpdate(sparql, parameters = {}, idempotencyKey = null)
     Accept: "application/json",
   };
   const url = buildUrl(paths.update, { ...parameters, quads: ["count"] });
-  const { text } = await readResponse(await fetch(url, { method: "POST", headers, body: sparql }));
-  const { response, quads, replayed } = JSON.parse(text);
+  const { text } = await request(url, { method: "POST", headers, body: sparql });
+  const { response, quads, notifications, replayed } = JSON.parse(text);
   if (quads === undefined || replayed) return { message: response.body, hasChanged: true };
-  const notified = /(\d+) notifications/.exec(response.body)?.[1];
   const hasChanged = quads.added + quads.removed > 0;
   const summary = hasChanged
     ? `Done: ${formatNumber(quads.added)} added, ${formatNumber(quads.removed)} removed${COUNT_REMARK}`
     : "Nothing changed: the triples to insert already exist, and those to delete do not";
   return {
-    message: summary + (hasChanged && notified ? `, ${notified} notified` : ""),
+    message: summary + (hasChanged && notifications !== undefined ? `, ${formatNumber(notifications)} notified` : ""),
     hasChanged,
     added: quads.added,
   };
@@ -122,7 +123,7 @@ export async function getText(path, accept) {
 export async function get(path, accept, parameters = {}, signal = undefined) {
   const headers = { ...authorizationHeader(), Accept: accept };
   // The browser's cache would keep the data beyond the login.
-  return readResponse(await fetch(buildUrl(path, parameters), { headers, signal, cache: "no-store" }));
+  return request(buildUrl(path, parameters), { headers, signal, cache: "no-store" });
 }
 
 /** Send `parameters`, as for `get`, as a form in a POST request. */
@@ -131,12 +132,12 @@ export function postForm(path, accept, parameters, signal = undefined) {
 }
 
 export async function sendDelete(path) {
-  await readResponse(await fetch(path, { method: "DELETE", headers: authorizationHeader() }));
+  await request(path, { method: "DELETE", headers: authorizationHeader() });
 }
 
 async function post(path, contentType, body, accept, parameters, signal = undefined) {
   const headers = { ...authorizationHeader(), "Content-Type": contentType, Accept: accept };
-  return readResponse(await fetch(buildUrl(path, parameters), { method: "POST", headers, body, signal }));
+  return request(buildUrl(path, parameters), { method: "POST", headers, body, signal });
 }
 
 /** Encode parameters, which map names to lists of values, for a URL or a form. */
@@ -150,8 +151,9 @@ function buildUrl(path, parameters) {
   return query ? `${path}?${query}` : path;
 }
 
-/** Return the body, media type and headers of a response, or throw if its status is an error. */
-async function readResponse(response) {
+/** Send a request. Return the body, media type and headers of its response, or throw if the status is an error. */
+async function request(url, options) {
+  const response = await awaitNetwork(fetch(url, options));
   const text = await readLimitedBody(response);
   if (response.status === 401) session.dispatchEvent(new Event("unauthorized"));
   if (!response.ok) throw createError(describePasswordProxy(response) ?? text, response.status);
@@ -163,7 +165,7 @@ async function readLimitedBody(response) {
   let size = 0;
   const reader = response.body?.pipeThrough(new TextDecoderStream()).getReader();
   for (;;) {
-    const { value, done } = reader ? await reader.read() : { done: true };
+    const { value, done } = reader ? await awaitNetwork(reader.read()) : { done: true };
     if (done) return chunks.join("");
     size += value.length;
     if (size > MAX_RESPONSE_BYTES) {

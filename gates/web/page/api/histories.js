@@ -1,6 +1,7 @@
 // Requests for the histories that the broker records. Errors are thrown as in broker.js.
 
 import { encodeParameters, get, postForm } from "./broker.js";
+import { parseResponse } from "./connection_error.js";
 import { paths } from "./settings.js";
 
 const TIMEOUT_MS = 90_000; // a connection can die without closing
@@ -12,7 +13,7 @@ const withTimeout = signal => AbortSignal.any([signal, AbortSignal.timeout(TIMEO
 /** Fetch the descriptions of the histories. With `key`, a term in N-Triples, fetch only those that have that key. */
 export async function fetchHistories(signal, key = null) {
   const { text } = await get(paths.history, "application/json", key ? { key: [key] } : {}, withTimeout(signal));
-  return JSON.parse(text).histories;
+  return parseResponse(text).histories;
 }
 
 /**
@@ -29,7 +30,7 @@ export async function fetchHistoryRows(name, parameters, signal) {
     parameters.keys || encodeParameters(lists).length > MAX_URL_PARAMETER_BYTES
       ? await postForm(`${path}/query`, RESULTS_TYPE, lists, withTimeout(signal))
       : await get(path, RESULTS_TYPE, lists, withTimeout(signal));
-  const { head, results } = JSON.parse(text);
+  const { head, results } = parseResponse(text);
   return {
     variables: head.vars,
     rows: results.bindings,

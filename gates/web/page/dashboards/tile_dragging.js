@@ -21,10 +21,10 @@ export function enableMoving(tile, onDrop) {
           .find(element => element.matches(".tile") && element !== tile.element),
       );
     },
-    onEnd: () => {
+    onEnd: isDropped => {
       tile.element.classList.remove("dragged");
       tile.element.style.translate = "";
-      if (target) onDrop(target);
+      if (isDropped && target) onDrop(target);
       setTarget(null);
     },
   });
@@ -48,22 +48,29 @@ export function enableResizing(tile, onResize) {
       size = { width: snap("width", dx, gridTemplateColumns), height: snap("height", dy, gridAutoRows) };
       tile.setSize(size);
     },
-    onEnd: () => {
-      if (size) onResize(size);
+    onEnd: isDropped => {
+      if (!isDropped) tile.setSize(tile.definition);
+      else if (size) onResize(size);
       size = null;
     },
   });
 }
 
+/** Follow drags of a handle. `onEnd` gets false if the browser has canceled the drag, or the user has pressed Escape. */
 function trackDrag(handle, { onMove, onEnd }) {
   handle.addEventListener("pointerdown", start => {
     if (start.pointerType === "touch" || start.button !== 0) return;
     start.preventDefault();
     handle.setPointerCapture(start.pointerId);
-    handle.onpointermove = event => onMove(event.clientX - start.clientX, event.clientY - start.clientY, event);
-    handle.onpointerup = handle.onpointercancel = () => {
-      handle.onpointermove = handle.onpointerup = handle.onpointercancel = null;
-      onEnd();
+    const drag = new AbortController();
+    const listen = (target, type, listener) => target.addEventListener(type, listener, { signal: drag.signal });
+    const end = isDropped => {
+      drag.abort();
+      onEnd(isDropped);
     };
+    listen(handle, "pointermove", event => onMove(event.clientX - start.clientX, event.clientY - start.clientY, event));
+    listen(handle, "pointerup", () => end(true));
+    for (const type of ["pointercancel", "lostpointercapture"]) listen(document, type, () => end(false));
+    listen(document, "keydown", ({ key }) => key === "Escape" && end(false));
   });
 }

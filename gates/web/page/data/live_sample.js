@@ -1,6 +1,7 @@
 // Starting, pausing and removing the sample. The page simulates the readings, so they stop when it is closed.
 
 import { sendQuery, sendUpdate } from "../api/broker.js";
+import { ConnectionError } from "../api/connection_error.js";
 import { session } from "../api/session.js";
 import { SAMPLE_DASHBOARD_ID, deleteDashboard, loadDashboard, saveDashboard } from "../dashboards/dashboard_store.js";
 import { rememberPrefixes } from "../rdf/prefixes.js";
@@ -97,7 +98,8 @@ export class LiveSample {
     try {
       if (!(await this.sendReadings())) await this.refresh();
     } catch (error) {
-      if (!error.status || error.status >= 500) return; // the broker may be restarting, so the next tick retries
+      // The broker may be restarting, so the next tick retries.
+      if (error instanceof ConnectionError || error.status >= 500) return;
       this.setRunning(false);
       showToast(`The sample is paused: ${error.message}`);
     } finally {

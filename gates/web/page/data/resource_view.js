@@ -3,6 +3,7 @@
 // The page first inspects the resource with ordinary queries, to choose subscriptions of a bounded size. It inspects the
 // resource again when its links change, for example because the first observation has arrived.
 
+import { ConnectionError } from "../api/connection_error.js";
 import { requestLabel } from "../rdf/labels.js";
 import { isValidIri } from "../rdf/prefixes.js";
 import { RDF_TYPE } from "../rdf/query_writer.js";
@@ -153,7 +154,7 @@ export class ResourceView {
       this.error = "";
     } catch (error) {
       this.error = error.message;
-      this.needsInspection ||= !error.status; // the broker is unreachable
+      this.needsInspection ||= error instanceof ConnectionError;
     }
     if (signal.aborted) return;
     this.render();

@@ -4,6 +4,7 @@
 // no longer knows the cursor, as after a restart, the excerpt is loaded again. The old one is shown until then.
 
 import { retryDelayMs } from "../api/connection.js";
+import { ConnectionError } from "../api/connection_error.js";
 import { session } from "../api/session.js";
 import { Poller } from "../ui/poller.js";
 import { Excerpt } from "./excerpt.js";
@@ -174,17 +175,22 @@ export class HistoryResults extends EventTarget {
     return true;
   }
 
-  handleFailure({ status, message }) {
+  handleFailure(error) {
+    const { status, message } = error;
     // A first load that has taken too long would do so again.
-    const isTemporary = !status || status === 429 || (status >= 500 && !(status === GATEWAY_TIMEOUT && this.needsLoad));
-    if (isTemporary) {
-      this.warning = status
+    const isBusy = status === 429 || (status >= 500 && !(status === GATEWAY_TIMEOUT && this.needsLoad));
+    if (isBusy || error instanceof ConnectionError) {
+      this.warning = isBusy
         ? `The broker is busy (${message}). Retrying…`
         : "The connection to the broker is lost. Retrying…";
       this.retryAt = performance.now() + retryDelayMs(this.failures);
       this.failures += 1;
     } else {
-      Object.assign(this, { error: message, errorStatus: status });
+      if (!status) reportError(error); // the browser's console shows where the page has failed
+      Object.assign(this, {
+        error: status ? message : `The page cannot show this history: ${message}`,
+        errorStatus: status,
+      });
       this.stop();
     }
   }

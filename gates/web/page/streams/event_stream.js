@@ -1,6 +1,7 @@
 // A client for server-sent events. It uses fetch, because an EventSource cannot send an Authorization header.
 
 import { errorMessage } from "../api/broker.js";
+import { ConnectionError, awaitNetwork } from "../api/connection_error.js";
 import { authorizationHeader } from "../api/session.js";
 
 const INITIAL_RETRY_MS = 500;
@@ -32,7 +33,7 @@ export class EventStream {
         });
       } catch (error) {
         if (signal.aborted) return;
-        if (error.isPermanent) {
+        if (!(error instanceof ConnectionError || error.status >= 500)) {
           this.callbacks.onEnd(error.message);
           return;
         }
@@ -50,20 +51,20 @@ export class EventStream {
   async readConnection(onAccepted) {
     const headers = { ...authorizationHeader(), Accept: "text/event-stream" };
     if (this.lastEventId !== null) headers["Last-Event-ID"] = this.lastEventId;
-    const response = await fetch(this.url, { headers, signal: this.abortController.signal });
+    const response = await awaitNetwork(fetch(this.url, { headers, signal: this.abortController.signal }));
     if (!response.ok) {
-      const error = new Error(errorMessage(await response.text(), response.status));
-      throw Object.assign(error, { isPermanent: response.status < 500 });
+      const error = new Error(errorMessage(await awaitNetwork(response.text()), response.status));
+      throw Object.assign(error, { status: response.status });
     }
     onAccepted();
     this.callbacks.onConnect();
     let buffer = "";
     for (const reader = response.body.pipeThrough(new TextDecoderStream()).getReader(); ; ) {
-      const { value, done } = await reader.read();
+      const { value, done } = await awaitNetwork(reader.read());
       if (done) return;
       const events = (buffer + value).split(/\r?\n\r?\n/);
       buffer = events.pop();
-      if (buffer.length > MAX_EVENT_CHARACTERS) throw permanentError("an event is too large to display");
+      if (buffer.length > MAX_EVENT_CHARACTERS) throw new Error("an event is too large to display");
       for (const eventText of events) this.dispatch(eventText);
     }
   }
@@ -74,9 +75,7 @@ export class EventStream {
     const fieldValues = name => fields.filter(field => field[1] === name).map(field => field[2]);
     this.lastEventId = fieldValues("id").at(-1) ?? this.lastEventId;
     const data = fieldValues("data").join("\n");
-    if (fieldValues("event").at(-1) === "error") throw permanentError(errorMessage(data, 0));
+    if (fieldValues("event").at(-1) === "error") throw new Error(errorMessage(data, 0));
     if (data) this.callbacks.onEvent(data);
   }
 }
-
-const permanentError = message => Object.assign(new Error(message), { isPermanent: true });
