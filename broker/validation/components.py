@@ -15,7 +15,7 @@ from triplewire.broker.model import Term
 from triplewire.broker.namespaces import XSD
 
 from .literals import compare_terms, has_datatype
-from .paths import Step
+from .paths import PropertyPath, Step
 from .patterns import Pattern
 from .shapes import Condition, Failure, Shape, ValidationContext, Wildcard
 from .shapes_graph import MalformedValue, ShapesGraph
@@ -106,6 +106,10 @@ class Parameter:
         if not (isinstance(count, Literal) and has_datatype(count, NamedNode(f"{XSD}unsignedLong"))):
             raise MalformedValue(f"expected an integer of 0 or more, not {self.text}")
         return int(count.value)
+
+    def to_path(self) -> PropertyPath:
+        """Return the value, which must be a path."""
+        return PropertyPath(self.graph, self.value)
 
     def to_shape(self) -> Shape:
         """Return the shape that the value names."""

@@ -24,17 +24,14 @@ def _find_descendants(shapes: Sequence[Shape]) -> dict[Shape, set[Shape]]:
     return {shape: find_reachable(_list_references(shape), _list_references) for shape in shapes}
 
 
-def remove_negated_recursion(shapes: Sequence[Shape]) -> list[Constraint]:
-    """Remove the constraints that negate a shape which leads back to their own, and return them."""
-    removed = [
+def find_negated_recursion(shapes: Sequence[Shape]) -> list[Constraint]:
+    """Return the constraints that negate a shape which leads back to their own."""
+    return [
         constraint
         for shape in shapes
         for constraint in shape.constraints
         if shape in find_reachable(constraint.condition.negated_shapes, _list_references)
     ]
-    for constraint in removed:
-        constraint.shape.constraints.remove(constraint)
-    return removed
 
 
 def mark_cycles(shapes: Sequence[Shape]) -> None:
@@ -47,13 +44,23 @@ def mark_cycles(shapes: Sequence[Shape]) -> None:
                 member.cycle = cycle
 
 
-def find_too_deep_shape(shapes: Sequence[Shape]) -> Shape | None:
-    """Return a shape below which references are nested too deep, if there is one. A marked cycle is one level."""
+def find_too_deep_references(shapes: Sequence[Shape]) -> list[Constraint]:
+    """Return the constraints without which no references are nested too deep. A marked cycle is one level."""
     descendants = _find_descendants(shapes)
     depths: dict[Shape, int] = {}
+    too_deep: list[Constraint] = []
     # A shape reaches more shapes than any below it does.
     for shape in sorted(shapes, key=lambda shape: len(descendants[shape] | {shape})):
-        depths[shape] = 1 + max((depths[other] for other in descendants[shape] - shape.cycle), default=0)
-        if depths[shape] > MAX_SHAPE_DEPTH:
-            return shape
-    return None
+        if shape in depths:
+            continue
+        level = shape.cycle or {shape}
+        depth = 1
+        for constraint in (constraint for member in level for constraint in member.constraints):
+            references = (*constraint.condition.required_shapes, *constraint.condition.negated_shapes)
+            depth_below = max((depths[other] for other in references if other not in level), default=0)
+            if depth_below < MAX_SHAPE_DEPTH:
+                depth = max(depth, depth_below + 1)
+            else:
+                too_deep.append(constraint)
+        depths.update(dict.fromkeys(level, depth))
+    return too_deep

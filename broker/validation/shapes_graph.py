@@ -19,7 +19,7 @@ from triplewire.broker.wire.depth import check_rdf_nesting_depth
 from triplewire.broker.wire.plain_json import is_plain_json
 
 from .reachability import find_reachable
-from .vocabulary import FIRST, NIL, REST, SUBCLASS_OF, TYPE
+from .vocabulary import FIRST, NIL, REST, SUBCLASS_OF, TYPE, sh
 
 SHAPES_SETTING = "validation.shapes"
 _IRI_PARTS_PATTERN = re.compile(r"(.*[/#:])([\w.-]+)")
@@ -155,5 +155,8 @@ class ShapesGraph:
             if owner in visited:
                 break
             visited.add(owner)
-        name = self.format_term(owner) if owner == node else f"a shape in {self.format_term(owner)}"
+        name = self.format_term(owner)
+        if owner != node:
+            paths = [path for path in self.get_values(node, sh("path")) if isinstance(path, NamedNode)]
+            name = f"the shape for {self.format_term(paths[0])} in {name}" if paths else f"a shape in {name}"
         return f"{self._files[node]}, {name}" if node in self._files else name

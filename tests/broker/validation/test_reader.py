@@ -12,8 +12,8 @@ from triplewire.broker.errors import InvalidSetting
 from triplewire.broker.validation.reader import load_shapes
 
 
-def read(*files):
-    return load_shapes(ValidationConfig(shapes=tuple(map(str, files))), LimitsConfig())
+def read(*files, **settings):
+    return load_shapes(ValidationConfig(shapes=tuple(map(str, files)), **settings), LimitsConfig())
 
 
 @pytest.mark.parametrize("content", [None, b"<urn:a> <urn:b>", b"\xff\xfe\xfd"])
@@ -52,6 +52,25 @@ def test_file_that_cannot_be_read_is_named(tmp_path, content):
 def test_malformed_shape_is_named_with_its_file_and_property(tmp_path, constraint, name):
     with pytest.raises(InvalidSetting, match=rf"shapes\.ttl, .*:Outer, sh:{name}: "):
         read(write_shapes(tmp_path, f":Outer sh:targetNode :a ; sh:node [ {constraint} ] ."))
+    loaded = read(tmp_path / "shapes.ttl", skip_unsupported=True)
+    assert f":Outer, sh:{name}: " in loaded.unsupported[0]
+
+
+def test_all_malformed_and_unsupported_parts_are_reported_at_once(tmp_path):
+    shapes = " ".join(f':S{number} a sh:NodeShape ; sh:class "C" .' for number in range(30))
+    shapes += ':Last a sh:PropertyShape ; sh:path "p" ; sh:minCount "1" ; sh:pattern "(" ; sh:js [] .'
+    with pytest.raises(InvalidSetting) as error:
+        read(write_shapes(tmp_path, shapes))
+    expected = [f":S{number}, sh:class" for number in range(30)]
+    expected += [":Last, sh:path", ":Last, sh:minCount", ":Last, sh:pattern", ":Last: sh:js"]
+    assert [part for part in expected if f"shapes.ttl, {part}" not in str(error.value)] == []
+
+
+def test_health_counts_each_skipped_constraint(tmp_path):
+    shapes = ':S sh:targetNode :a ; sh:js [], [], [] ; sh:class "C", "D", :E .'
+    with ValidatingBroker(tmp_path, shapes, {"skip_unsupported": True}) as broker:
+        assert broker.health["skipped"] == 5
+        assert broker.list_results() == ["a Class a"]
 
 
 @pytest.mark.parametrize(
@@ -104,6 +123,13 @@ def test_long_list_is_read_and_deep_nesting_is_refused(tmp_path):
     chain = " ".join(f":S{number} sh:node :S{number + 1} ." for number in range(60))
     with pytest.raises(InvalidSetting, match="nested"):
         read(write_shapes(tmp_path, f":S0 sh:targetNode :a . {chain}"))
+
+
+def test_too_deep_nesting_can_be_skipped(tmp_path):
+    chain = " ".join(f":S{number} sh:node :S{number + 1} ." for number in range(420))
+    shapes = f":S0 sh:targetNode :a ; sh:class :C . :Top sh:targetNode :b ; sh:not :S1 . :S420 sh:class :C . {chain}"
+    with ValidatingBroker(tmp_path, shapes, {"skip_unsupported": True}) as broker:
+        assert broker.list_results() == ["a Class a"]
 
 
 @pytest.mark.parametrize(
