@@ -150,6 +150,7 @@ nav:
       - reference/connectors.md
       - reference/jsap.md
       - reference/mapping.md
+      - reference/dashboard-file.md
       - reference/python.md
       - reference/limits.md
       - reference/performance.md

@@ -75,6 +75,7 @@ COMMANDS_BY_HELP_SECTION = {
     },
     "Other commands": {
         "top": LazyCommand(".top", "Show load, latency and queues"),
+        "dashboards": LazyCommand(".dashboards", "Check, print and deploy dashboards"),
         "jsap": LazyCommand(".jsap", "Check an application profile"),
         "mcp": LazyCommand(".mcp", "Serve a broker to language models"),
     },
