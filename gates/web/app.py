@@ -48,6 +48,7 @@ def create_application(
     routers: Iterable[APIRouter] = (),
     warning: str = "",
     validates: bool = False,
+    has_own_streams: bool = False,
     session_path: str = "",
 ) -> FastAPI:
     """Create the FastAPI application for the HTTP port.
@@ -64,11 +65,13 @@ def create_application(
         routers: Additional routes.
         warning: A warning to show at the top of the web interface.
         validates: Whether validation is on. Only then does the web interface look for reports.
+        has_own_streams: Whether the settings define streams. Otherwise the tab Streams is in a menu.
         session_path: The path below which the web interface starts sessions, if the broker has them.
     """
     # FastAPI's interactive documentation loads from a CDN, which a broker without internet access cannot use.
     app = FastAPI(title="Triplewire", version=version("triplewire"), docs_url=None, redoc_url=None)
-    _add_page_routes(app, streams, _render_index(paths, warning, session_path, validates=validates))
+    html = _render_index(paths, warning, session_path, validates=validates, has_own_streams=has_own_streams)
+    _add_page_routes(app, streams, html)
 
     @app.api_route("/health", methods=["GET", "HEAD"])
     async def get_health(request: Request) -> JSONResponse:
@@ -186,7 +189,9 @@ def _add_page_routes(app: FastAPI, get_stream_url: Callable[[str | None, str], s
     add_static_file_route(app.router, JS_CLIENT_URL_PATH, load_javascript_client_asset())
 
 
-def _render_index(paths: PathsConfig, warning: str, session_path: str, *, validates: bool) -> str:
+def _render_index(
+    paths: PathsConfig, warning: str, session_path: str, *, validates: bool, has_own_streams: bool
+) -> str:
     """Fill in the settings, the warning and the links to styles and modules in index.html."""
     page = files(__package__).joinpath("index.html").read_text(encoding="utf-8")
     placeholders = {
@@ -197,6 +202,7 @@ def _render_index(paths: PathsConfig, warning: str, session_path: str, *, valida
         "SESSION": session_path,
         "GRAPHS": paths.graph_store,
         "VALIDATION": "on" if validates else "off",
+        "STREAMS": "own" if has_own_streams else "default",
         "PAGE": _strip_leading_slash(load_page_assets().base_url_path),
     }
     for name, value in placeholders.items():

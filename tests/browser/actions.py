@@ -9,8 +9,15 @@ PANEL = ".query-panel:not([hidden])"  # the current query with its results
 
 
 def select_tab(page, title):
-    """Click one of the page's main tabs."""
-    page.locator("#tabs").get_by_role("tab", name=title).click()
+    """Click one of the page's main tabs, in the bar or in its menu."""
+    tab = page.locator("#tabs [role=tab]:not([hidden])", has_text=title)
+    # The page rearranges the tabs in the frame after a change of its width.
+    page.evaluate("() => new Promise(requestAnimationFrame)")
+    if tab.evaluate("tab => tab.checkVisibility()"):
+        tab.click()
+    else:
+        click_button(page.get_by_role("navigation"), "More")
+        click_button(page.get_by_role("group", name="More"), title)
 
 
 def set_editor_text(page, container, text):

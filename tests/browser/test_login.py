@@ -121,7 +121,7 @@ def test_login_forms_are_accessible_and_reject_bad_input_but_accept_a_token(page
     page.get_by_role("button", name="Use token").click()
     expect(page.locator("#login-state")).to_have_text("Logged in as reader.")
     expect(page.get_by_label("Token", exact=True)).to_have_value("")
-    expect(page.locator("#tabs").get_by_role("tab")).to_have_text(["Data", "Query", "Dashboards", "JSAP", "Login"])
+    expect(page.locator("#tabs").get_by_role("tab")).to_have_text(["Data", "Query", "Dashboards", "Login"])
 
 
 def test_login_survives_a_reload_until_any_window_logs_out(page, secured):

@@ -74,7 +74,7 @@ def set_login(page, url, value):
 
 def test_page_shows_only_what_the_grant_allows_and_follows_its_changes(page, mounted_url):
     controls = [page.get_by_role("button", name=name, exact=True) for name in ("Add tile", "Raise")]
-    expect(page.locator("#tabs").get_by_role("tab")).to_have_text(["Data", "Query", "Dashboards", "JSAP"])
+    expect(page.locator("#tabs").get_by_role("tab")).to_have_text(["Data", "Query", "Dashboards"])
     expect(page.locator("#user")).to_have_text("Logged in as ann", use_inner_text=True)
     for control in controls:
         expect(control).to_be_hidden()

@@ -8,7 +8,7 @@ from playwright.sync_api import expect
 from support.pages import open_page
 
 pytestmark = pytest.mark.slow
-TABS = ["Data", "Query", "Dashboards", "Update", "JSAP", "Streams", "Operations"]
+TABS = ["Data", "Query", "Dashboards", "Update", "Operations"]
 
 
 def test_keyboard_selects_tabs_and_updates_the_url(page):

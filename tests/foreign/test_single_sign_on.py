@@ -150,7 +150,7 @@ def test_viewer_watches_across_token_expiry_while_an_editor_writes(browser, tmp_
         viewer.on("websocket", lambda socket: sockets.append(socket))  # noqa: PLW0108 - Playwright needs a function
         viewer.goto(f"{url}/#dashboards?stored=home")
         expect(table_rows(viewer, "Kitchen")).to_have_text(["20"])
-        expect(viewer.locator("#tabs").get_by_role("tab")).to_have_text(["Data", "Query", "Dashboards", "JSAP"])
+        expect(viewer.locator("#tabs").get_by_role("tab")).to_have_text(["Data", "Query", "Dashboards"])
         expect(viewer.get_by_role("button", name="Add tile")).to_be_hidden()
         save_screenshots(viewer, "single-sign-on")
         viewer.evaluate(RECORD_TILE_STATES)

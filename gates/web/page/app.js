@@ -1,10 +1,11 @@
 // Entry point of the web interface: creates the tabs, the theme switch and the health indicator.
 
-import { isValidationEnabled } from "./api/settings.js";
+import { hasOwnStreams, isValidationEnabled } from "./api/settings.js";
 import { pollHealth } from "./shell/health.js";
 import { logInAtStart } from "./shell/login_start.js";
 import { installUserFrame } from "./shell/user_frame.js";
 import { navigate } from "./ui/router.js";
+import { loadValue } from "./ui/storage.js";
 import { Tabs } from "./ui/tabs.js";
 import { createThemeSwitch } from "./ui/theme.js";
 import { DashboardsView } from "./dashboards/dashboards_view.js";
@@ -34,17 +35,19 @@ const dataView = createDataView({
     await jsapView.openProfile(file);
   },
 });
-const tabs = new Tabs(document.getElementById("tabs"), document.querySelector("main"), [
+const views = [
   dataView,
   new QueryView(),
   dashboardsView,
   updateView,
-  jsapView,
   ...(isValidationEnabled ? [new ValidationView()] : []),
-  createStreamsView(),
   createOperationsView(),
+  createStreamsView(),
+  jsapView,
   loginView,
-]);
+];
+const isUsed = id => ({ streams: hasOwnStreams, jsap: loadValue("profile") !== null })[id] ?? true;
+const tabs = new Tabs(document.getElementById("tabs"), document.querySelector("main"), views, isUsed);
 installUserFrame(tabs);
 installWarningDismissal();
 

@@ -6,6 +6,7 @@ const resolve = path => path && rootPath + path;
 
 export const brokerUrl = location.origin + rootPath;
 export const isValidationEnabled = settings.validation === "on";
+export const hasOwnStreams = settings.streams === "own"; // every broker has the stream "events" by default
 
 export const paths = Object.freeze({
   query: resolve(settings.query),

@@ -1,12 +1,17 @@
 // The page's main tabs, following the WAI-ARIA Authoring Practices: the arrow keys, Home and End move the focus and
 // select the focused tab. The selected tab and its state are the route in the URL.
+//
+// A tab that the site does not use, or that does not fit on a phone, is in the menu "More" while it is not selected.
 
 import { el } from "./dom.js";
-import { icon } from "./icons.js";
+import { icon, labeledButton } from "./icons.js";
+import { menuButton } from "./menu.js";
 import { currentRoute, recordRoute } from "./router.js";
 import { hideToast } from "./toast.js";
 
 const LEGACY_TAB_IDS = { subscribe: "query" }; // old links may still use these
+const PHONE = matchMedia("(max-width: 48rem)"); // as in shell.css
+const MAX_PHONE_BUTTONS = 5; // including that of the menu
 
 /** Tab list that shows one view at a time. */
 export class Tabs {
@@ -16,19 +21,22 @@ export class Tabs {
    * @param views Each is { id, title, icon, element } with an optional `badge` element for its tab, and optional
    *   methods: `onShow()`, `onHide()`, `getRoute()`, which returns the view's { parameters, state } for the URL, and
    *   `onNavigate(parameters, state)`, which restores them and follows each `onShow()`.
+   * @param isUsed Returns whether the tab with an ID belongs in the bar. It must not wait for a request, because the
+   *   bar would then jump.
    */
-  constructor(tabList, panelContainer, views) {
+  constructor(tabList, panelContainer, views, isUsed) {
+    this.isUsed = isUsed;
     this.tabList = tabList;
     this.panelContainer = panelContainer;
     this.tabsById = new Map();
     for (const view of views) this.addView(view);
+    this.menu = menuButton("Ellipsis", "More", () => this.listMenuItems(), labeledButton);
+    tabList.after(this.menu);
     tabList.addEventListener("keydown", event => {
-      const ids = [...this.tabsById.keys()].filter(id => this.isAvailable(id));
-      const id = tabForKey(ids, this.currentId, event);
-      if (id === undefined) return;
-      this.select(id);
-      this.tabsById.get(id).tab.focus();
+      const id = tabForKey(this.barIds, this.currentId, event);
+      if (id !== undefined) this.selectAndFocus(id);
     });
+    PHONE.addEventListener("change", () => this.arrange());
     addEventListener("popstate", () => this.showCurrentRoute());
     this.showCurrentRoute();
   }
@@ -62,6 +70,32 @@ export class Tabs {
     this.tabList.append(tab);
     this.panelContainer.append(panel);
     this.tabsById.set(view.id, { tab, panel, view });
+  }
+
+  /** Divide the available tabs between the bar and the menu. */
+  arrange() {
+    const availableIds = [...this.tabsById.keys()].filter(id => this.isAvailable(id));
+    let ids = availableIds.filter(id => this.isUsed(id));
+    const fitsWithoutMenu = ids.length === availableIds.length && ids.length <= MAX_PHONE_BUTTONS;
+    const maxTabs = PHONE.matches && !fitsWithoutMenu ? MAX_PHONE_BUTTONS - 1 : Infinity;
+    ids = ids.slice(0, maxTabs);
+    if (!ids.includes(this.currentId)) ids = [...ids.slice(0, maxTabs - 1), this.currentId];
+    this.barIds = availableIds.filter(id => ids.includes(id));
+    this.menuIds = availableIds.filter(id => !ids.includes(id));
+    for (const [id, { tab }] of this.tabsById) tab.classList.toggle("in-menu", this.menuIds.includes(id));
+    this.menu.hidden = this.menuIds.length === 0;
+  }
+
+  listMenuItems() {
+    return this.menuIds.map(id => {
+      const { view } = this.tabsById.get(id);
+      return [view.icon, view.title, () => this.selectAndFocus(id)];
+    });
+  }
+
+  selectAndFocus(id) {
+    this.select(id);
+    this.tabsById.get(id).tab.focus();
   }
 
   /** Show the tab that the URL names, or the first tab if that one is not available. */
@@ -109,6 +143,7 @@ export class Tabs {
     }
     const next = this.tabsById.get(id);
     setSelected(next, true);
+    this.arrange();
     next.view.onShow?.();
   }
 
@@ -123,6 +158,7 @@ export class Tabs {
     } else if (isAvailable && this.deferredId === id) {
       this.select(id);
     }
+    this.arrange();
   }
 }
 
