@@ -15,6 +15,12 @@ const TIME_FORMATS = [
   [1000, "{HH}:{mm}:{ss}", DATE, DATE, DATE],
   [1, "{HH}:{mm}:{ss}.{fff}", DATE, DATE, DATE],
 ].map(row => [...row, null, null, null, 1]);
+const listSteps = (digits, minExponent) =>
+  Array.from({ length: 32 - minExponent }, (_, index) =>
+    digits.map(digit => Number(`${digit}e${minExponent + index}`)),
+  ).flat();
+const WHOLE_STEPS = listSteps([1, 2, 5], 0);
+const ALL_STEPS = listSteps([1, 2, 2.5, 5], -32);
 const PLAIN_TICKS = new Intl.NumberFormat("en-US", { maximumSignificantDigits: 12 });
 const LARGE_TICKS = new Intl.NumberFormat("en-US", { maximumSignificantDigits: 12, notation: "compact" });
 
@@ -33,6 +39,7 @@ export function createAxes(unit, levels) {
     { ...style, space: 84, values: TIME_FORMATS, size: 34, lineGap: 1.2 },
     {
       ...style,
+      incrs: chooseSteps,
       values: formatTicks,
       size: measureTicks,
       space: (_plot, _axis, _min, _max, height) => Math.max(18, height / 9),
@@ -43,6 +50,11 @@ export function createAxes(unit, levels) {
       }),
     },
   ];
+}
+
+/** Return the possible distances between the ticks of the y axis. Counts get no ticks such as 14.5. */
+function chooseSteps({ data: [, ...series] }) {
+  return series.every(values => values.every(value => Number.isInteger(value ?? 0))) ? WHOLE_STEPS : ALL_STEPS;
 }
 
 function formatTicks(_, ticks) {
