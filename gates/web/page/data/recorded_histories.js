@@ -26,6 +26,10 @@ export class RecordedHistories {
     this.poller = new Poller(signal => this.discover(signal), DISCOVERY_INTERVAL_MS);
   }
 
+  get seriesCount() {
+    return [...this.cardsByName.values()].reduce((count, { choices }) => count + choices.length, 0);
+  }
+
   /** Look for histories now, and from time to time. */
   search() {
     this.poller.start();

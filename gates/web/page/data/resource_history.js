@@ -45,7 +45,7 @@ export class ResourceHistory {
       this.update();
     });
     this.summary = el("span", { class: "muted spacer history-summary" });
-    this.heading = el("h3", {}, "History");
+    this.heading = el("h3", { tabindex: -1 }, "History");
     const openQuery = () => navigate("query", queryParameters({ ...this.describeTile(), isLive: true }));
     this.element = el(
       "section",

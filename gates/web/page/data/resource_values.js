@@ -4,10 +4,10 @@ import { patchChildren } from "../charts/patch.js";
 import { queryParameters } from "../query/query_route.js";
 import { readableName } from "../rdf/query_writer.js";
 import { termText } from "../rdf/term_view.js";
-import { termToTimestamp } from "../rdf/terms.js";
+import { termToNumber, termToTimestamp } from "../rdf/terms.js";
 import { QueryResults } from "../results/query_results.js";
 import { el } from "../ui/dom.js";
-import { iconButton } from "../ui/icons.js";
+import { icon, iconButton } from "../ui/icons.js";
 import { routeHref } from "../ui/router.js";
 import { buildLatestReadingQuery, buildSeriesQuery, buildValueQuery } from "./resource_queries.js";
 import { MAX_SERIES, isNumberRow, isTimeRow, isUnitRow } from "./series_discovery.js";
@@ -17,6 +17,9 @@ import { SteadyDecimals } from "./steady_decimals.js";
 // alarm or the last battery change, would make a fresh value look old.
 const VALUE_TIME_NAME =
   /^(has|last|date|_)*(result|phenomenon|observ|measur|read|record|report|sampl|updat|modif|chang|generated|value|seen|(time|date|at|ts|when)$)|time_?stamp$/i;
+
+// A reading and the value that repeats it arrive in separate notifications.
+const MAX_REPEAT_DELAY_MS = 2000;
 
 const isValueTimeRow = row => isTimeRow(row) && VALUE_TIME_NAME.test(row.property.value.replace(/^.*[#/:]/, ""));
 
@@ -38,6 +41,7 @@ export class ResourceValues {
     this.getName = getName;
     this.resultsByQuery = new Map();
     this.decimals = new SteadyDecimals();
+    this.repeatingProperties = null; // those that have had the number of the latest reading since the page was opened
     const click = ({ target }) => {
       const row = this.findEditableRow(target.closest("button")?.dataset.property);
       if (row) properties.edit(row);
@@ -87,7 +91,19 @@ export class ResourceValues {
       this.ownValues.some(
         ({ isMain, time }) => isMain && time && termToTimestamp(time) >= termToTimestamp(readings[0]?.time),
       );
-    const cards = [...(isSuperseded ? [] : readings), ...this.ownValues];
+    const repeat = this.latest.length === 1 && !isSuperseded && this.findRepeat(readings[0]);
+    const cards = [
+      ...(isSuperseded || repeat ? [] : readings),
+      ...this.ownValues.map(card =>
+        card === repeat
+          ? {
+              ...card,
+              unit: card.unit ?? readings[0].unit,
+              note: `Same as the reading at ${termText(readings[0].time)}`,
+            }
+          : card,
+      ),
+    ];
     this.element.hidden = cards.length === 0;
     patchChildren(
       this.element,
@@ -95,7 +111,30 @@ export class ResourceValues {
     );
   }
 
-  renderCard({ name, value, unit, time, error, series, property }) {
+  /** Return the own value that repeats a reading, if any. One that has differed for a while no longer counts. */
+  findRepeat(reading) {
+    if (!reading?.value) return undefined;
+    const equalProperties = this.ownValues
+      .filter(
+        ({ name, value }) =>
+          termToNumber(value) === termToNumber(reading.value) && [name, ""].includes(reading.series.name),
+      )
+      .map(({ property }) => property);
+    this.repeatingProperties ??= equalProperties;
+    this.equalProperties = equalProperties;
+    if (this.repeatingProperties.every(property => equalProperties.includes(property))) {
+      clearTimeout(this.repeatTimer);
+      this.repeatTimer = null;
+    } else {
+      this.repeatTimer ??= setTimeout(() => {
+        this.repeatingProperties = this.repeatingProperties.filter(property => this.equalProperties.includes(property));
+        this.render();
+      }, MAX_REPEAT_DELAY_MS);
+    }
+    return this.ownValues.find(({ property }) => this.repeatingProperties.includes(property));
+  }
+
+  renderCard({ name, value, unit, time, note, error, series, property }) {
     const title = `${this.getName()}: ${name}`;
     const sparql = series ? buildLatestReadingQuery(title, series) : buildValueQuery(title, this.iri, property, unit);
     const href = routeHref("query", queryParameters({ sparql, isLive: true, view: "number" }));
@@ -109,14 +148,15 @@ export class ResourceValues {
         "dt",
         { class: "tools" },
         el("span", { class: "spacer" }, name),
-        el("a", { href }, "Pin or notify"),
+        el("a", { class: "button quiet", href, "aria-label": "Pin or notify", title: "Pin or notify" }, icon("Pin")),
         changeButton,
       ),
-      el("dd", {}, el("strong", {}, text), ` ${termText(unit)} `, el("small", {}, error || termText(time))),
+      el("dd", {}, el("strong", {}, text), ` ${termText(unit)} `, el("small", {}, error || note || termText(time))),
     );
   }
 
   destroy() {
+    clearTimeout(this.repeatTimer);
     for (const results of this.resultsByQuery.values()) results.stop();
   }
 }

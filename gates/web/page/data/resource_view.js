@@ -13,7 +13,7 @@ import { throttle } from "../ui/batching.js";
 import { copyButton } from "../ui/clipboard.js";
 import { emptyState } from "../ui/controls.js";
 import { button, el, setText } from "../ui/dom.js";
-import { icon } from "../ui/icons.js";
+import { icon, labeledButton } from "../ui/icons.js";
 import { routeHref } from "../ui/router.js";
 import { ResourceValidation } from "../validation/resource_validation.js";
 import { LinkedSensors } from "./linked_sensors.js";
@@ -51,6 +51,16 @@ export class ResourceView {
     this.problem = el("p", { class: "notice error", role: "alert", hidden: true });
     this.note = el("p", { class: "card muted resource-note", hidden: true });
     this.history = new ResourceHistory(() => this.heading.textContent);
+    this.wantsObservations = false;
+    this.observationsButton = labeledButton(
+      "ChartLine",
+      "Show the observations in the dataset",
+      () => this.showObservations(),
+      {
+        class: "quiet show-observations",
+        hidden: true,
+      },
+    );
     this.recordedHistories = new RecordedHistories(iri, {
       getResourceName: () => this.heading.textContent,
       onChange: () => this.render(),
@@ -79,6 +89,7 @@ export class ResourceView {
       this.values.element,
       this.sensors.element,
       this.recordedHistories.element,
+      this.observationsButton,
       this.history.element,
       this.note,
       el("div", { class: "data-columns" }, this.properties.element, this.references.element),
@@ -180,7 +191,7 @@ export class ResourceView {
     this.shownClasses = assertedClasses.join();
     const allSeries = describeSeries(this.series?.slice(0, MAX_SERIES) ?? [], findOwnUnit(rows));
     this.values.show(rows, allSeries);
-    this.history.show(allSeries.filter(({ count }) => count > 1));
+    this.offerObservations(allSeries.filter(({ count }) => count > 1));
     this.history.setTitle(this.recordedHistories.element.hidden ? "History" : "Observations in the dataset");
     this.recordedHistories.setUnit(termText(findOwnUnit(rows)));
     this.diagram.show(
@@ -195,6 +206,20 @@ export class ResourceView {
       this.values.ownValues.some(({ isMain, time }) => isMain || time);
     setText(this.note, this.describeHistory(isSensor));
     this.note.hidden = !this.note.textContent;
+  }
+
+  /** Draw the series in the dataset. If the histories probably record the same values, wait for a click. */
+  offerObservations(allSeries) {
+    const { hasSearched, seriesCount } = this.recordedHistories;
+    const isFolded = !this.wantsObservations && this.history.element.hidden && seriesCount >= allSeries.length;
+    this.observationsButton.hidden = !isFolded || allSeries.length === 0;
+    this.history.show(hasSearched && !isFolded ? allSeries : []);
+  }
+
+  showObservations() {
+    this.wantsObservations = true;
+    this.render();
+    this.history.heading.focus();
   }
 
   describeHistory(isSensor) {
