@@ -262,7 +262,7 @@ def test_numbers_keep_their_line_and_share_a_row_on_a_phone(page, show):
     assert high["y"] + high["height"] / 2 == pytest.approx(normal["y"] + normal["height"] / 2, abs=1)
 
 
-def test_buttons_cover_no_column_without_a_sign_and_name_their_row(page, show):
+def test_buttons_cover_no_column_and_name_their_row(page, show):
     sparql = """SELECT ?alarm ?room ?message ?since ?co2 { VALUES (?alarm ?room ?message ?since ?co2) {
         (<urn:a> <urn:Meeting_room_Aurora> 'CO2 above 1,000 ppm'
          '2026-05-01T17:38:23'^^<http://www.w3.org/2001/XMLSchema#dateTime> 1298) } }"""
@@ -273,15 +273,10 @@ def test_buttons_cover_no_column_without_a_sign_and_name_their_row(page, show):
     value, button_cell = row.locator("td").nth(3), row.locator("td").last
     with viewport_width(page, 1366):
         expect(value).to_have_text("1,298 ppm")
-        expect(button_cell).to_have_css("box-shadow", "none")
         assert value.bounding_box()["x"] + value.bounding_box()["width"] <= button_cell.bounding_box()["x"] + 1
         assert row.bounding_box()["height"] == 32  # the virtualized table relies on it
-    with viewport_width(page, 390):
-        expect(button_cell).not_to_have_css("box-shadow", "none")
-        heading = page.get_by_role("columnheader", name="Action")
-        assert heading.bounding_box()["x"] == pytest.approx(button_cell.bounding_box()["x"], abs=1)
     click_button(row, "Acknowledge")
-    expect(page.locator("dialog dt")).to_have_text(["room", "message", "since", "co2"])
+    expect(page.locator("dialog dt")).to_have_text(["Room", "Message", "Since", "CO2"])
     expect(page.locator("dialog dd")).to_contain_text(["Aurora", "CO2 above", "2026-05-01 17:38:23", "1,298 ppm"])
     click_button(page, "Cancel")
 

@@ -55,11 +55,20 @@ export async function editTile(heading, definition, onSave, hint = "") {
     field("Warn above", createInput("warnAbove", limit)),
   );
   const hiddenColumnsField = field("Hidden columns", createInput("hiddenColumns", { placeholder: "None" }));
+  const titlesField = field(
+    "Column titles",
+    createInput("columnTitles", { placeholder: "since: Empty since; n: Bikes" }),
+  );
   const columnFields = el(
     "div",
-    { class: "field-row" },
-    field("Value column", createInput("value", { placeholder: "Automatic" })),
-    hiddenColumnsField,
+    {},
+    el(
+      "div",
+      { class: "field-row" },
+      field("Value column", createInput("value", { placeholder: "Automatic" })),
+      hiddenColumnsField,
+    ),
+    titlesField,
   );
   const readOptions = (otherOptions, ...containers) => {
     const inputs = containers.flatMap(container => [...container.querySelectorAll("input")]);
@@ -129,7 +138,7 @@ export async function editTile(heading, definition, onSave, hint = "") {
     aggregateFields.drawingField.hidden = !isHistory;
     valueFields.hidden = !isHistory && !VIEWS_WITH_VALUES.includes(view.value);
     columnFields.hidden = isHistory || valueFields.hidden;
-    actionFields.hidden = hiddenColumnsField.hidden = isHistory || view.value !== "table";
+    actionFields.hidden = hiddenColumnsField.hidden = titlesField.hidden = isHistory || view.value !== "table";
   };
   const source = createSourceChoice(definition.history?.name, history => {
     isHistory = history !== null;

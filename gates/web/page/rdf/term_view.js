@@ -13,7 +13,7 @@ import { unitSymbol } from "./units.js";
 
 const MAX_CELL_CHARACTERS = 60;
 const LONG_FRACTION = /\.\d{9}/; // as AVG and floating-point arithmetic produce
-const TIME_WITH_ZONE = /T.*(Z|[+-]\d\d:\d\d)$/;
+export const TIME_WITH_ZONE = /T.*(Z|[+-]\d\d:\d\d)$/;
 
 export const resourceHref = iri => routeHref("data", { thing: iri });
 

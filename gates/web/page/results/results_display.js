@@ -5,7 +5,6 @@ import { throttle } from "../ui/batching.js";
 import { el } from "../ui/dom.js";
 import { ResultsTable } from "./results_table.js";
 import { SAMPLE_ROWS, entriesToRows } from "./row_bag.js";
-import { TileColumns } from "./tile_columns.js";
 
 const DRAW_INTERVAL_MS = 300;
 const TABLE_VIEW = { id: "table", title: "Table", icon: "Table", accepts: () => true };
@@ -60,7 +59,7 @@ export class ResultsDisplay {
   setView(id, options = this.options) {
     this.view = VIEWS.find(view => view.id === id) ?? TABLE_VIEW;
     this.options = options;
-    if (this.isCompact) this.table.tileColumns = new TileColumns(options);
+    if (this.isCompact) this.table.setTileOptions(options);
     this.removeVisualization();
     this.refresh();
   }

@@ -7,6 +7,8 @@ import { throttle } from "../ui/batching.js";
 import { el } from "../ui/dom.js";
 import { Grid, setCellContent } from "../ui/grid.js";
 import { changedVariables } from "./row_pairing.js";
+import { StackedRows } from "./stacked_rows.js";
+import { TileColumns } from "./tile_columns.js";
 
 const MAX_ROWS_SORTED_BY_LABEL = 1500; // more rows are sorted by their IRIs
 // Short, so that a value that changes every second is not highlighted all the time.
@@ -25,6 +27,7 @@ export class ResultsTable {
   constructor(results, label, onSort, rowAction = null) {
     this.rowAction = rowAction;
     this.tileColumns = null; // a TileColumns, if the table is in a tile
+    this.stackedRows = null; // likewise
     this.results = results;
     this.onSort = onSort;
     this.showsExactTerms = false;
@@ -34,13 +37,14 @@ export class ResultsTable {
       renderCells: entry => this.renderCells(entry),
       updateCells: (entry, cells) => {
         this.updateCells(entry, cells);
+        this.stackedRows?.decorate(cells);
         this.decorateRow?.(entry.row, cells);
       },
       rowClass: entry => entry.state,
       onSort: name => this.cycleSortOrder(name),
     });
     this.element = this.grid.element;
-    if (rowAction) this.prepareActionColumn();
+    if (rowAction) this.element.classList.add("has-actions");
     this.termsWithLabelRequest = new WeakSet();
     this.scheduleSort = throttle(() => {
       results.bag.sortBy(results.bag.order);
@@ -48,18 +52,16 @@ export class ResultsTable {
     }, 300);
   }
 
-  /** Give the table the class `has-covered-columns` while there is more to scroll to behind the pinned buttons. */
-  prepareActionColumn() {
-    const { element, table } = this.grid;
-    const markCoveredColumns = () =>
-      element.classList.toggle(
-        "has-covered-columns",
-        element.scrollWidth - element.clientWidth - element.scrollLeft > 1,
-      );
-    const observer = new ResizeObserver(markCoveredColumns);
-    for (const target of [element, table]) observer.observe(target);
-    element.addEventListener("scroll", markCoveredColumns);
-    element.classList.add("has-actions");
+  /** Lay the table out for a tile with these options. */
+  setTileOptions(options) {
+    this.tileColumns = new TileColumns(options);
+    if (this.stackedRows) return;
+    this.stackedRows = new StackedRows(this.grid, Boolean(this.rowAction));
+    // The table itself grows when labels arrive. A change of the layout inside the observer's callback is an error.
+    const observer = new ResizeObserver(() =>
+      requestAnimationFrame(() => this.entries && this.element.offsetParent && this.show(this.entries)),
+    );
+    for (const target of [this.element, this.grid.table]) observer.observe(target);
   }
 
   get columnNames() {
@@ -68,20 +70,23 @@ export class ResultsTable {
 
   /** Show entries, which are in reverse display order. */
   show(entries) {
+    this.entries = entries;
     const { variables, order } = this.results.bag;
     const topEntries = entries.slice(-50);
     const numericNames = variables.filter(name => {
       const terms = topEntries.map(({ row }) => row[name]).filter(Boolean);
       return terms.length > 0 && terms.every(term => termToNumber(term) !== null);
     });
-    const tileLayout = this.tileColumns?.fit(variables, entries);
+    const tileLayout = this.tileColumns?.fit(variables, entries, this.stackedRows.isNarrow);
     const layout = JSON.stringify([this.results.sparql, order, numericNames, this.showsExactTerms, tileLayout]);
     if (layout !== this.layout) {
-      this.grid.setColumns(this.columnNames, order, numericNames);
+      this.stackedRows?.reset();
+      this.grid.setColumns(this.columnNames, order, numericNames, this.tileColumns?.getTitle);
       if (this.rowAction) this.grid.headerRow.append(renderActionHeading());
     }
     this.layout = layout;
     this.grid.setRows(entries.length, index => entries[entries.length - 1 - index]);
+    this.stackedRows?.fit(this.columnNames.map(name => this.tileColumns.lengthsByName.get(name)));
     if (entries.length <= MAX_ROWS_SORTED_BY_LABEL) this.requestSortLabels(entries);
   }
 

@@ -3,6 +3,7 @@
 const WHOLE_OR_ROUNDED = new Intl.NumberFormat("en-US", { maximumFractionDigits: 2 });
 const SMALL = new Intl.NumberFormat("en-US", { maximumSignificantDigits: 3 });
 const MAX_TEXT_CHARACTERS = 500;
+const MAX_AGE_DAYS = 30;
 const pad = number => String(number).padStart(2, "0");
 
 /** Cut off the end of a name or title that is too long to be read. Laying out all of it would freeze the page. */
@@ -22,4 +23,14 @@ export function formatTime(timestamp) {
 export function formatDateTime(timestamp) {
   const date = new Date(timestamp);
   return `${date.getFullYear()}-${pad(date.getMonth() + 1)}-${pad(date.getDate())} ${formatTime(timestamp)}`;
+}
+
+/** Format how long ago a time was: "just now", "12 min ago", "in 3 h", "2 days ago", or after a month its local date. */
+export function formatAge(timestamp, now = Date.now()) {
+  const minutes = Math.floor(Math.abs(now - timestamp) / 60_000);
+  const [hours, days] = [Math.floor(minutes / 60), Math.floor(minutes / 1440)];
+  if (minutes === 0) return "just now";
+  if (days > MAX_AGE_DAYS) return formatDateTime(timestamp).split(" ")[0];
+  const length = days >= 2 ? `${days} days` : hours >= 2 ? `${hours} h` : `${minutes} min`;
+  return timestamp < now ? `${length} ago` : `in ${length}`;
 }

@@ -9,7 +9,7 @@
 import { el } from "./dom.js";
 import { limitText } from "./format.js";
 
-const ROW_HEIGHT = 32; // pixels; must match tables.css
+export const ROW_HEIGHT = 32; // pixels; must match tables.css
 const OVERSCAN_ROWS = 6;
 const FOCUSABLE = "a, button";
 
@@ -27,6 +27,7 @@ export class Grid {
     this.rowClass = rowClass;
     this.onSort = onSort;
     this.rowElements = new Map();
+    this.rowHeight = ROW_HEIGHT;
     this.rowCount = this.rowsAbove = this.rowsBelow = 0;
     this.headerRow = el("tr", { "aria-rowindex": 1 });
     this.topSpacer = el("tr", { class: "gap", "aria-hidden": "true" }, el("td"));
@@ -51,12 +52,18 @@ export class Grid {
    * Set the column headings and discard the rendered rows.
    *
    * `order` is [[name, isDescending], ...], of which the first gets an arrow. The columns in `numericNames` are aligned to the right.
+   * `getTitle(name)` returns the text of a heading.
    */
-  setColumns(names, order = [], numericNames = []) {
+  setColumns(names, order = [], numericNames = [], getTitle = name => name) {
     this.columnClasses = names.map(name => (numericNames.includes(name) ? "number" : null));
     this.headerRow.replaceChildren(
       ...names.map((name, column) =>
-        this.createHeading(name, order[0]?.[0] === name && order[0], this.columnClasses[column]),
+        this.createHeading(
+          name,
+          limitText(getTitle(name)),
+          order[0]?.[0] === name && order[0],
+          this.columnClasses[column],
+        ),
       ),
     );
     for (const spacer of [this.topSpacer, this.bottomSpacer]) spacer.firstChild.colSpan = Math.max(1, names.length);
@@ -64,11 +71,11 @@ export class Grid {
     this.body.replaceChildren(this.topSpacer, this.bottomSpacer);
   }
 
-  createHeading(name, sortCondition, className) {
+  createHeading(name, title, sortCondition, className) {
     const direction = sortCondition && (sortCondition[1] ? "descending" : "ascending");
     const content = this.onSort
-      ? el("button", { type: "button", class: "sort", on: { click: () => this.onSort(name) } }, limitText(name))
-      : limitText(name);
+      ? el("button", { type: "button", class: "sort", on: { click: () => this.onSort(name) } }, title)
+      : title;
     return el("th", { scope: "col", class: className, "aria-sort": direction }, content);
   }
 
@@ -77,6 +84,13 @@ export class Grid {
     this.rowCount = rowCount;
     this.getRow = getRow;
     this.table.setAttribute("aria-rowcount", String(rowCount + 1));
+    this.refresh();
+  }
+
+  /** Set the height of the rows, for styles that use `--row-height`. */
+  setRowHeight(pixels) {
+    this.rowHeight = pixels;
+    this.element.style.setProperty("--row-height", `${pixels}px`);
     this.refresh();
   }
 
@@ -93,8 +107,11 @@ export class Grid {
     this.reserveHeight();
     const { scrollTop, clientHeight } = this.element;
     if (scrollTop > 0) this.keepColumnWidths();
-    const start = Math.max(0, Math.min(Math.floor(scrollTop / ROW_HEIGHT), this.rowCount) - OVERSCAN_ROWS);
-    const end = Math.min(this.rowCount, Math.ceil((scrollTop + (clientHeight || 600)) / ROW_HEIGHT) + OVERSCAN_ROWS);
+    const start = Math.max(0, Math.min(Math.floor(scrollTop / this.rowHeight), this.rowCount) - OVERSCAN_ROWS);
+    const end = Math.min(
+      this.rowCount,
+      Math.ceil((scrollTop + (clientHeight || 600)) / this.rowHeight) + OVERSCAN_ROWS,
+    );
     const visible = new Map();
     for (let index = start; index < end; index += 1) {
       const row = this.getRow(index);
@@ -123,8 +140,8 @@ export class Grid {
 
   setSpacers(rowsAbove, rowsBelow) {
     [this.rowsAbove, this.rowsBelow] = [rowsAbove, rowsBelow];
-    this.topSpacer.firstChild.style.height = `${rowsAbove * ROW_HEIGHT}px`;
-    this.bottomSpacer.firstChild.style.height = `${rowsBelow * ROW_HEIGHT}px`;
+    this.topSpacer.firstChild.style.height = `${rowsAbove * this.rowHeight}px`;
+    this.bottomSpacer.firstChild.style.height = `${rowsBelow * this.rowHeight}px`;
   }
 
   renderRow(row, index) {
