@@ -52,6 +52,10 @@ class DerivedKind(Enum):
 INFERRED_GRAPH = DerivedKind.INFERRED.name_graph(DefaultGraph())
 REPORT_GRAPH = DerivedKind.REPORT.name_graph(DefaultGraph())
 DASHBOARDS_GRAPH = NamedNode(f"{_NAMESPACE}dashboards")  # an ordinary graph, which the web interface writes
+# The properties with which a report says that it does not cover everything.
+OMITTED_CHECKS = NamedNode(f"{_NAMESPACE}omittedChecks")  # how many have results beyond `validation.max_results`
+SKIPPED_PARTS = NamedNode(f"{_NAMESPACE}skippedParts")  # how many parts of the shapes are left out
+CHECKS_NOTHING = NamedNode(f"{_NAMESPACE}checksNothing")  # true if no shape has both a target and a constraint
 DERIVED_NAME_PREFIXES = tuple(kind.value for kind in DerivedKind)
 
 

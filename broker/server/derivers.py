@@ -30,7 +30,7 @@ def start_derivers(store: EmbeddedStore, settings: CheckedSettings) -> None:
     """Install the store's reasoner and validator, and make the stored derived graphs agree with the settings.
 
     Raises:
-        InvalidSetting: The results of the rules or shapes exceed a limit.
+        InvalidSetting: The results of the rules exceed a limit.
     """
     config = settings.config
     reasoner = _create_reasoner(store, settings)
@@ -46,21 +46,19 @@ def start_derivers(store: EmbeddedStore, settings: CheckedSettings) -> None:
             with _explain_limit(DerivedKind.INFERRED):
                 reasoner.start(partial(store.recompute_derived_graphs, DerivedKind.INFERRED))
         if store.validator is not None:
-            with _explain_limit(DerivedKind.REPORT):
-                store.recompute_derived_graphs(DerivedKind.REPORT)
+            store.recompute_derived_graphs(DerivedKind.REPORT)
 
 
 def check_derived_graph_limits(store: EmbeddedStore) -> None:
-    """Compute the derived graphs without writing them, so that a broker on Kafka fails now, and not at a takeover.
+    """Compute the inferred triples without writing them, so that a broker on Kafka fails now, and not at a takeover.
 
     Raises:
-        InvalidSetting: The results of the rules or shapes exceed a limit.
+        InvalidSetting: The results of the rules exceed a limit.
     """
     with store.store_lock:
-        for kind, deriver in store.derivers.items():
-            with _explain_limit(kind):
-                if deriver.recompute():
-                    return  # the shapes would see other inferred triples than they will after a takeover
+        if store.reasoner is not None:
+            with _explain_limit(DerivedKind.INFERRED):
+                store.reasoner.recompute()
 
 
 class DeriverChange:

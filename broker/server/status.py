@@ -186,6 +186,8 @@ class BrokerStatus:
         if broker.histories is not None:
             finders.append(broker.histories.recorder.health_problems)
         problems = self._merge_reports(*finders)
+        if isinstance(broker.store, EmbeddedStore) and (validator := broker.store.validator) is not None:
+            problems["validation"] = "; ".join(filter(None, (problems.get("validation"), validator.describe_problem())))
         reload_problem = "" if self.last_reload is None else self.last_reload.describe_problem()
         problems["settings"] = "; ".join(filter(None, (reload_problem, problems.get("settings"))))
         problems["monitoring"] = next(iter(self._monitoring_errors.values()), "")

@@ -89,6 +89,9 @@ class Validator(GraphDeriver, Protocol):
     def count_stored_results(self) -> None:
         """Count the results again, because the dataset was filled without a write."""
 
+    def describe_problem(self) -> str:
+        """Describe which results the reports lack, or return an empty text."""
+
     def health(self) -> dict[str, Any]:
         """Return the `validation` section of the health report."""
 

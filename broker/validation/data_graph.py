@@ -6,23 +6,23 @@ The default graph is validated by itself. A named graph G is validated as follow
    triple that both have counts once. No other graph is visible, and the graphs that mark inferred triples add nothing.
 2. G's report has the results of that union, except for those that the default graph also has by itself, whether or not
    the default graph is validated. Results are the same if they agree in focus node, constraint, path and value.
-3. That exception does not apply to G's *own* focus nodes, which keep all their results. A focus node is G's own if
+3. That exception does not apply to G's *own* targets, which keep all their results. A target of a shape is G's own if
    - it is the subject of a triple in G, or
    - a triple in G makes it a target of the shape, through `sh:targetObjectsOf`, or
    - the shape names it with `sh:targetNode`, and it is not the subject of a triple in the default graph.
 
 So if the default graph is valid, G has exactly the results that its triples would have in the default graph. A fault of
 the schema is not repeated for each graph that uses the schema, and a triple in the default graph cannot hide a result
-on a node that G describes.
+on a node that G describes. `MergedGraph` implements the first rule, and named_graphs.py the others.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from itertools import islice
+from itertools import chain, islice
 from typing import Any, TypeAlias
 
-from pyoxigraph import BlankNode, NamedNode, Quad
+from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad
 
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.model import GraphName, Term
@@ -34,9 +34,11 @@ from .vocabulary import SUBCLASS_OF, TYPE
 
 # For a node and a step from it, the nodes at the other end.
 _Links: TypeAlias = dict[Term, dict[Step, set[Term]]]
+# A subject, a predicate and an object. None matches any term.
+TriplePattern: TypeAlias = tuple[Term | None, NamedNode | None, Term | None]
 
 TO_TYPE = Step(TYPE)
-_TO_SUPERCLASS = Step(SUBCLASS_OF)
+TO_SUPERCLASS = Step(SUBCLASS_OF)
 _FIRST_PAGE_QUADS = 64
 _PAGE_GROWTH_FACTOR = 8
 _MAX_CACHED_LOOKUPS = 100_000
@@ -48,10 +50,12 @@ class StoreReader:
 
     Attributes:
         shape_location: The shape that was checked last, which `checkpoint` can name in an error.
+        recorded_patterns: A set to which `match` adds each pattern that it looks up in the default graph, or None.
     """
 
     def __init__(self, dataset: Dataset, checkpoint: Callable[[str], None]) -> None:
         self.shape_location = ""
+        self.recorded_patterns: set[TriplePattern] | None = None
         self._dataset = dataset
         self._checkpoint = checkpoint
         self._steps_until_checkpoint = STEPS_PER_CHECKPOINT
@@ -63,10 +67,12 @@ class StoreReader:
             self._steps_until_checkpoint += STEPS_PER_CHECKPOINT
             self._checkpoint(self.shape_location)
 
-    def match(self, subject: Any, predicate: Any, object_: Any, graph: GraphName, limit: int = -1) -> list[Quad]:
+    def match(self, subject: Any, predicate: Any, object_: Any, graph: GraphName | None, limit: int = -1) -> list[Quad]:
         """Return the stored quads that match a pattern. With `limit`, the search may end when it has that many."""
         if not (subject is None or isinstance(subject, NamedNode | BlankNode)):
             return []
+        if self.recorded_patterns is not None and type(graph) is DefaultGraph:
+            self.recorded_patterns.add((subject, predicate, object_))
         page_size = _FIRST_PAGE_QUADS
         while True:
             # Each page starts again, because a checkpoint must not find one of pyoxigraph's iterators open.
@@ -82,14 +88,19 @@ class GraphChanges:
 
     Attributes:
         hides_stored: Whether the graph loses all its stored triples. `removed` then stays empty.
-        moved_classes: The classes that gain or lose a direct superclass.
+        growth_by_subject: The change in the number of triples, of any property, for the subjects that were counted.
     """
 
     def __init__(self, *, hides_stored: bool = False) -> None:
         self.hides_stored = hides_stored
         self.added: _Links = {}
         self.removed: _Links = {}
-        self.moved_classes: set[Term] = set()
+        self.growth_by_subject: dict[Term, int] = {}
+
+    def count_subject(self, subject: Term, *, is_added: bool) -> None:
+        """Count a triple that is added or removed, whether or not the shapes use its property."""
+        if is_added or not self.hides_stored:
+            self.growth_by_subject[subject] = self.growth_by_subject.get(subject, 0) + (1 if is_added else -1)
 
     def record(self, quad: Quad, *, is_added: bool) -> None:
         """Record that a triple is added or removed."""
@@ -98,41 +109,38 @@ class GraphChanges:
             links = self.added if is_added else self.removed
             links.setdefault(subject, {}).setdefault(Step(predicate), set()).add(object_)
             links.setdefault(object_, {}).setdefault(Step(predicate, is_inverse=True), set()).add(subject)
-        if predicate == SUBCLASS_OF:
-            self.moved_classes.add(subject)
-
-    def list_steps(self) -> Iterable[tuple[Term, Step]]:
-        """Yield each node with each step from it whose end has changed."""
-        return ((node, step) for links in (self.added, self.removed) for node, steps in links.items() for step in steps)
 
 
 class DataGraph:
-    """One graph after some changes, with a cache of its lookups. The store must not change while it is in use.
+    """One graph after some changes, with a cache of its lookups. The store must not change while it is in use."""
 
-    The class hierarchy is that of the graph itself together with that of `schema`.
-    """
-
-    def __init__(
-        self, reader: StoreReader, name: GraphName, changes: GraphChanges, schema: DataGraph | None = None
-    ) -> None:
+    def __init__(self, reader: StoreReader, name: GraphName, changes: GraphChanges) -> None:
         self.changes = changes
-        self.schema = schema
         self.count_steps = reader.count_steps
         self.reader = reader
-        self._name = name
+        self.name = name
         self._ends: dict[tuple[Term, Step], frozenset[Term]] = {}
         self._classes_by_types: dict[frozenset[Term], set[Term]] = {}
 
     def view_before_changes(self) -> DataGraph:
         """Return the graph as it is stored."""
-        schema = None if self.schema is None else self.schema.view_before_changes()
-        return DataGraph(self.reader, self._name, GraphChanges(), schema)
+        return DataGraph(self.reader, self.name, GraphChanges())
+
+    def list_changed_steps(self) -> Iterable[tuple[Term, Step]]:
+        """Yield each node with each step from it whose ends can differ from the stored ones."""
+        changes = self.changes
+        return (
+            (node, step)
+            for links in (changes.added, changes.removed)
+            for node, steps in links.items()
+            for step in steps
+        )
 
     def _match_stored(self, node: Term | None, step: Step, limit: int = -1) -> list[Quad]:
         if self.changes.hides_stored:
             return []
         subject, object_ = (None, node) if step.is_inverse else (node, None)
-        return self.reader.match(subject, step.predicate, object_, self._name, limit)
+        return self.reader.match(subject, step.predicate, object_, self.name, limit)
 
     def follow(self, node: Term, step: Step) -> frozenset[Term]:
         """Return the nodes to which one step leads from a node."""
@@ -168,7 +176,7 @@ class DataGraph:
 
     def list_predicates(self, node: Term) -> set[NamedNode]:
         """Return the properties of a node, and possibly some that it had before the changes."""
-        stored = [] if self.changes.hides_stored else self.reader.match(node, None, None, self._name)
+        stored = [] if self.changes.hides_stored else self.reader.match(node, None, None, self.name)
         added = self.changes.added.get(node, _NO_LINKS)
         return {quad.predicate for quad in stored} | {step.predicate for step in added if not step.is_inverse}
 
@@ -177,16 +185,82 @@ class DataGraph:
         types = self.follow(node, TO_TYPE)
         classes = self._classes_by_types.get(types)
         if classes is None:
-            classes = self._classes_by_types[types] = self._follow_hierarchy(types, _TO_SUPERCLASS)
+            classes = self._classes_by_types[types] = self._follow_hierarchy(types, TO_SUPERCLASS)
         return classes
 
     def find_instances(self, classes: Iterable[Term]) -> set[Term]:
         """Return the instances of some classes and of their subclasses."""
-        subclasses = self._follow_hierarchy(classes, _TO_SUPERCLASS.reverse())
+        subclasses = self._follow_hierarchy(classes, TO_SUPERCLASS.reverse())
         return {instance for subclass in subclasses for instance in self.follow(subclass, TO_TYPE.reverse())}
 
     def _follow_hierarchy(self, classes: Iterable[Term], step: Step) -> set[Term]:
-        schema = self.schema
-        if schema is None:
-            return find_reachable(classes, lambda node: self.follow(node, step))
-        return find_reachable(classes, lambda node: self.follow(node, step) | schema.follow(node, step))
+        return find_reachable(classes, lambda node: self.follow(node, step))
+
+    def describes(self, node: Term) -> bool:
+        """Return whether a node is the subject of a triple. The changes must have counted its triples."""
+        growth = self.changes.growth_by_subject.get(node, 0)
+        if growth > 0 or self.changes.hides_stored:
+            return growth > 0
+        return len(self.reader.match(node, None, None, self.name, 1 - growth)) > -growth
+
+    def may_mention(self, node: Term) -> bool:
+        """Return False only if no triple that the shapes can notice has a node as its subject or object."""
+        match = self.reader.match
+        return node in self.changes.added or bool(
+            match(node, None, None, self.name, 1) or match(None, None, node, self.name, 1)
+        )
+
+    def is_smaller_than(self, size: int) -> bool:
+        """Return whether fewer than `size` triples are stored."""
+        return len(self.reader.match(None, None, None, self.name, size)) < size
+
+    def index_steps(self, can_notice: Callable[[NamedNode], bool]) -> dict[Term, set[Step]]:
+        """Return all subjects, and the objects of the properties that pass `can_notice`, with those steps from them.
+
+        The result can include nodes and steps that the changes remove.
+        """
+        steps_by_node: dict[Term, set[Step]] = {node: set() for node in self.changes.growth_by_subject}
+        for quad in () if self.changes.hides_stored else self.reader.match(None, None, None, self.name):
+            self.count_steps(1)
+            steps = steps_by_node.setdefault(quad.subject, set())
+            if can_notice(predicate := quad.predicate):
+                steps.add(Step(predicate))
+                steps_by_node.setdefault(quad.object, set()).add(Step(predicate, is_inverse=True))
+        for node, added_steps in self.changes.added.items():
+            self.count_steps(1)
+            steps_by_node.setdefault(node, set()).update(added_steps)
+        return steps_by_node
+
+
+class MergedGraph(DataGraph):
+    """The union of a named graph and the default graph, for the lookups of targets, paths and constraints."""
+
+    def __init__(self, named: DataGraph, default: DataGraph) -> None:
+        super().__init__(named.reader, named.name, named.changes)
+        self._named = named
+        self._default = default
+
+    def view_before_changes(self) -> DataGraph:
+        """Return the union as it is stored."""
+        return MergedGraph(self._named.view_before_changes(), self._default.view_before_changes())
+
+    def list_changed_steps(self) -> Iterable[tuple[Term, Step]]:
+        """Yield the changed steps of both graphs."""
+        return chain(self._named.list_changed_steps(), self._default.list_changed_steps())
+
+    def follow(self, node: Term, step: Step) -> frozenset[Term]:
+        """Return the nodes to which one step leads from a node in either graph."""
+        named_ends, default_ends = self._named.follow(node, step), self._default.follow(node, step)
+        return named_ends | default_ends if named_ends and default_ends else named_ends or default_ends
+
+    def can_follow(self, node: Term, step: Step) -> bool:
+        """Return whether a step leads anywhere from a node in either graph."""
+        return self._named.can_follow(node, step) or self._default.can_follow(node, step)
+
+    def list_starts(self, step: Step) -> set[Term]:
+        """Return the starts of a step in both graphs."""
+        return self._named.list_starts(step) | self._default.list_starts(step)
+
+    def list_predicates(self, node: Term) -> set[NamedNode]:
+        """Return the properties of a node in both graphs."""
+        return self._named.list_predicates(node) | self._default.list_predicates(node)

@@ -15,7 +15,7 @@ to restore after a restart, a failed write, a rollback or a takeover.
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterator, Sequence
+from collections.abc import Collection, Hashable, Iterable, Iterator, Sequence
 from functools import lru_cache
 from typing import NamedTuple, TypeAlias
 
@@ -23,7 +23,7 @@ from pyoxigraph import NamedNode
 
 from triplewire.broker.model import Term
 
-from .data_graph import TO_TYPE, DataGraph
+from .data_graph import TO_SUPERCLASS, TO_TYPE, DataGraph
 from .paths import END_STATE, START_STATE, Step
 from .reachability import find_reachable
 from .shapes import Check, Constraint, Lookup, Shape, Wildcard
@@ -52,6 +52,7 @@ class DependencyIndex:
         for shape in shapes:
             self._add_shape(shape)
         lookups = [*self._transitions, *self._shapes_by_target_lookup]
+        self._target_steps = [lookup for lookup in self._shapes_by_target_lookup if isinstance(lookup, Step)]
         self._uses_classes = any(isinstance(lookup, NamedNode) for lookup in lookups)
         self._has_closed_shapes = Wildcard.ALL_PROPERTIES in self._transitions
         self._predicates = {lookup.predicate for lookup in lookups if isinstance(lookup, Step)}
@@ -100,6 +101,24 @@ class DependencyIndex:
         """Return whether a triple with this property can affect a check."""
         return self._has_closed_shapes or predicate in self._predicates
 
+    @property
+    def target_nodes(self) -> Collection[Term]:
+        """The nodes that a shape names with `sh:targetNode`."""
+        return self._shapes_by_target_node.keys()
+
+    def is_target_lookup(self, lookup: Lookup) -> bool:
+        """Return whether a shape selects its targets by a lookup."""
+        return lookup in self._shapes_by_target_lookup
+
+    def list_checks_of_node(self, node: Term, data: DataGraph, steps: Iterable[Step] | None = None) -> list[Check]:
+        """Return the checks of one node. The caller can save lookups by giving all `steps` that lead from the node."""
+        if steps is None:
+            steps = [step for step in self._target_steps if data.can_follow(node, step)]
+        shapes = set(self._shapes_by_target_node.get(node, ()))
+        for lookup in (*steps, *(data.find_classes(node) if self._uses_classes else ())):
+            shapes.update(self._shapes_by_target_lookup.get(lookup, ()))
+        return _list_checks(node, shapes)
+
     def list_all_checks(self, data: DataGraph) -> Iterator[Check]:
         """Yield every check of a graph once, and possibly some for nodes that are no targets."""
         shapes_by_node = {node: set(shapes) for node, shapes in self._shapes_by_target_node.items()}
@@ -115,17 +134,22 @@ class DependencyIndex:
             yield from _list_checks(node, remaining_shapes)
 
     def find_affected_checks(self, data: DataGraph) -> set[Check]:
-        """Return the checks whose results can differ before and after the changes of a graph and of its schema."""
+        """Return the checks whose results can differ before and after the changes of a graph."""
+        return self.find_differing_checks(data, data.view_before_changes(), data.list_changed_steps())
+
+    def find_differing_checks(
+        self, data: DataGraph, other: DataGraph, differing_steps: Iterable[tuple[Term, Step]]
+    ) -> set[Check]:
+        """Return the checks whose results can differ between two graphs. The steps are retraced in `data`."""
         checks: set[Check] = set()
-        previous = data.view_before_changes()
         starts: set[tuple[Term, _States]] = set()
-        for node, lookup in self._list_changed_lookups(data, previous):
+        for node, lookup in self._list_differing_lookups(data, other, differing_steps):
             data.count_steps(1)
             if lookup in self._transitions:
                 starts.add((node, frozenset([lookup])))
             shapes = self._shapes_by_target_lookup.get(lookup)
             if shapes and not (
-                isinstance(lookup, Step) and data.can_follow(node, lookup) and previous.can_follow(node, lookup)
+                isinstance(lookup, Step) and data.can_follow(node, lookup) and other.can_follow(node, lookup)
             ):
                 checks.update(_list_checks(node, set(shapes)))
 
@@ -141,21 +165,23 @@ class DependencyIndex:
         find_reachable(starts, retrace)
         return checks
 
-    def _list_changed_lookups(self, data: DataGraph, previous: DataGraph) -> Iterator[tuple[Term, Lookup]]:
+    def _list_differing_lookups(
+        self, data: DataGraph, other: DataGraph, differing_steps: Iterable[tuple[Term, Step]]
+    ) -> Iterator[tuple[Term, Lookup]]:
         retyped_nodes: set[Term] = set()
-        for node, step in data.changes.list_steps():
+        moved_classes: set[Term] = set()
+        for node, step in differing_steps:
             yield node, step
             if self._has_closed_shapes and not step.is_inverse:
                 yield node, Wildcard.ALL_PROPERTIES
             if step == TO_TYPE:
                 retyped_nodes.add(node)
+            elif step == TO_SUPERCLASS:
+                moved_classes.add(node)
         if not self._uses_classes:
             return
-        moved_classes = data.changes.moved_classes | (
-            set() if data.schema is None else data.schema.changes.moved_classes
-        )
         for node in retyped_nodes | data.find_instances(moved_classes):
-            for class_ in data.find_classes(node) ^ previous.find_classes(node):
+            for class_ in data.find_classes(node) ^ other.find_classes(node):
                 if isinstance(class_, NamedNode):
                     yield node, class_
 

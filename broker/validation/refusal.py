@@ -7,37 +7,31 @@ from collections.abc import Mapping
 
 from pyoxigraph import Literal, NamedNode
 
+from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.errors import ValidationFailed
 from triplewire.broker.model import QuadDelta, Term
 from triplewire.broker.rights import Rights, graph_name_for_rights
 
-from .counts import find_report_source
+from .new_violations import find_new_violations
 from .vocabulary import PATH_TEXT, sh
 
 _MAX_RETURNED_RESULTS = 20
 _MAX_DESCRIBED_RESULTS = 3
-_SEVERITY, _VIOLATION = sh("resultSeverity"), sh("Violation")
 _RETURNED_NAMES_BY_PROPERTY = {PATH_TEXT: "pathText"} | {
     sh(name): name
     for name in ("focusNode", "resultPath", "value", "resultMessage", "sourceShape", "sourceConstraintComponent")
 }
 
 
-def find_refusal(delta: QuadDelta, rights: Rights) -> ValidationFailed | None:
-    """Return the error for a delta that adds violations to a report, or None if it adds none.
+def find_refusal(delta: QuadDelta, rights: Rights, dataset: Dataset) -> ValidationFailed | None:
+    """Return the error for an unwritten delta that adds violations to a report, or None if it adds none.
 
     The error neither lists nor counts the violations in graphs that `rights` do not allow reading.
     """
-    violations = [
-        (quad.subject, quad.graph_name, source)
-        for quad in delta.inserted
-        if quad.predicate == _SEVERITY
-        and quad.object == _VIOLATION
-        and (source := find_report_source(quad.graph_name)) is not None
-    ]
+    violations = find_new_violations(delta, dataset)
     if not violations:
         return None
-    readable = [violation for violation in violations if rights.may_read(graph_name_for_rights(violation[2]))]
+    readable = [violation for violation in violations if rights.may_read(graph_name_for_rights(violation.source))]
     if not readable:
         return ValidationFailed("the update would violate the shapes, so nothing has changed")
     results: dict[object, dict[str, Term]] = {

@@ -15,12 +15,12 @@ from dataclasses import replace
 from itertools import chain
 from typing import Any
 
-from pyoxigraph import DefaultGraph, NamedNode
+from pyoxigraph import DefaultGraph, Literal, NamedNode
 
 from triplewire.broker.config import Config
 from triplewire.broker.config.derived import select_source_graphs
 from triplewire.broker.dataset.dataset import Dataset
-from triplewire.broker.derived_graphs import DerivedKind, SourceGraph
+from triplewire.broker.derived_graphs import CHECKS_NOTHING, SKIPPED_PARTS, DerivedKind, SourceGraph
 from triplewire.broker.errors import DeadlineExceeded, RequestTooLarge
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.rights import Rights
@@ -34,7 +34,7 @@ from .dependencies import DependencyIndex
 from .reader import LoadedShapes
 from .refusal import find_refusal
 from .revision import ReportChange, ReportRevision, ValidationSetup
-from .vocabulary import SUBCLASS_OF, sh
+from .vocabulary import sh
 
 _QUADS_PER_PAUSE = 1024
 _MAX_UNSUPPORTED_IN_HEALTH = 100
@@ -54,7 +54,10 @@ class ShapeValidator:
         self._counts = ResultCounts(dataset)
         self._index = DependencyIndex(shapes)
         self._selection = select_source_graphs(config)[DerivedKind.REPORT]
-        self._setup = ValidationSetup(dataset, self._index, self._selection, self._counts)
+        caveats = {SKIPPED_PARTS: Literal(len(self._unsupported))} if self._unsupported else {}
+        if not any(shape.has_targets and shape.constraints for shape in shapes):
+            caveats[CHECKS_NOTHING] = Literal(True)
+        self._setup = ValidationSetup(dataset, self._index, self._selection, self._counts, caveats)
         self._runner = ComputationRunner(dataset, evaluator, "the validation", "the shape")
         self._pause = None if evaluator is None else evaluator.release_store_lock_briefly
         self._refused_count = self._over_limit_count = 0
@@ -67,19 +70,28 @@ class ShapeValidator:
     def recompute(self) -> QuadDelta:
         """Return the delta that makes the reports agree with the data and the shapes, whatever they contain now.
 
+        Results beyond `validation.max_results` are left out, so that no data can prevent a start or a takeover.
+
         Raises:
             BrokerError: As `ComputationRunner.run` does. There is no time limit.
         """
-        return self.revalidate(QuadDelta(frozenset(), frozenset()))
+        self._counts.recount()
+        return self._validate_everything(QuadDelta(frozenset(), frozenset()), may_omit=True)
 
     def revalidate(self, delta: QuadDelta) -> QuadDelta:
         """Return a change of inferred triples together with what makes the reports agree with the data after it.
 
         Raises:
+            RequestTooLarge: The reports are complete, and could not stay so.
             BrokerError: As `recompute` does.
         """
         self._counts.recount()
-        change = self._run(lambda revision: revision.validate_everything(delta), self._config.max_results, math.inf)
+        return self._validate_everything(delta, may_omit=bool(self._counts.omitted_by_source))
+
+    def _validate_everything(self, delta: QuadDelta, *, may_omit: bool) -> QuadDelta:
+        change = self._run(
+            lambda revision: revision.validate_everything(delta, may_omit=may_omit), self._config.max_results, math.inf
+        )
         outdated_sources = DerivedKind.REPORT.list_graphs(self._dataset.store).keys() - self._setup.list_sources()
         return self._amend_delta(delta, change, outdated_sources)
 
@@ -101,9 +113,18 @@ class ShapeValidator:
 
     def check_violations(self, delta: QuadDelta, rights: Rights) -> None:
         """Raise `ValidationFailed` if the settings refuse new violations, and a delta from `add_results` has any."""
-        if self._config.refuse and (refusal := find_refusal(delta, rights)) is not None:
+        if self._config.refuse and (refusal := find_refusal(delta, rights, self._dataset)) is not None:
             self._refused_count += 1
             raise refusal
+
+    def describe_problem(self) -> str:
+        """Describe which results the reports lack, or return an empty text. Any thread may call this."""
+        if omitted_count := self._counts.omitted_total:
+            return (
+                f"the reports are incomplete: the results of {omitted_count} failed checks do not fit into "
+                f"validation.max_results ({self._config.max_results}); raise it, or correct the data"
+            )
+        return ""
 
     def health(self) -> dict[str, Any]:
         """Return the `validation` section of the health report. Any thread may call this."""
@@ -114,6 +135,7 @@ class ShapeValidator:
             "results": counts.total,
             "violations": counts.by_severity[sh("Violation")],
             "warnings": counts.by_severity[sh("Warning")],
+            "omitted": counts.omitted_total,
             "refuse": self._config.refuse,
             "refused": self._refused_count,
             "over_limit": self._over_limit_count,
@@ -127,13 +149,16 @@ class ShapeValidator:
         """Return whether a delta may change a report. Most sensor readings cost no more than this."""
         if delta.created_graphs or delta.dropped_graphs:
             return True
-        reported_graphs = self._counts.by_source
+        reported_graphs, has_named_reports = self._counts.by_source, self._counts.has_named_reports
         for number, quad in enumerate(chain(delta.inserted, delta.deleted), 1):
             graph = quad.graph_name
-            if graph in reported_graphs:
+            is_reported = graph in reported_graphs
+            if is_reported or (has_named_reports and type(graph) is DefaultGraph):
                 if self._index.can_notice(quad.predicate):
                     return True
-            elif graph in self._selection or (type(graph) is DefaultGraph and quad.predicate == SUBCLASS_OF):
+                if has_named_reports and self._setup.can_change_own_targets(quad):
+                    return True
+            if not is_reported and graph in self._selection:
                 return True
             if not number % _QUADS_PER_PAUSE and self._pause is not None:
                 self._pause()

@@ -14,7 +14,17 @@ import pyoxigraph
 from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Triple
 
 from triplewire.broker.config import Config, build_section
-from triplewire.broker.derived_graphs import REPORT_GRAPH, DerivedKind, SourceGraph, parse_derived_graph
+from triplewire.broker.derived_graphs import (
+    CHECKS_NOTHING,
+    DASHBOARDS_GRAPH,
+    OMITTED_CHECKS,
+    REPORT_GRAPH,
+    SKIPPED_PARTS,
+    DerivedKind,
+    SourceGraph,
+    is_derived_graph,
+    parse_derived_graph,
+)
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.model import Term
 from triplewire.broker.namespaces import SHACL
@@ -59,7 +69,7 @@ _EXISTING_FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
     help="Format of the report.",
 )
 @click.option("--shapes", multiple=True, type=_EXISTING_FILE, help="With FILES: a file of shapes. Can be repeated.")
-@click.option("--skip-unsupported", is_flag=True, help="With FILES: leave out the constraints that are not supported.")
+@click.option("--skip-unsupported", is_flag=True, help="Accept that unsupported constraints are left out.")
 @click.argument("files", nargs=-1, type=_EXISTING_FILE)
 def validate(
     *,
@@ -75,8 +85,10 @@ def validate(
 
     Without FILES, this prints the current report of a broker that has validation.shapes. With FILES, it validates
     those RDF files together against --shapes, and needs no broker.
+
+    The exit code is 2 if there is no violation, but something could not be checked.
     """
-    if bool(files) != bool(shapes) or (skip_unsupported and not files):
+    if bool(files) != bool(shapes):
         raise click.UsageError("give both FILES and --shapes, or neither to print the report of a running broker")
     sources = [_parse_source(graph) for graph in graphs]
     query = _build_report_query(sources)
@@ -87,11 +99,11 @@ def validate(
             "skip_unsupported": skip_unsupported,
             "max_results": sys.maxsize,
         }
-        triples = _validate_files(files, settings, query)
+        triples, graph_names = _validate_files(files, settings, query)
     else:
         authorization = access.create_token_source(EndpointUrls.from_url(url))
         with SparqlClient(url, settings=access.apply_tls_options(), authorization=authorization) as client:
-            triples = client.construct(query)
+            triples, graph_names = client.construct(query), []
     nodes = _index_triples(triples)
     results_by_source = {
         report.source: [nodes[result] for result in values["result"]]
@@ -111,6 +123,14 @@ def validate(
     severities = Counter(result["resultSeverity"][0] for results in results_by_source.values() for result in results)
     violation_count = severities[_VIOLATION]
     print(f"violations: {violation_count}, other results: {severities.total() - violation_count}", file=sys.stderr)
+    reports = [nodes[DerivedKind.REPORT.name_graph(source)] for source in results_by_source]
+    gaps = _describe_unchecked_shapes(reports, is_skipping_accepted=skip_unsupported)
+    if not sources:
+        gaps += _describe_unchecked_graphs([name for name in graph_names if name not in results_by_source])
+    if gaps and not violation_count:
+        raise ConfigError("; ".join(gaps))
+    for gap in gaps:
+        print(f"warning: {gap}", file=sys.stderr)
     return _EXIT_VIOLATIONS if violation_count else 0
 
 
@@ -131,8 +151,10 @@ def _build_report_query(sources: Sequence[SourceGraph]) -> str:
     return f"CONSTRUCT {{ ?s ?p ?o }} {{ {{ {selection} }} GRAPH ?report {{ ?s ?p ?o }} }}"
 
 
-def _validate_files(files: Iterable[Path], validation_settings: dict[str, object], query: str) -> list[Triple]:
-    """Load files into a temporary data directory, open it as a broker would, and return the results of a query."""
+def _validate_files(
+    files: Iterable[Path], validation_settings: dict[str, object], query: str
+) -> tuple[list[Triple], list[NamedNode | BlankNode]]:
+    """Open files as a broker opens its data directory. Return the results of a query, and the names of all graphs."""
     from triplewire.broker.server.app import open_store
 
     with tempfile.TemporaryDirectory(prefix="triplewire-") as directory:
@@ -144,7 +166,8 @@ def _validate_files(files: Iterable[Path], validation_settings: dict[str, object
         load_into_directory({file: choose_rdf_format(file, None) for file in files}, Path(directory))
         store = open_store(build_section(Config, settings))
         try:
-            return list(store.dataset.store.query(query))  # type: ignore[arg-type, union-attr]  # embedded; triples
+            dataset = store.dataset.store  # type: ignore[union-attr]  # it is embedded
+            return list(dataset.query(query)), list(dataset.named_graphs())  # type: ignore[arg-type]  # triples
         finally:
             store.close()
 
@@ -168,6 +191,40 @@ def _require_reports(
             f"there is no report on {', '.join(missing) or 'any graph'}: "
             + (reason if is_from_broker else "the files have no such graph")
         )
+
+
+def _describe_unchecked_shapes(reports: Sequence[dict[str, list[Term]]], *, is_skipping_accepted: bool) -> list[str]:
+    """Return a description of each thing that the reports say they do not cover."""
+
+    def list_values(predicate: NamedNode) -> list[str]:
+        return [value.value for report in reports for value in report[predicate.value] if isinstance(value, Literal)]
+
+    gaps = []
+    if list_values(CHECKS_NOTHING):
+        gaps.append(f"nothing was checked: no shape has both a target and a constraint in the namespace <{SHACL}>")
+    if (counts := list_values(SKIPPED_PARTS)) and not is_skipping_accepted:
+        gaps.append(
+            f"the broker leaves out parts of the shapes ({counts[0]}), which its /health lists: "
+            "give --skip-unsupported to accept that"
+        )
+    if counts := list_values(OMITTED_CHECKS):
+        gaps.append(f"the results of {sum(map(int, counts))} failed checks do not fit into validation.max_results")
+    return gaps
+
+
+def _describe_unchecked_graphs(graphs_without_report: Sequence[NamedNode | BlankNode]) -> list[str]:
+    """Return a description of the data graphs that no broker can validate."""
+    gaps = [
+        f"the graph {graph} was not checked, because its name is reserved for the broker"
+        for graph in graphs_without_report
+        if isinstance(graph, NamedNode) and graph != DASHBOARDS_GRAPH and not is_derived_graph(graph)
+    ]
+    if any(isinstance(graph, BlankNode) for graph in graphs_without_report):
+        gaps.append(
+            "a graph whose name is a blank node was not checked: name it with an IRI "
+            '(in JSON-LD, put "@id" beside "@graph"), or select other graphs with --graph'
+        )
+    return gaps
 
 
 def _describe_graph(source: SourceGraph) -> str:

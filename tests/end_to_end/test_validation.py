@@ -37,6 +37,27 @@ def health(broker):
     return httpx.get(f"{broker.http}/health", timeout=30).json()
 
 
+@pytest.mark.slow
+def test_offline_load_over_the_limit_starts_degraded_and_does_not_pass_as_valid(start, tmp_path):
+    (tmp_path / "old.ttl").write_text(PREFIX + ":a a :Sensor . :b a :Sensor . :c a :Sensor .")
+    assert cli.run(["load", "--data", str(tmp_path / "data"), str(tmp_path / "old.ttl")]) == 0
+    shapes = write_shapes(tmp_path, SENSOR_SHAPE + ":Shape sh:js [] .")
+    settings = f"shapes={shapes}", "max_results=2", "skip_unsupported=true"
+    broker = start("--data", str(tmp_path / "data"), *(f"--set=validation.{setting}" for setting in settings))
+    report = health(broker)
+    assert (report["status"], list(report["problems"]), report["validation"]["omitted"]) == (
+        "degraded",
+        ["validation"],
+        1,
+    )
+    command = ["validate", "--url", broker.http]
+    update(broker, f"DELETE {{ ?s a :Sensor }} WHERE {{ GRAPH {REPORT_GRAPH} {{ ?result <{SHACL}focusNode> ?s }} }}")
+    assert cli.run([*command, "--skip-unsupported"]) == 2
+    update(broker, "DELETE WHERE { ?s a :Sensor }")
+    assert health(broker)["status"] == "ok"
+    assert (cli.run(command), cli.run([*command, "--skip-unsupported"])) == (2, 0)
+
+
 def test_follower_has_the_report_on_an_offline_load_and_passes_on_the_results_of_a_refusal(start, tmp_path, capsys):
     (tmp_path / "old.ttl").write_text(PREFIX + ":old a :Sensor .")
     assert cli.run(["load", "--data", str(tmp_path / "data"), str(tmp_path / "old.ttl")]) == 0
@@ -122,7 +143,7 @@ def test_next_writer_continues_the_report_after_a_takeover(kafka, tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.timeout(300)
-def test_shapes_over_the_limit_stop_a_start_on_kafka_and_after_a_takeover_make_senders_retry(kafka, tmp_path):
+def test_results_over_the_limit_stop_neither_a_start_on_kafka_nor_a_takeover(kafka, tmp_path):
     cluster = SharedDatasetCluster(kafka)
     try:
         first = cluster.start()
@@ -130,15 +151,13 @@ def test_shapes_over_the_limit_stop_a_start_on_kafka_and_after_a_takeover_make_s
         cluster.configure(f"validation.shapes={write_shapes(tmp_path, SENSOR_SHAPE)}", "validation.max_results=10")
         second = cluster.start()
         update(first, "INSERT DATA { " + " ".join(f":s{number} a :Sensor ." for number in range(20)) + " }")
-        with pytest.raises(RuntimeError, match=r"(?s)ended with 2.*validation\.shapes.*validation\.max_results"):
-            cluster.start()
+        cluster.kill(cluster.start())
         cluster.kill(first)
         wait_until(lambda: "validation" in health(second)["problems"], 120)
         assert 'triplewire_problem{part="validation"} 1.0' in httpx.get(f"{second.http}/metrics", timeout=30).text
-        assert send_update(second, "INSERT DATA { :x :y 1 }").status_code == 503
+        assert send_update(second, "INSERT DATA { :x :y 1 }").status_code == 200
         update(second, "DELETE WHERE { ?s a :Sensor }")
         wait_until(lambda: health(second)["status"] == "ok", 120)
-        update(second, "INSERT DATA { :x :y 1 }")
     finally:
         cluster.stop()
 

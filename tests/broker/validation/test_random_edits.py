@@ -12,9 +12,8 @@ from support.shape_generation import COMPONENTS, PATH_KINDS, TARGET_KINDS, Shape
 from support.stores import EX
 from support.validation import ValidatingBroker, parse_turtle, summarize_results, to_rdflib, validate_with_pyshacl
 
-from triplewire.broker.derived_graphs import REPORT_GRAPH, DerivedKind
+from triplewire.broker.derived_graphs import REPORT_GRAPH
 from triplewire.broker.errors import StoreError, ValidationFailed
-from triplewire.broker.namespaces import RDFS
 
 pytestmark = pytest.mark.hypothesis
 
@@ -48,25 +47,6 @@ def test_report_equals_that_of_pyshacl_after_each_edit(tmp_path, component):
                 has_had_result |= any(f"#{component.lower()}constraint" in result[3].lower() for result in results)
                 broker.update(draw_edit(rng, broker.read_graph()))
     pytest.fail("the component never had a result")
-
-
-@pytest.mark.parametrize("seed", range(max(4, examples(300) // 10)))
-def test_named_graph_is_validated_with_the_class_hierarchy_of_the_default_graph(tmp_path, seed):
-    rng = Random(seed)
-    shapes = ShapeGenerator(rng).generate("class", rng.choice(PATH_KINDS), "targetClass")
-    oracle_shapes = to_rdflib(parse_turtle(shapes.replace("sh:closed true", "sh:closed false")))
-    with ValidatingBroker(
-        tmp_path, shapes.replace("sh:closed true", "sh:closed false"), {"graphs": [f"{EX}*"]}
-    ) as broker:
-        fill(broker, rng, ":g")
-        for _ in range(10):
-            edge = "{} rdfs:subClassOf {}".format(*rng.sample([":C", ":D", ":E"], 2))
-            schema_edit = f"{rng.choice(['INSERT', 'INSERT', 'DELETE'])} DATA {{ {edge} . {draw_triple(rng)} }}"
-            data_edit = draw_edit(rng, broker.read_graph(GRAPH), ":g")
-            broker.update(rng.choice([schema_edit, data_edit, f"{schema_edit} ; {data_edit}"] * 3 + ["CLEAR DEFAULT"]))
-            hierarchy = [triple for triple in broker.read_graph() if triple.predicate.value == f"{RDFS}subClassOf"]
-            expected = validate_with_pyshacl(broker.read_graph(GRAPH) + hierarchy, oracle_shapes)
-            assert summarize_results(broker.read_graph(DerivedKind.REPORT.name_graph(GRAPH))) == expected
 
 
 @pytest.mark.parametrize("seed", range(max(4, examples(300) // 3)))

@@ -13,7 +13,6 @@ from triplewire.broker.derived_graphs import REPORT_GRAPH, DerivedKind
 from triplewire.broker.errors import (
     DeadlineExceeded,
     Forbidden,
-    InvalidSetting,
     RequestTooLarge,
     ValidationFailed,
 )
@@ -73,7 +72,7 @@ def test_report_on_a_named_graph_exists_as_long_as_the_graph(tmp_path):
     with ValidatingBroker(tmp_path, SENSOR_SHAPE, {"graphs": [f"{EX}g*"]}) as broker:
         for update, reports in (
             ("INSERT DATA { :s a :Sensor . GRAPH :other { :s a :Sensor } } ; DROP SILENT GRAPH :g9", []),
-            ("INSERT DATA { GRAPH :g1 { :s :reading 1 } } ; CREATE GRAPH :g2", ["true", "true"]),
+            ("INSERT DATA { GRAPH :g1 { :t :reading 1 } } ; CREATE GRAPH :g2", ["true", "true"]),
             ("COPY :other TO :g1", ["false", "true"]),
             ("MOVE :g1 TO :g2", ["false"]),
             ("CLEAR ALL", ["true"]),
@@ -256,11 +255,6 @@ def test_update_that_exceeds_a_limit_changes_nothing(tmp_path, validation, limit
         with pytest.raises(error):
             broker.update(insert_sensors(200, first=1))
         assert (len(broker.read_graph()), broker.health["results"], broker.health["over_limit"]) == (1, 1, 1)
-
-
-def test_start_with_too_many_results_fails(tmp_path):
-    with pytest.raises(InvalidSetting, match="max_results"):
-        ValidatingBroker(tmp_path, ":Shape sh:targetNode :a, :b ; sh:class :C .", {"max_results": 1})
 
 
 @pytest.mark.parametrize(

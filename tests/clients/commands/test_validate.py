@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import subprocess
 import sys
@@ -32,6 +33,17 @@ def validate(directory, shapes, data, *options):
         (SENSOR_SHAPE, ":s a ", [], 1),
         (SENSOR_SHAPE + ":Shape sh:js [] .", "", [], 2),
         (SENSOR_SHAPE + ":Shape sh:js [] .", "", ["--skip-unsupported"], 0),
+        (":Shape sh:targetClass :Sensor ; sh:js [] .", ":s a :Sensor .", ["--skip-unsupported"], 2),
+        ("", ":s a :Sensor .", [], 2),
+        (f"PREFIX sh: <https://www.w3.org/ns/shacl#> {SENSOR_SHAPE}", ":s a :Sensor .", [], 2),
+        (":Shape a sh:NodeShape ; sh:class :Room .", ":s a :Sensor .", [], 2),
+        (SENSOR_SHAPE + ":Shape sh:deactivated true .", ":s a :Sensor .", [], 2),
+        (SENSOR_SHAPE, "_:g { :s a :Sensor }", [], 2),
+        (SENSOR_SHAPE, "_:g { :s a :Sensor } :t a :Sensor .", [], 1),
+        (SENSOR_SHAPE, "_:g { :s a :Sensor }", ["--graph", "default"], 0),
+        (SENSOR_SHAPE, "<urn:triplewire:mine> { :s a :Sensor }", [], 2),
+        (SENSOR_SHAPE, "<urn:triplewire:dashboards> { :d :title 'a' } <urn:triplewire:report> { :a :b :c }", [], 0),
+        (SENSOR_SHAPE, ":g { :s a :Sensor }", ["--graph", "http://example.org/*"], 2),
     ],
 )
 def test_exit_code_is_0_only_for_validated_data_without_violations(
@@ -39,6 +51,12 @@ def test_exit_code_is_0_only_for_validated_data_without_violations(
 ):
     assert validate(tmp_path, shapes, data, *options) == exit_code
     assert "\x1b" not in capsys.readouterr().out
+
+
+def test_json_ld_graph_without_a_name_does_not_pass_as_a_second_file(tmp_path):
+    document = {"@context": {"@vocab": "http://example.org/"}, "name": "export", "@graph": [{"@type": "Sensor"}]}
+    (tmp_path / "export.jsonld").write_text(json.dumps(document))
+    assert validate(tmp_path, SENSOR_SHAPE, ":hall a :Room .", str(tmp_path / "export.jsonld")) == 2
 
 
 def test_results_are_grouped_by_message(tmp_path, capsys):
