@@ -56,6 +56,8 @@ DASHBOARDS_GRAPH = NamedNode(f"{_NAMESPACE}dashboards")  # an ordinary graph, wh
 OMITTED_CHECKS = NamedNode(f"{_NAMESPACE}omittedChecks")  # how many have results beyond `validation.max_results`
 SKIPPED_PARTS = NamedNode(f"{_NAMESPACE}skippedParts")  # how many parts of the shapes are left out
 CHECKS_NOTHING = NamedNode(f"{_NAMESPACE}checksNothing")  # true if no shape has both a target and a constraint
+# Properties of a report: results of SPARQL constraints are still to come, or a query cannot be evaluated.
+PENDING, FAILURE = NamedNode(f"{_NAMESPACE}pending"), NamedNode(f"{_NAMESPACE}failure")
 DERIVED_NAME_PREFIXES = tuple(kind.value for kind in DerivedKind)
 
 

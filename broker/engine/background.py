@@ -148,6 +148,15 @@ class BackgroundQueryCoordinator:
             self._subscriptions.find_query_group(spuid), BackgroundQueryGroup
         )
 
+    def list_waiting_subscribers(self) -> set[SubscriberId]:
+        """Return the subscribers of the subscriptions for which an evaluation is queued or running."""
+        groups = [entry for entry in self._evaluation_backlog if isinstance(entry, BackgroundQueryGroup)]
+        groups += [group for task in self._full_evaluation_tasks for group in task.query_groups]
+        subscriptions = [subscription for group in groups for subscription in group.subscriptions]
+        for task in self._initial_results_tasks:
+            subscriptions += task.waiting_subscriptions
+        return {subscription.subscriber for subscription in subscriptions}
+
     def _take_current_snapshot(self, check: Callable[[], None]) -> DatasetSnapshot:
         self._store.now_ns = self._subscriptions.query_deadline_schedule.clock()
         return self._store.take_snapshot(check)

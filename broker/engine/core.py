@@ -185,6 +185,15 @@ class Core:
         """Check whether the results that a subscription has received can be older than the dataset."""
         return self._background is not None and self._background.is_lagging(spuid)
 
+    def list_outdated_subscribers(self) -> set[SubscriberId]:
+        """Return the subscribers that wait for a background evaluation, and so lack changes of the current dataset."""
+        return set() if self._background is None else self._background.list_waiting_subscribers()
+
+    def find_evaluation_strategy(self, spuid: str) -> EvaluationStrategy | None:
+        """Return how a subscription is kept current, or None if it does not exist. Any thread may call this."""
+        group = self._subscriptions.find_query_group(spuid)
+        return None if group is None else group.evaluation_strategy
+
     def can_affect_subscription(self, delta: QuadDelta, spuid: str) -> bool:
         """Check whether a delta can change the results of a subscription."""
         return self._subscriptions.find_query_group(spuid) in self._subscriptions.find_affected_query_groups(delta)

@@ -542,7 +542,12 @@ class EmbeddedStore:
             or query.sparql.upper().count("FROM") > 1
         ):
             requested = read_dataset_clauses(query.sparql, self._default_prologue)
-        return [[parse_absolute_iri(graph).value for graph in dict.fromkeys(graphs)] for graphs in requested]
+        # A query that is restricted to some graphs can merge the default graph with named ones, as validation does.
+        unnamed = () if query.readable_graphs is None else (DEFAULT_GRAPH,)
+        return [
+            [graph if graph in unnamed else parse_absolute_iri(graph).value for graph in dict.fromkeys(graphs)]
+            for graphs in requested
+        ]
 
     def _resolve_query_dataset(
         self, query: Query, requested: list[list[str]]

@@ -47,7 +47,8 @@ class PropertyPath:
 
     Attributes:
         predicate: The property, if the path is nothing more.
-        text: The path in SPARQL's syntax.
+        text: The path in SPARQL's syntax, with the prefixes of the shapes files.
+        sparql: The same with full IRIs.
         transitions: For each state of the automaton, the next states, each with its step or None for no move.
 
     Raises:
@@ -57,7 +58,8 @@ class PropertyPath:
     def __init__(self, graph: ShapesGraph, node: Term) -> None:
         self._expression = _parse(graph, node, 0, count())
         self.predicate = node if isinstance(node, NamedNode) else None
-        self.text = _format(graph, self._expression)
+        self.text = _format(graph.format_term, self._expression)
+        self.sparql = _format(str, self._expression)
         self.transitions: list[list[tuple[Step | None, int]]] = [[], []]
         self._connect(self._expression, START_STATE, END_STATE, is_inverse=False)
 
@@ -146,12 +148,12 @@ def _parse(graph: ShapesGraph, node: Term, depth: int, part_numbers: Iterator[in
     return _Operation(operator, tuple(_parse(graph, operand, depth + 1, part_numbers) for operand in operands))
 
 
-def _format(graph: ShapesGraph, expression: _Expression) -> str:
+def _format(format_iri: Callable[[NamedNode], str], expression: _Expression) -> str:
     if isinstance(expression, NamedNode):
-        return graph.format_term(expression)
+        return format_iri(expression)
     operator, operands = expression
     texts = [
-        _format(graph, operand) if isinstance(operand, NamedNode) else f"({_format(graph, operand)})"
+        format_iri(operand) if isinstance(operand, NamedNode) else f"({_format(format_iri, operand)})"
         for operand in operands
     ]
     if operator == "inversePath":
