@@ -245,7 +245,8 @@ def _build_language_in(parameter: Parameter) -> Condition:
 
 def _build_unique_language(parameter: Parameter) -> Condition | None:
     def find_failures(_context: ValidationContext, _focus: Term, values: _Values) -> list[Failure]:
-        counts = Counter(value.language for value in values if isinstance(value, Literal) and value.language)
+        literals = (value for value in values if isinstance(value, Literal) and value.language)
+        counts = Counter((literal.language, literal.direction) for literal in literals)
         return [Failure() for count in counts.values() if count > 1]
 
     condition = Condition(parameter.component, "at most 1 value in each language", find_failures)
@@ -417,8 +418,14 @@ CONDITION_BUILDERS: dict[str, Callable[[Parameter], Condition | None]] = {
     "hasValue": _build_has_value,
     "in": _build_in,
 }
-# Parameters that another one reads.
-SECONDARY_PARAMETERS = frozenset({"flags", "ignoredProperties", "qualifiedValueShape", "qualifiedValueShapesDisjoint"})
+# For some parameters, the others that belong to the same constraint.
+SECONDARY_PARAMETERS = {
+    "pattern": ("flags",),
+    "closed": ("ignoredProperties",),
+    **dict.fromkeys(
+        ("qualifiedMinCount", "qualifiedMaxCount"), ("qualifiedValueShape", "qualifiedValueShapesDisjoint")
+    ),
+}
 PROPERTY_SHAPE_PARAMETERS = frozenset({"minCount", "maxCount", "uniqueLang", "lessThan", "lessThanOrEquals"})
 # No value can fulfill two of these, so a second one is a mistake, usually for sh:or.
 SINGLE_PARAMETERS = frozenset({"datatype", "nodeKind"})

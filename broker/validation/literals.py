@@ -68,7 +68,8 @@ _LEXICAL_FORMS = {
     }.items()
 }
 _EXACT_NUMBER_TYPES = frozenset({"integer", "decimal", *_INTEGER_RANGES})
-_ORDERED_TYPES = frozenset({"string", "boolean", "double", "float", *_EXACT_NUMBER_TYPES, *_TIME_FORMS})
+_TYPES_WITH_CANONICAL_FORM = frozenset({"boolean", "double", "float", *_EXACT_NUMBER_TYPES, *_TIME_FORMS})
+_ORDERED_TYPES = _TYPES_WITH_CANONICAL_FORM | {"string"}
 _MAX_CHARS_OF_ORDERED_VALUE = 1000
 
 
@@ -78,6 +79,11 @@ def has_datatype(term: Term, datatype: NamedNode) -> bool:
         return False
     name = datatype.value.removeprefix(XSD)
     return _get_type_name(term) in {name, _STORED_TYPES.get(name)} and _is_well_formed(term.value, name)
+
+
+def has_canonical_form(datatype: Term) -> bool:
+    """Return whether the store may change the spelling of a literal with this datatype."""
+    return isinstance(datatype, NamedNode) and datatype.value.removeprefix(XSD) in _TYPES_WITH_CANONICAL_FORM
 
 
 def _get_type_name(literal: Literal) -> str:

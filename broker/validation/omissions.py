@@ -28,6 +28,7 @@ class Cause(Enum):
 
     MALFORMED = auto()
     UNSUPPORTED = auto()
+    TOLERATED = auto()  # the part is unsupported, but valid SHACL 1.0, so earlier releases have started with it
     CONSEQUENCE = auto()  # the part depends on another one that is left out
 
 
@@ -77,21 +78,25 @@ class Omissions:
         """Return a description of each part, in the order of the causes."""
         return [description for cause in Cause for description in sorted(self._descriptions[cause])]
 
-    def report(self, *, may_skip: bool) -> None:
-        """Log the parts, or raise `InvalidSetting` if any is malformed or unsupported and may not be skipped."""
+    def require_supported(self) -> None:
+        """Raise `InvalidSetting` if any part is malformed or unsupported. The error names every malformed part."""
         malformed = sorted(self._descriptions[Cause.MALFORMED])
         unsupported = sorted(self._descriptions[Cause.UNSUPPORTED])
-        if not may_skip and (malformed or unsupported):
-            lines = [*malformed, *_shorten([f"{description} (not supported)" for description in unsupported])]
+        if malformed or unsupported:
+            lines = [*malformed, *shorten_listing([f"{description} (not supported)" for description in unsupported])]
             summary = (
                 "these parts of the shapes are malformed or not supported; correct them, "
                 "or set validation.skip_unsupported to validate without them:"
             )
             raise InvalidSetting(SHAPES_SETTING, "\n  ".join([summary, *lines]))
+
+    def warn(self) -> None:
+        """Log the parts, if there are any."""
         if descriptions := self.list_descriptions():
-            log.warning("validation skips these parts of the shapes: %s", "; ".join(_shorten(descriptions)))
+            log.warning("validation skips these parts of the shapes: %s", "; ".join(shorten_listing(descriptions)))
 
 
-def _shorten(descriptions: list[str]) -> list[str]:
+def shorten_listing(descriptions: list[str]) -> list[str]:
+    """Return the first descriptions of a long list, followed by the number of the others."""
     excess = len(descriptions) - _MAX_LISTED_PARTS
     return descriptions if excess <= 0 else [*descriptions[:_MAX_LISTED_PARTS], f"and {excess} more"]

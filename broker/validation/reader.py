@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import logging
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from itertools import chain
 from typing import NamedTuple, TypeVar
 
 from pyoxigraph import Literal, NamedNode
@@ -21,26 +22,40 @@ from .components import (
     SINGLE_PARAMETERS,
     Parameter,
 )
+from .extensions import (
+    REVERSE_TARGETS,
+    SHAPE_CLASSES,
+    find_annotations,
+    is_node_expression,
+    is_undefined_dash_shape,
+    list_dash_constraints,
+)
 from .omissions import Cause, Omissions
 from .paths import PropertyPath, Step
+from .pattern_warning import warn_of_patterns_on_rewritten_literals
 from .recursion import MAX_SHAPE_DEPTH, find_negated_recursion, find_too_deep_references, mark_cycles
 from .shapes import Constraint, Shape
 from .shapes_graph import MalformedValue, ShapesGraph
-from .vocabulary import sh
+from .vocabulary import DESCRIPTIVE_PROPERTIES, sh
 
 log = logging.getLogger("triplewire.broker.validation")
 
 _TARGET_PROPERTIES = ("targetNode", "targetClass", "targetSubjectsOf", "targetObjectsOf")
+_CONSTRAINT_PARAMETERS = frozenset(chain(CONDITION_BUILDERS, *SECONDARY_PARAMETERS.values()))
 # Any other property in SHACL's namespace is unsupported, so that neither an extension nor a misspelling goes unnoticed.
 _KNOWN_PROPERTIES = frozenset(
     {
-        *CONDITION_BUILDERS,
-        *SECONDARY_PARAMETERS,
+        *_CONSTRAINT_PARAMETERS,
         *_TARGET_PROPERTIES,
         *("path", "severity", "message", "deactivated"),
-        *("name", "description", "order", "group", "defaultValue", "optional", "declare", "prefixes", "rule"),
+        *DESCRIPTIVE_PROPERTIES,
+        *("defaultValue", "optional", "declare", "prefixes", "rule"),
     }
 )
+# These change a shape's focus nodes or value nodes, so its constraints would find other results without them.
+_NODE_SELECTING_PROPERTIES = frozenset({"condition", "filterShape", "values"})
+_METACLASSES = (NamedNode(f"{RDFS}Class"), NamedNode(f"{OWL}Class"))
+_SEVERITIES = (sh("Violation"), sh("Warning"), sh("Info"))
 _IGNORED_PROPERTIES = (sh("rule"), NamedNode(f"{OWL}imports"))
 
 _Value = TypeVar("_Value")
@@ -60,9 +75,18 @@ def load_shapes(config: ValidationConfig, limits: LimitsConfig) -> LoadedShapes:
         InvalidSetting: A file cannot be read, or has malformed or unsupported parts that may not be skipped.
     """
     graph = ShapesGraph(config.shapes, limits.nesting)
-    omissions = Omissions()
-    shapes = _ShapeReader(graph, omissions).read()
-    omissions.report(may_skip=config.skip_unsupported)
+    reader = _ShapeReader(graph)
+    roots = reader.list_roots()
+    shapes = reader.read(roots)
+    if not config.skip_unsupported:
+        reader.omissions.require_supported()
+    # SHACL 1.0 ignores these classes, so their faults must not stop the start.
+    if further_roots := reader.list_unread_shape_classes():
+        reader = _ShapeReader(graph)
+        shapes = reader.read([*roots, *further_roots])
+    omissions = reader.omissions
+    omissions.warn()
+    warn_of_patterns_on_rewritten_literals(graph, reader.list_nodes_with_constraints())
     for predicate in _IGNORED_PROPERTIES:
         if count := sum(len(graph.get_values(node, predicate)) for node in graph.subjects):
             log.info("validation ignores %s, which the shapes have %d times", graph.format_term(predicate), count)
@@ -74,31 +98,63 @@ def load_shapes(config: ValidationConfig, limits: LimitsConfig) -> LoadedShapes:
 class _ShapeReader:
     """The builder of the shapes of one graph. It reads a shape after those that refer to it, and so never recurses."""
 
-    def __init__(self, graph: ShapesGraph, omissions: Omissions) -> None:
+    def __init__(self, graph: ShapesGraph) -> None:
         self._graph = graph
-        self._omissions = omissions
+        self._omissions = Omissions()
         self._shapes: dict[Term, Shape] = {}
         self._unread: list[Term] = []
         self._key_counts: Counter[str] = Counter()
-        self._classes = graph.find_instances(NamedNode(f"{RDFS}Class"), NamedNode(f"{OWL}Class"))
+        self._classes = graph.find_instances(*_METACLASSES, *SHAPE_CLASSES)
         self._custom_parameters = [
             self._list_mandatory_parameters(component)
             for component in sorted(graph.find_instances(sh("ConstraintComponent")), key=str)
             if not (isinstance(component, NamedNode) and component.value.startswith(SHACL))
         ]
 
-    def read(self) -> list[Shape]:
-        graph, omissions = self._graph, self._omissions
+    @property
+    def omissions(self) -> Omissions:
+        """The parts that `read` has left out."""
+        return self._omissions
+
+    def list_roots(self) -> list[Term]:
+        """Return the nodes that are shapes in SHACL 1.0 even if no other shape refers to them."""
+        graph = self._graph
         declared = graph.find_instances(sh("NodeShape"), sh("PropertyShape"))
-        for node in graph.subjects:
+        classes = graph.find_instances(*_METACLASSES)
+
+        def is_root(node: Term) -> bool:
             names = self._list_shacl_properties(node)
             has_target = any(name.startswith("target") for name in names)
-            if node in declared or has_target or (node in self._classes and CONDITION_BUILDERS.keys() & names):
-                self._get_shape(node)
-            elif "entailment" in names:
-                omissions.add(Cause.UNSUPPORTED, f"{graph.locate(node)}: sh:entailment", weakens=None)
+            return (
+                node in declared or has_target or (node in classes and not CONDITION_BUILDERS.keys().isdisjoint(names))
+            )
+
+        return list(filter(is_root, graph.subjects))
+
+    def list_unread_shape_classes(self) -> list[Term]:
+        """Return the classes that `read` has not reached, and that have constraints in SHACL 1.2 or DASH."""
+
+        def has_constraints(node: Term) -> bool:
+            names = self._list_shacl_properties(node)
+            return any(name in CONDITION_BUILDERS or name not in _KNOWN_PROPERTIES for name in names) or any(
+                list_dash_constraints(self._graph, node)
+            )
+
+        unread = (node for node in self._graph.subjects if node in self._classes and node not in self._shapes)
+        return list(filter(has_constraints, unread))
+
+    def list_nodes_with_constraints(self) -> list[Term]:
+        """Return the nodes of the shapes in which `read` has found something to check."""
+        return [node for node, shape in self._shapes.items() if shape.constraints]
+
+    def read(self, roots: Iterable[Term]) -> list[Shape]:
+        """Build some shapes, and all to which they refer."""
+        omissions = self._omissions
+        for node in roots:
+            self._get_shape(node)
         while self._unread:
             self._read_shape(self._unread.pop())
+        self._skip_properties_outside_shapes()
         shapes = list(self._shapes.values())
         omissions.remove_constraints(Cause.UNSUPPORTED, find_negated_recursion(shapes), "recursion through a negation")
         mark_cycles(shapes)
@@ -107,6 +163,20 @@ class _ShapeReader:
         )
         omissions.remove_unsound_negations(shapes)
         return shapes
+
+    def _skip_properties_outside_shapes(self) -> None:
+        graph = self._graph
+        for node in graph.subjects:
+            if node in self._shapes:
+                continue  # there, these properties are unknown ones
+            properties = graph.get_properties(node)
+            if sh("entailment") in properties:
+                self._omissions.add(Cause.UNSUPPORTED, f"{graph.locate(node)}: sh:entailment", weakens=None)
+            for predicate in properties.keys() & REVERSE_TARGETS:
+                self._tolerate(node, f"the target {graph.format_term(predicate)}", weakens=None)
+
+    def _tolerate(self, node: Term, feature: str, *, weakens: Shape | None) -> None:
+        self._omissions.add(Cause.TOLERATED, f"{self._graph.locate(node)}: {feature}", weakens=weakens)
 
     def _list_shacl_properties(self, node: Term) -> list[str]:
         iris = (predicate.value for predicate in self._graph.get_properties(node))
@@ -160,18 +230,73 @@ class _ShapeReader:
         shape.path = paths[0] if paths else None
         shape.severity = severities[0] if severities else shape.severity
         shape.messages, _ = self._read_values(node, "message", Parameter.to_literal)
+        if shape.severity.value.startswith(SHACL) and shape.severity not in _SEVERITIES:
+            feature = f"the meaning of sh:severity {graph.format_term(shape.severity)}"
+            self._tolerate(node, f"{feature}, which is not sh:Violation, sh:Warning or sh:Info", weakens=None)
         self._read_targets(node, shape)
-        for name in self._list_shacl_properties(node):
+        names = self._list_shacl_properties(node)
+        for name in names:
             if name in CONDITION_BUILDERS:
                 self._read_constraints(node, shape, name)
             elif name not in _KNOWN_PROPERTIES:
                 self._skip_property(node, shape, name)
+            elif name not in _CONSTRAINT_PARAMETERS:
+                self._skip_annotations(node, name)
+        self._skip_foreign_constraints(node, shape)
+        has_computed_default = self._skip_expressions(node, "defaultValue")
+        has_known_nodes = is_path_valid and not has_computed_default and _NODE_SELECTING_PROPERTIES.isdisjoint(names)
+        if not (is_switch_valid and is_severity_valid and has_known_nodes):
+            self._skip_shape(shape)
+
+    def _skip_foreign_constraints(self, node: Term, shape: Shape) -> None:
+        """Record the constraints of a shape whose components are defined in the files, or by DASH."""
+        graph = self._graph
+        custom_parameters: set[Term] = set()
         for parameters in self._custom_parameters:
             if parameters and all(parameter in graph.get_properties(node) for parameter in parameters):
+                custom_parameters.update(parameters)
                 description = f"{shape.location}: the custom constraint {graph.format_term(parameters[0])}"
                 self._omissions.add(Cause.UNSUPPORTED, description, weakens=shape)
-        if not (is_switch_valid and is_path_valid and is_severity_valid):
-            self._skip_shape(shape)
+        for parameter in list_dash_constraints(graph, node):
+            if parameter not in custom_parameters:
+                self._tolerate(node, graph.format_term(parameter), weakens=shape)
+        if is_undefined_dash_shape(graph, node):
+            self._tolerate(node, "a shape of DASH that the files do not define", weakens=shape)
+
+    def _skip_expressions(self, node: Term, name: str) -> list[Term]:
+        """Record the values of a property that are node expressions, and return them."""
+        expressions = [
+            value for value in self._graph.get_values(node, sh(name)) if is_node_expression(self._graph, value)
+        ]
+        for _ in expressions:
+            self._tolerate(node, f"a node expression in sh:{name}", weakens=None)
+        return expressions
+
+    def _skip_annotations(self, node: Term, name: str) -> None:
+        """Record the annotations of a property that is no constraint of SHACL Core."""
+        graph = self._graph
+        for value in graph.get_values(node, sh(name)):
+            for predicate, _ in find_annotations(graph, node, name, value):
+                self._tolerate(node, f"the annotation {graph.format_term(predicate)} on sh:{name}", weakens=None)
+
+    def _read_annotations(self, shape: Shape, parameter: Parameter) -> bool:
+        """Return whether to check a constraint, given the `{| … |}` on its parameters. Record unsupported ones."""
+        graph, node = self._graph, parameter.shape_node
+        annotations = find_annotations(graph, node, parameter.name, parameter.value)
+        for name in SECONDARY_PARAMETERS.get(parameter.name, ()):
+            for value in graph.get_values(node, sh(name)):
+                annotations += find_annotations(graph, node, name, value)
+        if (sh("deactivated"), Literal(True)) in annotations:
+            return False
+        redundant = {(sh("deactivated"), Literal(False)), (sh("severity"), shape.severity)}
+        predicates = {predicate for predicate, value in annotations if (predicate, value) not in redundant}
+        if predicates == {sh("message")}:
+            self._tolerate(node, f"the annotation sh:message on sh:{parameter.name}", weakens=None)
+        elif predicates:
+            names = ", ".join(sorted(map(graph.format_term, predicates)))
+            self._tolerate(node, f"sh:{parameter.name} with the annotation {names}", weakens=shape)
+            return False
+        return True
 
     def _skip_property(self, node: Term, shape: Shape, name: str) -> None:
         """Record each value of an unsupported property."""
@@ -190,7 +315,9 @@ class _ShapeReader:
 
     def _read_targets(self, node: Term, shape: Shape) -> None:
         nodes, _ = self._read_values(node, "targetNode", lambda target: self._graph.to_stored_term(target.value))
-        shape.target_nodes = frozenset(nodes)
+        shape.target_nodes = frozenset(nodes).difference(
+            map(self._graph.to_stored_term, self._skip_expressions(node, "targetNode"))
+        )
         lookups: list[Step | NamedNode] = [node] if isinstance(node, NamedNode) and node in self._classes else []
         lookups += self._read_values(node, "targetClass", Parameter.to_iri)[0]
         for name in "targetSubjectsOf", "targetObjectsOf":
@@ -200,6 +327,11 @@ class _ShapeReader:
 
     def _read_constraints(self, node: Term, shape: Shape, name: str) -> None:
         def add_constraint(parameter: Parameter) -> None:
+            if not self._read_annotations(shape, parameter):
+                return
+            if name == "hasValue" and is_node_expression(self._graph, parameter.value):
+                self._tolerate(node, "a node expression in sh:hasValue", weakens=shape)
+                return
             if name in PROPERTY_SHAPE_PARAMETERS and not self._graph.get_values(node, sh("path")):
                 raise MalformedValue("only a shape with sh:path can have this constraint")
             if (condition := CONDITION_BUILDERS[name](parameter)) is not None:

@@ -12,7 +12,9 @@ TYPE = NamedNode(f"{RDF}type")
 FIRST = NamedNode(f"{RDF}first")
 REST = NamedNode(f"{RDF}rest")
 NIL = NamedNode(f"{RDF}nil")
+REIFIES = NamedNode(f"{RDF}reifies")
 SUBCLASS_OF = NamedNode(f"{RDFS}subClassOf")
+DESCRIPTIVE_PROPERTIES = ("name", "description", "order", "group")  # local names of those that validate nothing (2.3.2)
 PATH_TEXT = NamedNode("urn:triplewire:pathText")  # a result's path in SPARQL's syntax, unless it is a single property
 
 

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import pytest
-from pyoxigraph import NamedNode, Quad
+from pyoxigraph import Literal, NamedNode, Quad
 from support.validation import parse_turtle
 
 from triplewire.broker.namespaces import XSD
-from triplewire.broker.update.canonical import canonicalize_quads
+from triplewire.broker.update.canonical import canonicalize_literal, canonicalize_quads
 from triplewire.broker.validation.literals import compare_terms, has_datatype
 
 
@@ -61,3 +61,12 @@ def test_literal_has_the_datatype_that_it_was_written_with_if_it_is_well_formed(
 )
 def test_terms_have_the_order_of_sparql(left, right, order):
     assert compare_terms(store(left), store(right)) == order
+
+
+@pytest.mark.parametrize(("text", "stored_text"), [("nan", "NaN"), ("inf", "INF"), ("-Infinity", "-INF")])
+def test_misspelled_double_is_well_formed_only_after_the_store_has_corrected_it(text, stored_text):
+    double = NamedNode(f"{XSD}double")
+    assert not has_datatype(Literal(text, datatype=double), double)
+    stored = canonicalize_literal(Literal(text, datatype=double))
+    assert stored.value == stored_text
+    assert has_datatype(stored, double)
