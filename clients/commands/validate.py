@@ -44,6 +44,11 @@ _Nodes: TypeAlias = dict[Term, dict[str, list[Term]]]
 
 _EXIT_VIOLATIONS = 1
 _VIOLATION = NamedNode(f"{SHACL}Violation")
+_MAX_LISTED_GRAPHS = 3
+_UNUSABLE_NAME_ADVICE = (
+    'name each with an IRI outside urn:triplewire: (in JSON-LD, put "@id" beside "@graph"), '
+    "or select other graphs with --graph"
+)
 _EXISTING_FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
 
 
@@ -103,7 +108,8 @@ def validate(
     else:
         authorization = access.create_token_source(EndpointUrls.from_url(url))
         with SparqlClient(url, settings=access.apply_tls_options(), authorization=authorization) as client:
-            triples, graph_names = client.construct(query), []
+            triples = client.construct(query)
+            graph_names = [] if sources else [row["g"] for row in client.select("SELECT ?g { GRAPH ?g {} }")]
     nodes = _index_triples(triples)
     results_by_source = {
         report.source: [nodes[result] for result in values["result"]]
@@ -125,8 +131,11 @@ def validate(
     print(f"violations: {violation_count}, other results: {severities.total() - violation_count}", file=sys.stderr)
     reports = [nodes[DerivedKind.REPORT.name_graph(source)] for source in results_by_source]
     gaps = _describe_unchecked_shapes(reports, is_skipping_accepted=skip_unsupported)
-    if not sources:
-        gaps += _describe_unchecked_graphs([name for name in graph_names if name not in results_by_source])
+    unchecked_graphs = [] if sources else _list_data_graphs(set(graph_names).difference(results_by_source))
+    if unchecked_graphs and files:
+        gaps.append(_describe_unchecked_graphs(unchecked_graphs, _UNUSABLE_NAME_ADVICE))
+    elif unchecked_graphs:  # the operator has chosen the graphs
+        print("warning:", _describe_unchecked_graphs(unchecked_graphs, "see validation.graphs"), file=sys.stderr)
     if gaps and not violation_count:
         raise ConfigError("; ".join(gaps))
     for gap in gaps:
@@ -153,7 +162,7 @@ def _build_report_query(sources: Sequence[SourceGraph]) -> str:
 
 def _validate_files(
     files: Iterable[Path], validation_settings: dict[str, object], query: str
-) -> tuple[list[Triple], list[NamedNode | BlankNode]]:
+) -> tuple[list[Triple], list[Term]]:
     """Open files as a broker opens its data directory. Return the results of a query, and the names of all graphs."""
     from triplewire.broker.server.app import open_store
 
@@ -212,19 +221,14 @@ def _describe_unchecked_shapes(reports: Sequence[dict[str, list[Term]]], *, is_s
     return gaps
 
 
-def _describe_unchecked_graphs(graphs_without_report: Sequence[NamedNode | BlankNode]) -> list[str]:
-    """Return a description of the data graphs that no broker can validate."""
-    gaps = [
-        f"the graph {graph} was not checked, because its name is reserved for the broker"
-        for graph in graphs_without_report
-        if isinstance(graph, NamedNode) and graph != DASHBOARDS_GRAPH and not is_derived_graph(graph)
-    ]
-    if any(isinstance(graph, BlankNode) for graph in graphs_without_report):
-        gaps.append(
-            "a graph whose name is a blank node was not checked: name it with an IRI "
-            '(in JSON-LD, put "@id" beside "@graph"), or select other graphs with --graph'
-        )
-    return gaps
+def _list_data_graphs(names: Iterable[Term]) -> list[Term]:
+    return sorted((name for name in names if name != DASHBOARDS_GRAPH and not is_derived_graph(name)), key=str)
+
+
+def _describe_unchecked_graphs(names: Sequence[Term], advice: str) -> str:
+    texts = ["one whose name is a blank node" if isinstance(name, BlankNode) else str(name) for name in names]
+    listing = ", ".join(dict.fromkeys(texts[:_MAX_LISTED_GRAPHS])) + (", …" if len(texts) > _MAX_LISTED_GRAPHS else "")
+    return f"graphs that were not checked: {len(names)} ({listing}); {advice}"
 
 
 def _describe_graph(source: SourceGraph) -> str:

@@ -38,7 +38,7 @@ def health(broker):
 
 
 @pytest.mark.slow
-def test_offline_load_over_the_limit_starts_degraded_and_does_not_pass_as_valid(start, tmp_path):
+def test_offline_load_over_the_limit_starts_degraded_and_does_not_pass_as_valid(start, tmp_path, capsys):
     (tmp_path / "old.ttl").write_text(PREFIX + ":a a :Sensor . :b a :Sensor . :c a :Sensor .")
     assert cli.run(["load", "--data", str(tmp_path / "data"), str(tmp_path / "old.ttl")]) == 0
     shapes = write_shapes(tmp_path, SENSOR_SHAPE + ":Shape sh:js [] .")
@@ -56,6 +56,9 @@ def test_offline_load_over_the_limit_starts_degraded_and_does_not_pass_as_valid(
     update(broker, "DELETE WHERE { ?s a :Sensor }")
     assert health(broker)["status"] == "ok"
     assert (cli.run(command), cli.run([*command, "--skip-unsupported"])) == (2, 0)
+    update(broker, "INSERT DATA { GRAPH :unlisted { :s a :Sensor } }")
+    assert cli.run([*command, "--skip-unsupported"]) == 0
+    assert "example.org/unlisted" in capsys.readouterr().err
 
 
 def test_follower_has_the_report_on_an_offline_load_and_passes_on_the_results_of_a_refusal(start, tmp_path, capsys):
