@@ -25,6 +25,7 @@ _SHAPES = """
     sh:severity sh:Warning ; sh:message "m" .
 """
 _VIOLATED_SHAPES = (":OneWhole", ":Shown", ":Placed")
+_OBJECT_TARGETS = {":Shown": ":shows", ":Valued": "sosa:hasResult"}
 
 
 class Validation(Feature):
@@ -83,9 +84,23 @@ def _find_violations(view):
 
 def _find_results(view, graph):
     """Return the shape, the component, the focus node, the path and the value of each result."""
+    in_default = _validate_graph(view, DEFAULT)
+    if graph == DEFAULT:
+        return in_default
+    named, default = ({quad[:3] for quad in view.quads if quad[3] == name} for name in (graph, DEFAULT))
 
+    def is_own_target(shape, node):
+        return any(s == node or (p, o) == (_OBJECT_TARGETS.get(shape), node) for s, p, o in named) or (
+            shape == ":Loud" and all(s != node for s, _, _ in default)
+        )
+
+    in_union = _validate_graph(View((*triple, graph) for triple in named | default), graph)
+    return [result for result in in_union if result not in in_default or is_own_target(result[0], result[2])]
+
+
+def _validate_graph(view, graph):
     def find_instances(name):
-        classes, edges = {name}, [*view.pairs("rdfs:subClassOf"), *view.pairs("rdfs:subClassOf", graph)]
+        classes, edges = {name}, view.pairs("rdfs:subClassOf", graph)
         while new := {subclass for subclass, superclass in edges if superclass in classes} - classes:
             classes |= new
         return {node for node, type_ in view.pairs(TYPE, graph) if type_ in classes}
