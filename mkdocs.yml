@@ -46,15 +46,9 @@ exclude_docs: |
   hooks/
   examples/
 
-# These pages only keep the addresses of merged pages working.
-not_in_nav: |
-  /use/state-or-events.md
-  /use/rdflib.md
-  /run/registry.md
-  /reference/relay-threats.md
-
 hooks:
   - docs/hooks/documents.py         # shows SECURITY.md and CHANGELOG.md as pages, and adapts links that leave docs/
+  - docs/hooks/redirects.py         # forwards the old addresses of pages and sections
 
 plugins:
   - search
@@ -90,8 +84,6 @@ nav:
       - concepts.md
       - use/web-interface.md
       - use/dashboards.md
-      - use/from-sepa.md
-      - use/from-ztreamy.md
   - Subscribe to queries:
       - use/subscriptions.md
       - use/time.md
@@ -110,7 +102,6 @@ nav:
       - use/fastapi.md
       - use/javascript.md
       - use/notebooks.md
-      - use/jsap.md
       - use/agents.md
   - Connect other systems:
       - use/integrations.md
@@ -119,7 +110,6 @@ nav:
       - use/webhooks.md
       - use/mqtt.md
       - use/kafka.md
-      - use/streams.md
       - use/import.md
       - use/registers.md
       - use/spark.md
@@ -139,22 +129,34 @@ nav:
       - run/upgrading.md
       - run/followers.md
       - run/kafka.md
-      - run/relays.md
   - Reference:
       - reference/sparql.md
       - reference/http.md
       - reference/websocket.md
-      - reference/stream-protocol.md
       - reference/settings.md
       - reference/command-line.md
+      - reference/inference.md
+      - reference/triggers.md
+      - reference/history.md
+      - reference/storage.md
       - reference/connectors.md
-      - reference/jsap.md
+      - reference/import.md
       - reference/mapping.md
       - reference/dashboard-file.md
       - reference/python.md
       - reference/limits.md
       - reference/performance.md
       - reference/troubleshooting.md
-      - reference/relays.md
       - Security guarantees: reference/security.md
+      - reference/older-names.md
       - changelog.md
+  - SEPA, streams and relays:
+      - use/from-sepa.md
+      - use/jsap.md
+      - reference/jsap.md
+      - use/streams.md
+      - use/from-ztreamy.md
+      - reference/stream-protocol.md
+      - run/relays.md
+      - reference/relays.md
+      - reference/experiments.md

@@ -1,4 +1,4 @@
-"""The formats of a history's SQLite file, and connections to it. `docs/run/backup.md` describes the tables.
+"""The formats of a history's SQLite file, and connections to it. `docs/reference/history.md` has the tables.
 
 A closed file has format 1, with all points in the table `points`. While a broker records, and after it was killed, the
 file has format 2: that table is called `merged_points`, the latest points are in `new_points`, and `points` is a view
