@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import zlib
 from collections.abc import Iterable, Mapping, Sequence
 from hashlib import blake2b
 from pathlib import Path
@@ -13,7 +14,7 @@ from pyoxigraph import BlankNode, Literal, NamedNode, Quad, RdfFormat
 from triplewire.broker.errors import InvalidSetting, RequestError
 from triplewire.broker.model import Term
 from triplewire.broker.namespaces import SHACL, STANDARD_PREFIXES, XSD
-from triplewire.broker.text_files import transcode_to_utf8
+from triplewire.broker.rdf_files import describe_parse_error, detect_format, read_rdf_file
 from triplewire.broker.update.canonical import canonicalize_quads
 from triplewire.broker.wire.depth import check_rdf_nesting_depth
 from triplewire.broker.wire.plain_json import is_plain_json
@@ -52,16 +53,21 @@ class ShapesGraph:
 
     def _parse_file(self, file: str, max_depth: int) -> list[Quad]:
         path = Path(file)
-        format_ = RdfFormat.from_extension(path.suffix.removeprefix(".")) or RdfFormat.TURTLE
+        format_ = RdfFormat.TURTLE
         try:
-            data = transcode_to_utf8(path.read_bytes())
+            format_ = detect_format(path) or format_
+            data = read_rdf_file(path)
             check_rdf_nesting_depth(data, format_, max_depth)
             base = path.resolve().as_uri()  # as `triplewire load` has it, in case the file is also loaded as data
             parser = pyoxigraph.parse(data, format=format_, base_iri=base, rename_blank_nodes=True)
             quads = list(parser)
         except SyntaxError as error:
-            raise InvalidSetting(SHAPES_SETTING, f"{file} is not {format_.name}: {error.msg:.300}") from error
-        except (OSError, ValueError, MemoryError, RequestError) as error:
+            reason = describe_parse_error(error)
+            raise InvalidSetting(SHAPES_SETTING, f"cannot read {file} as {format_.name}: {reason:.300}") from error
+        except RequestError as error:  # its own text speaks of a request
+            reason = str(error.__cause__ or error)
+            raise InvalidSetting(SHAPES_SETTING, f"cannot read {file} as {format_.name}: {reason}") from error
+        except (OSError, EOFError, zlib.error, ValueError, MemoryError) as error:
             raise InvalidSetting(SHAPES_SETTING, f"cannot read {file}: {error}") from error
         if not quads and is_plain_json(data, format_):
             raise InvalidSetting(SHAPES_SETTING, f"{file} has no RDF, because no @context maps its names to IRIs")

@@ -11,9 +11,8 @@ from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad, RdfFormat, pars
 
 from triplewire.broker.derived_graphs import is_derived_graph
 from triplewire.broker.namespaces import STANDARD_PREFIXES
+from triplewire.broker.rdf_files import open_rdf_file
 from triplewire.broker.wire.dumps import DumpMarkers
-
-from .rdf_files import open_rdf_file
 
 # Any usual way to abbreviate the name of one of the broker's own graphs leaves this part of it in the file.
 _OWN_GRAPH_TEXT = b"triplewire"

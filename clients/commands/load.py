@@ -18,6 +18,15 @@ from rich.progress import Progress
 
 from triplewire.broker.errors import ClientError
 from triplewire.broker.model import Term
+from triplewire.broker.rdf_files import (
+    RDF_FORMATS,
+    SUPPORTED_EXTENSIONS,
+    describe_parse_error,
+    detect_format,
+    has_triples,
+    is_plain_json_file,
+    open_rdf_file,
+)
 from triplewire.broker.wire.plain_json import NO_RDF_IN_JSON
 from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.settings import ClientSettings
@@ -26,7 +35,6 @@ from triplewire.clients.sparql import SparqlClient
 from .common import CredentialAndTlsOptions, credential_and_tls_options, url_option, warn_of_expired_times
 from .dump_files import may_be_dump, read_asserted_quads
 from .help import SectionedCommand, format_examples
-from .rdf_files import RDF_FORMATS, SUPPORTED_EXTENSIONS, detect_format, has_triples, is_plain_json_file, open_rdf_file
 
 _BULK_LOAD_HTTP_URGENCY = 6  # Lets other clients' updates go first.
 _TABLE_EXTENSIONS = (".csv", ".tsv", ".xlsx", ".xlsm", ".parquet", ".orc")
@@ -116,7 +124,7 @@ def _load_into_broker(
                     loaded += batch.triple_count
         except (SyntaxError, BlankGraphNameError, EOFError, gzip.BadGzipFile) as error:
             raise click.ClickException(
-                f"{file}: {_describe_parse_error(error)}; {loaded} triples were loaded before"
+                f"{file}: {describe_parse_error(error)}; {loaded} triples were loaded before"
             ) from error
         except (KeyboardInterrupt, ClientError):
             print(f"{file}: {loaded} triples were loaded before the interruption", file=sys.stderr)
@@ -153,7 +161,7 @@ def load_into_directory(
                 with open_rdf_file(file, advance) as source:
                     loader.load(source, format_, file.resolve().as_uri(), graph, may_have_markers=may_have_markers)
             except (SyntaxError, EOFError, gzip.BadGzipFile) as error:
-                raise click.ClickException(f"{file}: {_describe_parse_error(error)}") from error
+                raise click.ClickException(f"{file}: {describe_parse_error(error)}") from error
 
 
 def choose_rdf_format(file: Path, format_name: str | None) -> RdfFormat:
@@ -179,13 +187,6 @@ def choose_rdf_format(file: Path, format_name: str | None) -> RdfFormat:
         if is_valid:
             print(f"warning: {file} has no triples", file=sys.stderr)
     return format_
-
-
-def _describe_parse_error(error: Exception) -> str:
-    """Return the message to show for an RDF parse error, with a clearer one for a remote JSON-LD context."""
-    if "remote context" in str(error):
-        return "its @context is a document on the Web, which is not fetched: write the context into the file"
-    return str(error)
 
 
 @contextmanager

@@ -28,6 +28,7 @@ from triplewire.broker.derived_graphs import (
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.model import Term
 from triplewire.broker.namespaces import SHACL
+from triplewire.broker.rdf_files import RDF_FORMATS
 from triplewire.broker.rights import parse_graph_name
 from triplewire.clients.prefixes import TermFormatter, escape_control_characters
 from triplewire.clients.protocol.addresses import EndpointUrls
@@ -37,7 +38,6 @@ from .common import CredentialAndTlsOptions, credential_and_tls_options, url_opt
 from .help import SectionedCommand, format_examples
 from .load import choose_rdf_format, load_into_directory
 from .output import discard_output
-from .rdf_files import RDF_FORMATS
 
 # For each node of the reports, its values by the local name of their property.
 _Nodes: TypeAlias = dict[Term, dict[str, list[Term]]]

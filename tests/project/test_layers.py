@@ -20,6 +20,7 @@ COMMON_MODULES = (
     "broker.errors",
     "broker.model",
     "broker.namespaces",
+    "broker.rdf_files",
     "broker.rights",
     "broker.runtime",
     "broker.sparql",

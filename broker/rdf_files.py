@@ -35,8 +35,9 @@ _XML_ENCODING_DECLARATION: Final = re.compile(rb"""^\s*<\?xml\s[^>]*?encoding\s*
 _NTRIPLES_TERM_PATTERN: Final = r'(?:<[^>\s]*>|_:\S+|"(?:[^"\\\n]|\\.)*"(?:\^\^<[^>\s]*>|@[\w-]+)?)'
 # Tried in this order. TriG includes Turtle and N-Triples.
 _FORMAT_DETECTION_PATTERNS: Final = (
-    (re.compile(r"<(?:\?xml|!--|!DOCTYPE|rdf:RDF|[\w.-]+:RDF)\b"), RdfFormat.RDF_XML),
-    (re.compile(r"[{\[]\s*(?:[\"{}\[\]]|$)"), RdfFormat.JSON_LD),
+    (re.compile(r"<(?:\?xml\b|!--|!DOCTYPE\b|[\w.-]+:RDF\b|[\w.:-]+\s)"), RdfFormat.RDF_XML),
+    # In Turtle, `[]` is a subject, so more text follows it.
+    (re.compile(r"(?!\[\s*\]\s*\S)[{\[]\s*(?:[\"{}\[\]]|$)"), RdfFormat.JSON_LD),
     (
         re.compile(
             rf"{_NTRIPLES_TERM_PATTERN}[ \t]+<[^>\s]*>[ \t]+{_NTRIPLES_TERM_PATTERN}[ \t]+(?:<[^>\s]*>|_:\S+)[ \t]*\."
@@ -49,7 +50,7 @@ _FORMAT_DETECTION_PATTERNS: Final = (
     ),
 )
 _JSON_LD_KEYWORD_REGEX: Final = re.compile(rb'"@(?:context|graph|id)"')
-_LEADING_COMMENTS_REGEX: Final = re.compile(r"(?:\s+|#[^\n]*(?:\n|$))*")
+_LEADING_COMMENTS_REGEX: Final = re.compile(r"(?:\s+|#[^\r\n]*)*")
 
 
 def detect_format(path: Path) -> RdfFormat | None:
@@ -58,11 +59,11 @@ def detect_format(path: Path) -> RdfFormat | None:
     by_extension = RdfFormat.from_extension(extension) or RDF_FORMATS.get(extension)
     if by_extension is not None and extension not in _AMBIGUOUS_EXTENSIONS:
         return by_extension
-    with open_rdf_file(path) as source:
-        try:
+    try:
+        with open_rdf_file(path) as source:
             text = source.read(_SNIFF_BYTES).decode("utf-8", "replace")
-        except (EOFError, OSError):
-            return by_extension
+    except (EOFError, OSError, ValueError, zlib.error):
+        return by_extension  # reading the file will report the error
     text = text[_LEADING_COMMENTS_REGEX.match(text).end() :]  # type: ignore[union-attr]  # the pattern always matches
     return next((format_ for start, format_ in _FORMAT_DETECTION_PATTERNS if start.match(text)), None) or by_extension
 
@@ -88,6 +89,19 @@ def is_plain_json_file(path: Path, format_: RdfFormat, *, is_valid: bool) -> boo
     return is_plain_json(head, format_) and (is_valid or not _JSON_LD_KEYWORD_REGEX.search(head))
 
 
+def describe_parse_error(error: Exception) -> str:
+    """Return the message to show for an RDF parse error, with a clearer one for a remote JSON-LD context."""
+    if "remote context" in str(error):
+        return "its @context is a document on the Web, which is not fetched: write the context into the file"
+    return str(error)
+
+
+def read_rdf_file(path: Path) -> bytes:
+    """Return all that `open_rdf_file` provides."""
+    with open_rdf_file(path) as source:
+        return b"".join(iter(lambda: source.read(_SNIFF_BYTES), b""))
+
+
 @contextmanager
 def open_rdf_file(path: Path, advance: Callable[[int], None] = lambda _: None) -> Iterator[IO[bytes]]:
     """Open a file as uncompressed UTF-8 without a byte order mark.
@@ -95,7 +109,7 @@ def open_rdf_file(path: Path, advance: Callable[[int], None] = lambda _: None) -
     `advance` is called with the size of each raw read.
     """
     with path.open("rb") as raw:
-        is_gzipped = raw.read(2) == _GZIP_MAGIC or path.suffix.lower() == ".gz"
+        is_gzipped = raw.read(2) == _GZIP_MAGIC  # a browser may unpack a download and keep its name
         raw.seek(0)
         counted = cast("IO[bytes]", _ProgressReader(raw, advance))
         if not is_gzipped:
@@ -108,21 +122,20 @@ def open_rdf_file(path: Path, advance: Callable[[int], None] = lambda _: None) -
 def _convert_to_utf_8(source: IO[bytes]) -> IO[bytes]:
     prefix = source.read(_SNIFF_BYTES)
     encoding, bom_length = detect_encoding(prefix)
-    prefix = prefix[bom_length:]
-    if not bom_length and (declared := _XML_ENCODING_DECLARATION.match(prefix)):
-        encoding = declared[1].decode()
+    text = cast("IO[bytes]", _PrefixedReader(prefix[bom_length:], source))
+    if encoding == "utf-8" and not bom_length and (declared := _XML_ENCODING_DECLARATION.match(prefix)):
         try:
-            is_utf_8 = codecs.lookup(encoding).name in ("utf-8", "ascii")
+            encoding = codecs.lookup(declared[1].decode()).name
         except LookupError:
-            is_utf_8 = True  # The parser will report the unknown encoding.
-        if not is_utf_8:
-            prefix = prefix[: declared.start(1)] + b"UTF-8" + prefix[declared.end(1) :]
-        else:
+            return text  # The parser will report the unknown encoding.
+        if encoding.startswith(("ascii", "utf-16")):  # the declaration itself was not in UTF-16
             encoding = "utf-8"
-    joined = cast("IO[bytes]", _PrefixedReader(prefix, source))
-    if encoding == "utf-8":
-        return joined
-    return cast("IO[bytes]", _TranscodingReader(joined, encoding))
+    if encoding != "utf-8":
+        text = cast("IO[bytes]", _TranscodingReader(text, encoding))
+    prefix = text.read(_SNIFF_BYTES)
+    if declared := _XML_ENCODING_DECLARATION.match(prefix):
+        prefix = prefix[: declared.start(1)] + b"UTF-8" + prefix[declared.end(1) :]
+    return cast("IO[bytes]", _PrefixedReader(prefix, text))
 
 
 class _ProgressReader:
