@@ -132,7 +132,7 @@ class StreamPublisher(Closing):
         Raises:
             BrokerRefused: The server rejected a request. Earlier requests were accepted.
             ConnectionLost: The server is unreachable or did not respond, and may have accepted the events.
-                Publishing them again is harmless while their IDs are in the server's history.
+                Publishing them again is harmless while their IDs are in the server's replay buffer.
         """
         return self._driver.run_flow(self._publish_request_flows.publish(self._url, items))
 

@@ -113,7 +113,7 @@ function createStreamTable(onSubscribe, isSubscribed) {
       ["Name", renderName, "name"],
       ["Type", stream => badge(stream.type), "secondary"],
       ["Rate, 1 min", stream => formatRate(stream.rate), "number"],
-      ["Events in history", stream => stream.historySize, "number secondary"],
+      ["Buffered events", stream => stream.historySize, "number secondary"],
       ["Sources", stream => stream.sourceCount, "number secondary"],
       ["Last event", stream => renderTime(stream.newestTime), "number"],
       ["Action", renderAction, "actions"],
