@@ -132,9 +132,21 @@ def pytest_unconfigure(config):
 
 @pytest.hookimpl(tryfirst=True)  # before tests are deselected by their marks
 def pytest_collection_modifyitems(items):
-    """Run files with slow tests first, so that the workers finish at about the same time."""
+    """Apply the mark `quick`. Run files with slow tests first, so that the workers finish at about the same time."""
+    _exempt_quick_tests(items)
     slow_files = {item.path for item in items if item.get_closest_marker("slow")}
     items.sort(key=lambda item: (item.path not in slow_files, item.path))
+
+
+def _exempt_quick_tests(items):
+    """Move the mark `slow` from each module that has a `quick` test to the module's other tests."""
+    modules = {item.getparent(pytest.Module) for item in items if item.get_closest_marker("quick")}
+    for item in items:
+        is_slow = item.get_closest_marker("slow") and not item.get_closest_marker("quick")
+        if is_slow and item.getparent(pytest.Module) in modules:
+            item.add_marker("slow")
+    for module in modules:
+        module.own_markers = [mark for mark in module.own_markers if mark.name != "slow"]
 
 
 @pytest.hookimpl(wrapper=True)
@@ -148,8 +160,9 @@ def pytest_make_collect_report(collector):
 
 
 @pytest.hookimpl(trylast=True)  # after Hypothesis has loaded the profile
-def pytest_configure():
-    """Make the seeded profiles try the same examples, whichever tests run."""
+def pytest_configure(config):
+    """Declare the mark `quick`, and make the seeded profiles try the same examples, whichever tests run."""
+    config.addinivalue_line("markers", "quick: `make test` has it, although its module is marked `slow`")
     if settings.default.derandomize:
         ignore_source_constants()
 
