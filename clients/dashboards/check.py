@@ -84,8 +84,7 @@ class _Check:
         for key, value in members.items():
             if key not in rules:
                 self._warn(f"the key {_quote(prefix + key)} is unknown, and has no effect{_suggest_key(key, kind)}")
-                needs_text = kind == "options" and not isinstance(value, str)
-                values[key] = json.dumps(value, ensure_ascii=False, separators=(",", ":")) if needs_text else value
+                values[key] = _convert_to_text(value) if kind == "options" else value
         return {key: value for key, value in values.items() if value is not _MISSING}
 
     def _read_value(self, path: str, value: Any, rule: _Rule) -> Any:
@@ -240,6 +239,12 @@ def _format_number(number: float) -> str:
     """Return a number as JavaScript writes it."""
     digits = Decimal(repr(float(number))).normalize()
     return format(digits, "f" if 1e-6 <= abs(number) < 1e21 else "e") if number else "0"
+
+
+def _convert_to_text(value: Any) -> str:
+    if isinstance(value, str):
+        return value
+    return _format_number(value) if _is_number(value) else json.dumps(value, ensure_ascii=False, separators=(",", ":"))
 
 
 def _quote(value: Any) -> str:

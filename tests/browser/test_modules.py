@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import json
 import random
 from collections import Counter
@@ -9,15 +10,18 @@ from importlib.resources import files
 from itertools import pairwise
 
 import pytest
+from support.dashboard_files import CASES, generate_files
+from support.examples import examples
 
 from triplewire.broker.namespaces import XSD
 from triplewire.broker.sparql.lexer import tokens
+from triplewire.clients.dashboards.check import SCHEMA
+from triplewire.clients.dashboards.files import check_file, format_file
 from triplewire.jsap.forced_bindings import bind
 from triplewire.jsap.lexical import validate_lexical_form
 from triplewire.jsap.profile import Profile
 from triplewire.jsap.terms import ForcedBinding
 
-pytestmark = pytest.mark.slow
 URI = ForcedBinding("uri")
 TEXTS = [
     "SELECT ?v ?o WHERE { ?v <urn:p> ?o FILTER(BOUND(?v) && ?v != '?v') } ORDER BY ?v",
@@ -228,3 +232,50 @@ def test_rows_changed_in_place_equal_the_results_after_random_notifications(call
         assert size == len(expected)
         assert rows == sorted(rows, key=lambda row: [sign * row[column] for column, sign in columns])
     assert any(changed_count for *_, changed_count in outcomes)
+
+
+# Returns [errors, warnings, exported text] for each file in base64, or null if the file is too large or not JSON.
+CHECK_DASHBOARD_FILES = r"""Promise.all(arguments[0].map(encoded => {
+    const bytes = Uint8Array.from(atob(encoded), character => character.charCodeAt(0));
+    return it.checkDashboardFile(new Blob([bytes]).stream()).then(
+        ({ dashboard, errors, warnings }) => [
+            errors.map(it.describeProblem),
+            warnings.map(it.describeProblem),
+            errors.length ? null : `${JSON.stringify(dashboard, null, 2)}\n`,
+        ],
+        () => null,
+    );
+})).then(JSON.stringify)"""
+
+
+@pytest.mark.hypothesis
+def test_js_and_python_find_the_same_problems_in_a_dashboard_file(call):
+    contents = [content for content, _, _ in CASES] + list(generate_files(examples(4000)))
+    encoded = [base64.b64encode(content).decode() for content in contents]
+    js_results = json.loads(call("dashboards/dashboard_format", CHECK_DASHBOARD_FILES, encoded))
+    for content, js_result in zip(contents, js_results, strict=True):
+        result = check_file(content)
+        if js_result is None:
+            assert (len(result.errors), result.dashboard) == (1, {}), content
+            continue
+        errors, warnings, text = js_result
+        # JavaScript lists keys such as "7" first.
+        assert (errors, sorted(warnings)) == (result.errors, sorted(result.warnings)), content
+        if result.warnings and not errors:
+            assert json.loads(text) == result.dashboard, content
+        elif not errors:
+            assert text == format_file(result.dashboard), content
+
+
+@pytest.mark.parametrize(
+    ("kind", "key", "module", "expression"),
+    [
+        ("tile", "view", "results/results_display", "it.VIEWS.map(({ id }) => id)"),
+        ("options", "type", "charts/chart_model", "it.CHART_TYPES.map(([id]) => id)"),
+        ("history", "aggregate", "history/aggregates", "[...it.AGGREGATES.keys()]"),
+        ("history", "combine", "history/aggregates", "[...it.COMBINATIONS.keys()]"),
+        ("history", "every", "history/aggregates", "it.CALENDAR_INTERVALS.map(({ duration }) => duration)"),
+    ],
+)
+def test_dashboard_format_allows_the_choices_that_the_page_offers(call, kind, key, module, expression):
+    assert call(module, expression) == SCHEMA["objects"][kind][key]["values"]

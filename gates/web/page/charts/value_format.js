@@ -19,6 +19,7 @@ export class ValueFormat {
   constructor(options = {}, dataUnit = "") {
     this.unit = limitText(options.unit || dataUnit);
     this.decimals = /^\d$/.test(options.decimals) ? Number(options.decimals) : null;
+    // A dashboard warns of a limit such as "20 °C", and reads the number at its start.
     this.limits = LIMIT_SIDES.map(side => ({ ...side, value: parseFloat(options[side.option]) }))
       .filter(({ value }) => Number.isFinite(value))
       .map(limit => ({ ...limit, amount: this.appendUnit(UNROUNDED.format(limit.value)) }))

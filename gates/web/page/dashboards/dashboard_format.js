@@ -53,9 +53,6 @@ function findRepeatedKeys(json) {
   return warnings;
 }
 
-/** Read and validate a dashboard from a stream of bytes. */
-export const readDashboard = async stream => validateDashboard(parseJson(await readText(stream)));
-
 async function readText(stream) {
   let size = 0;
   const limit = new TransformStream({
@@ -106,7 +103,8 @@ export async function decodeDashboard(encoded) {
     const bytes = Uint8Array.from(atob(encoded.replaceAll("-", "+").replaceAll("_", "/")), character =>
       character.charCodeAt(0),
     );
-    return await readDashboard(new Blob([bytes]).stream().pipeThrough(new DecompressionStream("deflate")));
+    const json = await readText(new Blob([bytes]).stream().pipeThrough(new DecompressionStream("deflate")));
+    return validateDashboard(parseJson(json));
   } catch (error) {
     const isDamaged = error instanceof TypeError || error instanceof DOMException;
     throw isDamaged ? new Error("the link is incomplete. Ask for it again, or for the exported file") : error;

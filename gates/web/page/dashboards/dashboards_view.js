@@ -17,15 +17,17 @@ import { menuButton } from "../ui/menu.js";
 import { currentRoute, navigate, recordRoute, routeHref } from "../ui/router.js";
 import { DashboardDeletedError, InvalidDashboardError } from "./broker_store.js";
 import {
+  checkDashboardFile,
   decodeDashboard,
   defaultSize,
+  describeProblem,
   encodeDashboard,
-  readDashboard,
   toFileName,
   validateDashboard,
 } from "./dashboard_format.js";
 import { DashboardList, createPinAdvice } from "./dashboard_list.js";
 import { listDashboards, loadDashboard } from "./dashboard_store.js";
+import { confirmImport, createSettingsWarning } from "./format_warnings.js";
 import { BROKER, BROWSER, createPlaceField, findLastUsed, openSaved, setLastUsed } from "./places.js";
 import { SelectionBar } from "./selection_bar.js";
 import { editSettings } from "./settings_dialog.js";
@@ -130,10 +132,13 @@ export class DashboardsView {
     }
   }
 
-  /** Save the dashboard in a file as a new one in this browser, and show it. */
+  /** Save the dashboard in a file as a new one in this browser, and show it. Warnings need the user's consent. */
   async importFile(file) {
     try {
-      openSaved({ place: BROWSER, id: BROWSER.create(await readDashboard(file.stream())) });
+      const { dashboard, errors, warnings } = await checkDashboardFile(file.stream());
+      if (errors.length) throw new Error([...errors, ...warnings].map(describeProblem).join("; "));
+      if (warnings.length === 0 || (await confirmImport(file.name, warnings)))
+        openSaved({ place: BROWSER, id: BROWSER.create(dashboard) });
     } catch (error) {
       this.showError(`Cannot import ${file.name}: ${error.message}`);
     }
@@ -218,7 +223,8 @@ export class DashboardsView {
   }
 
   render(dashboard, { isMissing = false } = {}) {
-    const needsHeader = dashboard.title !== this.dashboard?.title || isMissing !== this.isMissing;
+    const needsHeader =
+      !isSame({ ...dashboard, tiles: [] }, { ...this.dashboard, tiles: [] }) || isMissing !== this.isMissing;
     if (this.address && !isMissing && (!this.dashboard || this.isMissing)) setLastUsed(this.address);
     Object.assign(this, { dashboard, isMissing, isInvalid: false });
     this.prepareGrid();
@@ -255,6 +261,7 @@ export class DashboardsView {
       this.stateBadge,
       dashboard && address?.place === BROWSER && el("span", { class: "badge place" }, "In this browser"),
       dashboard && address && !mayEdit(address) && el("span", { class: "badge place" }, "View only"),
+      dashboard && createSettingsWarning(dashboard),
       el(
         "div",
         { class: "tools" },

@@ -6,6 +6,7 @@ import { downloadFile } from "../ui/download.js";
 import { limitText } from "../ui/format.js";
 import { menuButton } from "../ui/menu.js";
 import { toFileName } from "./dashboard_format.js";
+import { createTileWarning } from "./format_warnings.js";
 import { createContent } from "./tile_content.js";
 
 const STATUS_TEXTS = { running: "Loading…", waiting: "Waiting for a choice above…" };
@@ -35,6 +36,7 @@ export class Tile {
       this.error,
       this.content.display.element,
       this.status,
+      createTileWarning(definition),
     );
     this.setSize(definition);
   }
