@@ -10,6 +10,7 @@ from triplewire.broker.errors import ConfigError, InvalidSetting
 
 from .connector_checks import check_connectors, check_server_login_settings
 from .derived import select_source_graphs
+from .map import check_map
 from .origins import check_allowed_origins
 from .overlay import RelayConfig, TrackerConfig
 from .problems import ProblemCollector
@@ -41,6 +42,7 @@ def check_config(config: Config) -> None:
         _check_automation,
         _check_validation,
         _check_histories,
+        lambda config: check_map(config.map),
         _check_follower,
         _check_server_urls,
     ):

@@ -8,6 +8,7 @@ from triplewire.broker.namespaces import STANDARD_PREFIXES
 from .automation import InferenceConfig, RetentionConfig, TriggerConfig
 from .connectors import ConnectorsConfig, InputConfig, OutputConfig, ServerLogin
 from .history import HistoryConfig
+from .map import MapConfig
 from .overlay import RelayConfig, TrackerConfig
 from .schema import HttpUrl, Port, PositiveInt, UrlPath, between, one_of
 from .validation import ValidationConfig
@@ -378,6 +379,7 @@ class Config:
     triggers: dict[str, TriggerConfig] = field(default_factory=lambda: {"alarm": TriggerConfig()})
     retention: dict[str, RetentionConfig] = field(default_factory=lambda: {"observations": RetentionConfig()})
     history: dict[str, HistoryConfig] = field(default_factory=lambda: {"values": HistoryConfig()})
+    map: MapConfig = field(default_factory=MapConfig)
     tracker: TrackerConfig = field(default_factory=TrackerConfig)
     relay: RelayConfig = field(default_factory=RelayConfig)
     log: LogConfig = field(default_factory=LogConfig)

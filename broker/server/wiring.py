@@ -435,6 +435,7 @@ class Broker:
             warning=self.exposure_warning,
             session_path=self.access_control.session_path,
             validates=bool(self.config.validation.shapes),
+            map_config=self.config.map,
             has_own_streams=any(
                 stream.kind != "none" and stream != Config().streams.get(name)
                 for name, stream in self.config.streams.items()

@@ -5,8 +5,10 @@ The web interface consists of index.html and the JavaScript modules in page/, wh
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Callable, Iterable, Iterator
+from dataclasses import asdict
 from html import escape
 from importlib.metadata import version
 from importlib.resources import files
@@ -16,7 +18,7 @@ from fastapi import APIRouter, FastAPI, Request
 from fastapi.responses import JSONResponse, Response
 from starlette.exceptions import HTTPException
 
-from triplewire.broker.config import PathsConfig
+from triplewire.broker.config import MapConfig, PathsConfig
 from triplewire.broker.model import SubscriberId
 from triplewire.broker.rights import Access, Rights, Scope
 from triplewire.gates.http.router import CLIENT_ACCESS_ASGI_KEY
@@ -33,7 +35,7 @@ from .static_routes import add_html_page_routes, add_static_file_route, build_se
 _CSP_SAFE_ORIGIN_PATTERN = re.compile(
     r"(https?://[A-Za-z0-9](?:[A-Za-z0-9.-]{0,251}[A-Za-z0-9])?(?::[0-9]{1,5})?)(?:/.*)?"
 )
-_MODULES_LOADED_ON_DEMAND = ("/vendor/land.js", "/vendor/n3.js")
+_MODULES_LOADED_ON_DEMAND = re.compile(r"/map/leaflet/|/vendor/(land|leaflet|n3)\.js")
 _ERROR_CODES_BY_HTTP_STATUS = {404: "not_found", 405: "method_not_allowed"}
 _MAX_LISTED_CONNECTIONS = 500
 
@@ -48,6 +50,7 @@ def create_application(
     routers: Iterable[APIRouter] = (),
     warning: str = "",
     validates: bool = False,
+    map_config: MapConfig | None = None,
     has_own_streams: bool = False,
     session_path: str = "",
 ) -> FastAPI:
@@ -65,13 +68,15 @@ def create_application(
         routers: Additional routes.
         warning: A warning to show at the top of the web interface.
         validates: Whether validation is on. Only then does the web interface look for reports.
+        map_config: The background of the maps in the web interface.
         has_own_streams: Whether the settings define streams. Otherwise the tab Streams is in a menu.
         session_path: The path below which the web interface starts sessions, if the broker has them.
     """
     # FastAPI's interactive documentation loads from a CDN, which a broker without internet access cannot use.
     app = FastAPI(title="Triplewire", version=version("triplewire"), docs_url=None, redoc_url=None)
-    html = _render_index(paths, warning, session_path, validates=validates, has_own_streams=has_own_streams)
-    _add_page_routes(app, streams, html)
+    map_config = map_config or MapConfig()
+    html = _render_index(paths, warning, session_path, map_config, validates=validates, has_own_streams=has_own_streams)
+    _add_page_routes(app, streams, html, map_config.list_tile_origins())
 
     @app.api_route("/health", methods=["GET", "HEAD"])
     async def get_health(request: Request) -> JSONResponse:
@@ -181,16 +186,24 @@ def create_monitoring_routes(
     return router
 
 
-def _add_page_routes(app: FastAPI, get_stream_url: Callable[[str | None, str], str], html: str) -> None:
+def _add_page_routes(
+    app: FastAPI, get_stream_url: Callable[[str | None, str], str], html: str, tile_origins: list[str]
+) -> None:
     def policy(request: Request) -> str:
-        return _build_page_security_policy(get_stream_url(request.url.hostname, request.url.scheme))
+        return _build_page_security_policy(get_stream_url(request.url.hostname, request.url.scheme), tile_origins)
 
     add_html_page_routes(app.router, html, load_page_assets(), policy)
     add_static_file_route(app.router, JS_CLIENT_URL_PATH, load_javascript_client_asset())
 
 
 def _render_index(
-    paths: PathsConfig, warning: str, session_path: str, *, validates: bool, has_own_streams: bool
+    paths: PathsConfig,
+    warning: str,
+    session_path: str,
+    map_config: MapConfig,
+    *,
+    validates: bool,
+    has_own_streams: bool,
 ) -> str:
     """Fill in the settings, the warning and the links to styles and modules in index.html."""
     page = files(__package__).joinpath("index.html").read_text(encoding="utf-8")
@@ -204,6 +217,7 @@ def _render_index(
         "VALIDATION": "on" if validates else "off",
         "STREAMS": "own" if has_own_streams else "default",
         "PAGE": _strip_leading_slash(load_page_assets().base_url_path),
+        "MAP": json.dumps(asdict(map_config)),
     }
     for name, value in placeholders.items():
         page = page.replace(f"__{name}__", escape(value))
@@ -223,15 +237,15 @@ def _build_asset_links() -> Iterator[str]:
         href = escape(_strip_leading_slash(path))
         if path.endswith(".css"):
             yield f'<link rel="stylesheet" href="{href}">\n'
-        elif path.endswith(".js") and not path.endswith(_MODULES_LOADED_ON_DEMAND):
+        elif path.endswith(".js") and not _MODULES_LOADED_ON_DEMAND.search(path):
             # Without preloading, a browser discovers each module only from its importer, one round trip after another.
             yield f'<link rel="modulepreload" href="{href}">\n'
 
 
-def _build_page_security_policy(stream_url: str) -> str:
-    """Return the page's Content-Security-Policy, which also allows requests to the stream port."""
+def _build_page_security_policy(stream_url: str, tile_origins: Iterable[str] = ()) -> str:
+    """Return the page's Content-Security-Policy, which also allows requests to the stream port, and map tiles."""
     origin = _CSP_SAFE_ORIGIN_PATTERN.fullmatch(stream_url)
-    return build_security_policy("" if origin is None else origin[1])
+    return build_security_policy("" if origin is None else origin[1], tile_origins)
 
 
 def _strip_leading_slash(path: str) -> str:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import cache, lru_cache
 from urllib.parse import quote
 
@@ -59,18 +59,18 @@ def add_static_file_route(router: APIRouter, path: str, asset: Asset) -> None:
         return await _build_file_response(request, asset, "no-cache")
 
 
-def build_security_policy(extra_origin: str = "") -> str:
+def build_security_policy(extra_origin: str = "", image_origins: Iterable[str] = ()) -> str:
     """Return a Content-Security-Policy that allows only the page's files, and requests to it and `extra_origin`.
 
-    Inline scripts and styles are forbidden, and so is parsing strings as markup. 'self' includes WebSockets
-    on the same port (CSP Level 3, "Does url match expression in origin").
+    Images may also come from `image_origins`. Inline scripts and styles are forbidden, and so is parsing strings as
+    markup. 'self' includes WebSockets on the same port (CSP Level 3, "Does url match expression in origin").
     """
     return "; ".join(
         [
             "default-src 'none'",
             "script-src 'self'",
             "style-src 'self'",
-            "img-src 'self'",
+            " ".join(["img-src 'self'", *image_origins]),
             f"connect-src 'self'{extra_origin and f' {extra_origin}'}",
             "base-uri 'none'",
             "form-action 'none'",

@@ -148,8 +148,9 @@ def _list_vendored_code() -> list[str]:
             "",
             "## In Triplewire's packages",
             "",
-            "The web interface bundles CodeMirror (editor, MIT), uPlot (charts, MIT), d3-force (graph layout, ISC),",
-            "Lucide (icons, ISC), N3.js (Turtle parser, MIT) and world-atlas (Natural Earth's coastlines, ISC).",
+            "The web interface bundles CodeMirror (editor, MIT), uPlot (charts, MIT), Leaflet (maps, BSD-2-Clause),",
+            "d3-force (graph layout, ISC), Lucide (icons, ISC), N3.js (Turtle parser, MIT) and",
+            "world-atlas (Natural Earth's coastlines, ISC).",
             f"Their licenses and those of their dependencies are in `{path}`.",
         )
     ]

@@ -5,6 +5,7 @@ const rootPath = settings.below || new URL(".", location.href).pathname.slice(0,
 const resolve = path => path && rootPath + path;
 
 export const brokerUrl = location.origin + rootPath;
+export const mapSettings = JSON.parse(settings.map); // the section [map]
 export const isValidationEnabled = settings.validation === "on";
 export const hasOwnStreams = settings.streams === "own"; // every broker has the stream "events" by default
 

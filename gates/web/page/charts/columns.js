@@ -2,7 +2,7 @@
 
 import { rowKey, termToNumber, termToTimestamp } from "../rdf/terms.js";
 import { findUnitVariable } from "../rdf/units.js";
-import { WKT_LITERAL, isCoordinateVariable } from "./coordinates.js";
+import { isCoordinateVariable, isShapeLiteral } from "./coordinates.js";
 
 const SAMPLE_SIZE = 200;
 const IDENTIFIER_WORDS = /^(id|floor|room|zone|sensor|device|channel|year|month|week|day|hour)$/;
@@ -26,10 +26,7 @@ export function classifyColumns(variables, rows) {
   const holdsMostly = (name, test) =>
     2 * samples.get(name).filter(row => test(row[name])).length > samples.get(name).length;
   const candidates = variables.filter(
-    name =>
-      samples.get(name).length > 0 &&
-      !isCoordinateVariable(name) &&
-      !holdsMostly(name, term => term.datatype === WKT_LITERAL),
+    name => samples.get(name).length > 0 && !isCoordinateVariable(name) && !holdsMostly(name, isShapeLiteral),
   );
   const times = candidates.filter(name => holdsMostly(name, term => termToTimestamp(term) !== null));
   const numbers = candidates.filter(name => holdsMostly(name, term => termToNumber(term) !== null));

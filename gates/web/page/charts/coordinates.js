@@ -1,41 +1,31 @@
-// Geographic positions in result rows: GeoSPARQL points, or variables for latitude and longitude.
-
-import { termToNumber } from "../rdf/terms.js";
+// The columns of query results that hold positions: GeoSPARQL literals, or a pair of coordinates.
 
 export const WKT_LITERAL = "http://www.opengis.net/ont/geosparql#wktLiteral";
-const WKT_POINT = /^\s*(?:<([^>]*)>\s*)?POINT\s*(?:Z\s*)?\(\s*([-+\d.eE]+)\s+([-+\d.eE]+)(?![-+\d.eE])[^)]*\)\s*$/i;
+export const GEOJSON_LITERAL = "http://www.opengis.net/ont/geosparql#geoJSONLiteral";
 const [LATITUDE_NAME, LONGITUDE_NAME] = [/^lat(itude)?\d*$/i, /^(lon|lng|long|longitude)\d*$/i];
+const POINT = /\bPOINT\b/i;
 
 export const isCoordinateVariable = name => LATITUDE_NAME.test(name) || LONGITUDE_NAME.test(name);
 
-/** Return a function that maps a row to [longitude, latitude] or null. Return null if no variables hold positions. */
-export function createPositionReader(variables, rows) {
-  const pointVariable = variables.find(name =>
-    rows.some(row => row[name]?.datatype === WKT_LITERAL && parsePoint(row[name])),
-  );
-  if (pointVariable !== undefined) return row => parsePoint(row[pointVariable]);
-  const [latitude, longitude] = [LATITUDE_NAME, LONGITUDE_NAME].map(pattern =>
-    variables.find(name => pattern.test(name)),
-  );
-  return latitude && longitude ? row => validPosition(parseDegrees(row[longitude]), parseDegrees(row[latitude])) : null;
-}
+export const isShapeLiteral = term => term?.datatype === WKT_LITERAL || term?.datatype === GEOJSON_LITERAL;
 
-/** Read a number, or a string that holds one, as is common with the WGS84 vocabulary. */
-function parseDegrees(term) {
-  return termToNumber(term) ?? (/^[-+]?\d+(\.\d+)?$/.test(term?.value) ? Number(term.value) : null);
-}
-
-function parsePoint(term) {
-  const [, referenceSystem = "", first, second] = WKT_POINT.exec(term?.value ?? "") ?? [];
-  if (first === undefined) return null;
-  // EPSG:4326 has the latitude first. CRS84, the default, has the longitude first (GeoSPARQL 1.1, 8.5.1).
-  return /EPSG/i.test(referenceSystem) && referenceSystem.endsWith("4326")
-    ? validPosition(Number(second), Number(first))
-    : validPosition(Number(first), Number(second));
-}
-
-/** Return [longitude, latitude], or null if either is missing or out of range. */
-function validPosition(longitude, latitude) {
-  const isValid = longitude !== null && latitude !== null && Math.abs(longitude) <= 180 && Math.abs(latitude) <= 90;
-  return isValid ? [longitude, latitude] : null;
+/**
+ * Return the sources of positions, each { variables, system }, with one variable for shapes or two for x and y.
+ *
+ * Points come first: a row with a station's position and the outline of its district is about the station.
+ */
+export function findPositionColumns(variables, rows) {
+  const findPair = (system, ...patterns) => {
+    const pair = patterns.map(pattern => variables.find(name => pattern.test(name)));
+    return pair.includes(undefined) ? [] : [{ variables: pair, system }];
+  };
+  const shapeColumns = variables
+    .filter(name => rows.some(row => isShapeLiteral(row[name])))
+    .map(name => ({ variables: [name], hasPoints: rows.some(row => POINT.test(row[name]?.value)) }));
+  const columns = [
+    ...shapeColumns.filter(({ hasPoints }) => hasPoints),
+    ...findPair("degrees", LONGITUDE_NAME, LATITUDE_NAME),
+    ...shapeColumns.filter(({ hasPoints }) => !hasPoints),
+  ];
+  return columns.length ? columns : findPair("plan", /^x$/i, /^y$/i);
 }

@@ -1,10 +1,10 @@
-// Placement of labels in a viewport. A label that would cover a marker or an earlier label is left out.
+// Placement of labels in a graph or a map. A label that would cover a marker or an earlier label is left out.
 
 import { svg } from "../ui/dom.js";
 import { measureText, shortenText } from "./text.js";
 
 const LINE_HEIGHT = 15;
-const MAX_LABEL_LENGTH = 30;
+export const MAX_LABEL_LENGTH = 30;
 const CLEARANCE = 7; // above and below other markers, so that it is clear to which marker a label belongs
 const SIDES = [
   [0, 1],
@@ -12,6 +12,9 @@ const SIDES = [
   [1, 0],
   [-1, 0],
 ]; // below, above, right and left
+
+const listSides = ([x, y, boxWidth, boxHeight], [width, height]) =>
+  SIDES.map(([dx, dy]) => [x + dx * (1 + (boxWidth + width) / 2), y + dy * (1 + (boxHeight + height) / 2)]);
 
 /** Record of the occupied boxes in one drawing. A box is [center x, center y, width, height]. */
 export class LabelPlacer {
@@ -28,12 +31,20 @@ export class LabelPlacer {
   /** Return a <text> with these lines on a free side of a circle, or null. */
   placeBeside(lines, [x, y], radius) {
     const obstacles = this.boxes.filter(box => box[0] !== x || box[1] !== y);
-    return this.place(
-      lines,
-      (width, height) =>
-        SIDES.map(([dx, dy]) => [x + dx * (radius + 1 + width / 2), y + dy * (radius + 1 + height / 2)]),
-      obstacles,
-    );
+    return this.place(lines, (...size) => listSides([x, y, 2 * radius, 2 * radius], size), obstacles);
+  }
+
+  reserveBox([x, y, width, height]) {
+    this.boxes.push([x, y, width, height + 2 * CLEARANCE]);
+  }
+
+  /** Reserve room for a line of text on a free side of a box. Return the center of that room, or undefined. */
+  reserveBeside(text, box) {
+    const size = [measureText(text) + 6, LINE_HEIGHT];
+    const obstacles = this.boxes.filter(([x, y]) => x !== box[0] || y !== box[1]);
+    const center = listSides(box, size).find(([x, y]) => this.isFree(x, y, ...size, obstacles));
+    if (center) this.boxes.push([...center, ...size]);
+    return center;
   }
 
   /** Return a <text> with these lines at the first free center from `listCenters(width, height)`, or null. */

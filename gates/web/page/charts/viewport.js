@@ -1,4 +1,4 @@
-// An SVG area that the user can pan and zoom, for maps and graphs. Its owner draws in pixels, so text keeps its size.
+// An SVG area that the user can pan and zoom, for graphs. Its owner draws in pixels, so text keeps its size.
 
 import { el, svg } from "../ui/dom.js";
 import { iconButton } from "../ui/icons.js";
@@ -8,6 +8,16 @@ const MARGINS = [70, 44]; // room for labels, in pixels
 const MIN_DRAG_PIXELS = 4;
 const KEY_STEPS = { ArrowLeft: [80, 0], ArrowRight: [-80, 0], ArrowUp: [0, 80], ArrowDown: [0, -80] };
 const KEY_ZOOM_FACTORS = { "+": 2, "-": 0.5 };
+
+export function createZoomTools(zoomBy, reset) {
+  return el(
+    "div",
+    { class: "drawing-tools" },
+    iconButton("ZoomIn", "Zoom in", () => zoomBy(2)),
+    iconButton("ZoomOut", "Zoom out", () => zoomBy(0.5)),
+    iconButton("Maximize", "Reset zoom", reset),
+  );
+}
 
 /** Mapping of positions to pixels. A camera is { center, scale }, each with an x and a y part. */
 export class Viewport {
@@ -29,12 +39,9 @@ export class Viewport {
         dragstart: event => event.preventDefault(),
       },
     });
-    this.tools = el(
-      "div",
-      { class: "drawing-tools" },
-      iconButton("ZoomIn", "Zoom in", () => this.zoom(2)),
-      iconButton("ZoomOut", "Zoom out", () => this.zoom(0.5)),
-      iconButton("Maximize", "Reset zoom", () => this.setCamera(null)),
+    this.tools = createZoomTools(
+      factor => this.zoom(factor),
+      () => this.setCamera(null),
     );
     this.element = el("div", { class: "viewport" }, this.tools, this.svg);
     this.resizeObserver = new ResizeObserver(onChange);

@@ -8,12 +8,12 @@
 // keep deleted data. `element` fills its parent. `options` holds the user's choices as strings, for links and tiles;
 // they may come from a file, so unknown values are ignored. With `isCompact`, as in a tile, there are no such controls.
 
+import { MapView } from "../map/map_view.js";
 import { ChartView } from "./chart_view.js";
 import { classifyColumns } from "./columns.js";
-import { createPositionReader } from "./coordinates.js";
+import { findPositionColumns } from "./coordinates.js";
 import { findTripleVariables } from "./graph_model.js";
 import { GraphView } from "./graph_view.js";
-import { MapView } from "./map_view.js";
 import { NumberView } from "./number_view.js";
 
 export const VISUALIZATIONS = [
@@ -37,8 +37,8 @@ export const VISUALIZATIONS = [
     id: "map",
     title: "Map",
     icon: "Map",
-    requirement: "A map needs WKT points, or the variables ?lat and ?long.",
-    accepts: (variables, rows) => rows.length > 0 && createPositionReader(variables, rows) !== null,
+    requirement: "A map needs WKT or GeoJSON literals, the variables ?lat and ?long, or ?x and ?y.",
+    accepts: (variables, rows) => rows.length > 0 && findPositionColumns(variables, rows).length > 0,
     create: (label, settings) => new MapView(label, settings),
   },
   {

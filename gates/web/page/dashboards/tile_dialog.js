@@ -2,6 +2,7 @@
 
 import { fetchHistories } from "../api/histories.js";
 import { createEditor } from "../editor/editor.js";
+import { COORDINATE_CHOICES } from "../map/place_reader.js";
 import { VIEWS } from "../results/results_display.js";
 import { dropdown, field } from "../ui/controls.js";
 import { confirmDialog } from "../ui/dialog.js";
@@ -14,7 +15,7 @@ import { QueryPreview } from "./query_preview.js";
 import { getShownSelection } from "./selection_bar.js";
 
 const QUERY_SOURCE = "";
-const VIEWS_WITH_VALUES = ["table", "chart", "number"];
+const VIEWS_WITH_VALUES = ["table", "chart", "number", "map"];
 
 /** Create the sentence that names the variables which the dashboard binds in a query. */
 function describeVariables({ terms }) {
@@ -59,6 +60,10 @@ export async function editTile(heading, definition, onSave, hint = "") {
     "Column titles",
     createInput("columnTitles", { placeholder: "since: Empty since; n: Bikes" }),
   );
+  const coordinatesField = field(
+    "Coordinates",
+    dropdown([["", "Automatic"], ...COORDINATE_CHOICES], definition.options.coordinates, { name: "coordinates" }),
+  );
   const columnFields = el(
     "div",
     {},
@@ -67,11 +72,12 @@ export async function editTile(heading, definition, onSave, hint = "") {
       { class: "field-row" },
       field("Value column", createInput("value", { placeholder: "Automatic" })),
       hiddenColumnsField,
+      coordinatesField,
     ),
     titlesField,
   );
   const readOptions = (otherOptions, ...containers) => {
-    const inputs = containers.flatMap(container => [...container.querySelectorAll("input")]);
+    const inputs = containers.flatMap(container => [...container.querySelectorAll("input, select")]);
     const entries = inputs.map(({ name, value }) => [name, value.trim().replace(/^\?/, "")]);
     return Object.fromEntries(
       Object.entries({ ...otherOptions, ...Object.fromEntries(entries) }).filter(([, value]) => value),
@@ -138,6 +144,7 @@ export async function editTile(heading, definition, onSave, hint = "") {
     aggregateFields.drawingField.hidden = !isHistory;
     valueFields.hidden = !isHistory && !VIEWS_WITH_VALUES.includes(view.value);
     columnFields.hidden = isHistory || valueFields.hidden;
+    coordinatesField.hidden = view.value !== "map";
     actionFields.hidden = hiddenColumnsField.hidden = titlesField.hidden = isHistory || view.value !== "table";
   };
   const source = createSourceChoice(definition.history?.name, history => {

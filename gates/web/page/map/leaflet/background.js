@@ -1,0 +1,82 @@
+// What lies behind the places on the Earth: the tiles of the server that the broker's settings name, or else the
+// coastlines, which are a file of the page.
+
+import { mapSettings } from "../../api/settings.js";
+import { onThemeChange } from "../../charts/colors.js";
+import { el, setText } from "../../ui/dom.js";
+import { Polygon, SVG, TileLayer } from "../../vendor/leaflet.js";
+
+const MAX_COASTLINE_ZOOM = 8; // beyond this, the coarse coastlines would put harbors into the sea
+const [COUNTRY_ZOOM, STREET_ZOOM] = [4, 15];
+const RETRY_INTERVAL_MS = 60_000;
+const NO_TILES_HINT = "For streets, set map.tile_url in the broker's settings";
+const FAILURE_NOTICE = "The tile server did not send the background";
+
+function isDarkTheme() {
+  const { theme } = document.documentElement.dataset;
+  return theme ? theme === "dark" : matchMedia("(prefers-color-scheme: dark)").matches;
+}
+
+export class Background {
+  constructor(map) {
+    this.map = map;
+    this.failedTiles = new Set();
+    const { tile_url: tileUrl, attribution, attribution_url: href } = mapSettings;
+    this.notice = el("span", { class: "map-notice" });
+    const credit = href ? el("a", { href, target: "_blank", rel: "noreferrer" }, attribution) : attribution;
+    this.element = el(
+      "span",
+      { class: "map-credit" },
+      this.notice,
+      Boolean(tileUrl) && el("span", { class: "attribution" }, credit),
+    );
+    this.singlePlaceZoom = tileUrl ? STREET_ZOOM : COUNTRY_ZOOM;
+    map.createPane("land").classList.add("land");
+    if (tileUrl) this.addTiles();
+  }
+
+  addTiles() {
+    const { tile_url: lightUrl, dark_tile_url: darkUrl, max_zoom: maxNativeZoom } = mapSettings;
+    const chooseUrl = () => (isDarkTheme() && darkUrl) || lightUrl;
+    // The page sends no Referer, but OpenStreetMap requires one. The origin has neither a token nor a dashboard's link.
+    const options = { referrerPolicy: "strict-origin", maxNativeZoom, maxZoom: this.map.getMaxZoom() };
+    this.tiles = new TileLayer(chooseUrl(), options).addTo(this.map);
+    this.tiles.on("tileerror tileunload", ({ type, tile }) => {
+      if (type === "tileerror") this.failedTiles.add(tile);
+      else this.failedTiles.delete(tile);
+    });
+    this.tiles.on("load", () => this.update());
+    const applyTheme = () => {
+      this.tiles.setUrl(chooseUrl());
+      this.map.getPane("tilePane").classList.toggle("inverted", isDarkTheme() && !darkUrl);
+    };
+    applyTheme();
+    this.removeThemeListener = onThemeChange(applyTheme);
+    // A display on a wall must recover without a user.
+    this.retryTimer = setInterval(() => this.failedTiles.size > 0 && this.tiles.redraw(), RETRY_INTERVAL_MS);
+  }
+
+  /** Show the coastlines and the notice that suit the zoom and the state of the tiles. */
+  update() {
+    if (this.isDestroyed) return;
+    const hasFailed = this.failedTiles.size > 0;
+    const hasCoastlines = (!this.tiles || hasFailed) && this.map.getZoom() <= MAX_COASTLINE_ZOOM;
+    setText(this.notice, hasFailed ? FAILURE_NOTICE : this.tiles || hasCoastlines ? "" : NO_TILES_HINT);
+    this.notice.classList.toggle("failed", hasFailed);
+    this.map.getPane("land").hidden = !hasCoastlines;
+    if (hasCoastlines) this.landLoading ??= this.addLand();
+  }
+
+  async addLand() {
+    const { LAND } = await import("../../vendor/land.js");
+    if (this.isDestroyed) return;
+    const polygons = LAND.map(ring => [ring]);
+    new Polygon(polygons, { renderer: new SVG({ pane: "land", padding: 1 }), interactive: false }).addTo(this.map);
+  }
+
+  destroy() {
+    this.isDestroyed = true;
+    this.removeThemeListener?.();
+    clearInterval(this.retryTimer);
+  }
+}

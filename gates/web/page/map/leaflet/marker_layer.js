@@ -1,0 +1,152 @@
+// The markers in a map's view. They are buttons that share one stop of the Tab key: the arrow keys move among them.
+
+import { LabelPlacer, MAX_LABEL_LENGTH } from "../../charts/label_placer.js";
+import { patchChildren } from "../../charts/patch.js";
+import { shortenText } from "../../charts/text.js";
+import { el } from "../../ui/dom.js";
+import { Icon, Marker } from "../../vendor/leaflet.js";
+import { clusterPlaces } from "../clusters.js";
+import { paint, summarize } from "../marks.js";
+
+// Sizes in pixels, as in map.css.
+const [MARKER_HEIGHT, CHARACTER_WIDTH, MARKER_PADDING, GAP] = [24, 7, 8, 3];
+const MAX_DENSE_PLACES = 500; // with more places in view, markers keep twice the distance, which bounds their number
+const MAX_LABELED_MARKERS = 150;
+const MIN_LABELED_SHARE = 0.75;
+const KEY_STEPS = { ArrowRight: 1, ArrowDown: 1, ArrowLeft: -1, ArrowUp: -1 };
+
+const ElementIcon = Icon.extend({
+  createIcon() {
+    return this.options.element;
+  },
+  createShadow: () => null,
+});
+
+const measureMarker = characters => Math.max(MARKER_HEIGHT, characters * CHARACTER_WIDTH + MARKER_PADDING);
+
+export class MarkerLayer {
+  /** @param onSelect Called with the places of a marker that the user activates, its position and its button. */
+  constructor(map, tools, onSelect) {
+    Object.assign(this, { map, tools, onSelect, markersByPosition: new Map(), buttons: [] });
+  }
+
+  show(places, marks) {
+    const size = this.map.getSize();
+    const origin = this.map.getPixelBounds().min;
+    const contains = ([x, y]) => x >= 0 && y >= 0 && x <= size.x && y <= size.y;
+    const toPixel = ({ x, y }) => [x - origin.x, y - origin.y];
+    for (const place of places) {
+      const { x, y } = this.map.project({ lng: place.position[0], lat: place.position[1] });
+      place.x = x;
+      place.y = y;
+      place.isInView = contains(toPixel(place));
+    }
+    const spacing = findSpacing(places, marks);
+    const clusters = clusterPlaces(places, spacing, place => place.limit && place.isInView)
+      .filter(cluster => cluster.places.some(place => place.isInView))
+      .map(cluster => ({ ...cluster, summary: summarize(cluster.places) }));
+    const namedClusters = clusters.filter(({ summary }) => summary.subject);
+    marks.name(namedClusters.map(({ summary }) => summary.subject)).forEach(({ name }, index) => {
+      namedClusters[index].name = name;
+    });
+    for (const cluster of clusters) {
+      cluster.signs = cluster.summary.limits.map(({ sign }) => sign).join("");
+      cluster.text = marks.formatMarker(cluster.summary);
+      const width = measureMarker(cluster.signs.length + cluster.text.length);
+      cluster.box = [...toPixel(cluster.seed), width, MARKER_HEIGHT];
+    }
+    if (clusters.length <= MAX_LABELED_MARKERS) placeLabels(clusters, { tools: this.tools, contains });
+    this.replaceMarkers(clusters, marks);
+  }
+
+  /** Draw clusters. A marker that stays at its position keeps its element, and with it the focus. */
+  replaceMarkers(clusters, marks) {
+    const oldMarkers = this.markersByPosition;
+    const focusedButton = this.buttons.find(button => button === document.activeElement);
+    this.markersByPosition = new Map();
+    for (const cluster of clusters) {
+      const key = cluster.seed.position.join();
+      const marker = oldMarkers.get(key) ?? this.createMarker(cluster.seed.position);
+      oldMarkers.delete(key);
+      this.markersByPosition.set(key, marker);
+      marker.places = cluster.places;
+      drawMarker(marker, cluster, marks.describe(cluster.places, cluster.summary, cluster.name));
+    }
+    for (const { layer } of oldMarkers.values()) layer.remove();
+    this.buttons = [...this.markersByPosition.values()].map(({ button }) => button);
+    if (focusedButton && !focusedButton.isConnected) this.map.getContainer().focus({ preventScroll: true });
+    this.setTabStop(focusedButton?.isConnected ? focusedButton : this.buttons[0]);
+  }
+
+  createMarker([x, y]) {
+    const click = event => {
+      event.stopPropagation(); // a click on the map would close the popup
+      const endsDrag = event.detail > 0 && this.map.dragging.moved();
+      if (!endsDrag) this.onSelect(marker.places, [y, x], button);
+    };
+    const keydown = event => this.onKeyDown(event);
+    const button = el("button", { type: "button", class: "mark", tabindex: -1, on: { click, keydown } });
+    const label = el("span", { class: "label", "aria-hidden": "true" });
+    const icon = new ElementIcon({ element: el("div", { class: "marker" }, button, label) });
+    const layer = new Marker([y, x], { icon, interactive: false, keyboard: false, autoPanOnFocus: false });
+    const marker = { layer: layer.addTo(this.map), button, label };
+    return marker;
+  }
+
+  onKeyDown(event) {
+    if (!(event.key in KEY_STEPS) || event.altKey || event.ctrlKey || event.metaKey) return;
+    event.preventDefault();
+    const { buttons } = this;
+    const button = buttons.at((buttons.indexOf(event.currentTarget) + KEY_STEPS[event.key]) % buttons.length);
+    this.setTabStop(button);
+    button.focus({ preventScroll: true });
+  }
+
+  setTabStop(button) {
+    if (this.tabStop) this.tabStop.tabIndex = -1;
+    this.tabStop = button;
+    if (button) button.tabIndex = 0;
+  }
+}
+
+/** Return the [width, height] that leaves room for the text of most markers. */
+function findSpacing(places, marks) {
+  const values = marks.coloredPlaces.length ? marks.extent : [];
+  const characters = Math.max(2, ...values.map(value => marks.formatShortly(value).length));
+  const signCount = marks.format.limits.length;
+  const factor = places.filter(({ isInView }) => isInView).length > MAX_DENSE_PLACES ? 2 : 1;
+  return [factor * (measureMarker(characters + signCount) + GAP), factor * (MARKER_HEIGHT + GAP)];
+}
+
+/** Give clusters a `label` if there is room for most names. Shapes get a label wherever there is room. */
+function placeLabels(clusters, viewport) {
+  const namedClusters = clusters.filter(({ name }) => name);
+  const placeAll = prefixLength => {
+    const placer = new LabelPlacer(viewport);
+    for (const { box } of clusters) placer.reserveBox(box);
+    return namedClusters.map(({ name, box }) => {
+      const text = shortenText(name.slice(prefixLength), MAX_LABEL_LENGTH);
+      const center = placer.reserveBeside(text, box);
+      return center && { text, offset: [center[0] - box[0], center[1] - box[1]] };
+    });
+  };
+  const count = labels => labels.filter(Boolean).length;
+  let labels = placeAll(0);
+  const commonWord = /^\S+ /.exec(namedClusters[0]?.name ?? "")?.[0]; // such as "Room "
+  if (count(labels) < labels.length && commonWord && namedClusters.every(({ name }) => name.startsWith(commonWord)))
+    labels = placeAll(commonWord.length);
+  const isCrowded = count(labels) < MIN_LABELED_SHARE * clusters.length;
+  namedClusters.forEach((cluster, index) => {
+    if (!isCrowded || cluster.seed.shape.points.length === 0) cluster.label = labels[index];
+  });
+}
+
+function drawMarker({ button, label: labelElement }, { summary, signs, text, label }, description) {
+  paint(button, summary);
+  button.classList.toggle("several", !summary.subject);
+  if (button.title !== description) button.title = button.ariaLabel = description;
+  const sign = signs && el("span", { class: "sign" }, signs);
+  if (button.textContent !== signs + text) patchChildren(button, [sign, text && new Text(text)].filter(Boolean));
+  if (labelElement.textContent !== (label?.text ?? "")) labelElement.textContent = label?.text ?? "";
+  if (label) labelElement.style.translate = label.offset.map(pixels => `calc(${pixels}px - 50%)`).join(" ");
+}

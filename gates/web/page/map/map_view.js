@@ -1,0 +1,80 @@
+// The map view of query results. Leaflet and the modules that use it are fetched when a map first needs them.
+
+import { findPositionColumns } from "../charts/coordinates.js";
+import { DrawingView, variableChoices } from "../charts/drawing_view.js";
+import { patchChildren } from "../charts/patch.js";
+import { shortenText } from "../charts/text.js";
+import { el, pluralize } from "../ui/dom.js";
+import { Marks } from "./marks.js";
+import { COORDINATE_CHOICES, PlaceReader } from "./place_reader.js";
+
+const MAX_LISTED_PROBLEMS = 4;
+const MAX_EXAMPLE_LENGTH = 40;
+
+export class MapView extends DrawingView {
+  constructor(label, settings) {
+    super(label, settings);
+    this.reader = new PlaceReader();
+    this.map = null;
+    this.frame = el("div", { class: "map-frame" });
+    this.legend = el("div", { class: "map-legend" });
+    this.body.classList.add("map-view");
+    this.body.append(this.frame, this.legend);
+    import("./leaflet/place_map.js").then(
+      ({ PlaceMap }) => {
+        this.createMap = isPlan => new PlaceMap(this.label, isPlan);
+        this.redraw();
+      },
+      () => this.showNotes("The map could not be loaded. Reload the page."),
+    );
+  }
+
+  draw(variables, rows) {
+    if (!this.createMap) return;
+    const positionColumns = findPositionColumns(variables, rows);
+    const { places, isPlan, problems } = this.reader.read(rows, positionColumns, this.options.coordinates);
+    const otherVariables = variables.filter(name => !positionColumns.some(column => column.variables.includes(name)));
+    const marks = new Marks(places, otherVariables, rows, this.options, this.textOf);
+    this.showControls(
+      ["value", "Value", variableChoices(marks.columns.numbers)],
+      ["unit", "Unit", marks.unitChoices],
+      ["coordinates", "Coordinates", COORDINATE_CHOICES],
+    );
+    this.showNotes(describeProblems(problems, marks), marks.hasOtherUnits && "Values in other units have no color.");
+    patchChildren(this.legend, marks.renderLegend(places.length));
+    if (this.map?.isPlan !== isPlan) {
+      this.map?.destroy();
+      this.map = this.createMap(isPlan);
+      this.frame.replaceChildren(this.map.element);
+    }
+    this.map.show(places, marks);
+  }
+
+  destroy() {
+    this.map?.destroy();
+    super.destroy();
+  }
+}
+
+/**
+ * Draw one place. Return { element, destroy() }, whose element fills its parent, which needs a height.
+ *
+ * @param position RDF terms: { shape } with a WKT or GeoJSON literal, or { lat, long }.
+ */
+export function drawPlace(label, position) {
+  const view = new MapView(label, { isCompact: true });
+  view.show(Object.keys(position), [position]);
+  return view;
+}
+
+/** Say how many rows are not drawn for each reason, and name one of them. */
+function describeProblems(problems, marks) {
+  const parts = [...problems].slice(0, MAX_LISTED_PROBLEMS).map(([reason, rows]) => {
+    const [{ name }] = marks.name([{ row: rows[0] }]);
+    const example = name && ` (${rows.length > 1 ? "such as " : ""}${shortenText(name, MAX_EXAMPLE_LENGTH)})`;
+    return `${pluralize(rows.length, "row")} with ${reason}${example}`;
+  });
+  const otherRows = [...problems.values()].slice(MAX_LISTED_PROBLEMS).flat();
+  if (otherRows.length) parts.push(pluralize(otherRows.length, "other row"));
+  return parts.length > 0 && `Not drawn: ${parts.join("; ")}.`;
+}

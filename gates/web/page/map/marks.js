@@ -1,0 +1,142 @@
+// What markers, shapes and the legend say about places. A marker has one number: a value, or a count after "×".
+
+import { classifyColumns } from "../charts/columns.js";
+import { nameRows } from "../charts/row_names.js";
+import { ValueFormat } from "../charts/value_format.js";
+import { findExtent } from "../charts/values.js";
+import { plainValue, termToNumber } from "../rdf/terms.js";
+import { el, pluralize } from "../ui/dom.js";
+import { formatNumber } from "../ui/format.js";
+
+const MAX_UNIT_CHOICES = 50;
+const MAX_MARKER_CHARACTERS = 6;
+const SHORT = new Intl.NumberFormat("en-US", { notation: "compact", maximumSignificantDigits: 3 });
+
+/** Names, values and colors of the places of one drawing. */
+export class Marks {
+  /** Give each place its `value`. Those in the chosen unit also get a `level` from 0 to 1, and an exceeded `limit`. */
+  constructor(places, variables, rows, options, textOf) {
+    const columns = classifyColumns(variables, rows);
+    const variable = columns.numbers.includes(options.value) ? options.value : columns.values[0];
+    Object.assign(this, { variables, options, textOf, columns, variable });
+    this.unitVariable = columns.unitsByValue.get(variable);
+    const unitOf = ({ row }) => row[this.unitVariable ?? columns.units[0]];
+    for (const place of places) place.value = termToNumber(place.row[variable]);
+    // Values in different units cannot share a color scale or limits, so only one unit has them.
+    const placesByUnit = Map.groupBy(
+      places.filter(({ value }) => value !== null),
+      place => plainValue(unitOf(place)),
+    );
+    const unitIds = [...placesByUnit.keys()].filter(Boolean).sort().slice(0, MAX_UNIT_CHOICES);
+    this.unitChoices = unitIds.map(id => [id, textOf(unitOf(placesByUnit.get(id)[0]))]);
+    this.hasOtherUnits = placesByUnit.size > 1;
+    // The option `unit` either chooses one of the units in the data, or is the text after the numbers.
+    const [chosenId] = this.unitChoices.find(choice => choice.includes(options.unit)) ?? [];
+    if (chosenId || unitIds.length > 1 || /^\w+:\S/.test(options.unit)) this.options = { ...options, unit: "" };
+    this.coloredPlaces = placesByUnit.get(chosenId ?? unitIds[0] ?? "") ?? [];
+    this.format = this.formatOf(this.coloredPlaces[0]?.row ?? {});
+    const [min, max] = (this.extent = findExtent(this.coloredPlaces.map(({ value }) => value)));
+    for (const place of this.coloredPlaces) {
+      place.level = max > min ? (place.value / 2 - min / 2) / (max / 2 - min / 2) : 0.5;
+      place.limit = this.format.findExceededLimit(place.value);
+    }
+  }
+
+  formatOf(row) {
+    return new ValueFormat(this.options, this.textOf(row[this.unitVariable]));
+  }
+
+  /** Return { name, iri } for each place. */
+  name(places) {
+    return nameRows(
+      places.map(({ row }) => row),
+      this.columns,
+      this.textOf,
+    );
+  }
+
+  formatQuantity({ row, value, level }) {
+    if (value === null) return "";
+    const format = level === undefined ? this.formatOf(row) : this.format;
+    return format.appendUnit(format.formatNumber(value));
+  }
+
+  /** Format a value in few enough characters for a marker. */
+  formatShortly(value) {
+    const text = this.format.formatNumber(value);
+    if (text.length <= MAX_MARKER_CHARACTERS) return text;
+    const shortText = SHORT.format(value);
+    return shortText.length <= MAX_MARKER_CHARACTERS ? shortText : value.toExponential(0);
+  }
+
+  /** Return the text of a marker for a result of `summarize`. */
+  formatMarker({ subject, count }) {
+    if (!subject) return `×${SHORT.format(count)}`;
+    return subject.level === undefined ? "" : this.formatShortly(subject.value);
+  }
+
+  /** Describe places in words, for a tooltip and for screen readers. `name` is that of their subject. */
+  describe(places, { subject, limits }, name) {
+    if (!subject) {
+      const countBeyond = limit => places.filter(place => place.limit === limit).length;
+      const counts = limits.map(limit => `${formatNumber(countBeyond(limit))} ${describeLimit(limit)}`);
+      return [pluralize(places.length, "place"), ...counts].join(", ");
+    }
+    const others = places.length > 1 && `and ${pluralize(places.length - 1, "more place")}`;
+    const parts = [name, this.formatQuantity(subject), ...limits.map(describeLimit), others];
+    return parts.filter(Boolean).join(", ") || "1 place";
+  }
+
+  /** Render the entries of the legend. They do not depend on the zoom, so the map keeps its size. */
+  renderLegend(placeCount) {
+    const { format, coloredPlaces, extent } = this;
+    const entry = (...children) => el("span", { class: "entry" }, ...children);
+    const sample = (classes, text) => el("span", { class: `mark ${classes}` }, text);
+    const limits = coloredPlaces.length ? format.limits : [];
+    return [
+      coloredPlaces.length > 0 &&
+        entry(
+          el("span", { class: "name" }, this.variable),
+          el("span", {}, format.formatNumber(extent[0])),
+          el("span", { class: "ramp" }),
+          el("span", {}, format.appendUnit(format.formatNumber(extent[1]))),
+        ),
+      ...limits.map(limit =>
+        entry(
+          sample(limit.id, limit.sign),
+          `${limit.text}: ${pluralize(coloredPlaces.filter(place => place.limit === limit).length, "place")}`,
+        ),
+      ),
+      placeCount > 1 && entry(sample("several", "×2"), "Number of places"),
+    ].filter(Boolean);
+  }
+}
+
+const describeLimit = ({ word, amount }) => `${word.toLowerCase()} ${amount}`;
+
+/**
+ * Return { subject, count, limits, level } for places that share a marker or a shape.
+ *
+ * The mark stands for the `count` places that are beyond a limit, or else for those that have a color, or else for all.
+ * If that is one place, it is the `subject`. `level` is the mean of the levels.
+ */
+export function summarize(places) {
+  const coloredPlaces = places.filter(({ level }) => level !== undefined);
+  const exceedingPlaces = coloredPlaces.filter(({ limit }) => limit);
+  const subjects = [exceedingPlaces, coloredPlaces, places].find(list => list.length > 0);
+  return {
+    subject: subjects.length === 1 ? subjects[0] : null,
+    count: subjects.length,
+    limits: [...new Set(exceedingPlaces.map(({ limit }) => limit))].sort((a, b) => b.direction - a.direction),
+    level: coloredPlaces.length
+      ? coloredPlaces.reduce((sum, { level }) => sum + level, 0) / coloredPlaces.length
+      : null,
+  };
+}
+
+/** Give a marker or a shape the color for a result of `summarize`. */
+export function paint(element, { limits, level }) {
+  for (const side of ["high", "low"]) element.classList.toggle(side, limits[0]?.id === side);
+  element.classList.toggle("colored", level !== null && limits.length === 0);
+  element.style.setProperty("--level", `${Math.round(100 * level)}%`);
+}
