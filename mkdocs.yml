@@ -116,6 +116,7 @@ nav:
       - use/archive.md
   - Run a broker:
       - run/service.md
+      - run/changes.md
       - run/reload.md
       - run/stores.md
       - run/proxies.md
