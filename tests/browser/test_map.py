@@ -66,6 +66,7 @@ def test_places_below_the_limit_stay_visible_and_a_change_keeps_view_and_popup(b
         station = marker(page, re.compile(r"^Station \d+, 0, [^,]*$")).first
         station.click()
         number = popup(page).get_by_role("link").inner_text().split()[-1]
+        expect(page.locator(".leaflet-pan-anim")).to_have_count(0)  # the map has made room for the popup
         box = popup(page).bounding_box()
         post_update(broker, build_replacing_update(f"station:{number}", "bikes", 7))
         expect(popup(page).locator("dd")).to_have_text("7")
@@ -226,6 +227,7 @@ def test_popup_follows_a_moving_place_and_reports_its_removal(browser, broker):
     load_stations(broker, 3, 0)
     with open_page(browser, broker.http, store_map(broker, STATIONS_QUERY)) as page:
         marker(page, "Station 0").click()
+        expect(page.locator(".leaflet-pan-anim")).to_have_count(0)
         box, other_box = popup(page).bounding_box(), marker(page, "Station 1").bounding_box()
         post_update(broker, build_replacing_update("station:0", "long", 10.75))
         post_update(broker, build_replacing_update("station:0", "bikes", 99))

@@ -1,5 +1,7 @@
 // Measurements of shapes in the plane.
 
+const SCANNED_HEIGHTS = [0.5, 0.375, 0.625, 0.25, 0.75, 0.125, 0.875];
+
 /** Return the [[min x, min y], [max x, max y]] of positions. */
 export function findBounds(positions) {
   let [minX, minY, maxX, maxY] = [Infinity, Infinity, -Infinity, -Infinity];
@@ -28,24 +30,36 @@ export function findAnchors({ points, lines, polygons }) {
   return points;
 }
 
-/** Return the middle of a polygon's widest stretch at half its height. The centroid of an L can lie outside it. */
+/** Return a position in a wide part of a polygon. The centroid of an L or a ring can lie outside it. */
 function findInnerPoint(rings) {
   const [[, minY], [, maxY]] = findBounds(rings[0]);
-  const y = (minY + maxY) / 2;
-  const crossings = rings
-    .flatMap(ring =>
-      ring.flatMap(([x1, y1], index) => {
-        const [x2, y2] = ring.at(index - 1);
-        return y1 > y === y2 > y ? [] : x1 + ((x2 - x1) * (y - y1)) / (y2 - y1);
-      }),
-    )
-    .sort((a, b) => a - b);
-  let [point, width] = [rings[0][0], 0];
-  for (let index = 0; index < crossings.length; index += 2) {
-    const [left, right] = crossings.slice(index, index + 2);
-    if (right - left > width) [point, width] = [[(left + right) / 2, y], right - left];
+  let best = { score: 0 };
+  for (const share of SCANNED_HEIGHTS) {
+    const y = minY + share * (maxY - minY);
+    for (const [left, right] of findStretches(rings, 1, y)) {
+      const score = (right - left) * (1 - Math.abs(share - 0.5));
+      if (score > best.score) best = { score, x: (left + right) / 2, y };
+    }
   }
-  return point;
+  const { x, y } = best;
+  if (x === undefined) return rings[0][0];
+  const [bottom, top] = findStretches(rings, 0, x).find(([start, end]) => start <= y && y <= end) ?? [y, y];
+  return [x, (bottom + top) / 2];
+}
+
+/** Return each [start, end] that lies within a polygon, along the line on which the coordinate `axis` is `value`. */
+function findStretches(rings, axis, value) {
+  const crossings = [];
+  for (const ring of rings) {
+    ring.forEach((to, index) => {
+      const from = ring.at(index - 1);
+      if (from[axis] > value === to[axis] > value) return;
+      const share = (value - from[axis]) / (to[axis] - from[axis]);
+      crossings.push(from[1 - axis] + share * (to[1 - axis] - from[1 - axis]));
+    });
+  }
+  crossings.sort((a, b) => a - b);
+  return crossings.flatMap((start, index) => (index % 2 ? [] : [[start, crossings[index + 1]]]));
 }
 
 function findMidpoint(line) {

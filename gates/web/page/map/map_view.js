@@ -16,13 +16,14 @@ export class MapView extends DrawingView {
     super(label, settings);
     this.reader = new PlaceReader();
     this.map = null;
+    this.hasShownCounts = false;
     this.frame = el("div", { class: "map-frame" });
     this.legend = el("div", { class: "map-legend" });
     this.body.classList.add("map-view");
     this.body.append(this.frame, this.legend);
     import("./leaflet/place_map.js").then(
       ({ PlaceMap }) => {
-        this.createMap = isPlan => new PlaceMap(this.label, isPlan);
+        this.createMap = isPlan => new PlaceMap(this.label, isPlan, () => this.explainCounts());
         this.redraw();
       },
       () => this.showNotes("The map could not be loaded. Reload the page."),
@@ -41,13 +42,19 @@ export class MapView extends DrawingView {
       ["coordinates", "Coordinates", COORDINATE_CHOICES],
     );
     this.showNotes(describeProblems(problems, marks), marks.hasOtherUnits && "Values in other units have no color.");
-    patchChildren(this.legend, marks.renderLegend(places.length));
+    patchChildren(this.legend, marks.renderLegend(this.hasShownCounts));
     if (this.map?.isPlan !== isPlan) {
       this.map?.destroy();
       this.map = this.createMap(isPlan);
       this.frame.replaceChildren(this.map.element);
     }
     this.map.show(places, marks);
+  }
+
+  /** Add counts to the legend. They stay, because a legend that changed with the zoom would resize the map each time. */
+  explainCounts() {
+    if (!this.hasShownCounts) patchChildren(this.legend, this.map.marks.renderLegend(true));
+    this.hasShownCounts = true;
   }
 
   destroy() {

@@ -87,8 +87,8 @@ export class Marks {
     return parts.filter(Boolean).join(", ") || "1 place";
   }
 
-  /** Render the entries of the legend. They do not depend on the zoom, so the map keeps its size. */
-  renderLegend(placeCount) {
+  /** Render the entries of the legend. */
+  renderLegend(explainsCounts) {
     const { format, coloredPlaces, extent } = this;
     const entry = (...children) => el("span", { class: "entry" }, ...children);
     const sample = (classes, text) => el("span", { class: `mark ${classes}` }, text);
@@ -107,7 +107,7 @@ export class Marks {
           `${limit.text}: ${pluralize(coloredPlaces.filter(place => place.limit === limit).length, "place")}`,
         ),
       ),
-      placeCount > 1 && entry(sample("several", "×2"), "Number of places"),
+      explainsCounts && entry(sample("several", "×2"), "Number of places"),
     ].filter(Boolean);
   }
 }

@@ -5,6 +5,7 @@
 
 const MAX_NESTING = 20;
 const MAX_COORDINATE = 1e12;
+const NUMBER = /^[-+]?(\d+(\.\d*)?|\.\d+)(E[-+]?\d+)?$/;
 const REFERENCE_SYSTEM = /^\s*<([^>]*)>/;
 const LONGITUDE_FIRST = /\bCRS:?84h?$/i;
 // WGS 84 in two and three dimensions, ETRS89, NAD83 and GDA94, which agree within a few meters.
@@ -125,7 +126,7 @@ class WktParser {
 
   readCoordinates(depth) {
     const numbers = [];
-    while (!Number.isNaN(Number(this.tokens[this.index]))) numbers.push(Number(this.tokens[this.index++]));
+    while (NUMBER.test(this.tokens[this.index])) numbers.push(Number(this.tokens[this.index++]));
     return numbers.length ? numbers : this.readList(depth, () => this.readCoordinates(depth + 1));
   }
 }

@@ -9,8 +9,8 @@ import { Polygon, SVG, TileLayer } from "../../vendor/leaflet.js";
 const MAX_COASTLINE_ZOOM = 8; // beyond this, the coarse coastlines would put harbors into the sea
 const [COUNTRY_ZOOM, STREET_ZOOM] = [4, 15];
 const RETRY_INTERVAL_MS = 60_000;
-const NO_TILES_HINT = "For streets, set map.tile_url in the broker's settings";
-const FAILURE_NOTICE = "The tile server did not send the background";
+const NO_TILES_HINT = "Streets need the setting map.tile_url";
+const FAILURE_NOTICE = "The background could not be loaded";
 
 function isDarkTheme() {
   const { theme } = document.documentElement.dataset;

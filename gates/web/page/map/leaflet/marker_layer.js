@@ -43,9 +43,10 @@ export class MarkerLayer {
     }
     const spacing = findSpacing(places, marks);
     const clusters = clusterPlaces(places, spacing, place => place.limit && place.isInView)
-      .filter(cluster => cluster.places.some(place => place.isInView))
+      .filter(({ seed }) => seed.isInView)
       .map(cluster => ({ ...cluster, summary: summarize(cluster.places) }));
     const namedClusters = clusters.filter(({ summary }) => summary.subject);
+    this.showsCounts = namedClusters.length < clusters.length;
     marks.name(namedClusters.map(({ summary }) => summary.subject)).forEach(({ name }, index) => {
       namedClusters[index].name = name;
     });
@@ -112,8 +113,9 @@ export class MarkerLayer {
 /** Return the [width, height] that leaves room for the text of most markers. */
 function findSpacing(places, marks) {
   const values = marks.coloredPlaces.length ? marks.extent : [];
-  const characters = Math.max(2, ...values.map(value => marks.formatShortly(value).length));
   const signCount = marks.format.limits.length;
+  // A count with two digits fits the smallest marker, unless it follows a sign.
+  const characters = Math.max(signCount ? 3 : 2, ...values.map(value => marks.formatShortly(value).length));
   const factor = places.filter(({ isInView }) => isInView).length > MAX_DENSE_PLACES ? 2 : 1;
   return [factor * (measureMarker(characters + signCount) + GAP), factor * (MARKER_HEIGHT + GAP)];
 }

@@ -12,12 +12,13 @@ import { ShapeLayer } from "./shape_layer.js";
 
 const EARTH = { crs: CRS.EPSG3857, minZoom: 0, maxZoom: 24 };
 const PLAN = { crs: CRS.Simple, minZoom: -36, maxZoom: 24 };
-const FIT_PADDING = { paddingTopLeft: [32, 20], paddingBottomRight: [32, 36] }; // room for markers and the attribution
+const FIT_PADDING = { paddingTopLeft: [32, 20], paddingBottomRight: [32, 48] }; // room for markers, labels and the attribution
 const MAX_RULER_PIXELS = 80;
 
 export class PlaceMap {
-  constructor(label, isPlan) {
-    Object.assign(this, { label, isPlan, places: [], hasView: false, isFitting: false, isMoved: false });
+  /** @param onCounts Called after each drawing in which a marker shows a count of places. */
+  constructor(label, isPlan, onCounts) {
+    Object.assign(this, { label, isPlan, onCounts, places: [], hasView: false, isFitting: false, isMoved: false });
     this.container = el("div", { class: isPlan ? "plan" : "earth", role: "group" });
     this.map = new LeafletMap(this.container, {
       ...(isPlan ? PLAN : EARTH),
@@ -54,6 +55,7 @@ export class PlaceMap {
     Object.assign(this, { places, marks });
     this.container.ariaLabel = `${this.label}: ${this.isPlan ? "plan" : "map"} of ${pluralize(places.length, "place")}`;
     this.bounds = findBounds(places.flatMap(({ shape }) => shape.bounds)).map(corner => corner.toReversed());
+    this.element.hidden = !this.hasView && places.length === 0;
     if (!this.hasView) return this.resize();
     this.shapes.show(places);
     this.popup.update(places, marks);
@@ -91,6 +93,7 @@ export class PlaceMap {
 
   drawView() {
     this.markers.show(this.places, this.marks);
+    if (this.markers.showsCounts) this.onCounts();
     if (this.isPlan) return;
     this.background.update();
     const [start, end] = [0, 1].map(x => this.map.containerPointToLatLng([x, this.map.getSize().y / 2]));

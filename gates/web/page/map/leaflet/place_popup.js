@@ -11,7 +11,8 @@ import { findBounds, measureBounds } from "../geometry.js";
 
 const MAX_LISTED_PLACES = 200;
 const ZOOM_PADDING = [48, 48];
-const FRAME_HEIGHT = 100; // of the popup's heading and tip, with room for the marker
+const MARGINS = [8, 36]; // keeps the popup clear of the zoom buttons
+const FRAME_HEIGHT = 120; // the margin, the popup's heading and tip, and the marker
 
 export class PlacePopup {
   constructor(map) {
@@ -36,7 +37,13 @@ export class PlacePopup {
       ),
       this.details,
     );
-    this.popup = new Popup({ closeButton: false, offset: [0, -4], minWidth: 220, maxWidth: 220 });
+    this.popup = new Popup({
+      closeButton: false,
+      offset: [0, -4],
+      minWidth: 220,
+      maxWidth: 220,
+      autoPanPadding: MARGINS,
+    });
     this.popup.setContent(this.content);
   }
 
