@@ -7,6 +7,7 @@ import { termText } from "../rdf/term_view.js";
 import { termToNumber, termToTimestamp } from "../rdf/terms.js";
 import { QueryResults } from "../results/query_results.js";
 import { el } from "../ui/dom.js";
+import { formatDateTime } from "../ui/format.js";
 import { icon, iconButton } from "../ui/icons.js";
 import { routeHref } from "../ui/router.js";
 import { buildLatestReadingQuery, buildSeriesQuery, buildValueQuery } from "./resource_queries.js";
@@ -22,6 +23,12 @@ const VALUE_TIME_NAME =
 const MAX_REPEAT_DELAY_MS = 2000;
 
 const isValueTimeRow = row => isTimeRow(row) && VALUE_TIME_NAME.test(row.property.value.replace(/^.*[#/:]/, ""));
+
+/** Say that a value equals a reading. Today's date is left out. */
+function describeRepeat({ time }) {
+  const [today] = formatDateTime(Date.now()).split(" ");
+  return `Same as the reading at ${termText(time).replace(`${today} `, "")}`;
+}
 
 /** Return the unit among the rows of a resource's properties, if there is exactly one. */
 export function findOwnUnit(rows) {
@@ -99,7 +106,7 @@ export class ResourceValues {
           ? {
               ...card,
               unit: card.unit ?? readings[0].unit,
-              note: `Same as the reading at ${termText(readings[0].time)}`,
+              note: describeRepeat(readings[0]),
             }
           : card,
       ),
