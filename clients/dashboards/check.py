@@ -34,6 +34,7 @@ _OBJECTS: dict[str, dict[str, _Rule]] = SCHEMA["objects"]
 _MISSING: Any = object()
 _MAX_QUOTED_LENGTH = 60
 _MAX_TYPOS = 2
+_COLUMN_TITLE_PATTERN = re.compile(" *(?:[?$]?[^ :?$]+ *: *[^ ].*)?", re.DOTALL)
 _NUMBER_PATTERN = re.compile(r" *[+-]?(\d+(\.\d*)?|\.\d+)([eE][+-]?\d+)?", re.ASCII)
 _BLANK_PATTERN = re.compile(r"(?:[^\S\x1c-\x1f\x85]|\ufeff)*")  # the white space of JavaScript
 _DURATION_PATTERN = re.compile(r"P(\d{1,5}D)?(T(?=\d)(\d{1,5}H)?(\d{1,5}M)?(\d{1,5}S)?)?", re.ASCII)
@@ -204,6 +205,7 @@ _TYPE_TESTS: dict[str, Callable[[Any], object]] = {
     "number": lambda text: _NUMBER_PATTERN.fullmatch(text.rstrip(" ")) and _read_limit(text) is not None,
     "digit": re.compile("[0-9]").fullmatch,
     "column": re.compile("[^?$, ]*").fullmatch,
+    "titles": lambda text: all(map(_COLUMN_TITLE_PATTERN.fullmatch, text.split(";"))),
     "range": _is_range,
     "terms": _is_terms,
     "object": lambda value: isinstance(value, dict),

@@ -109,10 +109,10 @@ def test_column_titles_come_from_the_file_and_the_editor(page):
     headings = tile(page, "Alarms").locator("th .sort")
     expect(headings).to_have_text(["Place", "Message", "Raised at", "<b>Air</b>, now: ppm"])
     choose_action(page, "Actions for Alarms", "Edit")
-    page.get_by_label("Column titles").fill("raisedAt = Since")
+    page.get_by_label("Column headings").fill("raisedAt = Since")
     click_button(page.get_by_role("dialog"), "Save")
     expect(page.locator("dialog output.error")).to_be_visible()
-    page.get_by_label("Column titles").fill("raisedAt: Since")
+    page.get_by_label("Column headings").fill("raisedAt: Since")
     save_dialog(page)
     expect(headings).to_have_text(["Room", "Message", "Since", "CO2"])
 

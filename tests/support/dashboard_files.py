@@ -42,6 +42,11 @@ CASES = [
         for text in ("20,5", "1,000", "1 000", "20 °C", "0x10", "1_000", "\u221220", "٢٠", "high", "1e999", "20\n")
     ),
     *((_limit(value), "error", ["tile 2", "warnAbove"]) for value in (True, None, [20])),
+    *(
+        (encode_tile(options={"columnTitles": text}), "warning", ["tile 2", "columnTitles"])
+        for text in ("Since", "since = Since", "a: A; b:", "a b: A")
+    ),
+    (encode_tile(options={"columnTitles": {"a": "A"}}), "error", ["tile 2", "columnTitles"]),
     (encode_tile(options={"warn_above": 20}), "warning", ["tile 2", "warn_above", '"warnAbove"']),
     (encode_tile(warnAbove=20), "warning", ['"options.warnAbove"']),
     (encode_tile(veiw="number"), "warning", ["tile 2", "veiw", '"view"']),

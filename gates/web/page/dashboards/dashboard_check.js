@@ -28,6 +28,7 @@ const TYPE_TESTS = {
   number: value => readLimit(value) !== null && /^ *$/.test(value.replace(NUMBER, "")),
   digit: value => /^\d$/.test(value),
   column: value => !/[?$, ]/.test(value),
+  titles: value => value.split(";").every(entry => /^ *(?:[?$]?[^ :?$]+ *: *[^ ].*)?$/s.test(entry)),
   range: value => measureRange(value) !== null,
   terms: value => isObject(value) && Object.values(value).every(terms => Array.isArray(terms) && terms.every(isText)),
   object: isObject,

@@ -8,6 +8,7 @@ import { dropdown, field } from "../ui/controls.js";
 import { confirmDialog } from "../ui/dialog.js";
 import { el } from "../ui/dom.js";
 import { AggregateFields } from "./aggregate_fields.js";
+import { findOptionRequirement } from "./dashboard_check.js";
 import { GRID_COLUMNS, SIZE_LIMITS } from "./dashboard_format.js";
 import { HistoryFields } from "./history_fields.js";
 import { RANGE_VARIABLE } from "./period_binding.js";
@@ -57,7 +58,7 @@ export async function editTile(heading, definition, onSave, hint = "") {
   );
   const hiddenColumnsField = field("Hidden columns", createInput("hiddenColumns", { placeholder: "None" }));
   const titlesField = field(
-    "Column titles",
+    "Column headings",
     createInput("columnTitles", { placeholder: "since: Empty since; n: Bikes" }),
   );
   const coordinatesField = field(
@@ -163,6 +164,8 @@ export async function editTile(heading, definition, onSave, hint = "") {
   const readContent = () => {
     if (!isHistory) {
       const options = readOptions(definition.options, valueFields, columnFields);
+      const requirement = !titlesField.hidden && findOptionRequirement("columnTitles", options.columnTitles ?? "");
+      if (requirement) throw new Error(`The column headings must be ${requirement}.`);
       return { sparql: editor.declareMissingPrefixes(), view: view.value, options, action: readAction() };
     }
     const keyQuery = keyEditor.declareMissingPrefixes().trim() || null;

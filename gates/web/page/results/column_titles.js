@@ -4,7 +4,7 @@ const ABBREVIATION = /^(id|iri|url|[a-z]{1,2}\d+)$/; // such as co2 and pm10
 
 /** Parse the option `columnTitles`, such as "since: Empty since; n: Bikes", into a map from variables to titles. */
 export function parseColumnTitles(text = "") {
-  const entries = text.split(";").map(entry => /^\s*[?$]?([^\s:]+)\s*:\s*(.*\S)/s.exec(entry));
+  const entries = text.split(";").map(entry => /^[?$]?([^\s:]+)\s*:\s*(.+)/s.exec(entry.trim()));
   return new Map(entries.filter(Boolean).map(([, name, title]) => [name, title]));
 }
 
