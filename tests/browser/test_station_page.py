@@ -67,9 +67,9 @@ def test_observations_that_a_history_records_are_drawn_on_request(page, broker):
         observe(broker, "b", minute, minute)
     open_station(page, "b")
     expect(page.locator(".show-observations")).to_be_visible()
-    expect(page.locator(".chart-plot")).to_have_count(1)
+    expect(page.locator(".resource-view .chart-plot")).to_have_count(1)
     click_button(page, "Show the observations in the dataset")
-    expect(page.locator(".chart-plot")).to_have_count(2)
+    expect(page.locator(".resource-view .chart-plot")).to_have_count(2)
     expect(page.get_by_role("heading", name="Observations in the dataset")).to_be_focused()
 
 
@@ -85,7 +85,7 @@ def test_place_is_drawn_while_the_station_has_one(page, broker, axe, position):
     post_update(broker, f"INSERT DATA {{ ex:c ex:capacity 30 ; {position} }}")
     open_station(page, "c")
     place = page.get_by_role("region", name="Place", exact=True)
-    expect(place.locator(".leaflet-marker-icon")).to_have_count(1)
+    expect(place.locator(".marker")).to_have_count(1)
     expect(place).to_contain_text("59.91")
     audit_on_desktop_and_phone(page, axe, "station")
     post_update(broker, "DELETE { ex:c ?p ?o } WHERE { ex:c ?p ?o FILTER(?p != ex:capacity) }")

@@ -1,4 +1,4 @@
-// The page of one resource: its present values, histories, properties, references and a diagram. All update live.
+// The page of one resource: its present values, place, histories, properties, references and a diagram. All update live.
 //
 // The page first inspects the resource with ordinary queries, to choose subscriptions of a bounded size. It inspects the
 // resource again when its links change, for example because the first observation has arrived.
@@ -20,6 +20,7 @@ import { LinkedSensors } from "./linked_sensors.js";
 import { Neighborhood } from "./neighborhood.js";
 import { RecordedHistories } from "./recorded_histories.js";
 import { ResourceHistory } from "./resource_history.js";
+import { ResourcePlace } from "./resource_place.js";
 import { fetchLinks } from "./resource_queries.js";
 import { classBadge } from "./resource_search.js";
 import { ResourceTriples } from "./resource_triples.js";
@@ -69,6 +70,7 @@ export class ResourceView {
     this.references = new ResourceTriples(iri, "References", true);
     this.values = new ResourceValues(iri, () => this.heading.textContent, this.properties);
     this.sensors = new LinkedSensors(iri);
+    this.place = new ResourcePlace(iri);
     this.diagram = new Neighborhood();
     this.validation = new ResourceValidation(this.properties, this.references);
     this.element = el("article", { class: "view resource-view" }, this.createHeader());
@@ -86,8 +88,12 @@ export class ResourceView {
     this.element.append(
       this.problem,
       this.validation.element,
-      this.values.element,
-      this.sensors.element,
+      el(
+        "div",
+        { class: "resource-overview" },
+        el("div", {}, this.values.element, this.sensors.element),
+        this.place.element,
+      ),
       this.recordedHistories.element,
       this.observationsButton,
       this.history.element,
@@ -191,6 +197,7 @@ export class ResourceView {
     this.shownClasses = assertedClasses.join();
     const allSeries = describeSeries(this.series?.slice(0, MAX_SERIES) ?? [], findOwnUnit(rows));
     this.values.show(rows, allSeries);
+    this.place.show(rows);
     this.offerObservations(allSeries.filter(({ count }) => count > 1));
     this.history.setTitle(this.recordedHistories.element.hidden ? "History" : "Observations in the dataset");
     this.recordedHistories.setUnit(termText(findOwnUnit(rows)));
@@ -234,6 +241,7 @@ export class ResourceView {
     clearTimeout(this.pauseTimer);
     for (const part of [
       this.values,
+      this.place,
       this.sensors,
       this.recordedHistories,
       this.history,
